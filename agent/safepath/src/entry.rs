@@ -1,57 +1,18 @@
 //! Metadata of a directory entry. Symbolic links are not followed.
 
 use std::ffi::OsString;
-use std::fmt;
 use std::os::unix::ffi::OsStrExt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustix::fs::{FileType, Stat};
+use rustix::fs::Stat;
 
+use crate::kind::Kind;
 use crate::name::escape;
-
-/// File types.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
-    /// A regular file.
-    File,
-    /// A directory.
-    Directory,
-    /// A symbolic link.
-    Link,
-    /// A pipe, a socket or a device.
-    Other,
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(match self {
-            Kind::File => "a file",
-            Kind::Directory => "a directory",
-            Kind::Link => "a symbolic link",
-            Kind::Other => "a pipe, a socket or a device",
-        })
-    }
-}
-
-impl Kind {
-    pub(crate) fn of(stat: &Stat) -> Kind {
-        match FileType::from_raw_mode(stat.st_mode) {
-            FileType::RegularFile => Kind::File,
-            FileType::Directory => Kind::Directory,
-            FileType::Symlink => Kind::Link,
-            FileType::Fifo
-            | FileType::Socket
-            | FileType::CharacterDevice
-            | FileType::BlockDevice
-            | FileType::Unknown => Kind::Other,
-        }
-    }
-}
 
 /// An entry of a directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// The name as raw bytes, not necessarily UTF-8. For a readable form see [`Entry::shown`].
+    /// The name as raw bytes, not necessarily UTF-8. See also [`Entry::escaped_name`].
     pub name: OsString,
     /// The file type.
     pub kind: Kind,
@@ -71,7 +32,7 @@ pub struct Entry {
 
 impl Entry {
     /// The name in readable form; see [`escape`].
-    pub fn shown(&self) -> String {
+    pub fn escaped_name(&self) -> String {
         escape(self.name.as_bytes())
     }
 

@@ -6,7 +6,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::entry::Kind;
+use crate::kind::Kind;
 use crate::limits::{COMPONENT_BYTES_MAX, COMPONENTS_MAX, PATH_BYTES_MAX};
 
 /// An error of file access.

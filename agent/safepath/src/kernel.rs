@@ -21,8 +21,7 @@ struct MountAttr {
 }
 
 /// Sets attributes of a mount and makes it private: later mounts at its source do not appear in it.
-/// With `recursive`, this applies to all mounts below it too. With `userns`, it becomes an idmapped
-/// mount with the mapping of that user namespace.
+/// With `userns`, it becomes an idmapped mount with the mapping of that user namespace.
 ///
 /// # Errors
 /// The error of the kernel: `EPERM` without `CAP_SYS_ADMIN`, `EINVAL` if the file system does not
@@ -30,7 +29,6 @@ struct MountAttr {
 pub(crate) fn mount_setattr(
     mount: BorrowedFd<'_>,
     attributes: MountAttrFlags,
-    recursive: bool,
     userns: Option<&OwnedFd>,
 ) -> io::Result<()> {
     let attributes = match userns {
@@ -44,8 +42,7 @@ pub(crate) fn mount_setattr(
         propagation: libc::MS_PRIVATE,
         userns_fd: userns.map_err(io::Error::other)?,
     };
-    let recursive_flag = if recursive { libc::AT_RECURSIVE } else { 0 };
-    let flags = libc::AT_EMPTY_PATH | recursive_flag;
+    let flags = libc::AT_EMPTY_PATH;
     // SAFETY: the descriptor stays open while it is borrowed, the path is a constant C string, and
     // `attr` is initialised, has the size that is passed, and is only read by the kernel.
     let result = unsafe {

@@ -27,9 +27,11 @@ mod mountinfo;
 mod mounts;
 pub use mounts::{BindMounts, MountOptions};
 
-mod closed;
 mod entry;
-pub use entry::{Entry, Kind};
+mod exclusive_walk;
+pub use entry::Entry;
+mod kind;
+pub use kind::Kind;
 mod skipped;
 pub use skipped::{SkipReason, SkippedEntries, SkippedEntry};
 mod processes;
@@ -39,6 +41,5 @@ mod tree;
 mod walk;
 pub use error::{InvalidPath, PathError};
 pub use tree::{
-    ArchiveSummary, Format, OpenedFile, Page, ParentDirs, Root, SKIPPED_FILES_NAME, Usage,
-    remove_all,
+    ArchiveSummary, Format, OpenedFile, Page, Root, SKIPPED_FILES_NAME, Usage, remove_all,
 };

@@ -9,20 +9,9 @@ use std::io::Read;
 use crate::error::PathError;
 use crate::limits::MOUNTINFO_BYTES_MAX;
 
-/// A mount.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Mount {
-    /// Device number, `major:minor`.
-    pub(crate) device: Vec<u8>,
-    /// The mounted directory, relative to the root of the device.
-    pub(crate) root: Vec<u8>,
-    /// The mount point.
-    pub(crate) point: Vec<u8>,
-}
-
-/// Reads the mounts of a process, or of the current thread (`thread-self`).
-pub(crate) fn read(process: &str) -> Result<Vec<Mount>, PathError> {
-    let path = format!("/proc/{process}/mountinfo");
+/// Reads the mount points that the current thread sees.
+pub(crate) fn mount_points() -> Result<Vec<Vec<u8>>, PathError> {
+    let path = "/proc/thread-self/mountinfo".to_owned();
     let mut text = Vec::new();
     let read =
         File::open(&path).and_then(|file| file.take(MOUNTINFO_BYTES_MAX).read_to_end(&mut text));
@@ -39,13 +28,8 @@ pub(crate) fn read(process: &str) -> Result<Vec<Mount>, PathError> {
     }
 }
 
-fn parse_line(line: &[u8]) -> Option<Mount> {
-    let mut fields = line.split(|byte| *byte == b' ').skip(2);
-    Some(Mount {
-        device: fields.next()?.to_vec(),
-        root: unescape(fields.next()?),
-        point: unescape(fields.next()?),
-    })
+fn parse_line(line: &[u8]) -> Option<Vec<u8>> {
+    line.split(|byte| *byte == b' ').nth(4).map(unescape)
 }
 
 /// Decodes the octal escapes of the kernel (`\040`).
@@ -84,9 +68,7 @@ mod tests {
     fn line_is_parsed() {
         let line = br"36 35 98:0 /mnt\0401 /run/a\134b\012 rw,noatime shared:1 - ext4 /dev/root rw";
         let found = parse_line(line).unwrap();
-        assert_eq!(found.device, b"98:0");
-        assert_eq!(found.root, b"/mnt 1");
-        assert_eq!(found.point, b"/run/a\\b\n");
+        assert_eq!(found, b"/run/a\\b\n");
         assert_eq!(parse_line(b""), None);
         assert_eq!(unescape(br"a\9\77"), br"a\9\77");
     }

@@ -6,7 +6,7 @@
 //!
 //! The other daemon must see the mounts: it must run in the same mount namespace, or in one that
 //! receives mount events from it (mount_namespaces(7), "shared subtrees"). A systemd service with
-//! its own mount namespace never propagates its mounts. [`BindMounts::visible_to`] tests this.
+//! its own mount namespace never propagates its mounts.
 //!
 //! Docker must get the path alone. Without `:ro` its mount keeps the flags of this one, including
 //! read-only. With `:ro` Docker remounts it with that flag only, and devices and set-id bits work
@@ -18,19 +18,17 @@ mod files;
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::process;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use rustix::fs::{AtFlags, Mode, mkdirat, readlink, unlinkat};
+use rustix::fs::{AtFlags, Mode, mkdirat, unlinkat};
 use rustix::io::Errno;
 use rustix::mount::{MoveMountFlags, UnmountFlags, move_mount, unmount};
 
 use crate::error::PathError;
 use crate::limits::{MOUNT_NAME_BYTES_MAX, STACKED_MOUNTS_MAX};
-use crate::mountinfo::{self, Mount};
+use crate::mountinfo;
 use crate::name::truncated;
 use crate::resolve::ResolvedDir;
 use detached::clone_mount;
@@ -38,17 +36,11 @@ use detached::clone_mount;
 /// Permissions of the directory of mount points: only its owner can enter.
 const DIRECTORY_MODE: u32 = 0o700;
 
-/// Numbers the test mounts of [`BindMounts::visible_to`].
-static TEST_MOUNTS: AtomicU64 = AtomicU64::new(0);
-
 /// Options of a bind mount.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MountOptions {
     /// Allow writes through the mount.
     pub writable: bool,
-    /// Include file systems that are mounted below the directory. Otherwise the directories under
-    /// those mount points are visible. Off is safer: other mounts of the node were not asked for.
-    pub submounts: bool,
     /// Map root to this user and group (idmapped mount): root has only their permissions through
     /// the mount. Not every file system supports this. `None`: no mapping.
     pub root_mapped_to: Option<(u32, u32)>,
@@ -65,17 +57,16 @@ impl BindMounts {
     /// Opens the directory of mount points, or creates it. Existing mounts are kept.
     ///
     /// # Errors
-    /// [`PathError::DataDirectory`] if it is not a directory, or anyone but this user can enter it.
+    /// [`PathError::UnsuitableDirectory`] if it is not a directory, or other users can enter it.
     pub fn new(dir: &Path) -> Result<BindMounts, PathError> {
         let (dir, path) = directory::open(dir)?;
         Ok(BindMounts { dir, path })
     }
 
-    /// Mounts a directory and returns the path of the mount point.
+    /// Mounts a directory, without the mounts below it, and returns the path of the mount point.
     ///
     /// # Errors
-    /// [`PathError::MountName`]; [`PathError::AlreadyMounted`]; [`PathError::DataDirectory`] if
-    /// `submounts` would include the directory of mount points itself; [`PathError::System`], for
+    /// [`PathError::MountName`]; [`PathError::AlreadyMounted`]; [`PathError::System`], for
     /// instance without `CAP_SYS_ADMIN`, or if the directory was removed meanwhile. Nothing is left
     /// behind after an error.
     pub fn mount(
@@ -85,12 +76,6 @@ impl BindMounts {
         options: MountOptions,
     ) -> Result<PathBuf, PathError> {
         check_name(name)?;
-        if options.submounts && self.contains_mounts(what)? {
-            return Err(PathError::UnsuitableDirectory {
-                path: self.path.clone(),
-                why: "the mount points are inside the directory to mount with its submounts",
-            });
-        }
         let tree = clone_mount(what.as_fd(), what.display(), options)?;
         self.attach(&tree, name)?;
         Ok(self.path.join(name))
@@ -130,7 +115,7 @@ impl BindMounts {
     /// # Errors
     /// If the mounts of this process cannot be read.
     pub fn list(&self) -> Result<Vec<String>, PathError> {
-        let mounts = mountinfo::read("thread-self")?;
+        let mounts = mountinfo::mount_points()?;
         let names = mounts.iter().filter_map(|mount| self.mount_name(mount));
         let names: BTreeSet<String> = names.filter(|name| check_name(name).is_ok()).collect();
         Ok(names.into_iter().collect())
@@ -156,45 +141,6 @@ impl BindMounts {
             }
         }
         first_error.map_or(Ok(removed), Err)
-    }
-
-    /// Tests with a temporary mount whether another process sees the mounts.
-    ///
-    /// # Errors
-    /// If the mount fails, or the mounts of the process cannot be read.
-    pub fn visible_to(&self, pid: u32) -> Result<bool, PathError> {
-        let number = TEST_MOUNTS.fetch_add(1, Ordering::Relaxed);
-        let name = format!(".visible-{}-{number}", process::id());
-        let options = MountOptions {
-            writable: false,
-            submounts: false,
-            root_mapped_to: None,
-        };
-        let tree = clone_mount(self.dir.as_fd(), &name, options)?;
-        self.attach(&tree, &name)?;
-        let visible = self.is_visible(&name, pid);
-        self.detach(name.as_bytes())?;
-        visible
-    }
-
-    /// True if the directory of mount points is inside `what`.
-    fn contains_mounts(&self, what: &ResolvedDir) -> Result<bool, PathError> {
-        let path = format!("/proc/thread-self/fd/{}", what.as_fd().as_raw_fd());
-        let found = readlink(path, Vec::new());
-        let found =
-            found.map_err(|errno| system_error("resolve", what.display().as_bytes(), errno))?;
-        Ok(self.path.starts_with(OsStr::from_bytes(found.as_bytes())))
-    }
-
-    fn is_visible(&self, name: &str, pid: u32) -> Result<bool, PathError> {
-        let point = self.path.join(name);
-        let is_mount = |mount: &Mount| mount.point == point.as_os_str().as_bytes();
-        let own = mountinfo::read("thread-self")?;
-        let Some(own) = own.into_iter().find(is_mount) else {
-            return Ok(false);
-        };
-        let other = mountinfo::read(&pid.to_string())?;
-        Ok(other.contains(&own))
     }
 
     /// Attaches a detached mount at a new mount point.
@@ -234,8 +180,8 @@ impl BindMounts {
         }
     }
 
-    fn mount_name(&self, mount: &Mount) -> Option<String> {
-        let point = Path::new(OsStr::from_bytes(&mount.point));
+    fn mount_name(&self, point: &[u8]) -> Option<String> {
+        let point = Path::new(OsStr::from_bytes(point));
         let name = point.strip_prefix(&self.path).ok()?.to_str()?;
         (!name.is_empty() && !name.contains('/')).then(|| name.to_owned())
     }
@@ -244,7 +190,7 @@ impl BindMounts {
 fn check_name(name: &str) -> Result<(), PathError> {
     let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"._#-".contains(&byte);
     let too_long = name.len() > MOUNT_NAME_BYTES_MAX;
-    // Names with a leading dot are reserved for test mounts.
+    // Rejecting a leading dot excludes `.` and `..`.
     if name.is_empty() || too_long || name.starts_with('.') || !name.bytes().all(is_valid) {
         return Err(PathError::MountName(truncated(name.as_bytes())));
     }

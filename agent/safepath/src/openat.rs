@@ -11,8 +11,8 @@ use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use rustix::fs::{Mode, OFlags, ResolveFlags, fstat, open, openat2};
 use rustix::io::Errno;
 
-use crate::entry::Kind;
 use crate::error::PathError;
+use crate::kind::Kind;
 use crate::limits::RETRIES_MAX;
 use crate::name::{RelativePath, truncated};
 

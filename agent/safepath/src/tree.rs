@@ -30,7 +30,6 @@ pub use list::Page;
 pub use read::OpenedFile;
 pub use remove::remove_all;
 pub use usage::Usage;
-pub use write::ParentDirs;
 
 /// Paths below a root directory must not cross file systems.
 const MOUNT_CROSSING: MountCrossing = MountCrossing::OneMount;

@@ -10,8 +10,8 @@ use nix::time::{ClockId, clock_gettime};
 use rustix::fs::{Dir, Stat, fstat};
 use rustix::io::Errno;
 
-use crate::entry::Kind;
 use crate::error::PathError;
+use crate::kind::Kind;
 use crate::limits::{PATH_BYTES_MAX, WALK_DEPTH_MAX, WALK_ENTRIES_MAX};
 use crate::name::truncated;
 use crate::openat::{MountCrossing, O_PATH_FLAGS, READ_DIR_FLAGS, open_beneath};

@@ -17,11 +17,6 @@ pub(super) fn clone_mount(
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
         | OpenTreeFlags::AT_EMPTY_PATH;
-    let flags = if options.submounts {
-        flags | OpenTreeFlags::AT_RECURSIVE
-    } else {
-        flags
-    };
     let tree = open_tree(what, "", flags);
     let tree = tree.map_err(|errno| system_error("clone the mount of", path.as_bytes(), errno))?;
     let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
@@ -33,9 +28,9 @@ pub(super) fn clone_mount(
     let userns = options
         .root_mapped_to
         .map(|(uid, gid)| create_user_namespace(uid, gid));
-    let restricted = userns.transpose().and_then(|userns| {
-        mount_setattr(tree.as_fd(), attributes, options.submounts, userns.as_ref())
-    });
+    let restricted = userns
+        .transpose()
+        .and_then(|userns| mount_setattr(tree.as_fd(), attributes, userns.as_ref()));
     match restricted {
         Ok(()) => Ok(tree),
         Err(source) => Err(PathError::System {

@@ -5,10 +5,10 @@
 //! left out. The last file, [`SKIPPED_FILES_NAME`], lists entries that are missing or incomplete.
 //! An archive that was aborted by an error has no end marker.
 
+mod checked_writer;
 mod content;
-mod outlet;
-mod packing;
 mod tar;
+mod writer;
 mod zip;
 
 use std::io::{self, Write};
@@ -24,9 +24,9 @@ use crate::error::PathError;
 use crate::limits::{ARCHIVE_NICENESS, ZIP_ENTRIES_MAX};
 use crate::name::RelativePath;
 use crate::skipped::{SkipReason, SkippedEntries};
+use checked_writer::{CheckedWriter, State};
 use content::FixedLengthFile;
-use outlet::{CheckedWriter, State};
-use packing::ArchiveWriter;
+use writer::ArchiveWriter;
 
 /// Name of the file in an archive that lists missing or incomplete entries. It exists only if there
 /// are any.
@@ -134,7 +134,7 @@ impl Root {
                     self.write_archive(path, tar::Tar::plain(writer), u64::MAX, limit, &state)
                 }
                 Format::TarGz => {
-                    self.write_archive(path, tar::Tar::zipped(writer), u64::MAX, limit, &state)
+                    self.write_archive(path, tar::Tar::gzip(writer), u64::MAX, limit, &state)
                 }
                 Format::Zip => {
                     self.write_archive(path, zip::Zip::new(writer), ZIP_ENTRIES_MAX, limit, &state)

@@ -12,8 +12,8 @@ use rustix::fs::{AtFlags, FileType, Gid, Mode, Stat, Uid, chmod, chownat, remove
 use rustix::io::Errno;
 
 use super::Root;
-use crate::closed::visit;
 use crate::error::PathError;
+use crate::exclusive_walk::visit;
 
 /// The set-user-id and set-group-id bits.
 const SET_ID_BITS: u32 = 0o6000;

@@ -13,8 +13,9 @@ use rustix::fs::{AtFlags, Dir, readlinkat, statat};
 use rustix::io::Errno;
 
 use super::{MOUNT_CROSSING, Root};
-use crate::entry::{Entry, Kind};
+use crate::entry::Entry;
 use crate::error::PathError;
+use crate::kind::Kind;
 use crate::limits::{PAGE_MAX, SCAN_MAX};
 use crate::name::RelativePath;
 use crate::openat::{READ_DIR_FLAGS, map_errno, open_with_error};

@@ -9,8 +9,9 @@ use std::time::SystemTime;
 use rustix::fs::{OFlags, fstat};
 
 use super::{MOUNT_CROSSING, Root};
-use crate::entry::{Kind, modified, size};
+use crate::entry::{modified, size};
 use crate::error::PathError;
+use crate::kind::Kind;
 use crate::name::RelativePath;
 use crate::openat::{O_PATH_FLAGS, map_errno, open_with_error, reopen};
 

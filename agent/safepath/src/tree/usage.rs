@@ -1,8 +1,8 @@
 //! Disk usage of a tree.
 
 use super::Root;
-use crate::entry::Kind;
 use crate::error::PathError;
+use crate::kind::Kind;
 use crate::walk::{WalkEvent, walk};
 
 /// Unit of `st_blocks`.

@@ -16,25 +16,15 @@ use super::{MOUNT_CROSSING, Root};
 use crate::error::PathError;
 use crate::limits::COPY_BUFFER_BYTES;
 use crate::name::RelativePath;
-use crate::openat::{
-    O_PATH_DIRECTORY_FLAGS, locate_error, map_errno, open_beneath, open_with_error,
-};
+use crate::openat::{O_PATH_DIRECTORY_FLAGS, locate_error, map_errno, open_beneath};
 use temporary::{CreatedDirs, Temporary};
 
 /// Permissions of created parent directories, before the umask.
 const DIRECTORY_MODE: u32 = 0o755;
 
-/// What to do about missing parent directories.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ParentDirs {
-    /// Fail.
-    MustExist,
-    /// Create them, and remove them again if the write fails.
-    Create,
-}
-
 impl Root {
     /// Writes a file with the user's permissions. Replaces an existing file or symbolic link.
+    /// Creates missing parent directories, and removes them again if the write fails.
     /// Returns the size in bytes. `reader` is called on another thread. The file is not synced: a
     /// power failure may lose it or leave it empty.
     ///
@@ -47,18 +37,12 @@ impl Root {
         path: &Path,
         reader: impl Read + Send,
         limit: u64,
-        parents: ParentDirs,
     ) -> Result<u64, PathError> {
         let path = RelativePath::parse(path.as_os_str().as_bytes())?;
         let (parent, name) = path.split()?;
         self.as_user(move || {
             let mut created = CreatedDirs::default();
-            let dir = match parents {
-                ParentDirs::MustExist => {
-                    open_with_error(self.fd(), parent, O_PATH_DIRECTORY_FLAGS, MOUNT_CROSSING)?
-                }
-                ParentDirs::Create => self.create_dirs(parent, &mut created)?,
-            };
+            let dir = self.create_dirs(parent, &mut created)?;
             let mut temporary = Temporary::new(&dir, path)?;
             let bytes = copy(reader, &mut temporary.file, limit, path)?;
             temporary.rename(name, path)?;

@@ -9,9 +9,9 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use safepath::{BindMounts, Format, MountOptions, ParentDirs, PathError, resolve};
+use safepath::{BindMounts, Format, MountOptions, PathError, resolve};
 
-use crate::ground::{
+use crate::fixture::{
     Fixture, Snapshot, USER, contains_canary, directory, file, link, snapshot, user, with_fixture,
 };
 
@@ -153,11 +153,7 @@ impl Attempt<'_> {
         for result in found.into_iter().flatten() {
             self.check(case, &result, true);
         }
-        for result in [
-            self.write(case, ParentDirs::MustExist),
-            self.write(case, ParentDirs::Create),
-            self.fixture.tree().remove(path(case)),
-        ] {
+        for result in [self.write(case), self.fixture.tree().remove(path(case))] {
             // A link as the last component is itself replaced or removed, which is fine.
             self.check(case, &result, false);
         }
@@ -187,23 +183,22 @@ impl Attempt<'_> {
     fn resolve(&self, case: &Case) -> Option<Result<(), PathError>> {
         let sub = std::str::from_utf8(&case.text).ok()?;
         Some(resolve(&self.fixture.home, sub, &user()).map(|found| {
-            let place = format!("/proc/thread-self/fd/{}", found.as_fd().as_raw_fd());
-            let place = fs::read_link(place).unwrap();
+            let resolved = format!("/proc/thread-self/fd/{}", found.as_fd().as_raw_fd());
+            let resolved = fs::read_link(resolved).unwrap();
             assert!(
-                place.starts_with(&self.fixture.home),
-                "{}: {place:?}",
+                resolved.starts_with(&self.fixture.home),
+                "{}: {resolved:?}",
                 description(case)
             );
             let options = MountOptions {
                 writable: true,
-                submounts: true,
                 root_mapped_to: None,
             };
             let mounted = self.bind_mounts.mount(&found, "tried", options).unwrap();
             let names = fs::read_dir(&mounted).unwrap();
             for name in names.map(|entry| entry.unwrap().file_name()) {
                 let canary = name == "canary" && !mounted.join(&name).is_symlink();
-                assert!(!canary && name != "mark", "{}: pinned", description(case));
+                assert!(!canary && name != "mark", "{}: mounted", description(case));
             }
             self.bind_mounts.unmount("tried").unwrap();
         }))
@@ -231,14 +226,13 @@ impl Attempt<'_> {
         let mut output = Vec::new();
         let tree = self.fixture.tree();
         let archived = tree.archive(path(case), format, &mut output, 1 << 20);
-        assert!(!contains_canary(&output), "{}: packed", description(case));
+        assert!(!contains_canary(&output), "{}: archived", description(case));
         Some(archived.map(|_| ()))
     }
 
-    fn write(&self, case: &Case, parents: ParentDirs) -> Result<(), PathError> {
+    fn write(&self, case: &Case) -> Result<(), PathError> {
         let tree = self.fixture.tree();
-        tree.write(path(case), &b"evil"[..], 100, parents)
-            .map(|_| ())
+        tree.write(path(case), &b"payload"[..], 100).map(|_| ())
     }
 }
 

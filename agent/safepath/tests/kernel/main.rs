@@ -9,12 +9,12 @@
 
 mod escapes;
 
-mod ground;
-mod handing_over;
-mod identity;
-mod kinds;
-mod packing;
-mod pins;
+mod archives;
+mod chown;
+mod credentials;
+mod file_types;
+mod fixture;
+mod mounts;
 mod processes;
 mod races;
 mod removal;

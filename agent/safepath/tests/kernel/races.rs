@@ -6,9 +6,9 @@ use std::io::Read;
 use std::path::Path;
 
 use rustix::fs::{CWD, FileType, Mode, mknodat};
-use safepath::{BindMounts, Format, MountOptions, ParentDirs, PathError, resolve};
+use safepath::{BindMounts, Format, MountOptions, PathError, resolve};
 
-use crate::ground::{
+use crate::fixture::{
     Fixture, USER, contains_canary, directory, file, link, snapshot, user, while_swapping,
     with_fixture,
 };
@@ -20,7 +20,7 @@ const MOUNT_ATTEMPTS_MAX: usize = 100_000;
 /// Rounds of the other tests.
 const ROUNDS: usize = 1_000;
 /// Minimum number of rounds in each state.
-const MET_MIN: usize = 20;
+const ROUNDS_PER_STATE_MIN: usize = 20;
 
 /// Creates a directory, and a link to the outside, which contains the same names.
 fn create_swap_paths(dir: &Path, outside: &Path) {
@@ -52,7 +52,7 @@ impl Counts {
             self.inside, self.rejected
         );
         assert!(
-            self.inside >= MET_MIN && self.rejected >= MET_MIN,
+            self.inside >= ROUNDS_PER_STATE_MIN && self.rejected >= ROUNDS_PER_STATE_MIN,
             "inconclusive: {} inside, {} rejected, {swaps} swaps",
             self.inside,
             self.rejected
@@ -90,7 +90,6 @@ fn raced_mounts_stay_inside() {
                 };
                 let options = MountOptions {
                     writable: round % 3 == 0,
-                    submounts: round % 5 == 0,
                     root_mapped_to: None,
                 };
                 let mounted = bind_mounts.mount(&found, "raced", options).unwrap();
@@ -148,9 +147,8 @@ fn raced_writes_and_removals_stay_inside() {
         let tree = fixture.tree();
         race(fixture, &fixture.job, |counts| {
             for round in 0..ROUNDS {
-                let parents = [ParentDirs::MustExist, ParentDirs::Create][round % 2];
                 let path = ["swap/mark", "swap/deep/mark", "swap/new"][round % 3];
-                match tree.write(Path::new(path), &b"inside"[..], 100, parents) {
+                match tree.write(Path::new(path), &b"inside"[..], 100) {
                     Ok(_) => counts.inside += 1,
                     Err(error) => counts.reject(&error),
                 }
@@ -258,7 +256,10 @@ fn raced_removal_of_a_tree_stays_inside() {
             assert!(!job.exists());
         });
         println!("{raced} of 200 removals were raced");
-        assert!(raced >= MET_MIN as u64, "inconclusive: {raced}");
+        assert!(
+            raced >= ROUNDS_PER_STATE_MIN as u64,
+            "inconclusive: {raced}"
+        );
     });
 }
 
@@ -275,6 +276,9 @@ fn raced_chown_and_usage_stay_inside() {
             tree.usage().unwrap();
         });
         println!("{raced} of 200 were raced");
-        assert!(raced >= MET_MIN as u64, "inconclusive: {raced}");
+        assert!(
+            raced >= ROUNDS_PER_STATE_MIN as u64,
+            "inconclusive: {raced}"
+        );
     });
 }

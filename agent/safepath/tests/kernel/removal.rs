@@ -10,7 +10,7 @@ use std::thread;
 use rustix::fs::{Gid, Mode, OFlags, Uid, chownat, mkdirat, open, openat};
 use safepath::{Format, PathError, SkipReason, remove_all};
 
-use crate::ground::{USER, directory, file, link, mode, snapshot, with_fixture};
+use crate::fixture::{USER, directory, file, link, mode, snapshot, with_fixture};
 
 /// Number of nested directories.
 const DEPTH: usize = 5_000;

@@ -8,8 +8,8 @@ use ::tar::{Builder, EntryType, Header};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
+use super::checked_writer::CheckedWriter;
 use super::content::{FixedLengthFile, ZeroPadded};
-use super::outlet::CheckedWriter;
 use super::{ArchiveFormat, EntryMetadata};
 use crate::skipped::SkipReason;
 
@@ -60,7 +60,7 @@ impl<'a> Tar<'a> {
         Tar(Builder::new(Output::Plain(writer)))
     }
 
-    pub(super) fn zipped(writer: CheckedWriter<'a>) -> Tar<'a> {
+    pub(super) fn gzip(writer: CheckedWriter<'a>) -> Tar<'a> {
         let encoder = GzEncoder::new(writer, GZIP_LEVEL);
         Tar(Builder::new(Output::Zipped(Box::new(encoder))))
     }
@@ -171,7 +171,7 @@ impl ArchiveFormat for Tar<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tree::archive::outlet::State;
+    use crate::tree::archive::checked_writer::State;
 
     #[test]
     fn truncated_small_file_has_its_new_size() {

@@ -7,8 +7,8 @@ use ::zip::result::ZipError;
 use ::zip::write::{FullFileOptions, SimpleFileOptions, StreamWriter};
 use ::zip::{CompressionMethod, ZipWriter};
 
+use super::checked_writer::CheckedWriter;
 use super::content::FixedLengthFile;
-use super::outlet::CheckedWriter;
 use super::{ArchiveFormat, EntryMetadata};
 use crate::skipped::SkipReason;
 

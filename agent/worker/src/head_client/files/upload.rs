@@ -4,7 +4,6 @@ use std::io::{self, ErrorKind, Read};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use safepath::ParentDirs;
 use tokio::sync::mpsc;
 use transport::message::FilesResponse;
 use transport::{NetError, Stream};
@@ -69,9 +68,7 @@ pub(super) async fn receive(
         free_space,
     };
     let writing = tokio::spawn(blocking(move || {
-        let written = target
-            .root
-            .write(&target.path, reader, limit, ParentDirs::Create);
+        let written = target.root.write(&target.path, reader, limit);
         Ok(FilesResponse::Done { bytes: written? })
     }));
     // An error drops the sender, and the writing thread removes the temporary file.

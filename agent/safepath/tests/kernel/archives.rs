@@ -12,7 +12,7 @@ use rustix::process::getpriority_process;
 use safepath::limits::ARCHIVE_NICENESS;
 use safepath::{ArchiveSummary, Format, PathError, SKIPPED_FILES_NAME, SkipReason};
 
-use crate::ground::{Fixture, USER, directory, file, link, mode, snapshot, with_fixture};
+use crate::fixture::{Fixture, USER, directory, file, link, mode, snapshot, with_fixture};
 
 fn archive(fixture: &Fixture, path: &str, format: Format) -> (ArchiveSummary, Vec<u8>) {
     let mut output = Vec::new();
@@ -355,11 +355,11 @@ fn archive_is_packed_with_the_lowest_priority() {
     with_fixture(|fixture| {
         file(&fixture.job.join("file"), "text", USER);
         let own = getpriority_process(None).unwrap();
-        let mut packing = Niceness(None);
+        let mut writer = Niceness(None);
         let tree = fixture.tree();
-        let archived = tree.archive(Path::new(""), Format::Tar, &mut packing, 1 << 30);
+        let archived = tree.archive(Path::new(""), Format::Tar, &mut writer, 1 << 30);
         assert_eq!(archived.unwrap().entries, 1);
-        assert_eq!(packing.0, Some(ARCHIVE_NICENESS));
+        assert_eq!(writer.0, Some(ARCHIVE_NICENESS));
         assert_eq!(getpriority_process(None).unwrap(), own);
     });
 }

@@ -13,10 +13,10 @@ use std::time::Duration;
 use rustix::fs::{CWD, FileType, Mode, makedev, mknodat};
 use safepath::{Kind, PathError, Root, remove_all};
 
-use crate::ground::{Fixture, TmpfsMount, USER, directory, file, link, mode, with_fixture};
+use crate::fixture::{Fixture, TmpfsMount, USER, directory, file, link, mode, with_fixture};
 
 /// Timeout for a call that may block on a pipe.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates a pipe, a socket and devices that everyone may open.
 fn create_special_files(fixture: &Fixture) {
@@ -153,7 +153,11 @@ fn names_may_be_invalid_utf8() {
         }
         let tree = fixture.tree();
         let page = tree.list(Path::new(""), None, 100).unwrap();
-        let shown: Vec<String> = page.entries.iter().map(safepath::Entry::shown).collect();
+        let shown: Vec<String> = page
+            .entries
+            .iter()
+            .map(safepath::Entry::escaped_name)
+            .collect();
         assert_eq!(shown, ["a\\x0ab", "back\\x5cslash", "grüße", "\\xff\\xfe"]);
         for entry in &page.entries {
             let mut content = String::new();
@@ -228,14 +232,14 @@ fn root_must_be_a_directory() {
     with_fixture(|fixture| {
         link(&fixture.top.join("link"), &fixture.outside);
         file(&fixture.top.join("file"), "", USER);
-        let open = |name: &str| Root::open(&fixture.top.join(name), crate::ground::user());
+        let open = |name: &str| Root::open(&fixture.top.join(name), crate::fixture::user());
         assert!(matches!(open("link").unwrap_err(), PathError::Link(_)));
         assert!(matches!(
             open("file").unwrap_err(),
             PathError::NotDirectory(_)
         ));
         assert!(matches!(open("none").unwrap_err(), PathError::Missing(_)));
-        let relative = Root::open(Path::new("job"), crate::ground::user()).unwrap_err();
+        let relative = Root::open(Path::new("job"), crate::fixture::user()).unwrap_err();
         assert!(
             matches!(relative, PathError::UnsuitableDirectory { .. }),
             "{relative:?}"

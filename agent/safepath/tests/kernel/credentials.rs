@@ -6,9 +6,9 @@ use std::path::Path;
 use std::thread;
 
 use rustix::thread::{Gid, Uid, set_thread_res_gid, set_thread_res_uid};
-use safepath::{BindMounts, Credentials, MountOptions, ParentDirs, PathError, as_user, resolve};
+use safepath::{BindMounts, Credentials, MountOptions, PathError, as_user, resolve};
 
-use crate::ground::{GROUP, OTHER, USER, directory, file, mode, user, with_fixture};
+use crate::fixture::{GROUP, OTHER, USER, directory, file, mode, user, with_fixture};
 
 fn status(field: &str) -> String {
     let status = fs::read_to_string("/proc/thread-self/status").unwrap();
@@ -55,7 +55,6 @@ fn unprivileged_daemon_acts_only_as_itself() {
                 let found = resolve(&fixture.volume, "home", &user()).unwrap();
                 let options = MountOptions {
                     writable: false,
-                    submounts: false,
                     root_mapped_to: None,
                 };
                 bind_mounts.mount(&found, "data", options).unwrap_err()
@@ -85,7 +84,7 @@ fn created_files_belong_to_the_user() {
     with_fixture(|fixture| {
         let tree = fixture.tree();
         let path = Path::new("new/file");
-        tree.write(path, &b"x"[..], 1, ParentDirs::Create).unwrap();
+        tree.write(path, &b"x"[..], 1).unwrap();
         for path in ["new", "new/file"] {
             let metadata = fixture.job.join(path).metadata().unwrap();
             assert_eq!((metadata.uid(), metadata.gid()), (USER, USER), "{path}");
@@ -168,7 +167,7 @@ fn file_permissions_of_the_user_apply() {
         ));
         assert!(denied(tree.remove(Path::new("closed/in")).unwrap_err()));
         let path = Path::new("closed/new");
-        let written = tree.write(path, &b"x"[..], 1, ParentDirs::MustExist);
+        let written = tree.write(path, &b"x"[..], 1);
         assert!(denied(written.unwrap_err()));
         tree.open_file(Path::new("closed/in")).unwrap();
     });
@@ -178,7 +177,7 @@ fn file_permissions_of_the_user_apply() {
 fn errors_name_the_failing_component() {
     with_fixture(|fixture| {
         file(&fixture.home.join("file"), "", USER);
-        crate::ground::link(&fixture.home.join("link"), ".");
+        crate::fixture::link(&fixture.home.join("link"), ".");
         let found = |sub: &str| resolve(&fixture.volume, sub, &user());
         for (sub, message) in [
             ("home/none/x", "`home/none`: no such file or directory"),

@@ -12,19 +12,17 @@ use nix::mount::{MsFlags, mount};
 use rustix::fs::{CWD, FileType, Mode, makedev, mknodat};
 use safepath::{BindMounts, MountOptions, PathError, resolve};
 
-use crate::ground::{
+use crate::fixture::{
     Fixture, OTHER, TmpfsMount, USER, contains_canary, directory, file, link, mode, user,
     with_fixture,
 };
 
 const READ: MountOptions = MountOptions {
     writable: false,
-    submounts: false,
     root_mapped_to: None,
 };
 const WRITE: MountOptions = MountOptions {
     writable: true,
-    submounts: false,
     root_mapped_to: None,
 };
 
@@ -165,14 +163,14 @@ fn stale_mounts_are_removed() {
             let none = None::<&str>;
             mount(Some(&from), &to, none, MsFlags::MS_BIND, none).unwrap();
             directory(&fixture.top.join("mounts/never_mounted"), 0);
-            directory(&fixture.top.join("mounts/.visible-1-1"), 0);
+            directory(&fixture.top.join("mounts/.invalid-name"), 0);
         }
         let restarted = bind_mounts(fixture);
         assert_eq!(restarted.list().unwrap(), ["kept", "one", "two"]);
         let keep = BTreeSet::from(["kept".to_owned(), "never_mounted".to_owned()]);
         let mut removed = restarted.remove_stale(&keep).unwrap();
         removed.sort();
-        assert_eq!(removed, [".visible-1-1", "never_mounted", "one", "two"]);
+        assert_eq!(removed, [".invalid-name", "never_mounted", "one", "two"]);
         assert_eq!(restarted.list().unwrap(), ["kept"]);
         assert_eq!(mount_count(), before + 1);
         assert_eq!(
@@ -186,7 +184,7 @@ fn stale_mounts_are_removed() {
 }
 
 #[test]
-fn submounts_are_optional_and_restricted() {
+fn submounts_are_excluded() {
     with_fixture(|fixture| {
         let bind_mounts = bind_mounts(fixture);
         let below = fixture.home.join("below");
@@ -198,18 +196,6 @@ fn submounts_are_optional_and_restricted() {
         let without_submounts = bind_mounts.mount(&found, "alone", WRITE).unwrap();
         assert!(without_submounts.join("below/underneath").exists());
         assert!(!without_submounts.join("below/mounted").exists());
-        let options = MountOptions {
-            writable: false,
-            submounts: true,
-            root_mapped_to: None,
-        };
-        let with_submounts = bind_mounts.mount(&found, "whole", options).unwrap();
-        assert!(with_submounts.join("below/mounted").exists());
-        let options = mountinfo_line(&with_submounts.join("below")).unwrap();
-        assert!(options.contains(" ro,nosuid,nodev,"), "{options}");
-        assert_eq!(bind_mounts.list().unwrap(), ["alone", "whole"]);
-        bind_mounts.unmount("whole").unwrap();
-        assert_eq!(mountinfo_line(&with_submounts.join("below")), None);
         // A directory on another file system can be mounted on its own.
         let found = resolve(&fixture.volume, "home/below", &user()).unwrap();
         let itself = bind_mounts.mount(&found, "itself", READ).unwrap();
@@ -225,19 +211,8 @@ fn other_mounts_are_not_visible_through_a_mount() {
         file(&fixture.home.join("file"), "", USER);
         bind_mounts.mount(&home, "other", READ).unwrap();
         let all = resolve(&fixture.volume, "", &user()).unwrap();
-        let options = MountOptions {
-            writable: false,
-            submounts: true,
-            root_mapped_to: None,
-        };
-        let error = bind_mounts.mount(&all, "all", options).unwrap_err();
-        assert!(
-            matches!(error, PathError::UnsuitableDirectory { .. }),
-            "{error:?}"
-        );
         let mounted = bind_mounts.mount(&all, "all", READ).unwrap();
         assert!(!mounted.join("mounts/other/file").exists());
-        bind_mounts.mount(&home, "home", options).unwrap();
     });
 }
 
@@ -298,7 +273,7 @@ impl Sleeper {
             != "sleep"
         {
             assert!(
-                started.elapsed() < Duration::from_secs(20),
+                started.elapsed() < Duration::from_secs(60),
                 "unshare does not start"
             );
             thread::sleep(Duration::from_millis(5));
@@ -315,46 +290,26 @@ impl Drop for Sleeper {
 }
 
 #[test]
-fn visible_to_detects_the_namespace() {
+fn mounts_propagate_to_slave_namespaces() {
     with_fixture(|fixture| {
         let (bind_mounts, before) = (bind_mounts(fixture), mount_count());
-        let same = Command::new("sleep").arg("600").spawn().unwrap();
-        let same = Sleeper(same);
         let private = Sleeper::new("private");
-        assert!(bind_mounts.visible_to(same.0.id()).unwrap());
-        assert!(!bind_mounts.visible_to(private.0.id()).unwrap());
         // As systemd does: the root is shared, and the namespace of a service is a slave of it.
         let none = None::<&str>;
         mount(none, &fixture.top, none, MsFlags::MS_SHARED, none).unwrap();
         let slave = Sleeper::new("slave");
-        assert!(bind_mounts.visible_to(slave.0.id()).unwrap());
         let found = resolve(&fixture.volume, "home", &user()).unwrap();
         let mounted: PathBuf = bind_mounts.mount(&found, "data", READ).unwrap();
         let mountinfo = |pid: u32| fs::read_to_string(format!("/proc/{pid}/mountinfo")).unwrap();
         let is_visible = |pid| mountinfo(pid).contains(mounted.to_str().unwrap());
         assert!(is_visible(slave.0.id()));
+        assert!(!is_visible(private.0.id()));
         bind_mounts.unmount("data").unwrap();
         assert!(
             !is_visible(slave.0.id()),
             "unmounting is not propagated to the other namespace"
         );
         assert_eq!(mount_count(), before);
-        assert!(bind_mounts.visible_to(u32::MAX).is_err());
-    });
-}
-
-#[test]
-fn mounts_of_a_private_namespace_are_not_visible() {
-    with_fixture(|fixture| {
-        let none = None::<&str>;
-        mount(none, &fixture.top, none, MsFlags::MS_SHARED, none).unwrap();
-        let engine = Sleeper::new("unchanged");
-        let slave = MsFlags::MS_SLAVE | MsFlags::MS_REC;
-        // As systemd does for a service with, for instance, ProtectKernelModules=yes.
-        nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).unwrap();
-        mount(none, "/", none, slave, none).unwrap();
-        mount(none, "/", none, MsFlags::MS_SHARED | MsFlags::MS_REC, none).unwrap();
-        assert!(!bind_mounts(fixture).visible_to(engine.0.id()).unwrap());
     });
 }
 

@@ -9,8 +9,8 @@ use rustix::io::Errno;
 
 use super::content::FixedLengthFile;
 use super::{ArchiveFormat, ArchiveSummary, EntryMetadata, SKIPPED_FILES_NAME};
-use crate::entry::Kind;
 use crate::error::PathError;
+use crate::kind::Kind;
 use crate::name::RelativePath;
 use crate::openat::{
     O_PATH_FLAGS, READ_DIR_FLAGS, map_errno, open_beneath, open_with_error, reopen,

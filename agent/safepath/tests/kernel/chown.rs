@@ -10,7 +10,7 @@ use rustix::fs::{CWD, FileType, Mode, XattrFlags, getxattr, makedev, mknodat, se
 use rustix::io::Errno;
 use safepath::PathError;
 
-use crate::ground::{Fixture, OTHER, TmpfsMount, USER, directory, file, mode, with_fixture};
+use crate::fixture::{Fixture, OTHER, TmpfsMount, USER, directory, file, mode, with_fixture};
 use crate::removal::create_deep_tree;
 
 const CAPABILITIES: &str = "security.capability";
@@ -72,7 +72,7 @@ fn set_id_bits_are_cleared_despite_hard_links() {
             let path = fixture.job.join(name);
             file(&path, "", owner);
             mode(&path, bits);
-            fs::hard_link(&path, fixture.job.join(format!("{name}.twin"))).unwrap();
+            fs::hard_link(&path, fixture.job.join(format!("{name}.hardlink"))).unwrap();
         }
         chown_tree(fixture);
         for (name, bits) in [
@@ -84,7 +84,7 @@ fn set_id_bits_are_cleared_despite_hard_links() {
             ("others", 0o755),
             ("sticky", 0o1755),
         ] {
-            for name in [name.to_owned(), format!("{name}.twin")] {
+            for name in [name.to_owned(), format!("{name}.hardlink")] {
                 assert_eq!(
                     owner(&fixture.job.join(&name)),
                     (USER, USER, bits),
