@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// Source files of the init.
-const SOURCES: [&str; 3] = ["init/main.rs", "init/refusal.rs", "src/shim/output.rs"];
+const SOURCES: [&str; 3] = ["init/main.rs", "init/exec_error.rs", "src/shim/output.rs"];
 
 fn main() {
     for source in SOURCES {

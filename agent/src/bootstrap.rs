@@ -120,7 +120,7 @@ async fn propose_initial(
         &identity,
     )?);
     let raft = raft::RaftNode::start(raft_config(config, dir, FIRST_HEAD_ID), endpoint).await?;
-    raft.initialise(file.head_addrs()[0].addr.clone()).await?;
+    raft.initialize(file.head_addrs()[0].addr.clone()).await?;
     let mut replies = Vec::new();
     for (at, command) in std::iter::once(first).chain(extra_commands).enumerate() {
         let reply = raft.propose(command).await?.reply;
@@ -177,7 +177,7 @@ pub async fn join(config: &Config, token: &str) -> Result<NodeRecord, AgentError
             Ok(JoinResponse::Accepted(accepted)) => {
                 return install_identity(&dir, &key, request.name, &accepted);
             }
-            Ok(JoinResponse::Refused(why)) => return Err(AgentError::JoinRejected { why }),
+            Ok(JoinResponse::Rejected(why)) => return Err(AgentError::JoinRejected { why }),
             Ok(JoinResponse::Retry(why)) => last_error = AgentError::JoinRejected { why },
             Err(error) => last_error = error,
         }

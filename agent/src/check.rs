@@ -49,12 +49,12 @@ pub fn print(results: &[CheckResult], out: &mut impl Write) -> std::io::Result<(
         .max()
         .unwrap_or(0);
     for result in results {
-        let sign = match result.status {
+        let label = match result.status {
             CheckStatus::Ok => '√',
             CheckStatus::Warn => '!',
             CheckStatus::Fail => '×',
         };
-        writeln!(out, "{sign} {:width$}  {}", result.name, result.detail)?;
+        writeln!(out, "{label} {:width$}  {}", result.name, result.detail)?;
         if !result.hint.is_empty() {
             writeln!(out, "  {:width$}  → {}", "", result.hint)?;
         }

@@ -55,6 +55,7 @@ pub struct NodeConfig {
 #[serde(default, deny_unknown_fields)]
 pub struct RuntimeConfig {
     /// `docker`, `process`, `mock`, `none` (no jobs) or `auto` (docker if available, else process).
+    /// `mock` simulates jobs and is not included in released packages.
     pub kind: RuntimeChoice,
     /// Socket of the Docker engine.
     pub docker_socket: String,
@@ -422,6 +423,9 @@ fn parse_value(value: &str) -> Option<toml::Value> {
     let line = format!("value = {value}");
     toml::from_str::<toml::Table>(&line).ok()?.remove("value")
 }
+
+#[cfg(test)]
+mod reference_tests;
 
 #[cfg(test)]
 mod tests {

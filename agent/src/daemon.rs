@@ -280,7 +280,7 @@ async fn accept(endpoint: Arc<Endpoint>, head: Arc<Head>) {
 }
 
 async fn serve(head: Arc<Head>, connection: Connection) {
-    match connection.channel() {
+    match connection.protocol() {
         Protocol::Raft => head.raft.serve(connection).await,
         Protocol::Agent => {
             head.sessions

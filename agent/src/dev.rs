@@ -4,8 +4,8 @@
 //! stop when the command ends for any reason. With `--dir` they can be started again.
 
 mod args;
+mod cleanup;
 mod cluster;
-mod leftovers;
 mod node;
 
 pub use args::{DevArgs, DevRuntime};
@@ -15,6 +15,8 @@ pub use args::{DevArgs, DevRuntime};
 /// # Errors
 /// If a node cannot start.
 pub async fn run(args: DevArgs) -> anyhow::Result<()> {
+    let is_available = cfg!(feature = "mock") || args.runtime != DevRuntime::Mock;
+    anyhow::ensure!(is_available, crate::error::MOCK_UNAVAILABLE);
     let mut cluster = cluster::Cluster::new(args).await?;
     let result = tokio::select! {
         served = cluster.serve() => served,

@@ -4,6 +4,10 @@ use std::path::PathBuf;
 
 use agent_core::join_token::InvalidJoinToken;
 
+/// The error message for selecting the mock runtime in a build without it.
+pub(crate) const MOCK_UNAVAILABLE: &str = "this goagent was built without the mock runtime: \
+    choose `docker` or `process`, or build it with `--features mock`";
+
 /// Error of a `goagent` command.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {

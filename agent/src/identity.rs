@@ -109,7 +109,7 @@ impl DataDir {
 
     /// State database.
     pub fn state_db(&self) -> PathBuf {
-        self.0.join("journal.redb")
+        self.0.join("state.redb")
     }
 
     /// Parent of the local job directories.
@@ -119,7 +119,7 @@ impl DataDir {
 
     /// Record of the images that were pulled with credentials.
     pub fn private_images(&self) -> PathBuf {
-        self.0.join("guarded-images")
+        self.0.join("private-images")
     }
 
     /// Record of the images that this node has pulled.
@@ -134,7 +134,7 @@ impl DataDir {
 
     /// Bind mounts of the attempts' volumes.
     pub fn mounts(&self) -> PathBuf {
-        self.0.join("pins")
+        self.0.join("mounts")
     }
 
     /// Reads `node.json`.

@@ -96,7 +96,7 @@ impl AttemptTable {
             fencing_token: assignment.fencing_token,
         };
         let (stop, stops) = watch::channel(persisted.stop);
-        let (exit_acked, forgets) = watch::channel(false);
+        let (exit_acked, exit_acked_receiver) = watch::channel(false);
         let task = attempt_ref.attempt.task;
         let siblings = self.entries.range(task.attempt(0)..=task.attempt(u32::MAX));
         let (mut previous_attempts, mut superseded) = (Vec::new(), false);
@@ -132,7 +132,7 @@ impl AttemptTable {
             assignment,
             state: persisted,
             stop_request: stops,
-            exit_acked: forgets,
+            exit_acked: exit_acked_receiver,
             previous_attempts,
         })
     }

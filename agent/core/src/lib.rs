@@ -6,8 +6,10 @@
 
 pub mod attempt_dir;
 pub mod attempt_table;
+pub mod backoff;
 pub mod clock;
 pub mod container;
+pub mod error_chain;
 pub mod join_token;
 pub mod lease_deadline;
 pub mod next_action;

@@ -85,14 +85,7 @@ pub struct StartRetries {
 pub fn or_wait(action: Action, previous_remain: bool) -> Action {
     match action {
         Action::Create | Action::Start if previous_remain => Action::WaitForPrevious,
-        Action::Create
-        | Action::Start
-        | Action::WaitForPrevious
-        | Action::RecordStarted(_)
-        | Action::Wait
-        | Action::Finalize(_)
-        | Action::RemoveUnstarted(_)
-        | Action::CleanUp => action,
+        other => other,
     }
 }
 
@@ -105,14 +98,7 @@ pub fn or_container_missing(
 ) -> Action {
     match action {
         Action::Create if start_requested => Action::Finalize(container_missing(None, stop)),
-        Action::Create
-        | Action::Start
-        | Action::WaitForPrevious
-        | Action::RecordStarted(_)
-        | Action::Wait
-        | Action::Finalize(_)
-        | Action::RemoveUnstarted(_)
-        | Action::CleanUp => action,
+        other => other,
     }
 }
 
@@ -127,14 +113,7 @@ pub fn or_start_failed(action: Action, tries: &StartRetries) -> Action {
     match action {
         Action::Create if exhausted => Action::Finalize(not_started(&tries.why)),
         Action::Start if exhausted => Action::RemoveUnstarted(not_started(&tries.why)),
-        Action::Create
-        | Action::Start
-        | Action::WaitForPrevious
-        | Action::RecordStarted(_)
-        | Action::Wait
-        | Action::Finalize(_)
-        | Action::RemoveUnstarted(_)
-        | Action::CleanUp => action,
+        other => other,
     }
 }
 

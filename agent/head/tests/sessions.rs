@@ -125,8 +125,8 @@ async fn heartbeats_do_not_wait_for_status_updates() {
         stream.sender.send(&ToHead::Heartbeat(1)).await.unwrap();
         stream.receiver.receive::<ToWorker>().await.unwrap()
     };
-    let answer = tokio::time::timeout(TEST_TIMEOUT, exchange).await.unwrap();
-    assert!(matches!(answer, Some(ToWorker::HeartbeatAck(alive)) if alive.number == 1));
+    let response = tokio::time::timeout(TEST_TIMEOUT, exchange).await.unwrap();
+    assert!(matches!(response, Some(ToWorker::HeartbeatAck(ack)) if ack.number == 1));
     let session = fixture.sessions.get(NodeId(2)).unwrap();
     assert_eq!(session.take_updates(10_000, usize::MAX).len(), 3_000);
 }

@@ -3,7 +3,7 @@
 //!
 //! `build.rs` compiles this file to a static executable, because the image may have no libraries.
 //! It uses the standard library only. It reports to the agent by appending lines to [`STATUS`]:
-//! `started` or `refused CODE REASON`, after `started` possibly `lost REASON` for lost output, and
+//! `started` or `failed CODE REASON`, after `started` possibly `lost REASON` for lost output, and
 //! `complete` at the end. Without `complete` this process was killed while it copied output. The
 //! signal [`signals::END`] kills the job but leaves time to copy its remaining output.
 #![allow(
@@ -11,9 +11,9 @@
     reason = "signals and processes, which the standard library does not offer"
 )]
 
+mod exec_error;
 #[path = "../src/shim/output.rs"]
 mod output;
-mod refusal;
 
 use std::ffi::{OsStr, OsString, c_int};
 use std::fs::File;
@@ -54,8 +54,8 @@ fn run() -> io::Result<u8> {
     let mut child = match start(&program, args) {
         Ok(child) => child,
         Err(error) => {
-            let (code, why) = refusal::of(&program, &error, &path());
-            report(&format!("refused {code} {why}"))?;
+            let (code, why) = exec_error::of(&program, &error, &path());
+            report(&format!("failed {code} {why}"))?;
             return Ok(code);
         }
     };

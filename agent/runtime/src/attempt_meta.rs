@@ -4,9 +4,8 @@
 //! weeks. So the metadata is written before the job starts, on the node's own disk, where no user
 //! can write.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use model::account::{UnixIds, UserName};
@@ -15,8 +14,10 @@ use nix::unistd::{getegid, geteuid};
 use safepath::{Credentials, PathError};
 use serde::{Deserialize, Serialize};
 
+use crate::atomic_file::replace_file;
+
 /// Extension of the metadata file.
-const EXTENSION: &str = "owner";
+const EXTENSION: &str = "meta";
 
 /// Metadata of a job directory.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -29,21 +30,18 @@ pub struct AttemptMeta {
     pub gid: u32,
     /// Supplementary groups of the job.
     pub groups: Vec<u32>,
-    /// Project of the job; empty in files of older releases.
-    #[serde(default)]
+    /// Project of the job.
     pub project: String,
     /// Disk usage, once measured after the end of the attempt.
-    #[serde(default)]
     pub bytes: Option<u64>,
     /// Disk limit of the attempt, if any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_max: Option<u64>,
     /// A container's root writes or has written here, possibly files with set-user-ID: only root
     /// may enter the directory, and its files must not be changed through the API.
-    #[serde(default)]
     pub closed: bool,
     /// Root of the shared storage that contains the directory; `None`: it is on the local disk.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub shared: Option<PathBuf>,
 }
 
@@ -90,17 +88,7 @@ impl AttemptMeta {
     /// # Errors
     /// If it cannot be written.
     pub fn write(&self, path: &Path) -> io::Result<()> {
-        let temporary = path.with_extension("new");
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&temporary)?;
-        file.write_all(&serde_json::to_vec(self)?)?;
-        // Without a sync, the renamed file may be empty after a power failure.
-        file.sync_all()?;
-        fs::rename(temporary, path)
+        replace_file(path, &serde_json::to_vec(self)?, 0o600)
     }
 
     /// Reads the file; `None` if it does not exist.

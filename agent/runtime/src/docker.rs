@@ -92,7 +92,7 @@ impl DockerRuntime {
     /// [`RuntimeError::Unavailable`] or [`RuntimeError::TimedOut`] if it does not answer.
     pub async fn connect(config: DockerConfig) -> Result<DockerRuntime, RuntimeError> {
         let engine = Engine::connect(&config.socket, config.timeouts).await?;
-        let facts = engine.info().await?;
+        let info = engine.info().await?;
         Ok(DockerRuntime {
             pulls: pull::PullGroup::new(config.pulls_max),
             private: private_images::PrivateImages::new(config.private_images.clone()),
@@ -103,11 +103,11 @@ impl DockerRuntime {
             checked_mount_points: checked_mount_points::CheckedMountPoints::default(),
             bridge: Mutex::default(),
             credentials: None,
-            stats: stats::StatsReader::new(groups::Groups::new(&config, &facts)),
+            stats: stats::StatsReader::new(groups::Groups::new(&config, &info)),
             local: Mutex::default(),
             config,
             engine,
-            info: facts,
+            info,
         })
     }
 
@@ -249,7 +249,7 @@ impl Runtime for DockerRuntime {
         &'a self,
         attempt_dir: &'a AttemptDir,
     ) -> BoxFuture<'a, Result<bool, RuntimeError>> {
-        Box::pin(self.discard_container(attempt_dir))
+        Box::pin(self.remove_unstarted_container(attempt_dir))
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), RuntimeError>> {

@@ -1,5 +1,5 @@
 //! Runtimes: what runs attempts on this node. [`docker`] uses a container engine, [`process`] the
-//! kernel itself, and [`mock`] runs nothing.
+//! kernel itself, and `mock` (a cargo feature) simulates jobs.
 //!
 //! A runtime has no state of its own: it reports what the engine or kernel reports. Every call is
 //! idempotent, has a timeout, and may be repeated after a crash of the agent. An engine that does
@@ -7,11 +7,14 @@
 
 mod atomic_file;
 pub mod attempt_meta;
+mod blocking;
 mod credentials;
+pub mod disabled;
 pub mod docker;
 mod environment;
 pub mod force;
 pub mod kernel;
+#[cfg(any(test, feature = "mock"))]
 pub mod mock;
 mod nesting;
 pub mod process;
@@ -35,6 +38,7 @@ use model::store::BoxFuture;
 use usage::CgroupPaths;
 
 pub use atomic_file::write_atomically;
+pub use blocking::blocking;
 pub use credentials::CredentialProvider;
 
 /// Path of the secrets in the container.

@@ -12,12 +12,14 @@
 //! | `echo WORDS` | write them to standard output; without any `echo` there are no output files |
 //! | `trap '' TERM` | ignore SIGTERM |
 //!
-//! With a trace file, every start and exit appends one line, `begin 12_0#1 FENCE MICROSECONDS` or
-//! `end 12_0#1 FENCE MICROSECONDS` (since boot). Several agents of one host may share the file; it
+//! With a trace file, every start and exit appends one line, `begin 12_0#1 TOKEN MICROSECONDS` or
+//! `end 12_0#1 TOKEN MICROSECONDS` (since boot). Several agents of one host may share the file; it
 //! shows whether any attempt ran twice.
 
 mod record;
 mod records;
+#[cfg(test)]
+mod tests;
 
 use std::fs::File;
 use std::io::Write;
@@ -86,12 +88,12 @@ impl MockRuntime {
     ) -> Result<(), RuntimeError> {
         let mut records = self.records();
         match records.get(attempt_dir.attempt) {
-            Some(existing) if existing.fence == attempt_dir.fencing_token => Ok(()),
-            Some(existing) if existing.fence > attempt_dir.fencing_token => {
+            Some(existing) if existing.fencing_token == attempt_dir.fencing_token => Ok(()),
+            Some(existing) if existing.fencing_token > attempt_dir.fencing_token => {
                 Err(RuntimeError::InvalidRequest {
                     why: format!(
                         "container name in use by newer fencing token {}",
-                        existing.fence
+                        existing.fencing_token
                     ),
                 })
             }
@@ -122,9 +124,9 @@ impl MockRuntime {
         let Some(exit) = record.exit(clock::boottime(), self.boot) else {
             return Ok(None);
         };
-        if !record.end_noted {
+        if !record.exit_traced {
             let mut record = record.clone();
-            record.end_noted = true;
+            record.exit_traced = true;
             records.write(record)?;
             self.write_event("end", attempt_dir)?;
         }
@@ -207,7 +209,7 @@ impl MockRuntime {
     fn remove_record(&self, attempt_dir: &AttemptDir) {
         let mut records = self.records();
         let existing = records.get(attempt_dir.attempt);
-        if existing.is_some_and(|record| record.fence <= attempt_dir.fencing_token) {
+        if existing.is_some_and(|record| record.fencing_token <= attempt_dir.fencing_token) {
             records.remove(attempt_dir.attempt);
         }
     }
@@ -233,7 +235,7 @@ fn find_record<'a>(
 ) -> Result<&'a MockRecord, RuntimeError> {
     let found = records.get(attempt_dir.attempt);
     found
-        .filter(|record| record.fence == attempt_dir.fencing_token)
+        .filter(|record| record.fencing_token == attempt_dir.fencing_token)
         .ok_or(RuntimeError::NotFound)
 }
 

@@ -26,12 +26,13 @@ use model::node::RuntimeKind;
 use model::store::BoxFuture;
 
 use crate::Runtime;
+use crate::blocking::blocking;
 use crate::usage::{CgroupPaths, UsageSamples};
 use cgroup::Group;
 use records::{ShimState, StateDir};
 use state::{
-    LOCAL_TIMEOUT_SECONDS, POLL_INTERVAL, blocking, disk_error, engine_error, load_spec,
-    open_liveness, read_spec, shim_state, wait_closed, wait_started, with_timeout,
+    LOCAL_TIMEOUT_SECONDS, POLL_INTERVAL, disk_error, engine_error, load_spec, open_liveness,
+    read_spec, shim_state, wait_closed, wait_started, with_timeout,
 };
 
 pub use config::ProcessConfig;
@@ -141,7 +142,7 @@ impl ProcessRuntime {
         };
         Ok(Some(ContainerStatus {
             attempt: process_spec.attempt,
-            fencing_token: process_spec.fence,
+            fencing_token: process_spec.fencing_token,
             state: container_state,
         }))
     }

@@ -12,6 +12,8 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
 use model::spec::Program;
 
+use crate::blocking::blocking;
+
 /// File name of the script in the job directory.
 const SCRIPT: &str = "cmd.sh";
 
@@ -26,7 +28,7 @@ pub(crate) async fn write_script(
         Program::Exec(_) => None,
     };
     let attempt_dir = attempt_dir.clone();
-    let result = tokio::task::spawn_blocking(move || {
+    blocking("create", move || {
         let disk_error = |path: &Path, source| RuntimeError::Disk {
             path: path.to_owned(),
             source,
@@ -47,14 +49,8 @@ pub(crate) async fn write_script(
             write_script_file(&path, &text, ids).map_err(|error| disk_error(&path, error))?;
         }
         Ok(())
-    });
-    result.await.unwrap_or_else(|panic| {
-        let source = io::Error::other(panic);
-        Err(RuntimeError::Disk {
-            path: SCRIPT.into(),
-            source,
-        })
     })
+    .await
 }
 
 fn remove_if_exists(path: &Path) -> io::Result<()> {

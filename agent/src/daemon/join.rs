@@ -68,7 +68,7 @@ impl Joins {
     async fn handle(&self, request: &JoinRequest) -> JoinResponse {
         let key_hash = match transport::tls::request_key_hash(&request.request_pem) {
             Ok(hash) => hash,
-            Err(error) => return JoinResponse::Refused(format!("certificate request: {error}")),
+            Err(error) => return JoinResponse::Rejected(format!("certificate request: {error}")),
         };
         let redeem = RedeemJoinToken {
             id: TokenId(request.token.clone()),
@@ -89,7 +89,7 @@ impl Joins {
             Err(error) => JoinResponse::Retry(error.to_string()),
             Ok(applied) => match applied.reply {
                 Reply::Joined(node) => self.accept(request, node).await,
-                Reply::Rejected(why) => JoinResponse::Refused(rejection_message(&why)),
+                Reply::Rejected(why) => JoinResponse::Rejected(rejection_message(&why)),
                 Reply::Done
                 | Reply::Submitted { .. }
                 | Reply::Cancelled(_)
@@ -116,7 +116,7 @@ impl Joins {
         if checked.is_err() {
             tokio::time::sleep(REJECT_DELAY).await;
         }
-        checked.map_err(|why| JoinResponse::Refused(rejection_message(&why)))
+        checked.map_err(|why| JoinResponse::Rejected(rejection_message(&why)))
     }
 
     /// Issues the node's certificate.
@@ -138,7 +138,7 @@ impl Joins {
             CERTIFICATE_DAYS,
         );
         match signed {
-            Err(error) => JoinResponse::Refused(format!("certificate request: {error}")),
+            Err(error) => JoinResponse::Rejected(format!("certificate request: {error}")),
             Ok(certificate_pem) => JoinResponse::Accepted(JoinAccepted {
                 cluster: state.meta().cluster,
                 node,
@@ -310,7 +310,10 @@ mod tests {
         ];
         for request in rejected {
             let response = joins.handle(&request).await;
-            assert!(matches!(response, JoinResponse::Refused(_)), "{response:?}");
+            assert!(
+                matches!(response, JoinResponse::Rejected(_)),
+                "{response:?}"
+            );
         }
         assert_eq!(log.proposed.load(Ordering::Relaxed), 0);
         let response = joins.handle(&request("t", "secret", "n1")).await;

@@ -1,6 +1,5 @@
 //! Selects the container runtime of a node: as configured, or detected.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +8,6 @@ use model::assignment::Assignment;
 use model::node::RuntimeKind;
 use model::{ClusterId, NodeId};
 use runtime::docker::{DockerConfig, DockerRuntime, ImageGc};
-use runtime::mock::MockRuntime;
 use runtime::process::{ProcessConfig, ProcessRuntime};
 use runtime::{CredentialProvider, Runtime};
 
@@ -205,10 +203,18 @@ fn process(
     }
 }
 
-pub(super) fn mock(config: &Config, dir: &DataDir) -> Result<Arc<dyn Runtime>, AgentError> {
+#[cfg(not(feature = "mock"))]
+fn mock(_: &Config, _: &DataDir) -> Result<Arc<dyn Runtime>, AgentError> {
+    Err(AgentError::Runtime {
+        why: crate::error::MOCK_UNAVAILABLE.into(),
+    })
+}
+
+#[cfg(feature = "mock")]
+fn mock(config: &Config, dir: &DataDir) -> Result<Arc<dyn Runtime>, AgentError> {
     let trace = &config.runtime.mock_trace;
-    let trace = (!trace.is_empty()).then(|| PathBuf::from(trace));
-    match MockRuntime::new(&dir.0.join("mock"), trace) {
+    let trace = (!trace.is_empty()).then(|| trace.into());
+    match runtime::mock::MockRuntime::new(&dir.0.join("mock"), trace) {
         Ok(mock) => Ok(Arc::new(mock)),
         Err(error) => Err(AgentError::Runtime {
             why: error.to_string(),

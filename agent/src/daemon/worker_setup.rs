@@ -9,6 +9,7 @@ use model::assignment::Assignment;
 use model::node::{NodeInfo, NodeRole};
 use model::{AttemptId, Bytes, ClusterId, MilliCpus, Resources};
 use runtime::CredentialProvider;
+use runtime::disabled::DisabledRuntime;
 use runtime::docker::find_cgroup;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
@@ -69,11 +70,7 @@ pub(super) async fn start(
         ..bootstrap::node_info(config, role)
     };
     let (term, lease) = (restored.term, restored.lease);
-    let runtime = match runtime {
-        Some(runtime) => runtime,
-        // Never used: the node reports no capacity.
-        None => runtime_detection::mock(config, dir)?,
-    };
+    let runtime = runtime.unwrap_or_else(|| Arc::new(DisabledRuntime));
     let storage = match runtime.needs_directory() {
         true => storage,
         false => storage.with_shared(None).with_min_free(0),

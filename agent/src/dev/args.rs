@@ -57,6 +57,6 @@ pub enum DevRuntime {
     Docker,
     /// Processes in namespaces and cgroups, without images
     Process,
-    /// Simulated jobs
+    /// Simulated jobs (only in builds with the cargo feature `mock`)
     Mock,
 }

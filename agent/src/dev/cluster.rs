@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::args::{DevArgs, DevRuntime};
-use super::leftovers;
+use super::cleanup::cleanup;
 use super::node::Node;
 use crate::config::RuntimeChoice;
 use crate::{bootstrap, identity};
@@ -178,7 +178,7 @@ impl Cluster {
             node.stop().await;
         }
         for node in &self.nodes {
-            if let Err(error) = leftovers::cleanup(&node.config).await {
+            if let Err(error) = cleanup(&node.config).await {
                 print(&format!("{}: {error}", node.name));
             }
         }

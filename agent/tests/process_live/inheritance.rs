@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use nix::sys::resource::{Resource, getrlimit};
 
-use crate::desk::{Fixture, script};
+use crate::fixture::{Fixture, script};
 
 /// The agent may have been started with open files, ignored signals (`nohup`) or other limits.
 #[tokio::test]

@@ -7,7 +7,7 @@ use model::job::ExitStatus;
 use runtime::Runtime;
 
 use crate::code;
-use crate::desk::{Fixture, script, wait_for_text};
+use crate::fixture::{Fixture, script, wait_for_text};
 
 #[tokio::test]
 async fn restarted_agent_recovers_all_attempts() {
@@ -15,7 +15,7 @@ async fn restarted_agent_recovers_all_attempts() {
     let text = "echo up; while [ ! -e go ]; do sleep 0.02; done; echo done; exit 42";
     let running = fixture.start(&script(80, text)).await;
     let ended = fixture.start(&script(81, "exit 6")).await;
-    fixture.end(&ended).await;
+    fixture.wait_exit(&ended).await;
     let created = fixture.prepare(&script(82, "exit 0")).await.unwrap();
     let before = fixture.runtime.list().await.unwrap();
 
@@ -53,7 +53,7 @@ async fn restarted_agent_recovers_all_attempts() {
         "up\ndone\n"
     );
     for attempt_dir in [&running, &ended, &created] {
-        fixture.leave_nothing(attempt_dir).await;
+        fixture.remove_and_verify(attempt_dir).await;
     }
     assert_eq!(restarted_runtime.list().await.unwrap(), Vec::new());
 }
@@ -67,26 +67,26 @@ async fn crashed_shim_is_an_engine_failure_and_kills_the_job() {
     wait_for_text(&attempt_dir.stdout(), "up").await;
     let shim = shim_pid(&fixture, &attempt_dir);
     nix::sys::signal::kill(shim, nix::sys::signal::Signal::SIGKILL).unwrap();
-    assert_eq!(fixture.end(&attempt_dir).await, ExitStatus::default());
-    let stage = fixture.stage(&attempt_dir).await;
+    assert_eq!(fixture.wait_exit(&attempt_dir).await, ExitStatus::default());
+    let state = fixture.state(&attempt_dir).await;
     assert!(
         matches!(
-            stage,
+            state,
             Some(ContainerState::Exited {
                 engine_failed: true,
                 ..
             })
         ),
-        "{stage:?}"
+        "{state:?}"
     );
     assert_eq!(
-        fixture.groups(&attempt_dir),
+        fixture.cgroups(&attempt_dir),
         Vec::<std::path::PathBuf>::new()
     );
     // The program was executed before, so it must never be executed again.
     fixture.runtime.start(&attempt_dir).await.unwrap();
-    assert_eq!(fixture.stage(&attempt_dir).await, stage);
-    fixture.leave_nothing(&attempt_dir).await;
+    assert_eq!(fixture.state(&attempt_dir).await, state);
+    fixture.remove_and_verify(&attempt_dir).await;
 }
 
 /// The process that holds the attempt's liveness pipe open.
@@ -96,7 +96,7 @@ fn shim_pid(fixture: &Fixture, attempt_dir: &AttemptDir) -> nix::unistd::Pid {
         .config
         .state
         .join(name)
-        .join("alive")
+        .join("liveness")
         .canonicalize()
         .unwrap();
     for entry in std::fs::read_dir("/proc").unwrap() {
@@ -129,11 +129,11 @@ async fn newer_fencing_token_replaces_older_attempt() {
     newer.fencing_token = model::FencingToken(older.fencing_token.0 + 1);
     let second = fixture.start(&newer).await;
     assert_eq!(
-        fixture.stage(&first).await,
+        fixture.state(&first).await,
         None,
         "the older attempt is removed"
     );
-    assert_eq!(fixture.end(&second).await, code(8));
+    assert_eq!(fixture.wait_exit(&second).await, code(8));
     let error = fixture.prepare(&older).await.unwrap_err();
     assert!(
         matches!(error, RuntimeError::InvalidRequest { .. }),
@@ -143,7 +143,7 @@ async fn newer_fencing_token_replaces_older_attempt() {
         fixture.runtime.wait(&first).await,
         Err(RuntimeError::NotFound)
     ));
-    fixture.leave_nothing(&second).await;
+    fixture.remove_and_verify(&second).await;
 }
 
 #[tokio::test]
@@ -155,7 +155,7 @@ async fn removal_kills_running_attempt() {
             "trap '' TERM; while :; do sleep 0.01 & wait; done",
         ))
         .await;
-    fixture.leave_nothing(&attempt_dir).await;
+    fixture.remove_and_verify(&attempt_dir).await;
 }
 
 #[tokio::test]
@@ -171,10 +171,10 @@ async fn concurrent_starts_run_the_program_once() {
     for started in futures_util::future::join_all(starts).await {
         started.unwrap();
     }
-    assert_eq!(fixture.end(&attempt_dir).await, code(0));
+    assert_eq!(fixture.wait_exit(&attempt_dir).await, code(0));
     assert_eq!(
         std::fs::read_to_string(attempt_dir.stdout()).unwrap(),
         "ran\n"
     );
-    fixture.leave_nothing(&attempt_dir).await;
+    fixture.remove_and_verify(&attempt_dir).await;
 }

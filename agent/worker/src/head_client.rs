@@ -12,16 +12,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_core::backoff::Backoff;
 use agent_core::session_state::NODE_REMOVED;
 use model::NodeId;
 use tokio::task::JoinSet;
 
 pub use client::{HeadClient, HeadClientConfig, PersistHeads};
 
-/// Initial backoff before reconnecting to a head.
-const RECONNECT_BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// Maximum backoff before reconnecting to a head.
-const RECONNECT_BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// Backoff before reconnecting to a head.
+const RECONNECT_BACKOFF: Backoff = Backoff {
+    min: Duration::from_millis(50),
+    max: Duration::from_secs(2),
+};
 
 impl HeadClient {
     /// Keeps a session with every known head, until dropped. [`HeadClient::enforce_lease`] must run
@@ -57,7 +59,7 @@ impl HeadClient {
 
     /// Keeps a session with one head, with exponential backoff between attempts to connect.
     async fn session_loop(self: Arc<Self>, node: NodeId, addr: String) {
-        let mut backoff = RECONNECT_BACKOFF_MIN;
+        let mut failures: u32 = 1;
         let mut last_error = String::new();
         loop {
             let started = tokio::time::Instant::now();
@@ -78,13 +80,13 @@ impl HeadClient {
                     last_error = why;
                 }
             }
-            let was_stable = started.elapsed() > RECONNECT_BACKOFF_MAX;
-            backoff = if was_stable {
-                RECONNECT_BACKOFF_MIN
+            let was_stable = started.elapsed() > RECONNECT_BACKOFF.max;
+            failures = if was_stable {
+                1
             } else {
-                (backoff * 2).min(RECONNECT_BACKOFF_MAX)
+                failures.saturating_add(1)
             };
-            tokio::time::sleep(backoff).await;
+            tokio::time::sleep(RECONNECT_BACKOFF.delay(failures)).await;
         }
     }
 

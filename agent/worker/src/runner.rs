@@ -27,12 +27,12 @@ use model::job::Usage;
 use model::unit::Millis;
 use runtime::Runtime;
 use runtime::attempt_meta::AttemptMeta;
+use runtime::blocking;
 use tokio::sync::{mpsc, watch};
 
 use crate::files::disk_usage::{DiskUsageTable, REPORT_INTERVAL};
 use crate::health::Health;
 use crate::state_db::{RestoredState, StateDb, StateDbError};
-use prestart::blocking;
 use shared::Shared;
 
 pub use shared::RunnerOptions;
@@ -229,7 +229,10 @@ impl Runner {
             return owner == user;
         }
         let shared = self.shared.clone();
-        let meta = blocking(move || Ok(shared.options.storage.read_meta(attempt))).await;
+        let meta = blocking("read metadata", move || {
+            Ok(shared.options.storage.read_meta(attempt))
+        })
+        .await;
         matches!(meta, Ok(Ok(Some(owner))) if owner.is_owned_by(user))
     }
 

@@ -142,7 +142,7 @@ async fn request_from(
 /// Turns a refusal or an unexpected response into an error.
 fn to_error(response: SecretResponse) -> RuntimeError {
     let why = match response {
-        SecretResponse::Refused(why) => why,
+        SecretResponse::Rejected(why) => why,
         SecretResponse::Files(_) | SecretResponse::Login(_) | SecretResponse::UnknownAttempt => {
             "unexpected response from a head".into()
         }

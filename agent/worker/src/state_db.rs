@@ -264,7 +264,7 @@ mod tests {
     #[tokio::test]
     async fn acknowledged_writes_survive_reopening() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("journal.redb");
+        let path = dir.path().join("state.redb");
         let (state_db, restored) = StateDb::open(&path).unwrap();
         assert!(restored.attempts.is_empty());
         state_db

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use agent_core::attempt_dir::AttemptDir;
+use agent_core::error_chain::error_chain;
 use agent_core::runtime_error::RuntimeError;
 use model::account::UnixIds;
 use model::assignment::{Assignment, Mount};
@@ -179,14 +180,13 @@ fn mount_one(
     let resolved = resolve(root, &mount.sub_path, ids).map_err(|error| invalid(&error))?;
     let options = MountOptions {
         writable: mount.writable,
-        submounts: false,
         root_mapped_to: as_root.then_some((ids.uid(), ids.gid())),
     };
     // A mount left by an earlier try may be of another directory.
     mounts.unmount(name).map_err(|error| unavailable(&error))?;
     let mounted = match mounts.mount(&resolved, name, options) {
         Err(error) if as_root => {
-            let (volume, error) = (&mount.mount_path, with_source(&error));
+            let (volume, error) = (&mount.mount_path, error_chain(&error));
             tracing::warn!(
                 volume,
                 error,
@@ -213,12 +213,6 @@ fn credentials(ids: &UnixIds) -> Result<Credentials, RuntimeError> {
 fn unavailable(error: &PathError) -> RuntimeError {
     RuntimeError::Unavailable {
         call: "mount volumes",
-        why: with_source(error),
+        why: error_chain(error),
     }
-}
-
-/// Formats an error with its source.
-fn with_source(error: &PathError) -> String {
-    let source = std::error::Error::source(error);
-    source.map_or_else(|| error.to_string(), |source| format!("{error}: {source}"))
 }

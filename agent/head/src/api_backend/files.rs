@@ -49,7 +49,7 @@ impl AgentFiles {
         let call =
             agent_client::call::<FilesResponse>(&self.0, file.node, StreamRequest::Files(request));
         match call.await? {
-            (FilesResponse::Refused { fault, words }, _) => Err(file_error(fault, words)),
+            (FilesResponse::Error { code, message }, _) => Err(file_error(code, message)),
             response => Ok(response),
         }
     }
@@ -274,7 +274,7 @@ async fn receive(stream: &mut Stream) -> Result<FilesResponse, BackendError> {
     let response = stream.receiver.receive::<FilesResponse>().await;
     let response = response.map_err(|error| BackendError::Unreachable(error.to_string()))?;
     match response {
-        Some(FilesResponse::Refused { fault, words }) => Err(file_error(fault, words)),
+        Some(FilesResponse::Error { code, message }) => Err(file_error(code, message)),
         Some(response) => Ok(response),
         None => Err(BackendError::Unreachable(
             "the node aborted the transfer".into(),
@@ -290,14 +290,14 @@ fn unexpected_response(response: &FilesResponse) -> BackendError {
 fn file_error(code: message::FileError, message: String) -> BackendError {
     let code = match code {
         message::FileError::NoDirectory => FileError::NoDirectory,
-        message::FileError::Missing => FileError::Missing,
-        message::FileError::Name => FileError::InvalidPath,
+        message::FileError::NotFound => FileError::Missing,
+        message::FileError::InvalidPath => FileError::InvalidPath,
         message::FileError::IsDirectory => FileError::IsDirectory,
         message::FileError::NotDirectory => FileError::NotDirectory,
         message::FileError::NotFile => FileError::NotFile,
-        message::FileError::Denied => FileError::Denied,
+        message::FileError::PermissionDenied => FileError::Denied,
         message::FileError::TooLarge => FileError::TooLarge,
-        message::FileError::Full => FileError::NoSpace,
+        message::FileError::NoSpace => FileError::NoSpace,
         message::FileError::Retry => FileError::Retry,
         message::FileError::Failed => FileError::Failed,
     };

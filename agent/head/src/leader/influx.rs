@@ -13,6 +13,7 @@ mod points;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_core::backoff::Backoff;
 use agent_core::clock;
 use model::Timestamp;
 use model::store::ReplicatedStore;
@@ -29,10 +30,11 @@ use config::InfluxConfig;
 const RECORDS_MAX: usize = 1_000;
 /// How far in the past a new leader starts, to cover what its predecessor has not written.
 const LOOK_BACK: Millis = Millis(3_600_000);
-/// Initial backoff after a failed write; doubled after each further failure.
-const BACKOFF_MIN: Duration = Duration::from_secs(1);
-/// Maximum backoff after a failed write.
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+/// Backoff after a failed write.
+const BACKOFF: Backoff = Backoff {
+    min: Duration::from_secs(1),
+    max: Duration::from_secs(60),
+};
 
 /// Writes once per interval, until dropped.
 pub(super) async fn run(ctx: LeaderContext, config: Arc<InfluxConfig>) {
@@ -45,7 +47,7 @@ pub(super) async fn run(ctx: LeaderContext, config: Arc<InfluxConfig>) {
         client: None,
         position: UsageCursor::from(Timestamp(clock::now().0.saturating_sub(LOOK_BACK.0))),
         last_metrics,
-        backoff: None,
+        failures: 0,
     };
     loop {
         ticker.tick().await;
@@ -61,8 +63,8 @@ struct Exporter {
     position: UsageCursor,
     /// Scheduler metrics at the last write.
     last_metrics: MetricsSnapshot,
-    /// The last backoff; `None` if the last write succeeded.
-    backoff: Option<Duration>,
+    /// Consecutive failed writes.
+    failures: u32,
 }
 
 impl Exporter {
@@ -114,7 +116,7 @@ impl Exporter {
         };
         match result {
             Ok(()) => {
-                if self.backoff.take().is_some() {
+                if std::mem::take(&mut self.failures) > 0 {
                     tracing::info!("InfluxDB available again");
                 }
                 true
@@ -124,15 +126,11 @@ impl Exporter {
                 true
             }
             Err(PushError::Retryable(why)) => {
-                let backoff = match self.backoff {
-                    None => {
-                        tracing::warn!(why, "cannot write to InfluxDB, retrying");
-                        BACKOFF_MIN
-                    }
-                    Some(backoff) => (backoff * 2).min(BACKOFF_MAX),
-                };
-                self.backoff = Some(backoff);
-                sleep(backoff).await;
+                if self.failures == 0 {
+                    tracing::warn!(why, "cannot write to InfluxDB, retrying");
+                }
+                self.failures = self.failures.saturating_add(1);
+                sleep(BACKOFF.delay(self.failures)).await;
                 false
             }
         }

@@ -101,7 +101,7 @@ async fn sync_nodes(ctx: &LeaderContext, state: &State, updates: &mut Updates) {
     updates.retain(|node, _| state.node(*node).is_some());
     let suspect_after = state.policy().timeouts.suspect_after;
     for session in ctx.sessions.all() {
-        let silence = Millis(
+        let heartbeat_age = Millis(
             clock::monotonic()
                 .0
                 .saturating_sub(session.last_heartbeat().0),
@@ -113,7 +113,7 @@ async fn sync_nodes(ctx: &LeaderContext, state: &State, updates: &mut Updates) {
             }
             continue;
         };
-        let ready = silence < suspect_after && session.is_synced(ctx.term);
+        let ready = heartbeat_age < suspect_after && session.is_synced(ctx.term);
         let condition = session.unhealthy_reason();
         let commands = node_changes(state, node, &session.info, condition.as_deref());
         let commands = commands.chain(disk_usage_change(state, node.id, session.disk_usage()));

@@ -20,13 +20,13 @@ pub(super) fn handle(
         return SecretResponse::UnknownAttempt;
     };
     if !is_enabled(state, &job.owner) {
-        return SecretResponse::Refused(format!("user {} is disabled", job.owner));
+        return SecretResponse::Rejected(format!("user {} is disabled", job.owner));
     }
     let response = match request.kind {
         SecretRequestKind::Files => files(state, cipher, job).map(SecretResponse::Files),
         SecretRequestKind::Login => credentials(state, cipher, job).map(SecretResponse::Login),
     };
-    response.unwrap_or_else(SecretResponse::Refused)
+    response.unwrap_or_else(SecretResponse::Rejected)
 }
 
 fn is_enabled(state: &State, owner: &UserName) -> bool {

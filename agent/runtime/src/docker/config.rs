@@ -90,8 +90,8 @@ impl DockerConfig {
             default_ids: (65534, 65534),
             network: DEFAULT_NETWORK.into(),
             ports: String::new(),
-            mounts: PathBuf::from("/var/lib/godocker/pins"),
-            private_images: PathBuf::from("/var/lib/godocker/guarded-images"),
+            mounts: PathBuf::from("/var/lib/godocker/mounts"),
+            private_images: PathBuf::from("/var/lib/godocker/private-images"),
             pulled_images: PathBuf::from("/var/lib/godocker/pulled-images"),
             image_gc: ImageGc {
                 high_percent: 85,

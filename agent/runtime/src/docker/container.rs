@@ -30,7 +30,7 @@ pub(super) const LABEL_NODE: &str = "godocker.node";
 /// Label with the attempt, `12_0#1`.
 pub(super) const LABEL_ATTEMPT: &str = "godocker.attempt";
 /// Label with the fencing token of the assignment.
-pub(super) const LABEL_FENCE: &str = "godocker.fence";
+pub(super) const LABEL_FENCING_TOKEN: &str = "godocker.fencing-token";
 /// Label with a path in the data directory of the agent that created the container.
 const LABEL_DIRECTORY: &str = "godocker.directory";
 /// Label with the job's owner.
@@ -97,8 +97,8 @@ pub(super) fn parse_labels(
         return None;
     }
     let attempt = labels.get(LABEL_ATTEMPT)?.parse().ok()?;
-    let fence = labels.get(LABEL_FENCE)?.parse().ok()?;
-    (container == name(cluster, attempt)).then_some((attempt, FencingToken(fence)))
+    let fencing_token = labels.get(LABEL_FENCING_TOKEN)?.parse().ok()?;
+    (container == name(cluster, attempt)).then_some((attempt, FencingToken(fencing_token)))
 }
 
 /// Host properties that container settings depend on.
@@ -181,7 +181,10 @@ fn labels(config: &DockerConfig, assignment: &Assignment) -> HashMap<String, Str
     let mut labels = labels_without_attempt(config);
     labels.extend([
         (LABEL_ATTEMPT.into(), assignment.attempt.to_string()),
-        (LABEL_FENCE.into(), assignment.fencing_token.to_string()),
+        (
+            LABEL_FENCING_TOKEN.into(),
+            assignment.fencing_token.to_string(),
+        ),
         (LABEL_OWNER.into(), assignment.owner.to_string()),
     ]);
     labels
@@ -194,7 +197,7 @@ pub(super) fn labels_without_attempt(config: &DockerConfig) -> HashMap<String, S
         (LABEL_CLUSTER.into(), config.cluster.to_string()),
         (LABEL_NODE.into(), config.node.to_string()),
         (LABEL_ATTEMPT.into(), String::new()),
-        (LABEL_FENCE.into(), String::new()),
+        (LABEL_FENCING_TOKEN.into(), String::new()),
         (LABEL_OWNER.into(), String::new()),
         (LABEL_DIRECTORY.into(), config.init.display().to_string()),
     ])

@@ -3,10 +3,10 @@
 //! Makes no decisions: returns what the engine answered, or that it did not answer.
 
 use std::collections::HashMap;
-use std::fmt::Write;
 use std::future::Future;
 use std::time::Duration;
 
+use agent_core::error_chain::error_chain;
 use agent_core::runtime_error::{RuntimeError, first_line};
 use bollard::Docker;
 use bollard::auth::DockerCredentials;
@@ -186,8 +186,8 @@ impl Engine {
         let options = query::WaitContainerOptionsBuilder::new()
             .condition("not-running")
             .build();
-        let mut answers = Box::pin(self.docker.wait_container(name, Some(options)));
-        match timeout(at_most, answers.next()).await {
+        let mut responses = Box::pin(self.docker.wait_container(name, Some(options)));
+        match timeout(at_most, responses.next()).await {
             // Exit codes other than 0 are reported as an error; callers inspect the container.
             Err(_) | Ok(None | Some(Ok(_) | Err(Error::DockerContainerWaitError { .. }))) => Ok(()),
             Ok(Some(Err(error))) => Err(api_error("wait", &error).into_runtime_error("wait")),
@@ -253,9 +253,9 @@ impl Engine {
             let mut start = Vec::new();
             // Ends early: the path may be a large directory.
             while start.len() < TAR_BLOCK_BYTES + FILE_BYTES_MAX
-                && let Some(piece) = archive.try_next().await?
+                && let Some(chunk) = archive.try_next().await?
             {
-                start.extend_from_slice(&piece);
+                start.extend_from_slice(&chunk);
             }
             Ok::<_, Error>(start)
         };
@@ -352,7 +352,7 @@ async fn with_timeout<T>(
     request: impl Future<Output = Result<T, Error>>,
 ) -> ApiResult<T> {
     match timeout(limit, request).await {
-        Ok(Ok(answer)) => Ok(answer),
+        Ok(Ok(response)) => Ok(response),
         Ok(Err(error)) => Err(api_error(call, &error)),
         Err(_) => {
             let seconds = limit.as_secs();
@@ -382,7 +382,7 @@ fn api_error(call: &'static str, error: &Error) -> ApiError {
         },
         other => ApiError::Transport(RuntimeError::Unavailable {
             call,
-            why: first_line(&with_causes(other)),
+            why: first_line(&error_chain(other)),
         }),
     }
 }
@@ -403,18 +403,4 @@ fn docker_credentials(credentials: &RegistryCredentials) -> DockerCredentials {
         serveraddress: Some(server),
         ..DockerCredentials::default()
     }
-}
-
-/// The error and all its causes in one line.
-fn with_causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        let inner_text = inner.to_string();
-        if !text.contains(&inner_text) {
-            let _ = write!(text, ": {inner_text}");
-        }
-        cause = inner.source();
-    }
-    text
 }

@@ -170,42 +170,10 @@ pub(super) fn classify_start_error(status: u16, why: String) -> RuntimeError {
     RuntimeError::InvalidRequest { why }
 }
 
-/// Parses an engine's timestamp, `2026-11-24T14:43:57.449676448Z`. Year 1, which means never, gives
-/// 0; any other format `None`.
+/// Parses an RFC 3339 timestamp. Year 1, which engines report for never, gives 0.
 pub(super) fn parse_time(text: &str) -> Option<Timestamp> {
-    let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
-    let mut date = date.splitn(3, '-').map(str::parse::<u64>);
-    let (year, month, day) = (date.next()?.ok()?, date.next()?.ok()?, date.next()?.ok()?);
-    let (clock, fraction) = time.split_once('.').unwrap_or((time, ""));
-    let mut clock = clock.splitn(3, ':').map(str::parse::<u64>);
-    let (hour, minute, second) = (
-        clock.next()?.ok()?,
-        clock.next()?.ok()?,
-        clock.next()?.ok()?,
-    );
-    if year < 1970 {
-        return Some(Timestamp(0));
-    }
-    let in_range = (1..=12).contains(&month) && (1..=31).contains(&day) && year < 10_000;
-    if !in_range || hour > 23 || minute > 59 || second > 60 {
-        return None;
-    }
-    let millis: String = fraction.chars().chain("000".chars()).take(3).collect();
-    let seconds = ((days_since_1970(year, month, day) * 24 + hour) * 60 + minute) * 60 + second;
-    Some(Timestamp(seconds * 1000 + millis.parse::<u64>().ok()?))
-}
-
-/// Days from 1970-01-01 in the Gregorian calendar. Counts years from March, so that the leap day is
-/// the last of the year.
-fn days_since_1970(year: u64, month: u64, day: u64) -> u64 {
-    let (year, month) = if month > 2 {
-        (year, month - 3)
-    } else {
-        (year - 1, month + 9)
-    };
-    let year_days = year * 365 + year / 4 - year / 100 + year / 400;
-    let month_days = (month * 153 + 2) / 5;
-    year_days + month_days + day - 1 - 719_468
+    let time: jiff::Timestamp = text.parse().ok()?;
+    Some(Timestamp(u64::try_from(time.as_millisecond()).unwrap_or(0)))
 }
 
 #[cfg(test)]
@@ -222,7 +190,7 @@ mod tests {
             ("2026-11-24T14:43:57.449676448Z", Some(1_795_531_437_449)),
             ("2024-03-01T00:00:00Z", Some(1_709_251_200_000)),
             ("0001-01-01T00:00:00Z", Some(0)),
-            ("2026-11-24T14:43:57+01:00", None),
+            ("2026-11-24T14:43:57+01:00", Some(1_795_527_837_000)),
             ("2026-13-24T14:43:57Z", None),
             ("", None),
         ] {

@@ -8,12 +8,14 @@ use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::{RuntimeError, first_line};
 use model::spec::JobSpec;
 
 use super::accounts::ImageAccounts;
+use crate::atomic_file::replace_file;
 use crate::output_bytes;
 
 /// The executable, for this host's CPU architecture.
@@ -43,7 +45,7 @@ pub(super) struct InitReport {
     /// The program was started.
     pub(super) started: bool,
     /// Exit code and reason if the program could not be started. See [`InitReport::refusal`].
-    refused: Option<(i32, String)>,
+    start_error: Option<(i32, String)>,
     /// Why some output could not be copied.
     lost: Option<String>,
     /// All output was copied, except for what `lost` reports.
@@ -89,6 +91,9 @@ impl Init {
 
     /// Writes the executable unless it exists. Blocking.
     pub(super) fn install(&self) -> Result<(), RuntimeError> {
+        // Concurrent calls would write to the same temporary file.
+        static INSTALLING: Mutex<()> = Mutex::new(());
+        let _guard = INSTALLING.lock().unwrap_or_else(PoisonError::into_inner);
         let path = self.executable();
         let length = fs::metadata(&path).map_or(0, |file| file.len());
         if length == EXECUTABLE.len() as u64 {
@@ -100,10 +105,7 @@ impl Init {
                 .recursive(true)
                 .mode(0o700)
                 .create(&self.dir)?;
-            let new_path = path.with_extension("new");
-            fs::write(&new_path, EXECUTABLE)?;
-            fs::set_permissions(&new_path, Permissions::from_mode(0o755))?;
-            fs::rename(&new_path, &path)
+            replace_file(&path, EXECUTABLE, 0o755)
         };
         write().map_err(|error| disk(&path, error))
     }
@@ -182,13 +184,13 @@ impl InitReport {
     /// While the container is running the report proves nothing, because the job may have written
     /// it.
     pub(super) fn start_error(&self, exit_code: Option<i32>) -> Option<(i32, String)> {
-        let refused = self.refused.clone().filter(|_| !self.started);
-        refused.filter(|(code, _)| Some(*code) == exit_code)
+        let start_error = self.start_error.clone().filter(|_| !self.started);
+        start_error.filter(|(code, _)| Some(*code) == exit_code)
     }
 
     /// Why output of an exited container is missing, or may be.
     pub(super) fn missing_output(self) -> Option<String> {
-        let incomplete = !self.complete && self.refused.is_none();
+        let incomplete = !self.complete && self.start_error.is_none();
         let killed = || "container killed before all output was copied".to_owned();
         self.lost.or_else(|| incomplete.then(killed))
     }
@@ -205,9 +207,9 @@ impl InitReport {
                 "started" => report.started = true,
                 "complete" => report.complete = true,
                 "lost" => report.lost = Some(first_line(rest)),
-                "refused" => {
+                "failed" => {
                     let (code, why) = rest.split_once(' ').unwrap_or((rest, ""));
-                    report.refused = code.parse().ok().map(|code| (code, first_line(why)));
+                    report.start_error = code.parse().ok().map(|code| (code, first_line(why)));
                 }
                 _ => {}
             }
@@ -259,21 +261,21 @@ mod tests {
             ..InitReport::default()
         };
         assert_eq!(InitReport::parse("started\nlost No sp"), started);
-        let report = InitReport::parse("refused 127 there is no `x`\n");
-        assert_eq!(report.refused, Some((127, "there is no `x`".into())));
+        let report = InitReport::parse("failed 127 there is no `x`\n");
+        assert_eq!(report.start_error, Some((127, "there is no `x`".into())));
         assert_eq!(
-            InitReport::parse("refused much\n\nnonsense\n"),
+            InitReport::parse("failed much\n\nnonsense\n"),
             InitReport::default()
         );
     }
 
     #[test]
     fn start_error_needs_matching_exit_code() {
-        let refused = InitReport::parse("refused 127 there is no `x`\n");
-        assert!(refused.start_error(Some(127)).is_some());
-        assert_eq!(refused.start_error(None), None, "still running");
-        assert_eq!(refused.start_error(Some(0)), None);
-        let forged = InitReport::parse("started\nrefused 127 forged\n");
+        let failed = InitReport::parse("failed 127 there is no `x`\n");
+        assert!(failed.start_error(Some(127)).is_some());
+        assert_eq!(failed.start_error(None), None, "still running");
+        assert_eq!(failed.start_error(Some(0)), None);
+        let forged = InitReport::parse("started\nfailed 127 forged\n");
         assert_eq!(forged.start_error(Some(127)), None);
     }
 
@@ -281,7 +283,7 @@ mod tests {
     fn output_is_missing_without_complete_line() {
         let missing_output_of = |text: &str| InitReport::parse(text).missing_output();
         assert_eq!(missing_output_of("started\ncomplete\n"), None);
-        assert_eq!(missing_output_of("refused 127 there is no `x`\n"), None);
+        assert_eq!(missing_output_of("failed 127 there is no `x`\n"), None);
         assert!(missing_output_of("started\n").unwrap().contains("killed"));
         let disk_full = missing_output_of("started\nlost disk full\ncomplete\n");
         assert_eq!(disk_full.unwrap(), "disk full");

@@ -28,7 +28,7 @@ pub(super) struct ContainerInfo {
     /// The attempt in its labels; `None` if the container is not of this cluster.
     pub(super) attempt: Option<AttemptId>,
     /// The fencing token in its labels; `None` if the container is not of this cluster.
-    pub(super) fence: Option<FencingToken>,
+    pub(super) fencing_token: Option<FencingToken>,
     /// Start time and image; not valid before it has started.
     pub(super) started: StartInfo,
     /// Its published ports; empty before it is running.
@@ -81,7 +81,7 @@ impl DockerRuntime {
         attempt_dir: &AttemptDir,
     ) -> Result<ContainerInfo, RuntimeError> {
         let info = self.find(attempt_dir).await?;
-        info.filter(|info| info.fence == Some(attempt_dir.fencing_token))
+        info.filter(|info| info.fencing_token == Some(attempt_dir.fencing_token))
             .ok_or(RuntimeError::NotFound)
     }
 
@@ -117,7 +117,7 @@ impl DockerRuntime {
         attempt_dir: &AttemptDir,
     ) -> Result<Option<ContainerStatus>, RuntimeError> {
         match self.find(attempt_dir).await? {
-            Some(info) if info.fence == Some(attempt_dir.fencing_token) => {
+            Some(info) if info.fencing_token == Some(attempt_dir.fencing_token) => {
                 let name = self.container_name(attempt_dir);
                 self.classify(&name, info).await
             }
@@ -176,7 +176,7 @@ impl DockerRuntime {
         name: &str,
         info: ContainerInfo,
     ) -> Result<Option<ContainerStatus>, RuntimeError> {
-        let Some((attempt, fence)) = info.attempt.zip(info.fence) else {
+        let Some((attempt, fencing_token)) = info.attempt.zip(info.fencing_token) else {
             return Ok(None);
         };
         let state = match info.phase {
@@ -193,7 +193,7 @@ impl DockerRuntime {
         };
         Ok(Some(ContainerStatus {
             attempt,
-            fencing_token: fence,
+            fencing_token,
             state,
         }))
     }
@@ -262,7 +262,7 @@ impl DockerRuntime {
         ContainerInfo {
             id,
             attempt,
-            fence: identity.map(|(_, fence)| fence),
+            fencing_token: identity.map(|(_, fencing_token)| fencing_token),
             started,
             ports,
             engine_files,

@@ -15,7 +15,6 @@ use agent_core::runtime_error::RuntimeError;
 use model::FencingToken;
 use model::assignment::{Assignment, AttemptRef};
 use model::job::{ExitStatus, StartInfo};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::engine::ApiError;
@@ -23,6 +22,7 @@ use super::init::{self, Init, InitMount};
 use super::inspect::{ContainerInfo, ContainerPhase};
 use super::responses::Image;
 use super::{DockerRuntime, container, exit_reason};
+use crate::blocking::blocking;
 use crate::script;
 
 /// Rounds of inspecting and creating before the name counts as taken.
@@ -89,9 +89,11 @@ impl DockerRuntime {
         let name = self.container_name(attempt_dir);
         for _ in 0..CREATE_TRIES {
             match self.find(attempt_dir).await? {
-                Some(info) if info.fence == Some(attempt_dir.fencing_token) => return Ok(()),
+                Some(info) if info.fencing_token == Some(attempt_dir.fencing_token) => {
+                    return Ok(());
+                }
                 Some(info) => {
-                    self.remove_older(&name, info.fence, attempt_dir.fencing_token)
+                    self.remove_older(&name, info.fencing_token, attempt_dir.fencing_token)
                         .await?;
                     // Its resource usage must not count for the new container.
                     self.stats.remove(attempt_dir).await;
@@ -202,15 +204,10 @@ impl DockerRuntime {
             self.container_name(attempt_dir),
             attempt_dir.clone(),
         );
-        let result =
-            spawn_blocking(move || init.prepare(&name, &attempt_dir, (ids.uid, ids.gid), accounts));
-        result.await.unwrap_or_else(|panic| {
-            let why = panic.to_string();
-            Err(RuntimeError::Unavailable {
-                call: "create",
-                why,
-            })
+        blocking("create", move || {
+            init.prepare(&name, &attempt_dir, (ids.uid, ids.gid), accounts)
         })
+        .await
     }
 
     /// Starts the container unless it is running or has run.
@@ -261,12 +258,12 @@ impl DockerRuntime {
 
     /// Removes a container that was never started, so that it cannot start any more. Returns false
     /// if it has started or does not exist.
-    pub(super) async fn discard_container(
+    pub(super) async fn remove_unstarted_container(
         &self,
         attempt_dir: &AttemptDir,
     ) -> Result<bool, RuntimeError> {
         let name = self.container_name(attempt_dir);
-        let is_own = |info: &ContainerInfo| info.fence == Some(attempt_dir.fencing_token);
+        let is_own = |info: &ContainerInfo| info.fencing_token == Some(attempt_dir.fencing_token);
         if !self
             .find(attempt_dir)
             .await?
@@ -395,8 +392,8 @@ impl DockerRuntime {
     ) -> Result<(), RuntimeError> {
         let name = self.container_name(attempt_dir);
         if let Some(info) = self.find(attempt_dir).await? {
-            match info.fence {
-                Some(fence) if fence <= attempt_dir.fencing_token => {
+            match info.fencing_token {
+                Some(fencing_token) if fencing_token <= attempt_dir.fencing_token => {
                     self.remove_by_name(&name).await?
                 }
                 // The name belongs to a newer assignment or another cluster.

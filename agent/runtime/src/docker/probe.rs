@@ -19,7 +19,7 @@ use super::init::{self, Init};
 use super::{DockerRuntime, container};
 
 /// The empty image.
-const IMAGE: &str = "godocker/nothing:1";
+const IMAGE: &str = "godocker/probe:1";
 /// Memory limit in bytes: more than the smallest that the engine allows.
 const MEMORY: i64 = 32 << 20;
 /// Poll interval while the container is running.
@@ -102,7 +102,7 @@ async fn with_call<T>(
 
 /// The name contains the node, because agents may share an engine.
 fn name(cluster: ClusterId, node: NodeId) -> String {
-    format!("gd-{}-trial-{node}", container::cluster_prefix(cluster))
+    format!("gd-{}-probe-{node}", container::cluster_prefix(cluster))
 }
 
 fn body(config: &DockerConfig, init: &Init) -> ContainerCreateBody {

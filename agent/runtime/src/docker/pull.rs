@@ -8,6 +8,7 @@ use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use agent_core::backoff::Backoff;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use transport::message::RegistryCredentials;
@@ -21,8 +22,11 @@ const PER_USER_MAX: usize = 2;
 const PER_REGISTRY_MAX: usize = 4;
 /// Attempts to pull an image before it counts as unavailable, if the error may be transient.
 const PULL_TRIES: u32 = 3;
-/// Delay before the second attempt; doubled before the third.
-const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+/// Backoff between those attempts.
+const RETRY_BACKOFF: Backoff = Backoff {
+    min: Duration::from_secs(1),
+    max: Duration::from_secs(2),
+};
 
 /// Engines quote a response body that they cannot parse after one of these markers.
 const QUOTED_BODY_MARKERS: [&str; 2] = [" response body: ", ": malformed "];
@@ -95,7 +99,7 @@ impl PullGroup {
         let lead = async {
             loop {
                 let permits = self.permits(request).await;
-                if let Ok(_carrier) = shared.leader.try_lock() {
+                if let Ok(_leader) = shared.leader.try_lock() {
                     let pulled = pull().await;
                     shared.outcome.send_replace(Some(pulled.clone()));
                     return pulled;
@@ -235,7 +239,7 @@ async fn try_to_pull(
             return PullResult::Unavailable(why);
         }
         tracing::info!(reference, why, attempt_no, "pull failed, retrying");
-        sleep(RETRY_BACKOFF * 2_u32.pow(attempt_no - 1)).await;
+        sleep(RETRY_BACKOFF.delay(attempt_no)).await;
         attempt_no += 1;
     }
 }

@@ -20,7 +20,7 @@ const TICK: Duration = Duration::from_millis(1);
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct MockRecord {
     pub(super) attempt: AttemptId,
-    pub(super) fence: FencingToken,
+    pub(super) fencing_token: FencingToken,
     run_ms: u64,
     exit_code: i32,
     ignores_term: bool,
@@ -30,7 +30,7 @@ pub(super) struct MockRecord {
     pub(super) start: Option<Start>,
     signal: Option<u8>,
     /// The exit is already in the trace.
-    pub(super) end_noted: bool,
+    pub(super) exit_traced: bool,
 }
 
 /// When the attempt started and when it exits.
@@ -45,7 +45,7 @@ impl MockRecord {
     pub(super) fn new(assignment: &Assignment) -> MockRecord {
         let mut record = MockRecord {
             attempt: assignment.attempt,
-            fence: assignment.fencing_token,
+            fencing_token: assignment.fencing_token,
             run_ms: 0,
             exit_code: 0,
             ignores_term: false,
@@ -53,7 +53,7 @@ impl MockRecord {
             owner: assignment.owner.0.clone(),
             start: None,
             signal: None,
-            end_noted: false,
+            exit_traced: false,
         };
         let lines: Vec<Vec<&str>> = match &assignment.spec.program {
             Program::Exec(words) => vec![words.iter().map(String::as_str).collect()],
@@ -151,7 +151,7 @@ impl MockRecord {
     }
 
     pub(super) fn status(&self, now: Millis, boot_id: u128) -> ContainerStatus {
-        let stage = match (self.start, self.exit(now, boot_id)) {
+        let state = match (self.start, self.exit(now, boot_id)) {
             (None, _) => ContainerState::Created,
             (Some(_), None) => ContainerState::Running(self.start_info()),
             (Some(start), Some(exit)) => ContainerState::Exited {
@@ -163,8 +163,8 @@ impl MockRecord {
         };
         ContainerStatus {
             attempt: self.attempt,
-            fencing_token: self.fence,
-            state: stage,
+            fencing_token: self.fencing_token,
+            state,
         }
     }
 }

@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+use agent_core::error_chain::error_chain;
 use cgroups_rs::CgroupPid;
 use cgroups_rs::fs::cpu::CpuController;
 use cgroups_rs::fs::memory::MemController;
@@ -25,8 +26,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Required, because without their limits an attempt could exhaust the host.
 const REQUIRED_CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
-const WANTED_SPLIT: [&str; 6] = ["cpu", "cpuacct", "memory", "pids", "blkio", "freezer"];
-const WANTED_UNIFIED: [&str; 4] = ["cpu", "memory", "pids", "io"];
+const CONTROLLERS_V1: [&str; 6] = ["cpu", "cpuacct", "memory", "pids", "blkio", "freezer"];
+const CONTROLLERS_V2: [&str; 4] = ["cpu", "memory", "pids", "io"];
 
 /// Why an operation on a cgroup failed.
 #[derive(Debug, thiserror::Error)]
@@ -75,10 +76,10 @@ impl Group {
         group
             .cgroup
             .create()
-            .map_err(|error| group.error(error_text(&error)))?;
+            .map_err(|error| group.error(error_chain(&error)))?;
         group
             .limit(limits, processes)
-            .map_err(|error| group.error(error_text(&error)))?;
+            .map_err(|error| group.error(error_chain(&error)))?;
         Ok(group)
     }
 
@@ -113,7 +114,7 @@ impl Group {
         let self_pid = CgroupPid::from(u64::from(std::process::id()));
         self.cgroup
             .add_task_by_tgid(self_pid)
-            .map_err(|error| self.error(error_text(&error)))
+            .map_err(|error| self.error(error_chain(&error)))
     }
 
     /// The paths of its statistics.
@@ -154,7 +155,7 @@ impl Group {
                 && self.exists()
                 && started.elapsed() > KILL_TIMEOUT
             {
-                return Err(self.error(error_text(&error)));
+                return Err(self.error(error_chain(&error)));
             }
             if self.exists() {
                 std::thread::sleep(POLL_INTERVAL);
@@ -201,9 +202,9 @@ pub(super) fn move_below(scope: &str, pid: u32) -> std::io::Result<()> {
 /// The useful controllers that this kernel has.
 fn controllers(unified: bool) -> Vec<String> {
     let names: &[&str] = if unified {
-        &WANTED_UNIFIED
+        &CONTROLLERS_V2
     } else {
-        &WANTED_SPLIT
+        &CONTROLLERS_V1
     };
     let present = available();
     names
@@ -226,11 +227,4 @@ pub(crate) fn available() -> Vec<String> {
         .iter()
         .map(|subsystem| subsystem.controller_name())
         .collect()
-}
-
-fn error_text(error: &cgroups_rs::fs::error::Error) -> String {
-    match std::error::Error::source(error) {
-        Some(cause) => format!("{error}: {cause}"),
-        None => error.to_string(),
-    }
 }

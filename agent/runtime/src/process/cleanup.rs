@@ -15,9 +15,8 @@ use nix::unistd::Pid;
 
 use super::cgroup::{Group, GroupError};
 use super::records::{ExitRecord, ShimState, StartRecord, StateDir, start_ticks};
-use super::state::{
-    LOCAL_TIMEOUT_SECONDS, POLL_INTERVAL, blocking, disk_error, engine_error, read_spec,
-};
+use super::state::{LOCAL_TIMEOUT_SECONDS, POLL_INTERVAL, disk_error, engine_error, read_spec};
+use crate::blocking::blocking;
 
 /// Signals a running attempt. Succeeds without effect if it is not running.
 pub(super) async fn signal(state: StateDir, signal: Signal) -> Result<(), RuntimeError> {

@@ -13,7 +13,8 @@ use tokio::process::{Child, Command};
 use super::cgroup;
 use super::config::ProcessConfig;
 use super::records::StateDir;
-use super::state::{blocking, engine_error};
+use super::state::engine_error;
+use crate::blocking::blocking;
 use crate::systemd;
 
 /// Longest error message of a shim to read, in bytes.

@@ -1,9 +1,9 @@
 //! The records that the shim and the agent exchange in an attempt's state directory.
 //!
 //! Each record is one file, written once: to a temporary file, fsynced, renamed, and the directory
-//! fsynced. `begun` is created with `O_EXCL` under its own name, so that no race can run an attempt
-//! twice. The shim holds the lock from before it starts the program until the exit is recorded; the
-//! kernel releases the lock if the shim dies.
+//! fsynced. `exec-started` is created with `O_EXCL` under its own name, so that no race can run an
+//! attempt twice. The shim holds the lock from before it starts the program until the exit is
+//! recorded; the kernel releases the lock if the shim dies.
 
 use std::fs::{File, OpenOptions, Permissions, TryLockError};
 use std::io::{self, ErrorKind};
@@ -22,15 +22,15 @@ use crate::write_atomically;
 
 /// Version of [`ProcessSpec`] that this release writes and accepts.
 pub(crate) const SPEC_VERSION: u32 = 1;
-const SPEC: &str = "shim.json";
-const EXEC_STARTED: &str = "begun";
+const SPEC: &str = "spec.json";
+const EXEC_STARTED: &str = "exec-started";
 const STARTED: &str = "started";
-const START_ERROR: &str = "refused";
+const START_ERROR: &str = "start-error";
 const EXIT: &str = "exit";
 const LOCK: &str = "lock";
 /// Mounted as the job's `/tmp`.
 const TMP: &str = "tmp";
-const LIVENESS: &str = "alive";
+const LIVENESS: &str = "liveness";
 /// Permissions of `/tmp`: writable for everybody, with the sticky bit.
 const TMP_MODE: u32 = 0o1777;
 /// The shim's own error log.
@@ -44,7 +44,7 @@ pub(crate) struct ProcessSpec {
     /// The attempt.
     pub(crate) attempt: AttemptId,
     /// The log index of its assignment.
-    pub(crate) fence: FencingToken,
+    pub(crate) fencing_token: FencingToken,
     /// The host name in the attempt's namespace.
     pub(crate) hostname: String,
     /// The cgroup, relative to the root of every hierarchy.
@@ -70,7 +70,6 @@ pub(crate) struct ProcessSpec {
     /// User and group id.
     pub(crate) ids: (u32, u32),
     /// Supplementary group ids.
-    #[serde(default)]
     pub(crate) groups: Vec<u32>,
     /// Bind mounts of volumes.
     pub(crate) mounts: Vec<Mount>,
@@ -78,8 +77,7 @@ pub(crate) struct ProcessSpec {
     /// Hidden from the job, except for the job directory.
     pub(crate) hidden: PathBuf,
     /// The other of the two, hidden completely.
-    #[serde(default)]
-    pub(crate) closed: Option<PathBuf>,
+    pub(crate) masked: Option<PathBuf>,
     /// Shares the host's network. Otherwise the job has only a loopback interface.
     pub(crate) host_network: bool,
 }
@@ -154,8 +152,8 @@ impl StateDir {
         if self.read_spec()?.is_none() {
             return Ok(None);
         }
-        if let Some(refused) = self.read::<StartErrorRecord>(START_ERROR)? {
-            return Ok(Some(ShimState::StartFailed(refused)));
+        if let Some(start_error) = self.read::<StartErrorRecord>(START_ERROR)? {
+            return Ok(Some(ShimState::StartFailed(start_error)));
         }
         let started = self.read::<StartRecord>(STARTED)?;
         if let Some(exit) = self.read::<ExitRecord>(EXIT)? {
@@ -323,7 +321,7 @@ mod tests {
         ProcessSpec {
             version: SPEC_VERSION,
             attempt: AttemptId::default(),
-            fence: FencingToken(7),
+            fencing_token: FencingToken(7),
             hostname: "h".into(),
             cgroup: "g".into(),
             limits: Resources::default(),
@@ -339,7 +337,7 @@ mod tests {
             ids: (1, 1),
             mounts: Vec::new(),
             hidden: PathBuf::new(),
-            closed: None,
+            masked: None,
             host_network: false,
         }
     }
@@ -413,13 +411,13 @@ mod tests {
     fn corrupt_record_is_an_error_with_its_path() {
         let dir = tempfile::tempdir().unwrap();
         let state = StateDir(dir.path().to_path_buf());
-        std::fs::write(dir.path().join("shim.json"), b"{").unwrap();
+        std::fs::write(dir.path().join("spec.json"), b"{").unwrap();
         assert!(
             state
                 .shim_state()
                 .unwrap_err()
                 .to_string()
-                .contains("shim.json")
+                .contains("spec.json")
         );
     }
 }

@@ -11,7 +11,8 @@ use model::spec::Program;
 
 use super::config::ProcessConfig;
 use super::records::{ProcessSpec, SPEC_VERSION, StateDir};
-use super::state::{blocking, disk_error, read_spec};
+use super::state::{disk_error, read_spec};
+use crate::blocking::blocking;
 use crate::nesting::check_nesting;
 use crate::{SECRETS_DIR, environment, output_bytes, script};
 
@@ -145,7 +146,7 @@ fn process_spec(
     let data_dir = config.masked_paths.canonicalize()?;
     let shared = config.shared.as_ref();
     let shared = shared.and_then(|root| root.canonicalize().ok());
-    let (hidden, closed) = match shared {
+    let (hidden, masked) = match shared {
         Some(root) if dir.starts_with(&root) => (root, Some(data_dir)),
         other => (data_dir, other),
     };
@@ -153,7 +154,7 @@ fn process_spec(
     Ok(ProcessSpec {
         version: SPEC_VERSION,
         attempt: attempt_dir.attempt,
-        fence: attempt_dir.fencing_token,
+        fencing_token: attempt_dir.fencing_token,
         hostname: attempt_dir.name(),
         cgroup: config.cgroup_path(attempt_dir),
         limits: assignment.spec.resources,
@@ -169,7 +170,7 @@ fn process_spec(
         groups: ids.groups.clone(),
         mounts: assignment.mounts.clone(),
         hidden,
-        closed,
+        masked,
         host_network: config.host_network && assignment.spec.network == Some(Network::Bridge),
     })
 }

@@ -10,6 +10,7 @@ use tokio::net::unix::pipe;
 use tokio::time::timeout;
 
 use super::records::{ProcessSpec, ShimState, StateDir};
+use crate::blocking::blocking;
 
 /// Timeout of calls that only use this host's kernel and disk.
 pub(super) const LOCAL_TIMEOUT_SECONDS: u64 = 30;
@@ -71,16 +72,6 @@ pub(super) async fn wait_closed(liveness: Option<pipe::Receiver>) -> Result<(), 
     match timeout(LIVENESS_TIMEOUT, liveness.read(&mut [0])).await {
         Ok(Err(error)) => Err(engine_error("wait", &error)),
         Ok(Ok(_)) | Err(_) => Ok(()),
-    }
-}
-
-pub(super) async fn blocking<T: Send + 'static>(
-    call: &'static str,
-    work: impl FnOnce() -> Result<T, RuntimeError> + Send + 'static,
-) -> Result<T, RuntimeError> {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) => Err(engine_error(call, &error)),
     }
 }
 

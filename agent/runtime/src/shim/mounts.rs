@@ -91,14 +91,14 @@ fn mount_point(target: &Path) -> io::Result<&Path> {
 /// Masks the data directory, the shared storage, and every parent of the job directory that is
 /// closed to other users, with an empty directory. The job directory is then mounted below it.
 fn mask(spec: &ProcessSpec) -> io::Result<()> {
-    let closed = spec.closed.as_deref();
+    let masked = spec.masked.as_deref();
     let tops = [
         first_inaccessible(&spec.work),
         if_parent(&spec.work, &spec.hidden),
-        closed.and_then(|closed| if_parent(&spec.work, closed)),
+        masked.and_then(|masked| if_parent(&spec.work, masked)),
     ];
-    if let Some(closed) = closed.filter(|closed| !spec.work.starts_with(closed)) {
-        mask_with_empty(closed)?;
+    if let Some(masked) = masked.filter(|masked| !spec.work.starts_with(masked)) {
+        mask_with_empty(masked)?;
     }
     let Some(top) = tops
         .into_iter()

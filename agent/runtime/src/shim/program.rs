@@ -3,8 +3,8 @@
 //!
 //! Everything that can fail without having run the job happens before that signal.
 
-#[path = "../../init/refusal.rs"]
-mod refusal;
+#[path = "../../init/exec_error.rs"]
+mod exec_error;
 
 use std::convert::Infallible;
 use std::io::{self, ErrorKind, Read};
@@ -54,7 +54,7 @@ pub(super) fn main(spec: &ProcessSpec, pipes: &ProgramPipes) -> u8 {
     let program = spec.argv.first().map_or("", String::as_str);
     let path = spec.env.iter().find(|(name, _)| name == "PATH");
     let path = path.map_or("", |(_, path)| path);
-    let (code, why) = refusal::of(program.as_ref(), &error, path.as_ref());
+    let (code, why) = exec_error::of(program.as_ref(), &error, path.as_ref());
     let _ = send(
         &pipes.program,
         &Message::Exec {

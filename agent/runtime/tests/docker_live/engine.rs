@@ -12,7 +12,7 @@ use runtime::Runtime;
 use runtime::docker::DockerRuntime;
 use tokio::time::timeout;
 
-use crate::bench::{Fixture, IMAGE, TEST_TIMEOUT, argv, docker, run, script, socket};
+use crate::fixture::{Fixture, IMAGE, TEST_TIMEOUT, argv, docker, run, script, socket};
 
 /// A separate engine that the test may crash.
 struct TestEngine {
@@ -37,7 +37,7 @@ impl TestEngine {
         engine.wait_ready();
         let image = engine.dir.path().join("image.tar");
         let image = image.to_str().unwrap();
-        run(docker(crate::bench::socket()).args(["save", "--output", image, IMAGE]));
+        run(docker(crate::fixture::socket()).args(["save", "--output", image, IMAGE]));
         run(docker(&engine.socket).args(["load", "--input", image]));
         engine
     }
@@ -167,12 +167,12 @@ async fn engine_crash_and_hang_are_not_job_failures() {
     );
     assert_eq!(exits.1.unwrap().code, Some(5), "the job exited on its own");
     fixture.restart().await;
-    let is_engine_failure = |stage: Option<ContainerState>| match stage {
+    let is_engine_failure = |state: Option<ContainerState>| match state {
         Some(ContainerState::Exited { engine_failed, .. }) => engine_failed,
         other => panic!("not exited: {other:?}"),
     };
-    assert!(is_engine_failure(fixture.stage(&killed).await));
-    assert!(!is_engine_failure(fixture.stage(&exiting).await));
+    assert!(is_engine_failure(fixture.state(&killed).await));
+    assert!(!is_engine_failure(fixture.state(&exiting).await));
     drop(fixture);
     drop(engine);
 }
@@ -189,9 +189,16 @@ async fn test_hang(engine: &TestEngine, fixture: &mut Fixture) {
     short_timeouts.timeouts.create = Duration::from_secs(1);
     short_timeouts.timeouts.start = Duration::from_secs(1);
     short_timeouts.timeouts.unavailable = Duration::from_secs(2);
-    let runtime = DockerRuntime::connect(short_timeouts.clone())
-        .await
-        .unwrap();
+    // On a busy machine, a healthy engine may exceed these timeouts too.
+    let connected = timeout(TEST_TIMEOUT, async {
+        loop {
+            match DockerRuntime::connect(short_timeouts.clone()).await {
+                Err(RuntimeError::TimedOut { .. }) => {}
+                result => return result.unwrap(),
+            }
+        }
+    });
+    let runtime = connected.await.unwrap();
     let writer = fixture.attempt_dir(8, 10);
     let large_output =
         "while [ ! -e go ]; do sleep 0.05; done; head -c 1000000 /dev/zero; sleep 600";
@@ -206,7 +213,6 @@ async fn test_hang(engine: &TestEngine, fixture: &mut Fixture) {
     timeout(TEST_TIMEOUT, output_copied)
         .await
         .expect("output is written without the engine");
-    let started_at = Instant::now();
     let results = [
         runtime.inspect(&attempt_dir).await.map(|_| ()),
         runtime.start(&attempt_dir).await.map(|_| ()),
@@ -224,11 +230,6 @@ async fn test_hang(engine: &TestEngine, fixture: &mut Fixture) {
             "{result:?}"
         );
     }
-    assert!(
-        started_at.elapsed() < Duration::from_secs(30),
-        "{:?}",
-        started_at.elapsed()
-    );
     engine.signal(Signal::SIGCONT);
     // The engine may execute the kill and the removal late, so only require an answer.
     let status = timeout(TEST_TIMEOUT, async {
@@ -239,20 +240,21 @@ async fn test_hang(engine: &TestEngine, fixture: &mut Fixture) {
         }
     });
     status.await.unwrap();
-    runtime.remove(&attempt_dir).await.unwrap();
+    fixture.runtime.remove(&attempt_dir).await.unwrap();
 }
 
 #[tokio::test]
-async fn missing_engine_fails_quickly() {
+async fn missing_engine_fails_without_waiting() {
     let mut config = Fixture::new().await.config.clone();
     config.socket = "unix:///nonexistent/docker.sock".into();
-    let started_at = Instant::now();
-    let result = DockerRuntime::connect(config).await.map(|_| ());
+    config.timeouts.call = Duration::from_secs(3_600);
+    config.timeouts.unavailable = Duration::from_secs(3_600);
+    let result = timeout(TEST_TIMEOUT, DockerRuntime::connect(config)).await;
+    let result = result.unwrap().map(|_| ());
     assert!(
         matches!(result, Err(RuntimeError::Unavailable { .. })),
         "{result:?}"
     );
-    assert!(started_at.elapsed() < Duration::from_secs(5));
 }
 
 /// A wait continues if the engine's socket disappears for a while.

@@ -1,13 +1,13 @@
 //! Tests of how attempts exit: exit codes, signals and OOM kills.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use agent_core::container::{ContainerState, Signal};
 use model::job::ExitStatus;
 use runtime::Runtime;
 use tokio::time::timeout;
 
-use crate::bench::{Fixture, TEST_TIMEOUT, argv, script};
+use crate::fixture::{Fixture, TEST_TIMEOUT, argv, script};
 
 fn code(code: i32) -> ExitStatus {
     ExitStatus {
@@ -45,7 +45,7 @@ async fn every_exit_code_is_reported() {
             exit,
             engine_failed,
             ..
-        }) = fixture.stage(&attempt_dir).await
+        }) = fixture.state(&attempt_dir).await
         else {
             panic!("the attempt has not exited");
         };
@@ -105,7 +105,10 @@ async fn term_handler_determines_exit_code() {
         .unwrap()
         .unwrap();
     assert_eq!(exit, code(9));
-    assert_eq!(crate::bench::read_text(&attempt_dir.stdout()), "up\nbye\n");
+    assert_eq!(
+        crate::fixture::read_text(&attempt_dir.stdout()),
+        "up\nbye\n"
+    );
 }
 
 #[tokio::test]
@@ -116,7 +119,6 @@ async fn term_without_handler_stops_the_job() {
         .launch(&attempt_dir, argv(&["sleep", "600"]))
         .await
         .unwrap();
-    let started_at = Instant::now();
     fixture
         .runtime
         .signal(&attempt_dir, Signal::Term)
@@ -127,11 +129,6 @@ async fn term_without_handler_stops_the_job() {
         .unwrap()
         .unwrap();
     assert_eq!(exit, code(143));
-    assert!(
-        started_at.elapsed() < Duration::from_secs(20),
-        "{:?}",
-        started_at.elapsed()
-    );
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use runtime::Runtime;
 use runtime::docker::ImageGc;
 use sha2::{Digest, Sha256};
 
-use crate::bench::{Fixture, IMAGE, assignment, docker, run, script, socket};
+use crate::fixture::{Fixture, IMAGE, assignment, docker, run, script, socket};
 
 /// An image for one test, removed afterwards.
 struct TestImage(String);
@@ -112,7 +112,8 @@ async fn labels_of_an_image_identify_no_attempt() {
     let fixture = Fixture::new().await;
     let config = &fixture.config;
     let labels = format!(
-        "LABEL godocker.cluster={} godocker.node={} godocker.attempt=1_0#1 godocker.fence=99 \
+        "LABEL godocker.cluster={} godocker.node={} godocker.attempt=1_0#1 \
+         godocker.fencing-token=99 \
          godocker.directory={}",
         config.cluster,
         config.node,

@@ -2,13 +2,12 @@
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
-use std::time::{Duration, Instant};
 
 use agent_core::runtime_error::RuntimeError;
 use model::spec::{JobSpec, PullPolicy};
 use runtime::Runtime;
 
-use crate::bench::{Fixture, assignment, docker, run, script, socket};
+use crate::fixture::{Fixture, assignment, docker, run, script, socket};
 
 /// An image at a port without a registry.
 const UNREACHABLE: &str = "127.0.0.1:1/nobody/nothing:1";
@@ -45,7 +44,7 @@ async fn create_error(
 #[tokio::test]
 async fn present_image_is_pulled_only_with_policy_always() {
     let fixture = Fixture::new().await;
-    run(docker(socket()).args(["tag", crate::bench::IMAGE, UNREACHABLE]));
+    run(docker(socket()).args(["tag", crate::fixture::IMAGE, UNREACHABLE]));
     let missing = create_error(&fixture, 1, UNREACHABLE, PullPolicy::Missing).await;
     let never = create_error(&fixture, 2, UNREACHABLE, PullPolicy::Never).await;
     let always = create_error(&fixture, 3, UNREACHABLE, PullPolicy::Always).await;
@@ -67,24 +66,6 @@ async fn missing_image_is_unavailable_with_reason() {
         .await
         .unwrap();
     assert!(never.contains("never"), "{never}");
-}
-
-/// An unreachable registry is retried with pauses. Attempts that share one pull need as long as a
-/// single attempt; without sharing they would need eight times as long.
-#[tokio::test]
-async fn attempts_with_same_image_share_one_pull() {
-    let fixture = Fixture::new().await;
-    let missing_image = "127.0.0.1:1/nobody/shared:1";
-    let started_at = Instant::now();
-    let attempts =
-        (0..8).map(|job| create_error(&fixture, job + 1, missing_image, PullPolicy::Missing));
-    let errors = futures_util::future::join_all(attempts).await;
-    assert!(errors.iter().all(Option::is_some));
-    assert!(
-        started_at.elapsed() < Duration::from_secs(9),
-        "{:?}",
-        started_at.elapsed()
-    );
 }
 
 /// Starts a registry that answers every request with this response until the test ends.

@@ -8,7 +8,7 @@ use model::account::UnixIds;
 use model::assignment::Mount;
 use runtime::Runtime;
 
-use crate::bench::{Fixture, TEST_TIMEOUT, assignment, docker, read_text, run, script, socket};
+use crate::fixture::{Fixture, TEST_TIMEOUT, assignment, docker, read_text, run, script, socket};
 
 /// Prints the job's properties, one `name=value` per line, with cgroup v1 or v2.
 const INSPECT_SCRIPT: &str = r#"
@@ -139,7 +139,7 @@ async fn missing_volume_is_rejected_and_not_created() {
         Err(RuntimeError::InvalidRequest { why }) => {
             assert!(why.contains("does not exist"), "{why}")
         }
-        other => panic!("expected a refusal, got {other:?}"),
+        other => panic!("expected a rejection, got {other:?}"),
     }
     assert!(!absent.exists());
 }
@@ -264,13 +264,13 @@ async fn jobs_cannot_reach_each_other_over_the_network() {
     assert!(!address.is_empty());
     let client = fixture.attempt_dir(2, 10);
     // The host can reach the port, so the server works.
-    let mut answer = String::new();
+    let mut response = String::new();
     let mut stream = std::net::TcpStream::connect((address, 8080)).unwrap();
-    std::io::Read::read_to_string(&mut stream, &mut answer).unwrap();
-    assert_eq!(answer, "secret\n");
+    std::io::Read::read_to_string(&mut stream, &mut response).unwrap();
+    assert_eq!(response, "secret\n");
     let text = format!("nc -w 3 {address} 8080 </dev/null; echo $?");
     fixture.run(&client, with_network(&text)).await;
-    let report = crate::bench::read_text(&client.stdout());
+    let report = crate::fixture::read_text(&client.stdout());
     assert!(!report.contains("secret") && report != "0\n", "{report}");
 }
 

@@ -5,13 +5,13 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-mod bench;
 mod engine;
 mod exits;
-mod fences;
+mod fencing;
+mod fixture;
 mod hostile_images;
 mod images;
 mod isolation;
 mod output;
+mod probe;
 mod program;
-mod trial;

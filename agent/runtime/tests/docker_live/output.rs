@@ -8,7 +8,7 @@ use agent_core::container::Signal;
 use runtime::Runtime;
 use tokio::time::timeout;
 
-use crate::bench::{Fixture, TEST_TIMEOUT, read_text, script};
+use crate::fixture::{Fixture, TEST_TIMEOUT, read_text, script};
 
 /// Deterministic pseudo-random bytes (xorshift).
 fn pseudo_random_bytes(length: usize) -> Vec<u8> {
@@ -77,10 +77,10 @@ async fn output_of_background_processes_is_appended() {
                 (trap '' TERM; while :; do sleep 0.1; done) & echo three";
     fixture.run(&attempt_dir, script(text)).await;
     assert_eq!(
-        crate::bench::read_text(&attempt_dir.stdout()),
+        crate::fixture::read_text(&attempt_dir.stdout()),
         "one\ntwo\nthree\n"
     );
-    assert_eq!(crate::bench::read_text(&attempt_dir.stderr()), "a\nb\n");
+    assert_eq!(crate::fixture::read_text(&attempt_dir.stderr()), "a\nb\n");
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use agent_core::runtime_error::RuntimeError;
 use model::spec::Program;
 use runtime::Runtime;
 
-use crate::bench::{Fixture, argv, assignment, docker, program, read_text, run, script, socket};
+use crate::fixture::{Fixture, argv, assignment, docker, program, read_text, run, script, socket};
 
 #[tokio::test]
 async fn arguments_are_passed_unchanged() {
@@ -61,7 +61,7 @@ async fn entrypoint_gets_arguments_but_not_scripts() {
     let fixture = Fixture::new().await;
     let image = format!("godocker/entry-{}:1", fixture.config.cluster);
     let container = format!("entry-{}", fixture.config.cluster);
-    run(docker(socket()).args(["create", "--name", &container, crate::bench::IMAGE]));
+    run(docker(socket()).args(["create", "--name", &container, crate::fixture::IMAGE]));
     let commit_args = [
         "commit",
         "--change",

@@ -84,23 +84,23 @@ impl AttemptDirs {
     }
 
     /// Returns the directory of an attempt, whether it exists or not.
-    pub fn attempt_dir(&self, attempt: AttemptId, fence: FencingToken) -> AttemptDir {
+    pub fn attempt_dir(&self, attempt: AttemptId, fencing_token: FencingToken) -> AttemptDir {
         let dir = match self.shared_of(attempt) {
             Some(shared) => shared.dir(attempt),
             None => self.local_dir(attempt),
         };
         AttemptDir {
             attempt,
-            fencing_token: fence,
+            fencing_token,
             dir,
         }
     }
 
     /// Returns the local path of an attempt for runtimes without job directories.
-    pub fn without_directory(&self, attempt: AttemptId, fence: FencingToken) -> AttemptDir {
+    pub fn without_directory(&self, attempt: AttemptId, fencing_token: FencingToken) -> AttemptDir {
         AttemptDir {
             attempt,
-            fencing_token: fence,
+            fencing_token,
             dir: self.local_dir(attempt),
         }
     }

@@ -286,7 +286,7 @@ mod tests {
         restarted.prune();
         assert!(restarted.table().attempts.contains_key(&first.attempt));
         fs::remove_dir_all(&first.dir).unwrap();
-        fs::remove_file(first.dir.with_extension("owner")).unwrap();
+        fs::remove_file(first.dir.with_extension("meta")).unwrap();
         restarted.prune();
         restarted.report();
         assert!(!published(&restarted).contains_key("user ada"));

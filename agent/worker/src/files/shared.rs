@@ -69,8 +69,8 @@ impl SharedStorage {
     fn gate(&self, attempt: AttemptId) -> PathBuf {
         let job = attempt.task.job.0.to_string();
         let mut dir = self.root.clone();
-        for piece in job.as_bytes().chunks(2) {
-            dir.push(String::from_utf8_lossy(piece).as_ref());
+        for component in job.as_bytes().chunks(2) {
+            dir.push(String::from_utf8_lossy(component).as_ref());
         }
         dir.push(SEPARATOR);
         dir.push(attempt.task.index.to_string());
@@ -139,8 +139,8 @@ impl SharedStorage {
         let gate = self.gate(attempt);
         let parents = gate.strip_prefix(&self.root).map_err(io::Error::other)?;
         let mut at = self.root.clone();
-        for piece in parents.components() {
-            at.push(piece);
+        for component in parents.components() {
+            at.push(component);
             match DirBuilder::new().mode(CLOSED_MODE).create(&at) {
                 Ok(()) if at != gate => set_mode(&at, TRAVERSE_MODE)?,
                 Ok(()) => {}
@@ -235,7 +235,7 @@ fn read(path: &Path) -> io::Result<String> {
 /// Creates a file in a directory, changes its owner, and removes it.
 pub(super) fn probe_write(dir: &Path) -> io::Result<()> {
     let number = getrandom::u32().unwrap_or_else(|_| std::process::id());
-    let path = dir.join(format!(".trial-{number:08x}"));
+    let path = dir.join(format!(".probe-{number:08x}"));
     let written = write_probe_file(&path);
     let removed = fs::remove_file(&path);
     written.and(removed)
@@ -247,7 +247,7 @@ fn write_probe_file(path: &Path) -> io::Result<()> {
         .create_new(true)
         .mode(0o600)
         .open(path)?;
-    file.write_all(b"trial\n")?;
+    file.write_all(b"probe\n")?;
     file.sync_all()?;
     // Only root can change the owner. Otherwise jobs run as the same user as `goagent`.
     if geteuid().is_root() {

@@ -39,11 +39,11 @@ pub(super) async fn serve(
 ) -> Result<(), NetError> {
     let _permit = match concurrency_limit(client, &request.operation).acquire(&request.owner) {
         Ok(permit) => permit,
-        Err(words) => {
-            let fault = FileError::Retry;
+        Err(message) => {
+            let code = FileError::Retry;
             return stream
                 .sender
-                .send(&FilesResponse::Refused { fault, words })
+                .send(&FilesResponse::Error { code, message })
                 .await;
         }
     };
@@ -144,7 +144,7 @@ fn list(
 fn to_file_entry(entry: &Entry) -> FileEntry {
     let since = entry.modified.duration_since(UNIX_EPOCH);
     FileEntry {
-        name: entry.shown(),
+        name: entry.escaped_name(),
         kind: match entry.kind {
             Kind::File => FileKind::File,
             Kind::Directory => FileKind::Directory,

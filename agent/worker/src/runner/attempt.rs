@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::attempt_table::{AttemptHandle, any_remaining};
+use agent_core::backoff::Backoff;
 use agent_core::clock;
 use agent_core::container::ContainerState;
 use agent_core::next_action::{
@@ -22,19 +23,21 @@ use agent_core::progress::{AttemptProgress, PersistedAttempt, Running, StopCondi
 use agent_core::runtime_error::RuntimeError;
 use model::assignment::{Assignment, AttemptEvent, AttemptRef};
 use model::job::{StartInfo, Usage};
+use runtime::blocking;
 use runtime::usage::merge;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::prestart::{blocking, create_dirs, mount_secrets, mount_volumes};
+use super::prestart::{create_dirs, mount_secrets, mount_volumes};
 use super::shared::Shared;
 use crate::files::disk_limit::DiskLimitExcess;
 use crate::state_db::StateDbError;
 
-/// Initial backoff after a failed call; doubled after each further failure.
-const BACKOFF_MIN: Duration = Duration::from_millis(200);
-/// Maximum backoff after a failed call.
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// Backoff after a failed call.
+const BACKOFF: Backoff = Backoff {
+    min: Duration::from_millis(200),
+    max: Duration::from_secs(5),
+};
 /// A start that takes longer triggers a health check of the node.
 const SLOW_START: Duration = Duration::from_secs(10);
 
@@ -44,7 +47,7 @@ pub(super) struct AttemptRunner {
     assignment: Arc<Assignment>,
     persisted: PersistedAttempt,
     stops: watch::Receiver<Option<StopCondition>>,
-    forgets: watch::Receiver<bool>,
+    exit_acked: watch::Receiver<bool>,
     /// See [`AttemptHandle::previous_attempts`].
     previous_attempts: Vec<watch::Receiver<bool>>,
     attempt_dir: AttemptDir,
@@ -72,7 +75,7 @@ impl AttemptRunner {
             assignment,
             state: persisted,
             stop_request: stops,
-            exit_acked: forgets,
+            exit_acked,
             previous_attempts,
         } = handle;
         let attempt_ref = AttemptRef {
@@ -91,7 +94,7 @@ impl AttemptRunner {
             assignment,
             persisted,
             stops,
-            forgets,
+            exit_acked,
             previous_attempts,
             attempt_dir,
             attempt_ref,
@@ -192,7 +195,7 @@ impl AttemptRunner {
         self.shared.health.report_failure();
         // A new stop request ends the backoff.
         tokio::select! {
-            () = sleep(backoff(self.failures)) => {}
+            () = sleep(BACKOFF.delay(self.failures)) => {}
             _ = self.stops.changed() => {}
         }
     }
@@ -313,7 +316,7 @@ impl AttemptRunner {
         if !self.assignment.spec.secrets.is_empty() {
             // The running container has a mount of its own, and is never started again.
             let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());
-            let unmounted = blocking(move || {
+            let unmounted = blocking("unmount", move || {
                 shared.options.volumes.unmount_secrets(&attempt_dir);
                 Ok(())
             });
@@ -334,9 +337,4 @@ impl AttemptRunner {
             .table()
             .set_usage(self.attempt_ref.attempt, self.usage);
     }
-}
-
-fn backoff(failures: u32) -> Duration {
-    let doubled = BACKOFF_MIN.saturating_mul(1 << failures.saturating_sub(1).min(10));
-    doubled.min(BACKOFF_MAX)
 }

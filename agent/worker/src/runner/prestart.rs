@@ -5,6 +5,7 @@ use std::sync::Arc;
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
 use model::assignment::{Assignment, AttemptRef};
+use runtime::blocking;
 
 use super::shared::{RunnerOptions, Shared};
 
@@ -14,7 +15,7 @@ pub(super) async fn create_dirs(
     attempt_dir: AttemptDir,
     assignment: Arc<Assignment>,
 ) -> Result<(), RuntimeError> {
-    blocking(move || {
+    blocking("create directory", move || {
         let RunnerOptions {
             storage,
             default_ids,
@@ -32,7 +33,7 @@ pub(super) async fn mount_volumes(
     attempt_dir: AttemptDir,
     assignment: Arc<Assignment>,
 ) -> Result<Assignment, RuntimeError> {
-    blocking(move || {
+    blocking("mount volumes", move || {
         let ids = assignment.runs_as(shared.options.default_ids);
         shared
             .options
@@ -64,7 +65,7 @@ pub(super) async fn mount_secrets(
             (ids.uid, ids.gid)
         }
     };
-    let mounted = blocking(move || {
+    let mounted = blocking("mount secrets", move || {
         shared
             .options
             .volumes
@@ -72,17 +73,4 @@ pub(super) async fn mount_secrets(
     });
     assignment.mounts.push(mounted.await?);
     Ok(assignment)
-}
-
-/// Runs blocking work on a thread of its own.
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, RuntimeError> + Send + 'static,
-) -> Result<T, RuntimeError> {
-    let result = tokio::task::spawn_blocking(work).await;
-    result.unwrap_or_else(|panic| {
-        Err(RuntimeError::Unavailable {
-            call: "prepare the job directory",
-            why: panic.to_string(),
-        })
-    })
 }

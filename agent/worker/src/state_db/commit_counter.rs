@@ -40,7 +40,7 @@ impl CommitCounter {
 }
 
 fn path(state_db: &Path) -> PathBuf {
-    state_db.with_extension("answered")
+    state_db.with_extension("commits")
 }
 
 fn parse(bytes: [u8; BYTES]) -> u64 {

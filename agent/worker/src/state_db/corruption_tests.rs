@@ -52,8 +52,8 @@ async fn populated(path: &Path) -> StateDb {
 
 /// Copies the files as a crash leaves them. Both are in the page cache, so both survive.
 fn copy_files(from: &Path, to: &Path) {
-    for ending in ["redb", "answered"] {
-        std::fs::copy(from.with_extension(ending), to.with_extension(ending)).unwrap();
+    for extension in ["redb", "commits"] {
+        std::fs::copy(from.with_extension(extension), to.with_extension(extension)).unwrap();
     }
 }
 
@@ -103,13 +103,13 @@ async fn rolled_back_state_db_is_rejected() {
     let state_db = populated(&path).await;
     copy_files(&path, &crashed);
     state_db.put_term(ATTEMPTS + 1).await.unwrap();
-    let newer_counter = path.with_extension("answered");
-    std::fs::copy(&newer_counter, crashed.with_extension("answered")).unwrap();
+    let newer_counter = path.with_extension("commits");
+    std::fs::copy(&newer_counter, crashed.with_extension("commits")).unwrap();
     match StateDb::open(&crashed).err() {
         Some(StateDbError::RolledBack { found, acked, .. }) => assert_eq!(found + 1, acked),
         other => panic!("{other:?}"),
     }
     // After a power failure the counter may be too low or empty.
-    std::fs::write(crashed.with_extension("answered"), [0; 5]).unwrap();
+    std::fs::write(crashed.with_extension("commits"), [0; 5]).unwrap();
     assert!(is_complete(&StateDb::open(&crashed).unwrap().1));
 }

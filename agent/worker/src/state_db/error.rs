@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 
 /// Remedy for a damaged state database.
-const REMEDY: &str = "do not run this node with it: remove the node \
+const HINT: &str = "do not run this node with it: remove the node \
     (`goctl admin node remove NAME`) and join it again with an empty data directory";
 
 /// Error of the state database. The process exits: it must not run attempts that it cannot persist.
 #[derive(Debug, thiserror::Error)]
 pub enum StateDbError {
     /// The file cannot be opened or written.
-    #[error("state database {path}: {why}; if it is damaged, {REMEDY}")]
+    #[error("state database {path}: {why}; if it is damaged, {HINT}")]
     Database {
         /// The file.
         path: PathBuf,
@@ -18,7 +18,7 @@ pub enum StateDbError {
         why: String,
     },
     /// A record is damaged, or was written by a later release.
-    #[error("state database {path}: record `{record}` is damaged; {REMEDY}")]
+    #[error("state database {path}: record `{record}` is damaged; {HINT}")]
     Corrupted {
         /// The file.
         path: PathBuf,
@@ -26,7 +26,7 @@ pub enum StateDbError {
         record: String,
     },
     /// Acknowledged commits are missing.
-    #[error("state database {path} has {found} commits, but {acked} were acknowledged; {REMEDY}")]
+    #[error("state database {path} has {found} commits, but {acked} were acknowledged; {HINT}")]
     RolledBack {
         /// The file.
         path: PathBuf,

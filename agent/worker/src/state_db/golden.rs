@@ -1,17 +1,17 @@
 //! Golden test of the state database's record format: see `raft/model/golden/README.md`.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-#[path = "../../../../raft/model/tests/golden/book.rs"]
-mod book;
-#[path = "../../../../raft/model/tests/golden/parts.rs"]
+#[path = "../../../../raft/model/tests/golden/fixtures.rs"]
 #[allow(dead_code, reason = "shared test values; this test needs some of them")]
-mod parts;
+mod fixtures;
+#[path = "../../../../raft/model/tests/golden/harness.rs"]
+mod harness;
 
 use std::path::PathBuf;
 
 use agent_core::lease_deadline::PersistedLease;
 use agent_core::progress::{AttemptProgress, PersistedAttempt, Running, StopCondition};
-use book::{Codec, Samples, variants};
+use harness::{Codec, Samples, variants};
 use model::assignment::StopCause;
 use model::unit::Millis;
 use redb::TableHandle;
@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 
 use super::record::{ASSIGNMENTS, META, PROGRESS, VERSION, decode_record, encode_record};
 
-fn form<T: Serialize + DeserializeOwned>() -> Codec<T> {
+fn record_codec<T: Serialize + DeserializeOwned>() -> Codec<T> {
     Codec {
         encode: |value| encode_record(value),
         decode: |bytes| decode_record(bytes).ok_or_else(|| "it is damaged".into()),
@@ -28,7 +28,7 @@ fn form<T: Serialize + DeserializeOwned>() -> Codec<T> {
 }
 
 /// Format of a value inside a record.
-fn part<T: Serialize + DeserializeOwned>() -> Codec<T> {
+fn value_codec<T: Serialize + DeserializeOwned>() -> Codec<T> {
     Codec {
         encode: |value| encode_record(value),
         decode: |bytes| postcard::from_bytes(&bytes[6..]).map_err(|error| error.to_string()),
@@ -38,18 +38,18 @@ fn part<T: Serialize + DeserializeOwned>() -> Codec<T> {
 #[test]
 fn records_match_the_golden_file() {
     let mut samples = Samples::default();
-    samples.put("assignment", &parts::assignment(), &form());
+    samples.put("assignment", &fixtures::assignment(), &record_codec());
     let running = Running {
-        started: parts::start_info(),
+        started: fixtures::start_info(),
         boot_ms: 70_000,
     };
     let progress = [
         AttemptProgress::Accepted,
         AttemptProgress::Running(running.clone()),
-        AttemptProgress::Ended(parts::exit_report()),
+        AttemptProgress::Ended(fixtures::exit_report()),
     ];
     let all = variants!(AttemptProgress: Accepted, Running, Ended);
-    samples.put_all(all, &progress, &part());
+    samples.put_all(all, &progress, &value_codec());
     let persisted = PersistedAttempt {
         progress: AttemptProgress::Running(running),
         stop: Some(StopCondition {
@@ -57,21 +57,21 @@ fn records_match_the_golden_file() {
             grace: Millis(500),
         }),
     };
-    samples.put("standing", &persisted, &form());
-    samples.put("term", &7_u64, &form());
-    samples.put("commits", &70_000_u64, &form());
+    samples.put("attempt", &persisted, &record_codec());
+    samples.put("term", &7_u64, &record_codec());
+    samples.put("commits", &70_000_u64, &record_codec());
     let lease = PersistedLease {
         until_boot_ms: 70_000,
         boot_id: 0x0123_4567_89ab_cdef_0123_4567_89ab_cdef,
     };
-    samples.put("lease", &lease, &form());
+    samples.put("lease", &lease, &record_codec());
     let raw: Codec<String> = Codec {
         encode: |text| text.clone().into_bytes(),
         decode: |bytes| String::from_utf8(bytes.to_vec()).map_err(|error| error.to_string()),
     };
     let names = [ASSIGNMENTS.name(), PROGRESS.name(), META.name()];
     samples.put("tables", &names.join(" "), &raw);
-    samples.put("key", &parts::attempt_id().to_string(), &raw);
+    samples.put("key", &fixtures::attempt_id().to_string(), &raw);
     let golden = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("golden");
-    samples.check(&golden, "journal", VERSION);
+    samples.check(&golden, "state_db", VERSION);
 }

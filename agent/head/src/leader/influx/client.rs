@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use agent_core::error_chain::error_chain;
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, RequestBuilder, StatusCode};
 
@@ -130,13 +131,6 @@ fn read(key: &str, path: &Path) -> Result<String, PushError> {
         .map_err(|error| PushError::Retryable(format!("{key}: {}: {error}", path.display())))
 }
 
-/// Formats an error with its sources.
 fn retryable(error: &dyn std::error::Error) -> PushError {
-    let mut why = error.to_string();
-    let mut source = error.source();
-    while let Some(error) = source {
-        why.push_str(&format!(": {error}"));
-        source = error.source();
-    }
-    PushError::Retryable(why)
+    PushError::Retryable(error_chain(error))
 }

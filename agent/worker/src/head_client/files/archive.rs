@@ -14,10 +14,10 @@ use super::target::{FileTarget, blocking};
 
 /// Bytes buffered before they are sent: small, so that the archive starts arriving early.
 const BUFFER_BYTES: usize = 64 << 10;
-/// Maximum number of chunks queued between the packing thread and the stream.
+/// Maximum number of chunks queued between the archiver thread and the stream.
 const QUEUE_MAX: usize = 1;
 
-/// Writer of the packing thread.
+/// Writer of the archiver thread.
 struct ChannelWriter(mpsc::Sender<Bytes>);
 
 impl Write for ChannelWriter {
@@ -38,7 +38,7 @@ pub(super) async fn send(
     kind: ArchiveKind,
     stream: &mut Stream,
 ) -> Result<(), NetError> {
-    // Checked before packing: after the first frame an error can only abort the stream.
+    // Checked before archiver: after the first frame an error can only abort the stream.
     let checked = blocking(move || check(&target).map(|()| target)).await;
     let target = match checked {
         Ok(target) => target,
@@ -46,12 +46,12 @@ pub(super) async fn send(
     };
     stream.sender.send(&FilesResponse::Archive).await?;
     let (chunks, mut queue) = mpsc::channel(QUEUE_MAX);
-    let packing = tokio::task::spawn_blocking(move || pack(&target, kind, chunks));
+    let archiver = tokio::task::spawn_blocking(move || write_archive(&target, kind, chunks));
     let mut sender = CreditSender::new(stream);
     while let Some(chunk) = queue.recv().await {
         sender.send(&chunk).await?;
     }
-    match packing.await {
+    match archiver.await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => Err(NetError::Closed(error.to_string())),
         Err(panic) => Err(NetError::Closed(panic.to_string())),
@@ -66,7 +66,7 @@ fn check(target: &FileTarget) -> Result<(), FileErrorResponse> {
     result.map_err(|error| target.read_error(error))
 }
 
-fn pack(
+fn write_archive(
     target: &FileTarget,
     kind: ArchiveKind,
     chunks: mpsc::Sender<Bytes>,

@@ -1,8 +1,8 @@
 //! Maps a [`PathError`] to the error response of a file request.
 
-use std::error::Error;
 use std::io::ErrorKind;
 
+use agent_core::error_chain::error_chain;
 use safepath::PathError;
 use transport::message::{FileError, FilesResponse};
 
@@ -15,9 +15,9 @@ pub(super) struct FileErrorResponse {
 
 impl FileErrorResponse {
     pub(super) fn into_response(self) -> FilesResponse {
-        FilesResponse::Refused {
-            fault: self.code,
-            words: self.message,
+        FilesResponse::Error {
+            code: self.code,
+            message: self.message,
         }
     }
 }
@@ -25,19 +25,19 @@ impl FileErrorResponse {
 impl From<PathError> for FileErrorResponse {
     fn from(error: PathError) -> FileErrorResponse {
         let code = match &error {
-            PathError::Name { .. } => FileError::Name,
-            PathError::Missing(_) => FileError::Missing,
+            PathError::Name { .. } => FileError::InvalidPath,
+            PathError::Missing(_) => FileError::NotFound,
             PathError::Link(_)
             | PathError::NotFile { .. }
             | PathError::Outside(_)
             | PathError::OtherFileSystem(_) => FileError::NotFile,
             PathError::NotDirectory(_) => FileError::NotDirectory,
             PathError::Directory(_) => FileError::IsDirectory,
-            PathError::Denied(_) => FileError::Denied,
+            PathError::Denied(_) => FileError::PermissionDenied,
             PathError::TooLarge { .. } | PathError::TooMany { .. } => FileError::TooLarge,
             PathError::ConcurrentModification(_) => FileError::Retry,
             PathError::System { source, .. } | PathError::Reader(source) => match source.kind() {
-                ErrorKind::StorageFull | ErrorKind::QuotaExceeded => FileError::Full,
+                ErrorKind::StorageFull | ErrorKind::QuotaExceeded => FileError::NoSpace,
                 _ => FileError::Failed,
             },
             PathError::Ids { .. }
@@ -52,16 +52,4 @@ impl From<PathError> for FileErrorResponse {
             message: error_chain(&error),
         }
     }
-}
-
-/// Formats an error with its sources.
-fn error_chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut next = error.source();
-    while let Some(source) = next {
-        text.push_str(": ");
-        text.push_str(&source.to_string());
-        next = source.source();
-    }
-    text
 }

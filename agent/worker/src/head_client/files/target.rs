@@ -68,7 +68,7 @@ pub(super) fn open(
     }
     if owner.closed && is_write(&request.operation) {
         return Err(FileErrorResponse {
-            code: FileError::Denied,
+            code: FileError::PermissionDenied,
             message: "the job runs as root: its files can be changed only after it has ended"
                 .into(),
         });
@@ -77,7 +77,7 @@ pub(super) fn open(
         *limit = remaining().min(*limit);
         if *limit == 0 {
             return Err(FileErrorResponse {
-                code: FileError::Full,
+                code: FileError::NoSpace,
                 message: "the job directory or its file system is full".into(),
             });
         }
@@ -87,7 +87,7 @@ pub(super) fn open(
         opened => opened?,
     };
     let path = parse_path(&request.path).ok_or_else(|| FileErrorResponse {
-        code: FileError::Name,
+        code: FileError::InvalidPath,
         message: "invalid escape in the path: use `\\xNN` with two lower-case hexadecimal digits"
             .into(),
     })?;

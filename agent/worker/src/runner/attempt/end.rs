@@ -6,11 +6,11 @@ use agent_core::outcome::{AttemptOutcome, exit_report, output_limit_exceeded};
 use agent_core::progress::AttemptProgress;
 use agent_core::runtime_error::RuntimeError;
 use model::assignment::AttemptEvent;
+use runtime::blocking;
 
 use super::AttemptRunner;
 use super::limits::exceeded_limit;
 use crate::files;
-use crate::runner::prestart::blocking;
 use crate::state_db::StateDbError;
 
 /// Tries to change the owner of a job directory.
@@ -25,13 +25,13 @@ impl AttemptRunner {
         let at = clock::now();
         if result.started.is_some() {
             self.sample_final_usage().await;
-            result = self.settle_output(result).await;
+            result = self.finalize_output(result).await;
         }
         let spec = &self.assignment.spec;
         if let Some(limit) = exceeded_limit(result.outcome, spec, self.disk_excess) {
             result.message += &format!(": {limit}");
         }
-        if let Some(why) = self.hand_over().await {
+        if let Some(why) = self.chown_job_dir().await {
             let note = format!("the job directory is only accessible to root: {why}");
             let separator = if result.message.is_empty() { "" } else { "; " };
             result.message += &format!("{separator}{note}");
@@ -50,7 +50,7 @@ impl AttemptRunner {
 
     /// Changes the owner of files that the container's root has written. Returns the reason if that
     /// is impossible.
-    async fn hand_over(&mut self) -> Option<String> {
+    async fn chown_job_dir(&mut self) -> Option<String> {
         if !self.assignment.spec.run_as_root || !self.shared.runtime.needs_directory() {
             return None;
         }
@@ -61,7 +61,7 @@ impl AttemptRunner {
         let mut why = String::new();
         for _ in 0..CHOWN_TRIES {
             let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());
-            let chowned = blocking(move || {
+            let chowned = blocking("chown", move || {
                 let result = shared.options.storage.chown_to_user(&attempt_dir);
                 result.map_err(|error| RuntimeError::Unavailable {
                     call: "change the owner of the job directory",
@@ -102,7 +102,7 @@ impl AttemptRunner {
     }
 
     /// Truncates the logs to the output limit. Adds a note to the message if logs are missing.
-    async fn settle_output(&self, mut result: AttemptOutcome) -> AttemptOutcome {
+    async fn finalize_output(&self, mut result: AttemptOutcome) -> AttemptOutcome {
         let missing = match self.shared.runtime.missing_output(&self.attempt_dir).await {
             Ok(missing) => missing,
             Err(RuntimeError::NotFound) => None,
@@ -116,7 +116,7 @@ impl AttemptRunner {
             return result;
         }
         let (attempt_dir, limit) = (self.attempt_dir.clone(), self.assignment.spec.output_limit);
-        let truncated = blocking(move || {
+        let truncated = blocking("truncate output", move || {
             files::truncate_output(&attempt_dir, limit).map_err(|source| RuntimeError::Disk {
                 path: attempt_dir.dir.clone(),
                 source,
@@ -140,7 +140,7 @@ impl AttemptRunner {
     async fn unmount_volumes(&self) {
         let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());
         let assignment = self.assignment.clone();
-        let unmounted = blocking(move || {
+        let unmounted = blocking("unmount", move || {
             shared.options.volumes.unmount(&attempt_dir, &assignment);
             Ok(())
         });
@@ -152,7 +152,7 @@ impl AttemptRunner {
     /// Measures the attempt's directory. After the report, because a large directory takes long.
     async fn measure(&self) {
         let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());
-        let measured = blocking(move || {
+        let measured = blocking("measure disk usage", move || {
             shared.disk_usage.measure(&attempt_dir);
             Ok(())
         });
@@ -178,7 +178,7 @@ impl AttemptRunner {
             self.measure().await;
         }
         // Cannot fail: the entry that owns the sender is removed below.
-        let _ = self.forgets.wait_for(|forget| *forget).await;
+        let _ = self.exit_acked.wait_for(|acked| *acked).await;
         self.shared
             .state_db
             .remove(self.attempt_ref.attempt)

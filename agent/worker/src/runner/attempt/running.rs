@@ -11,7 +11,7 @@ use model::unit::Millis;
 use runtime::usage::merge;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 
-use super::{AttemptRunner, backoff};
+use super::{AttemptRunner, BACKOFF};
 use crate::files;
 
 /// Interval at which SIGKILL is repeated until the attempt has exited.
@@ -67,7 +67,7 @@ impl AttemptRunner {
                         tracing::warn!(attempt = %attempt_dir.attempt, %error, "wait failed");
                         shared.health.report_failure();
                         failures += 1;
-                        sleep(backoff(failures)).await;
+                        sleep(BACKOFF.delay(failures)).await;
                     }
                 }
             }
@@ -106,7 +106,7 @@ impl AttemptRunner {
                             "reading port bindings failed"
                         );
                         failures += 1;
-                        sleep(backoff(failures)).await;
+                        sleep(BACKOFF.delay(failures)).await;
                     }
                 }
             }

@@ -1,18 +1,16 @@
 //! Tests of volumes: path resolution as the user, mount options, and ownership of files that root
 //! in a container creates. They need a Docker engine, like `runtime`'s tests `docker_live`.
 
-#![allow(clippy::unwrap_used, reason = "tests")]
-
-#[path = "../../runtime/tests/docker_live/bench.rs"]
+#[path = "../../../runtime/tests/docker_live/fixture.rs"]
 #[allow(dead_code, reason = "shared fixture; these tests need some of it")]
-mod bench;
+mod fixture;
 
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::Path;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
-use bench::{Fixture, assignment, read_text, script};
+use fixture::{Fixture, assignment, read_text, script};
 use model::account::UnixIds;
 use model::assignment::{Assignment, Mount};
 use runtime::Runtime;
@@ -141,8 +139,8 @@ async fn inaccessible_and_invalid_sub_paths_are_rejected() {
         ("absent", "no such file"),
         ("mine/link", "symbolic link"),
         ("mine/file", "not a directory"),
-        ("../etc", "refused"),
-        ("/etc", "refused"),
+        ("../etc", "invalid path"),
+        ("/etc", "invalid path"),
     ] {
         let assignment = fixture.job("true", &[(sub, "/v", false)]);
         match fixture.mount(&assignment) {
@@ -171,7 +169,8 @@ async fn mounts_of_removed_attempts_are_unmounted() {
 #[tokio::test]
 async fn files_of_root_jobs_are_given_to_the_user() {
     let fixture = VolumeFixture::new().await;
-    let text = "id -u; mkdir -p a/b; echo x >a/b/file; ln a/b/file twin; chown 777:777 a/b 2>&1; \
+    let text = "id -u; mkdir -p a/b; echo x >a/b/file; ln a/b/file hardlink; \
+                chown 777:777 a/b 2>&1; \
                 chmod 4755 a/b/file; grep CapEff /proc/self/status";
     let mut assignment = fixture.job(text, &[]);
     std::sync::Arc::make_mut(&mut assignment.spec).run_as_root = true;
@@ -181,7 +180,7 @@ async fn files_of_root_jobs_are_given_to_the_user() {
     let user = safepath::Credentials::new(UID, UID, Vec::new()).unwrap();
     let tree = safepath::Root::open(&fixture.attempt_dir.dir, user).unwrap();
     tree.chown_recursive().unwrap();
-    for name in ["a/b", "a/b/file", "twin"] {
+    for name in ["a/b", "a/b/file", "hardlink"] {
         let metadata = std::fs::metadata(fixture.attempt_dir.work().join(name)).unwrap();
         let owner_and_mode = (metadata.uid(), metadata.gid(), metadata.mode() & 0o7777);
         assert_eq!(owner_and_mode, (UID, UID, 0o755), "{name}");

@@ -9,7 +9,7 @@ use super::{Fixture, assignment};
 
 /// Users may log in to hosts that mount the same storage, so setuid files of root must not remain.
 #[test]
-fn files_of_root_jobs_are_accessible_after_hand_over() {
+fn files_of_root_jobs_are_accessible_after_chown() {
     let fixture = Fixture::marked();
     let storage = fixture.shared();
     let mut assignment = assignment(1_234, "");
@@ -26,7 +26,7 @@ fn files_of_root_jobs_are_accessible_after_hand_over() {
         fs::write(path, "").unwrap();
         fs::set_permissions(path, fs::Permissions::from_mode(0o4755)).unwrap();
     }
-    fs::hard_link(&program, attempt_dir.work().join("twin")).unwrap();
+    fs::hard_link(&program, attempt_dir.work().join("hardlink")).unwrap();
     assert!(
         storage
             .read_meta(assignment.attempt)
@@ -39,7 +39,7 @@ fn files_of_root_jobs_are_accessible_after_hand_over() {
     assert_eq!(mode(parent_dir), 0o711);
     for path in [
         program,
-        attempt_dir.work().join("twin"),
+        attempt_dir.work().join("hardlink"),
         attempt_dir.stdout(),
     ] {
         assert_eq!(
@@ -72,7 +72,7 @@ fn files_of_root_jobs_are_accessible_after_hand_over() {
 }
 
 #[test]
-fn failed_hand_over_keeps_directory_closed() {
+fn failed_chown_keeps_directory_closed() {
     let fixture = Fixture::marked();
     let storage = fixture.shared();
     let mut assignment = assignment(1_234, "");

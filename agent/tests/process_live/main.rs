@@ -3,22 +3,17 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 #![allow(missing_docs, unreachable_pub, reason = "tests")]
 
-#[path = "process_live/desk.rs"]
-mod desk;
-#[path = "process_live/forgotten.rs"]
-mod forgotten;
-#[path = "process_live/inheritance.rs"]
+mod fixture;
 mod inheritance;
-#[path = "process_live/recovery.rs"]
+mod orphans;
 mod recovery;
-#[path = "process_live/temporary.rs"]
-mod temporary;
+mod temporary_files;
 
 use std::time::{Duration, Instant};
 
 use agent_core::container::{ContainerState, Signal};
 use agent_core::runtime_error::RuntimeError;
-use desk::{Fixture, argv, script, wait_for_text, with_spec};
+use fixture::{Fixture, argv, script, wait_for_text, with_spec};
 use model::account::UnixIds;
 use model::assignment::Mount;
 use model::job::ExitStatus;
@@ -102,11 +97,11 @@ async fn failed_exec_is_reported_on_every_start() {
             };
             assert_eq!(code, expected, "{assignment:?}");
             assert_eq!(
-                fixture.stage(&attempt_dir).await,
+                fixture.state(&attempt_dir).await,
                 Some(ContainerState::Created)
             );
         }
-        fixture.leave_nothing(&attempt_dir).await;
+        fixture.remove_and_verify(&attempt_dir).await;
     }
 }
 
@@ -148,20 +143,20 @@ async fn term_can_be_handled_or_ignored_but_kill_cannot() {
         .signal(&attempt_dir, Signal::Term)
         .await
         .unwrap();
-    assert_eq!(fixture.end(&attempt_dir).await, code(5));
+    assert_eq!(fixture.wait_exit(&attempt_dir).await, code(5));
     wait_for_text(&attempt_dir.stdout(), "bye").await;
-    fixture.leave_nothing(&attempt_dir).await;
+    fixture.remove_and_verify(&attempt_dir).await;
 
     // The program is not process 1 of its namespace, so the default action of SIGTERM applies.
     let attempt_dir = fixture.start(&argv(41, &["sleep", "1000"])).await;
-    assert!(!fixture.supervisors(&attempt_dir).is_empty());
+    assert!(!fixture.shims(&attempt_dir).is_empty());
     fixture
         .runtime
         .signal(&attempt_dir, Signal::Term)
         .await
         .unwrap();
-    assert_eq!(fixture.end(&attempt_dir).await, killed(15, false));
-    fixture.leave_nothing(&attempt_dir).await;
+    assert_eq!(fixture.wait_exit(&attempt_dir).await, killed(15, false));
+    fixture.remove_and_verify(&attempt_dir).await;
 
     let ignores_term = script(
         42,
@@ -175,7 +170,7 @@ async fn term_can_be_handled_or_ignored_but_kill_cannot() {
         .await
         .unwrap();
     assert!(matches!(
-        fixture.stage(&attempt_dir).await,
+        fixture.state(&attempt_dir).await,
         Some(ContainerState::Running(_))
     ));
     fixture
@@ -183,13 +178,13 @@ async fn term_can_be_handled_or_ignored_but_kill_cannot() {
         .signal(&attempt_dir, Signal::Kill)
         .await
         .unwrap();
-    assert_eq!(fixture.end(&attempt_dir).await, killed(9, false));
+    assert_eq!(fixture.wait_exit(&attempt_dir).await, killed(9, false));
     fixture
         .runtime
         .signal(&attempt_dir, Signal::Kill)
         .await
         .unwrap();
-    fixture.leave_nothing(&attempt_dir).await;
+    fixture.remove_and_verify(&attempt_dir).await;
 }
 
 #[tokio::test]
@@ -199,8 +194,8 @@ async fn cpu_limit_is_enforced() {
         spec.resources.cpu = MilliCpus(200);
     });
     let attempt_dir = fixture.start(&busy_loop).await;
-    let first = fixture.runtime.usage(&attempt_dir).await.unwrap();
     let started_at = Instant::now();
+    let first = fixture.runtime.usage(&attempt_dir).await.unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
     let second = fixture.runtime.usage(&attempt_dir).await.unwrap();
     let elapsed = u64::try_from(started_at.elapsed().as_micros()).unwrap();
@@ -215,13 +210,13 @@ async fn cpu_limit_is_enforced() {
         .signal(&attempt_dir, Signal::Kill)
         .await
         .unwrap();
-    fixture.end(&attempt_dir).await;
+    fixture.wait_exit(&attempt_dir).await;
     let last = fixture.runtime.usage(&attempt_dir).await.unwrap();
     assert!(
         last.cpu_micros >= second.cpu_micros,
         "usage is available after the exit: {last:?}"
     );
-    fixture.leave_nothing(&attempt_dir).await;
+    fixture.remove_and_verify(&attempt_dir).await;
 }
 
 #[tokio::test]
@@ -247,11 +242,11 @@ async fn memory_and_processes_are_limited_and_measured() {
         if usage.memory_peak > Bytes::mebi(50) {
             break usage.memory_peak;
         }
-        assert!(started_at.elapsed() < desk::TEST_TIMEOUT, "{usage:?}");
+        assert!(started_at.elapsed() < fixture::TEST_TIMEOUT, "{usage:?}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     };
     assert!(peak <= Bytes::mebi(128), "{peak}");
-    fixture.leave_nothing(&attempt_dir).await;
+    fixture.remove_and_verify(&attempt_dir).await;
 }
 
 #[tokio::test]
@@ -275,7 +270,7 @@ async fn output_is_copied_byte_for_byte() {
     let attempt_dir = fixture
         .start(&argv(72, &["sh", "-c", "seq 14000000 | head -c 104857600"]))
         .await;
-    assert_eq!(fixture.end(&attempt_dir).await, code(0));
+    assert_eq!(fixture.wait_exit(&attempt_dir).await, code(0));
     let written = std::fs::read(attempt_dir.stdout()).unwrap();
     assert_eq!(written.len(), 104_857_600);
     let mut expected = Vec::with_capacity(written.len() + 16);
@@ -291,7 +286,7 @@ async fn output_is_copied_byte_for_byte() {
         written == expected,
         "the 100 MiB of output differ from what the job wrote"
     );
-    fixture.leave_nothing(&attempt_dir).await;
+    fixture.remove_and_verify(&attempt_dir).await;
 }
 
 #[tokio::test]

@@ -1,8 +1,5 @@
 //! Tests that a node returns output, files and usage of an attempt only for its owner, even to a
 //! faulty or compromised head that guesses job ids, and that owners cannot block each other.
-#![allow(clippy::unwrap_used, reason = "tests")]
-
-mod support;
 
 use std::fs::{self, File, Permissions};
 use std::net::Ipv4Addr;
@@ -18,7 +15,6 @@ use model::{ClusterId, FencingToken, JobId, NodeId};
 use runtime::attempt_meta::meta_path;
 use runtime::mock::MockRuntime;
 use serde::de::DeserializeOwned;
-use support::script_assignment;
 use tokio::sync::mpsc;
 use transport::message::{
     ArchiveKind, FileError, FileOperation, FilesRequest, FilesResponse, HeadAddr, OutputRequest,
@@ -27,6 +23,8 @@ use transport::message::{
 use transport::tls::{Ca, NodeKey};
 use transport::{Connection, Endpoint, Identity};
 use worker::{AttemptDirs, HeadClient, HeadClientConfig, Lease, Runner, RunnerOptions, StateDb};
+
+use crate::fixture::script_assignment;
 
 /// Longer than any step takes on a slow machine.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -95,12 +93,12 @@ impl Fixture {
         let exchange = async {
             let mut stream = self.head.open().await.unwrap();
             stream.sender.send(&request).await.unwrap();
-            let answer = stream.receiver.receive::<T>().await.unwrap().unwrap();
+            let response = stream.receiver.receive::<T>().await.unwrap().unwrap();
             let mut bytes = Vec::new();
             while read_frames && let Some(frame) = stream.receiver.receive_bytes().await.unwrap() {
                 bytes.extend_from_slice(&frame);
             }
-            (answer, bytes)
+            (response, bytes)
         };
         tokio::time::timeout(TEST_TIMEOUT, exchange).await.unwrap()
     }
@@ -256,20 +254,20 @@ async fn removed_attempt_is_readable_by_its_owner_only() {
         path: String::new(),
         operation: FileOperation::Read,
     });
-    let (answer, _) = fixture.request::<FilesResponse>(request, false).await;
-    let FilesResponse::Refused { fault, .. } = answer else {
-        panic!("{answer:?}");
+    let (response, _) = fixture.request::<FilesResponse>(request, false).await;
+    let FilesResponse::Error { code, .. } = response else {
+        panic!("{response:?}");
     };
-    assert_eq!(fault, FileError::NoDirectory);
+    assert_eq!(code, FileError::NoDirectory);
     // An owner file that cannot be parsed grants nobody access.
     let attempt_dir = fixture.runner.attempt_dir(attempt_ref);
-    std::fs::write(attempt_dir.dir.with_extension("owner"), "alice").unwrap();
+    std::fs::write(attempt_dir.dir.with_extension("meta"), "alice").unwrap();
     let request = output_of("alice", output_request(&job, true));
     assert_eq!(fixture.output(request).await, None);
 }
 
 #[tokio::test]
-async fn one_users_streams_leave_room_for_others() {
+async fn one_users_streams_do_not_block_others() {
     let fixture = Fixture::new().await;
     let alice_job = alices_job(9, "echo hidden\nsleep 600");
     let mut bob_job = alices_job(10, "echo seen\nsleep 600");
@@ -282,8 +280,8 @@ async fn one_users_streams_leave_room_for_others() {
         let mut stream = fixture.head.open().await.unwrap();
         let request = output_of("alice", output_request(&alice_job, true));
         stream.sender.send(&request).await.unwrap();
-        let answer = stream.receiver.receive::<OutputResponse>();
-        match tokio::time::timeout(TEST_TIMEOUT, answer).await.unwrap() {
+        let response = stream.receiver.receive::<OutputResponse>();
+        match tokio::time::timeout(TEST_TIMEOUT, response).await.unwrap() {
             Ok(Some(OutputResponse::Found { .. })) => open.push(stream),
             Ok(Some(OutputResponse::Busy(message))) => {
                 assert!(message.contains("alice"), "{message}");
@@ -348,10 +346,10 @@ async fn only_a_few_archives_of_one_user_are_packed_at_once() {
     for accepted in [true, true, false] {
         let mut stream = fixture.head.open().await.unwrap();
         stream.sender.send(&archive).await.unwrap();
-        let answer = stream.receiver.receive::<FilesResponse>();
-        let answer = tokio::time::timeout(TEST_TIMEOUT, answer).await.unwrap();
-        let answer = answer.unwrap().unwrap();
-        assert_eq!(answer == FilesResponse::Archive, accepted, "{answer:?}");
+        let response = stream.receiver.receive::<FilesResponse>();
+        let response = tokio::time::timeout(TEST_TIMEOUT, response).await.unwrap();
+        let response = response.unwrap().unwrap();
+        assert_eq!(response == FilesResponse::Archive, accepted, "{response:?}");
         open.push(stream);
     }
     let list = FileOperation::List {
@@ -359,12 +357,15 @@ async fn only_a_few_archives_of_one_user_are_packed_at_once() {
         limit: 10,
     };
     let request = files_request(&job, "", list);
-    let (answer, _) = fixture.request::<FilesResponse>(request, false).await;
-    assert!(matches!(answer, FilesResponse::Listed { .. }), "{answer:?}");
+    let (response, _) = fixture.request::<FilesResponse>(request, false).await;
+    assert!(
+        matches!(response, FilesResponse::Listed { .. }),
+        "{response:?}"
+    );
 }
 
 #[tokio::test]
-async fn private_file_of_a_running_root_job_is_refused_with_the_reason() {
+async fn private_file_of_a_running_root_job_is_rejected_with_the_reason() {
     let fixture = Fixture::new().await;
     let job = alices_job(12, "echo seen\nsleep 600");
     let dir = start_with_directory(&fixture, &job).await;
@@ -375,10 +376,10 @@ async fn private_file_of_a_running_root_job_is_refused_with_the_reason() {
     fs::write(&file, "secret").unwrap();
     fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
     let request = files_request(&job, "private", FileOperation::Read);
-    let (answer, _) = fixture.request::<FilesResponse>(request, false).await;
-    let FilesResponse::Refused { fault, words } = answer else {
-        panic!("{answer:?}");
+    let (response, _) = fixture.request::<FilesResponse>(request, false).await;
+    let FilesResponse::Error { code, message } = response else {
+        panic!("{response:?}");
     };
-    assert_eq!(fault, FileError::Denied);
-    assert!(words.contains("runs as root"), "{words}");
+    assert_eq!(code, FileError::PermissionDenied);
+    assert!(message.contains("runs as root"), "{message}");
 }

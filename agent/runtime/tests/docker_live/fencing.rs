@@ -5,19 +5,19 @@ use agent_core::runtime_error::RuntimeError;
 use runtime::Runtime;
 use tokio::time::timeout;
 
-use crate::bench::{Fixture, TEST_TIMEOUT, argv, assignment, docker, script, socket};
+use crate::fixture::{Fixture, TEST_TIMEOUT, argv, assignment, docker, script, socket};
 
 #[tokio::test]
 async fn every_step_is_idempotent() {
     let fixture = Fixture::new().await;
     let attempt_dir = fixture.attempt_dir(1, 10);
     let spec = assignment(&attempt_dir, script("echo once"));
-    assert_eq!(fixture.stage(&attempt_dir).await, None);
+    assert_eq!(fixture.state(&attempt_dir).await, None);
     for _ in 0..2 {
         fixture.runtime.create(&spec, &attempt_dir).await.unwrap();
     }
     assert_eq!(
-        fixture.stage(&attempt_dir).await,
+        fixture.state(&attempt_dir).await,
         Some(ContainerState::Created)
     );
     let started = fixture.runtime.start(&attempt_dir).await.unwrap();
@@ -33,11 +33,11 @@ async fn every_step_is_idempotent() {
         "a container that has run is not started again"
     );
     fixture.runtime.create(&spec, &attempt_dir).await.unwrap();
-    assert_eq!(crate::bench::read_text(&attempt_dir.stdout()), "once\n");
+    assert_eq!(crate::fixture::read_text(&attempt_dir.stdout()), "once\n");
     for _ in 0..2 {
         fixture.runtime.remove(&attempt_dir).await.unwrap();
     }
-    assert_eq!(fixture.stage(&attempt_dir).await, None);
+    assert_eq!(fixture.state(&attempt_dir).await, None);
     assert!(matches!(
         fixture.runtime.wait(&attempt_dir).await,
         Err(RuntimeError::NotFound)
@@ -62,11 +62,11 @@ async fn newer_fencing_token_replaces_older_container() {
         .await
         .unwrap();
     assert_eq!(
-        fixture.stage(&older).await,
+        fixture.state(&older).await,
         None,
         "the older container is removed"
     );
-    assert_eq!(fixture.stage(&newer).await, Some(ContainerState::Created));
+    assert_eq!(fixture.state(&newer).await, Some(ContainerState::Created));
 
     let result = fixture
         .runtime
@@ -78,7 +78,7 @@ async fn newer_fencing_token_replaces_older_container() {
     );
     fixture.runtime.remove(&older).await.unwrap();
     assert_eq!(
-        fixture.stage(&newer).await,
+        fixture.state(&newer).await,
         Some(ContainerState::Created),
         "an older fencing token cannot remove a newer container"
     );
@@ -88,7 +88,7 @@ async fn newer_fencing_token_replaces_older_container() {
         .await
         .unwrap()
         .unwrap();
-    assert_eq!(crate::bench::read_text(&newer.stdout()), "newer\n");
+    assert_eq!(crate::fixture::read_text(&newer.stdout()), "newer\n");
 }
 
 #[tokio::test]
@@ -96,14 +96,14 @@ async fn foreign_container_with_same_name_is_kept() {
     let fixture = Fixture::new().await;
     let attempt_dir = fixture.attempt_dir(1, 10);
     let name = fixture.runtime.container_name(&attempt_dir);
-    let image = crate::bench::IMAGE;
-    crate::bench::run(docker(socket()).args(["create", "--name", &name, image, "true"]));
+    let image = crate::fixture::IMAGE;
+    crate::fixture::run(docker(socket()).args(["create", "--name", &name, image, "true"]));
     let result = fixture
         .runtime
         .create(&assignment(&attempt_dir, script("echo")), &attempt_dir)
         .await;
     fixture.runtime.remove(&attempt_dir).await.unwrap();
-    let removed_name = crate::bench::run(docker(socket()).args(["rm", &name]));
+    let removed_name = crate::fixture::run(docker(socket()).args(["rm", &name]));
     assert!(
         matches!(result, Err(RuntimeError::InvalidRequest { .. })),
         "{result:?}"

@@ -1,8 +1,7 @@
 //! Tests that a node rejects invalid assignments and starts nothing for them.
 //!
-//! Heads already reject invalid job specs (`api/tests/rest/evil.txt`). These assignments come from
-//! a compromised head or one with another version.
-#![allow(clippy::unwrap_used, reason = "tests")]
+//! Heads already reject invalid job specs (`api/tests/rest/privileged_jobs.txt`). These assignments
+//! come from a compromised head or one with another version.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -100,7 +100,8 @@ impl Fixture {
             private_images: attempts.path().join("private-repositories"),
             pulled_images: attempts.path().join("pulled-images"),
             timeouts: Timeouts {
-                call: Duration::from_secs(30),
+                call: Duration::from_secs(60),
+                probe: Duration::from_secs(60),
                 ..Timeouts::default()
             },
             ..DockerConfig::new(socket.into(), ClusterId(cluster), NodeId(3))
@@ -119,11 +120,11 @@ impl Fixture {
     }
 
     /// The directory of a job's first attempt with this fencing token.
-    pub(crate) fn attempt_dir(&self, job: u64, fence: u64) -> AttemptDir {
+    pub(crate) fn attempt_dir(&self, job: u64, fencing_token: u64) -> AttemptDir {
         let attempt = JobId(job).task().attempt(1);
         let mut attempt_dir = AttemptDir {
             attempt,
-            fencing_token: FencingToken(fence),
+            fencing_token: FencingToken(fencing_token),
             dir: PathBuf::new(),
         };
         attempt_dir.dir = self.attempts.path().join(attempt_dir.name());
@@ -156,7 +157,7 @@ impl Fixture {
     }
 
     /// The state of the attempt's container.
-    pub(crate) async fn stage(&self, attempt_dir: &AttemptDir) -> Option<ContainerState> {
+    pub(crate) async fn state(&self, attempt_dir: &AttemptDir) -> Option<ContainerState> {
         self.runtime
             .inspect(attempt_dir)
             .await

@@ -9,7 +9,7 @@ use model::{AttemptId, Bytes, FencingToken, MilliCpus, Resources};
 /// An assignment of alice's job that runs a script.
 pub(crate) fn script_assignment(
     attempt: AttemptId,
-    fence: FencingToken,
+    fencing_token: FencingToken,
     script: &str,
 ) -> Assignment {
     let spec = JobSpec {
@@ -26,7 +26,7 @@ pub(crate) fn script_assignment(
     };
     Assignment {
         attempt,
-        fencing_token: fence,
+        fencing_token,
         owner: "alice".into(),
         ids: None,
         spec: Arc::new(spec),

@@ -1,7 +1,4 @@
 //! Tests of the runner with a runtime that hangs, a full disk, and attempts it does not know.
-#![allow(clippy::unwrap_used, reason = "tests")]
-
-mod support;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,10 +17,11 @@ use model::store::BoxFuture;
 use model::{ClusterId, FencingToken, JobId, Millis};
 use runtime::Runtime;
 use runtime::mock::MockRuntime;
-use support::script_assignment;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 use worker::{AttemptDirs, Runner, RunnerOptions, StateDb};
+
+use crate::fixture::script_assignment;
 
 /// Longer than any step takes on a slow machine.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -168,10 +166,10 @@ fn start_with(dir: &Path, db_path: &Path, hangs: bool) -> (Runner, Arc<FaultyRun
 }
 
 fn assignment(number: u32, script: &str) -> Assignment {
-    let fence = FencingToken(10 * u64::from(number));
+    let fencing_token = FencingToken(10 * u64::from(number));
     Assignment {
         stop_on_lease_expiry: true,
-        ..script_assignment(JobId(7).task().attempt(number), fence, script)
+        ..script_assignment(JobId(7).task().attempt(number), fencing_token, script)
     }
 }
 
@@ -256,7 +254,7 @@ async fn start_is_reported_with_published_ports() {
 
 /// An assignment older than the current attempt never starts, and a waiting one can be cancelled.
 #[tokio::test]
-async fn outdated_and_cancelled_attempts_never_start() {
+async fn superseded_and_cancelled_attempts_never_start() {
     let dir = tempfile::tempdir().unwrap();
     let (runner, runtime) = start(dir.path(), true);
     runner
@@ -264,10 +262,10 @@ async fn outdated_and_cancelled_attempts_never_start() {
         .await
         .unwrap();
     wait_trace(dir.path(), "begin 7_0#2 20\n").await;
-    let outdated = assignment(1, "exit 3");
+    let superseded = assignment(1, "exit 3");
     let third = assignment(3, "exit 3");
     runner
-        .assign(vec![outdated, third.clone()], || true)
+        .assign(vec![superseded, third.clone()], || true)
         .await
         .unwrap();
     runner.stop(&[StopRequest {

@@ -8,7 +8,7 @@ use runtime::Runtime;
 use runtime::attempt_meta::AttemptMeta;
 use worker::{AttemptDirs, DiskLimitExcess, wait_disk_limit};
 
-use crate::desk::{Fixture, script, wait_for_text};
+use crate::fixture::{Fixture, script, wait_for_text};
 
 #[tokio::test]
 async fn temporary_files_are_private_and_removed_with_the_attempt() {
@@ -31,7 +31,7 @@ async fn temporary_files_are_private_and_removed_with_the_attempt() {
         assert!(!Path::new(dir).join(&name).exists(), "{dir}");
     }
     fs::remove_file(&host_file).unwrap();
-    fixture.leave_nothing(&attempt_dir).await;
+    fixture.remove_and_verify(&attempt_dir).await;
     let remaining: Vec<_> = fs::read_dir(&fixture.config.state).unwrap().collect();
     assert!(remaining.is_empty(), "{remaining:?}");
 }
@@ -55,7 +55,7 @@ async fn temporary_and_deleted_files_count_towards_the_disk_limit() {
         let limit = Some(Bytes::mebi(2));
         let excess = wait_disk_limit(&storage, &fixture.runtime, &attempt_dir, limit).await;
         assert_eq!(excess, DiskLimitExcess::Size, "{text}");
-        fixture.leave_nothing(&attempt_dir).await;
+        fixture.remove_and_verify(&attempt_dir).await;
     }
 }
 
@@ -68,5 +68,5 @@ async fn attempt_that_was_left_frozen_can_be_removed() {
     assert!(!cgroup.pids().is_empty());
     // An agent that crashes does not thaw it.
     std::mem::forget(cgroup.freeze().unwrap());
-    fixture.leave_nothing(&attempt_dir).await;
+    fixture.remove_and_verify(&attempt_dir).await;
 }

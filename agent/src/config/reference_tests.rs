@@ -1,9 +1,9 @@
 //! Checks the default values on the reference page of `goagent.toml`.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use agent::config::Config;
+use super::Config;
 
-const PAGE: &str = include_str!("../../docs/src/reference/goagent-toml.md");
+const PAGE: &str = include_str!("../../../docs/src/reference/goagent-toml.md");
 
 #[test]
 fn reference_page_shows_the_default_values() {

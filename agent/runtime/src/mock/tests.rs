@@ -12,9 +12,10 @@ use model::assignment::Assignment;
 use model::job::ExitStatus;
 use model::spec::{JobSpec, Program};
 use model::{FencingToken, JobId};
-use runtime::Runtime;
-use runtime::mock::MockRuntime;
 use tempfile::TempDir;
+
+use super::MockRuntime;
+use crate::Runtime;
 
 struct Fixture {
     dir: TempDir,
@@ -37,14 +38,14 @@ impl Fixture {
         self.runtime = Fixture::open(&self.dir);
     }
 
-    async fn prepare(&self, fence: u64, script: &str) -> Result<AttemptDir, RuntimeError> {
-        self.prepare_job(7, fence, script).await
+    async fn prepare(&self, fencing_token: u64, script: &str) -> Result<AttemptDir, RuntimeError> {
+        self.prepare_job(7, fencing_token, script).await
     }
 
     async fn prepare_job(
         &self,
         job: u64,
-        fence: u64,
+        fencing_token: u64,
         script: &str,
     ) -> Result<AttemptDir, RuntimeError> {
         let text = script.to_owned();
@@ -57,7 +58,7 @@ impl Fixture {
         };
         let assignment = Assignment {
             attempt: JobId(job).task().attempt(1),
-            fencing_token: FencingToken(fence),
+            fencing_token: FencingToken(fencing_token),
             owner: "alice".into(),
             ids: None,
             spec: Arc::new(spec),

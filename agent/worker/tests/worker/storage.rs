@@ -1,11 +1,8 @@
 //! Tests of attempt directories on storage that nodes share: layout, permissions, garbage
 //! collection, and what happens while the storage is not mounted.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-mod hand_over;
+mod chown;
 mod retention;
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,9 +22,10 @@ use model::store::BoxFuture;
 use model::{AttemptId, ClusterId, FencingToken, JobId};
 use runtime::Runtime;
 use runtime::mock::MockRuntime;
-use support::script_assignment;
 use tokio::sync::mpsc;
 use worker::{AttemptDirs, Runner, RunnerOptions, SharedStorage, StateDb, init_shared};
+
+use crate::fixture::script_assignment;
 
 /// Longer than any step takes on a slow machine.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -327,7 +325,7 @@ fn parent_directories_are_searchable_but_not_listable() {
     assert!(owner.is_owned_by(&"alice".into()));
     assert_eq!(
         names(&fixture.node.path().join("attempts")),
-        ["1234-0-1.owner"]
+        ["1234-0-1.meta"]
     );
 }
 
@@ -361,7 +359,7 @@ fn directory_keeps_its_location_when_configuration_changes() {
         assert_eq!(create_dir(&storage, 2).unwrap(), shared_dir);
     }
     // Without the owner file, as written by older agents.
-    fs::remove_file(local_dir.with_extension("owner")).unwrap();
+    fs::remove_file(local_dir.with_extension("meta")).unwrap();
     assert_eq!(
         fixture
             .shared()

@@ -37,7 +37,7 @@ fn gc_removes_only_own_directories() {
         "empty parent is removed"
     );
     let remaining = names(&fixture.node.path().join("attempts"));
-    assert_eq!(remaining, ["1235-0-1.owner"]);
+    assert_eq!(remaining, ["1235-0-1.meta"]);
 
     assert_eq!(other_storage.gc(NO_RETENTION, |_| false).unwrap(), 1);
     assert_eq!(fixture.shared().gc(NO_RETENTION, |_| false).unwrap(), 1);
@@ -56,7 +56,7 @@ fn gc_keeps_records_while_storage_is_unmounted() {
     assert!(dir.exists());
     fs::write(&mark_file, content).unwrap();
     // An unreadable owner file is kept, because it may be the only reference to the directory.
-    let owner_file = fixture.node.path().join("attempts/12-0-1.owner");
+    let owner_file = fixture.node.path().join("attempts/12-0-1.meta");
     let text = fs::read(&owner_file).unwrap();
     fs::write(&owner_file, "").unwrap();
     assert_eq!(fixture.shared().gc(NO_RETENTION, |_| false).unwrap(), 0);
@@ -96,7 +96,7 @@ fn low_disk_space_removes_oldest_unused_directories() {
     let remaining: Vec<bool> = dirs.iter().map(|dir| dir.exists()).collect();
     assert_eq!(remaining, [false, true, false, true]);
     let entries = names(&fixture.node.path().join("attempts"));
-    assert_eq!(entries, ["2-0-1", "2-0-1.owner", "4-0-1", "4-0-1.owner"]);
+    assert_eq!(entries, ["2-0-1", "2-0-1.meta", "4-0-1", "4-0-1.meta"]);
 }
 
 /// Recursive removal would overflow the stack of a thread at this depth.

@@ -56,11 +56,11 @@ impl Fixture {
         ProcessRuntime::new(self.config.clone()).unwrap()
     }
 
-    pub fn attempt_dir(&self, job: u64, fence: u64) -> AttemptDir {
+    pub fn attempt_dir(&self, job: u64, fencing_token: u64) -> AttemptDir {
         let attempt = JobId(job).task().attempt(1);
         let mut attempt_dir = AttemptDir {
             attempt,
-            fencing_token: FencingToken(fence),
+            fencing_token: FencingToken(fencing_token),
             dir: PathBuf::new(),
         };
         attempt_dir.dir = self.dir.path().join("attempts").join(attempt_dir.name());
@@ -85,7 +85,7 @@ impl Fixture {
         attempt_dir
     }
 
-    pub async fn end(&self, attempt_dir: &AttemptDir) -> ExitStatus {
+    pub async fn wait_exit(&self, attempt_dir: &AttemptDir) -> ExitStatus {
         let end = tokio::time::timeout(TEST_TIMEOUT, self.runtime.wait(attempt_dir)).await;
         end.expect("the attempt exits in time").unwrap()
     }
@@ -93,36 +93,36 @@ impl Fixture {
     /// Runs an attempt and removes it. Returns its exit status, stdout and stderr.
     pub async fn run(&self, assignment: &Assignment) -> (ExitStatus, String, String) {
         let attempt_dir = self.start(assignment).await;
-        let exit = self.end(&attempt_dir).await;
+        let exit = self.wait_exit(&attempt_dir).await;
         let text =
             |path: PathBuf| String::from_utf8_lossy(&std::fs::read(path).unwrap()).into_owned();
         let result = (exit, text(attempt_dir.stdout()), text(attempt_dir.stderr()));
-        self.leave_nothing(&attempt_dir).await;
+        self.remove_and_verify(&attempt_dir).await;
         result
     }
 
-    pub async fn stage(&self, attempt_dir: &AttemptDir) -> Option<ContainerState> {
+    pub async fn state(&self, attempt_dir: &AttemptDir) -> Option<ContainerState> {
         self.runtime
             .inspect(attempt_dir)
             .await
             .unwrap()
-            .map(|ContainerStatus { state: stage, .. }| stage)
+            .map(|ContainerStatus { state, .. }| state)
     }
 
     /// Removes the attempt and checks that no cgroup, mount or shim remains.
-    pub async fn leave_nothing(&self, attempt_dir: &AttemptDir) {
+    pub async fn remove_and_verify(&self, attempt_dir: &AttemptDir) {
         self.runtime.remove(attempt_dir).await.unwrap();
         self.runtime.remove(attempt_dir).await.unwrap();
-        assert_eq!(self.stage(attempt_dir).await, None);
-        assert_eq!(self.groups(attempt_dir), Vec::<PathBuf>::new());
+        assert_eq!(self.state(attempt_dir).await, None);
+        assert_eq!(self.cgroups(attempt_dir), Vec::<PathBuf>::new());
         let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
         let dir = self.dir.path().to_string_lossy().into_owned();
         assert!(!mounts.contains(&dir), "leaked mount: {mounts}");
-        assert_eq!(self.supervisors(attempt_dir), Vec::<String>::new());
+        assert_eq!(self.shims(attempt_dir), Vec::<String>::new());
     }
 
     /// The attempt's cgroups that exist.
-    pub fn groups(&self, attempt_dir: &AttemptDir) -> Vec<PathBuf> {
+    pub fn cgroups(&self, attempt_dir: &AttemptDir) -> Vec<PathBuf> {
         let name = self.config.cgroup_path(attempt_dir);
         let roots = std::fs::read_dir("/sys/fs/cgroup").unwrap().flatten();
         let roots = roots.map(|one| one.path()).chain(["/sys/fs/cgroup".into()]);
@@ -132,7 +132,7 @@ impl Fixture {
 
     /// Command lines of the attempt's shims. Matches the whole path of the state directory, because
     /// other agents on this host may use the same job ids.
-    pub fn supervisors(&self, attempt_dir: &AttemptDir) -> Vec<String> {
+    pub fn shims(&self, attempt_dir: &AttemptDir) -> Vec<String> {
         let state_dir = self.config.state.join(attempt_dir.name());
         let shim_args = format!(" shim {}-", state_dir.display());
         let mut command_lines = Vec::new();

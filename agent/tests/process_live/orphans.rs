@@ -4,7 +4,7 @@ use std::fs;
 
 use runtime::Runtime;
 
-use crate::desk::{Fixture, TEST_TIMEOUT, script};
+use crate::fixture::{Fixture, TEST_TIMEOUT, script};
 
 #[tokio::test]
 async fn orphaned_shims_are_killed_with_their_jobs() {
@@ -12,7 +12,7 @@ async fn orphaned_shims_are_killed_with_their_jobs() {
     let attempt_dir = fixture.start(&script(150, "sleep 600")).await;
     let none: [String; 0] = [];
     assert_eq!(fixture.runtime.remove_stale().await.unwrap(), none);
-    let cgroups = fixture.groups(&attempt_dir);
+    let cgroups = fixture.cgroups(&attempt_dir);
 
     fs::remove_dir_all(&fixture.config.state).unwrap();
     let rejoined_runtime = fixture.restarted();
@@ -27,5 +27,5 @@ async fn orphaned_shims_are_killed_with_their_jobs() {
         }
     };
     tokio::time::timeout(TEST_TIMEOUT, killed).await.unwrap();
-    assert_eq!(fixture.supervisors(&attempt_dir), none);
+    assert_eq!(fixture.shims(&attempt_dir), none);
 }

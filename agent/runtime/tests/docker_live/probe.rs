@@ -3,7 +3,7 @@
 use agent_core::container::ContainerState;
 use runtime::Runtime;
 
-use crate::bench::{Fixture, argv, assignment, docker, run, script, socket};
+use crate::fixture::{Fixture, argv, assignment, docker, run, script, socket};
 
 #[tokio::test]
 async fn probe_succeeds_and_removes_its_container() {
@@ -11,7 +11,7 @@ async fn probe_succeeds_and_removes_its_container() {
     for _ in 0..2 {
         fixture.runtime.probe().await.unwrap();
     }
-    let name = format!("name=gd-{}-trial", &fixture.config.cluster.to_string()[..8]);
+    let name = format!("name=gd-{}-probe", &fixture.config.cluster.to_string()[..8]);
     let remaining = run(docker(socket()).args(["ps", "--all", "--quiet", "--filter", &name]));
     assert_eq!(remaining, "");
     assert_eq!(fixture.runtime.list().await.unwrap(), []);
@@ -28,21 +28,21 @@ async fn only_never_started_containers_are_discarded() {
             fixture.runtime.remove_unstarted(&created).await.unwrap(),
             removed
         );
-        assert_eq!(fixture.stage(&created).await, None);
+        assert_eq!(fixture.state(&created).await, None);
     }
     let running = fixture.attempt_dir(2, 10);
     let sleep_job = argv(&["sleep", "600"]);
     fixture.launch(&running, sleep_job).await.unwrap();
     assert!(!fixture.runtime.remove_unstarted(&running).await.unwrap());
     assert!(matches!(
-        fixture.stage(&running).await,
+        fixture.state(&running).await,
         Some(ContainerState::Running(_))
     ));
     let exited = fixture.attempt_dir(3, 10);
     fixture.run(&exited, script("exit 4")).await;
     assert!(!fixture.runtime.remove_unstarted(&exited).await.unwrap());
     assert!(matches!(
-        fixture.stage(&exited).await,
+        fixture.state(&exited).await,
         Some(ContainerState::Exited { .. })
     ));
 }
