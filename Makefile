@@ -45,8 +45,10 @@ fuzz-api: ## fuzz every REST operation of a running cluster with schemathesis
 	@packaging/fuzz.sh $(ARGS)
 
 test-robustness: ## run fault injection and attacks for hours; ARGS selects parts
-	@packaging/setup.sh build
+	@packaging/setup.sh
 	@packaging/robustness.sh $(ARGS)
+
+bench dist: export GODOCKER_PROFILE := release
 
 bench: ## measure throughput, failover and memory; writes target/bench/report.json
 	@packaging/setup.sh
@@ -54,7 +56,7 @@ bench: ## measure throughput, failover and memory; writes target/bench/report.js
 	engine=$$(packaging/docker.sh start); eval "$$engine"; \
 	export DOCKER_HOST GODOCKER_TEST_DOCKER=$$DOCKER_HOST; packaging/images.sh godocker/busybox:1; \
 	export GODOCKER_BIN_DIR=$$CARGO_TARGET_DIR/$(PROFILE:dev=debug) TMPDIR=$$GODOCKER_CACHE; \
-	cargo bench --locked --profile $(PROFILE) --package tests --bench road
+	IDLE_HOST=1 cargo bench --locked --profile $(PROFILE) --package tests --bench end_to_end
 
 dist: ## build optimised binaries and stage a package's files in dist/ (slow)
 	@packaging/setup.sh build

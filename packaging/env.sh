@@ -7,6 +7,8 @@
 # unless it is already set, and ROCKSDB_LIB_DIR and ROCKSDB_STATIC if packaging/rocksdb.sh has built
 # the library. Builds and installs nothing. `cargo build` also works without this file, but then
 # compiles RocksDB from its crate, which takes about ten minutes longer.
+#
+# GODOCKER_PROFILE=release selects a fully optimised RocksDB, as `make bench` and `make dist` do.
 
 _godocker_here=$(cd "$(dirname "${BASH_SOURCE[0]:-$0}")" && pwd)
 _godocker_lock=$_godocker_here/../Cargo.lock
@@ -27,10 +29,10 @@ _godocker_locked_version() {
         "$_godocker_lock"
 }
 
-# Prints the compiler flags for this CPU architecture, one per line.
+# Prints the compiler flags for this CPU architecture and profile, one per line.
 _godocker_rocksdb_flags() {
-    sed -n -e '/^#/d' -e "s/^$(uname -m): //p;t" -e '/^[a-z0-9_]*: /d' -e '/./p' \
-        "$_godocker_here/rocksdb.flags"
+    sed -n -e '/^#/d' -e "s/^$(uname -m): //p;t" -e "s/^${GODOCKER_PROFILE:-dev}: //p;t" \
+        -e '/^[a-z0-9_]*: /d' -e '/./p' "$_godocker_here/rocksdb.flags"
 }
 
 # Prints the directory of the matching RocksDB library. Its name contains the version and the flags.
@@ -42,6 +44,8 @@ _godocker_rocksdb_dir() {
 
 GODOCKER_CACHE=$(_godocker_cache)
 export GODOCKER_CACHE
+# Tools that packaging/setup.sh installs.
+[[ :$PATH: == *":$GODOCKER_CACHE/bin:"* ]] || export PATH=$PATH:$GODOCKER_CACHE/bin
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$GODOCKER_CACHE/target}
 if [ -f "$(_godocker_rocksdb_dir)/librocksdb.a" ]; then
     ROCKSDB_LIB_DIR=$(_godocker_rocksdb_dir)

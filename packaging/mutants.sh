@@ -15,6 +15,7 @@ shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
 source packaging/env.sh
 export CARGO_TARGET_DIR=${MUTANTS_TARGET_DIR:-$GODOCKER_CACHE/target-mutants}
+export CARGO_INCREMENTAL=1
 # Time limit for the tests of one mutant.
 TEST_SECONDS=${MUTANTS_LAYER_SECONDS:-120}
 
@@ -59,16 +60,19 @@ test_mutant() {
     read -r package target filter <<<"$(patch_field layer "$patch")"
     expected=$(patch_field 'caught by' "$patch")
     log=$scratch/$name.log
-    local kind=(--test "$target")
+    # --workspace selects the same crate features for all targets, so dependencies are built once.
+    local kind=(--workspace --test "$target")
     if [ "$target" = lib ]; then
-        kind=(--lib)
+        kind=(--package "$package" --lib)
+        # Some bugs of the log store need more seeds than `make test` simulates.
+        local -x SEEDS=50
     fi
-    if ! cargo test --quiet --locked --package "$package" "${kind[@]}" --no-run >"$log" 2>&1; then
+    if ! cargo test --quiet --locked "${kind[@]}" --no-run >"$log" 2>&1; then
         print_row "$name" "$package $target" - "DOES NOT COMPILE: $(grep -m 1 '^error' "$log")"
         return 1
     fi
     begin=$SECONDS
-    if timeout --kill-after 5 "$TEST_SECONDS" cargo test --quiet --locked --package "$package" \
+    if timeout --kill-after 5 "$TEST_SECONDS" cargo test --quiet --locked \
         "${kind[@]}" -- ${filter:+"$filter"} >"$log" 2>&1; then
         print_row "$name" "$package $target $filter" - "MISSED: the tests pass"
         return 1
@@ -85,7 +89,9 @@ test_mutant() {
 
 names=("$@")
 if [ ${#names[@]} -eq 0 ]; then
-    names=(tests/mutants/*.patch)
+    # Ordered by tests and patched file, so that consecutive mutants share most of their build.
+    mapfile -t names < <(awk '/^layer: / { tests = $2 } /^\+\+\+ / && !seen[FILENAME]++ {
+        print tests, $2, FILENAME }' tests/mutants/*.patch | sort | cut -d' ' -f3)
 fi
 print_row mutant tests 'caught in s' message
 caught=0 missed=0

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Runs fault injection and attacks for hours. `make test` runs the same tests with small counts; a
-# few take too long for it. Called by `make test-robustness`.
+# Runs fault injection and attacks for hours. `make test` runs the same tests with small counts.
+# Called by `make test-robustness`.
 #
 #   packaging/robustness.sh [PART…]     all parts, or only those named (`--list` prints them)
 #
 # Each part is an ordinary test with larger counts. Environment variables override a count, e.g.
-# `KILLS=5 packaging/robustness.sh kills`. All parts run, even after one has failed. The output of a
+# `KILLS=5 packaging/robustness.sh crash`. All parts run, even after one has failed. The output of a
 # part goes to target/robustness/PART.log, the results to target/robustness/report.txt. FROM names
 # the version from which the upgrade test starts: a commit, or a directory that contains goagent.
 set -euo pipefail
@@ -14,45 +14,49 @@ cd "$(dirname "$0")/.."
 source packaging/env.sh
 
 FROM=${FROM:-HEAD~1}
+# Nothing else may run on this host: the tests also check for spurious elections, and compare
+# latencies with their baselines.
+export IDLE_HOST=${IDLE_HOST:-1}
 OUT=target/robustness
 # Interval of the progress messages.
 PROGRESS_INTERVAL_SECONDS=30
 
-# Runs test $2 of the test binary $1. Further arguments are environment variables (NAME=VALUE).
-run_test() {
-    local binary=$1 name=$2
-    shift 2
+# Runs the tests that match the nextest filter $1, one at a time. Further arguments are environment
+# variables (NAME=VALUE).
+run_tests() {
+    local filter=$1
+    shift
     # --workspace reuses the build below: --package would rebuild with other crate features.
-    env "$@" cargo test --locked --workspace --test "$binary" -- --nocapture --exact "$name"
+    env "$@" cargo nextest run --locked --workspace --profile robustness --no-capture \
+        --run-ignored all --no-tests fail -E "$filter"
 }
 
-part_kills() {
-    run_test robustness kills::killed_and_stopped_leaders_lose_no_jobs \
-        KILLS="${KILLS:-200}" TRANSFERS="${TRANSFERS:-100}"
+# The same for the module $1 of tests/tests/robustness.
+run_module() {
+    run_tests "binary_id(tests::robustness) and test(/^$1::/)" "${@:2}"
 }
-part_pauses() {
-    run_test robustness pauses::paused_heads_and_killed_agents_lose_no_jobs \
+
+part_crash() {
+    run_module crash KILLS="${KILLS:-200}" TRANSFERS="${TRANSFERS:-100}"
+}
+part_pause() {
+    run_module pause \
         PAUSES="${PAUSES:-40}" PAUSE_MS="${PAUSE_MS:-30000}" AGENT_KILLS="${AGENT_KILLS:-100}"
 }
-part_cuts() {
-    run_test robustness partitions::partitioned_leaders_lose_no_jobs CUTS_ROUNDS="${CUTS_ROUNDS:-10}"
+part_partition() {
+    run_module '(partition|lease_expiry)' ROUNDS="${ROUNDS:-10}"
 }
-part_wind() {
-    run_test robustness wind::packet_loss_and_reordering_lose_no_jobs \
-        SEED="${SEED:-$RANDOM}" FAULT_MS="${FAULT_MS:-20000}"
+part_packet_loss() {
+    run_module packet_loss SEED="${SEED:-$RANDOM}" FAULT_MS="${FAULT_MS:-20000}"
 }
-part_quiet() {
-    run_test robustness \
-        quiet::no_elections_or_suspect_nodes_without_faults \
-        QUIET_SECONDS="${QUIET_SECONDS:-600}" CHANGES="${CHANGES:-100}"
+part_steady_state() {
+    run_module steady_state STEADY_SECONDS="${STEADY_SECONDS:-600}" TRANSFERS="${TRANSFERS:-100}"
 }
 part_overload() {
-    run_test robustness overload::overload_is_rejected_with_bounded_memory \
-        OVERLOAD_SECONDS="${OVERLOAD_SECONDS:-60}"
+    run_module overload OVERLOAD_SECONDS="${OVERLOAD_SECONDS:-60}"
 }
-part_hostile() {
-    run_test robustness hostile::attacks_neither_slow_down_users_nor_leak_data \
-        EACH="${EACH:-1}" ATTACK_SECONDS="${ATTACK_SECONDS:-20}" ALLOWANCE_MS="${ALLOWANCE_MS:-150}"
+part_security() {
+    run_module security EACH="${EACH:-1}" ATTACK_SECONDS="${ATTACK_SECONDS:-20}"
 }
 part_engine() {
     local engine
@@ -60,24 +64,25 @@ part_engine() {
     eval "$engine"
     export DOCKER_HOST GODOCKER_TEST_DOCKER=$DOCKER_HOST
     packaging/images.sh godocker/busybox:1
-    env HANG_SECONDS="${HANG_SECONDS:-30}" KILLS="${KILLS:-50}" CRASHES="${CRASHES:-10}" \
-        cargo test --locked --workspace --test engine -- --nocapture --test-threads 1
+    run_module engine \
+        HANG_SECONDS="${HANG_SECONDS:-30}" KILLS="${KILLS:-50}" CRASHES="${CRASHES:-10}"
 }
-part_sim() {
-    run_test sim faults_break_no_invariant_and_every_job_finishes SEEDS="${SEEDS:-3000}"
+part_property() {
+    run_tests 'package(simulation) and test(/any_stream|in_any_order/)' CASES="${CASES:-100000}"
 }
-part_heads() {
-    env SEEDS="${SEEDS:-1000}" cargo test --locked --workspace --lib -- --nocapture \
-        --exact tests::sim::cluster_survives_injected_faults
+part_simulation() {
+    run_tests 'test(faults_break_no_invariant_and_every_job_finishes)' SEEDS="${SEEDS:-3000}"
 }
-part_power() {
-    run_test power cuts::power_losses_lose_no_acknowledged_jobs CUTS="${CUTS:-100}"
+part_raft() {
+    run_tests 'test(cluster_survives_injected_faults)' SEEDS="${SEEDS:-1000}"
 }
-part_upgrade() {
+part_power_loss() {
+    run_module storage::power_loss POWER_LOSSES="${POWER_LOSSES:-100}"
+}
+part_rolling_upgrade() {
     local old_bin_dir=$FROM
     [ -d "$old_bin_dir" ] || old_bin_dir=$(build_commit "$FROM")
-    run_test robustness upgrade::rolling_upgrade_and_downgrade_lose_no_jobs \
-        FROM_BIN_DIR="$old_bin_dir"
+    run_module rolling_upgrade FROM_BIN_DIR="$old_bin_dir"
 }
 
 # Builds the programs of commit $1 and prints their directory. The worktree and the target directory
@@ -90,11 +95,12 @@ build_commit() {
     git -C "$worktree" checkout --quiet --force --detach "$commit"
     echo "building $commit" >&2
     CARGO_TARGET_DIR=$target cargo build --locked --quiet \
-        --manifest-path "$worktree/Cargo.toml" --package agent --bins >&2
+        --manifest-path "$worktree/Cargo.toml" --workspace --bins >&2
     echo "$target/debug"
 }
 
-PARTS=(kills pauses cuts wind quiet overload hostile engine sim heads power upgrade)
+PARTS=(crash pause partition packet_loss steady_state overload security engine property simulation
+    raft power_loss rolling_upgrade)
 
 if [ "${1:-}" = --list ]; then
     printf '%s\n' "${PARTS[@]}"
@@ -141,10 +147,6 @@ for part in "${wanted[@]}"; do
     (set -e; "part_$part") >"$log" 2>&1
     status=$?
     set -e
-    if [ "$status" = 0 ] && ! grep -q '^running [1-9]' "$log"; then
-        echo "no such test" >>"$log"
-        status=1
-    fi
     kill "$progress_pid" 2>/dev/null || true
     wait "$progress_pid" 2>/dev/null || true
     progress_pid=

@@ -3,7 +3,7 @@
 #
 # The crate librocksdb-sys compiles about 340 files one by one, and spends most of that time parsing
 # the same headers again. This script compiles the same sources (of the version in Cargo.lock) as a
-# few large units, which takes about two minutes on two cores. It can run at any time and from
+# few large units, which takes 2 to 5 minutes on two cores. It can run at any time and from
 # several clones at once: it takes a lock and replaces the library atomically.
 #
 #   packaging/rocksdb.sh          build the library if it is not cached
@@ -101,7 +101,7 @@ main() {
     building=$(mktemp -d "$GODOCKER_CACHE/.rocksdb-building.XXXXXX")
     trap 'rm -rf "$building"' EXIT
     cd "$building"
-    log "building $(basename "$target") (once, about two minutes on two cores)"
+    log "building $(basename "$target") (once, 2 to 5 minutes on two cores)"
     write_units
     compile_all
     mkdir out

@@ -4,14 +4,18 @@
 # Idempotent: if nothing is missing, it installs nothing and needs neither root nor network. Newly
 # installed services are not started, and running services are not stopped.
 #
-#   packaging/setup.sh            all dependencies of `make test` and `make demo`
+#   packaging/setup.sh            all dependencies of `make test`
+#   packaging/setup.sh demo       build dependencies and a container engine
 #   packaging/setup.sh build      only build dependencies (no container engine)
 #   packaging/setup.sh fuzz       build dependencies and those of `make fuzz-api`
 #   packaging/setup.sh vm         build dependencies and those of `make test-vm`
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
+source packaging/env.sh
 export PATH=$PATH:/usr/sbin:/sbin
+
+NEXTEST_VERSION=0.9.143
 
 log() { printf 'setup: %s\n' "$*"; }
 fail() { printf 'setup: %s\n' "$@" >&2; exit 1; }
@@ -52,23 +56,26 @@ has_command containerd     | containerd
 has_command runc           | runc
 has_apparmor               | apparmor
 has_command iptables       | iptables
-has_command nft            | nftables
 has_command ip             | iproute2
 has_command unshare        | util-linux
 has_command mount          | mount
-has_command losetup        | mount
-has_command mkfs.ext4      | e2fsprogs
 has_command curl           | curl
 has_command ps             | procps
 has_command jq             | jq
 has_command tar            | tar
-has_command unzip          | unzip
 has_static_busybox         | busybox-static
+has_command debootstrap    | debootstrap
+has_keyring                | debian-archive-keyring
+'
+
+TEST='
+has_command nft            | nftables
+has_command losetup        | mount
+has_command mkfs.ext4      | e2fsprogs
+has_command unzip          | unzip
 has_command slapd          | slapd
 has_command ldapwhoami     | ldap-utils
 has_command sslscan        | sslscan
-has_command debootstrap    | debootstrap
-has_keyring                | debian-archive-keyring
 '
 
 FUZZ='
@@ -140,7 +147,7 @@ apt_install() {
 refresh_lists() {
     local package
     for package in "$@"; do
-        if ! apt-cache policy "$package" 2>/dev/null | grep -q 'Candidate: [0-9]'; then
+        if [[ $(LC_ALL=C apt-cache policy "$package" 2>/dev/null) != *'Candidate: '[0-9]* ]]; then
             log "package $package not found in the package lists: running apt-get update"
             as_root apt-get update --quiet || fail "apt-get update failed" \
                 "check the network and the mirrors in /etc/apt"
@@ -184,16 +191,41 @@ check_rust() {
     log "rust: $installed"
 }
 
+install_nextest() {
+    log "compiling cargo-nextest (once, some minutes)"
+    env -u CARGO_TARGET_DIR cargo install --locked --debug --root "$GODOCKER_CACHE" \
+        "cargo-nextest@$NEXTEST_VERSION" ||
+        fail "cannot install cargo-nextest: see https://nexte.st for other ways"
+}
+
+# Unpacks promtool to the cache. Installing its package would enable a Prometheus server.
+install_promtool() {
+    local dir
+    log "downloading promtool (once)"
+    has_command apt-get || fail "promtool not found: install Prometheus, then run this again"
+    refresh_lists prometheus
+    dir=$(mktemp --directory)
+    (cd "$dir" && apt-get download --quiet -o APT::Sandbox::User=root prometheus) ||
+        fail "cannot download the package prometheus: run apt-get update, then run this again"
+    dpkg --extract "$dir"/*.deb "$dir"
+    install -D "$dir/usr/bin/promtool" "$GODOCKER_CACHE/bin/promtool"
+    rm -rf "$dir"
+}
+
 main() {
     case ${1:-all} in
-        all) install_missing "$BUILD$ENGINE" ;;
+        all) install_missing "$BUILD$ENGINE$TEST" ;;
+        demo) install_missing "$BUILD$ENGINE" ;;
         build) install_missing "$BUILD" ;;
         fuzz) install_missing "$BUILD$FUZZ" ;;
         vm) install_missing "$BUILD$VM" ;;
-        *) fail "usage: packaging/setup.sh [build|fuzz|vm]" ;;
+        *) fail "usage: packaging/setup.sh [demo|build|fuzz|vm]" ;;
     esac
     check_rust
-    has_command cargo-nextest || log "cargo-nextest not found: tests will run with cargo test"
+    if [ "${1:-all}" = all ]; then
+        has_command cargo-nextest || install_nextest
+        has_command promtool || install_promtool
+    fi
     packaging/rocksdb.sh
 }
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs all checks and tests of the project, as CI does. Called by `make test`.
 #
-#   packaging/test.sh [ARG…]      arguments for `cargo nextest run` (or `cargo test`), e.g. a filter
+#   packaging/test.sh [ARG…]      arguments for `cargo nextest run`, e.g. a filter
 #
 # Installs missing dependencies, checks the format, builds, lints, and runs all tests. Tests find
 # the container engine in GODOCKER_TEST_DOCKER and the programs in GODOCKER_BIN_DIR. An engine that
@@ -63,7 +63,7 @@ cargo fmt --all --check
 # Builds programs and tests in one call: separate calls would build shared crates twice, with other
 # features. The tests run with the same compiler wrapper, because cargo rebuilds when it changes.
 export RUSTC_WORKSPACE_WRAPPER=$PWD/packaging/linted-rustc.sh
-cargo build --locked --workspace --all-targets
+cargo build --locked --workspace --bins --tests
 export GODOCKER_BIN_DIR=$CARGO_TARGET_DIR/debug
 # Flushes the build output now. Otherwise fsync calls of the tests would wait for gigabytes of it.
 sync --file-system "$CARGO_TARGET_DIR"
@@ -83,13 +83,4 @@ packaging/images.sh "${images[@]}"
 start_step "tests"
 export GODOCKER_TEST_LOGS=$GODOCKER_CACHE/test-logs
 rm -rf --one-file-system "$GODOCKER_TEST_LOGS"
-if cargo nextest --version >/dev/null 2>&1; then
-    cargo nextest run --locked --workspace --profile whole --test-threads $((2 * $(nproc))) \
-        "$@" 8>&-
-else
-    # `cargo test` runs one test binary at a time, but all tests in it in parallel. Fault injection
-    # tests must run alone; see .config/nextest.toml.
-    target=$(rustc -vV | sed -n 's/^host: //p' | tr 'a-z-' 'A-Z_')
-    export "CARGO_TARGET_${target}_RUNNER=$PWD/packaging/run-test.sh"
-    cargo test --locked --workspace --no-fail-fast --lib --bins --tests "$@" 8>&-
-fi
+cargo nextest run --locked --workspace --test-threads $((2 * $(nproc))) "$@" 8>&-

@@ -139,7 +139,7 @@ impl Anonymous {
             *counts.entry(&open.client).or_default() += 1;
         }
         let own = counts.get(client).copied().unwrap_or(0);
-        let crowded = if own >= ANONYMOUS_CONNECTIONS_PER_ADDRESS_MAX {
+        let busiest = if own >= ANONYMOUS_CONNECTIONS_PER_ADDRESS_MAX {
             client
         } else if self.open.len() >= ANONYMOUS_CONNECTIONS_MAX {
             let most = counts.into_iter().max_by_key(|(_, count)| *count);
@@ -148,7 +148,7 @@ impl Anonymous {
             return None;
         };
         let mut open = self.open.iter();
-        open.find(|(_, open)| open.client == *crowded)
+        open.find(|(_, open)| open.client == *busiest)
             .map(|(id, _)| *id)
     }
 }

@@ -78,7 +78,7 @@ async fn collect(
         let extra_time =
             Duration::from_millis((received.len() * 1000 / BODY_BYTES_PER_SECOND_MIN) as u64);
         let next = timeout_at(started_at + BODY_TIMEOUT + extra_time, chunks.next()).await;
-        let Some(chunk) = next.map_err(|_elapsed| too_slow(received.len()))? else {
+        let Some(chunk) = next.map_err(|_elapsed| request_timeout(received.len()))? else {
             return Ok(Some(received.freeze()));
         };
         let chunk = chunk.map_err(|error| {
@@ -99,10 +99,10 @@ async fn collect(
     }
 }
 
-fn too_slow(received: usize) -> Error {
+fn request_timeout(received: usize) -> Error {
     let (first, rate) = (BODY_TIMEOUT.as_secs(), BODY_BYTES_PER_SECOND_MIN >> 10);
     let detail = format!(
         "received only {received} bytes of the body in time: {first} s, and 1 s per {rate} KiB"
     );
-    Error::new(Code::TooSlow, detail, "send it without pauses")
+    Error::new(Code::RequestTimeout, detail, "send it without pauses")
 }

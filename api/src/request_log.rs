@@ -24,14 +24,14 @@ pub(crate) struct RequestId(pub(crate) String);
 
 /// Middleware around the whole router.
 pub(crate) async fn log_request(mut request: Request, next: Next) -> Response {
-    let began = Instant::now();
+    let started = Instant::now();
     let id = RequestId(client_request_id(request.headers()).unwrap_or_else(random_hex));
     let method = request.method().clone();
     let path: String = request.uri().path().chars().take(PATH_CHARS_MAX).collect();
     request.extensions_mut().insert(id.clone());
     let mut response = next.run(request).await;
     add_headers(response.headers_mut(), &id.0);
-    let (status, ms) = (response.status().as_u16(), began.elapsed().as_millis());
+    let (status, ms) = (response.status().as_u16(), started.elapsed().as_millis());
     if response.status().is_server_error() {
         tracing::warn!(%method, ?path, status, ms, request_id = id.0, "request");
     } else {

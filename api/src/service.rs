@@ -248,7 +248,7 @@ impl Service {
     /// Waits for a committed command. Returns true if this head has applied it.
     async fn applied(&self, committed: CommitResult) -> Result<bool, Error> {
         match committed.reply {
-            Reply::Rejected(why) => Err(why.into()),
+            Reply::Rejected(reason) => Err(reason.into()),
             Reply::Done
             | Reply::Submitted { .. }
             | Reply::Cancelled(_)

@@ -206,7 +206,7 @@ fn cluster_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(metrics::read_metrics))
         .routes(routes!(raft::raft_status))
         .routes(routes!(raft::state_hash))
-        .routes(routes!(raft::put_head))
+        .routes(routes!(raft::put_raft_member))
         .routes(routes!(raft::transfer_leadership))
         .routes(routes!(policy::show_policy, policy::put_policy))
 }

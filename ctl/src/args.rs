@@ -19,7 +19,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 
 use crate::environment::Environment;
 use crate::error::{CliError, ErrorKind};
-use crate::output::{self, Colour, Format};
+use crate::output::{self, Color, Format};
 use crate::parse;
 
 /// Help heading for options that every command accepts.
@@ -109,7 +109,7 @@ pub struct Global {
     /// Colorize the output: auto, always, never
     #[arg(long, global = true, value_enum, default_value_t, value_name = "WHEN")]
     #[arg(hide_possible_values = true, hide_default_value = true, help_heading = GLOBAL)]
-    pub color: Colour,
+    pub color: Color,
     /// Print only the result; submit: only the job ID
     #[arg(short, long, global = true, help_heading = GLOBAL)]
     pub quiet: bool,
@@ -317,13 +317,17 @@ pub fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
     if let Command::Submit(job::Submit { work, .. }) | Command::Run(job::Run { work }) =
         &mut cli.command
     {
-        work.settle(words);
+        work.set_raw_flags(words);
     }
     Ok(cli)
 }
 
 /// Prints a command-line error and returns the exit code.
-pub fn refuse(error: &clap::Error, words: &[OsString], environment: &Environment) -> u8 {
+pub fn report_usage_error(
+    error: &clap::Error,
+    words: &[OsString],
+    environment: &Environment,
+) -> u8 {
     let default_format = environment.get("GOCTL_OUTPUT");
     let json = wants_json(words) || matches!(default_format, Some("json" | "jsonl"));
     let explained = explain(error);
@@ -345,12 +349,12 @@ pub fn refuse(error: &clap::Error, words: &[OsString], environment: &Environment
 /// True if an invalid command line requests JSON output.
 fn wants_json(words: &[OsString]) -> bool {
     let words: Vec<&str> = words.iter().filter_map(|word| word.to_str()).collect();
-    let json = |form: &str| matches!(form, "json" | "jsonl");
+    let json = |format: &str| matches!(format, "json" | "jsonl");
     let pair = |two: &[&str]| matches!(two[0], "-o" | "--output") && json(two[1]);
     words.windows(2).any(pair)
         || words.iter().any(|word| {
-            let form = word.strip_prefix("--output=").or(word.strip_prefix("-o"));
-            form.is_some_and(|form| json(form.trim_start_matches('=')))
+            let format = word.strip_prefix("--output=").or(word.strip_prefix("-o"));
+            format.is_some_and(|format| json(format.trim_start_matches('=')))
         })
 }
 
@@ -374,26 +378,26 @@ pub fn explain(error: &clap::Error) -> CliError {
             message = format!("{message} {line}");
         }
     }
-    let mut failure = CliError::usage(message);
-    failure.hint = hint;
+    let mut cli_error = CliError::usage(message);
+    cli_error.hint = hint;
     let plain = |name: &String| {
         let word = name.split([' ', '=', '|']).next().unwrap_or_default();
         word.trim_matches(['<', '>', '[', ']', '.']).to_owned()
     };
-    failure.field = match error.get(ContextKind::InvalidArg) {
+    cli_error.field = match error.get(ContextKind::InvalidArg) {
         Some(ContextValue::String(name)) => Some(plain(name)),
         Some(ContextValue::Strings(names)) => names.first().map(plain),
         // clap's kinds of context are non-exhaustive.
         Some(_) | None => None,
     };
-    if let Some(hint) = slurm_hint(error, &failure) {
-        failure.hint = Some(hint.into());
+    if let Some(hint) = slurm_hint(error, &cli_error) {
+        cli_error.hint = Some(hint.into());
     }
-    failure
+    cli_error
 }
 
-fn slurm_hint(error: &clap::Error, failure: &CliError) -> Option<&'static str> {
-    let option = failure.field.as_deref()?;
+fn slurm_hint(error: &clap::Error, cli_error: &CliError) -> Option<&'static str> {
+    let option = cli_error.field.as_deref()?;
     slurm::hint(error.kind(), option, &error.render().to_string())
 }
 

@@ -5,14 +5,14 @@
 //! exponential backoff; `--timeout` limits the total time.
 
 pub mod events;
-mod failure;
 pub mod follow;
+mod preconditions;
 pub mod request;
+mod send_error;
 pub mod tls;
-mod versions;
 
-pub use failure::{response_interrupted, timed_out};
 pub use request::{Request, percent_encode};
+pub use send_error::{response_interrupted, timed_out};
 
 use std::cell::Cell;
 use std::path::Path;
@@ -29,8 +29,9 @@ use crate::limits::{
     BACKOFF_MAX, BACKOFF_MIN, CONNECT_TIMEOUT, LONG_POLL_TIMEOUT, OUTAGE_TIMEOUT, READ_TIMEOUT,
     REQUEST_TIMEOUT, RETRY_NOTICE_DELAY, ROUNDS_MAX, UNREACHABLE_ROUNDS_MAX, UPLOAD_TIMEOUT,
 };
-use failure::{SendError, all_unreachable, api_error, root_cause, wrong_scheme};
-use versions::Preconditions;
+use crate::parse::check_url;
+use preconditions::Preconditions;
+use send_error::{SendError, all_unreachable, api_error, root_cause, wrong_scheme};
 
 /// Client for one cluster.
 pub struct Client {
@@ -39,7 +40,7 @@ pub struct Client {
     uploads: reqwest::Client,
     heads: Vec<String>,
     first: Cell<usize>,
-    answered: Cell<bool>,
+    responded: Cell<bool>,
     token: Option<String>,
     versions: Preconditions,
     timeout: Option<Duration>,
@@ -66,13 +67,13 @@ impl Client {
         if heads.is_empty() {
             return Err(CliError::failed("the context has no heads").hint("goctl login URL"));
         }
-        heads.iter().try_for_each(|head| tls::check_url(head))?;
+        heads.iter().try_for_each(|head| check_url(head))?;
         Ok(Client {
             http: http_client(trust, true)?,
             uploads: http_client(trust, false)?,
             heads,
             first: Cell::new(0),
-            answered: Cell::new(false),
+            responded: Cell::new(false),
             token,
             versions: Preconditions::default(),
             timeout,
@@ -89,8 +90,8 @@ impl Client {
     }
 
     /// True if any head has responded.
-    pub fn has_answered(&self) -> bool {
-        self.answered.get()
+    pub fn has_responded(&self) -> bool {
+        self.responded.get()
     }
 
     /// Returns the remaining time of `--timeout`; `None` without one.
@@ -177,7 +178,7 @@ impl Client {
         let mut last = None;
         let rounds = self.retry_rounds(request, timeout, &mut last);
         match tokio::time::timeout(timeout, rounds).await {
-            Ok(answer) => answer,
+            Ok(response) => response,
             Err(_elapsed) if self.timeout.is_some() => Err(timed_out()),
             Err(_elapsed) => Err(last.unwrap_or_else(|| {
                 let message = format!("no response within {} s", timeout.as_secs());
@@ -194,15 +195,15 @@ impl Client {
         let started = Instant::now();
         let mut reported = false;
         loop {
-            let failure = match self.send(request).await {
-                Err(failure) if failure.kind == ErrorKind::Unreachable => failure,
-                ended => return ended,
+            let error = match self.send(request).await {
+                Err(error) if error.kind == ErrorKind::Unreachable => error,
+                finished => return finished,
             };
             if started.elapsed() >= OUTAGE_TIMEOUT {
-                return Err(failure);
+                return Err(error);
             }
             if !std::mem::replace(&mut reported, true) {
-                crate::output::print_stderr(&format!("{}; retrying", failure.message));
+                crate::output::print_stderr(&format!("{}; retrying", error.message));
             }
             tokio::time::sleep(BACKOFF_MAX).await;
         }
@@ -217,18 +218,18 @@ impl Client {
         head: &str,
         request: &Request,
     ) -> Result<T, CliError> {
-        tls::check_url(head)?;
+        check_url(head)?;
         let timeout = self.time_left().unwrap_or(REQUEST_TIMEOUT);
         let sent = tokio::time::timeout(timeout, self.try_head(head, request)).await;
         let response = sent
             .map_err(|_elapsed| timed_out())?
             .map_err(|error| match error {
-                SendError::ConnectFailed(why) => {
-                    CliError::new(ErrorKind::Unreachable, format!("{head}: {why}"))
+                SendError::ConnectFailed(reason) => {
+                    CliError::new(ErrorKind::Unreachable, format!("{head}: {reason}"))
                 }
-                SendError::Unavailable(failure, _)
-                | SendError::Ambiguous(failure)
-                | SendError::Permanent(failure) => failure,
+                SendError::Unavailable(cli_error, _)
+                | SendError::Ambiguous(cli_error)
+                | SendError::Permanent(cli_error) => cli_error,
             })?;
         read(response, request).await
     }
@@ -254,53 +255,53 @@ impl Client {
                 match self.try_head(&self.heads[at], request).await {
                     Ok(response) => {
                         self.first.set(at);
-                        self.answered.set(true);
+                        self.responded.set(true);
                         return Ok(response);
                     }
-                    Err(SendError::Permanent(failure)) => {
+                    Err(SendError::Permanent(error)) => {
                         self.first.set(at);
-                        return Err(failure);
+                        return Err(error);
                     }
-                    Err(SendError::ConnectFailed(why)) => {
-                        unreachable.push(format!("{}: {why}", self.heads[at]))
+                    Err(SendError::ConnectFailed(reason)) => {
+                        unreachable.push(format!("{}: {reason}", self.heads[at]))
                     }
-                    Err(SendError::Unavailable(failure, wait)) => {
-                        (*last, retry_after) = (Some(failure), wait)
+                    Err(SendError::Unavailable(error, wait)) => {
+                        (*last, retry_after) = (Some(error), wait)
                     }
-                    Err(SendError::Ambiguous(failure)) if request.is_idempotent => {
+                    Err(SendError::Ambiguous(error)) if request.is_idempotent => {
                         self.versions.forget(request);
-                        *last = Some(failure);
+                        *last = Some(error);
                     }
-                    Err(SendError::Ambiguous(failure)) => {
-                        return Err(failure.hint("the request may have taken effect: check first"));
+                    Err(SendError::Ambiguous(error)) => {
+                        return Err(error.hint("the request may have taken effect: check first"));
                     }
                 }
             }
             if unreachable.len() == self.heads.len() {
                 unreachable_rounds += 1;
-                let failure = all_unreachable(&unreachable);
+                let error = all_unreachable(&unreachable);
                 if unreachable_rounds >= UNREACHABLE_ROUNDS_MAX {
-                    return Err(failure);
+                    return Err(error);
                 }
-                *last = Some(failure);
+                *last = Some(error);
             }
             let wait = retry_after.unwrap_or(pause);
             if Instant::now() + wait >= deadline {
                 break;
             }
-            if let Some(failure) = last
+            if let Some(error) = last
                 .as_ref()
                 .filter(|_| started.elapsed() >= RETRY_NOTICE_DELAY && !reported)
             {
                 let most = timeout.as_secs();
-                crate::output::print_stderr(&format!("{}; retrying for {most} s", failure.message));
+                crate::output::print_stderr(&format!("{}; retrying for {most} s", error.message));
                 reported = true;
             }
             tokio::time::sleep(wait).await;
             pause = (pause * 2).min(BACKOFF_MAX);
         }
         match last.take() {
-            Some(failure) if self.timeout.is_none() => Err(failure),
+            Some(error) if self.timeout.is_none() => Err(error),
             Some(_) | None => Err(timed_out()),
         }
     }
@@ -329,20 +330,22 @@ impl Client {
         if let Some(file) = &request.upload {
             sent = attach(sent, file).await.map_err(SendError::Permanent)?;
         }
-        let answer = sent.send().await;
-        self.trace(request, &url, &answer);
-        let response = answer.map_err(|error| {
-            let why = root_cause(&error);
-            if let Some(failure) = wrong_scheme(head, &why) {
-                SendError::Permanent(failure)
-            } else if why.contains("invalid peer certificate") || why.contains("UnknownIssuer") {
-                SendError::Permanent(self.certificate_error(head, &why))
+        let result = sent.send().await;
+        self.trace(request, &url, &result);
+        let response = result.map_err(|error| {
+            let reason = root_cause(&error);
+            if let Some(cli_error) = wrong_scheme(head, &reason) {
+                SendError::Permanent(cli_error)
+            } else if reason.contains("invalid peer certificate")
+                || reason.contains("UnknownIssuer")
+            {
+                SendError::Permanent(self.certificate_error(head, &reason))
             } else if error.is_connect() {
-                SendError::ConnectFailed(why)
+                SendError::ConnectFailed(reason)
             } else {
                 SendError::Ambiguous(CliError::new(
                     ErrorKind::Unreachable,
-                    format!("{head}: {why}"),
+                    format!("{head}: {reason}"),
                 ))
             }
         })?;
@@ -354,34 +357,34 @@ impl Client {
             return Ok(response);
         }
         Err(match (api_error(response).await, self.login_hint) {
-            (SendError::Permanent(failure), Some(hint))
-                if failure.has_code(code::UNAUTHENTICATED) =>
+            (SendError::Permanent(cli_error), Some(hint))
+                if cli_error.has_code(code::UNAUTHENTICATED) =>
             {
-                SendError::Permanent(failure.hint(hint))
+                SendError::Permanent(cli_error.hint(hint))
             }
             (error, _) => error,
         })
     }
 
-    fn certificate_error(&self, head: &str, why: &str) -> CliError {
+    fn certificate_error(&self, head: &str, reason: &str) -> CliError {
         if !self.has_ca {
             let message = format!("{head}: cannot verify the server: no CA certificate configured");
             let hint = format!("run goctl login {head}, or set GOCTL_CA_FILE");
             return CliError::failed(message).hint(hint);
         }
         CliError::failed(format!(
-            "{head}: not a valid certificate of this cluster: {why}"
+            "{head}: not a valid certificate of this cluster: {reason}"
         ))
         .hint(format!(
             "if the cluster was reinstalled: goctl login {head}"
         ))
     }
 
-    fn trace(&self, request: &Request, url: &str, answer: &reqwest::Result<Response>) {
+    fn trace(&self, request: &Request, url: &str, result: &reqwest::Result<Response>) {
         if !self.verbose {
             return;
         }
-        let outcome = match answer {
+        let outcome = match result {
             Ok(response) => {
                 let id = response.headers().get(header::REQUEST_ID);
                 let id = id.and_then(|id| id.to_str().ok()).unwrap_or("-");

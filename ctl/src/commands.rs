@@ -17,7 +17,7 @@ pub mod events;
 pub mod nodes;
 pub mod volumes;
 
-pub mod grant;
+pub mod access_list;
 pub mod project;
 pub mod queue;
 pub mod quota;

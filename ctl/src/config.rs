@@ -105,16 +105,16 @@ impl ConfigFiles {
     }
 
     fn credentials(&self) -> PathBuf {
-        self.companion("credentials")
+        self.sibling("credentials")
     }
 
     fn last_heads(&self) -> PathBuf {
-        self.companion("last-heads")
+        self.sibling("last-heads")
     }
 
     /// Returns the path of another file of this configuration: `credentials.toml` for
     /// `config.toml`, `credentials-ann.toml` for `ann.toml` in the same directory.
-    fn companion(&self, name: &str) -> PathBuf {
+    fn sibling(&self, name: &str) -> PathBuf {
         let config = self.config.file_name().unwrap_or_default();
         if config == "config.toml" {
             return self.config.with_file_name(format!("{name}.toml"));
@@ -161,12 +161,12 @@ impl ConfigFiles {
     /// Locks both files until the returned file is dropped.
     fn lock(&self) -> Result<File, CliError> {
         let path = self.config.with_extension("lock");
-        let wrong =
+        let invalid =
             |error: std::io::Error| CliError::failed(format!("{}: {error}", path.display()));
-        create_parent_dir(&path).map_err(wrong)?;
+        create_parent_dir(&path).map_err(invalid)?;
         let mut options = std::fs::OpenOptions::new();
         let options = options.write(true).create(true).truncate(false).mode(0o600);
-        let file = options.open(&path).map_err(wrong)?;
+        let file = options.open(&path).map_err(invalid)?;
         let deadline = Instant::now() + LOCK_TIMEOUT;
         loop {
             match file.try_lock() {
@@ -218,16 +218,16 @@ impl Context {
 /// # Errors
 /// Returns an error with the path of the file.
 pub fn read_text(path: &Path, most: u64) -> Result<String, CliError> {
-    let wrong = |what: String| CliError::failed(format!("{}: {what}", path.display()));
+    let invalid = |what: String| CliError::failed(format!("{}: {what}", path.display()));
     let size = std::fs::metadata(path)
-        .map_err(|error| wrong(error.to_string()))?
+        .map_err(|error| invalid(error.to_string()))?
         .len();
     if size > most {
-        return Err(wrong(format!(
+        return Err(invalid(format!(
             "file too large: {size} bytes, maximum {most}"
         )));
     }
-    std::fs::read_to_string(path).map_err(|error| wrong(error.to_string()))
+    std::fs::read_to_string(path).map_err(|error| invalid(error.to_string()))
 }
 
 fn read<T: DeserializeOwned + Default>(path: &Path) -> Result<T, CliError> {
@@ -244,14 +244,14 @@ fn read<T: DeserializeOwned + Default>(path: &Path) -> Result<T, CliError> {
 }
 
 fn write<T: Serialize>(path: &Path, value: &T) -> Result<(), CliError> {
-    let wrong = |what: String| CliError::failed(format!("{}: {what}", path.display()));
-    let text = toml::to_string_pretty(value).map_err(|error| wrong(error.to_string()))?;
-    create_parent_dir(path).map_err(|error| wrong(error.to_string()))?;
+    let invalid = |what: String| CliError::failed(format!("{}: {what}", path.display()));
+    let text = toml::to_string_pretty(value).map_err(|error| invalid(error.to_string()))?;
+    create_parent_dir(path).map_err(|error| invalid(error.to_string()))?;
     // Write through a symbolic link: some users keep their configuration elsewhere.
     let path = &path.canonicalize().unwrap_or_else(|_| path.to_owned());
     // Renaming a file to /dev/null would replace the device.
     if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
-        return Err(wrong("is not a regular file".into()));
+        return Err(invalid("is not a regular file".into()));
     }
     let temp = path.with_extension(format!("new-{}", std::process::id()));
     let result = (|| {
@@ -268,7 +268,7 @@ fn write<T: Serialize>(path: &Path, value: &T) -> Result<(), CliError> {
     })();
     result.map_err(|error: std::io::Error| {
         drop(std::fs::remove_file(&temp));
-        wrong(error.to_string())
+        invalid(error.to_string())
     })
 }
 

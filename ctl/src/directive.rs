@@ -166,7 +166,7 @@ mod tests {
     }
 
     /// Scripts and the line numbers of the expected warnings.
-    const OVERLOOKED: [(&str, &[usize]); 9] = [
+    const IGNORED: [(&str, &[usize]); 9] = [
         (
             "#!/bin/sh\n#GO--cpu 4\n# GO --cpu 4\n#go -i x\n#GO: --mem 2G\ntrue\n",
             &[2, 3, 4, 5],
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn misspelled_directives_are_reported() {
-        for (script, expected) in OVERLOOKED {
+        for (script, expected) in IGNORED {
             let lines: Vec<usize> = ignored_directives(script)
                 .iter()
                 .map(|(line, _)| *line)

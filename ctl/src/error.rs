@@ -1,6 +1,6 @@
 //! Errors of goctl and their exit codes.
 
-mod answer;
+mod hint;
 
 use std::fmt;
 
@@ -60,7 +60,7 @@ impl ErrorKind {
             ErrorKind::TimedOut => "TIMED_OUT",
             ErrorKind::Conflict => code::CONFLICT,
             ErrorKind::Interrupted => "INTERRUPTED",
-            ErrorKind::BrokenPipe => "UNREAD",
+            ErrorKind::BrokenPipe => "BROKEN_PIPE",
         }
     }
 
@@ -119,9 +119,9 @@ impl CliError {
 
     /// Converts the problem details of an error response.
     pub fn from_response(mut problem: Problem) -> CliError {
-        problem.hint = problem.hint.as_deref().map(answer::replace_api_path);
-        for wrong in &mut problem.errors {
-            wrong.hint = answer::replace_api_path(&wrong.hint);
+        problem.hint = problem.hint.as_deref().map(hint::replace_api_path);
+        for invalid in &mut problem.errors {
+            invalid.hint = hint::replace_api_path(&invalid.hint);
         }
         let message = match (problem.detail.is_empty(), problem.title.is_empty()) {
             (false, _) => problem.detail.clone(),

@@ -19,7 +19,7 @@ use crate::limits::{JOB_FILE_BYTES_MAX, SCRIPT_BYTES_MAX};
 use crate::text;
 
 /// Hint for a file that is neither a script nor a job file.
-const ELSEWHERE: &str =
+const INPUT_HINT: &str =
     "put data and programs into the image or a volume, and the name of a program after --";
 
 /// The program of a job.
@@ -74,8 +74,8 @@ pub fn load_program(
         });
     }
     if let Some(path) = job_file(work)? {
-        let text = text::read_limited(path, JOB_FILE_BYTES_MAX, ELSEWHERE, stdin)
-            .map_err(|failure| failure.field("--file"))?;
+        let text = text::read_limited(path, JOB_FILE_BYTES_MAX, INPUT_HINT, stdin)
+            .map_err(|error| error.field("--file"))?;
         let mut request = description(path, &text)?;
         request.script = request.script.map(|script| text::unix_lines(script).0);
         return Ok(Program::Description(Box::new(request)));
@@ -84,8 +84,8 @@ pub fn load_program(
         [path, args @ ..] if !work.is_command => {
             let (text, origin) = script(path, args, stdin, warnings)?;
             if !work.no_directives {
-                let overlooked = directive::ignored_directives(&text).into_iter();
-                warnings.extend(overlooked.map(|(line, what)| format!("{origin}:{line}: {what}")));
+                let ignored = directive::ignored_directives(&text).into_iter();
+                warnings.extend(ignored.map(|(line, what)| format!("{origin}:{line}: {what}")));
             }
             warnings.extend(misplaced(path, args));
             let stem = Path::new(path).file_stem().and_then(|stem| stem.to_str());
@@ -115,8 +115,8 @@ pub fn job_file(work: &JobArgs) -> Result<Option<&Path>, CliError> {
         (None, [path, args @ ..]) if !work.is_command => (Path::new(path), args),
         (None, _) => return Ok(None),
     };
-    let ending = path.extension().and_then(|ending| ending.to_str());
-    if !matches!(ending, Some("toml" | "yaml" | "yml" | "json")) {
+    let suffix = path.extension().and_then(|suffix| suffix.to_str());
+    if !matches!(suffix, Some("toml" | "yaml" | "yml" | "json")) {
         return Ok(None);
     }
     if args.is_empty() {
@@ -144,11 +144,11 @@ fn script(
     warnings: &mut Vec<String>,
 ) -> Result<(String, String), CliError> {
     let origin = text::display_name(Path::new(path));
-    let text = text::read_limited(Path::new(path), SCRIPT_BYTES_MAX, ELSEWHERE, stdin);
-    let text = text.map_err(|failure| {
-        let failure = failure.field("SCRIPT");
+    let text = text::read_limited(Path::new(path), SCRIPT_BYTES_MAX, INPUT_HINT, stdin);
+    let text = text.map_err(|error| {
+        let error = error.field("SCRIPT");
         if Path::new(path).exists() || path == "-" {
-            return failure;
+            return error;
         }
         let join = |words: &[String]| {
             let words = words.iter().map(String::as_str);
@@ -157,13 +157,13 @@ fn script(
         if path.contains(':') {
             let command = join(args);
             let hint = format!("use --image for an image: --image {path} -- {command}");
-            return failure.hint(hint);
+            return error.hint(hint);
         }
         if path.contains(['.', '/']) {
-            return failure.hint("is the script in another directory?");
+            return error.hint("is the script in another directory?");
         }
         let line = join(&[&[path.to_owned()], args].concat());
-        failure.hint(format!("to run a command, put it after --: -- {line}"))
+        error.hint(format!("to run a command, put it after --: -- {line}"))
     })?;
     if text.trim().is_empty() {
         return Err(CliError::usage(format!("{path} is empty")).field("SCRIPT"));
@@ -196,7 +196,7 @@ fn misplaced(path: &str, args: &[String]) -> Option<String> {
 /// Parses a job file.
 fn description(path: &Path, text: &str) -> Result<JobRequest, CliError> {
     let name = path.display();
-    let wrong = |what: String| {
+    let invalid = |what: String| {
         CliError::usage(format!("{name}: {what}"))
             .field("--file")
             .hint("to get a template, run `goctl submit --dry-run …` or `goctl show --spec JOB`")
@@ -205,12 +205,12 @@ fn description(path: &Path, text: &str) -> Result<JobRequest, CliError> {
         Some("toml") => toml::from_str(text).map_err(|error| {
             let start = error.span().map_or(0, |span| span.start);
             let line = text[..start].matches('\n').count() + 1;
-            wrong(format!("line {line}: {}", error.message()))
+            invalid(format!("line {line}: {}", error.message()))
         }),
-        Some("json") => serde_json::from_str(text).map_err(|error| wrong(error.to_string())),
-        Some("yaml" | "yml") => yaml(text).map_err(wrong),
+        Some("json") => serde_json::from_str(text).map_err(|error| invalid(error.to_string())),
+        Some("yaml" | "yml") => yaml(text).map_err(invalid),
         // Standard input. JSON is valid YAML.
-        None if path == Path::new("-") => yaml(text).map_err(wrong),
+        None if path == Path::new("-") => yaml(text).map_err(invalid),
         Some(_) | None => Err(CliError::usage(format!("{name}: unknown file type"))
             .field("--file")
             .hint("use the extension .toml, .yaml or .json; for a script omit -f")),
@@ -276,11 +276,11 @@ fn parse_directives(origin: &str, text: &str) -> Result<Vec<JobOptions>, CliErro
     })?;
     let options = lines.into_iter().map(|line| {
         let parsed = DirectiveLine::try_parse_from(&line.words).map_err(|error| {
-            let mut failure = explain(&error);
-            failure.message = format!("{origin}:{}: {}", line.line, failure.message);
+            let mut cli_error = explain(&error);
+            cli_error.message = format!("{origin}:{}: {}", line.line, cli_error.message);
             let hint = "only job options are allowed here: see goctl help submit";
-            failure.hint.get_or_insert_with(|| hint.into());
-            failure
+            cli_error.hint.get_or_insert_with(|| hint.into());
+            cli_error
         })?;
         Ok(parsed.options)
     });
@@ -288,20 +288,20 @@ fn parse_directives(origin: &str, text: &str) -> Result<Vec<JobOptions>, CliErro
 }
 
 /// Replaces fields of a job request in an error response with the options that set them.
-pub fn name_options(mut failure: CliError) -> CliError {
-    let Some(problem) = &mut failure.problem else {
-        return failure;
+pub fn name_options(mut error: CliError) -> CliError {
+    let Some(problem) = &mut error.problem else {
+        return error;
     };
-    for wrong in &mut problem.errors {
-        let option = option_of(&wrong.field);
-        let what = failure.message.strip_prefix(&wrong.field);
+    for invalid in &mut problem.errors {
+        let option = option_of(&invalid.field);
+        let what = error.message.strip_prefix(&invalid.field);
         if let Some(what) = what.and_then(|rest| rest.strip_prefix(": ")) {
-            failure.message = format!("{option}: {what}");
+            error.message = format!("{option}: {what}");
         }
-        wrong.field = option;
+        invalid.field = option;
     }
     problem.field = problem.field.take().map(|field| option_of(&field));
-    failure
+    error
 }
 
 /// The option that sets a field of a job request, or the field itself if there is none.

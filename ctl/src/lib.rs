@@ -38,11 +38,13 @@ pub fn main() -> ExitCode {
     let args_os: Vec<OsString> = std::env::args_os().collect();
     let mut cli = match args::parse(&args_os) {
         Ok(cli) => cli,
-        Err(error) => return ExitCode::from(args::refuse(&error, &args_os, &environment)),
+        Err(error) => {
+            return ExitCode::from(args::report_usage_error(&error, &args_os, &environment));
+        }
     };
-    if let Err(failure) = cli.global.apply_environment(&environment) {
-        output::print_error(&failure, Format::Table, failure.kind.exit_code());
-        return ExitCode::from(failure.kind.exit_code());
+    if let Err(error) = cli.global.apply_environment(&environment) {
+        output::print_error(&error, Format::Table, error.kind.exit_code());
+        return ExitCode::from(error.kind.exit_code());
     }
     let format = cli.global.output.unwrap_or_default();
     let propagates_exit_code = cli.command.propagates_exit_code();
@@ -56,14 +58,14 @@ pub fn main() -> ExitCode {
     session.close();
     match result {
         Ok(code) => ExitCode::from(code),
-        Err(failure) => {
-            let own = failure.kind.exit_code();
+        Err(error) => {
+            let own = error.kind.exit_code();
             let code = if propagates_exit_code {
-                cli_exit_code(failure.kind, cli_error)
+                cli_exit_code(error.kind, cli_error)
             } else {
                 own
             };
-            output::print_error(&failure, format, code);
+            output::print_error(&error, format, code);
             ExitCode::from(code)
         }
     }

@@ -55,7 +55,7 @@ pub enum Format {
 
 /// When to colorize the output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
-pub enum Colour {
+pub enum Color {
     /// On a terminal, unless NO_COLOR is set
     #[default]
     Auto,
@@ -94,7 +94,7 @@ pub struct View {
     /// Use UTC instead of local time.
     pub utc: bool,
     /// Use colours.
-    pub colour: bool,
+    pub color: bool,
 }
 
 impl Output {
@@ -205,13 +205,13 @@ impl Output {
 }
 
 /// True if a stream should be colorized.
-pub fn colour_wanted(colour: Colour, environment: &Environment, tty: bool) -> bool {
-    match colour {
-        Colour::Always => true,
-        Colour::Never => false,
-        Colour::Auto if environment.get("NO_COLOR").is_some() => false,
-        Colour::Auto if environment.get("CLICOLOR_FORCE").is_some_and(|v| v != "0") => true,
-        Colour::Auto => tty && environment.get("TERM") != Some("dumb"),
+pub fn use_color(color: Color, environment: &Environment, tty: bool) -> bool {
+    match color {
+        Color::Always => true,
+        Color::Never => false,
+        Color::Auto if environment.get("NO_COLOR").is_some() => false,
+        Color::Auto if environment.get("CLICOLOR_FORCE").is_some_and(|v| v != "0") => true,
+        Color::Auto => tty && environment.get("TERM") != Some("dumb"),
     }
 }
 

@@ -2,9 +2,10 @@
 //!
 //! Pure functions without clock or file access. The error is the message that clap prints.
 
-pub mod change;
+pub(crate) mod enums;
 pub mod images;
 pub mod selector;
+pub mod update;
 pub mod verb;
 
 use api_types::job::JobState;
@@ -13,55 +14,44 @@ use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 
-/// Units of durations, in milliseconds.
-const TIME_UNITS: [(&str, u64); 16] = [
-    ("ms", 1),
-    ("s", 1_000),
-    ("sec", 1_000),
-    ("second", 1_000),
-    ("seconds", 1_000),
-    ("m", 60_000),
-    ("min", 60_000),
-    ("minute", 60_000),
-    ("minutes", 60_000),
-    ("h", 3_600_000),
-    ("hour", 3_600_000),
-    ("hours", 3_600_000),
-    ("d", 86_400_000),
-    ("day", 86_400_000),
-    ("days", 86_400_000),
-    ("w", 604_800_000),
-];
+use crate::error::CliError;
 
 /// Parses a duration to milliseconds: `90` (seconds), `1h30m`, `3h 2min`, `1.5h`, `2:30:00`,
-/// `1d02:03:04`.
+/// `1d02:03:04`. The parser of jiff rejects `1.5d` and the notations of Slurm.
 pub fn millis(text: &str) -> Result<u64, String> {
-    let wrong = || format!("`{text}` is not a duration: use 90, 30s, 1h30m or 2:30:00");
+    let invalid = || format!("`{text}` is not a duration: use 90, 30s, 1h30m or 2:30:00");
     let text = text.trim();
     if text.contains(':') {
-        return clock(text).ok_or_else(wrong);
+        return clock(text).ok_or_else(invalid);
     }
     if let Some(seconds) = decimal(text) {
-        return scaled(seconds, 1_000).ok_or_else(wrong);
+        return scaled(seconds, 1_000).ok_or_else(invalid);
     }
     let mut rest = text;
     let mut total: u64 = 0;
     if rest.is_empty() {
-        return Err(wrong());
+        return Err(invalid());
     }
     while !rest.is_empty() {
         let number_end = rest.find(|c: char| !c.is_ascii_digit() && c != '.');
-        let (number, behind) = rest.split_at(number_end.ok_or_else(wrong)?);
-        let behind = behind.trim_start();
-        let unit_end = behind.find(|c: char| !c.is_ascii_alphabetic());
-        let (unit, behind) = behind.split_at(unit_end.unwrap_or(behind.len()));
-        let length = TIME_UNITS.iter().find(|(word, _)| *word == unit);
-        let (_, length) = length.ok_or_else(wrong)?;
-        let part = decimal(number).and_then(|number| scaled(number, *length));
+        let (number, after) = rest.split_at(number_end.ok_or_else(invalid)?);
+        let after = after.trim_start();
+        let unit_end = after.find(|c: char| !c.is_ascii_alphabetic());
+        let (unit, after) = after.split_at(unit_end.unwrap_or(after.len()));
+        let unit_ms = match unit {
+            "ms" => 1,
+            "s" | "sec" | "second" | "seconds" => 1_000,
+            "m" | "min" | "minute" | "minutes" => 60_000,
+            "h" | "hour" | "hours" => 3_600_000,
+            "d" | "day" | "days" => 86_400_000,
+            "w" => 604_800_000,
+            _ => return Err(invalid()),
+        };
+        let part = decimal(number).and_then(|number| scaled(number, unit_ms));
         total = part
             .and_then(|part| total.checked_add(part))
-            .ok_or_else(wrong)?;
-        rest = behind.trim_start();
+            .ok_or_else(invalid)?;
+        rest = after.trim_start();
     }
     Ok(total)
 }
@@ -107,7 +97,7 @@ fn clock(text: &str) -> Option<u64> {
 
 /// Parses a size in bytes. Units are binary: `8G`, `8GiB`, `8GB` and `8192M` are equal.
 pub fn bytes(text: &str) -> Result<u64, String> {
-    let wrong = || format!("`{text}` is not a size: use 512M, 8G or 1.5GiB (units of 1024)");
+    let invalid = || format!("`{text}` is not a size: use 512M, 8G or 1.5GiB (units of 1024)");
     let text = text.trim();
     let unit_at = text.find(|c: char| !c.is_ascii_digit() && c != '.');
     let (number, unit) = text.split_at(unit_at.unwrap_or(text.len()));
@@ -117,10 +107,10 @@ pub fn bytes(text: &str) -> Result<u64, String> {
         "m" | "mb" | "mib" => 20,
         "g" | "gb" | "gib" => 30,
         "t" | "tb" | "tib" => 40,
-        _ => return Err(wrong()),
+        _ => return Err(invalid()),
     };
     let size = decimal(number).and_then(|number| scaled(number, 1 << shift));
-    size.ok_or_else(wrong)
+    size.ok_or_else(invalid)
 }
 
 /// Parses a size. Rejects small numbers without a unit, which were probably meant in another unit
@@ -144,7 +134,7 @@ pub fn memory(text: &str) -> Result<u64, String> {
 
 /// Parses a number of CPUs, in steps of 0.001: `2`, `0.5`, `1500m`.
 pub fn cpus(text: &str) -> Result<f64, String> {
-    let wrong = || format!("`{text}` is not a number of CPUs: use 2, 0.5 or 500m");
+    let invalid = || format!("`{text}` is not a number of CPUs: use 2, 0.5 or 500m");
     let thousandths = match text.trim().strip_suffix('m') {
         Some(number) => number.parse::<u32>().ok().map(u64::from),
         None => decimal(text.trim()).and_then(|number| scaled(number, 1_000)),
@@ -152,7 +142,7 @@ pub fn cpus(text: &str) -> Result<f64, String> {
     let thousandths = thousandths.and_then(|count| u32::try_from(count).ok());
     match thousandths {
         Some(count) if count > 0 => Ok(f64::from(count) / 1_000.0),
-        Some(_) | None => Err(wrong()),
+        Some(_) | None => Err(invalid()),
     }
 }
 
@@ -178,20 +168,20 @@ fn scaled((digits, places): (u64, u32), unit: u64) -> Option<u64> {
 
 /// Parses a time: `-6h` or `6h` (ago), a date, a date with a time, or RFC 3339.
 pub fn parse_time(text: &str, now: Timestamp, zone: &TimeZone) -> Result<Timestamp, String> {
-    let wrong =
+    let invalid =
         || format!("`{text}` is not a time: use -6h, 2026-11-01, 2026-11-01T12:00 or RFC 3339");
     if let Ok(at) = text.parse::<Timestamp>() {
         return Ok(at);
     }
     if let Ok(length) = millis(text.strip_prefix('-').unwrap_or(text)) {
-        let length = SignedDuration::from_millis(i64::try_from(length).map_err(|_| wrong())?);
-        return now.checked_sub(length).map_err(|_| wrong());
+        let length = SignedDuration::from_millis(i64::try_from(length).map_err(|_| invalid())?);
+        return now.checked_sub(length).map_err(|_| invalid());
     }
     let civil = text
         .parse::<DateTime>()
         .or_else(|_| text.parse::<Date>().map(DateTime::from));
     let zoned = civil.and_then(|civil| civil.to_zoned_datetime(zone.clone()));
-    zoned.map(|zoned| zoned.timestamp()).map_err(|_| wrong())
+    zoned.map(|zoned| zoned.timestamp()).map_err(|_| invalid())
 }
 
 /// Parses a volume mount: `NAME` or `NAME/SUB/PATH`, with `:ro` for read-only.
@@ -263,12 +253,35 @@ pub fn state(word: &str) -> Result<JobState, String> {
 /// Parses the URL of a head.
 pub fn head_url(text: &str) -> Result<String, String> {
     let url = text.strip_suffix('/').unwrap_or(text);
-    match crate::client::tls::check_url(url) {
+    match check_url(url) {
         Ok(()) => Ok(url.to_owned()),
-        Err(failure) => Err(match failure.hint {
-            Some(hint) => format!("{}: {hint}", failure.message),
-            None => failure.message,
+        Err(error) => Err(match error.hint {
+            Some(hint) => format!("{}: {hint}", error.message),
+            None => error.message,
         }),
+    }
+}
+
+/// Rejects URLs that would send a token unencrypted: `http` is allowed for localhost only.
+///
+/// # Errors
+/// Returns a usage error with the correct format.
+pub fn check_url(url: &str) -> Result<(), CliError> {
+    let invalid = |what: &str| {
+        Err(CliError::usage(format!("`{url}` {what}")).hint("write it as https://HOST:PORT"))
+    };
+    let Ok(parsed) = reqwest::Url::parse(url) else {
+        return invalid("is not a URL");
+    };
+    if !matches!(parsed.path(), "" | "/") || parsed.query().is_some() || url.ends_with('/') {
+        return invalid("contains more than a host and a port");
+    }
+    let host = parsed.host_str().unwrap_or_default();
+    match parsed.scheme() {
+        "https" => Ok(()),
+        "http" if matches!(host, "127.0.0.1" | "[::1]" | "localhost") => Ok(()),
+        "http" => invalid("is not encrypted"),
+        _ => invalid("is not an https URL"),
     }
 }
 

@@ -16,18 +16,18 @@ use crate::parse::selector::{Selector, literal, matches};
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Scope {
     /// Include active jobs.
-    pub live: bool,
+    pub active: bool,
     /// Include finished jobs.
-    pub ended: bool,
+    pub finished: bool,
     /// Of the finished jobs, include only those that finished at or after this time (RFC 3339).
     pub since: Option<String>,
 }
 
 impl Scope {
     /// Active jobs.
-    pub fn live() -> Scope {
+    pub fn active() -> Scope {
         Scope {
-            live: true,
+            active: true,
             ..Scope::default()
         }
     }
@@ -35,8 +35,8 @@ impl Scope {
     /// All jobs.
     pub fn all() -> Scope {
         Scope {
-            live: true,
-            ended: true,
+            active: true,
+            finished: true,
             since: None,
         }
     }
@@ -181,15 +181,15 @@ async fn matching(
         Selector::Tag(tag) => query.tag = Some(tag.clone()),
         Selector::All | Selector::Range(..) | Selector::Last(_) | Selector::Stdin => {}
     }
-    let ended = JobQuery {
+    let finished = JobQuery {
         state: Some(finished_states()),
         since: scope.since.clone(),
         ..query.clone()
     };
     let (mut found, mut index) = (Vec::new(), None);
     for query in [
-        scope.live.then_some(query),
-        scope.ended.then_some(ended.clone()),
+        scope.active.then_some(query),
+        scope.finished.then_some(finished.clone()),
     ] {
         let Some(query) = query else { continue };
         let listed = list(client, query, SELECTED_JOBS_MAX + 1).await?;
@@ -201,7 +201,7 @@ async fn matching(
     }
     found.retain(|job| matches(pattern, &job.name));
     if found.is_empty() && *selector != Selector::All {
-        check_ever_matched(client, selector, ended, pattern).await?;
+        check_ever_matched(client, selector, finished, pattern).await?;
     }
     let selected = found.into_iter().map(ResolvedJob::listed);
     Ok((selected.collect(), index))
@@ -252,7 +252,7 @@ pub async fn read(
             .request_json_with_index(&Request::get(format!("/jobs/{}", selected.id)))
             .await
         {
-            Err(failure) if failure.kind == ErrorKind::NotFound && !selected.by_number => Ok(None),
+            Err(error) if error.kind == ErrorKind::NotFound && !selected.by_number => Ok(None),
             read => read.map(Some),
         }
     });
@@ -293,10 +293,10 @@ fn numbers(from: &mut dyn Read) -> Result<Vec<u64>, CliError> {
 
 /// All finished job states, comma-separated.
 fn finished_states() -> String {
-    let ended = JobState::ALL
+    let finished = JobState::ALL
         .into_iter()
         .filter(|state| state.is_finished());
-    let words: Vec<&str> = ended.map(JobState::as_str).collect();
+    let words: Vec<&str> = finished.map(JobState::as_str).collect();
     words.join(",")
 }
 
@@ -326,7 +326,7 @@ pub struct JobList {
     /// True if there are more jobs than requested.
     pub more: bool,
     /// Number of active jobs that match, if known.
-    pub live_total: Option<u64>,
+    pub active_total: Option<u64>,
     /// The log index that all pages reflect.
     pub index: Option<u64>,
 }
@@ -339,7 +339,7 @@ pub async fn list(client: &Client, mut query: JobQuery, max: usize) -> Result<Jo
     let mut listed = JobList {
         jobs: Vec::new(),
         more: false,
-        live_total: None,
+        active_total: None,
         index: None,
     };
     loop {
@@ -349,7 +349,7 @@ pub async fn list(client: &Client, mut query: JobQuery, max: usize) -> Result<Jo
         let request = Request::get("/jobs").query(&query)?;
         let (page, index): (JobPage, _) = client.request_json_with_index(&request).await?;
         listed.index = listed.index.into_iter().chain(index).min();
-        listed.live_total = listed.live_total.or(page.active_total);
+        listed.active_total = listed.active_total.or(page.active_total);
         listed.jobs.extend(page.items);
         listed.more = page.next_cursor.is_some();
         match page.next_cursor {

@@ -15,7 +15,7 @@ use crate::config::{Config, ConfigFiles, Context, read_text};
 use crate::environment::Environment;
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{CONFIG_BYTES_MAX, PASSWORD_ATTEMPTS_MAX, PASSWORD_BYTES_MIN};
-use crate::output::{Output, View, colour_wanted};
+use crate::output::{Output, View, use_color};
 use crate::parse;
 
 /// Hint if `GOCTL_SERVER` is set without `GOCTL_TOKEN`.
@@ -31,7 +31,7 @@ pub struct Session {
     pub environment: Environment,
     /// Output settings.
     pub output: Output,
-    wanted_context: Option<String>,
+    requested_context: Option<String>,
     timeout: Option<Duration>,
     verbose: bool,
     no_input: bool,
@@ -49,8 +49,9 @@ struct Open {
 fn servers(list: &str) -> Result<Vec<String>, CliError> {
     let urls = list.split(',').map(str::trim).filter(|url| !url.is_empty());
     let urls = urls.map(parse::head_url);
-    urls.collect::<Result<_, String>>()
-        .map_err(|wrong| CliError::usage(format!("GOCTL_SERVER: {wrong}")).field("GOCTL_SERVER"))
+    urls.collect::<Result<_, String>>().map_err(|invalid| {
+        CliError::usage(format!("GOCTL_SERVER: {invalid}")).field("GOCTL_SERVER")
+    })
 }
 
 /// Validates a token from the environment.
@@ -72,7 +73,7 @@ impl Session {
             now: Timestamp::now(),
             interactive: environment.stdout_tty,
             utc: global.utc,
-            colour: colour_wanted(global.color, &environment, environment.stdout_tty),
+            color: use_color(global.color, &environment, environment.stdout_tty),
         };
         let output = Output {
             format: global.output.unwrap_or_default(),
@@ -86,7 +87,7 @@ impl Session {
         Session {
             environment,
             output,
-            wanted_context: global.context.clone(),
+            requested_context: global.context.clone(),
             timeout: global.timeout,
             verbose: global.verbose,
             no_input: global.no_input,
@@ -98,7 +99,7 @@ impl Session {
     ///
     /// # Errors
     /// Returns a usage error if the time is invalid.
-    pub fn moment(&self, option: &str, text: Option<&str>) -> Result<Option<String>, CliError> {
+    pub fn timestamp(&self, option: &str, text: Option<&str>) -> Result<Option<String>, CliError> {
         let view = self.output.view;
         let zone = match view.utc {
             true => TimeZone::UTC,
@@ -148,7 +149,7 @@ impl Session {
     /// # Errors
     /// Returns an error if the selected context does not exist.
     pub fn context_name(&self, config: &Config) -> Result<Option<String>, CliError> {
-        let Some(name) = self.wanted_context.as_ref().or(config.current.as_ref()) else {
+        let Some(name) = self.requested_context.as_ref().or(config.current.as_ref()) else {
             return Ok(None);
         };
         if config.context.contains_key(name) {
@@ -164,8 +165,8 @@ impl Session {
             true => format!("-c selects a context: use --cpu {name} to request CPUs"),
             false => hint,
         };
-        let failure = CliError::new(ErrorKind::NotFound, format!("context `{name}` not found"));
-        Err(failure.field("context").hint(hint))
+        let error = CliError::new(ErrorKind::NotFound, format!("context `{name}` not found"));
+        Err(error.field("context").hint(hint))
     }
 
     fn connect(&self) -> Result<Open, CliError> {
@@ -241,8 +242,8 @@ impl Session {
             return Ok(None);
         };
         let pem = context.ca_pem()?;
-        if let (Some(pem), Some(wanted)) = (&pem, &context.ca_sha256)
-            && !tls::same_fingerprint(&tls::fingerprint(pem)?, wanted)
+        if let (Some(pem), Some(expected)) = (&pem, &context.ca_sha256)
+            && !tls::same_fingerprint(&tls::fingerprint(pem)?, expected)
         {
             let message = "the certificate of this context does not match its ca_sha256";
             return Err(CliError::failed(message)
@@ -258,7 +259,7 @@ impl Session {
             context: Some(context),
             client,
         }) = self.open.get()
-            && client.has_answered()
+            && client.has_responded()
             && let Ok(files) = self.files()
         {
             files.remember_head(context, client.head());
@@ -269,21 +270,21 @@ impl Session {
     ///
     /// # Errors
     /// Returns an error if the answer is no, or if prompting is impossible and `yes` is false.
-    pub fn confirm(&self, question: &str, yes: bool) -> Result<(), CliError> {
+    pub fn confirm(&self, label: &str, yes: bool) -> Result<(), CliError> {
         if yes {
             return Ok(());
         }
         if !self.can_prompt() {
             let message = format!(
                 "{}: cannot prompt for confirmation",
-                question.trim_end_matches(['.', '?'])
+                label.trim_end_matches(['.', '?'])
             );
             return Err(CliError::usage(message)
                 .field("--yes")
                 .hint("use --yes to skip the confirmation"));
         }
-        let answer = self.ask(&format!("{question} [y/N] "), "--yes")?;
-        match answer.trim().to_ascii_lowercase().as_str() {
+        let input = self.prompt(&format!("{label} [y/N] "), "--yes")?;
+        match input.trim().to_ascii_lowercase().as_str() {
             "y" | "yes" => Ok(()),
             _ => Err(CliError::failed("aborted, nothing was changed")),
         }
@@ -298,9 +299,9 @@ impl Session {
     ///
     /// # Errors
     /// Returns an error if prompting is impossible.
-    pub fn ask(&self, question: &str, option: &str) -> Result<String, CliError> {
-        self.require_interactive(question, option)?;
-        crate::output::prompt(question);
+    pub fn prompt(&self, label: &str, option: &str) -> Result<String, CliError> {
+        self.require_interactive(label, option)?;
+        crate::output::prompt(label);
         let mut line = String::new();
         std::io::stdin().lock().read_line(&mut line)?;
         Ok(line.trim_end_matches(['\n', '\r']).to_owned())
@@ -311,43 +312,45 @@ impl Session {
     ///
     /// # Errors
     /// Returns an error if prompting is impossible.
-    pub fn ask_secret(&self, question: &str, option: &str) -> Result<String, CliError> {
-        self.require_interactive(question, option)?;
-        rpassword::prompt_password(question).map_err(CliError::from)
+    pub fn prompt_secret(&self, label: &str, option: &str) -> Result<String, CliError> {
+        self.require_interactive(label, option)?;
+        rpassword::prompt_password(label).map_err(CliError::from)
     }
 
     /// Prompts twice for a new password, up to [`PASSWORD_TRIES`] times.
     ///
     /// # Errors
     /// Returns an error if prompting is impossible, or no attempt was valid.
-    pub fn ask_new_password(&self) -> Result<String, CliError> {
-        new_password(|question| self.ask_secret(question, "--password-stdin"))
+    pub fn prompt_new_password(&self) -> Result<String, CliError> {
+        new_password(|label| self.prompt_secret(label, "--password-stdin"))
     }
 
-    fn require_interactive(&self, question: &str, option: &str) -> Result<(), CliError> {
+    fn require_interactive(&self, label: &str, option: &str) -> Result<(), CliError> {
         if self.can_prompt() {
             return Ok(());
         }
-        let message = format!("cannot prompt for input: {}", question.trim());
+        let message = format!("cannot prompt for input: {}", label.trim());
         let hint = format!("use {option}: see --help");
         Err(CliError::usage(message).field(option).hint(hint))
     }
 }
 
-fn new_password(mut ask: impl FnMut(&str) -> Result<String, CliError>) -> Result<String, CliError> {
+fn new_password(
+    mut prompt: impl FnMut(&str) -> Result<String, CliError>,
+) -> Result<String, CliError> {
     for left in (0..PASSWORD_ATTEMPTS_MAX).rev() {
-        let new = ask("New password: ")?;
-        let wrong = if new.len() < PASSWORD_BYTES_MIN {
+        let new = prompt("New password: ")?;
+        let invalid = if new.len() < PASSWORD_BYTES_MIN {
             format!("the password must have at least {PASSWORD_BYTES_MIN} characters")
-        } else if ask("New password again: ")? != new {
+        } else if prompt("New password again: ")? != new {
             "the passwords do not match".into()
         } else {
             return Ok(new);
         };
         if left > 0 {
-            crate::output::print_stderr(&format!("{wrong}; try again"));
+            crate::output::print_stderr(&format!("{invalid}; try again"));
         } else {
-            return Err(CliError::usage(wrong).hint("the password was not changed"));
+            return Err(CliError::usage(invalid).hint("the password was not changed"));
         }
     }
     Err(CliError::usage("no new password"))
@@ -359,10 +362,10 @@ mod tests {
 
     #[test]
     fn new_password_allows_three_attempts() {
-        let typed = |answers: &[&str]| {
-            let mut answers = answers.iter();
+        let typed = |inputs: &[&str]| {
+            let mut inputs = inputs.iter();
             new_password(|_| {
-                let next = answers.next().map(|text| (*text).to_owned());
+                let next = inputs.next().map(|text| (*text).to_owned());
                 next.ok_or_else(|| CliError::failed("asked again"))
             })
         };
@@ -374,7 +377,7 @@ mod tests {
             "long enough",
         ]);
         assert_eq!(good.ok().as_deref(), Some("long enough"));
-        let never = typed(&["short", "short", "short"]).map_err(|failure| failure.message);
+        let never = typed(&["short", "short", "short"]).map_err(|error| error.message);
         assert_eq!(
             never,
             Err("the password must have at least 8 characters".into())

@@ -1,6 +1,6 @@
 //! Reads text files named on the command line, or standard input.
 
-use std::io::Read;
+use std::io::{BufRead, Read};
 use std::path::Path;
 
 use crate::error::CliError;
@@ -25,25 +25,38 @@ pub fn read_limited(
     hint: &str,
     stdin: &mut dyn Read,
 ) -> Result<String, CliError> {
-    let wrong = |what: String| CliError::usage(format!("{}: {what}", display_name(path)));
+    let invalid = |what: String| CliError::usage(format!("{}: {what}", display_name(path)));
     let mut bytes = Vec::new();
     let read = if path == Path::new("-") {
         stdin.take(max + 1).read_to_end(&mut bytes)
     } else {
         std::fs::File::open(path).and_then(|file| file.take(max + 1).read_to_end(&mut bytes))
     };
-    read.map_err(|error| wrong(error.to_string()))?;
+    read.map_err(|error| invalid(error.to_string()))?;
     if bytes.len() as u64 > max {
-        return Err(wrong(format!("larger than {} KiB", max >> 10)).hint(hint));
+        return Err(invalid(format!("larger than {} KiB", max >> 10)).hint(hint));
     }
     if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
-        return Err(wrong("the text is encoded in UTF-16".into()).hint("save it as UTF-8"));
+        return Err(invalid("the text is encoded in UTF-16".into()).hint("save it as UTF-8"));
     }
     let text = String::from_utf8(bytes).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
-        wrong(format!("not a text file: invalid UTF-8 at byte {at}")).hint(hint)
+        invalid(format!("not a text file: invalid UTF-8 at byte {at}")).hint(hint)
     })?;
     Ok(strip_bom(text))
+}
+
+/// Reads a password from the first line of standard input.
+///
+/// # Errors
+/// Returns a usage error if the line is empty.
+pub fn read_password() -> Result<String, CliError> {
+    let mut lines = std::io::stdin().lock().lines();
+    let line = lines.next().transpose()?.unwrap_or_default();
+    if line.is_empty() {
+        return Err(CliError::usage("the password is empty").field("--password-stdin"));
+    }
+    Ok(line)
 }
 
 /// Removes the byte order mark that some editors write.

@@ -34,10 +34,14 @@ source "$here/jobs.sh"
 # --- Preparation ---
 
 build() {
-    packaging/setup.sh
+    packaging/setup.sh demo
     # shellcheck source=packaging/env.sh
     source packaging/env.sh
-    cargo build --locked --workspace --bins
+    # Building the image mostly waits for network and disk, so it runs beside the compiler. If it
+    # fails, step 2 repeats it and reports the error.
+    packaging/images.sh tar godocker/bowtie2:1 >/dev/null 2>&1 &
+    cargo build --locked --workspace --bins || { wait; return 1; }
+    wait
 }
 
 # Continues as root, which is required for the image's root file system, the engine and the jobs'

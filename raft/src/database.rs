@@ -22,8 +22,8 @@ use rocksdb::{
 
 pub(crate) use rocksdb::WriteBatch;
 
-use crate::error::RaftError;
-use crate::failpoints::{self, io_error};
+use crate::disk;
+use crate::error::{RaftError, io_error};
 
 /// Memtable size.
 const MEMTABLE_BYTES: usize = 8 << 20;
@@ -220,7 +220,7 @@ impl Drop for Database {
     fn drop(&mut self) {
         if self.delete_on_drop.load(Ordering::Acquire) {
             self.close();
-            if let Err(error) = failpoints::remove_dir(&self.path) {
+            if let Err(error) = disk::remove_dir(&self.path) {
                 tracing::warn!(path = %self.path.display(), %error, "cannot remove old database");
             }
         }

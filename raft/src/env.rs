@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use model::Timestamp;
 
 use crate::database::Kind;
-use crate::failpoints::io_error;
+use crate::error::io_error;
 
 /// Provides the wall clock and runs blocking work. The default uses the operating system's clock
 /// and threads.

@@ -6,7 +6,7 @@ use model::NodeId;
 use tokio::sync::watch;
 
 /// Remedy for a head whose data directory is damaged or incomplete.
-const REMEDY: &str = "do not start this head from it: remove the head \
+const RECOVERY_HINT: &str = "do not start this head from it: remove the head \
     (`goctl admin head remove NAME`, `goctl admin node remove NAME`) \
     and join it again with an empty data directory";
 
@@ -37,7 +37,7 @@ pub enum RaftError {
         why: String,
     },
     /// RocksDB found a corrupted file; its message names it.
-    #[error("{path} is damaged: {why}; {REMEDY}")]
+    #[error("{path} is damaged: {why}; {RECOVERY_HINT}")]
     Corrupted {
         /// The database directory.
         path: PathBuf,
@@ -46,7 +46,7 @@ pub enum RaftError {
     },
     /// A record cannot be decoded. Records are never skipped: join again as a new node, or install
     /// a release that knows the format.
-    #[error("record {key} in {path} cannot be read: {why}; {REMEDY}")]
+    #[error("record {key} in {path} cannot be read: {why}; {RECOVERY_HINT}")]
     Unreadable {
         /// The database directory.
         path: PathBuf,
@@ -70,7 +70,7 @@ pub enum RaftError {
     },
     /// Acknowledged entries are missing on this head's disk. It must not vote under its old id:
     /// remove it and join again as a new node.
-    #[error("acknowledged data is missing in {path}: {what}; {REMEDY}")]
+    #[error("acknowledged data is missing in {path}: {what}; {RECOVERY_HINT}")]
     DataLoss {
         /// The database directory.
         path: PathBuf,
@@ -122,4 +122,9 @@ impl RaftError {
             first
         });
     }
+}
+
+/// Converts any error to the type that openraft takes.
+pub(crate) fn io_error(error: impl std::fmt::Display) -> std::io::Error {
+    std::io::Error::other(error.to_string())
 }

@@ -1,11 +1,9 @@
-//! Crash-safe file operations and the failpoints around them.
+//! Failpoints around disk operations.
 //!
 //! Tests inject faults at a [`Failpoint`]; in production [`Failpoints`] does nothing.
 
 use std::fmt;
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::path::Path;
+use std::io;
 use std::sync::Arc;
 
 /// A point before or after a disk operation where tests can inject a fault.
@@ -79,9 +77,9 @@ impl Failpoint {
             Failpoint::TruncateSynced => "truncate-synced",
             Failpoint::PurgeWrite => "purge-write",
             Failpoint::PurgeSynced => "purge-synced",
-            Failpoint::StateMachineWrite => "tables-write",
+            Failpoint::StateMachineWrite => "state-machine-write",
             Failpoint::SnapshotBuilt => "snapshot-built",
-            Failpoint::SnapshotCommitted => "snapshot-kept",
+            Failpoint::SnapshotCommitted => "snapshot-committed",
             Failpoint::SnapshotReceived => "snapshot-received",
             Failpoint::InstallBeforeMarker => "install-before-marker",
             Failpoint::InstallAfterMarker => "install-after-marker",
@@ -117,60 +115,4 @@ impl fmt::Debug for Failpoints {
             "Failpoints(none)"
         })
     }
-}
-
-/// Replaces a small file atomically and durably: write, fsync, rename, fsync the directory.
-pub(crate) fn atomic_write(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_extension("new");
-    let mut file = File::create(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    drop(file);
-    fs::rename(&temporary, path)?;
-    match path.parent() {
-        Some(parent) => sync_dir(parent),
-        None => Ok(()),
-    }
-}
-
-/// Makes created, renamed and removed directory entries durable.
-pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
-}
-
-/// Copies a RocksDB directory durably; immutable files are hard-linked.
-pub(crate) fn hardlink_copy(from: &Path, to: &Path) -> io::Result<()> {
-    remove_dir(to)?;
-    fs::create_dir(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let (name, target) = (entry.file_name(), to.join(entry.file_name()));
-        let immutable = Path::new(&name)
-            .extension()
-            .is_some_and(|extension| extension == "sst");
-        if immutable {
-            fs::hard_link(entry.path(), &target)?;
-        } else {
-            fs::copy(entry.path(), &target)?;
-            File::open(&target)?.sync_all()?;
-        }
-    }
-    sync_dir(to)?;
-    match to.parent() {
-        Some(parent) => sync_dir(parent),
-        None => Ok(()),
-    }
-}
-
-/// Removes a directory recursively; succeeds if there is none.
-pub(crate) fn remove_dir(path: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
-}
-
-/// Converts any error to the type that openraft takes.
-pub(crate) fn io_error(error: impl fmt::Display) -> io::Error {
-    io::Error::other(error.to_string())
 }

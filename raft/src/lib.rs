@@ -1,4 +1,4 @@
-//! Replicated job table: a Raft log and state machine on openraft and RocksDB.
+//! Replicated state: a Raft log and state machine on openraft and RocksDB.
 //!
 //! This package replicates commands; `model` defines what they do and `transport` authenticates the
 //! peers. Only this package uses openraft and RocksDB.
@@ -9,16 +9,17 @@
 mod codec;
 mod config;
 mod database;
+mod disk;
 mod env;
 mod error;
 mod failpoints;
 mod limits;
 mod log_store;
-mod membership;
 mod network;
 mod node;
 mod snapshot;
 mod state_machine;
+mod status;
 mod thread;
 mod types;
 
@@ -29,5 +30,6 @@ pub use config::Config;
 pub use env::Env;
 pub use error::RaftError;
 pub use failpoints::{Failpoint, Failpoints};
-pub use node::{Member, Metrics, RaftNode, RaftStatus, Role};
+pub use node::{Metrics, RaftNode};
 pub use state_machine::history::UsageCursor;
+pub use status::{Member, RaftStatus, Role};

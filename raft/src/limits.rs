@@ -103,7 +103,7 @@ pub(crate) const CLOCK_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a clock request may take.
 pub(crate) const CLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Smallest clock error that is corrected.
-pub(crate) const CLOCK_CORRECTED_FROM: Duration = Duration::from_secs(60);
+pub(crate) const CLOCK_CORRECTION_MIN: Duration = Duration::from_secs(60);
 
 /// Audit events in one page.
 pub(crate) const AUDIT_PAGE_MAX: usize = 1_000;

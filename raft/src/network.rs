@@ -7,4 +7,3 @@
 pub(crate) mod client;
 pub(crate) mod message;
 pub(crate) mod peers;
-pub(crate) mod serve;

@@ -6,8 +6,10 @@ mod clock;
 mod cluster_version;
 mod heartbeat;
 mod limiter;
+pub(crate) mod membership;
 mod metrics;
 mod propose;
+mod serve;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -25,21 +27,21 @@ use transport::{Connection, Endpoint};
 
 use batcher::ProposalBatcher;
 use limiter::AdaptiveLimiter;
-pub use metrics::{Member, Metrics, RaftStatus, Role};
+pub use metrics::Metrics;
 
 use crate::config::Config;
 use crate::env::Env;
 use crate::error::RaftError;
 use crate::limits;
 use crate::log_store::{LogStore, Options};
-use crate::membership;
 use crate::network::client::Factory;
 use crate::network::peers::Peers;
-use crate::network::serve;
 use crate::state_machine::StateMachine;
-use crate::types::{LogId, Raft};
+use crate::status::RaftStatus;
+use crate::types::{LogId, TypeConfig};
 
-pub(crate) type RaftMetrics = openraft::RaftMetrics<crate::types::TypeConfig>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
+pub(crate) type RaftMetrics = openraft::RaftMetrics<TypeConfig>;
 
 /// The replicated log of this head. Clones share it.
 ///
@@ -158,7 +160,7 @@ impl RaftNode {
     ///
     /// # Errors
     /// [`RaftError::Membership`] if the log already has other members; [`RaftError::TimedOut`].
-    pub async fn initialise(&self, addr: String) -> Result<(), RaftError> {
+    pub async fn initialize(&self, addr: String) -> Result<(), RaftError> {
         let me = self.0.config.node.0;
         let members = std::collections::BTreeMap::from([(me, BasicNode { addr })]);
         let result = self.0.raft.initialize(members).await;
@@ -382,7 +384,7 @@ pub(crate) fn open(
     {
         let what = format!("the state up to entry {purged}, only {available:?} is there");
         return Err(RaftError::DataLoss {
-            path: config.dir.join("tables"),
+            path: config.dir.join("state"),
             what,
         });
     }

@@ -7,24 +7,28 @@
 
 pub(crate) mod transfer;
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::database::{Database, storage};
-use crate::error::RaftError;
-use crate::failpoints::{self, Failpoint, Failpoints, io_error};
+use crate::disk;
+use crate::error::{RaftError, io_error};
+use crate::failpoints::{Failpoint, Failpoints};
 use crate::state_machine::load;
-use crate::types::SnapshotMeta;
+use crate::types::{SnapshotMeta, TypeConfig};
+
+/// A snapshot with its metadata, as openraft takes it.
+pub(crate) type RaftSnapshot = openraft::alias::SnapshotOf<TypeConfig, Snapshot>;
 
 /// A snapshot directory. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct Snapshot(Arc<Directory>);
+pub(crate) struct Snapshot(Arc<SnapshotDir>);
 
 #[derive(Debug)]
-struct Directory {
+struct SnapshotDir {
     path: PathBuf,
     /// Removed when the last user drops it.
     temporary: AtomicBool,
@@ -44,7 +48,7 @@ pub(crate) struct Snapshots {
 
 impl Snapshot {
     fn new(path: PathBuf, temporary: bool) -> Snapshot {
-        Snapshot(Arc::new(Directory {
+        Snapshot(Arc::new(SnapshotDir {
             path,
             temporary: AtomicBool::new(temporary),
             damaged: AtomicBool::new(false),
@@ -74,10 +78,10 @@ impl Snapshot {
     }
 }
 
-impl Drop for Directory {
+impl Drop for SnapshotDir {
     fn drop(&mut self) {
         if self.temporary.load(Ordering::Acquire)
-            && let Err(error) = failpoints::remove_dir(&self.path)
+            && let Err(error) = disk::remove_dir(&self.path)
         {
             tracing::warn!(path = %self.path.display(), %error, "cannot remove snapshot");
         }
@@ -105,7 +109,7 @@ impl Snapshots {
                     Err(error) => tracing::warn!(%error, "removing an unusable snapshot"),
                 }
             }
-            failpoints::remove_dir(&path).map_err(|error| storage(&path, error))?;
+            disk::remove_dir(&path).map_err(|error| storage(&path, error))?;
         }
         Ok(Snapshots {
             dir: dir.to_owned(),
@@ -125,10 +129,10 @@ impl Snapshots {
     pub(crate) fn build(&self, db: &Database) -> io::Result<(SnapshotMeta, Snapshot)> {
         let _building = self.building()?;
         let unfinished = self.dir.join("building.part");
-        failpoints::remove_dir(&unfinished)?;
+        disk::remove_dir(&unfinished)?;
         db.checkpoint(&unfinished)?;
         let meta = load::inspect(&unfinished).map_err(io_error)?;
-        sync_files(&unfinished)?;
+        disk::sync_files(&unfinished)?;
         self.failpoints.hit(Failpoint::SnapshotBuilt)?;
         self.commit(&meta, &unfinished)
     }
@@ -148,7 +152,7 @@ impl Snapshots {
             if known == Some(damaged.path()) {
                 *newest = None;
                 // Transfers in progress fail, as they should.
-                failpoints::remove_dir(damaged.path())?;
+                disk::remove_dir(damaged.path())?;
             }
         }
         let built = self.build(db)?;
@@ -166,8 +170,8 @@ impl Snapshots {
             return Ok(());
         }
         let _building = self.building()?;
-        let unfinished = self.dir.join("adopting.part");
-        failpoints::hardlink_copy(snapshot.path(), &unfinished)?;
+        let unfinished = self.dir.join("installing.part");
+        disk::hardlink_copy(snapshot.path(), &unfinished)?;
         self.commit(meta, &unfinished).map(drop)
     }
 
@@ -175,7 +179,7 @@ impl Snapshots {
     pub(crate) fn receive_into(&self) -> io::Result<Snapshot> {
         let sequence = self.received.fetch_add(1, Ordering::Relaxed);
         let path = self.dir.join(format!("received-{sequence}.part"));
-        failpoints::remove_dir(&path)?;
+        disk::remove_dir(&path)?;
         fs::create_dir(&path)?;
         Ok(Snapshot::new(path, true))
     }
@@ -186,13 +190,13 @@ impl Snapshots {
         if let Some((known, snapshot)) = newest.as_ref()
             && known.last_log_id >= meta.last_log_id
         {
-            failpoints::remove_dir(from)?;
+            disk::remove_dir(from)?;
             return Ok((known.clone(), snapshot.clone()));
         }
         let path = self.dir.join(name(meta));
-        failpoints::remove_dir(&path)?;
+        disk::remove_dir(&path)?;
         fs::rename(from, &path)?;
-        failpoints::sync_dir(&self.dir)?;
+        disk::sync_dir(&self.dir)?;
         self.failpoints.hit(Failpoint::SnapshotCommitted)?;
         let current = (meta.clone(), Snapshot::new(path, false));
         if let Some((_, old)) = newest.replace(current.clone()) {
@@ -230,12 +234,4 @@ fn name(meta: &SnapshotMeta) -> String {
 
 fn is_finished(path: &Path) -> bool {
     path.extension().is_none()
-}
-
-/// Syncs all files of a directory and the directory itself.
-pub(crate) fn sync_files(dir: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(dir)? {
-        File::open(entry?.path())?.sync_all()?;
-    }
-    failpoints::sync_dir(dir)
 }

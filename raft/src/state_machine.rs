@@ -1,4 +1,4 @@
-//! State machine: the job table that results from the log, in memory and on disk.
+//! State machine: the state that results from the log, in memory and on disk.
 //!
 //! Adapter between openraft and [`model::State::apply`]. It stores records without interpreting
 //! them. A single worker applies changes (`worker`); readers get immutable [`StateView`]s.
@@ -26,17 +26,15 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::database::{Database, Kind, storage};
 use crate::env::Env;
-use crate::error::RaftError;
-use crate::failpoints::{Failpoints, io_error};
+use crate::error::{RaftError, io_error};
+use crate::failpoints::Failpoints;
 use crate::limits;
 use crate::log_store::cache;
-use crate::snapshot::{Snapshot, Snapshots};
+use crate::snapshot::{RaftSnapshot, Snapshot, Snapshots};
 use crate::thread::JoinOnDrop;
 use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use load::AppliedState;
-use worker::{Operation, StateMachineOp, StateMachineWorker};
-
-type Built = openraft::alias::SnapshotOf<TypeConfig, Snapshot>;
+use worker::{StateMachineOp, StateMachineWorker, WorkerMessage};
 
 /// Capacity of the worker's queue; openraft sends one operation at a time.
 const QUEUE_CAPACITY: usize = 4;
@@ -53,7 +51,7 @@ struct Inner {
 /// Where the worker runs.
 enum WorkerHandle {
     Thread {
-        queue: mpsc::Sender<Operation>,
+        queue: mpsc::Sender<WorkerMessage>,
         /// Stops when `queue` is closed.
         thread: JoinOnDrop,
     },
@@ -93,7 +91,7 @@ pub(crate) struct StateView {
     pub(crate) state: Arc<State>,
     /// Contains at least the records of this view, possibly newer ones.
     pub(crate) db: Arc<Database>,
-    pub(crate) events_floor: u64,
+    pub(crate) first_event_index: u64,
 }
 
 impl StateMachine {
@@ -109,7 +107,7 @@ impl StateMachine {
         allow_gaps: bool,
     ) -> Result<StateMachine, RaftError> {
         let snapshots = Snapshots::open(&dir.join("snapshots"), failpoints.clone())?;
-        let db_dir = dir.join("tables");
+        let db_dir = dir.join("state");
         let opened = load::open(&db_dir, env.kind(Kind::StateMachine), supported)?;
         let db = opened.db.clone();
         let index = LogIndex(opened.loaded.applied.last.map_or(0, |last| last.index));
@@ -118,7 +116,7 @@ impl StateMachine {
             applied: opened.loaded.applied.clone(),
             state: Arc::new(opened.loaded.state.clone()),
             db: db.clone(),
-            events_floor: opened.loaded.events_floor,
+            first_event_index: opened.loaded.first_event_index,
         };
         let durable = opened.loaded.applied.last.map(|last| last.index);
         let shared = Arc::new(Shared {
@@ -202,7 +200,7 @@ impl StateMachine {
     /// Stops the worker and closes the files. Blocks until running operations have finished,
     /// including a snapshot being built, so that the directory can be reopened or removed.
     pub(crate) fn close(&self) {
-        self.0.worker.end();
+        self.0.worker.stop();
         self.snapshots().close();
         let db = self.view().db.clone();
         if let Err(error) = db.flush() {
@@ -211,12 +209,12 @@ impl StateMachine {
         db.close();
     }
 
-    async fn work(&self, work: StateMachineOp) -> io::Result<()> {
+    async fn execute(&self, op: StateMachineOp) -> io::Result<()> {
         self.0.shared.env.latency().await;
-        self.0.worker.work(work).await
+        self.0.worker.execute(op).await
     }
 
-    async fn build(&self) -> io::Result<Built> {
+    async fn build(&self) -> io::Result<RaftSnapshot> {
         let store = self.clone();
         let build = move || {
             let shared = &store.0.shared;
@@ -230,7 +228,7 @@ impl StateMachine {
                 *durable = (*durable).max(index);
                 advanced
             });
-            Ok(Built { meta, snapshot })
+            Ok(RaftSnapshot { meta, snapshot })
         };
         self.0.shared.env.run(build).await
     }
@@ -242,32 +240,32 @@ impl WorkerHandle {
             return Ok(WorkerHandle::Inline(Mutex::new(Box::new(worker))));
         }
         let (queue, receiver) = mpsc::channel(QUEUE_CAPACITY);
-        let thread = JoinOnDrop::start("raft-tables", move || worker.run(receiver))?;
+        let thread = JoinOnDrop::start("raft-apply", move || worker.run(receiver))?;
         Ok(WorkerHandle::Thread { queue, thread })
     }
 
-    async fn work(&self, work: StateMachineOp) -> io::Result<()> {
+    async fn execute(&self, op: StateMachineOp) -> io::Result<()> {
         match self {
             WorkerHandle::Thread { queue, .. } => {
                 let (done, result) = oneshot::channel();
                 let stopped = || io_error("the state machine worker has stopped");
-                let sent = queue.send(Operation::Work { work, done }).await;
+                let sent = queue.send(WorkerMessage::Execute { op, done }).await;
                 sent.map_err(|_| stopped())?;
                 result.await.map_err(|_| stopped())?
             }
             WorkerHandle::Inline(worker) => {
                 let mut worker = worker.lock().unwrap_or_else(PoisonError::into_inner);
-                worker.work(work)
+                worker.execute(op)
             }
         }
     }
 
     /// Stops the worker after the queued operations. Blocks.
-    fn end(&self) {
+    fn stop(&self) {
         match self {
             WorkerHandle::Thread { queue, thread } => {
                 // The worker may have stopped already.
-                let _ = queue.blocking_send(Operation::Stop);
+                let _ = queue.blocking_send(WorkerMessage::Stop);
                 thread.join();
             }
             WorkerHandle::Inline(_) => {}
@@ -299,14 +297,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             batch.push(item);
             if batch.len() >= limits::APPLY_ENTRIES_MAX || bytes >= limits::APPLY_BYTES_MAX {
                 let entries = std::mem::take(&mut batch);
-                self.work(StateMachineOp::Apply(entries)).await?;
+                self.execute(StateMachineOp::Apply(entries)).await?;
                 bytes = 0;
             }
         }
         if batch.is_empty() {
             return Ok(());
         }
-        self.work(StateMachineOp::Apply(batch)).await
+        self.execute(StateMachineOp::Apply(batch)).await
     }
 
     async fn get_snapshot_builder(&mut self) -> StateMachine {
@@ -319,16 +317,17 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         snapshot: Snapshot,
     ) -> Result<(), io::Error> {
         let meta = Box::new(meta.clone());
-        self.work(StateMachineOp::Install { meta, snapshot }).await
+        self.execute(StateMachineOp::Install { meta, snapshot })
+            .await
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Built>, io::Error> {
+    async fn get_current_snapshot(&mut self) -> Result<Option<RaftSnapshot>, io::Error> {
         let newest = self.0.shared.snapshots.newest();
         let Some((meta, snapshot)) = newest else {
             return Ok(None);
         };
         if !snapshot.is_damaged() {
-            return Ok(Some(Built { meta, snapshot }));
+            return Ok(Some(RaftSnapshot { meta, snapshot }));
         }
         let store = self.clone();
         let replace = move || {
@@ -336,14 +335,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             store.0.shared.snapshots.replace(&snapshot, &db)
         };
         let (meta, snapshot) = self.0.shared.env.run(replace).await?;
-        Ok(Some(Built { meta, snapshot }))
+        Ok(Some(RaftSnapshot { meta, snapshot }))
     }
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     type SnapshotData = Snapshot;
 
-    async fn build_snapshot(&mut self) -> Result<Built, io::Error> {
+    async fn build_snapshot(&mut self) -> Result<RaftSnapshot, io::Error> {
         self.build().await
     }
 }

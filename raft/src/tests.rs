@@ -2,13 +2,13 @@
 //! connections and in the simulator, and damaged disks.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-mod damage;
+mod conformance;
+mod corruption;
 mod finished_jobs;
 mod golden;
 mod heads;
 mod history;
-mod pitfalls;
+mod regressions;
 mod sim;
 mod stores;
-mod suite;
 mod usage;

@@ -11,7 +11,7 @@ openraft::declare_raft_types!(
     /// At most one leader per term: agents order leaders by their term.
     pub(crate) TypeConfig:
         D = Proposal,
-        R = Answer,
+        R = EntryResult,
         NodeId = u64,
         Node = openraft::BasicNode,
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>,
@@ -22,7 +22,6 @@ pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
 pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
-pub(crate) type Raft = openraft::Raft<TypeConfig, crate::state_machine::StateMachine>;
 
 /// Bytes that are serialized as one byte string instead of a sequence.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -42,7 +41,7 @@ pub(crate) struct Proposal {
 
 /// Result of an entry; `None` for entries without a command.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
-pub(crate) struct Answer(pub(crate) Option<Reply>);
+pub(crate) struct EntryResult(pub(crate) Option<Reply>);
 
 impl Proposal {
     pub(crate) fn new(time: Timestamp, version: u8, command: Bytes) -> Proposal {

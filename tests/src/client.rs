@@ -311,7 +311,10 @@ impl Client {
     /// # Errors
     /// If no head is leader.
     pub async fn leader(&self) -> anyhow::Result<usize> {
-        let requests = (0..self.heads.len()).map(|head| self.raft_status(head));
+        // A paused head never responds.
+        let requests = (0..self.heads.len()).map(|head| async move {
+            tokio::time::timeout(REQUEST_TIMEOUT, self.raft_status(head)).await?
+        });
         let responses = futures_util::future::join_all(requests).await;
         let leads = |(at, status): (usize, anyhow::Result<RaftStatus>)| {
             let status = status.ok().filter(|status| status.role == "leader");

@@ -42,7 +42,7 @@ pub fn binary(name: &str) -> anyhow::Result<PathBuf> {
         }
     };
     let path = dir.join(name);
-    let hint = "build it first: cargo build -p agent -p ctl, or use make test";
+    let hint = "build it first: cargo build --workspace, or use make test";
     ensure!(path.exists(), "{} is missing; {hint}", path.display());
     Ok(path)
 }

@@ -122,7 +122,7 @@ fn is_progress(line: &str) -> bool {
 #[derive(Clone, Debug)]
 pub struct PromptReply {
     /// The end of the prompt.
-    pub question: String,
+    pub prompt: String,
     /// The text to type.
     pub text: String,
     /// The input is not echoed. It is typed only once the terminal has turned echo off.
@@ -258,7 +258,7 @@ impl ConsoleSession {
             let hidden = tcgetattr(&terminal)
                 .is_ok_and(|terminal| !terminal.local_flags.contains(LocalFlags::ECHO));
             let matches = |reply: &&PromptReply| {
-                reply.secret == hidden && unanswered.ends_with(&reply.question)
+                reply.secret == hidden && unanswered.ends_with(&reply.prompt)
             };
             if let Some(answer) = self.replies.iter().find(matches) {
                 answered_up_to = text.len();

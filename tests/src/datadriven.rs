@@ -6,10 +6,10 @@
 //! traces, and reviewers read the diff. Every entry is also checked by [`simulation::invariants`],
 //! whatever trace is expected.
 
+mod args;
 mod commands;
 mod print;
 mod view;
-mod words;
 mod world;
 
 use std::fmt::Write;

@@ -18,7 +18,7 @@ use crate::cluster::eventually;
 use crate::live_cluster::{IMAGE, shared_engine};
 
 /// The container runtime of these engines: `runc`, except that it fails to create containers with
-/// `UNLUCKY` in their environment.
+/// `FAIL_CREATE` in their environment.
 const RUNTIME: &str = r#"#!/bin/sh
 bundle= before=
 for word; do
@@ -26,14 +26,14 @@ for word; do
     before=$word
 done
 case " $* " in
-*" create "*) if grep -q UNLUCKY= "$bundle/config.json"; then exit 1; fi ;;
+*" create "*) if grep -q FAIL_CREATE= "$bundle/config.json"; then exit 1; fi ;;
 esac
 exec runc "$@"
 "#;
 
 /// Options of an engine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Setup {
+pub struct DockerdOptions {
     /// Containers keep running while the engine is down.
     pub live_restore: bool,
     /// containerd runs as a separate daemon, as on most hosts. Otherwise it is a child of the
@@ -44,7 +44,7 @@ pub struct Setup {
 /// A running engine.
 pub struct Dockerd {
     dir: TempDir,
-    setup: Setup,
+    options: DockerdOptions,
     containerd: Option<Child>,
     engine: Option<Child>,
 }
@@ -54,7 +54,7 @@ impl Dockerd {
     ///
     /// # Errors
     /// If it does not respond in time.
-    pub fn start(setup: Setup) -> anyhow::Result<Dockerd> {
+    pub fn start(options: DockerdOptions) -> anyhow::Result<Dockerd> {
         ensure!(
             nix::unistd::geteuid().is_root(),
             "cannot start a Docker engine without root: run these tests as root"
@@ -65,11 +65,11 @@ impl Dockerd {
         std::fs::set_permissions(&runtime, Permissions::from_mode(0o755))?;
         let mut engine = Dockerd {
             dir,
-            setup,
+            options,
             containerd: None,
             engine: None,
         };
-        if setup.separate_containerd {
+        if options.separate_containerd {
             engine.containerd = Some(engine.launch_containerd()?);
         }
         engine.restart()?;
@@ -121,7 +121,7 @@ impl Dockerd {
         let mut engine = self.engine.take().context("the engine is not running")?;
         engine.kill()?;
         engine.wait()?;
-        if self.setup.separate_containerd {
+        if self.options.separate_containerd {
             return Ok(());
         }
         // A new engine that still finds the old containerd would wait for it.
@@ -207,14 +207,14 @@ impl Dockerd {
         command
             .args(["--host", &self.socket(), "--pidfile", &at("dockerd.pid")])
             .args(["--data-root", &at("data"), "--exec-root", &at("run")])
-            .args(["--add-runtime", &format!("frail={}", at("runtime"))])
-            .args(["--default-runtime", "frail"])
+            .args(["--add-runtime", &format!("faulty={}", at("runtime"))])
+            .args(["--default-runtime", "faulty"])
             .args(["--bridge=none", "--iptables=false", "--ip6tables=false"])
             .args(["--ip-masq=false", "--ip-forward=false"]);
-        if self.setup.live_restore {
+        if self.options.live_restore {
             command.arg("--live-restore");
         }
-        if self.setup.separate_containerd {
+        if self.options.separate_containerd {
             command.args(["--containerd", &at("containerd.sock")]);
         }
         command.spawn().context("start dockerd")

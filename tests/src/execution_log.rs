@@ -64,7 +64,7 @@ pub struct ExecutionLog {
     /// Attempts that started, as `12_0#1`.
     pub started: BTreeSet<String>,
     /// Attempts that finished.
-    pub ended: BTreeSet<String>,
+    pub finished: BTreeSet<String>,
 }
 
 impl ExecutionLog {
@@ -83,7 +83,7 @@ impl ExecutionLog {
         let mut running: BTreeMap<&str, &str> = BTreeMap::new();
         for line in text.lines() {
             let words: Vec<&str> = line.split(' ').collect();
-            let [what, attempt, _fence, _micros] = words[..] else {
+            let [what, attempt, _fencing_token, _micros] = words[..] else {
                 bail!("incomplete line: {line:?}");
             };
             let (task, _) = attempt.split_once('#').context("invalid attempt id")?;
@@ -98,7 +98,10 @@ impl ExecutionLog {
                     }
                 }
                 "end" => {
-                    ensure!(log.ended.insert(attempt.into()), "{attempt} finished twice");
+                    ensure!(
+                        log.finished.insert(attempt.into()),
+                        "{attempt} finished twice"
+                    );
                     if running.get(task) == Some(&attempt) {
                         running.remove(task);
                     }

@@ -16,7 +16,7 @@ pub struct LiveCluster {
 }
 
 /// A job to submit.
-pub struct Case<'a> {
+pub struct TestJob<'a> {
     /// Extra arguments of `goctl submit`.
     pub args: &'a [&'a str],
     /// The program.
@@ -116,7 +116,7 @@ impl LiveCluster {
     ///
     /// # Errors
     /// If it is rejected.
-    pub fn submit(&self, case: &Case<'_>) -> anyhow::Result<u64> {
+    pub fn submit(&self, case: &TestJob<'_>) -> anyhow::Result<u64> {
         let script = tempfile::NamedTempFile::new()?;
         let mut args = vec![
             "submit", "-q", "--cpu", "0.2", "--mem", "64M", "--grace", "1s",

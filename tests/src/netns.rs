@@ -140,8 +140,8 @@ impl TestNetwork {
     ///
     /// # Errors
     /// If the filter rule cannot be added.
-    pub fn cut(&self, node: u8, others: &[u8], cut: Partition) -> anyhow::Result<()> {
-        let chains: &[(&str, &str)] = match cut {
+    pub fn partition(&self, node: u8, others: &[u8], partition: Partition) -> anyhow::Result<()> {
+        let chains: &[(&str, &str)] = match partition {
             Partition::Inbound => &[("INPUT", "-s")],
             Partition::Outbound => &[("OUTPUT", "-d")],
             Partition::Full => &[("INPUT", "-s"), ("OUTPUT", "-d")],

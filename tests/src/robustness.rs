@@ -1,28 +1,61 @@
 //! Tests of whole clusters under load with fault injection.
 //!
-//! A test starts a cluster and a [`load::Workload`], injects faults, stops the load, and checks the
-//! results with [`verdict::validate`]. This module injects no faults itself.
+//! A test starts a cluster and a [`workload::Workload`], injects faults, stops the workload, and
+//! checks the results with [`validate::validate`]. This module injects no faults itself.
 
-pub mod flood;
+pub mod env;
 pub mod history;
-pub mod load;
 pub mod memory;
-pub mod site;
-pub mod stalls;
-pub mod verdict;
+pub mod overload;
+pub mod workload;
 
+pub mod validate;
+
+use std::num::ParseIntError;
+use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::Context;
+use api_types::job_request::JobRequest;
+use tokio::runtime::Runtime;
 
 /// Returns the number in an environment variable, or the default.
 ///
 /// # Errors
 /// If the variable is not a number.
-pub fn count(variable: &str, default: usize) -> anyhow::Result<usize> {
+pub fn env_or<T: FromStr<Err = ParseIntError>>(variable: &str, default: T) -> anyhow::Result<T> {
     match std::env::var(variable) {
         Ok(text) => text.parse().with_context(|| format!("{variable}={text}")),
         Err(_) => Ok(default),
+    }
+}
+
+/// True if `IDLE_HOST=1` declares that nothing else runs on this host, as `packaging/robustness.sh`
+/// does. Enables the checks that a lack of CPU time would fail, such as for spurious elections.
+pub fn is_idle_host() -> bool {
+    std::env::var_os("IDLE_HOST").is_some_and(|value| value == "1")
+}
+
+/// Runs a future on the threads of a runtime, which may be in another network namespace.
+///
+/// # Errors
+/// The future's error.
+pub fn block_on<T: Send + 'static>(
+    runtime: &Runtime,
+    future: impl Future<Output = anyhow::Result<T>> + Send + 'static,
+) -> anyhow::Result<T> {
+    runtime.block_on(runtime.spawn(future))?
+}
+
+/// Returns a small job for the mock runtime.
+pub fn mock_job(name: &str, script: String) -> JobRequest {
+    JobRequest {
+        name: Some(name.into()),
+        image: Some("none:1".into()),
+        script: Some(script),
+        cpu: Some(0.1),
+        memory_bytes: Some(8 << 20),
+        ..JobRequest::default()
     }
 }
 

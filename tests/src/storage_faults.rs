@@ -3,10 +3,9 @@
 //!
 //! After a power loss, data that was not synced is gone, and a process that still runs gets EIO.
 //! Nothing outside the files created here is touched. Leftovers of an earlier run are removed
-//! ([`leftovers`]).
+//! ([`stale_runs`]).
 
-pub mod cut;
+pub mod bit_flip;
+pub mod cluster;
 pub mod disk;
-pub mod flip;
-pub mod grid;
-pub mod leftovers;
+pub mod stale_runs;

@@ -45,8 +45,8 @@ impl IdRange {
         let fields = [("ids.uid_min", self.uid_min), ("ids.gid_min", self.gid_min)];
         for (field, min) in fields {
             if min == 0 {
-                let why = "0 would allow root: use 1 or more (recommended: 1000)";
-                return Err(IdentityError::misconfigured(field, why));
+                let reason = "0 would allow root: use 1 or more (recommended: 1000)";
+                return Err(IdentityError::misconfigured(field, reason));
             }
         }
         Ok(())
@@ -78,7 +78,7 @@ pub struct ProviderEntry {
     pub mail: Option<String>,
     /// The names of the groups.
     #[serde(default)]
-    pub roles: Vec<String>,
+    pub group_names: Vec<String>,
 }
 
 /// A valid account, which may run jobs.
@@ -127,9 +127,9 @@ impl Account {
                 entry.gid, ids.gid_min
             )));
         }
-        if entry.groups.len() > GROUPS_MAX || entry.roles.len() > GROUPS_MAX {
-            let why = format!("more than {GROUPS_MAX} groups: limit the groups of the provider");
-            return Err(IdentityError::invalid_entry(why));
+        if entry.groups.len() > GROUPS_MAX || entry.group_names.len() > GROUPS_MAX {
+            let reason = format!("more than {GROUPS_MAX} groups: limit the groups of the provider");
+            return Err(IdentityError::invalid_entry(reason));
         }
         let usable_gid = |gid: &u32| ids.allows_gid(*gid) && *gid != entry.gid;
         let usable_name = |role: &String| {
@@ -145,7 +145,7 @@ impl Account {
                 .filter(|home| !home.is_empty())
                 .map_or(Ok(None), validate_home)?,
             mail: entry.mail.filter(|mail| is_mail(mail)),
-            group_names: sorted(entry.roles.into_iter().filter(usable_name)),
+            group_names: sorted(entry.group_names.into_iter().filter(usable_name)),
             login: entry.login,
         })
     }

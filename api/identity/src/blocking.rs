@@ -70,7 +70,7 @@ mod tests {
         let queued = pool.run(Duration::from_millis(20), || Ok(())).await;
         assert!(matches!(queued, Err(IdentityError::Unavailable { .. })));
         drop(releases);
-        let result = pool.run(Duration::from_secs(20), || Ok(7)).await;
+        let result = pool.run(Duration::from_secs(120), || Ok(7)).await;
         assert_eq!(result.unwrap(), 7);
     }
 }

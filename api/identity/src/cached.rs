@@ -115,5 +115,4 @@ impl IdentityProvider for Cached {
 }
 
 #[cfg(test)]
-#[path = "cached/tests.rs"]
 mod tests;

@@ -13,56 +13,58 @@ pub enum IdentityError {
     Ambiguous,
     /// The account exists, but its entry lacks a required attribute or has a value that is not
     /// allowed.
-    #[error("invalid account entry: {why}")]
+    #[error("invalid account entry: {reason}")]
     InvalidEntry {
         /// What is wrong with the entry.
-        why: String,
+        reason: String,
     },
     /// The provider did not respond, or its response was invalid. Retryable.
-    #[error("identity provider unavailable: {why}")]
+    #[error("identity provider unavailable: {reason}")]
     Unavailable {
         /// The operation that failed.
-        why: String,
+        reason: String,
         /// The underlying error.
         #[source]
         source: Option<Box<dyn Error + Send + Sync>>,
     },
     /// A setting is invalid. Not retryable.
-    #[error("{field}: {why}")]
+    #[error("{field}: {reason}")]
     Misconfigured {
         /// The configuration key.
         field: &'static str,
         /// The allowed values, and the fix.
-        why: String,
+        reason: String,
     },
 }
 
 impl IdentityError {
-    pub(crate) fn invalid_entry(why: impl Into<String>) -> IdentityError {
-        IdentityError::InvalidEntry { why: why.into() }
+    pub(crate) fn invalid_entry(reason: impl Into<String>) -> IdentityError {
+        IdentityError::InvalidEntry {
+            reason: reason.into(),
+        }
     }
 
-    pub(crate) fn unavailable(why: impl Into<String>) -> IdentityError {
+    pub(crate) fn unavailable(reason: impl Into<String>) -> IdentityError {
         IdentityError::Unavailable {
-            why: why.into(),
+            reason: reason.into(),
             source: None,
         }
     }
 
     pub(crate) fn unavailable_from(
-        why: impl Into<String>,
+        reason: impl Into<String>,
         source: impl Into<Box<dyn Error + Send + Sync>>,
     ) -> IdentityError {
         IdentityError::Unavailable {
-            why: why.into(),
+            reason: reason.into(),
             source: Some(source.into()),
         }
     }
 
-    pub(crate) fn misconfigured(field: &'static str, why: impl Into<String>) -> IdentityError {
+    pub(crate) fn misconfigured(field: &'static str, reason: impl Into<String>) -> IdentityError {
         IdentityError::Misconfigured {
             field,
-            why: why.into(),
+            reason: reason.into(),
         }
     }
 }

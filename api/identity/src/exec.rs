@@ -108,8 +108,8 @@ impl IdentityProvider for Exec {
     ) -> BoxFuture<'a, Result<Account, IdentityError>> {
         Box::pin(async move {
             match self.call(login, Some(password)).await? {
-                ResponseStatus::Granted { person } => {
-                    Account::new(login, person, &self.settings.ids)
+                ResponseStatus::Granted { account } => {
+                    Account::new(login, account, &self.settings.ids)
                 }
                 ResponseStatus::Denied {} | ResponseStatus::Unknown {} => {
                     Err(IdentityError::InvalidCredentials)
@@ -124,13 +124,13 @@ impl IdentityProvider for Exec {
     ) -> BoxFuture<'a, Result<Option<Account>, IdentityError>> {
         Box::pin(async move {
             match self.call(login, None).await? {
-                ResponseStatus::Granted { person } => {
-                    Account::new(login, person, &self.settings.ids).map(Some)
+                ResponseStatus::Granted { account } => {
+                    Account::new(login, account, &self.settings.ids).map(Some)
                 }
                 ResponseStatus::Unknown {} => Ok(None),
                 ResponseStatus::Denied {} => {
-                    let why = "the program answered `denied` to `find`";
-                    Err(IdentityError::unavailable(why))
+                    let reason = "the program answered `denied` to `lookup`";
+                    Err(IdentityError::unavailable(reason))
                 }
             }
         })

@@ -44,7 +44,7 @@ const DENIED: [u32; 6] = [
     53, // unwillingToPerform: disabled
 ];
 /// Size limit of the account search. A second entry shows that the login is ambiguous.
-const PEOPLE_MAX: u32 = 2;
+const ACCOUNT_ENTRIES_MAX: u32 = 2;
 
 /// An identity provider on LDAP servers.
 pub struct Ldap {
@@ -52,7 +52,7 @@ pub struct Ldap {
     secret: Option<Secret>,
     servers: Vec<Address>,
     connector: TlsConnector,
-    person_filter: Filter,
+    account_filter: Filter,
     group_filter: Option<Filter>,
     permits: Semaphore,
 }
@@ -71,13 +71,13 @@ impl Ldap {
             .as_ref()
             .is_some_and(|secret| !secret.expose().is_empty());
         if settings.bind_dn.is_some() != has_secret {
-            let why = "`bind_dn` and a non-empty secret must be set together";
-            return Err(IdentityError::misconfigured("bind_dn", why));
+            let reason = "`bind_dn` and a non-empty secret must be set together";
+            return Err(IdentityError::misconfigured("bind_dn", reason));
         }
         Ok(Ldap {
             servers: settings.addresses()?,
             connector: tls::connector(&settings)?,
-            person_filter: settings.account_filter()?,
+            account_filter: settings.account_filter()?,
             group_filter: settings.group_filter()?,
             permits: Semaphore::new(CONCURRENT_REQUESTS_MAX),
             settings,
@@ -159,10 +159,10 @@ impl Ldap {
         ];
         let search = Search {
             base: &self.settings.base,
-            filter: &self.person_filter,
+            filter: &self.account_filter,
             args: FilterArgs { login, dn: "" },
             attributes: &attributes,
-            size_limit: PEOPLE_MAX,
+            size_limit: ACCOUNT_ENTRIES_MAX,
             time_limit_seconds: self.time_limit(),
         };
         let mut results = session.search(&search).await?;
@@ -208,8 +208,8 @@ impl Ldap {
     ) -> Result<ProviderEntry, IdentityError> {
         let names = &self.settings.attributes;
         if found.values(&names.login).count() != 1 {
-            let why = format!("more than one `{}`", names.login);
-            return Err(IdentityError::invalid_entry(why));
+            let reason = format!("more than one `{}`", names.login);
+            return Err(IdentityError::invalid_entry(reason));
         }
         let first = |name: &str| found.texts(name).next().map(str::to_owned);
         Ok(ProviderEntry {
@@ -219,7 +219,7 @@ impl Ldap {
             groups: Vec::new(),
             home: first(&names.home),
             mail: first(&names.mail),
-            roles: Vec::new(),
+            group_names: Vec::new(),
         })
     }
 
@@ -243,8 +243,8 @@ impl Ldap {
         };
         let results = session.search(&search).await?;
         if results.result.result_code == SIZE_LIMIT_EXCEEDED {
-            let why = "more groups than the server's size limit: use a narrower groups.filter";
-            return Err(IdentityError::invalid_entry(why));
+            let reason = "more groups than the server's size limit: use a narrower groups.filter";
+            return Err(IdentityError::invalid_entry(reason));
         }
         expect_success("search for groups", results.result)?;
         for group in &results.entries {
@@ -252,7 +252,7 @@ impl Ldap {
                 .groups
                 .extend(group.texts(&groups.gid).filter_map(parse_number));
             entry
-                .roles
+                .group_names
                 .extend(group.texts(&groups.name).map(str::to_owned));
         }
         Ok(())
@@ -267,13 +267,13 @@ impl Ldap {
 fn expect_success(operation: &str, result: LdapResult) -> Result<(), IdentityError> {
     let LdapResult {
         result_code: code,
-        diagnostic_message: said,
+        diagnostic_message: diagnostic,
     } = result;
     match code {
         SUCCESS => Ok(()),
         _ => {
-            let why = format!("{operation} failed with code {code} {said}");
-            Err(IdentityError::unavailable(why))
+            let reason = format!("{operation} failed with code {code} {diagnostic}");
+            Err(IdentityError::unavailable(reason))
         }
     }
 }
@@ -282,8 +282,8 @@ fn single_number(found: &SearchResultEntry, name: &str) -> Result<u32, IdentityE
     let mut texts = found.texts(name);
     let single = texts.next().filter(|_| texts.next().is_none());
     single.and_then(parse_number).ok_or_else(|| {
-        let why = format!("no `{name}`, more than one, or not a number");
-        IdentityError::invalid_entry(why)
+        let reason = format!("no `{name}`, more than one, or not a number");
+        IdentityError::invalid_entry(reason)
     })
 }
 

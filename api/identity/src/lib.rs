@@ -67,8 +67,8 @@ pub fn open(
 ) -> Result<Box<dyn IdentityProvider>, IdentityError> {
     settings.validate()?;
     let unexpected_secret = || {
-        let why = "a secret is only allowed with kind = \"ldap\": remove it";
-        IdentityError::misconfigured("secret", why)
+        let reason = "a secret is only allowed with kind = \"ldap\": remove it";
+        IdentityError::misconfigured("secret", reason)
     };
     Ok(match settings {
         ProviderConfig::Ldap(settings) => {

@@ -35,8 +35,8 @@ impl PamProvider {
         settings.validate()?;
         let pam = Pam::open()?;
         if settings.pam_dir.is_some() && !pam.takes_directory() {
-            let why = "needs libpam 1.4 or newer: remove `pam_dir`";
-            return Err(IdentityError::misconfigured("pam_dir", why));
+            let reason = "needs libpam 1.4 or newer: remove `pam_dir`";
+            return Err(IdentityError::misconfigured("pam_dir", reason));
         }
         Ok(PamProvider {
             settings,

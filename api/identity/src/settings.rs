@@ -59,16 +59,16 @@ pub(crate) fn check_timeout(field: &'static str, ms: u64) -> Result<(), Identity
     if (1..=TIMEOUT_MS_MAX).contains(&ms) {
         return Ok(());
     }
-    let why = format!("{ms} is not between 1 and {TIMEOUT_MS_MAX}: use 10000 for most sites");
-    Err(IdentityError::misconfigured(field, why))
+    let reason = format!("{ms} is not between 1 and {TIMEOUT_MS_MAX}: use 10000 for most sites");
+    Err(IdentityError::misconfigured(field, reason))
 }
 
 fn check_cache_ttl(ms: u64) -> Result<(), IdentityError> {
     if ms <= CACHE_TTL_MS_MAX {
         return Ok(());
     }
-    let why = format!("{ms} is more than {CACHE_TTL_MS_MAX}: deleted accounts would stay valid");
-    Err(IdentityError::misconfigured("cache_ttl_ms", why))
+    let reason = format!("{ms} is more than {CACHE_TTL_MS_MAX}: deleted accounts would stay valid");
+    Err(IdentityError::misconfigured("cache_ttl_ms", reason))
 }
 
 /// Checks that a setting is one non-empty line of at most [`SETTING_BYTES_MAX`] bytes.
@@ -76,8 +76,8 @@ pub(crate) fn check_text(field: &'static str, text: &str) -> Result<(), Identity
     if (1..=SETTING_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control) {
         return Ok(());
     }
-    let why = format!("must be one line of 1 to {SETTING_BYTES_MAX} bytes");
-    Err(IdentityError::misconfigured(field, why))
+    let reason = format!("must be one line of 1 to {SETTING_BYTES_MAX} bytes");
+    Err(IdentityError::misconfigured(field, reason))
 }
 
 /// Converts a validated time-out.

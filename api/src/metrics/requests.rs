@@ -23,7 +23,7 @@ pub(crate) struct RequestMetrics(Mutex<Counted>);
 #[derive(Debug, Default)]
 struct Counted {
     /// By method, route and status.
-    answers: BTreeMap<(&'static str, String, u16), u64>,
+    responses: BTreeMap<(&'static str, String, u16), u64>,
     /// By route.
     durations: BTreeMap<String, Histogram>,
 }
@@ -34,13 +34,13 @@ pub(crate) async fn count_requests(
     request: Request,
     next: Next,
 ) -> Response {
-    let began = Instant::now();
+    let started = Instant::now();
     let method = method_label(request.method());
     let route = request.extensions().get::<MatchedPath>().cloned();
     let response = next.run(request).await;
     let route = route.as_ref().map_or(NO_ROUTE, MatchedPath::as_str);
     let status = response.status().as_u16();
-    metrics.count(method, route, status, began.elapsed());
+    metrics.count(method, route, status, started.elapsed());
     response
 }
 
@@ -60,7 +60,7 @@ impl RequestMetrics {
     fn count(&self, method: &'static str, route: &str, status: u16, duration: Duration) {
         let mut counted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (method, route.to_owned(), status);
-        *counted.answers.entry(key).or_default() += 1;
+        *counted.responses.entry(key).or_default() += 1;
         match counted.durations.get_mut(route) {
             Some(durations) => durations.observe(duration),
             None => counted
@@ -73,8 +73,8 @@ impl RequestMetrics {
 
     pub(super) fn families(&self) -> [Family; 2] {
         let counted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let answers = counted
-            .answers
+        let responses = counted
+            .responses
             .iter()
             .map(|((method, route, status), count)| {
                 let labels: Labels = vec![
@@ -89,13 +89,13 @@ impl RequestMetrics {
             durations.map(|(route, duration)| (vec![("route", route.clone())], *duration));
         [
             Family {
-                name: "api_requests",
+                name: "http_requests",
                 help: "Requests that this head has responded to since its start.",
                 unit: None,
-                values: Values::Counter(answers.collect()),
+                values: Values::Counter(responses.collect()),
             },
             Family {
-                name: "api_request",
+                name: "http_request_duration",
                 help: "Time until the response headers are sent. \
                        Includes the waiting time of long polls.",
                 unit: Some(Unit::Seconds),

@@ -136,12 +136,12 @@ fn position(cursor: &str) -> Result<LogIndex, Error> {
 }
 
 fn event_to_api(index: LogIndex, event: &accounting::AuditEvent) -> AuditEvent {
-    let (result, why, times) = match &event.result {
+    let (result, reason, times) = match &event.result {
         AuditResult::Done => ("done", None, None),
-        AuditResult::Rejected(why) => ("rejected", Some(why.clone()), None),
-        AuditResult::Denied { reason: why, times } => ("denied", Some(why.clone()), Some(*times)),
+        AuditResult::Rejected(reason) => ("rejected", Some(reason.clone()), None),
+        AuditResult::Denied { reason, times } => ("denied", Some(reason.clone()), Some(*times)),
         AuditResult::Repeated { times } => ("done", None, Some(*times)),
-        AuditResult::Failed { reason: why, times } => ("failed", Some(why.clone()), Some(*times)),
+        AuditResult::Failed { reason, times } => ("failed", Some(reason.clone()), Some(*times)),
     };
     AuditEvent {
         index: index.0,
@@ -151,7 +151,7 @@ fn event_to_api(index: LogIndex, event: &accounting::AuditEvent) -> AuditEvent {
         source_ip: event.actor.source_ip.clone(),
         request: event.request.clone(),
         result: result.into(),
-        reason: why,
+        reason,
         count: times,
     }
 }

@@ -8,8 +8,8 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
-use model::accounting::AuditResult;
-use model::command::{Actor, AuditedAction};
+use model::accounting::{Actor, AuditResult};
+use model::command::AuditedAction;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -148,8 +148,8 @@ pub(super) fn to_action((kind, aggregated): (Kind, AggregatedEvents)) -> Audited
         request: format!("{} {}{others}", kind.request, aggregated.path),
         result: match kind.outcome {
             Outcome::Done => AuditResult::Repeated { times },
-            Outcome::Denied(why) => AuditResult::Denied { reason: why, times },
-            Outcome::Failed(why) => AuditResult::Failed { reason: why, times },
+            Outcome::Denied(reason) => AuditResult::Denied { reason, times },
+            Outcome::Failed(reason) => AuditResult::Failed { reason, times },
         },
     }
 }
@@ -206,17 +206,17 @@ mod tests {
         buffer.add(now, kind("alice", 2, Outcome::Done), "work/a".into());
         buffer.add(now, kind("bob", 1, Outcome::Done), "work/a".into());
         for _ in 0..2 {
-            let refused = Outcome::Denied("413".into());
-            buffer.add(now, kind("alice", 1, refused), "work/b".into());
+            let denied = Outcome::Denied("413".into());
+            buffer.add(now, kind("alice", 1, denied), "work/b".into());
         }
         let actions = taken(&buffer, now);
         assert_eq!(actions.len(), 4);
-        let refused = AuditResult::Denied {
+        let denied = AuditResult::Denied {
             reason: "413".into(),
             times: 2,
         };
         let request = "PUT /jobs/1/files/content work/b".to_owned();
-        assert!(actions.contains(&(request, refused)), "{actions:?}");
+        assert!(actions.contains(&(request, denied)), "{actions:?}");
     }
 
     #[test]

@@ -40,7 +40,7 @@ impl Service {
         if let Err(error) = self.check_quorum().await {
             reasons.push(public_text(&error));
         }
-        if !self.state().is_initialised() {
+        if !self.state().is_initialized() {
             reasons.push("this head has not received the cluster's state yet".into());
         }
         let ready = reasons.is_empty();

@@ -17,6 +17,23 @@ use model::limits::TEXT_BYTES_MAX;
 
 use super::error::Error;
 
+/// Defines a function that converts between two enums with the same variants and, if it is given a
+/// second name, its inverse. A variant that is not listed is a compile error.
+macro_rules! convert_enum {
+    ($name:ident: $from:ty => $to:ty, [$($variant:ident),+]) => {
+        pub(crate) fn $name(value: $from) -> $to {
+            match value {
+                $(<$from>::$variant => <$to>::$variant,)+
+            }
+        }
+    };
+    ($name:ident, $inverse:ident: $from:ty => $to:ty, $variants:tt) => {
+        convert_enum!($name: $from => $to, $variants);
+        convert_enum!($inverse: $to => $from, $variants);
+    };
+}
+pub(super) use convert_enum;
+
 /// Formats a time as RFC 3339 in UTC, with milliseconds.
 pub(crate) fn time(at: Timestamp) -> String {
     let millis = i64::try_from(at.0).unwrap_or(i64::MAX);

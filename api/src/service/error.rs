@@ -56,13 +56,13 @@ pub(crate) enum Code {
     /// The path is neither a file nor a directory.
     NotAFile,
     /// The object has changed since the client read it.
-    Changed,
+    PreconditionFailed,
     /// A limit of the cluster is reached.
     LimitReached,
     /// The requested events have been deleted.
-    EventsGone,
+    EventsExpired,
     /// Data of the client did not arrive in time.
-    TooSlow,
+    RequestTimeout,
     TooLarge,
     /// The request has invalid fields.
     Invalid,
@@ -184,7 +184,7 @@ impl Error {
     /// The object has changed since the client read it.
     pub(crate) fn changed(detail: impl Into<String>) -> Error {
         let hint = "nothing was changed; read the object again, then retry";
-        Error::new(Code::Changed, detail, hint)
+        Error::new(Code::PreconditionFailed, detail, hint)
     }
 
     /// One invalid field.
@@ -305,7 +305,7 @@ impl From<Rejection> for Error {
             }
             Rejection::LimitExceeded { name, limit } => {
                 let detail = format!("limit reached: {name}, at most {limit}");
-                let hint = "remove some, request fewer at once, or wait until some have ended";
+                let hint = "remove some, request fewer at once, or wait until some have finished";
                 Error::new(Code::LimitReached, detail, hint)
             }
             Rejection::Forbidden { what } => Error::forbidden(what, "ask an administrator"),
@@ -404,7 +404,7 @@ fn file_error(error: FileError, detail: String) -> Error {
         }
         FileError::Timeout => {
             let hint = "nothing was changed; upload the file without pauses";
-            (Code::TooSlow, hint)
+            (Code::RequestTimeout, hint)
         }
         FileError::Failed => {
             let hint = "ask an administrator to check the log of the node";

@@ -45,14 +45,16 @@ struct EventFilter {
 
 impl EventFilter {
     fn matches(&self, event: &Event) -> bool {
-        self.has_kind(convert::event::kind_of(event)) && self.may_see(event) && self.is_about(event)
+        self.has_kind(convert::event::kind_of(event))
+            && self.can_view(event)
+            && self.is_about(event)
     }
 
     fn is_about(&self, event: &Event) -> bool {
         self.job.is_none_or(|job| is_about(event, job))
     }
 
-    fn may_see(&self, event: &Event) -> bool {
+    fn can_view(&self, event: &Event) -> bool {
         match (&self.owner, convert::event::owner(event)) {
             (None, _) => true,
             (Some(me), Some(owner)) => me == owner,
@@ -66,7 +68,7 @@ impl EventFilter {
     }
 }
 
-/// True if `wanted` is this event type, or the group that it belongs to.
+/// True if `filter` is this event type, or the group that it belongs to.
 fn is_kind(filter: &str, kind: &str) -> bool {
     filter == kind || kind.split('.').next() == Some(filter)
 }
@@ -82,8 +84,8 @@ fn kinds(text: Option<&str>) -> Result<Vec<String>, Error> {
             }
             let shown: String = name.chars().take(40).collect();
             let message = format!("`{shown}` is not an event type");
-            let remedy = format!("use `job`, `attempt`, `node`, or {}", kind::ALL.join(", "));
-            Err(Error::invalid("type", message, remedy))
+            let hint = format!("use `job`, `attempt`, `node`, or {}", kind::ALL.join(", "));
+            Err(Error::invalid("type", message, hint))
         })
         .collect()
 }
@@ -187,7 +189,7 @@ impl Service {
 fn events_deleted(after: LogIndex) -> Error {
     let detail = format!("events after {} have been deleted", after.0);
     let hint = "list the jobs again, then start the stream without an index";
-    Error::new(Code::EventsGone, detail, hint).with_field("after")
+    Error::new(Code::EventsExpired, detail, hint).with_field("after")
 }
 
 impl EventStream {

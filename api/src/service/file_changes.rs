@@ -146,13 +146,13 @@ where
     E: Display,
 {
     async fn next(&mut self) -> Option<Result<Bytes, BackendError>> {
-        let began = Instant::now();
+        let started = Instant::now();
         let time_limit = BODY_CHUNK_TIMEOUT + Duration::from_secs(self.bytes / UPLOAD_RATE_MIN);
         let wait = time_limit
             .saturating_sub(self.waited)
             .min(BODY_CHUNK_TIMEOUT);
         let result = timeout(wait, self.chunks.next()).await;
-        self.waited += began.elapsed();
+        self.waited += started.elapsed();
         Some(match result {
             Ok(Some(Ok(bytes))) => {
                 self.bytes += bytes.len() as u64;

@@ -235,9 +235,9 @@ fn disk_quota(state: &State, record: &JobRecord, attempt: u32) -> Option<(QuotaS
 /// Converts a node's error, and adds the name of the node.
 pub(super) fn node_error(error: BackendError, node: &FileNode) -> Error {
     match error {
-        BackendError::Unreachable(why) => {
-            let why = format!("{}: {why}", node.name);
-            Error::from(BackendError::Unreachable(why))
+        BackendError::Unreachable(reason) => {
+            let reason = format!("{}: {reason}", node.name);
+            Error::from(BackendError::Unreachable(reason))
                 .with_hint("the files are on that node: retry when `goctl nodes` shows it as ready")
         }
         BackendError::File(FileError::Denied, _) => Error::from(error).with_hint(node.denied_hint),

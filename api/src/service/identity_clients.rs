@@ -61,7 +61,7 @@ fn load_config(
 ) -> Result<(ProviderConfig, Option<Secret>), Error> {
     let secret = decrypt_secret(backend, &record.ciphertext)?;
     let config = parse(&record.settings, backend.identity_programs())
-        .map_err(|why| config_error(&record.name, &why))?;
+        .map_err(|reason| config_error(&record.name, &reason))?;
     Ok((config, secret))
 }
 
@@ -121,9 +121,9 @@ pub(super) fn cache_ttl(config: &ProviderConfig) -> Millis {
 pub(super) fn lookup_error(name: &str, error: &IdentityError) -> Error {
     tracing::warn!(provider = name, %error, "identity provider request failed");
     match error {
-        IdentityError::InvalidEntry { why } => {
+        IdentityError::InvalidEntry { reason } => {
             let hint = "ask the administrator of the identity provider to correct the entry";
-            Error::forbidden(format!("identity provider {name}: {why}"), hint)
+            Error::forbidden(format!("identity provider {name}: {reason}"), hint)
         }
         IdentityError::Ambiguous => {
             let hint = "ask an administrator to narrow the filter of the identity provider";
@@ -142,8 +142,12 @@ pub(super) fn lookup_error(name: &str, error: &IdentityError) -> Error {
     }
 }
 
-fn config_error(name: &str, why: &str) -> Error {
-    tracing::error!(provider = name, why, "opening the identity provider failed");
+fn config_error(name: &str, reason: &str) -> Error {
+    tracing::error!(
+        provider = name,
+        reason,
+        "opening the identity provider failed"
+    );
     let detail = format!("identity provider {name} cannot be used on this head");
     Error::overloaded(detail).with_retry_after(RETRY_SECONDS)
 }
@@ -165,16 +169,16 @@ mod tests {
             config.map(drop)
         };
         let exec = |program: &str| serde_json::json!({"kind": "exec", "command": [program]});
-        assert_eq!(read(exec("/etc/godocker/identity/people")), Ok(()));
+        assert_eq!(read(exec("/etc/godocker/identity/accounts")), Ok(()));
         for program in [
             "/bin/sh",
             "/etc/godocker/identity/../../../bin/sh",
-            "/etc/godocker/identity-2/people",
+            "/etc/godocker/identity-2/accounts",
         ] {
-            let why = read(exec(program)).unwrap_err();
+            let reason = read(exec(program)).unwrap_err();
             assert!(
-                why.starts_with("command: must be in /etc/godocker/identity"),
-                "{why}"
+                reason.starts_with("command: must be in /etc/godocker/identity"),
+                "{reason}"
             );
         }
         let pam = |dir: &str| serde_json::json!({"kind": "pam", "pam_dir": dir});

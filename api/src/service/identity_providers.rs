@@ -30,8 +30,8 @@ impl Caller {
         request: IdentityProviderRequest,
     ) -> Result<Stored<IdentityProvider>, Error> {
         let text = request.settings.to_string();
-        let remedy = "see the chapter on identity providers in the administrators' guide";
-        let invalid_settings = |message: String| Error::invalid("settings", message, remedy);
+        let hint = "see the chapter on identity providers in the administrators' guide";
+        let invalid_settings = |message: String| Error::invalid("settings", message, hint);
         let settings = identity_clients::parse(&text, self.service.backend().identity_programs())
             .map_err(invalid_settings)?;
         settings

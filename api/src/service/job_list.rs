@@ -4,8 +4,8 @@ use api_types::job::{JobPage, JobState};
 use api_types::query::JobQuery;
 use model::account::{Role, Scope, UserName};
 use model::image;
+use model::name::is_valid_name;
 use model::query::JobFilter;
-use model::spec::is_valid_name;
 use model::store::FinishedJobQuery;
 
 use super::caller::Caller;
@@ -146,8 +146,8 @@ fn owner(
         }
         Some(name) if !is_valid_name(name) => {
             let message = "is not a valid user name";
-            let remedy = "use letters, digits, `.`, `_` and `-`, at most 128 bytes";
-            Err(Error::invalid("user", message, remedy))
+            let hint = "use letters, digits, `.`, `_` and `-`, at most 128 bytes";
+            Err(Error::invalid("user", message, hint))
         }
         Some(name) if can_view_others || *name == caller.name().0 => Ok(Some(name.as_str().into())),
         None if can_view_others && (all_users || query.project.is_some()) => Ok(None),
@@ -169,8 +169,8 @@ fn states(text: Option<&str>) -> Result<Vec<JobState>, Error> {
             JobState::from_name(name).ok_or_else(|| {
                 let shown: String = name.chars().take(40).collect();
                 let valid: Vec<_> = JobState::ALL.into_iter().map(JobState::as_str).collect();
-                let remedy = format!("use one of {}", valid.join(", "));
-                Error::invalid("state", format!("`{shown}` is not a job state"), remedy)
+                let hint = format!("use one of {}", valid.join(", "));
+                Error::invalid("state", format!("`{shown}` is not a job state"), hint)
             })
         })
         .collect()

@@ -34,8 +34,8 @@ impl Caller {
             Some("stale") => self.service.local_snapshot(),
             Some(_) => {
                 let message = "must be `stale` or absent";
-                let remedy = "omit it for a linearizable read";
-                return Err(Error::invalid("consistency", message, remedy));
+                let hint = "omit it for a linearizable read";
+                return Err(Error::invalid("consistency", message, hint));
             }
         };
         let record = self.find_job(&snapshot, id).await?;
@@ -140,8 +140,8 @@ impl Caller {
         let grace = request.grace_period_seconds.map(Millis::seconds);
         if grace.is_some_and(|grace| grace > GRACE_PERIOD_MAX) {
             let message = format!("at most {} seconds", GRACE_PERIOD_MAX.0 / 1000);
-            let remedy = "use a shorter time between SIGTERM and SIGKILL";
-            return Err(Error::invalid("grace_period_seconds", message, remedy));
+            let hint = "use a shorter time between SIGTERM and SIGKILL";
+            return Err(Error::invalid("grace_period_seconds", message, hint));
         }
         let command = Command::CancelJobs(CancelJobs {
             jobs: request.ids.into_iter().map(JobId).collect(),
@@ -152,7 +152,7 @@ impl Caller {
         let applied = self.propose(command).await?;
         let results = match applied.reply {
             Reply::Cancelled(results) => results,
-            Reply::Rejected(why) => return Err(why.into()),
+            Reply::Rejected(rejection) => return Err(rejection.into()),
             Reply::Done
             | Reply::Submitted { .. }
             | Reply::Planned { .. }

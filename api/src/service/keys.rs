@@ -3,7 +3,7 @@
 use api_types::key::{SshKey, SshKeyList, SshKeyRequest};
 use model::account;
 use model::command::{Command, RemoveSshKey};
-use model::spec::is_printable_name;
+use model::name::is_printable_name;
 use ssh_key::{HashAlg, PublicKey};
 
 use super::caller::Caller;
@@ -72,8 +72,8 @@ fn key_to_api(key: &account::SshKey) -> SshKey {
 }
 
 fn parse(text: &str) -> Result<PublicKey, Error> {
-    let remedy = "use one line of a .pub file, without options";
-    let invalid_key = |message: String| Error::invalid("key", message, remedy);
+    let hint = "use one line of a .pub file, without options";
+    let invalid_key = |message: String| Error::invalid("key", message, hint);
     let parsed = PublicKey::from_openssh(text.trim())
         .map_err(|error| invalid_key(format!("is not a public key: {error}")))?;
     if parsed.algorithm().is_dsa() {

@@ -82,7 +82,8 @@ pub(crate) async fn page(
     let (mut rows, mut start) = (Vec::new(), start);
     if let Cursor::Active(before) = start {
         let active_filter = job_search.active.as_ref();
-        let active_page = active_filter.map(|filter| live_page(state, filter, before, limit));
+        let active_page =
+            active_filter.map(|filter| active_jobs_page(state, filter, before, limit));
         if let Some(active_page) = active_page {
             let active_rows = active_page.rows.into_iter().cloned();
             rows.extend(active_rows.map(|job| Row::Active(Box::new(job))));
@@ -127,7 +128,7 @@ pub(crate) async fn page(
 }
 
 /// Reads a page of active jobs. Scans at most [`SCAN_MAX`] jobs.
-fn live_page<'a>(
+fn active_jobs_page<'a>(
     state: &'a State,
     filter: &JobFilter,
     before: Option<JobId>,
@@ -171,24 +172,23 @@ pub(crate) fn position(query: &JobQuery, user: &str) -> Result<Cursor, Error> {
     let Some(text) = &query.cursor else {
         return Ok(Cursor::Active(None));
     };
-    let remedy = "use `next_cursor` of the previous page with the same filters, or omit it";
+    let hint = "use `next_cursor` of the previous page with the same filters, or omit it";
     let bytes = Some(text).filter(|text| text.len() <= CURSOR_BYTES_MAX);
     let bytes = bytes.and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
     let text = bytes
         .and_then(|bytes| String::from_utf8(bytes).ok())
         .unwrap_or_default();
     let Some((hash, position)) = text.split_once('.') else {
-        return Err(Error::invalid("cursor", "is not a valid cursor", remedy));
+        return Err(Error::invalid("cursor", "is not a valid cursor", hint));
     };
     if hash != query_hash(query, user) {
         return Err(Error::invalid(
             "cursor",
             "belongs to a request with other filters",
-            remedy,
+            hint,
         ));
     }
-    parse_position(position)
-        .ok_or_else(|| Error::invalid("cursor", "is not a valid cursor", remedy))
+    parse_position(position).ok_or_else(|| Error::invalid("cursor", "is not a valid cursor", hint))
 }
 
 fn parse_position(text: &str) -> Option<Cursor> {

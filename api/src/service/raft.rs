@@ -1,6 +1,6 @@
 //! The Raft group: status, membership and leadership.
 
-use api_types::node::{HeadRequest, Node};
+use api_types::node::{Node, RaftMemberRequest};
 use api_types::raft::{RaftStatus, StateHash, TransferRequest};
 use model::account::{Role, Scope};
 use model::command::{Command, SetRaftRole};
@@ -33,7 +33,11 @@ impl Caller {
     }
 
     /// Sets the Raft role that a head should have. For administrators.
-    pub(crate) async fn put_head(&self, name: String, request: HeadRequest) -> Result<Node, Error> {
+    pub(crate) async fn put_raft_member(
+        &self,
+        name: String,
+        request: RaftMemberRequest,
+    ) -> Result<Node, Error> {
         let node = find_node(&self.service.state(), &name)?.id;
         let raft_role = convert::node::raft_role_from_api(request.raft_role);
         let state = self

@@ -146,8 +146,8 @@ fn value(request: &SecretRequest) -> Result<Vec<u8>, Error> {
     };
     if value.is_empty() || value.len() > SECRET_BYTES_MAX {
         let message = format!("{} bytes, must be 1 to {SECRET_BYTES_MAX}", value.len());
-        let remedy = "store large data in a volume";
-        return Err(Error::invalid(field, message, remedy));
+        let hint = "store large data in a volume";
+        return Err(Error::invalid(field, message, hint));
     }
     Ok(value)
 }

@@ -166,20 +166,20 @@ fn rejected(rejection: Rejection, references: &[(String, String)]) -> Error {
         Rejection::NotFound { what } => match references.iter().find(|(name, _)| *name == what) {
             Some((_, field)) => {
                 let message = format!("{what} does not exist");
-                let remedy = if what.starts_with("secret ") {
+                let hint = if what.starts_with("secret ") {
                     "see GET /api/v1/secrets (`goctl secret ls`); `goctl secret set` creates one"
                 } else {
                     "see GET /api/v1/volumes (`goctl volumes`), or ask an administrator"
                 };
-                reference_not_found(field, message, remedy)
+                reference_not_found(field, message, hint)
             }
             None => match what.split_once(' ') {
                 Some((field @ ("project" | "queue"), _)) => {
                     let message = format!("{what} does not exist or is not accessible");
-                    let remedy = format!(
+                    let hint = format!(
                         "see GET /api/v1/{field}s (`goctl {field}s`), or ask an administrator"
                     );
-                    reference_not_found(field, message, remedy)
+                    reference_not_found(field, message, hint)
                 }
                 Some(_) | None => Error::unauthenticated("the account was disabled or removed"),
             },
@@ -224,8 +224,8 @@ fn idempotency_key(
     };
     if key.is_empty() || key.len() > NAME_BYTES_MAX {
         let message = format!("must be 1 to {NAME_BYTES_MAX} printable ASCII characters");
-        let remedy = "use a random key, for example a UUID";
-        return Err(Error::invalid(IDEMPOTENCY_KEY, message, remedy));
+        let hint = "use a random key, for example a UUID";
+        return Err(Error::invalid(IDEMPOTENCY_KEY, message, hint));
     }
     let mut hash = Sha256::new_with_prefix(kind);
     hash.update([0]);

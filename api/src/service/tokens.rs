@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use api_types::token::{self, RotateRequest, TokenList, TokenRequest, TokenResponse};
 use model::account::{Role, Scope, Token, TokenId, UserName};
 use model::command::{Command, RevokeToken, RotateToken};
-use model::spec::is_printable_name;
+use model::name::is_printable_name;
 use model::{Millis, State as ClusterState, Timestamp};
 
 use super::caller::Caller;
@@ -83,8 +83,8 @@ impl Caller {
         };
         if !(TOKEN_SECONDS_MIN..=TOKEN_SECONDS_MAX).contains(&seconds) {
             let message = format!("must be {TOKEN_SECONDS_MIN} to {TOKEN_SECONDS_MAX} seconds");
-            let remedy = "choose a lifetime within these limits";
-            return Err(Error::invalid("ttl_seconds", message, remedy));
+            let hint = "choose a lifetime within these limits";
+            return Err(Error::invalid("ttl_seconds", message, hint));
         }
         let expiry = self.service.now().plus(Millis::seconds(seconds));
         if expiry > own_expiry && !with_password {
@@ -184,13 +184,13 @@ fn scopes(caller: &Caller, requested: Option<Vec<token::Scope>>) -> Result<BTree
         |scope: &&token::Scope| !own.contains(&convert::account::scope_from_api(**scope));
     if let Some(scope) = requested.iter().find(is_missing) {
         let message = format!("the token of this request lacks `{}`", scope.as_str());
-        let remedy = "request fewer scopes, or log in";
-        return Err(Error::invalid("scopes", message, remedy));
+        let hint = "request fewer scopes, or log in";
+        return Err(Error::invalid("scopes", message, hint));
     }
     if requested.is_empty() {
         let message = "must not be empty";
-        let remedy = "request at least one scope, or omit the field";
-        return Err(Error::invalid("scopes", message, remedy));
+        let hint = "request at least one scope, or omit the field";
+        return Err(Error::invalid("scopes", message, hint));
     }
     Ok(requested
         .into_iter()

@@ -6,11 +6,11 @@ use api_types::usage as api;
 use api_types::usage::{UsageReport, UsageRow};
 use model::account::{Role, Scope};
 use model::accounting::{UsageBy, UsageQuery, UsageTotals};
-use model::spec::is_valid_name;
+use model::name::is_valid_name;
 use model::{Millis, Timestamp, image};
 
 use super::caller::Caller;
-use super::convert;
+use super::convert::{self, convert_enum};
 use super::error::Error;
 use crate::limits::SCAN_DAYS;
 
@@ -87,7 +87,7 @@ impl Caller {
                 until: end,
                 ..query.clone()
             };
-            let _turn = limits.scans.acquire().await;
+            let _scan_permit = limits.scans.acquire().await;
             UsageTotals::merge(&mut sums, self.service.log().usage(piece).await?);
             from = end;
         }
@@ -107,8 +107,8 @@ impl Caller {
         if let Some(name) = query.user.as_ref().filter(|name| !is_valid_name(name)) {
             let shown: String = name.chars().take(40).collect();
             let message = format!("`{shown}` is not a valid user name");
-            let remedy = "use letters, digits, `.`, `_` and `-`, at most 128 bytes";
-            return Err(Error::invalid("user", message, remedy));
+            let hint = "use letters, digits, `.`, `_` and `-`, at most 128 bytes";
+            return Err(Error::invalid("user", message, hint));
         }
         let own = self.name().0.clone();
         let manages = query.project.as_ref();
@@ -125,16 +125,9 @@ impl Caller {
     }
 }
 
-fn usage_by_from_api(by: api::UsageBy) -> UsageBy {
-    match by {
-        api::UsageBy::User => UsageBy::User,
-        api::UsageBy::Project => UsageBy::Project,
-        api::UsageBy::Queue => UsageBy::Queue,
-        api::UsageBy::Image => UsageBy::Image,
-        api::UsageBy::Node => UsageBy::Node,
-        api::UsageBy::State => UsageBy::State,
-        api::UsageBy::Day => UsageBy::Day,
-    }
+convert_enum! {
+    usage_by_from_api: api::UsageBy => UsageBy,
+    [User, Project, Queue, Image, Node, State, Day]
 }
 
 fn row(by: api::UsageBy, key: &str, sum: &UsageTotals) -> UsageRow {

@@ -32,8 +32,8 @@ pub(crate) async fn can_i(
     let Some(permission) = authz::match_path(&method, &query.path) else {
         let shown: String = query.path.chars().take(80).collect();
         let message = format!("{method} {shown} is not an API operation");
-        let remedy = "use a method and path from /api/v1/openapi.json";
-        return Err(Error::invalid("path", message, remedy));
+        let hint = "use a method and path from /api/v1/openapi.json";
+        return Err(Error::invalid("path", message, hint));
     };
     Ok(axum::Json(match permission.check(&caller) {
         Err(error) => CanIResponse {

@@ -180,7 +180,7 @@ pub const PERMISSIONS: &[Permission] = &[
     row("DELETE", "/join-tokens/{id}", Administer, Admin, Any),
     row("GET", "/raft", Administer, Operator, Any),
     row("GET", "/raft/hash", Administer, Operator, Any),
-    row("PUT", "/heads/{node}", Administer, Admin, Any),
+    row("PUT", "/raft/members/{node}", Administer, Admin, Any),
     row("POST", "/raft/transfer", Administer, Admin, Any),
     row("GET", "/policy", Read, User, Any),
     row("PUT", "/policy", Administer, Admin, Any),

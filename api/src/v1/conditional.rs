@@ -83,9 +83,9 @@ fn version(record: Option<&[u8]>) -> String {
 
 /// Evaluates the conditions in the request headers. `None` if there are none.
 fn matches(headers: &HeaderMap, exists: bool, version: &str) -> Option<bool> {
-    let contains = |value: &HeaderValue, wanted: &str| {
+    let contains = |value: &HeaderValue, expected: &str| {
         let list = value.to_str().unwrap_or_default().split(',');
-        list.map(str::trim).any(|tag| tag == wanted)
+        list.map(str::trim).any(|tag| tag == expected)
     };
     if let Some(value) = headers.get(header::IF_MATCH) {
         return Some(contains(value, version) || (exists && contains(value, "*")));

@@ -99,11 +99,11 @@ fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     }
     if bytes.trim_ascii_start().first() == Some(&b'[') {
         // serde would accept a list as the fields of a struct in their order.
-        let remedy = "send an object: {\"field\": …}; see the schema in /api/v1/openapi.json";
+        let hint = "send an object: {\"field\": …}; see the schema in /api/v1/openapi.json";
         return Err(Error::invalid(
             "body",
             "must be an object, not a list",
-            remedy,
+            hint,
         ));
     }
     if let Ok(value) = serde_json::from_slice(bytes) {
@@ -125,8 +125,8 @@ fn json_error(path: &str, error: &serde_json::Error) -> Error {
             let text = error.to_string();
             let message = text.split(" at line ").next().unwrap_or_default();
             let field = field_of(path, message, "body");
-            let remedy = "see the schema in /api/v1/openapi.json";
-            Error::invalid(clip(&field), clip(message), remedy)
+            let hint = "see the schema in /api/v1/openapi.json";
+            Error::invalid(clip(&field), clip(message), hint)
         }
         Category::Syntax | Category::Eof | Category::Io => {
             let detail = format!("the body is not JSON: {}", clip(&error.to_string()));
@@ -174,9 +174,9 @@ impl<T: DeserializeOwned> FromRequestParts<AppState> for Query<T> {
                     .rsplit_once("query string: ")
                     .map_or(&*text, |(_, rest)| rest);
                 let (path, message) = message.split_once(": ").unwrap_or(("", message));
-                let remedy = "see the parameters in /api/v1/openapi.json";
+                let hint = "see the parameters in /api/v1/openapi.json";
                 let field = field_of(path, message, "query");
-                Error::invalid(clip(&field), clip(message), remedy)
+                Error::invalid(clip(&field), clip(message), hint)
             })
     }
 }

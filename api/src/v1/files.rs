@@ -105,8 +105,8 @@ mod tests {
 
     #[test]
     fn result_depends_on_the_status() {
-        let denied = |why: &str| Outcome::Denied(why.into());
-        let failed = |why: &str| Outcome::Failed(why.into());
+        let denied = |reason: &str| Outcome::Denied(reason.into());
+        let failed = |reason: &str| Outcome::Failed(reason.into());
         let cases = [
             (StatusCode::FORBIDDEN, denied("403")),
             (StatusCode::NOT_FOUND, denied("404")),

@@ -114,7 +114,7 @@ const ERROR_RESPONSES: [ErrorResponse; 13] = [
     },
     ErrorResponse {
         status: "default",
-        name: "Refused",
+        name: "Error",
         description: "The request failed.",
         applies: |_| true,
     },

@@ -1,6 +1,6 @@
 //! The Raft group: status, membership and leadership.
 
-use api_types::node::{HeadRequest, Node};
+use api_types::node::{Node, RaftMemberRequest};
 use api_types::raft::{RaftStatus, StateHash, TransferRequest};
 
 use super::extract::{Json, OptionalJson, PathName};
@@ -26,17 +26,17 @@ pub(crate) async fn state_hash(caller: Caller) -> Result<axum::Json<StateHash>, 
 ///
 /// The leader then changes the membership; `GET /raft` shows the progress.
 #[utoipa::path(
-    put, path = "/heads/{node}", tag = "raft",
+    put, path = "/raft/members/{node}", tag = "raft",
     params(("node" = String, Path, description = "Name or ID of the head")),
-    request_body = HeadRequest,
+    request_body = RaftMemberRequest,
     responses((status = 200, body = Node)),
 )]
-pub(crate) async fn put_head(
+pub(crate) async fn put_raft_member(
     caller: Caller,
     PathName(name): PathName,
-    Json(request): Json<HeadRequest>,
+    Json(request): Json<RaftMemberRequest>,
 ) -> Result<axum::Json<Node>, Error> {
-    Ok(axum::Json(caller.put_head(name, request).await?))
+    Ok(axum::Json(caller.put_raft_member(name, request).await?))
 }
 
 /// Transfer leadership to another head. Send this request to the leader. For administrators.

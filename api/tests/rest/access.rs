@@ -156,8 +156,8 @@ const ROWS: [Row; 79] = [
     ("GET", "/raft/hash", "/raft/hash", "", Operators),
     (
         "PUT",
-        "/heads/{node}",
-        "/heads/head1",
+        "/raft/members/{node}",
+        "/raft/members/head1",
         r#"{"raft_role":"voter"}"#,
         Admins,
     ),
@@ -306,19 +306,19 @@ const ONCE: [(&str, &str); 9] = [
 async fn prepare() -> TestHead {
     let head = TestHead::new().await;
     head.join("n2", NodeRole::Worker).await;
-    head.ask("admin", "PUT", "/projects/secret", "{}")
+    head.request("admin", "PUT", "/projects/secret", "{}")
         .await
         .expect(201);
     let log = ("stdout.log".to_owned(), b"1".to_vec());
     *head.backend.files.files.lock().unwrap() = Ok([log].into());
     head.submit("alice").await;
-    let ended = head.submit("alice").await;
-    head.run(ended, 0).await;
+    let finished = head.submit("alice").await;
+    head.run(finished, 0).await;
     head.submit("bob").await;
     head.submit("bob").await;
     let lost = head.submit("bob").await;
     head.start(lost).await;
-    head.lose_node().await;
+    head.mark_node_down().await;
     head
 }
 
@@ -331,9 +331,9 @@ async fn operation_is_allowed_for_its_roles_only() {
             ("op", access <= Operators),
             ("admin", true),
         ] {
-            head.known_token(user).await;
+            head.cached_token(user).await;
             let before = head.store.proposals();
-            let response = head.ask(user, method, path, body).await;
+            let response = head.request(user, method, path, body).await;
             let text = String::from_utf8_lossy(&response.body);
             let rejected = matches!(
                 response.status,
@@ -413,10 +413,10 @@ async fn job_of_another_user_is_not_found() {
         for (other_job, unknown) in [(3, 99), (2, 99)] {
             let user = if other_job == 3 { "alice" } else { "bob" };
             let hidden = head
-                .ask(user, method, &format!("/jobs/{other_job}{suffix}"), "")
+                .request(user, method, &format!("/jobs/{other_job}{suffix}"), "")
                 .await;
             let absent = head
-                .ask(user, method, &format!("/jobs/{unknown}{suffix}"), "")
+                .request(user, method, &format!("/jobs/{unknown}{suffix}"), "")
                 .await;
             let hidden = hidden.problem(404, "NOT_FOUND").detail;
             let absent = absent.problem(404, "NOT_FOUND").detail;
@@ -428,7 +428,7 @@ async fn job_of_another_user_is_not_found() {
     }
     let body = r#"{"ids":[1,2,3,99]}"#;
     let items = head
-        .ask("alice", "POST", "/jobs:cancel", body)
+        .request("alice", "POST", "/jobs:cancel", body)
         .await
         .expect(200);
     let results: Vec<_> = (0..4)
@@ -438,6 +438,6 @@ async fn job_of_another_user_is_not_found() {
         results,
         ["cancelled", "already_finished", "not_found", "not_found"]
     );
-    let other_job = head.ask("bob", "GET", "/jobs/3", "").await.expect(200);
+    let other_job = head.request("bob", "GET", "/jobs/3", "").await.expect(200);
     assert_eq!(other_job["state"], "pending");
 }

@@ -50,7 +50,9 @@ async fn role_needs_the_scope_admin() {
     let head = TestHead::new().await;
     let job = head.submit("alice").await;
     let project = json!({"managers": ["bob"]}).to_string();
-    ok(head.ask("admin", "PUT", "/projects/lab", &project).await);
+    ok(head
+        .request("admin", "PUT", "/projects/lab", &project)
+        .await);
     let operator = token(&head, "op", &[Scope::Jobs, Scope::Read]).await;
     let cancel = format!("/jobs/{job}/cancel");
     let rejected = head
@@ -66,7 +68,7 @@ async fn role_needs_the_scope_admin() {
     ] {
         let rejected = head.send(with(&admin, "PUT", path, &body)).await;
         rejected.problem(404, "NOT_FOUND");
-        head.ask("admin", "PUT", path, &body.to_string())
+        head.request("admin", "PUT", path, &body.to_string())
             .await
             .expect_status(if body == json!({}) { 204 } else { 201 });
     }
@@ -152,14 +154,14 @@ async fn administrators_list_and_revoke_tokens_of_other_users() {
     let (one, other) = (head.token("bob").await, head.token("bob").await);
     let path = "/users/bob/tokens";
     for user in ["alice", "op"] {
-        head.ask(user, "GET", path, "")
+        head.request(user, "GET", path, "")
             .await
             .problem(404, "NOT_FOUND");
-        head.ask(user, "DELETE", path, "")
+        head.request(user, "DELETE", path, "")
             .await
             .problem(404, "NOT_FOUND");
     }
-    let list = head.ask("admin", "GET", path, "").await.expect(200);
+    let list = head.request("admin", "GET", path, "").await.expect(200);
     assert_eq!(list["items"].as_array().unwrap().len(), 2);
     assert!(!list.to_string().contains(&one["god_".len() + 17..]));
     head.send(with(&one, "DELETE", path, &Value::Null))
@@ -169,7 +171,7 @@ async fn administrators_list_and_revoke_tokens_of_other_users() {
         (whoami(&head, &one).await, whoami(&head, &other).await),
         (200, 401)
     );
-    head.ask("admin", "DELETE", path, "").await.expect(204);
+    head.request("admin", "DELETE", path, "").await.expect(204);
     assert_eq!(whoami(&head, &one).await, 401);
 }
 
@@ -177,9 +179,14 @@ async fn administrators_list_and_revoke_tokens_of_other_users() {
 async fn removed_project_member_loses_open_streams() {
     let head = TestHead::new().await;
     let project = json!({"members": ["alice", "bob"], "jobs_shared": true}).to_string();
-    ok(head.ask("admin", "PUT", "/projects/lab", &project).await);
+    ok(head
+        .request("admin", "PUT", "/projects/lab", &project)
+        .await);
     let job = json!({"argv": ["true"], "image": "a", "project": "lab"}).to_string();
-    let created = head.ask("alice", "POST", "/jobs", &job).await.expect(201);
+    let created = head
+        .request("alice", "POST", "/jobs", &job)
+        .await
+        .expect(201);
     let id = model::JobId(created["id"].as_u64().unwrap());
     head.start(id).await;
     let (sender, receiver) = mpsc::channel(2);
@@ -188,7 +195,7 @@ async fn removed_project_member_loses_open_streams() {
     let mut stream = head.open("bob", &path).await;
     sender.send(Ok(Bytes::from("a"))).await.unwrap();
     assert_eq!(stream.chunk().await.unwrap().unwrap(), b"a");
-    head.ask("admin", "DELETE", "/projects/lab/members/bob", "")
+    head.request("admin", "DELETE", "/projects/lab/members/bob", "")
         .await
         .expect(204);
     assert!(stream.chunk().await.unwrap().is_err());
@@ -198,31 +205,34 @@ async fn removed_project_member_loses_open_streams() {
 #[tokio::test]
 async fn jobs_of_a_deleted_project_are_not_shown_to_its_successor() {
     let head = TestHead::new().await;
-    head.store.let_time_pass();
+    head.store.start_clock();
     let put = async |body: Value| {
         ok(head
-            .ask("admin", "PUT", "/projects/lab", &body.to_string())
+            .request("admin", "PUT", "/projects/lab", &body.to_string())
             .await);
     };
     put(json!({"members": ["alice"]})).await;
     let job = json!({"argv": ["true"], "image": "a", "project": "lab"}).to_string();
-    let created = head.ask("alice", "POST", "/jobs", &job).await.expect(201);
+    let created = head
+        .request("alice", "POST", "/jobs", &job)
+        .await
+        .expect(201);
     let id = model::JobId(created["id"].as_u64().unwrap());
     head.run(id, 0).await;
-    head.ask("admin", "DELETE", "/projects/lab", "")
+    head.request("admin", "DELETE", "/projects/lab", "")
         .await
         .expect(204);
     put(json!({"managers": ["bob"]})).await;
     let path = format!("/jobs/{id}");
-    head.ask("bob", "GET", &path, "")
+    head.request("bob", "GET", &path, "")
         .await
         .problem(404, "NOT_FOUND");
-    head.ask("alice", "GET", &path, "").await.expect(200);
+    head.request("alice", "GET", &path, "").await.expect(200);
     let page = head
-        .ask("bob", "GET", "/jobs?project=lab&include_finished=true", "")
+        .request("bob", "GET", "/jobs?project=lab&include_finished=true", "")
         .await;
     assert_eq!(page.expect(200)["items"], json!([]));
-    let usage = head.ask("bob", "GET", "/usage?project=lab", "").await;
+    let usage = head.request("bob", "GET", "/usage?project=lab", "").await;
     assert_eq!(usage.expect(200)["items"], json!([]));
 }
 
@@ -249,20 +259,20 @@ async fn concurrent_update_of_the_same_version_is_rejected() {
             json!({"host_path": "/srv", "mount_path": "/data"}),
         ),
     ] {
-        if head.ask("admin", "GET", path, "").await.status == 404 {
+        if head.request("admin", "GET", path, "").await.status == 404 {
             ok(put(path, "If-Match", "\"default\"", &body).await);
             put(path, "If-None-Match", "*", &body)
                 .await
-                .problem(412, "CHANGED");
+                .problem(412, "PRECONDITION_FAILED");
         }
-        let read = head.ask("admin", "GET", path, "").await;
+        let read = head.request("admin", "GET", path, "").await;
         let version = read.header("etag").unwrap().to_owned();
         let changed = put(path, "If-Match", &version, &body).await;
         ok(changed);
-        let now = head.ask("admin", "GET", path, "").await;
+        let now = head.request("admin", "GET", path, "").await;
         if now.header("etag") != Some(&version) {
             let stale = put(path, "If-Match", &version, &body).await;
-            stale.problem(412, "CHANGED");
+            stale.problem(412, "PRECONDITION_FAILED");
         }
     }
 }
@@ -271,16 +281,18 @@ async fn concurrent_update_of_the_same_version_is_rejected() {
 async fn users_see_only_policy_entries_that_concern_them() {
     let head = TestHead::new().await;
     let project = json!({"members": ["alice"]}).to_string();
-    ok(head.ask("admin", "PUT", "/projects/lab", &project).await);
+    ok(head
+        .request("admin", "PUT", "/projects/lab", &project)
+        .await);
     let root = json!({"users": ["alice", "bob"], "projects": ["lab"]});
     let policy = json!({"jobs": {"root_access": root}}).to_string();
-    ok(head.ask("admin", "PUT", "/policy", &policy).await);
+    ok(head.request("admin", "PUT", "/policy", &policy).await);
     for (user, visible) in [
         ("admin", root),
         ("alice", json!({"users": ["alice"], "projects": ["lab"]})),
         ("bob", json!({"users": ["bob"]})),
     ] {
-        let policy = head.ask(user, "GET", "/policy", "").await.expect(200);
+        let policy = head.request(user, "GET", "/policy", "").await.expect(200);
         let mut actual = policy["jobs"]["root_access"].clone();
         actual.as_object_mut().unwrap().remove("everyone");
         assert_eq!(actual, visible, "{user}");

@@ -21,7 +21,7 @@ async fn read_events(head: &TestHead, user: &str, query: &str) -> Vec<Message> {
 async fn read_all(stream: &mut ResponseStream) -> Vec<Message> {
     assert_eq!(stream.status, 200);
     let mut messages = Vec::new();
-    while let Some(message) = stream.news().await {
+    while let Some(message) = stream.next_event().await {
         messages.push(message);
     }
     messages
@@ -73,13 +73,13 @@ async fn job_events_arrive_in_order() {
         "job.finished",
     ];
     assert_eq!(types(&events), expected_types);
-    let ended = &events[3].data;
+    let finished = &events[3].data;
     assert_eq!(
-        (&ended["attempt"], &ended["node"]),
+        (&finished["attempt"], &finished["node"]),
         (&"1_0#1".into(), &"n1".into())
     );
     assert_eq!(
-        (&ended["state"], &ended["exit_code"]),
+        (&finished["state"], &finished["exit_code"]),
         (&"failed".into(), &3.into())
     );
     assert_eq!(events[4].data["state"], "failed");
@@ -144,7 +144,7 @@ async fn new_events_are_streamed_live() {
     assert_eq!(stream.headers["content-type"], "text/event-stream");
     for _ in 0..3 {
         let job = head.submit("alice").await;
-        let message = stream.news().await.unwrap();
+        let message = stream.next_event().await.unwrap();
         assert_eq!(
             (&*message.event, &message.data["job"]),
             ("job.submitted", &job.0.into())
@@ -205,9 +205,12 @@ async fn large_batch_of_events_is_sent_completely() {
     assert!(parts.iter().enumerate().all(|(i, part)| *part == i));
     assert!(ids[..3_999].iter().all(Option::is_none) && ids[3_999].is_some());
     // With a filter, the last event that matches has the id.
-    let ended = read_events(&head, "alice", "after=0&type=job.finished").await;
-    assert_eq!(ended.len(), 2_000);
-    assert!(ended[..1_999].iter().all(|message| message.id.is_none()) && ended[1_999].id.is_some());
+    let finished = read_events(&head, "alice", "after=0&type=job.finished").await;
+    assert_eq!(finished.len(), 2_000);
+    assert!(
+        finished[..1_999].iter().all(|message| message.id.is_none())
+            && finished[1_999].id.is_some()
+    );
 }
 
 #[tokio::test]
@@ -218,7 +221,7 @@ async fn slow_reader_buffers_a_limited_number_of_events() {
     }
     let mut stream = head.open("alice", "/events?after=0").await;
     for _ in 0..3 {
-        stream.news().await.unwrap();
+        stream.next_event().await.unwrap();
     }
     for _ in 0..50 {
         submit_many(&head, 1).await;
@@ -229,7 +232,7 @@ async fn slow_reader_buffers_a_limited_number_of_events() {
         head.store.events_read()
     );
     for _ in 3..EVENT_BATCH * 4 + 50 {
-        stream.news().await.unwrap();
+        stream.next_event().await.unwrap();
     }
     assert!(head.store.events_read() <= EVENT_BATCH * 5);
 }
@@ -238,9 +241,9 @@ async fn slow_reader_buffers_a_limited_number_of_events() {
 async fn reading_compacted_events_is_an_error() {
     let head = TestHead::new().await;
     head.submit("alice").await;
-    head.store.forget_events();
-    let response = head.ask("alice", "GET", "/events?after=1", "").await;
-    let problem = response.problem(410, "EVENTS_GONE");
+    head.store.delete_events();
+    let response = head.request("alice", "GET", "/events?after=1", "").await;
+    let problem = response.problem(410, "EVENTS_EXPIRED");
     assert_eq!(problem.field.as_deref(), Some("after"));
     // Starting at the last entry misses no event.
     let now = head.store.applied().0;
@@ -257,15 +260,15 @@ async fn stream_that_falls_behind_compaction_ends_with_an_error() {
         submit_many(&head, 1).await;
     }
     let mut stream = head.open("alice", "/events?after=0").await;
-    stream.news().await.unwrap();
-    head.store.forget_events();
+    stream.next_event().await.unwrap();
+    head.store.delete_events();
     let mut last = Message::default();
-    while let Some(message) = stream.news().await {
+    while let Some(message) = stream.next_event().await {
         last = message;
     }
     assert_eq!(
         (&*last.event, &last.data["code"]),
-        ("error", &"EVENTS_GONE".into())
+        ("error", &"EVENTS_EXPIRED".into())
     );
     assert_eq!(last.data["status"], 410);
 }
@@ -282,7 +285,7 @@ async fn lagging_head_catches_up_to_the_requested_index() {
         .await;
     assert_eq!(stream.status, 200);
     let job = head.submit("alice").await;
-    assert_eq!(stream.news().await.unwrap().data["job"], job.0);
+    assert_eq!(stream.next_event().await.unwrap().data["job"], job.0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -325,10 +328,10 @@ async fn number_of_streams_per_user_is_limited() {
         assert_eq!(stream.status, 200);
         open.push(stream);
     }
-    let rejected = head.ask("alice", "GET", path, "").await;
+    let rejected = head.request("alice", "GET", path, "").await;
     rejected.problem(429, "OVERLOADED");
     assert_eq!(rejected.header("retry-after"), Some("1"));
-    head.ask("bob", "GET", "/events?follow=false", "")
+    head.request("bob", "GET", "/events?follow=false", "")
         .await
         .expect_status(200);
     open.pop();

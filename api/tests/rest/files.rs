@@ -23,7 +23,7 @@ async fn with_files(files: &[(&str, &str)]) -> TestHead {
 }
 
 async fn get(head: &TestHead, path: &str, headers: &[(&str, &str)]) -> TestResponse {
-    let token = head.known_token("alice").await;
+    let token = head.cached_token("alice").await;
     let mut request = request("GET", path).header("Authorization", format!("Bearer {token}"));
     for (name, value) in headers {
         request = request.header(*name, *value);
@@ -38,7 +38,7 @@ type Case<'a> = (&'a [(&'a str, &'a str)], u16, &'a str, Option<&'a str>);
 async fn directory_listing_is_paginated() {
     let head = with_files(&[("a", "1"), ("b", "22"), ("c", "333")]).await;
     let page = head
-        .ask("alice", "GET", "/jobs/1/files?limit=2", "")
+        .request("alice", "GET", "/jobs/1/files?limit=2", "")
         .await
         .expect(200);
     assert_eq!(page["items"][1]["name"], "b");
@@ -49,7 +49,7 @@ async fn directory_listing_is_paginated() {
         (&"1_0#1".into(), &"b".into())
     );
     let rest = "/jobs/1/files?limit=2&cursor=b&path=work";
-    let page = head.ask("alice", "GET", rest, "").await.expect(200);
+    let page = head.request("alice", "GET", rest, "").await.expect(200);
     assert_eq!(page["items"].as_array().unwrap().len(), 1);
     assert!(page.get("next_cursor").is_none());
     let file_request = head.backend.files.requested.lock().unwrap().pop().unwrap();
@@ -99,7 +99,7 @@ async fn file_download_supports_ranges_and_is_safe_in_browsers() {
         assert_eq!(response.header("content-range"), range, "{headers:?}");
     }
     let out_of_range = get(&head, path, &[("Range", "bytes=10-")]).await;
-    out_of_range.problem(416, "BAD_RANGE");
+    out_of_range.problem(416, "RANGE_NOT_SATISFIABLE");
     assert_eq!(out_of_range.header("content-range"), Some("bytes */10"));
 }
 
@@ -125,19 +125,19 @@ async fn only_the_owner_writes_and_removes_files() {
     let path = "/jobs/1/files/content?path=work/b";
     for user in ["op", "admin"] {
         for method in ["PUT", "DELETE"] {
-            head.ask(user, method, path, "x")
+            head.request(user, method, path, "x")
                 .await
                 .problem(403, "FORBIDDEN");
         }
     }
     for method in ["PUT", "DELETE"] {
-        head.ask("bob", method, path, "x")
+        head.request("bob", method, path, "x")
             .await
             .problem(404, "NOT_FOUND");
     }
     assert!(head.backend.files.requested.lock().unwrap().is_empty());
     let uploaded = head
-        .ask("alice", "PUT", path, "some bytes")
+        .request("alice", "PUT", path, "some bytes")
         .await
         .expect(200);
     assert_eq!(
@@ -146,10 +146,10 @@ async fn only_the_owner_writes_and_removes_files() {
     );
     let read = get(&head, path, &[]).await;
     assert_eq!(read.body, b"some bytes");
-    head.ask("alice", "DELETE", path, "")
+    head.request("alice", "DELETE", path, "")
         .await
         .expect_status(204);
-    head.ask("alice", "DELETE", path, "")
+    head.request("alice", "DELETE", path, "")
         .await
         .problem(404, "FILE_NOT_FOUND");
 }
@@ -171,13 +171,13 @@ async fn upload_is_limited_by_the_disk_quota() {
     let path = "/jobs/1/files/content?path=work/b";
     for left in [0, 9] {
         set_disk_quota(&head, Bytes(left)).await;
-        let rejected = head.ask("alice", "PUT", path, "some bytes").await;
+        let rejected = head.request("alice", "PUT", path, "some bytes").await;
         let detail = rejected.problem(507, "DISK_FULL").detail;
         let expected = format!("the disk quota of user alice leaves {left} bytes");
         assert_eq!(detail, expected);
     }
     set_disk_quota(&head, Bytes(10)).await;
-    head.ask("alice", "PUT", path, "some bytes")
+    head.request("alice", "PUT", path, "some bytes")
         .await
         .expect(200);
 
@@ -190,11 +190,11 @@ async fn upload_is_limited_by_the_disk_quota() {
     head.apply(Command::SetJobPolicy(job_policy)).await;
     let running = head.submit("alice").await;
     head.start(running).await;
-    head.ask("alice", "PUT", path, "some bytes")
+    head.request("alice", "PUT", path, "some bytes")
         .await
         .problem(507, "DISK_FULL");
     let path = "/jobs/2/files/content?path=work/b";
-    head.ask("alice", "PUT", path, "some bytes")
+    head.request("alice", "PUT", path, "some bytes")
         .await
         .expect(200);
 }
@@ -214,7 +214,7 @@ async fn file_error_has_its_status_and_a_hint() {
         (FileError::NoSpace, 507, "DISK_FULL"),
         (FileError::Retry, 503, "OVERLOADED"),
         (FileError::Aborted, 400, "BAD_REQUEST"),
-        (FileError::Timeout, 408, "TOO_SLOW"),
+        (FileError::Timeout, 408, "REQUEST_TIMEOUT"),
         (FileError::Failed, 502, "NODE_FAILED"),
     ];
     for (error, status, code) in cases {
@@ -247,7 +247,7 @@ async fn hint_for_denied_access_fits_the_path() {
         ("work/out", "lacks the permission"),
     ] {
         let path = format!("/jobs/1/files/content?path={path}");
-        let problem = head.ask("alice", "PUT", &path, "x").await;
+        let problem = head.request("alice", "PUT", &path, "x").await;
         let problem = problem.problem(403, "FORBIDDEN");
         let given = problem.hint.unwrap_or_default();
         assert!(given.contains(hint), "{path}: {given}");
@@ -256,7 +256,7 @@ async fn hint_for_denied_access_fits_the_path() {
 
 /// Returns the metric of open streams.
 async fn open_streams(head: &TestHead) -> String {
-    let metrics = head.ask("op", "GET", "/metrics", "").await;
+    let metrics = head.request("op", "GET", "/metrics", "").await;
     metrics.expect_status(200);
     let text = String::from_utf8(metrics.body).unwrap();
     let line = text
@@ -301,7 +301,7 @@ async fn pending_job_has_no_files() {
 
 /// An endless upload that sends `bytes` bytes at each interval.
 async fn trickle(head: &TestHead, bytes: usize, interval: Duration) -> TestResponse {
-    let token = head.known_token("alice").await;
+    let token = head.cached_token("alice").await;
     let chunks = futures_util::stream::unfold((), move |()| async move {
         tokio::time::sleep(interval).await;
         Some((Ok::<_, std::io::Error>(vec![b'x'; bytes]), ()))
@@ -321,7 +321,7 @@ async fn slow_upload_times_out() {
         api::limits::BODY_CHUNK_TIMEOUT - Duration::from_secs(1),
     )
     .await;
-    response.problem(408, "TOO_SLOW");
+    response.problem(408, "REQUEST_TIMEOUT");
     assert_eq!(open_streams(&head).await, "godocker_api_streams 0.0");
 }
 
@@ -331,7 +331,7 @@ async fn revoked_token_ends_the_upload() {
     let upload = trickle(&head, 1 << 20, Duration::from_secs(1));
     let logout = async {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        head.ask("alice", "POST", "/logout", "").await
+        head.request("alice", "POST", "/logout", "").await
     };
     let (response, _) = tokio::join!(upload, logout);
     assert!(response.status.as_u16() >= 400, "{response:?}");

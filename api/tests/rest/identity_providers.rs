@@ -12,19 +12,19 @@ use crate::support::{TestHead, TestResponse, request};
 /// The provider's program. It knows `ada` with the password `enigma`, and `eve`, whom it reports as
 /// root. The file `mode` beside it makes it fail (`broken`) or forget `ada` (`removed`).
 const PROGRAM: &str = r#"#!/bin/sh
-read -r asked
+read -r request
 case $(cat "$(dirname "$0")/mode") in
     broken) exit 1 ;;
-    removed) echo '{"verdict":"unknown"}'; exit ;;
+    removed) echo '{"status":"unknown"}'; exit ;;
 esac
-person='{"login":"ada","uid":4001,"gid":4002,"groups":[4003],"home":"/home/ada"}'
-case $asked in
+account='{"login":"ada","uid":4001,"gid":4002,"groups":[4003],"home":"/home/ada"}'
+case $request in
     *'"authenticate"'*'"eve"'*)
-        echo '{"verdict":"granted","person":{"login":"eve","uid":0,"gid":0}}' ;;
-    *'"authenticate"'*'"ada"'*'"enigma"'*) echo "{\"verdict\":\"granted\",\"person\":$person}" ;;
-    *'"authenticate"'*) echo '{"verdict":"denied"}' ;;
-    *'"ada"'*) echo "{\"verdict\":\"granted\",\"person\":$person}" ;;
-    *) echo '{"verdict":"unknown"}' ;;
+        echo '{"status":"granted","account":{"login":"eve","uid":0,"gid":0}}' ;;
+    *'"authenticate"'*'"ada"'*'"enigma"'*) echo "{\"status\":\"granted\",\"account\":$account}" ;;
+    *'"authenticate"'*) echo '{"status":"denied"}' ;;
+    *'"ada"'*) echo "{\"status\":\"granted\",\"account\":$account}" ;;
+    *) echo '{"status":"unknown"}' ;;
 esac
 "#;
 
@@ -36,7 +36,7 @@ struct Fixture {
 impl Fixture {
     async fn new() -> Fixture {
         let dir = tempfile::tempdir().unwrap();
-        let program = dir.path().join("people");
+        let program = dir.path().join("accounts");
         std::fs::write(&program, PROGRAM).unwrap();
         std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).unwrap();
         let fixture = Fixture {
@@ -48,7 +48,7 @@ impl Fixture {
         let body = json!({"settings": settings}).to_string();
         let saved = fixture
             .head
-            .ask("admin", "PUT", "/identity-providers/site", &body)
+            .request("admin", "PUT", "/identity-providers/site", &body)
             .await;
         assert_eq!(saved.expect(201)["cache_ttl_seconds"], 1);
         fixture
@@ -112,7 +112,7 @@ async fn login_creates_an_account_with_the_ids_of_the_provider() {
     let body = json!({"password": "12345678"}).to_string();
     let rejected = fixture
         .head
-        .ask("admin", "PUT", "/users/ada/password", &body)
+        .request("admin", "PUT", "/users/ada/password", &body)
         .await;
     rejected.problem(403, "FORBIDDEN");
 }
@@ -120,7 +120,7 @@ async fn login_creates_an_account_with_the_ids_of_the_provider() {
 #[tokio::test]
 async fn local_account_takes_precedence_over_the_provider() {
     let fixture = Fixture::new().await;
-    // If the provider were asked, the login would fail with 503.
+    // If the provider were request, the login would fail with 503.
     fixture.set_mode("broken");
     fixture
         .login("alice", "wrong")
@@ -169,7 +169,7 @@ async fn account_removed_at_the_provider_invalidates_its_tokens() {
         .problem(401, "UNAUTHENTICATED");
     fixture
         .head
-        .ask("admin", "DELETE", "/identity-providers/site", "")
+        .request("admin", "DELETE", "/identity-providers/site", "")
         .await
         .expect(204);
     fixture.set_mode("ok");
@@ -196,7 +196,7 @@ async fn invalid_provider_settings_are_rejected() {
         let body = json!({ "settings": settings }).to_string();
         let rejected = fixture
             .head
-            .ask("admin", "PUT", "/identity-providers/site", &body)
+            .request("admin", "PUT", "/identity-providers/site", &body)
             .await;
         assert_eq!(
             rejected.problem(422, "INVALID").field.as_deref(),
@@ -208,13 +208,13 @@ async fn invalid_provider_settings_are_rejected() {
     let body = json!({"settings": settings, "secret": "hush"}).to_string();
     let rejected = fixture
         .head
-        .ask("admin", "PUT", "/identity-providers/site", &body)
+        .request("admin", "PUT", "/identity-providers/site", &body)
         .await;
     rejected.problem(422, "INVALID");
     let body = json!({"login": "ada"}).to_string();
     let found = fixture
         .head
-        .ask("admin", "POST", "/identity-providers/site/test", &body)
+        .request("admin", "POST", "/identity-providers/site/test", &body)
         .await;
     assert_eq!(found.expect(200)["uid"], 4001);
 }
@@ -254,7 +254,7 @@ async fn provider_test_bypasses_the_cache() {
     fixture.set_mode("removed");
     let body = json!({"login": "ada"}).to_string();
     let path = "/identity-providers/site/test";
-    let found = fixture.head.ask("admin", "POST", path, &body).await;
+    let found = fixture.head.request("admin", "POST", path, &body).await;
     assert_eq!(found.expect(200)["found"], false);
 }
 

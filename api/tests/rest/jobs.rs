@@ -31,7 +31,7 @@ async fn submitted_job_is_shown_with_defaults_filled_in() {
         created,
         json!({"id": 1, "name": "align", "replayed": false})
     );
-    let response = head.ask("alice", "GET", "/jobs/1", "").await;
+    let response = head.request("alice", "GET", "/jobs/1", "").await;
     assert_eq!(
         response.header("godocker-index").unwrap().parse(),
         Ok(head.store.applied().0)
@@ -51,7 +51,7 @@ async fn submitted_job_is_shown_with_defaults_filled_in() {
     );
     assert_eq!(job["submitted_at"], "2025-11-24T16:00:00.000Z");
     let repeated = head
-        .ask("alice", "POST", "/jobs", &job["spec"].to_string())
+        .request("alice", "POST", "/jobs", &job["spec"].to_string())
         .await
         .expect(201);
     assert_eq!(repeated["id"], 2);
@@ -98,12 +98,12 @@ async fn batch_with_an_invalid_job_is_rejected_as_a_whole() {
     let head = TestHead::new().await;
     let body = r#"{"jobs":[{"argv":["a"]},{"argv":["b"]},{"argv":["c"]}]}"#;
     let created = head
-        .ask("alice", "POST", "/jobs:batch", body)
+        .request("alice", "POST", "/jobs:batch", body)
         .await
         .expect(201);
     assert_eq!(created, json!({"first": 1, "count": 3, "replayed": false}));
     let body = r#"{"jobs":[{"argv":["a"]},{"argv":["b"],"volumes":[{"name":"none"}]}]}"#;
-    let rejected = head.ask("alice", "POST", "/jobs:batch", body).await;
+    let rejected = head.request("alice", "POST", "/jobs:batch", body).await;
     let problem = rejected.problem(422, "REFERENCE_NOT_FOUND");
     assert_eq!(problem.field.as_deref(), Some("jobs[1].volumes[0].name"));
     assert_eq!(head.store.read().active_jobs(), 3);
@@ -113,7 +113,11 @@ async fn batch_with_an_invalid_job_is_rejected_as_a_whole() {
 async fn job_shows_each_state_of_its_life() {
     let head = TestHead::new().await;
     let job = head.submit("alice").await;
-    let show = async || head.ask("alice", "GET", "/jobs/1", "").await.expect(200);
+    let show = async || {
+        head.request("alice", "GET", "/jobs/1", "")
+            .await
+            .expect(200)
+    };
     assert_eq!(show().await["state"], "pending");
     head.place(job).await;
     let placed = show().await;
@@ -128,24 +132,26 @@ async fn job_shows_each_state_of_its_life() {
         (&json!("running"), &json!("1_0#1"))
     );
     assert_eq!(running["attempts"][0]["image_digest"], "sha256:1");
-    head.report_end(job, 3).await;
-    let ended = show().await;
+    head.report_exit(job, 3).await;
+    let finished = show().await;
     assert_eq!(
-        (&ended["state"], &ended["exit_code"]),
+        (&finished["state"], &finished["exit_code"]),
         (&json!("failed"), &json!(3))
     );
-    assert_eq!(ended["usage"]["cpu_seconds"], 1.5);
-    assert_eq!(ended["usage"]["memory_peak_bytes"], 5);
-    assert_eq!(ended["finished_at"], "2025-11-24T16:00:00.000Z");
+    assert_eq!(finished["usage"]["cpu_seconds"], 1.5);
+    assert_eq!(finished["usage"]["memory_peak_bytes"], 5);
+    assert_eq!(finished["finished_at"], "2025-11-24T16:00:00.000Z");
 }
 
 #[tokio::test]
 async fn unsatisfiable_job_shows_its_pending_reason() {
     let head = TestHead::new().await;
     let body = r#"{"argv":["true"],"image":"debian:12","cpu":64}"#;
-    head.ask("alice", "POST", "/jobs", body).await.expect(201);
+    head.request("alice", "POST", "/jobs", body)
+        .await
+        .expect(201);
     for path in ["/jobs/1", "/jobs"] {
-        let shown = head.ask("alice", "GET", path, "").await.expect(200);
+        let shown = head.request("alice", "GET", path, "").await.expect(200);
         let job = if path == "/jobs" {
             &shown["items"][0]
         } else {
@@ -164,12 +170,15 @@ async fn cancel_ends_a_pending_job_and_stops_a_running_one() {
     head.start(running).await;
     let body = r#"{"reason":"wrong reads","grace_period_seconds":7}"#;
     let path = format!("/jobs/{running}/cancel");
-    let response = head.ask("alice", "POST", &path, body).await.expect(200);
+    let response = head.request("alice", "POST", &path, body).await.expect(200);
     assert_eq!(
         response["items"][0],
         json!({"id": running.0, "result": "stopping"})
     );
-    let shown = head.ask("alice", "GET", "/jobs/2", "").await.expect(200);
+    let shown = head
+        .request("alice", "GET", "/jobs/2", "")
+        .await
+        .expect(200);
     assert_eq!(
         (&shown["state"], &shown["cancel"]["by"]),
         (&json!("stopping"), &json!("alice"))
@@ -177,10 +186,13 @@ async fn cancel_ends_a_pending_job_and_stops_a_running_one() {
     assert_eq!(shown["cancel"]["reason"], "wrong reads");
     let path = format!("/jobs/{pending}/cancel");
     for result in ["cancelled", "already_finished"] {
-        let response = head.ask("alice", "POST", &path, "").await.expect(200);
+        let response = head.request("alice", "POST", &path, "").await.expect(200);
         assert_eq!(response["items"][0]["result"], result);
     }
-    let shown = head.ask("alice", "GET", "/jobs/1", "").await.expect(200);
+    let shown = head
+        .request("alice", "GET", "/jobs/1", "")
+        .await
+        .expect(200);
     assert_eq!(shown["state"], "cancelled");
 }
 
@@ -191,7 +203,7 @@ async fn job_that_is_named_repeatedly_is_cancelled_once() {
         head.submit("alice").await;
     }
     let body = r#"{"ids":[2,1,2,2,1]}"#;
-    let response = head.ask("alice", "POST", "/jobs:cancel", body).await;
+    let response = head.request("alice", "POST", "/jobs:cancel", body).await;
     let items = response.expect(200)["items"].clone();
     let ids: Vec<_> = items
         .as_array()
@@ -221,7 +233,10 @@ async fn job_that_exceeded_a_quota_names_the_quota() {
         ..CommitPlan::default()
     };
     head.apply(Command::CommitPlan(plan)).await;
-    let shown = head.ask("alice", "GET", "/jobs/1", "").await.expect(200);
+    let shown = head
+        .request("alice", "GET", "/jobs/1", "")
+        .await
+        .expect(200);
     assert_eq!(shown["state"], "quota_exceeded");
     assert_eq!(shown["message"], "quota of user alice: 0 of 0 jobs running");
 }
@@ -231,13 +246,13 @@ async fn wait_returns_when_the_job_ends() {
     let head = TestHead::new().await;
     let job = head.submit("alice").await;
     head.start(job).await;
-    let waiting = head.ask("alice", "GET", "/jobs/1/wait?timeout=60", "");
-    let ending = async {
+    let waiting = head.request("alice", "GET", "/jobs/1/wait?timeout=60", "");
+    let finishing = async {
         // Events of other jobs do not end the wait.
         head.submit("bob").await;
-        head.report_end(job, 0).await;
+        head.report_exit(job, 0).await;
     };
-    let (shown, ()) = tokio::join!(waiting, ending);
+    let (shown, ()) = tokio::join!(waiting, finishing);
     assert_eq!(shown.expect(200)["state"], "succeeded");
 }
 
@@ -247,13 +262,13 @@ async fn wait_times_out_with_the_current_state() {
     head.submit("alice").await;
     let started = tokio::time::Instant::now();
     let shown = head
-        .ask("alice", "GET", "/jobs/1/wait?timeout=7", "")
+        .request("alice", "GET", "/jobs/1/wait?timeout=7", "")
         .await
         .expect(200);
     assert_eq!(shown["state"], "pending");
     assert_eq!(started.elapsed().as_secs(), 7);
     let shown = head
-        .ask("alice", "GET", "/jobs/1/wait", "")
+        .request("alice", "GET", "/jobs/1/wait", "")
         .await
         .expect(200);
     assert_eq!(
@@ -266,12 +281,12 @@ async fn wait_times_out_with_the_current_state() {
 async fn usage_is_live_while_the_job_runs() {
     let head = TestHead::new().await;
     let job = head.submit("alice").await;
-    let ask = async || {
-        head.ask("alice", "GET", "/jobs/1/usage", "")
+    let get_usage = async || {
+        head.request("alice", "GET", "/jobs/1/usage", "")
             .await
             .expect(200)
     };
-    let none = ask().await;
+    let none = get_usage().await;
     assert_eq!(
         (&none["live"], &none["usage"]),
         (&json!(false), &Value::Null)
@@ -283,17 +298,17 @@ async fn usage_is_live_while_the_job_runs() {
         ..Usage::default()
     };
     *head.backend.usage.lock().unwrap() = Ok(Some(reading));
-    let live = ask().await;
+    let live = get_usage().await;
     assert_eq!((&live["live"], &live["node"]), (&json!(true), &json!("n1")));
     assert_eq!(live["usage"]["memory_bytes"], 77);
     assert_eq!(
         *head.backend.usage_requests.lock().unwrap(),
         ["alice".into()]
     );
-    head.report_end(job, 0).await;
-    let ended = ask().await;
+    head.report_exit(job, 0).await;
+    let finished = get_usage().await;
     assert_eq!(
-        (&ended["live"], &ended["usage"]["memory_peak_bytes"]),
+        (&finished["live"], &finished["usage"]["memory_peak_bytes"]),
         (&json!(false), &json!(5))
     );
 }
@@ -303,12 +318,15 @@ async fn operator_can_mark_a_job_of_a_lost_node_as_lost() {
     let head = TestHead::new().await;
     let job = head.submit("alice").await;
     head.start(job).await;
-    head.lose_node().await;
-    let shown = head.ask("alice", "GET", "/jobs/1", "").await.expect(200);
+    head.mark_node_down().await;
+    let shown = head
+        .request("alice", "GET", "/jobs/1", "")
+        .await
+        .expect(200);
     assert_eq!(shown["state"], "unknown");
     assert!(shown["reason"].as_str().unwrap().contains("lost"));
     let marked = head
-        .ask("op", "POST", "/jobs/1/mark-lost", "")
+        .request("op", "POST", "/jobs/1/mark-lost", "")
         .await
         .expect(200);
     assert_eq!(marked["state"], "node_failed");

@@ -54,18 +54,18 @@ async fn login_creates_a_token_and_stores_only_its_digest() {
         stored.expires_at,
         Timestamp(NOW.0 + LOGIN_TOKEN_SECONDS * 1000)
     );
-    let everything = head.store.everything();
-    assert!(!everything.contains(secret) && !everything.contains(PASSWORD));
+    let dump = head.store.dump();
+    assert!(!dump.contains(secret) && !dump.contains(PASSWORD));
 }
 
 #[tokio::test]
 async fn one_time_password_requires_a_new_password() {
     let head = TestHead::new().await;
-    let before = head.store.everything();
+    let before = head.store.dump();
     let response = login(&head, "admin", PASSWORD).await;
     let problem = response.problem(403, "PASSWORD_CHANGE_REQUIRED");
     assert_eq!(problem.field.as_deref(), Some("new_password"));
-    assert_eq!(head.store.everything(), before);
+    assert_eq!(head.store.dump(), before);
     let body = json!({"user": "admin", "password": PASSWORD, "new_password": "my own words"});
     head.send(login_request(&body)).await.expect(200);
     login(&head, "admin", PASSWORD)
@@ -150,11 +150,11 @@ async fn valid_token_can_change_the_password_during_a_guessing_attack() {
     let head = TestHead::new().await;
     while login(&head, "alice", "guess").await.status != 429 {}
     let body = json!({"password": PASSWORD}).to_string();
-    head.ask("alice", "POST", "/tokens", &body)
+    head.request("alice", "POST", "/tokens", &body)
         .await
         .expect(201);
     let body = json!({"password": "a new pass word", "current": PASSWORD}).to_string();
-    head.ask("alice", "PUT", "/users/alice/password", &body)
+    head.request("alice", "PUT", "/users/alice/password", &body)
         .await
         .expect(204);
 }
@@ -275,13 +275,19 @@ async fn logout_revokes_only_its_own_token() {
 async fn token_can_be_created_listed_and_revoked_by_its_user() {
     let head = TestHead::new().await;
     let body = r#"{"label":"ci","ttl_seconds":3600}"#;
-    let created = head.ask("alice", "POST", "/tokens", body).await.expect(201);
+    let created = head
+        .request("alice", "POST", "/tokens", body)
+        .await
+        .expect(201);
     assert_eq!(created["expires_at"], "2025-11-24T17:00:00.000Z");
     let (text, id) = (
         created["token"].as_str().unwrap(),
         created["id"].as_str().unwrap(),
     );
-    let list = head.ask("alice", "GET", "/tokens", "").await.expect(200);
+    let list = head
+        .request("alice", "GET", "/tokens", "")
+        .await
+        .expect(200);
     let items = list["items"].as_array().unwrap();
     assert!(
         items
@@ -297,23 +303,26 @@ async fn token_can_be_created_listed_and_revoked_by_its_user() {
     );
     assert!(items.iter().all(|token| token["user"] == "alice"));
     let secret = text.rsplit_once(&format!("{id}_")).unwrap().1;
-    assert!(!list.to_string().contains(secret) && !head.store.everything().contains(secret));
+    assert!(!list.to_string().contains(secret) && !head.store.dump().contains(secret));
     let path = format!("/tokens/{id}");
-    head.ask("bob", "DELETE", &path, "")
+    head.request("bob", "DELETE", &path, "")
         .await
         .problem(404, "NOT_FOUND");
     whoami(&head, text).await.expect(200);
-    head.ask("alice", "DELETE", &path, "").await.expect(204);
+    head.request("alice", "DELETE", &path, "").await.expect(204);
     whoami(&head, text).await.problem(401, "UNAUTHENTICATED");
-    let created = head.ask("alice", "POST", "/tokens", "").await.expect(201);
+    let created = head
+        .request("alice", "POST", "/tokens", "")
+        .await
+        .expect(201);
     let path = format!("/tokens/{}", created["id"].as_str().unwrap());
-    head.ask("admin", "DELETE", &path, "").await.expect(204);
+    head.request("admin", "DELETE", &path, "").await.expect(204);
 }
 
 #[tokio::test]
 async fn login_replaces_the_oldest_login_token_at_the_limit() {
     let head = TestHead::new().await;
-    head.store.let_time_pass();
+    head.store.start_clock();
     let first = login(&head, "alice", PASSWORD).await.expect(200);
     for _ in 1..TOKENS_PER_USER_MAX {
         head.token("alice").await;
@@ -356,7 +365,7 @@ async fn unknown_token_is_looked_up_linearizably() {
 async fn changing_a_password_needs_the_current_one() {
     let head = TestHead::new().await;
     let body = json!({"password": "a new pass word", "current": PASSWORD}).to_string();
-    head.ask("alice", "PUT", "/users/alice/password", &body)
+    head.request("alice", "PUT", "/users/alice/password", &body)
         .await
         .expect(204);
     login(&head, "alice", PASSWORD)
@@ -364,13 +373,13 @@ async fn changing_a_password_needs_the_current_one() {
         .problem(401, "BAD_CREDENTIALS");
     login(&head, "alice", "a new pass word").await.expect(200);
     let body = json!({"password": "only for today", "must_change": true}).to_string();
-    head.ask("admin", "PUT", "/users/bob/password", &body)
+    head.request("admin", "PUT", "/users/bob/password", &body)
         .await
         .expect(204);
     login(&head, "bob", "only for today")
         .await
         .problem(403, "PASSWORD_CHANGE_REQUIRED");
-    assert!(!head.store.everything().contains("only for today"));
+    assert!(!head.store.dump().contains("only for today"));
 }
 
 #[tokio::test]

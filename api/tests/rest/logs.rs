@@ -24,7 +24,7 @@ async fn with_output(bytes: &[u8]) -> TestHead {
 async fn log_is_returned_byte_for_byte() {
     let every_byte: Vec<u8> = (0..=255).cycle().take(1000).collect();
     let head = with_output(&every_byte).await;
-    let response = head.ask("alice", "GET", "/jobs/1/logs", "").await;
+    let response = head.request("alice", "GET", "/jobs/1/logs", "").await;
     response.expect_status(200);
     assert_eq!(response.body, every_byte);
     assert_eq!(
@@ -44,7 +44,7 @@ async fn log_is_returned_byte_for_byte() {
     );
     assert_eq!(log_request.owner, "alice".into());
     // The request to the node names the job's owner, whoever reads the log.
-    head.ask("op", "GET", "/jobs/1/logs", "")
+    head.request("op", "GET", "/jobs/1/logs", "")
         .await
         .expect_status(200);
     let log_request = head.backend.requested.lock().unwrap().pop().unwrap();
@@ -76,7 +76,7 @@ async fn log_starts_at_the_requested_offset() {
     ];
     for (query, offset, text, start) in cases {
         let response = head
-            .ask("alice", "GET", &format!("/jobs/1/logs?{query}"), "")
+            .request("alice", "GET", &format!("/jobs/1/logs?{query}"), "")
             .await;
         response.expect_status(200);
         assert_eq!(
@@ -97,7 +97,9 @@ async fn log_starts_at_the_requested_offset() {
         );
     }
     let path = "/jobs/1/logs?stream=stderr&follow=true";
-    head.ask("alice", "GET", path, "").await.expect_status(200);
+    head.request("alice", "GET", path, "")
+        .await
+        .expect_status(200);
     let log_request = head.backend.requested.lock().unwrap().pop().unwrap();
     assert_eq!(
         (log_request.stream, log_request.follow),
@@ -110,9 +112,11 @@ async fn log_is_selected_by_attempt() {
     let mut head = TestHead::new().await;
     let first_node = head.node;
     let body = r#"{"argv":["sleep","1"],"image":"debian:12","requeue":true}"#;
-    head.ask("alice", "POST", "/jobs", body).await.expect(201);
+    head.request("alice", "POST", "/jobs", body)
+        .await
+        .expect(201);
     head.start(JobId(1)).await;
-    head.lose_node().await;
+    head.mark_node_down().await;
     head.node = head.join("n2", NodeRole::Worker).await;
     head.store.skip_time(60_000);
     head.start(JobId(1)).await;
@@ -122,7 +126,7 @@ async fn log_is_selected_by_attempt() {
         ("?attempt=1", "1_0#1", first_node),
     ] {
         let response = head
-            .ask("alice", "GET", &format!("/jobs/1/logs{query}"), "")
+            .request("alice", "GET", &format!("/jobs/1/logs{query}"), "")
             .await;
         assert_eq!(response.header("godocker-log-attempt"), Some(attempt));
         assert_eq!(
@@ -130,7 +134,9 @@ async fn log_is_selected_by_attempt() {
             node
         );
     }
-    let response = head.ask("alice", "GET", "/jobs/1/logs?attempt=3", "").await;
+    let response = head
+        .request("alice", "GET", "/jobs/1/logs?attempt=3", "")
+        .await;
     let problem = response.problem(404, "NOT_FOUND");
     assert_eq!(problem.field.as_deref(), Some("attempt"));
 }
@@ -209,7 +215,7 @@ async fn revoked_token_aborts_the_stream() {
 async fn log_of_a_pending_job_is_empty() {
     let head = TestHead::new().await;
     head.submit("alice").await;
-    let response = head.ask("alice", "GET", "/jobs/1/logs", "").await;
+    let response = head.request("alice", "GET", "/jobs/1/logs", "").await;
     response.expect_status(200);
     assert_eq!(
         (response.body.len(), response.header("godocker-log-attempt")),
@@ -223,7 +229,7 @@ async fn following_a_pending_job_streams_once_it_starts() {
     let head = TestHead::new().await;
     let job = head.submit("alice").await;
     *head.backend.output.lock().unwrap() = Ok(b"hello\n".to_vec());
-    let follow = head.ask("alice", "GET", "/jobs/1/logs?follow=true", "");
+    let follow = head.request("alice", "GET", "/jobs/1/logs?follow=true", "");
     let placing = async {
         head.submit("bob").await;
         head.start(job).await;
@@ -238,7 +244,7 @@ async fn following_a_job_that_does_not_start_times_out() {
     head.submit("alice").await;
     let started = tokio::time::Instant::now();
     let response = head
-        .ask("alice", "GET", "/jobs/1/logs?follow=true", "")
+        .request("alice", "GET", "/jobs/1/logs?follow=true", "")
         .await;
     response.expect_status(200);
     assert_eq!((response.body.len(), started.elapsed().as_secs()), (0, 60));
@@ -249,7 +255,7 @@ async fn following_a_job_that_does_not_start_times_out() {
 async fn deleted_log_is_not_found() {
     let head = with_output(b"").await;
     *head.backend.output.lock().unwrap() = Err(BackendError::Missing);
-    let response = head.ask("alice", "GET", "/jobs/1/logs", "").await;
+    let response = head.request("alice", "GET", "/jobs/1/logs", "").await;
     let problem = response.problem(404, "NOT_FOUND");
     assert!(problem.hint.unwrap().contains("some time after"));
     assert_eq!(head.store.read().active_jobs(), 0);

@@ -113,7 +113,7 @@ fn check_buckets(samples: &BTreeMap<String, f64>) {
 }
 
 async fn metrics(head: &TestHead) -> BTreeMap<String, f64> {
-    let response = head.ask("op", "GET", "/metrics", "").await;
+    let response = head.request("op", "GET", "/metrics", "").await;
     response.expect_status(200);
     let kind = response.header("content-type");
     assert_eq!(kind, Some("text/plain; version=0.0.4; charset=utf-8"));
@@ -160,7 +160,7 @@ async fn metrics_match_the_other_routes() {
     check("godocker_raft_commit_seconds_bucket{le=\"0.0025\"}", 0.0);
     check("godocker_raft_commit_seconds_bucket{le=\"0.005\"}", 1.0);
     check("godocker_raft_commit_seconds_count", 1.0);
-    let list = head.ask("op", "GET", "/nodes", "").await.expect(200);
+    let list = head.request("op", "GET", "/nodes", "").await.expect(200);
     let nodes = list["items"].as_array().unwrap();
     let cores = nodes
         .iter()
@@ -178,9 +178,9 @@ async fn metrics_match_the_other_routes() {
 async fn requests_are_labeled_by_route_pattern() {
     let head = TestHead::new().await;
     for number in 1..=20 {
-        head.ask("alice", "GET", &format!("/jobs/{number}"), "")
+        head.request("alice", "GET", &format!("/jobs/{number}"), "")
             .await;
-        head.ask("alice", "GET", &format!("/nowhere-{number}"), "")
+        head.request("alice", "GET", &format!("/nowhere-{number}"), "")
             .await;
         let unknown_method = request(&format!("M{number}"), "/jobs").body("".into());
         head.send(unknown_method.unwrap()).await;
@@ -189,12 +189,12 @@ async fn requests_are_labeled_by_route_pattern() {
     let count = |method: &str, route: &str, status: u16| {
         let labels = format!("method=\"{method}\",route=\"{route}\",status=\"{status}\"");
         samples
-            .get(&format!("godocker_api_requests_total{{{labels}}}"))
+            .get(&format!("godocker_http_requests_total{{{labels}}}"))
             .copied()
     };
     assert_eq!(count("GET", "/api/v1/jobs/{id}", 404), Some(20.0));
     assert_eq!(count("GET", "none", 404), Some(20.0));
-    let requests = |key: &&String| key.starts_with("godocker_api_requests_total");
+    let requests = |key: &&String| key.starts_with("godocker_http_requests_total");
     let series: Vec<&String> = samples.keys().filter(requests).collect();
     assert!(series.len() < 12, "{series:#?}");
 }

@@ -67,7 +67,9 @@ async fn documented_operations_are_exactly_the_served_ones() {
         for method in ["GET", "PUT", "POST", "DELETE", "PATCH"] {
             let request = request(method, &fill_path(path))
                 .header("Authorization", format!("Bearer {token}"));
-            let served = head.send_head(request.body(Body::empty()).unwrap()).await;
+            let served = head
+                .send_for_status(request.body(Body::empty()).unwrap())
+                .await;
             let unknown = served.0 == 405 || served.1 == "no such path";
             let documented = operations
                 .iter()

@@ -21,7 +21,7 @@ use model::store::{ReplicatedStore, StoreError};
 use tokio::time::Instant;
 use tower::ServiceExt;
 
-use crate::support::host::BackendMode;
+use crate::support::backend::BackendMode;
 use crate::support::{TestHead, TestResponse, request};
 
 const JOB: &str = r#"{"argv":["true"],"image":"debian:12"}"#;
@@ -50,7 +50,13 @@ const CHANGES: [(&str, &str, &str); 15] = [
 ];
 
 /// Sends a request with an existing token, because creating one would propose a command.
-async fn ask(head: &TestHead, token: &str, method: &str, path: &str, body: &str) -> TestResponse {
+async fn send_request(
+    head: &TestHead,
+    token: &str,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> TestResponse {
     let request = request(method, path).header("Authorization", format!("Bearer {token}"));
     head.send(request.body(body.to_owned().into()).unwrap())
         .await
@@ -61,7 +67,7 @@ async fn failed_proposal_changes_nothing_and_returns_its_error() {
     let head = TestHead::new().await;
     head.submit("alice").await;
     let token = head.token("admin").await;
-    let before = head.store.everything();
+    let before = head.store.dump();
     let cases = [
         (StoreError::NoLeader, 503, "NO_LEADER", true),
         (StoreError::Overloaded, 503, "OVERLOADED", true),
@@ -70,14 +76,14 @@ async fn failed_proposal_changes_nothing_and_returns_its_error() {
         (
             StoreError::Storage("/var/lib/x: bad block".into()),
             500,
-            "STORAGE",
+            "STORAGE_ERROR",
             false,
         ),
     ];
     for (error, status, code, retryable) in cases {
         head.store.fail(Some(error), None);
         for (method, path, body) in CHANGES {
-            let response = ask(&head, &token, method, path, body).await;
+            let response = send_request(&head, &token, method, path, body).await;
             let problem = response.problem(status, code);
             assert_eq!(
                 response.header("retry-after").is_some(),
@@ -90,9 +96,11 @@ async fn failed_proposal_changes_nothing_and_returns_its_error() {
             );
         }
     }
-    assert_eq!(head.store.everything(), before);
+    assert_eq!(head.store.dump(), before);
     head.store.fail(None, None);
-    head.ask("alice", "POST", "/jobs", JOB).await.expect(201);
+    head.request("alice", "POST", "/jobs", JOB)
+        .await
+        .expect(201);
 }
 
 #[tokio::test]
@@ -102,22 +110,24 @@ async fn reads_are_marked_stale_without_a_quorum() {
     let token = head.token("alice").await;
     head.store
         .fail(Some(StoreError::NoLeader), Some(StoreError::NoLeader));
-    let response = ask(&head, &token, "GET", "/jobs/1", "").await;
+    let response = send_request(&head, &token, "GET", "/jobs/1", "").await;
     assert_eq!(response.header("godocker-stale"), Some("true"));
     assert_eq!(response.expect(200)["state"], "pending");
     for path in ["/jobs", "/nodes", "/whoami", "/cluster", "/policy"] {
-        ask(&head, &token, "GET", path, "").await.expect(200);
+        send_request(&head, &token, "GET", path, "")
+            .await
+            .expect(200);
     }
-    let ready = ask(&head, &token, "GET", "/readyz", "").await;
+    let ready = send_request(&head, &token, "GET", "/readyz", "").await;
     assert_eq!(ready.header("content-type"), Some("application/json"));
     let ready = ready.expect(503);
     assert_eq!(ready["ready"], false);
     assert!(ready["reasons"][0].as_str().unwrap().contains("quorum"));
     let login = r#"{"user":"alice","password":"open sesame"}"#;
-    ask(&head, &token, "POST", "/login", login)
+    send_request(&head, &token, "POST", "/login", login)
         .await
         .problem(503, "NO_LEADER");
-    ask(&head, &token, "GET", "/livez", "")
+    send_request(&head, &token, "GET", "/livez", "")
         .await
         .expect_status(200);
 }
@@ -130,7 +140,7 @@ async fn job_is_read_linearizably_by_default() {
     head.store.fall_behind();
     let job = head.submit("alice").await;
     let path = format!("/jobs/{job}");
-    ask(
+    send_request(
         &head,
         &token,
         "GET",
@@ -140,7 +150,9 @@ async fn job_is_read_linearizably_by_default() {
     .await
     .problem(404, "NOT_FOUND");
     assert_eq!(
-        ask(&head, &token, "GET", &path, "").await.expect(200)["id"],
+        send_request(&head, &token, "GET", &path, "")
+            .await
+            .expect(200)["id"],
         job.0
     );
 }
@@ -152,18 +164,18 @@ async fn hung_store_times_out() {
     let token = head.token("admin").await;
     head.store.hang();
     let started = Instant::now();
-    ask(&head, &token, "POST", "/jobs", JOB)
+    send_request(&head, &token, "POST", "/jobs", JOB)
         .await
         .problem(504, "OUTCOME_UNKNOWN");
     assert_eq!(started.elapsed(), PROPOSE_TIMEOUT);
     let started = Instant::now();
-    let response = ask(&head, &token, "GET", "/jobs/1", "").await;
+    let response = send_request(&head, &token, "GET", "/jobs/1", "").await;
     assert_eq!(
         (response.header("godocker-stale"), started.elapsed()),
         (Some("true"), BARRIER_TIMEOUT)
     );
     let started = Instant::now();
-    ask(&head, &token, "GET", "/readyz", "")
+    send_request(&head, &token, "GET", "/readyz", "")
         .await
         .expect_status(503);
     assert_eq!(started.elapsed(), READY_TIMEOUT);
@@ -174,13 +186,17 @@ async fn committed_but_unapplied_change_is_not_reported_as_not_found() {
     let head = TestHead::new().await;
     let token = head.token("admin").await;
     head.store.fall_behind();
-    let response = ask(&head, &token, "PUT", "/users/carol", "{}").await;
+    let response = send_request(&head, &token, "PUT", "/users/carol", "{}").await;
     let problem = response.problem(504, "OUTCOME_UNKNOWN");
     assert!(problem.detail.contains("committed"), "{}", problem.detail);
-    assert!(head.store.everything().contains("carol"));
+    assert!(head.store.dump().contains("carol"));
     // Requests whose response needs no applied state succeed.
-    ask(&head, &token, "POST", "/jobs", JOB).await.expect(201);
-    ask(&head, &token, "POST", "/tokens", "").await.expect(201);
+    send_request(&head, &token, "POST", "/jobs", JOB)
+        .await
+        .expect(201);
+    send_request(&head, &token, "POST", "/tokens", "")
+        .await
+        .expect(201);
 }
 
 #[tokio::test(start_paused = true)]
@@ -192,7 +208,7 @@ async fn unreachable_node_is_reported_with_its_error() {
     *head.backend.output.lock().unwrap() = Err(unreachable.clone());
     *head.backend.usage.lock().unwrap() = Err(unreachable);
     for path in ["/jobs/1/logs", "/jobs/1/usage"] {
-        let response = head.ask("alice", "GET", path, "").await;
+        let response = head.request("alice", "GET", path, "").await;
         assert!(
             response
                 .problem(502, "NODE_UNREACHABLE")
@@ -204,12 +220,14 @@ async fn unreachable_node_is_reported_with_its_error() {
     *head.backend.mode.lock().unwrap() = BackendMode::Hang;
     for path in ["/jobs/1/logs", "/jobs/1/usage"] {
         let started = Instant::now();
-        head.ask("alice", "GET", path, "")
+        head.request("alice", "GET", path, "")
             .await
             .problem(502, "NODE_UNREACHABLE");
         assert_eq!(started.elapsed(), NODE_TIMEOUT);
     }
-    head.ask("alice", "GET", "/jobs/1", "").await.expect(200);
+    head.request("alice", "GET", "/jobs/1", "")
+        .await
+        .expect(200);
 }
 
 #[tokio::test(start_paused = true)]
@@ -243,13 +261,13 @@ async fn failed_leadership_transfer_is_reported() {
     ];
     for (error, status, code, text) in cases {
         *head.backend.transfer.lock().unwrap() = Err(error);
-        let response = head.ask("admin", "POST", "/raft/transfer", "").await;
+        let response = head.request("admin", "POST", "/raft/transfer", "").await;
         let detail = response.problem(status, code).detail;
         assert!(detail.contains(text), "{detail}");
     }
     *head.backend.mode.lock().unwrap() = BackendMode::Hang;
     let started = Instant::now();
-    head.ask("admin", "POST", "/raft/transfer", "")
+    head.request("admin", "POST", "/raft/transfer", "")
         .await
         .problem(409, "CONFLICT");
     assert_eq!(started.elapsed(), NODE_TIMEOUT);
@@ -260,7 +278,7 @@ async fn disk_error_does_not_reveal_paths() {
     let head = TestHead::new().await;
     let job = head.submit("alice").await;
     head.run(job, 0).await;
-    head.store.break_disk();
+    head.store.fail_disk_reads();
     for path in [
         "/jobs/1",
         "/jobs?include_finished=true",
@@ -268,12 +286,12 @@ async fn disk_error_does_not_reveal_paths() {
         "/jobs/1/logs",
     ] {
         let problem = head
-            .ask("alice", "GET", path, "")
+            .request("alice", "GET", path, "")
             .await
-            .problem(500, "STORAGE");
+            .problem(500, "STORAGE_ERROR");
         assert!(!problem.detail.contains("/var/lib"), "{}", problem.detail);
     }
-    head.ask("alice", "GET", "/jobs", "").await.expect(200);
+    head.request("alice", "GET", "/jobs", "").await.expect(200);
 }
 
 #[tokio::test]
@@ -282,10 +300,12 @@ async fn panic_returns_an_internal_error_without_details() {
     let job = head.submit("alice").await;
     head.start(job).await;
     *head.backend.mode.lock().unwrap() = BackendMode::Panic;
-    let response = head.ask("alice", "GET", "/jobs/1/usage", "").await;
+    let response = head.request("alice", "GET", "/jobs/1/usage", "").await;
     let problem = response.problem(500, "INTERNAL");
     assert!(!problem.detail.contains("mock backend panic"));
-    head.ask("alice", "GET", "/jobs/1", "").await.expect(200);
+    head.request("alice", "GET", "/jobs/1", "")
+        .await
+        .expect(200);
 }
 
 /// A request that sends `first` bytes of its body and then nothing.
@@ -307,11 +327,13 @@ async fn incomplete_body_times_out() {
     for (bytes, extra_seconds) in [(10, 0), (3 * BODY_BYTES_PER_SECOND_MIN, 3)] {
         let started = Instant::now();
         let response = head.send(unfinished("POST", "/jobs", &token, bytes)).await;
-        response.problem(408, "TOO_SLOW");
+        response.problem(408, "REQUEST_TIMEOUT");
         let expected = BODY_TIMEOUT + Duration::from_secs(extra_seconds);
         assert_eq!(started.elapsed(), expected);
     }
-    head.ask("alice", "POST", "/jobs", JOB).await.expect(201);
+    head.request("alice", "POST", "/jobs", JOB)
+        .await
+        .expect(201);
 }
 
 /// Without this, a client that is still sending gets a connection reset instead of the response.
@@ -349,26 +371,28 @@ async fn too_many_requests_of_one_user_are_rejected() {
     let token = head.token("alice").await;
     head.store.hang();
     let in_progress = join_all(
-        (0..SHORT_REQUESTS_PER_USER_MAX).map(|_| ask(&head, &token, "POST", "/jobs", JOB)),
+        (0..SHORT_REQUESTS_PER_USER_MAX).map(|_| send_request(&head, &token, "POST", "/jobs", JOB)),
     );
     let check = async {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let response = ask(&head, &token, "POST", "/jobs", JOB).await;
+        let response = send_request(&head, &token, "POST", "/jobs", JOB).await;
         let limit = SHORT_REQUESTS_PER_USER_MAX.to_string();
         let problem = response.problem(429, "OVERLOADED");
         assert!(problem.detail.contains(&limit), "{}", problem.detail);
         assert_eq!(response.header("retry-after"), Some("1"));
         // Reads have their own limit, and a client with an invalid token learns nothing of it.
-        ask(&head, "no", "GET", "/nodes", "")
+        send_request(&head, "no", "GET", "/nodes", "")
             .await
             .problem(401, "UNAUTHENTICATED");
-        ask(&head, &token, "GET", "/livez", "")
+        send_request(&head, &token, "GET", "/livez", "")
             .await
             .expect_status(200);
     };
     let (in_progress, ()) = tokio::join!(in_progress, check);
     assert!(in_progress.iter().all(|response| response.status == 504));
-    ask(&head, &token, "GET", "/nodes", "").await.expect(200);
+    send_request(&head, &token, "GET", "/nodes", "")
+        .await
+        .expect(200);
 }
 
 #[tokio::test]
@@ -385,7 +409,7 @@ async fn head_without_cluster_state_is_not_ready() {
             .contains("has not received")
     );
     let login = r#"{"user":"admin","password":"open sesame"}"#;
-    ask(&head, "no", "POST", "/login", login)
+    send_request(&head, "no", "POST", "/login", login)
         .await
         .problem(401, "BAD_CREDENTIALS");
     assert_eq!(head.store.read().users().count(), 0);

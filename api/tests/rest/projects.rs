@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::people::{put, submit};
+use crate::multi_tenancy::{put, submit};
 use crate::support::TestHead;
 
 #[tokio::test]
@@ -10,12 +10,12 @@ async fn put_creates_with_201_and_rejects_unknown_fields() {
     let head = TestHead::new().await;
     let volume = r#"{"host_path":"/a","mount_path":"/b"}"#;
     for (path, body) in [("/queues/night", "{}"), ("/volumes/ref", volume)] {
-        head.ask("admin", "PUT", path, body).await.expect(201);
-        head.ask("admin", "PUT", path, body).await.expect(200);
+        head.request("admin", "PUT", path, body).await.expect(201);
+        head.request("admin", "PUT", path, body).await.expect(200);
     }
     // An ignored typo would create a queue without the intended limit.
     let typo = r#"{"time_limit_max_second":3600}"#;
-    let rejected = head.ask("admin", "PUT", "/queues/night", typo).await;
+    let rejected = head.request("admin", "PUT", "/queues/night", typo).await;
     let field = rejected.problem(422, "INVALID").field;
     assert_eq!(field.as_deref(), Some("time_limit_max_second"));
 }
@@ -38,7 +38,9 @@ async fn job_list_does_not_reveal_projects() {
         submit(&head, user, job).await.expect(201);
     }
     let list = async |user: &str, query: &str| {
-        let response = head.ask(user, "GET", &format!("/jobs?{query}"), "").await;
+        let response = head
+            .request(user, "GET", &format!("/jobs?{query}"), "")
+            .await;
         let ids = |page: Value| {
             let items = page["items"].as_array().unwrap().clone();
             items.iter().map(|job| job["id"].clone()).collect()
@@ -62,7 +64,7 @@ async fn job_list_does_not_reveal_projects() {
     }
     let all_users = list("op", "project=open").await;
     assert_eq!(all_users, Ok(vec![json!(2), json!(1)]));
-    head.ask("op", "GET", "/jobs?project=absent", "")
+    head.request("op", "GET", "/jobs?project=absent", "")
         .await
         .problem(404, "NOT_FOUND");
 }

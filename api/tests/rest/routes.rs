@@ -11,7 +11,7 @@ use crate::support::{PASSWORD, TestHead, request};
 #[tokio::test]
 async fn node_can_be_shown_drained_and_removed() {
     let head = TestHead::new().await;
-    let list = head.ask("alice", "GET", "/nodes", "").await.expect(200);
+    let list = head.request("alice", "GET", "/nodes", "").await.expect(200);
     let names: Vec<_> = list["items"]
         .as_array()
         .unwrap()
@@ -21,7 +21,10 @@ async fn node_can_be_shown_drained_and_removed() {
     assert_eq!(names, ["head1", "n1"]);
     let job = head.submit("alice").await;
     head.start(job).await;
-    let node = head.ask("alice", "GET", "/nodes/n1", "").await.expect(200);
+    let node = head
+        .request("alice", "GET", "/nodes/n1", "")
+        .await
+        .expect(200);
     assert_eq!(
         node["capacity"],
         json!({"cpu": 4.0, "memory_bytes": 8_u64 << 30})
@@ -35,12 +38,12 @@ async fn node_can_be_shown_drained_and_removed() {
         (&json!(1), &json!(true))
     );
     let by_id = head
-        .ask("alice", "GET", &format!("/nodes/{}", node["id"]), "")
+        .request("alice", "GET", &format!("/nodes/{}", node["id"]), "")
         .await;
     assert_eq!(by_id.expect(200), node);
     let body = r#"{"reason":"new disk"}"#;
     let drained = head
-        .ask("op", "POST", "/nodes/n1/drain", body)
+        .request("op", "POST", "/nodes/n1/drain", body)
         .await
         .expect(200);
     assert_eq!(
@@ -48,23 +51,23 @@ async fn node_can_be_shown_drained_and_removed() {
         (&json!("new disk"), &json!(false))
     );
     let drained = head
-        .ask("op", "POST", "/nodes/n1/drain", "")
+        .request("op", "POST", "/nodes/n1/drain", "")
         .await
         .expect(200);
     assert_eq!(drained["drain_reason"], "drained by op");
     let resumed = head
-        .ask("op", "DELETE", "/nodes/n1/drain", "")
+        .request("op", "DELETE", "/nodes/n1/drain", "")
         .await
         .expect(200);
     assert_eq!(
         (&resumed["drain_reason"], &resumed["schedulable"]),
         (&Value::Null, &json!(true))
     );
-    head.report_end(job, 0).await;
-    head.ask("admin", "DELETE", "/nodes/n1", "")
+    head.report_exit(job, 0).await;
+    head.request("admin", "DELETE", "/nodes/n1", "")
         .await
         .expect(204);
-    head.ask("admin", "GET", "/nodes/n1", "")
+    head.request("admin", "GET", "/nodes/n1", "")
         .await
         .problem(404, "NOT_FOUND");
     assert!(head.store.read().was_issued(JobId(1)));
@@ -75,12 +78,12 @@ async fn volume_can_be_created_used_and_removed() {
     let head = TestHead::new().await;
     let body = r#"{"host_path":"/srv/reads","mount_path":"/reads","writable":true}"#;
     let created = head
-        .ask("admin", "PUT", "/volumes/reads", body)
+        .request("admin", "PUT", "/volumes/reads", body)
         .await
         .expect(201);
     assert_eq!(created["host_path"], "/srv/reads");
     let shown = head
-        .ask("alice", "GET", "/volumes/reads", "")
+        .request("alice", "GET", "/volumes/reads", "")
         .await
         .expect(200);
     assert_eq!(shown["mount_path"], "/reads");
@@ -89,20 +92,28 @@ async fn volume_can_be_created_used_and_removed() {
         Value::Null,
         "only administrators may see the host path"
     );
-    let list = head.ask("alice", "GET", "/volumes", "").await.expect(200);
+    let list = head
+        .request("alice", "GET", "/volumes", "")
+        .await
+        .expect(200);
     assert_eq!(list["items"], json!([shown]));
     let body = r#"{"argv":["ls"],"volumes":[{"name":"reads","read_only":true}]}"#;
-    head.ask("alice", "POST", "/jobs", body).await.expect(201);
-    let rejected = head.ask("admin", "DELETE", "/volumes/reads", "").await;
+    head.request("alice", "POST", "/jobs", body)
+        .await
+        .expect(201);
+    let rejected = head.request("admin", "DELETE", "/volumes/reads", "").await;
     assert!(rejected.problem(409, "CONFLICT").detail.contains("job 1"));
     head.run(JobId(1), 0).await;
-    head.ask("admin", "DELETE", "/volumes/reads", "")
+    head.request("admin", "DELETE", "/volumes/reads", "")
         .await
         .expect(204);
-    head.ask("alice", "GET", "/volumes/reads", "")
+    head.request("alice", "GET", "/volumes/reads", "")
         .await
         .problem(404, "NOT_FOUND");
-    let job = head.ask("alice", "GET", "/jobs/1", "").await.expect(200);
+    let job = head
+        .request("alice", "GET", "/jobs/1", "")
+        .await
+        .expect(200);
     assert_eq!(
         job["spec"]["volumes"][0],
         json!({"name": "reads", "read_only": true})
@@ -114,7 +125,7 @@ async fn account_can_be_created_changed_and_listed_in_pages() {
     let head = TestHead::new().await;
     let body = r#"{"role":"operator","uid":1000,"gid":100}"#;
     let created = head
-        .ask("admin", "PUT", "/users/carol", body)
+        .request("admin", "PUT", "/users/carol", body)
         .await
         .expect(201);
     assert_eq!(
@@ -123,7 +134,7 @@ async fn account_can_be_created_changed_and_listed_in_pages() {
     );
     assert_eq!(created["has_password"], false);
     let changed = head
-        .ask("admin", "PUT", "/users/carol", r#"{"disabled":true}"#)
+        .request("admin", "PUT", "/users/carol", r#"{"disabled":true}"#)
         .await;
     let changed = changed.expect(200);
     assert_eq!(
@@ -132,7 +143,7 @@ async fn account_can_be_created_changed_and_listed_in_pages() {
     );
     let (mut names, mut path) = (Vec::new(), "/users?limit=2".to_owned());
     loop {
-        let page = head.ask("admin", "GET", &path, "").await.expect(200);
+        let page = head.request("admin", "GET", &path, "").await.expect(200);
         names.extend(
             page["items"]
                 .as_array()
@@ -147,7 +158,7 @@ async fn account_can_be_created_changed_and_listed_in_pages() {
     }
     assert_eq!(names, ["admin", "alice", "bob", "carol", "op"]);
     let own_account = head
-        .ask("alice", "GET", "/users/alice", "")
+        .request("alice", "GET", "/users/alice", "")
         .await
         .expect(200);
     assert_eq!(own_account["has_password"], true);
@@ -163,7 +174,7 @@ async fn join_token_can_be_created_listed_and_revoked() {
     let head = TestHead::new().await;
     let body = r#"{"role":"head","ttl_seconds":600}"#;
     let created = head
-        .ask("admin", "POST", "/join-tokens", body)
+        .request("admin", "POST", "/join-tokens", body)
         .await
         .expect(201);
     assert_eq!(created["expires_at"], "2025-11-24T16:10:00.000Z");
@@ -174,11 +185,11 @@ async fn join_token_can_be_created_listed_and_revoked() {
     // The secret may itself contain the separator.
     let secret = text.splitn(3, '-').nth(2).unwrap();
     assert!(
-        !head.store.everything().contains(secret),
+        !head.store.dump().contains(secret),
         "the secret must only be stored as a digest"
     );
     let list = head
-        .ask("admin", "GET", "/join-tokens", "")
+        .request("admin", "GET", "/join-tokens", "")
         .await
         .expect(200);
     let listed = list["items"].as_array().unwrap();
@@ -189,8 +200,8 @@ async fn join_token_can_be_created_listed_and_revoked() {
     );
     assert!(!list.to_string().contains(secret));
     let path = format!("/join-tokens/{id}");
-    head.ask("admin", "DELETE", &path, "").await.expect(204);
-    head.ask("admin", "DELETE", &path, "")
+    head.request("admin", "DELETE", &path, "").await.expect(204);
+    head.request("admin", "DELETE", &path, "")
         .await
         .problem(404, "NOT_FOUND");
 }
@@ -199,7 +210,7 @@ async fn join_token_can_be_created_listed_and_revoked() {
 async fn raft_status_and_membership_can_be_shown_and_changed() {
     let head = TestHead::new().await;
     head.join("head2", NodeRole::Head).await;
-    let status = head.ask("op", "GET", "/raft", "").await.expect(200);
+    let status = head.request("op", "GET", "/raft", "").await.expect(200);
     assert_eq!(
         (&status["role"], &status["term"]),
         (&json!("leader"), &json!(3))
@@ -209,15 +220,23 @@ async fn raft_status_and_membership_can_be_shown_and_changed() {
         (&json!("head1"), &json!(12))
     );
     assert_eq!(status["members"][0]["addr"], "head1.lab:8444");
-    let hash = head.ask("op", "GET", "/raft/hash", "").await.expect(200);
+    let hash = head
+        .request("op", "GET", "/raft/hash", "")
+        .await
+        .expect(200);
     let expected = json!({"node": 1, "index": 9, "sha256": "ab".repeat(32)});
     assert_eq!(hash, expected);
     let updated = head
-        .ask("admin", "PUT", "/heads/head2", r#"{"raft_role":"learner"}"#)
+        .request(
+            "admin",
+            "PUT",
+            "/raft/members/head2",
+            r#"{"raft_role":"learner"}"#,
+        )
         .await;
     assert_eq!(updated.expect(200)["raft_role"], "learner");
     let transfer = head
-        .ask("admin", "POST", "/raft/transfer", r#"{"to":"head2"}"#)
+        .request("admin", "POST", "/raft/transfer", r#"{"to":"head2"}"#)
         .await;
     assert_eq!(transfer.expect(200)["node"], 1);
 }
@@ -225,11 +244,14 @@ async fn raft_status_and_membership_can_be_shown_and_changed() {
 #[tokio::test]
 async fn policy_can_be_shown_and_changed() {
     let head = TestHead::new().await;
-    let mut policy = head.ask("alice", "GET", "/policy", "").await.expect(200);
+    let mut policy = head
+        .request("alice", "GET", "/policy", "")
+        .await
+        .expect(200);
     assert_eq!(policy["timeouts"]["lease_ms"], 60_000);
     policy["timeouts"]["lease_ms"] = json!(90_000);
     let changed = head
-        .ask("admin", "PUT", "/policy", &policy.to_string())
+        .request("admin", "PUT", "/policy", &policy.to_string())
         .await
         .expect(200);
     assert_eq!(changed, policy);

@@ -2,8 +2,8 @@
 //!
 //! The certificates in `server/` are test data, valid for a hundred years.
 
+mod anonymous;
 mod client;
-mod strangers;
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::support::TestHead;
-use crate::support::log::MemoryStore;
+use crate::support::store::MemoryStore;
 use client::{Client, http_request, run_blocking};
 
 /// More pipelined requests than the socket buffers have room for responses.
@@ -34,17 +34,17 @@ struct TestServer {
 
 impl TestServer {
     async fn new() -> TestServer {
-        let bench = TestHead::new().await;
+        let head = TestHead::new().await;
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let addr = listener.local_addr().unwrap();
         let (stop, stopped) = oneshot::channel();
-        let (tls, host) = (server_config(), bench.backend.clone());
+        let (tls, host) = (server_config(), head.backend.clone());
         let serving = tokio::spawn(async move {
             let shutdown = async { stopped.await.unwrap_or(()) };
             api::serve(listener, tls, host, shutdown).await
         });
         TestServer {
-            head: bench,
+            head,
             addr,
             stop: Some(stop),
             serving,
@@ -77,7 +77,7 @@ async fn client_with_the_cluster_ca_is_served() {
             let mut client = Client::connect(addr, name).unwrap();
             let cluster = client
                 .send(&http_request("GET", "/cluster", "", ""))
-                .answer();
+                .read_response();
             assert_eq!(
                 (cluster.status, &cluster.json()["name"]),
                 (200, &json!("lab"))
@@ -85,18 +85,18 @@ async fn client_with_the_cluster_ca_is_served() {
             let job = r#"{"argv":["true"]}"#;
             let created = client
                 .send(&http_request("POST", "/jobs", &token, job))
-                .answer();
+                .read_response();
             assert_eq!(created.status, 201);
             let rejected = client
                 .send(&http_request("GET", "/jobs", "wrong", ""))
-                .answer();
+                .read_response();
             assert_eq!(
                 (rejected.status, &rejected.json()["code"]),
                 (401, &json!("UNAUTHENTICATED"))
             );
             let not_found = client
                 .send(&http_request("GET", "/nothing", "", ""))
-                .answer();
+                .read_response();
             assert_eq!(
                 not_found.headers["content-type"],
                 "application/problem+json"
@@ -117,13 +117,10 @@ async fn wrong_name_or_ca_or_plain_http_is_rejected() {
             other_name.to_string().contains("not valid for name"),
             "{other_name}"
         );
-        let other_authority = Client::connect_trusting(addr, "head1.lab", &[])
+        let other_ca = Client::connect_with_roots(addr, "head1.lab", &[])
             .err()
             .unwrap();
-        assert!(
-            other_authority.to_string().contains("UnknownIssuer"),
-            "{other_authority}"
-        );
+        assert!(other_ca.to_string().contains("UnknownIssuer"), "{other_ca}");
         // Plain HTTP gets no response from the API.
         let mut plain = client::tcp(addr);
         let text = client::raw(
@@ -135,7 +132,7 @@ async fn wrong_name_or_ca_or_plain_http_is_rejected() {
         assert_eq!(
             after
                 .send(&http_request("GET", "/livez", "", ""))
-                .answer()
+                .read_response()
                 .status,
             200
         );
@@ -150,7 +147,7 @@ async fn http1_and_http2_are_negotiated() {
     let addr = server.addr;
     run_blocking(move || {
         for protocol in ["h2", "http/1.1"] {
-            let client = Client::connect_speaking(addr, "head1.lab", &[protocol]).unwrap();
+            let client = Client::connect_with_alpn(addr, "head1.lab", &[protocol]).unwrap();
             assert_eq!(client.protocol().as_deref(), Some(protocol));
         }
     })
@@ -172,8 +169,8 @@ async fn oversized_or_malformed_requests_are_rejected() {
             )
         };
         let mut client = Client::connect(addr, "head1.lab").unwrap();
-        assert_eq!(client.send(&with(8_000)).answer().status, 200);
-        let rejected = client.send(&with(20_000)).answer();
+        assert_eq!(client.send(&with(8_000)).read_response().status, 200);
+        let rejected = client.send(&with(20_000)).read_response();
         assert_eq!(
             (rejected.status, &rejected.json()["code"]),
             (431, &json!("TOO_LARGE"))
@@ -183,7 +180,7 @@ async fn oversized_or_malformed_requests_are_rejected() {
         client.try_send(&with(1_000_000));
         assert!(
             client
-                .try_answer()
+                .try_read_response()
                 .is_none_or(|response| response.status == 431)
         );
         for malformed in ["GET\r\n\r\n", "\0\0\0\0\r\n\r\n", "GET / HTTP/9\r\n\r\n"] {
@@ -192,7 +189,7 @@ async fn oversized_or_malformed_requests_are_rejected() {
             client.try_send(malformed);
             assert!(
                 client
-                    .try_answer()
+                    .try_read_response()
                     .is_none_or(|response| response.status == 400),
                 "{malformed:?}"
             );
@@ -201,7 +198,7 @@ async fn oversized_or_malformed_requests_are_rejected() {
         assert_eq!(
             after
                 .send(&http_request("GET", "/livez", "", ""))
-                .answer()
+                .read_response()
                 .status,
             200
         );
@@ -218,7 +215,7 @@ async fn is_closed(half: impl FnOnce() -> Client + Send + 'static) -> bool {
     std::thread::spawn(move || {
         let mut client = half();
         sent.send(()).unwrap();
-        closed.send(client.try_answer().is_none()).unwrap();
+        closed.send(client.try_read_response().is_none()).unwrap();
     });
     is_sent.await.unwrap();
     // While the clock is paused, tokio advances it to the next timer whenever all tasks are idle.
@@ -262,7 +259,7 @@ async fn incomplete_request_headers_time_out() {
             assert_eq!(
                 client
                     .send(&http_request("GET", "/livez", "", ""))
-                    .answer()
+                    .read_response()
                     .status,
                 200
             );
@@ -286,7 +283,7 @@ async fn client_that_does_not_read_is_disconnected() {
         client.try_send(&http_request("GET", "/openapi.json", "", "").repeat(PIPELINED_REQUESTS));
         sent.send(()).unwrap();
         resumed.recv().unwrap();
-        std::iter::from_fn(|| client.try_answer()).count()
+        std::iter::from_fn(|| client.try_read_response()).count()
     });
     is_sent.await.unwrap();
     // The write time-out passes in virtual time.
@@ -327,34 +324,34 @@ async fn shutdown_ends_streams_and_finishes_requests() {
         ready.send(()).unwrap();
         is_stopping.recv().unwrap();
         posts.try_send(rest);
-        let created = posts.answer();
-        let waited = waits.answer();
+        let created = posts.read_response();
+        let waited = waits.read_response();
         events.read_to_end();
         (created.status, waited.status, waited.json()["code"].clone())
     }));
     is_ready.await.unwrap();
-    server.head.store.until_waited_for().await;
-    let bench_log = server.head.store.clone();
-    let before = bench_log.proposals();
+    server.head.store.wait_for_readers().await;
+    let store = server.head.store.clone();
+    let before = store.proposals();
     let stop = tokio::spawn(server.stop());
     // Lets the shutdown signal reach the streams before the rest of the request is sent.
     tokio::task::yield_now().await;
     stopping.send(()).unwrap();
     let (created, waited, code) = clients.await.unwrap();
     assert_eq!((created, waited, code), (201, 503, json!("SHUTTING_DOWN")));
-    assert_eq!(bench_log.proposals(), before + 1);
+    assert_eq!(store.proposals(), before + 1);
     stop.await.unwrap();
     assert!(std::net::TcpStream::connect(addr).is_err());
 }
 
 /// Returns the audit events of file requests, oldest first.
-async fn file_events(log: &MemoryStore) -> Vec<(String, String, AuditResult)> {
+async fn file_events(store: &MemoryStore) -> Vec<(String, String, AuditResult)> {
     let search = AuditQuery {
         user: None,
         before: None,
         limit: 1_000,
     };
-    let events = log.audit(search).await.unwrap().events.into_iter().rev();
+    let events = store.audit(search).await.unwrap().events.into_iter().rev();
     let events = events.map(|(_, event)| event);
     let events = events.filter(|event| event.request.contains("/files"));
     events
@@ -363,34 +360,32 @@ async fn file_events(log: &MemoryStore) -> Vec<(String, String, AuditResult)> {
 }
 
 /// Waits for this number of audit events of file requests.
-async fn wait_file_events(log: &MemoryStore, count: usize) {
+async fn wait_file_events(store: &MemoryStore, count: usize) {
     loop {
-        let index = log.applied();
-        if file_events(log).await.len() >= count {
+        let index = store.applied();
+        if file_events(store).await.len() >= count {
             return;
         }
-        log.wait_applied(index).await;
+        store.wait_applied(index).await;
     }
 }
 
 #[tokio::test]
 async fn file_writes_and_removals_are_audited() {
     let server = TestServer::new().await;
-    let (addr, log) = (server.addr, server.head.store.clone());
+    let (addr, store) = (server.addr, server.head.store.clone());
     let job = server.head.submit("alice").await;
     server.head.run(job, 0).await;
-    let (alice, op) = (
-        server.head.token("alice").await,
-        server.head.token("op").await,
-    );
+    let alice = server.head.token("alice").await;
+    let op = server.head.token("op").await;
     let path = |name: &str| format!("/jobs/1/files/content?path=work/{name}");
     let first = http_request("PUT", &path("a"), &alice, "text");
     run_blocking(move || {
         let mut client = Client::connect(addr, "head1.lab").unwrap();
-        assert_eq!(client.send(&first).answer().status, 200);
+        assert_eq!(client.send(&first).read_response().status, 200);
     })
     .await;
-    wait_file_events(&log, 1).await;
+    wait_file_events(&store, 1).await;
     let requests: Vec<(String, u16)> = vec![
         (http_request("PUT", &path("b"), &alice, "text"), 200),
         (http_request("PUT", &path("c"), &alice, "text"), 200),
@@ -398,22 +393,26 @@ async fn file_writes_and_removals_are_audited() {
         (http_request("DELETE", &path("b"), &alice, ""), 404),
         (http_request("PUT", &path("d"), &op, "text"), 403),
     ];
-    let aborted = http_request("PUT", &path("torn"), &alice, "half of it");
+    let aborted = http_request("PUT", &path("partial"), &alice, "half of it");
     run_blocking(move || {
         let mut client = Client::connect(addr, "head1.lab").unwrap();
         for (request, status) in requests {
-            assert_eq!(client.send(&request).answer().status, status, "{request}");
+            assert_eq!(
+                client.send(&request).read_response().status,
+                status,
+                "{request}"
+            );
         }
         let mut interrupted = Client::connect(addr, "head1.lab").unwrap();
         interrupted.try_send(&aborted[..aborted.len() - 4]);
     })
     .await;
-    wait_file_events(&log, 5).await;
+    wait_file_events(&store, 5).await;
     server.stop().await;
     let put = |file: &str| format!("PUT /jobs/1/files/content work/{file}");
     let removed = || "DELETE /jobs/1/files/content work/b".to_owned();
-    let denied = |why: &str| AuditResult::Denied {
-        reason: why.into(),
+    let denied = |reason: &str| AuditResult::Denied {
+        reason: reason.into(),
         times: 1,
     };
     let aborted = AuditResult::Failed {
@@ -429,11 +428,11 @@ async fn file_writes_and_removals_are_audited() {
         ),
         ("alice", removed(), AuditResult::Repeated { times: 1 }),
         ("alice", removed(), denied("404")),
-        ("alice", put("torn"), aborted),
+        ("alice", put("partial"), aborted),
         ("op", put("d"), denied("403")),
     ]
     .map(|(user, request, result)| (user.to_owned(), request, result));
-    let mut actual = file_events(&log).await;
+    let mut actual = file_events(&store).await;
     let order = |(user, request, result): &(String, String, AuditResult)| {
         (user.clone(), request.clone(), format!("{result:?}"))
     };

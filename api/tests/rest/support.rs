@@ -1,9 +1,9 @@
 //! An in-memory head: the real state machine, a stopped clock, a mock backend, and a client that
 //! calls the router without sockets.
 
+pub mod backend;
 pub mod files;
-pub mod host;
-pub mod log;
+pub mod store;
 pub mod stream;
 
 use std::collections::HashMap;
@@ -27,8 +27,8 @@ use model::{Bytes, ClusterId, JobId, MilliCpus, NodeId, Resources, Timestamp};
 use serde_json::Value;
 use tower::ServiceExt;
 
-use host::MockBackend;
-use log::MemoryStore;
+use backend::MockBackend;
+use store::MemoryStore;
 use stream::ResponseStream;
 
 /// The time of the stopped clock.
@@ -43,7 +43,7 @@ pub struct TestHead {
     pub backend: Arc<MockBackend>,
     pub router: Router,
     pub node: NodeId,
-    /// Tokens of `ask` and `open`, by user.
+    /// Tokens of `request` and `open`, by user.
     tokens: Mutex<HashMap<String, String>>,
 }
 
@@ -80,28 +80,18 @@ impl TestResponse {
         let text = String::from_utf8_lossy(&self.body);
         assert_eq!(self.status.as_u16(), status, "{text}");
         assert_eq!(self.header("content-type"), Some(MEDIA_TYPE), "{text}");
-        let expect_problem: Problem = serde_json::from_slice(&self.body).unwrap();
-        assert_eq!(
-            (expect_problem.status, &*expect_problem.code),
-            (status, code),
-            "{text}"
-        );
-        assert_eq!(
-            self.header("x-request-id"),
-            Some(&*expect_problem.request_id)
-        );
-        assert!(
-            expect_problem.kind.starts_with("urn:godocker:problem:"),
-            "{text}"
-        );
+        let problem: Problem = serde_json::from_slice(&self.body).unwrap();
+        assert_eq!((problem.status, &*problem.code), (status, code), "{text}");
+        assert_eq!(self.header("x-request-id"), Some(&*problem.request_id));
+        assert!(problem.kind.starts_with("urn:godocker:problem:"), "{text}");
         let texts = [
-            &expect_problem.title,
-            &expect_problem.detail,
-            expect_problem.hint.as_ref().unwrap(),
+            &problem.title,
+            &problem.detail,
+            problem.hint.as_ref().unwrap(),
         ];
         assert!(texts.into_iter().all(|text| !text.is_empty()), "{text}");
         assert!(self.body.len() < 32 << 10, "{} bytes", self.body.len());
-        expect_problem
+        problem
     }
 
     #[track_caller]
@@ -132,13 +122,13 @@ impl TestHead {
 
     /// A head that has not received the cluster's state yet.
     pub fn empty() -> TestHead {
-        let log = Arc::new(MemoryStore::default());
-        let host = Arc::new(MockBackend::new(log.clone()));
-        let router = api::router(host.clone());
+        let store = Arc::new(MemoryStore::default());
+        let backend = Arc::new(MockBackend::new(store.clone()));
+        let router = api::router(backend.clone());
         let node = NodeId(0);
         TestHead {
-            store: log,
-            backend: host,
+            store,
+            backend,
             router,
             node,
             tokens: Mutex::default(),
@@ -239,7 +229,7 @@ impl TestHead {
     }
 
     /// Returns the user's token; creates it on first use.
-    pub async fn known_token(&self, user: &str) -> String {
+    pub async fn cached_token(&self, user: &str) -> String {
         if let Some(token) = self.tokens.lock().unwrap().get(user) {
             return token.clone();
         }
@@ -263,8 +253,8 @@ impl TestHead {
     }
 
     /// Sends a request with the user's token and an optional JSON body.
-    pub async fn ask(&self, user: &str, method: &str, path: &str, body: &str) -> TestResponse {
-        let token = self.known_token(user).await;
+    pub async fn request(&self, user: &str, method: &str, path: &str, body: &str) -> TestResponse {
+        let token = self.cached_token(user).await;
         let mut request = request(method, path).header("Authorization", format!("Bearer {token}"));
         if !body.is_empty() {
             request = request.header("Content-Type", "application/json");
@@ -284,12 +274,12 @@ impl TestHead {
         path: &str,
         headers: &[(&str, &str)],
     ) -> ResponseStream {
-        let token = self.known_token(user).await;
+        let token = self.cached_token(user).await;
         self.open_as_with(&token, path, headers).await
     }
 
-    pub async fn open_as(&self, create_token: &str, path: &str) -> ResponseStream {
-        self.open_as_with(create_token, path, &[]).await
+    pub async fn open_as(&self, token: &str, path: &str) -> ResponseStream {
+        self.open_as_with(token, path, &[]).await
     }
 
     async fn open_as_with(
@@ -320,7 +310,7 @@ impl TestHead {
 
     /// Sends a request and returns its status, and `no such path` for an unknown path. The body of
     /// a successful response is not read.
-    pub async fn send_head(&self, request: Request<Body>) -> (u16, &'static str) {
+    pub async fn send_for_status(&self, request: Request<Body>) -> (u16, &'static str) {
         let response = self.router.clone().oneshot(request).await.unwrap();
         let status = response.status().as_u16();
         let problem = response
@@ -338,7 +328,7 @@ impl TestHead {
     /// Submits a job and returns its id.
     pub async fn submit(&self, user: &str) -> JobId {
         let body = r#"{"argv":["sleep","1"],"image":"debian:12"}"#;
-        let created = self.ask(user, "POST", "/jobs", body).await.expect(201);
+        let created = self.request(user, "POST", "/jobs", body).await.expect(201);
         JobId(created["id"].as_u64().unwrap())
     }
 
@@ -375,10 +365,10 @@ impl TestHead {
     /// Runs a job until it exits with `code`.
     pub async fn run(&self, job: JobId, code: i32) {
         self.start(job).await;
-        self.report_end(job, code).await;
+        self.report_exit(job, code).await;
     }
 
-    pub async fn report_end(&self, job: JobId, code: i32) {
+    pub async fn report_exit(&self, job: JobId, code: i32) {
         let outcome = if code == 0 {
             Outcome::Succeeded
         } else {
@@ -407,7 +397,7 @@ impl TestHead {
     }
 
     /// Marks the node `n1` as down.
-    pub async fn lose_node(&self) {
+    pub async fn mark_node_down(&self) {
         for status in [NodeStatus::Suspect, NodeStatus::Down] {
             let nodes = vec![(self.node, status)];
             self.apply(Command::UpdateNodeStatus(UpdateNodeStatus { nodes }))

@@ -116,10 +116,10 @@ pub struct DrainRequest {
     pub reason: String,
 }
 
-/// Request body of `PUT /heads/{node}`.
+/// Request body of `PUT /raft/members/{node}`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct HeadRequest {
+pub struct RaftMemberRequest {
     /// Desired Raft role.
     pub raft_role: DesiredRaftRole,
 }

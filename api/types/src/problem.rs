@@ -81,15 +81,15 @@ pub mod code {
     /// 409: the path is neither a file nor a directory, but for example a symbolic link.
     pub const NOT_A_FILE: &str = "NOT_A_FILE";
     /// 412: the object has changed since the client read it.
-    pub const CHANGED: &str = "CHANGED";
+    pub const PRECONDITION_FAILED: &str = "PRECONDITION_FAILED";
     /// 409: a limit of the cluster is reached.
     pub const LIMIT_REACHED: &str = "LIMIT_REACHED";
     /// 410: the requested events have been deleted.
-    pub const EVENTS_GONE: &str = "EVENTS_GONE";
+    pub const EVENTS_EXPIRED: &str = "EVENTS_EXPIRED";
     /// 408: the request body did not arrive in time.
-    pub const TOO_SLOW: &str = "TOO_SLOW";
+    pub const REQUEST_TIMEOUT: &str = "REQUEST_TIMEOUT";
     /// 416: the requested range starts after the end of the file.
-    pub const BAD_RANGE: &str = "BAD_RANGE";
+    pub const RANGE_NOT_SATISFIABLE: &str = "RANGE_NOT_SATISFIABLE";
     /// 413, 414 or 431: the body, the URI or the headers are too large.
     pub const TOO_LARGE: &str = "TOO_LARGE";
     /// 415: the body is not JSON.
@@ -106,7 +106,7 @@ pub mod code {
     /// 500: internal server error.
     pub const INTERNAL: &str = "INTERNAL";
     /// 500: a disk error on this head.
-    pub const STORAGE: &str = "STORAGE";
+    pub const STORAGE_ERROR: &str = "STORAGE_ERROR";
     /// 502: the node failed to process the request.
     pub const NODE_FAILED: &str = "NODE_FAILED";
     /// 502: the node cannot be reached.
@@ -118,5 +118,5 @@ pub mod code {
     /// 507: the disk of the leader is almost full. Nothing was changed.
     pub const DISK_FULL: &str = "DISK_FULL";
     /// 504: the change may or may not be committed. Retry only with the same idempotency key.
-    pub const UNKNOWN_OUTCOME: &str = "OUTCOME_UNKNOWN";
+    pub const OUTCOME_UNKNOWN: &str = "OUTCOME_UNKNOWN";
 }

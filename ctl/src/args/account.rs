@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use api_types::token::Scope;
-use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 
 use crate::parse;
+use crate::parse::enums::scope;
 
 /// `goctl login`.
 #[derive(Args, Debug)]
@@ -175,13 +176,6 @@ pub struct CanI {
     pub what: String,
     /// Path of the API, for example /jobs/12/cancel
     pub path: Option<String>,
-}
-
-fn scope() -> impl TypedValueParser<Value = Scope> {
-    PossibleValuesParser::new(Scope::ALL.map(Scope::as_str)).try_map(|word| {
-        let known = Scope::ALL.into_iter().find(|scope| scope.as_str() == word);
-        known.ok_or("not a scope")
-    })
 }
 
 /// `goctl context …`.

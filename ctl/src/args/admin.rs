@@ -8,12 +8,12 @@ use std::path::PathBuf;
 
 use api_types::node::NodeRole;
 use api_types::user::Role;
-use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 
 use crate::parse;
-use crate::parse::change::{Groups, groups, home, mail};
+use crate::parse::enums::{node_role, role};
 use crate::parse::selector::parse_job_id;
+use crate::parse::update::{Groups, groups, home, mail};
 
 /// `goctl admin …`.
 #[derive(Subcommand, Debug)]
@@ -178,7 +178,7 @@ pub enum User {
         ids: UnixIds,
         /// Further account details.
         #[command(flatten)]
-        person: AccountArgs,
+        account: AccountArgs,
         /// Set no password; the user cannot log in yet
         #[arg(long)]
         no_password: bool,
@@ -195,7 +195,7 @@ pub enum User {
         ids: UnixIds,
         /// Further account details.
         #[command(flatten)]
-        person: AccountArgs,
+        account: AccountArgs,
     },
     /// Disable a user account and revoke its tokens
     Disable {
@@ -267,7 +267,7 @@ pub enum Volume {
         name: String,
         /// Properties to set.
         #[command(flatten)]
-        wanted: VolumeSet,
+        changes: VolumeSet,
     },
     /// Delete a volume that no unfinished job uses
     #[command(visible_alias = "rm")]
@@ -297,7 +297,7 @@ pub struct VolumeSet {
     pub ro: bool,
     /// Users and projects with access; a new volume is open to everyone.
     #[command(flatten)]
-    pub who: project::AccessArgs,
+    pub access: project::AccessArgs,
 }
 
 /// `goctl admin job …`.
@@ -312,19 +312,4 @@ pub enum Job {
         #[arg(short, long)]
         yes: bool,
     },
-}
-
-fn node_role() -> impl TypedValueParser<Value = NodeRole> {
-    PossibleValuesParser::new(["head", "worker"]).map(|word| match word.as_str() {
-        "head" => NodeRole::Head,
-        _ => NodeRole::Worker,
-    })
-}
-
-fn role() -> impl TypedValueParser<Value = Role> {
-    PossibleValuesParser::new(["user", "operator", "admin"]).map(|word| match word.as_str() {
-        "operator" => Role::Operator,
-        "admin" => Role::Admin,
-        _ => Role::User,
-    })
 }

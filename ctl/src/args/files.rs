@@ -43,7 +43,7 @@ pub struct AttemptArgs {
 pub struct Ls {
     /// Job and attempt
     #[command(flatten)]
-    pub whose: AttemptArgs,
+    pub attempt_args: AttemptArgs,
     /// Directory to list, for example work/results [default: the directory of the attempt]
     pub path: Option<String>,
 }
@@ -53,7 +53,7 @@ pub struct Ls {
 pub struct Get {
     /// Job and attempt
     #[command(flatten)]
-    pub whose: AttemptArgs,
+    pub attempt_args: AttemptArgs,
     /// File to download, as shown by `goctl files ls`: work/out.txt
     pub path: String,
     /// Target path, - for standard output [default: same name in the current directory]
@@ -68,7 +68,7 @@ pub struct Get {
 pub struct Archive {
     /// Job and attempt
     #[command(flatten)]
-    pub whose: AttemptArgs,
+    pub attempt_args: AttemptArgs,
     /// Directory or file to download [default: everything]
     pub path: Option<String>,
     /// Target file: .tar, .tar.gz or .zip; - for standard output [default: job-N.tar.gz]
@@ -84,7 +84,7 @@ pub struct Archive {
 pub struct Put {
     /// Job and attempt
     #[command(flatten)]
-    pub whose: AttemptArgs,
+    pub attempt_args: AttemptArgs,
     /// Local file
     pub file: PathBuf,
     /// Target path in the job directory [default: work/ and the file name]
@@ -96,7 +96,7 @@ pub struct Put {
 pub struct Rm {
     /// Job and attempt
     #[command(flatten)]
-    pub whose: AttemptArgs,
+    pub attempt_args: AttemptArgs,
     /// File or directory to remove, for example work/tmp
     pub path: String,
 }

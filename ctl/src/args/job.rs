@@ -5,12 +5,13 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use api_types::job_request::{JobRequest, Network, PullPolicy, SecretRef, VolumeMount};
-use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
+use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 use clap::{Args, Parser};
 
 use crate::error::CliError;
 use crate::parse;
-use crate::parse::change::{Words, words};
+use crate::parse::enums::{network, pull};
+use crate::parse::update::{Words, words};
 
 /// `goctl submit`.
 #[derive(Args, Debug)]
@@ -83,7 +84,7 @@ pub struct JobArgs {
 impl JobArgs {
     /// Sets what clap does not report: whether `--` precedes the words, and whether `-it` was meant
     /// as in `docker run`, not as `--image t`.
-    pub(super) fn settle(&mut self, line: &[OsString]) {
+    pub(super) fn set_raw_flags(&mut self, line: &[OsString]) {
         let (options, _) = line.split_at(line.len().saturating_sub(self.words.len()));
         self.is_command = options.last().is_some_and(|word| word == "--");
         self.tty |= options.iter().any(|word| word == "-it");
@@ -128,7 +129,7 @@ pub struct JobOptions {
     #[arg(value_parser = parse::volume)]
     pub volumes: Vec<VolumeMount>,
     /// Add a tag. Repeatable
-    #[arg(long = "tag", value_name = "WORD", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long = "tag", value_name = "TAG", value_parser = NonEmptyStringValueParser::new())]
     pub tags: Vec<String>,
     /// Project to charge the job to [default: default]
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
@@ -142,7 +143,7 @@ pub struct JobOptions {
     )]
     pub queue: Option<String>,
     /// Connect the container to a network: none, bridge [default: set by the administrators]
-    #[arg(long, value_name = "WHAT", hide_possible_values = true, value_parser = network())]
+    #[arg(long, value_name = "MODE", hide_possible_values = true, value_parser = network())]
     pub network: Option<Network>,
     /// Run as root in the container, if permitted
     #[arg(long = "root")]
@@ -265,20 +266,4 @@ fn append_missing<T: PartialEq>(list: &mut Vec<T>, added: Vec<T>) {
 
 fn port() -> impl TypedValueParser<Value = u16> {
     clap::value_parser!(u16).range(1..)
-}
-
-fn pull() -> impl TypedValueParser<Value = PullPolicy> {
-    PossibleValuesParser::new(["missing", "always", "never"]).map(|word| match word.as_str() {
-        "always" => PullPolicy::Always,
-        "never" => PullPolicy::Never,
-        _ => PullPolicy::Missing,
-    })
-}
-
-/// Parses a network name.
-pub(crate) fn network() -> impl TypedValueParser<Value = Network> {
-    PossibleValuesParser::new(["none", "bridge"]).map(|word| match word.as_str() {
-        "bridge" => Network::Bridge,
-        _ => Network::None,
-    })
 }

@@ -1,10 +1,11 @@
 //! Arguments of commands that list, show, follow and cancel jobs, and of `nodes` and `events`.
 
 use api_types::usage::UsageBy;
-use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 
 use crate::parse;
+use crate::parse::enums::usage_by;
 use crate::parse::selector::{Selector, parse_job_id, parse_single};
 
 /// Help on job selectors.
@@ -12,7 +13,7 @@ const SELECTORS: &str = "Select jobs by ID (42), range of IDs (40-50), age (last
     (name:align*), tag (tag:nightly), all, or @- for IDs on standard input. Names, tags, ages and \
     all match only your own jobs, including finished ones.";
 /// Help on job selectors for commands that ignore finished jobs.
-const LIVE_SELECTORS: &str = "Select jobs by ID (42), range of IDs (40-50), age (last, last:3), \
+const ACTIVE_SELECTORS: &str = "Select jobs by ID (42), range of IDs (40-50), age (last, last:3), \
     name (name:align*), tag (tag:nightly), all, or @- for IDs on standard input. Names, tags, ages \
     and all match only your own jobs.";
 
@@ -26,7 +27,7 @@ const PS_FILTERS: [&str; 12] = [
     "queue",
     "image",
     "tag",
-    "grep",
+    "name",
     "node",
     "since",
     "until",
@@ -68,7 +69,7 @@ pub struct Ps {
     pub tag: Option<String>,
     /// Filter by text in the job name
     #[arg(long, value_name = "TEXT")]
-    pub grep: Option<String>,
+    pub name: Option<String>,
     /// Filter by node
     #[arg(long)]
     pub node: Option<String>,
@@ -106,7 +107,7 @@ pub enum Usage {
 #[derive(Args, Debug)]
 pub struct Report {
     /// Group by: user, project, queue, image, node, state, day
-    #[arg(long, value_name = "WHAT", hide_possible_values = true, value_parser = usage_by())]
+    #[arg(long, value_name = "FIELD", hide_possible_values = true, value_parser = usage_by())]
     pub by: Option<UsageBy>,
     /// Include attempts that ended since: -7d, 2026-11-01, 2026-11-01T12:00 [default: -30d]
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
@@ -132,19 +133,6 @@ pub struct Eff {
     /// Of jobs selected by name or tag, include only those finished since: -6h, 2026-11-01
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     pub since: Option<String>,
-}
-
-fn usage_by() -> impl TypedValueParser<Value = UsageBy> {
-    let words = ["user", "project", "queue", "image", "node", "state", "day"];
-    PossibleValuesParser::new(words).map(|word| match word.as_str() {
-        "project" => UsageBy::Project,
-        "queue" => UsageBy::Queue,
-        "image" => UsageBy::Image,
-        "node" => UsageBy::Node,
-        "state" => UsageBy::State,
-        "day" => UsageBy::Day,
-        _ => UsageBy::User,
-    })
 }
 
 /// `goctl logs`.
@@ -192,7 +180,7 @@ pub struct Wait {
 
 /// `goctl cancel`.
 #[derive(Args, Debug)]
-#[command(after_help = LIVE_SELECTORS)]
+#[command(after_help = ACTIVE_SELECTORS)]
 pub struct Cancel {
     /// Jobs to cancel
     #[arg(

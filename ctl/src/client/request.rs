@@ -28,13 +28,13 @@ impl Request {
 
     /// Creates a request without a body. All methods except POST are idempotent.
     pub fn new(method: Method, path: impl Into<String>) -> Request {
-        let repeatable = method != Method::POST;
+        let is_idempotent = method != Method::POST;
         Request {
             method,
             path: path.into(),
             body: None,
             headers: Vec::new(),
-            is_idempotent: repeatable,
+            is_idempotent,
             accepts_unavailable: false,
             long_poll: false,
             upload: None,
@@ -52,10 +52,7 @@ impl Request {
             let text = match value {
                 serde_json::Value::String(text) => text.clone(),
                 serde_json::Value::Null => continue,
-                serde_json::Value::Bool(_)
-                | serde_json::Value::Number(_)
-                | serde_json::Value::Array(_)
-                | serde_json::Value::Object(_) => value.to_string(),
+                _ => value.to_string(),
             };
             pairs.push(format!("{name}={}", percent_encode(&text)));
         }

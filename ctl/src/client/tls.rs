@@ -38,8 +38,8 @@ pub fn config(trust: ServerTrust<'_>) -> Result<ClientConfig, CliError> {
     let mut roots = RootCertStore::empty();
     let config = match trust {
         ServerTrust::Ca(pem) => {
-            let refused = |error: rustls::Error| CliError::failed(error.to_string());
-            roots.add(certificate(pem)?).map_err(refused)?;
+            let tls_error = |error: rustls::Error| CliError::failed(error.to_string());
+            roots.add(certificate(pem)?).map_err(tls_error)?;
             builder.with_root_certificates(roots)
         }
         ServerTrust::None => builder.with_root_certificates(roots),
@@ -63,29 +63,6 @@ pub fn fingerprint(pem: &str) -> Result<String, CliError> {
 pub fn same_fingerprint(a: &str, b: &str) -> bool {
     let plain = parse::fingerprint(a);
     plain.is_ok() && plain == parse::fingerprint(b)
-}
-
-/// Rejects URLs that would send a token unencrypted: `http` is allowed for localhost only.
-///
-/// # Errors
-/// Returns a usage error with the correct format.
-pub fn check_url(url: &str) -> Result<(), CliError> {
-    let wrong = |what: &str| {
-        Err(CliError::usage(format!("`{url}` {what}")).hint("write it as https://HOST:PORT"))
-    };
-    let Ok(parsed) = reqwest::Url::parse(url) else {
-        return wrong("is not a URL");
-    };
-    if !matches!(parsed.path(), "" | "/") || parsed.query().is_some() || url.ends_with('/') {
-        return wrong("contains more than a host and a port");
-    }
-    let host = parsed.host_str().unwrap_or_default();
-    match parsed.scheme() {
-        "https" => Ok(()),
-        "http" if matches!(host, "127.0.0.1" | "[::1]" | "localhost") => Ok(()),
-        "http" => wrong("is not encrypted"),
-        _ => wrong("is not an https URL"),
-    }
 }
 
 fn certificate(pem: &str) -> Result<CertificateDer<'static>, CliError> {

@@ -26,11 +26,12 @@ pub fn completions(shell: clap_complete::Shell) -> Result<(), CliError> {
 /// # Errors
 /// Returns an error if the directory cannot be created or written.
 pub fn man(session: &Session, dir: &Path) -> Result<(), CliError> {
-    let wrong = |error: std::io::Error| {
+    let invalid = |error: std::io::Error| {
         CliError::failed(format!("{}: {error}", dir.display())).field("DIR")
     };
-    std::fs::create_dir_all(dir).map_err(wrong)?;
-    clap_mangen::generate_to(args::command().disable_help_subcommand(true), dir).map_err(wrong)?;
+    std::fs::create_dir_all(dir).map_err(invalid)?;
+    clap_mangen::generate_to(args::command().disable_help_subcommand(true), dir)
+        .map_err(invalid)?;
     session
         .output
         .status(&format!("man pages written to {}", dir.display()));
@@ -63,12 +64,9 @@ pub async fn version(session: &Session) -> Result<(), CliError> {
                 .request_json::<ClusterInfo>(&Request::get("/cluster"))
                 .await
         }
-        Err(failure) => Err(failure),
+        Err(error) => Err(error),
     };
-    let unknown = response
-        .as_ref()
-        .err()
-        .map(|failure| failure.message.clone());
+    let unknown = response.as_ref().err().map(|error| error.message.clone());
     let versions = Versions {
         goctl: env!("CARGO_PKG_VERSION"),
         api: api_types::VERSION,

@@ -18,7 +18,7 @@ use crate::session::Session;
 
 /// Output of `goctl whoami`.
 #[derive(Serialize)]
-struct Myself {
+struct Identity {
     #[serde(flatten)]
     me: WhoAmI,
     /// Projects that the user can charge jobs to.
@@ -40,27 +40,27 @@ pub async fn whoami(session: &Session) -> Result<(), CliError> {
     let all: ProjectList = client.request_json(&Request::get("/projects")).await?;
     // Operators also see projects that they are not a member of.
     let mine = |project: &Project| {
-        let mut people = project.members.iter().chain(&project.managers);
-        project.open_to_all || people.any(|user| *user == me.user.name)
+        let mut members = project.members.iter().chain(&project.managers);
+        project.open_to_all || members.any(|user| *user == me.user.name)
     };
     let mine = all.items.into_iter().filter(mine);
     let projects = mine.map(|project| project.name).collect();
-    let myself = Myself { projects, me };
+    let identity = Identity { projects, me };
     let head = client.head().to_owned();
     session
         .output
-        .print_one(&myself, |view| page(&myself, head, view))
+        .print_one(&identity, |view| page(&identity, head, view))
 }
 
-fn page(myself: &Myself, head: String, view: &View) -> String {
-    let me = &myself.me;
+fn page(identity: &Identity, head: String, view: &View) -> String {
+    let me = &identity.me;
     let ends = cells::format_time(&me.expires_at, view);
     let mut lines = vec![
         ("user", Some(cells::sanitize(&me.user.name))),
         ("role", Some(role_name(me.user.role).into())),
     ];
     lines.extend(account_fields(&me.user, view));
-    let projects = &myself.projects;
+    let projects = &identity.projects;
     lines.extend([
         (
             "projects",
@@ -115,19 +115,6 @@ pub fn runs_as(user: &User) -> Option<String> {
         .map(|(uid, gid)| format!("{uid}:{gid}"))
 }
 
-/// Reads a password from the first line of standard input.
-///
-/// # Errors
-/// Returns a usage error if the line is empty.
-pub fn first_line() -> Result<String, CliError> {
-    let mut lines = std::io::stdin().lock().lines();
-    let line = lines.next().transpose()?.unwrap_or_default();
-    if line.is_empty() {
-        return Err(CliError::usage("the password is empty").field("--password-stdin"));
-    }
-    Ok(line)
-}
-
 /// `goctl passwd`.
 ///
 /// # Errors
@@ -140,10 +127,10 @@ pub async fn passwd(session: &Session, args: &Passwd) -> Result<(), CliError> {
         let mut line = || lines.next().transpose().map(Option::unwrap_or_default);
         (line()?, line()?)
     } else {
-        let current = session.ask_secret("Current password: ", "--password-stdin")?;
+        let current = session.prompt_secret("Current password: ", "--password-stdin")?;
         let rule = format!("the new password must have at least {PASSWORD_BYTES_MIN} characters");
         session.output.status(&rule);
-        (current, session.ask_new_password()?)
+        (current, session.prompt_new_password()?)
     };
     let body = PasswordRequest {
         password,

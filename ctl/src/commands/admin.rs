@@ -43,8 +43,8 @@ pub async fn run(session: &Session, args: Admin) -> Result<(), CliError> {
 }
 
 async fn mark_lost(session: &Session, id: u64, yes: bool) -> Result<(), CliError> {
-    let question = format!("Mark job {id} as lost? Only do this if it no longer runs on its node.");
-    session.confirm(&question, yes)?;
+    let prompt = format!("Mark job {id} as lost? Only do this if it no longer runs on its node.");
+    session.confirm(&prompt, yes)?;
     let request = Request::new(Method::POST, format!("/jobs/{id}/mark-lost"));
     let job: Job = session.client()?.request_json(&request).await?;
     session

@@ -18,26 +18,26 @@ const EXIT_NOT_ALLOWED: u8 = 1;
 /// # Errors
 /// Returns an error if the verb or operation does not exist.
 pub async fn can_i(session: &Session, args: &CanIArgs) -> Result<u8, CliError> {
-    let (method, path) = verb::request(&args.what, args.path.as_deref()).map_err(|wrong| {
-        CliError::usage(wrong)
+    let (method, path) = verb::request(&args.what, args.path.as_deref()).map_err(|invalid| {
+        CliError::usage(invalid)
             .field("VERB|METHOD")
             .hint("goctl help can-i")
     })?;
     let request = Request::get("/can-i").query(&CanIQuery { method, path })?;
     let response = session.client()?.request_json(&request).await;
-    let answer: CanIResponse = response.map_err(|mut failure: CliError| {
+    let result: CanIResponse = response.map_err(|mut error: CliError| {
         // An unknown operation is a usage error, not a "no".
-        if failure.has_code(code::INVALID) {
-            failure.kind = ErrorKind::Usage;
+        if error.has_code(code::INVALID) {
+            error.kind = ErrorKind::Usage;
         }
-        failure
+        error
     })?;
-    session.output.print_one(&answer, |_| {
-        let word = if answer.allowed { "yes" } else { "no" };
-        match &answer.reason {
-            Some(why) => format!("{word}: {}\n", cells::sanitize(why)),
+    session.output.print_one(&result, |_| {
+        let word = if result.allowed { "yes" } else { "no" };
+        match &result.reason {
+            Some(reason) => format!("{word}: {}\n", cells::sanitize(reason)),
             None => format!("{word}\n"),
         }
     })?;
-    Ok(if answer.allowed { 0 } else { EXIT_NOT_ALLOWED })
+    Ok(if result.allowed { 0 } else { EXIT_NOT_ALLOWED })
 }

@@ -27,7 +27,7 @@ pub async fn cancel(session: &Session, args: Cancel) -> Result<u8, CliError> {
     let selected = match &args.user {
         Some(user) => resolve::active_jobs_of(client, user).await?,
         None => {
-            resolve::jobs(client, &args.jobs, &Scope::live())
+            resolve::jobs(client, &args.jobs, &Scope::active())
                 .await?
                 .jobs
         }
@@ -37,12 +37,12 @@ pub async fn cancel(session: &Session, args: Cancel) -> Result<u8, CliError> {
         return Ok(0);
     }
     if let Some(user) = &args.user {
-        let question = format!(
+        let prompt = format!(
             "Cancel {} of {}?",
             jobs(selected.len()),
             cells::sanitize(user)
         );
-        session.confirm(&question, args.yes)?;
+        session.confirm(&prompt, args.yes)?;
     } else if args.jobs.iter().any(|selector| selector.is_pattern()) {
         session.confirm(&format!("Cancel {}?", jobs(selected.len())), args.yes)?;
     } else if !args.yes && args.jobs.iter().any(is_range) {
@@ -57,8 +57,8 @@ pub async fn cancel(session: &Session, args: Cancel) -> Result<u8, CliError> {
         };
         // Cancelling is idempotent.
         let request = Request::new(Method::POST, "/jobs:cancel").body(&body)?;
-        let answer: CancelResponse = client.request_json(&request.idempotent()).await?;
-        for item in answer.items {
+        let response: CancelResponse = client.request_json(&request.idempotent()).await?;
+        for item in response.items {
             match item.result {
                 CancelResult::NotFound => not_found.push(item.id),
                 _ => results.push(item),
@@ -104,8 +104,8 @@ async fn confirm_others(
         index: None,
     };
     let (current_jobs, _) = resolve::read(client, selection).await?;
-    let live = current_jobs.iter().filter(|job| !job.state.is_finished());
-    let others = live.filter(|job| job.owner != me.user.name);
+    let active = current_jobs.iter().filter(|job| !job.state.is_finished());
+    let others = active.filter(|job| job.owner != me.user.name);
     let mut owners: Vec<&str> = others.map(|job| job.owner.as_str()).collect();
     if owners.is_empty() {
         return Ok(());

@@ -43,9 +43,9 @@ struct Efficiency {
 pub async fn efficiency(session: &Session, args: &Eff) -> Result<(), CliError> {
     let client = session.client()?;
     let scope = Scope {
-        live: false,
-        ended: true,
-        since: session.moment("--since", args.since.as_deref())?,
+        active: false,
+        finished: true,
+        since: session.timestamp("--since", args.since.as_deref())?,
     };
     let selection = resolve::jobs(client, &args.jobs, &scope).await?;
     let named: Vec<u64> = selection
@@ -76,8 +76,11 @@ pub async fn efficiency(session: &Session, args: &Eff) -> Result<(), CliError> {
 fn efficiency_of(job: &Job) -> Option<Efficiency> {
     let usage = job.usage.as_ref().filter(|_| job.state.is_finished())?;
     let attempt = job.attempts.last()?;
-    let moment = |text: &Option<String>| text.as_ref()?.parse::<Timestamp>().ok();
-    let (from, to) = (moment(&attempt.started_at)?, moment(&attempt.finished_at)?);
+    let timestamp = |text: &Option<String>| text.as_ref()?.parse::<Timestamp>().ok();
+    let (from, to) = (
+        timestamp(&attempt.started_at)?,
+        timestamp(&attempt.finished_at)?,
+    );
     let wall_seconds = to.duration_since(from).as_secs_f64();
     let requested = job.cpu * wall_seconds;
     let share = |used: f64, requested: f64| {

@@ -62,8 +62,8 @@ async fn recent(
     loop {
         let after = index.saturating_sub(back);
         match print(client, query, after, printer).await {
-            Err(failure) if failure.has_code(code::EVENTS_GONE) && back > 0 => back /= 10,
-            ended => return ended,
+            Err(error) if error.has_code(code::EVENTS_EXPIRED) && back > 0 => back /= 10,
+            finished => return finished,
         }
     }
 }
@@ -142,7 +142,7 @@ fn columns(padded: bool) -> Vec<Column<Event>> {
         Column::left("time", ColumnPriority::Useful, at),
         Column::left("type", ColumnPriority::Always, kind),
         Column::left("user", ColumnPriority::Nice, user),
-        Column::left("what", ColumnPriority::Always, |event, _| {
+        Column::left("message", ColumnPriority::Always, |event, _| {
             description(event)
         }),
     ]

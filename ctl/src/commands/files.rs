@@ -46,28 +46,28 @@ pub async fn run(session: &Session, args: Files) -> Result<(), CliError> {
         Files::Put(args) => put(session, args).await,
         Files::Rm(args) => remove(session, args).await,
     };
-    let done = done.map_err(|mut failure| {
+    let done = done.map_err(|mut error| {
         // Reading a directory as a file is a conflict for the server, but here a usage error.
-        if reads && FILE_TYPE_CODES.iter().any(|code| failure.has_code(code)) {
-            failure.kind = ErrorKind::Usage;
+        if reads && FILE_TYPE_CODES.iter().any(|code| error.has_code(code)) {
+            error.kind = ErrorKind::Usage;
         }
-        failure
+        error
     });
-    done.map_err(|failure| match path {
+    done.map_err(|error| match path {
         // `out.txt` in the working directory of the job is `work/out.txt` here.
-        Some(path) if failure.has_code(code::FILE_NOT_FOUND) && !path.starts_with("work") => {
-            failure.hint(format!("files written by the job are in work: work/{path}"))
+        Some(path) if error.has_code(code::FILE_NOT_FOUND) && !path.starts_with("work") => {
+            error.hint(format!("files written by the job are in work: work/{path}"))
         }
-        Some(_) | None => failure,
+        Some(_) | None => error,
     })
 }
 
 async fn list(session: &Session, args: Ls) -> Result<(), CliError> {
     let client = session.client()?;
-    let job = resolve::one(client, &args.whose.job).await?;
+    let job = resolve::one(client, &args.attempt_args.job).await?;
     let mut query = FileListQuery {
         path: args.path.map(|path| trimmed(&path)),
-        attempt: args.whose.attempt,
+        attempt: args.attempt_args.attempt,
         ..FileListQuery::default()
     };
     let mut files = Vec::new();
@@ -130,12 +130,12 @@ fn columns() -> [Column<File>; 4] {
 
 async fn get(session: &Session, args: Get) -> Result<(), CliError> {
     let client = session.client()?;
-    let job = resolve::one(client, &args.whose.job).await?;
+    let job = resolve::one(client, &args.attempt_args.job).await?;
     let name = args.path.rsplit('/').next().unwrap_or_default();
     let target = Target::choose(args.to, name, args.force)?;
     let query = FileQuery {
         path: args.path.clone(),
-        attempt: args.whose.attempt,
+        attempt: args.attempt_args.attempt,
     };
     let path = format!("/jobs/{job}/files/content");
     let request = || Request::get(path.clone()).query(&query);
@@ -147,25 +147,24 @@ async fn get(session: &Session, args: Get) -> Result<(), CliError> {
             or_interrupt(fetch::to_file(client, request, to), stop).await
         }
     };
-    let downloaded =
-        downloaded.map_err(|failure| match failure.has_code(code::IS_A_DIRECTORY) {
-            true => failure.hint(format!(
-                "download it as an archive: goctl files archive {job} {}",
-                args.path
-            )),
-            false => failure,
-        })?;
+    let downloaded = downloaded.map_err(|error| match error.has_code(code::IS_A_DIRECTORY) {
+        true => error.hint(format!(
+            "download it as an archive: goctl files archive {job} {}",
+            args.path
+        )),
+        false => error,
+    })?;
     print_size(session, &target, downloaded);
     Ok(())
 }
 
 async fn archive(session: &Session, args: Archive) -> Result<(), CliError> {
     let client = session.client()?;
-    let job = resolve::one(client, &args.whose.job).await?;
+    let job = resolve::one(client, &args.attempt_args.job).await?;
     let target = Target::choose(args.to, &format!("job-{job}.tar.gz"), args.force)?;
     let query = ArchiveQuery {
         path: args.path.map(|path| trimmed(&path)),
-        attempt: args.whose.attempt,
+        attempt: args.attempt_args.attempt,
         format: Some(target.format()?.into()),
     };
     let request = Request::get(format!("/jobs/{job}/files/archive")).query(&query)?;
@@ -195,7 +194,7 @@ fn print_size(session: &Session, target: &Target, bytes: u64) {
 
 async fn put(session: &Session, args: Put) -> Result<(), CliError> {
     let client = session.client()?;
-    let job = resolve::one(client, &args.whose.job).await?;
+    let job = resolve::one(client, &args.attempt_args.job).await?;
     let metadata = std::fs::metadata(&args.file)
         .map_err(|error| CliError::failed(format!("{}: {error}", args.file.display())))?;
     if !metadata.is_file() {
@@ -214,7 +213,7 @@ async fn put(session: &Session, args: Put) -> Result<(), CliError> {
     };
     let query = FileQuery {
         path,
-        attempt: args.whose.attempt,
+        attempt: args.attempt_args.attempt,
     };
     let request = Request::new(Method::PUT, format!("/jobs/{job}/files/content"));
     let request = request.query(&query)?.upload(&args.file);
@@ -228,10 +227,10 @@ async fn put(session: &Session, args: Put) -> Result<(), CliError> {
 
 async fn remove(session: &Session, args: Rm) -> Result<(), CliError> {
     let client: &Client = session.client()?;
-    let job = resolve::one(client, &args.whose.job).await?;
+    let job = resolve::one(client, &args.attempt_args.job).await?;
     let query = FileQuery {
         path: trimmed(&args.path),
-        attempt: args.whose.attempt,
+        attempt: args.attempt_args.attempt,
     };
     let request = Request::new(Method::DELETE, format!("/jobs/{job}/files/content"));
     client.execute(&request.query(&query)?).await

@@ -58,7 +58,7 @@ async fn add(
         None => default_key(session)?,
     };
     let text = text::read_limited(&path, KEY_BYTES_MAX, HINT, &mut std::io::stdin().lock())
-        .map_err(|failure| failure.field("FILE"))?;
+        .map_err(|error| error.field("FILE"))?;
     let key = public_key(&path, &text)?.to_owned();
     // Adding the same key again has no effect.
     let request = Request::new(Method::POST, "/keys").idempotent();
@@ -88,23 +88,23 @@ fn default_key(session: &Session) -> Result<PathBuf, CliError> {
 
 /// Returns the single public key in a text.
 fn public_key<'a>(path: &Path, text: &'a str) -> Result<&'a str, CliError> {
-    let wrong = |what: &str| {
+    let invalid = |what: &str| {
         let origin = text::display_name(path);
         CliError::usage(format!("{origin}: {what}")).field("FILE")
     };
     if text.contains("PRIVATE KEY") {
         let public = format!("{}.pub", path.display());
-        return Err(wrong("this is a private key; it was not sent")
+        return Err(invalid("this is a private key; it was not sent")
             .hint(format!("use the public key instead: {public}")));
     }
     let is_key = |line: &&str| !line.is_empty() && !line.starts_with('#');
     let lines: Vec<&str> = text.lines().map(str::trim).filter(is_key).collect();
     match lines[..] {
         [only] => Ok(only),
-        [] => Err(wrong("contains no key").hint(HINT)),
+        [] => Err(invalid("contains no key").hint(HINT)),
         [_, _, ..] => {
             let many = lines.len();
-            Err(wrong(&format!("{many} lines, but a key is a single line")).hint(HINT))
+            Err(invalid(&format!("{many} lines, but a key is a single line")).hint(HINT))
         }
     }
 }

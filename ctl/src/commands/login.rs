@@ -17,6 +17,7 @@ use crate::config::{Context, Credential, read_text};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{CONFIG_BYTES_MAX, PASSWORD_BYTES_MIN};
 use crate::output::cells;
+use crate::parse::check_url;
 use crate::session::Session;
 
 /// `goctl login`.
@@ -32,7 +33,7 @@ pub async fn login(session: &Session, args: &Login) -> Result<(), CliError> {
         (Some(user), _) => user.clone(),
         (None, Some(user)) if args.password_stdin => user,
         (None, None) if args.password_stdin => return Err(no_user_name()),
-        (None, default) => ask_user(session, default)?,
+        (None, default) => prompt_user(session, default)?,
     };
     let name = args
         .context_name
@@ -44,21 +45,21 @@ pub async fn login(session: &Session, args: &Login) -> Result<(), CliError> {
         device: saved.and_then(|saved| saved.device),
         ..LoginRequest::default()
     };
-    let answer = exchange(session, &client, login_request, args.password_stdin).await?;
+    let response = exchange(session, &client, login_request, args.password_stdin).await?;
     let context = Context {
         heads: heads(&args.url, &info),
         ca_sha256: ca.as_deref().map(tls::fingerprint).transpose()?,
         ca,
         ca_file: None,
-        user: Some(answer.user.clone()),
+        user: Some(response.user.clone()),
     };
     let count = context.heads.len();
     let credential = Credential {
-        token: answer.token,
-        device: Some(answer.device).filter(|device| !device.is_empty()),
+        token: response.token,
+        device: Some(response.device).filter(|device| !device.is_empty()),
     };
     save_context(session, &name, context, credential)?;
-    let until = cells::format_time(&answer.expires_at, &session.output.view);
+    let until = cells::format_time(&response.expires_at, &session.output.view);
     let heads = if count == 1 {
         "1 head".into()
     } else {
@@ -66,7 +67,7 @@ pub async fn login(session: &Session, args: &Login) -> Result<(), CliError> {
     };
     session.output.status(&format!(
         "logged in as {} to cluster {} ({heads}), expires {until}; saved as context \"{}\"",
-        cells::sanitize(&answer.user),
+        cells::sanitize(&response.user),
         cells::sanitize(&info.name),
         cells::sanitize(&name)
     ));
@@ -86,12 +87,12 @@ fn default_user(session: &Session, url: &str) -> Result<Option<String>, CliError
     Ok(saved.and_then(|context| context.user).or(local_user))
 }
 
-fn ask_user(session: &Session, default: Option<String>) -> Result<String, CliError> {
-    let question = match &default {
+fn prompt_user(session: &Session, default: Option<String>) -> Result<String, CliError> {
+    let prompt = match &default {
         Some(user) => format!("User [{user}]: "),
         None => "User: ".into(),
     };
-    let typed = session.ask(&question, "--user")?;
+    let typed = session.prompt(&prompt, "--user")?;
     user_or_default(&typed, default)
 }
 
@@ -111,8 +112,7 @@ fn no_user_name() -> CliError {
 /// to localhost.
 async fn verified_ca(session: &Session, args: &Login) -> Result<Option<String>, CliError> {
     if let Some(path) = &args.ca_file {
-        let pem =
-            read_text(path, CONFIG_BYTES_MAX).map_err(|failure| failure.field("--ca-file"))?;
+        let pem = read_text(path, CONFIG_BYTES_MAX).map_err(|error| error.field("--ca-file"))?;
         return tls::fingerprint(&pem).map(|_| Some(pem));
     }
     if args.url.starts_with("http:") {
@@ -125,8 +125,8 @@ async fn verified_ca(session: &Session, args: &Login) -> Result<Option<String>, 
         .request_json(&Request::get("/cluster"))
         .await?;
     let shown = tls::fingerprint(&info.ca_pem)?;
-    if let Some(wanted) = &args.ca_sha256 {
-        if !tls::same_fingerprint(wanted, &shown) {
+    if let Some(expected) = &args.ca_sha256 {
+        if !tls::same_fingerprint(expected, &shown) {
             let message = format!(
                 "{} has a different certificate: its SHA-256 is {shown}",
                 args.url
@@ -147,12 +147,12 @@ async fn verified_ca(session: &Session, args: &Login) -> Result<Option<String>, 
     if saved.context.values().any(is_known) {
         return Ok(Some(info.ca_pem));
     }
-    let question = format!(
+    let prompt = format!(
         "Cluster \"{}\" has a certificate with SHA-256\n  {shown}\nIs it the one that you got \
          from your administrator? [y/N] ",
         cells::sanitize(&info.name)
     );
-    let answer = session.ask(&question, "--ca-sha256").map_err(|_| {
+    let response = session.prompt(&prompt, "--ca-sha256").map_err(|_| {
         CliError::usage(format!(
             "the certificate of {} is unknown: SHA-256 {shown}",
             args.url
@@ -160,7 +160,7 @@ async fn verified_ca(session: &Session, args: &Login) -> Result<Option<String>, 
         .field("--ca-sha256")
         .hint("use --ca-sha256 with the value printed by `goagent init`, or --ca-file")
     })?;
-    match answer.trim().to_ascii_lowercase().as_str() {
+    match response.trim().to_ascii_lowercase().as_str() {
         "y" | "yes" => Ok(Some(info.ca_pem)),
         _ => Err(CliError::failed("login aborted; no password was sent")),
     }
@@ -177,7 +177,7 @@ async fn exchange(
     let mut line = || lines.next().transpose().map(Option::unwrap_or_default);
     body.password = match from_stdin {
         true => line()?,
-        false => session.ask_secret("Password: ", "--password-stdin")?,
+        false => session.prompt_secret("Password: ", "--password-stdin")?,
     };
     if body.password.is_empty() {
         return Err(CliError::usage("the password is empty").field("password"));
@@ -186,10 +186,10 @@ async fn exchange(
         .body(&body)?
         .idempotent();
     match client.request_json(&request).await {
-        Err(failure) if failure.has_code(code::PASSWORD_CHANGE_REQUIRED) => {
+        Err(error) if error.has_code(code::PASSWORD_CHANGE_REQUIRED) => {
             let new = if from_stdin { line()? } else { String::new() };
             if from_stdin && new.is_empty() {
-                return Err(failure.hint("put the new password on the second line"));
+                return Err(error.hint("put the new password on the second line"));
             }
             if !from_stdin {
                 session.output.status(&format!(
@@ -200,7 +200,7 @@ async fn exchange(
             body.new_password = Some(if from_stdin {
                 new
             } else {
-                session.ask_new_password()?
+                session.prompt_new_password()?
             });
         }
         result => return result,
@@ -214,7 +214,7 @@ async fn exchange(
 fn heads(url: &str, info: &ClusterInfo) -> Vec<String> {
     let mut heads = vec![url.to_owned()];
     for head in &info.heads {
-        if tls::check_url(&head.url).is_ok() && !heads.contains(&head.url) {
+        if check_url(&head.url).is_ok() && !heads.contains(&head.url) {
             heads.push(head.url.clone());
         }
     }
@@ -260,7 +260,7 @@ pub async fn logout(session: &Session) -> Result<(), CliError> {
                 .execute(&Request::new(Method::POST, "/logout").idempotent())
                 .await
         }
-        Err(failure) => Err(failure),
+        Err(error) => Err(error),
     };
     files.change(|_, credentials| {
         credentials.remove(&name);
@@ -268,14 +268,14 @@ pub async fn logout(session: &Session) -> Result<(), CliError> {
     })?;
     match result {
         Ok(()) => session.output.status(&format!("logged out of \"{name}\"")),
-        Err(failure) if failure.kind == ErrorKind::Unauthenticated => {
+        Err(error) if error.kind == ErrorKind::Unauthenticated => {
             session
                 .output
                 .status(&format!("the login to \"{name}\" had already expired"));
         }
-        Err(failure) => {
-            let message = format!("token deleted locally, but it may still be valid: {failure}");
-            return Err(CliError::new(failure.kind, message));
+        Err(error) => {
+            let message = format!("token deleted locally, but it may still be valid: {error}");
+            return Err(CliError::new(error.kind, message));
         }
     }
     Ok(())

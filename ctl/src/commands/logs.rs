@@ -158,7 +158,7 @@ impl<'a> Reader<'a> {
     async fn print_existing(mut self) -> Result<bool, CliError> {
         match self.open(false).await {
             Ok(response) => self.copy(response).await.map(|_| self.offset > 0),
-            Err(failure) => match self.missing_output(failure).await? {
+            Err(error) => match self.missing_output(error).await? {
                 MissingOutput::Expected | MissingOutput::Never => Ok(false),
             },
         }
@@ -174,14 +174,14 @@ impl<'a> Reader<'a> {
             let before = (self.offset, self.attempt);
             let copied = match self.open(true).await {
                 Ok(response) => self.copy(response).await,
-                Err(failure) => Err(failure),
+                Err(error) => Err(error),
             };
             if (self.offset, self.attempt) != before {
                 (pause, last_progress) = (POLL_INTERVAL_MIN, Instant::now());
             }
             let copied = match copied {
-                Err(failure) if failure.kind == ErrorKind::NotFound => {
-                    match self.missing_output(failure).await? {
+                Err(error) if error.kind == ErrorKind::NotFound => {
+                    match self.missing_output(error).await? {
                         MissingOutput::Expected => {
                             tokio::time::sleep(POLL_INTERVAL_MIN).await;
                             continue;
@@ -198,13 +198,11 @@ impl<'a> Reader<'a> {
                 },
                 Ok(_) => {
                     let job = wait::poll_job(self.client, self.job, 1).await?;
-                    over = self.is_over(&job);
+                    over = self.is_finished(&job);
                     last_progress = Instant::now();
                 }
-                Err(failure)
-                    if !is_temporary(&failure) || last_progress.elapsed() > OUTAGE_TIMEOUT =>
-                {
-                    return Err(failure);
+                Err(error) if !is_temporary(&error) || last_progress.elapsed() > OUTAGE_TIMEOUT => {
+                    return Err(error);
                 }
                 Err(_) => {
                     tokio::time::sleep(pause).await;
@@ -260,9 +258,9 @@ impl<'a> Reader<'a> {
     }
 
     /// Handles missing output: not an error if the attempt has not started or never did.
-    async fn missing_output(&self, failure: CliError) -> Result<MissingOutput, CliError> {
-        if failure.kind != ErrorKind::NotFound {
-            return Err(failure);
+    async fn missing_output(&self, error: CliError) -> Result<MissingOutput, CliError> {
+        if error.kind != ErrorKind::NotFound {
+            return Err(error);
         }
         let job = wait::poll_job(self.client, self.job, 0).await?;
         let read = match self.attempt {
@@ -271,18 +269,18 @@ impl<'a> Reader<'a> {
         };
         match read {
             Some(attempt) if attempt.state.is_finished() && attempt.started_at.is_some() => {
-                Err(failure)
+                Err(error)
             }
             Some(attempt) if attempt.state.is_finished() => Ok(MissingOutput::Never),
             Some(_) => Ok(MissingOutput::Expected),
-            None if self.attempt.is_some() => Err(failure),
+            None if self.attempt.is_some() => Err(error),
             None if job.state.is_finished() => Ok(MissingOutput::Never),
             None => Ok(MissingOutput::Expected),
         }
     }
 
     /// True if the current attempt has finished.
-    fn is_over(&self, job: &Job) -> bool {
+    fn is_finished(&self, job: &Job) -> bool {
         let mut attempts = job.attempts.iter();
         let read = attempts.find(|attempt| Some(attempt.number) == self.attempt);
         read.map_or(job.state.is_finished(), |attempt| {
@@ -311,6 +309,6 @@ impl<'a> Reader<'a> {
 }
 
 /// True if an error may be temporary.
-fn is_temporary(failure: &CliError) -> bool {
-    failure.kind == ErrorKind::Unreachable || failure.has_code(code::NODE_UNREACHABLE)
+fn is_temporary(error: &CliError) -> bool {
+    error.kind == ErrorKind::Unreachable || error.has_code(code::NODE_UNREACHABLE)
 }

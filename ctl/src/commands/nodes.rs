@@ -117,7 +117,7 @@ fn state(node: &Node, view: &View) -> String {
         (NodeStatus::Down, _) => "DOWN",
         (NodeStatus::NotReady, _) => "NOT_READY",
     };
-    if !view.colour {
+    if !view.color {
         return word.into();
     }
     let code = match (node.status, &node.drain_reason) {

@@ -21,15 +21,7 @@ pub fn exit_code(job: &Job, cli_error: u8) -> u8 {
         JobState::StartFailed => own.unwrap_or(126),
         JobState::Cancelled => own.unwrap_or(cli_error),
         JobState::OutputLimitExceeded | JobState::DiskLimitExceeded => own.unwrap_or(153),
-        JobState::ImagePullFailed
-        | JobState::QuotaExceeded
-        | JobState::SystemError
-        | JobState::NodeFailed
-        | JobState::Pending
-        | JobState::Starting
-        | JobState::Running
-        | JobState::Stopping
-        | JobState::Unknown => cli_error,
+        _ => cli_error,
     }
 }
 

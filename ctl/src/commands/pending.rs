@@ -21,10 +21,10 @@ pub async fn explain(session: &Session, client: &Client, id: u64) -> CliError {
         let Ok(job) = resolve::job(client, id).await else {
             continue;
         };
-        if let Some(failure) = unsatisfiable(&job) {
-            return cancel(client, id, failure).await;
+        if let Some(error) = unsatisfiable(&job) {
+            return cancel(client, id, error).await;
         }
-        let why = match job.state {
+        let cause = match job.state {
             // A job of lower priority is briefly pending on every cluster.
             JobState::Pending | JobState::Starting if pause == PENDING_CHECK_DELAY => {
                 let reason = job
@@ -36,11 +36,11 @@ pub async fn explain(session: &Session, client: &Client, id: u64) -> CliError {
             JobState::Starting => Some("is starting; pulling the image may take a while".into()),
             _ => std::future::pending().await,
         };
-        if let Some(why) = why.filter(|why| *why != reported) {
+        if let Some(cause) = cause.filter(|cause| *cause != reported) {
             session
                 .output
-                .status(&cells::sanitize(&format!("job {id} {why}")));
-            reported = why;
+                .status(&cells::sanitize(&format!("job {id} {cause}")));
+            reported = cause;
         }
         pause = (pause * 2).min(PENDING_CHECK_MAX);
     }
@@ -55,9 +55,9 @@ pub async fn warn(session: &Session, client: &Client, id: u64) {
     // The job is already stored, so the warning must not delay the command for long.
     let lookup = tokio::time::timeout(WARNING_TIMEOUT, resolve::job(client, id));
     if let Ok(Ok(job)) = lookup.await
-        && let Some(failure) = unsatisfiable(&job)
+        && let Some(error) = unsatisfiable(&job)
     {
-        print_stderr(&format!("warning: {}", failure.message));
+        print_stderr(&format!("warning: {}", error.message));
     }
 }
 
@@ -79,12 +79,12 @@ fn unsatisfiable(job: &Job) -> Option<CliError> {
 }
 
 /// Cancels a job that can never start, and adds the result to the error.
-async fn cancel(client: &Client, id: u64, mut failure: CliError) -> CliError {
+async fn cancel(client: &Client, id: u64, mut error: CliError) -> CliError {
     let cancel = Request::new(Method::POST, format!("/jobs/{id}/cancel")).idempotent();
     let more = match client.execute(&cancel).await {
         Ok(()) => "it was cancelled".to_owned(),
         Err(cause) => format!("it could not be cancelled: {}", cause.message),
     };
-    failure.message = format!("{}; {more}", failure.message);
-    failure
+    error.message = format!("{}; {more}", error.message);
+    error
 }

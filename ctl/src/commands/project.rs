@@ -58,8 +58,8 @@ async fn with_usage(
     let view = if include_usage {
         match quota::of_project(client, &project.name).await {
             Ok(view) => Some(view),
-            Err(failure) if failure.kind == ErrorKind::NotFound => None,
-            Err(failure) => return Err(failure),
+            Err(error) if error.kind == ErrorKind::NotFound => None,
+            Err(error) => return Err(error),
         }
     } else {
         None

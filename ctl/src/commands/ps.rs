@@ -32,27 +32,27 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
     let query = query(session, &args)?;
     let has_no_filters = query == JobQuery::default();
     // The server counts only active jobs.
-    let only_live =
+    let only_active =
         !args.all && !args.finished && !args.state.iter().any(|state| state.is_finished());
     let listed = resolve::list(client, query, max).await?;
     session.output.list(&listed.jobs, &columns)?;
     if listed.jobs.is_empty() && !session.output.is_document() {
-        session.output.status(match (has_no_filters, only_live) {
+        session.output.status(match (has_no_filters, only_active) {
             (true, _) => "no active jobs; to list finished jobs: goctl ps --finished",
             (false, true) => "no active job matches; use -a to include finished jobs",
             (false, false) => "no job matches",
         });
     }
-    footer(session, &listed, only_live);
+    footer(session, &listed, only_active);
     Ok(())
 }
 
 fn query(session: &Session, args: &Ps) -> Result<JobQuery, CliError> {
-    let ended = JobState::ALL
+    let finished = JobState::ALL
         .into_iter()
         .filter(|state| state.is_finished());
     let states: Vec<JobState> = if args.finished {
-        ended.collect()
+        finished.collect()
     } else {
         args.state.clone()
     };
@@ -66,20 +66,20 @@ fn query(session: &Session, args: &Ps) -> Result<JobQuery, CliError> {
         queue: args.queue.clone(),
         image: args.image.clone(),
         tag: args.tag.clone(),
-        name: args.grep.clone(),
+        name: args.name.clone(),
         node: args.node.clone(),
-        since: session.moment("--since", args.since.as_deref())?,
-        until: session.moment("--until", args.until.as_deref())?,
+        since: session.timestamp("--since", args.since.as_deref())?,
+        until: session.timestamp("--until", args.until.as_deref())?,
         limit: None,
         cursor: None,
     })
 }
 
-fn footer(session: &Session, listed: &JobList, only_live: bool) {
+fn footer(session: &Session, listed: &JobList, only_active: bool) {
     if !listed.more || session.output.is_document() {
         return;
     }
-    let total = listed.live_total.filter(|_| only_live);
+    let total = listed.active_total.filter(|_| only_active);
     let of = total.map_or_else(String::new, |total| format!(" of {total}"));
     let shown = listed.jobs.len();
     session.output.status(&format!(
@@ -134,7 +134,7 @@ fn columns(with_owner: bool) -> Vec<Column<Job>> {
                 .as_deref()
                 .map_or_else(String::new, |at| cells::format_time(at, view))
         }),
-        Column::left("where", ColumnPriority::Useful, node_or_reason)
+        Column::left("node", ColumnPriority::Useful, node_or_reason)
             .csv("node", |job, _| {
                 job.node
                     .as_deref()
@@ -153,20 +153,7 @@ fn state(job: &Job, view: &View) -> String {
         JobState::Failed | JobState::StartFailed | JobState::OutOfMemory => {
             job.exit_code.filter(|code| *code != 0)
         }
-        JobState::Pending
-        | JobState::Starting
-        | JobState::Running
-        | JobState::Stopping
-        | JobState::Unknown
-        | JobState::Succeeded
-        | JobState::Cancelled
-        | JobState::TimedOut
-        | JobState::ImagePullFailed
-        | JobState::SystemError
-        | JobState::NodeFailed
-        | JobState::QuotaExceeded
-        | JobState::OutputLimitExceeded
-        | JobState::DiskLimitExceeded => None,
+        _ => None,
     };
     let mut more = code.map_or_else(String::new, |code| format!(" {code}"));
     // A process of a job can be killed by the OOM killer without affecting the state of the job.
@@ -184,22 +171,7 @@ fn seconds(job: &Job, view: &View) -> Option<u64> {
         .or(outcome::last_attempt_start(job));
     let from = match job.state {
         JobState::Pending => Some(job.submitted_at.as_str()),
-        JobState::Starting
-        | JobState::Running
-        | JobState::Stopping
-        | JobState::Unknown
-        | JobState::Succeeded
-        | JobState::Failed
-        | JobState::Cancelled
-        | JobState::TimedOut
-        | JobState::OutOfMemory
-        | JobState::ImagePullFailed
-        | JobState::StartFailed
-        | JobState::SystemError
-        | JobState::NodeFailed
-        | JobState::QuotaExceeded
-        | JobState::OutputLimitExceeded
-        | JobState::DiskLimitExceeded => started,
+        _ => started,
     };
     from.and_then(|from| cells::seconds_between(from, job.finished_at.as_deref(), view.now))
 }

@@ -2,7 +2,7 @@
 
 use api_types::project::{Queue, QueueList, QueueRequest};
 
-use super::grant;
+use super::access_list;
 use crate::args::project::Queue as QueueArgs;
 use crate::client::{Client, Request, percent_encode};
 use crate::error::CliError;
@@ -89,7 +89,7 @@ fn columns() -> [Column<Queue>; 10] {
             cells::or_empty(queue.rules.pending_per_user)
         }),
         Column::left("access", ColumnPriority::Wide, |queue, _| {
-            or_dash(queue.rules.access.as_ref().map(grant::format_access))
+            or_dash(queue.rules.access.as_ref().map(access_list::format_access))
         }),
         Column::left("description", ColumnPriority::Nice, |queue, _| {
             cells::sanitize(&queue.rules.description)
@@ -146,7 +146,10 @@ fn page(queue: &Queue) -> String {
         ),
         ("state", Some(state_sentence(rules).into())),
         ("jobs", Some(queue.jobs.to_string())),
-        ("open to", rules.access.as_ref().map(grant::format_access)),
+        (
+            "open to",
+            rules.access.as_ref().map(access_list::format_access),
+        ),
         ("time", time(rules)),
         ("cpu", rules.cpu_max.map(cells::cpus).map(max)),
         ("mem", rules.memory_max_bytes.map(cells::size).map(max)),

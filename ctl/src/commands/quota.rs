@@ -9,7 +9,7 @@ use crate::client::{Client, Request, percent_encode};
 use crate::error::CliError;
 use crate::output::cells;
 use crate::output::table::{Column, ColumnPriority};
-use crate::parse::change::Update;
+use crate::parse::update::Update;
 use crate::session::Session;
 
 /// `goctl quota`.
@@ -285,14 +285,14 @@ pub fn format_short(quota: &Quota, used: Option<&QuotaUsage>) -> String {
 }
 
 /// Applies changes to a quota; omitted limits stay unchanged.
-pub fn apply_args(wanted: &QuotaLimits, current: &Quota) -> Quota {
+pub fn apply_args(changes: &QuotaLimits, current: &Quota) -> Quota {
     Quota {
-        cpu: Update::apply(wanted.cpu, current.cpu),
-        memory_bytes: Update::apply(wanted.mem, current.memory_bytes),
-        running_jobs: Update::apply(wanted.running, current.running_jobs),
-        pending_jobs: Update::apply(wanted.pending, current.pending_jobs),
-        core_hours: Update::apply(wanted.core_hours, current.core_hours),
-        memory_gib_hours: Update::apply(wanted.gib_hours, current.memory_gib_hours),
-        disk_bytes: Update::apply(wanted.disk, current.disk_bytes),
+        cpu: Update::apply(changes.cpu, current.cpu),
+        memory_bytes: Update::apply(changes.mem, current.memory_bytes),
+        running_jobs: Update::apply(changes.running, current.running_jobs),
+        pending_jobs: Update::apply(changes.pending, current.pending_jobs),
+        core_hours: Update::apply(changes.core_hours, current.core_hours),
+        memory_gib_hours: Update::apply(changes.gib_hours, current.memory_gib_hours),
+        disk_bytes: Update::apply(changes.disk, current.disk_bytes),
     }
 }

@@ -81,8 +81,8 @@ fn value(session: &Session, name: &str, file: Option<&Path>) -> Result<SecretReq
     let bytes = match file {
         Some(file) => read_bytes(file)?,
         None if session.environment.stdin_tty => {
-            let question = format!("Value of {}: ", cells::sanitize(name));
-            session.ask_secret(&question, "--file")?.into_bytes()
+            let prompt = format!("Value of {}: ", cells::sanitize(name));
+            session.prompt_secret(&prompt, "--file")?.into_bytes()
         }
         None => read_bytes(Path::new("-"))?,
     };
@@ -102,7 +102,7 @@ fn value(session: &Session, name: &str, file: Option<&Path>) -> Result<SecretReq
 }
 
 fn read_bytes(path: &Path) -> Result<Vec<u8>, CliError> {
-    let wrong = |what: String| {
+    let invalid = |what: String| {
         let origin = text::display_name(path);
         CliError::usage(format!("{origin}: {what}")).field("--file")
     };
@@ -114,10 +114,10 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, CliError> {
         let file = std::fs::File::open(PathBuf::from(path));
         file.and_then(|file| file.take(SECRET_BYTES_MAX + 1).read_to_end(&mut bytes))
     };
-    read.map_err(|error| wrong(error.to_string()))?;
+    read.map_err(|error| invalid(error.to_string()))?;
     if bytes.len() as u64 > SECRET_BYTES_MAX {
         let hint = "use secrets for keys and passwords, and a volume for data";
-        return Err(wrong(format!("larger than {} KiB", SECRET_BYTES_MAX >> 10)).hint(hint));
+        return Err(invalid(format!("larger than {} KiB", SECRET_BYTES_MAX >> 10)).hint(hint));
     }
     Ok(bytes)
 }

@@ -47,7 +47,7 @@ pub async fn show(session: &Session, args: &Show) -> Result<(), CliError> {
         let request = Request::get(format!("/jobs/{}/usage", job.id));
         match client.request_json::<LiveUsage>(&request).await {
             Ok(now) => job.usage = now.usage,
-            Err(failure) => usage_error = Some(failure.message),
+            Err(error) => usage_error = Some(error.message),
         }
     }
     session
@@ -58,10 +58,10 @@ pub async fn show(session: &Session, args: &Show) -> Result<(), CliError> {
 fn page(job: &Job, usage_error: Option<&str>, view: &View) -> String {
     let spec = job.spec.as_ref();
     let cancel = job.cancel.as_ref().map(|cancel| {
-        let why = if cancel.reason.is_empty() { "" } else { ": " };
+        let reason = if cancel.reason.is_empty() { "" } else { ": " };
         let at = cells::format_time(&cancel.time, view);
         cells::sanitize(&format!(
-            "requested by {}, {at}{why}{}",
+            "requested by {}, {at}{reason}{}",
             cancel.by, cancel.reason
         ))
     });
@@ -69,7 +69,7 @@ fn page(job: &Job, usage_error: Option<&str>, view: &View) -> String {
         .usage
         .as_ref()
         .map(usage)
-        .or(usage_error.map(|why| format!("unavailable: {why}")));
+        .or(usage_error.map(|reason| format!("unavailable: {reason}")));
     let started = job.started_at.as_deref().or(last_attempt_start(job));
     let text = |text: &str| (!text.is_empty()).then(|| cells::sanitize(text));
     fields::format_fields(&[
@@ -115,8 +115,9 @@ fn page(job: &Job, usage_error: Option<&str>, view: &View) -> String {
 fn state(job: &Job, view: &View) -> String {
     let mut text = cells::state(job.state, "", view);
     let started = job.started_at.as_deref().or(last_attempt_start(job));
-    let ended = job.finished_at.as_deref();
-    if let Some(seconds) = started.and_then(|from| cells::seconds_between(from, ended, view.now)) {
+    let finished = job.finished_at.as_deref();
+    if let Some(seconds) = started.and_then(|from| cells::seconds_between(from, finished, view.now))
+    {
         text.push_str(&format!(", {}", cells::duration(seconds)));
     }
     if let Some(node) = &job.node {

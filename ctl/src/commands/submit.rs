@@ -35,15 +35,15 @@ pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
     }
     let wait = async {
         tokio::select! {
-            ended = wait::until_finished(client, id) => ended,
-            failure = pending::explain(session, client, id) => Err(failure),
+            finished = wait::until_finished(client, id) => finished,
+            error = pending::explain(session, client, id) => Err(error),
         }
     };
-    let ended = Box::pin(wait::or_interrupt(wait, || wait::detached(id))).await;
-    let ended = ended.map_err(|failure| wait::timed_out_following(failure, id))?;
-    session.output.status(&outcome::describe(&ended));
+    let finished = Box::pin(wait::or_interrupt(wait, || wait::detached(id))).await;
+    let finished = finished.map_err(|error| wait::timed_out_following(error, id))?;
+    session.output.status(&outcome::describe(&finished));
     let cli_error = session.environment.cli_error_code();
-    Ok(outcome::exit_code(&ended, cli_error))
+    Ok(outcome::exit_code(&finished, cli_error))
 }
 
 /// `goctl run`.
@@ -62,14 +62,14 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
         logs::follow_both(client, id).await?;
         wait::until_finished(client, id).await
     });
-    let ended = tokio::select! {
-        ended = follow => ended.map_err(|failure| wait::timed_out_following(failure, id))?,
+    let finished = tokio::select! {
+        finished = follow => finished.map_err(|error| wait::timed_out_following(error, id))?,
         interrupted = interrupts(client, id) => return Err(interrupted),
-        failure = pending::explain(session, client, id) => return Err(failure),
+        error = pending::explain(session, client, id) => return Err(error),
     };
-    let exit_code = outcome::exit_code(&ended, session.environment.cli_error_code());
-    if exit_code != 0 || ended.oom_killed {
-        session.output.status(&outcome::describe(&ended));
+    let exit_code = outcome::exit_code(&finished, session.environment.cli_error_code());
+    if exit_code != 0 || finished.oom_killed {
+        session.output.status(&outcome::describe(&finished));
     }
     Ok(exit_code)
 }
@@ -90,7 +90,7 @@ async fn interrupts(client: &Client, id: u64) -> CliError {
     let cancel = Request::new(Method::POST, format!("/jobs/{id}/cancel")).idempotent();
     match client.execute(&cancel).await {
         Ok(()) => CliError::new(ErrorKind::Interrupted, format!("job {id} is stopping")),
-        Err(failure) => failure,
+        Err(cli_error) => cli_error,
     }
 }
 
@@ -130,12 +130,12 @@ async fn send(
     client
         .request_json(&submit)
         .await
-        .map_err(|failure| match from_file {
-            true => failure,
-            false => job_request::name_options(failure),
+        .map_err(|error| match from_file {
+            true => error,
+            false => job_request::name_options(error),
         })
-        .map_err(|failure| match failure.kind {
-            ErrorKind::Unreachable | ErrorKind::TimedOut => failure.hint(format!(
+        .map_err(|error| match error.kind {
+            ErrorKind::Unreachable | ErrorKind::TimedOut => error.hint(format!(
                 "the job may have been submitted: --idempotency-key {key} returns the same job"
             )),
             ErrorKind::Failed
@@ -145,7 +145,7 @@ async fn send(
             | ErrorKind::Forbidden
             | ErrorKind::Conflict
             | ErrorKind::Interrupted
-            | ErrorKind::BrokenPipe => failure,
+            | ErrorKind::BrokenPipe => error,
         })
 }
 

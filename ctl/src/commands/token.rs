@@ -8,11 +8,11 @@ use reqwest::Method;
 
 use crate::args::account::Token;
 use crate::client::{Request, percent_encode};
-use crate::commands::account::first_line;
 use crate::error::CliError;
 use crate::output::cells;
 use crate::output::table::{Column, ColumnPriority};
 use crate::session::Session;
+use crate::text::read_password;
 
 /// `goctl token …`.
 ///
@@ -87,16 +87,16 @@ async fn issue(
     password_stdin: bool,
 ) -> Result<TokenResponse, CliError> {
     let client = session.client()?;
-    let password = password_stdin.then(first_line).transpose()?;
-    let failure = match client.request_json(&request(password)?).await {
-        Err(failure) if failure.has_code(code::PASSWORD_REQUIRED) => failure,
-        answer => return answer,
+    let password = password_stdin.then(read_password).transpose()?;
+    let error = match client.request_json(&request(password)?).await {
+        Err(error) if error.has_code(code::PASSWORD_REQUIRED) => error,
+        response => return response,
     };
     if !session.can_prompt() {
-        return Err(failure.hint("use --password-stdin, or a shorter --ttl"));
+        return Err(error.hint("use --password-stdin, or a shorter --ttl"));
     }
-    session.output.status(&failure.message);
-    let password = session.ask_secret("Password: ", "--password-stdin")?;
+    session.output.status(&error.message);
+    let password = session.prompt_secret("Password: ", "--password-stdin")?;
     client.request_json(&request(Some(password))?).await
 }
 

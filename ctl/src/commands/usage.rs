@@ -23,8 +23,8 @@ async fn report(session: &Session, args: Report) -> Result<(), CliError> {
     let view = session.output.view;
     let query = UsageQuery {
         by: args.by,
-        since: session.moment("--since", args.since.as_deref())?,
-        until: session.moment("--until", args.until.as_deref())?,
+        since: session.timestamp("--since", args.since.as_deref())?,
+        until: session.timestamp("--until", args.until.as_deref())?,
         user: args.user,
         project: args.project,
     };
@@ -32,12 +32,12 @@ async fn report(session: &Session, args: Report) -> Result<(), CliError> {
     let report: UsageReport = session.client()?.request_json(&request).await?;
     let mut rows = report.items;
     // The total is only for people; programs can sum the rows.
-    let for_people = matches!(session.output.format, Format::Table | Format::Wide);
-    if for_people && rows.len() > 1 {
+    let is_table = matches!(session.output.format, Format::Table | Format::Wide);
+    if is_table && rows.len() > 1 {
         rows.push(report.total);
     }
     session.output.list(&rows, &columns())?;
-    if for_people {
+    if is_table {
         let (from, to) = (
             cells::format_time(&report.since, &view),
             cells::format_time(&report.until, &view),

@@ -2,7 +2,7 @@
 
 use api_types::volume::{Volume, VolumeList};
 
-use super::grant;
+use super::access_list;
 use crate::client::Request;
 use crate::error::CliError;
 use crate::output::cells;
@@ -42,7 +42,7 @@ pub async fn list(session: &Session) -> Result<(), CliError> {
             volume
                 .access
                 .as_ref()
-                .map_or_else(String::new, grant::format_access)
+                .map_or_else(String::new, access_list::format_access)
         }),
     ];
     // Only administrators see the last two.

@@ -28,7 +28,7 @@ use crate::session::Session;
 /// Returns an error if a job selected by ID does not exist, or `--timeout` is exceeded.
 pub async fn wait(session: &Session, args: &Wait) -> Result<u8, CliError> {
     let client = session.client()?;
-    let since = session.moment("--since", args.since.as_deref())?;
+    let since = session.timestamp("--since", args.since.as_deref())?;
     let interrupted = || {
         CliError::new(
             ErrorKind::Interrupted,
@@ -51,13 +51,13 @@ pub async fn wait(session: &Session, args: &Wait) -> Result<u8, CliError> {
             .await?;
         Ok(finished.jobs)
     };
-    let ended = Box::pin(or_interrupt(work, interrupted)).await?;
+    let finished = Box::pin(or_interrupt(work, interrupted)).await?;
     let is_single = match &args.jobs[..] {
         [only] => only.single_id().is_some() || *only == Selector::Last(1),
         _ => false,
     };
     let exit_code = |job| outcome::exit_code(job, session.environment.cli_error_code());
-    match &ended[..] {
+    match &finished[..] {
         [only] if is_single || args.any => Ok(exit_code(only)),
         several if several.iter().all(|job| exit_code(job) == 0) => Ok(0),
         _ => Ok(EXIT_SOME_FAILED),
@@ -71,10 +71,10 @@ async fn selected(
     selectors: &[Selector],
     since: Option<String>,
 ) -> Result<Selection, CliError> {
-    let only_live = since.is_none() && selectors.contains(&Selector::All);
+    let only_active = since.is_none() && selectors.contains(&Selector::All);
     let scope = Scope {
-        live: true,
-        ended: !only_live,
+        active: true,
+        finished: !only_active,
         since,
     };
     resolve::jobs(client, selectors, &scope).await
@@ -109,24 +109,24 @@ impl FinishedJobs<'_> {
         loop {
             let (mut jobs, index) = resolve::read(client, selection).await?;
             jobs.sort_by(|a, b| a.finished_at.cmp(&b.finished_at));
-            let (ended, live): (Vec<Job>, Vec<Job>) =
+            let (finished, active): (Vec<Job>, Vec<Job>) =
                 jobs.into_iter().partition(|job| job.state.is_finished());
-            for job in ended {
+            for job in finished {
                 if self.add(job)? {
                     return Ok(());
                 }
             }
-            if let [last] = &live[..] {
+            if let [last] = &active[..] {
                 let job = until_finished(client, last.id).await?;
                 return self.add(job).map(drop);
             }
-            let mut waiting: BTreeSet<u64> = live.iter().map(|job| job.id).collect();
-            let others = jobs_of_others(client, &live).await?;
-            drop(live);
+            let mut waiting: BTreeSet<u64> = active.iter().map(|job| job.id).collect();
+            let others = jobs_of_others(client, &active).await?;
+            drop(active);
             match self.follow(client, &mut waiting, others, index).await {
                 // The process was suspended or disconnected for longer than events are retained.
-                Err(failure) if failure.has_code(code::EVENTS_GONE) => {}
-                ended => return ended,
+                Err(error) if error.has_code(code::EVENTS_EXPIRED) => {}
+                finished => return finished,
             }
             selection = Selection {
                 jobs: waiting.into_iter().map(ResolvedJob::by_number).collect(),
@@ -150,15 +150,15 @@ impl FinishedJobs<'_> {
         let mut stream = EventStream::new(client, query, index.unwrap_or(0));
         let mut next_poll = Instant::now() + OTHERS_POLL_INTERVAL;
         while !waiting.is_empty() {
-            let ended: Vec<u64> = tokio::select! {
+            let finished: Vec<u64> = tokio::select! {
                 event = stream.next() => event?.and_then(|event| event.job).into_iter().collect(),
                 () = tokio::time::sleep_until(next_poll), if !others.is_empty() => {
-                    let ended = finished_of(client, &others).await?;
+                    let finished = finished_of(client, &others).await?;
                     next_poll = Instant::now() + OTHERS_POLL_INTERVAL;
-                    ended
+                    finished
                 }
             };
-            for id in ended {
+            for id in finished {
                 others.remove(&id);
                 if waiting.remove(&id) && self.add(until_finished(client, id).await?)? {
                     return Ok(());
@@ -186,8 +186,8 @@ async fn finished_of(client: &Client, jobs: &BTreeSet<u64>) -> Result<Vec<u64>, 
         index: None,
     };
     let (jobs, _) = resolve::read(client, selection).await?;
-    let ended = jobs.iter().filter(|job| job.state.is_finished());
-    Ok(ended.map(|job| job.id).collect())
+    let finished = jobs.iter().filter(|job| job.state.is_finished());
+    Ok(finished.map(|job| job.id).collect())
 }
 
 /// Waits until a job has finished.
@@ -253,11 +253,11 @@ pub fn detached(id: u64) -> CliError {
 }
 
 /// Adds to an exceeded `--timeout` that the job keeps running.
-pub fn timed_out_following(failure: CliError, id: u64) -> CliError {
-    if failure.kind != ErrorKind::TimedOut {
-        return failure;
+pub fn timed_out_following(error: CliError, id: u64) -> CliError {
+    if error.kind != ErrorKind::TimedOut {
+        return error;
     }
-    failure.hint(format!("job {id} keeps running; {}", reattach_hint(id)))
+    error.hint(format!("job {id} keeps running; {}", reattach_hint(id)))
 }
 
 fn reattach_hint(id: u64) -> String {

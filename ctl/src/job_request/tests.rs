@@ -199,12 +199,12 @@ fn wrap_creates_a_shell_script() {
 #[test]
 fn entrypoint_is_rejected_with_a_script() {
     let typed = JobOptions {
-        entrypoint: Some(crate::parse::change::words("sh -c").unwrap()),
+        entrypoint: Some(crate::parse::update::words("sh -c").unwrap()),
         ..JobOptions::default()
     };
     let environment = Environment::default();
-    let ended = build_request(script("true\n"), typed, true, &environment).unwrap_err();
-    assert_eq!(ended.field.as_deref(), Some("--entrypoint"));
+    let finished = build_request(script("true\n"), typed, true, &environment).unwrap_err();
+    assert_eq!(finished.field.as_deref(), Some("--entrypoint"));
 }
 
 /// If two secrets use the same file, the typed one replaces the other.

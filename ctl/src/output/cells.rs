@@ -131,24 +131,15 @@ pub fn seconds_between(from: &str, to: Option<&str>, now: Timestamp) -> Option<u
 /// Formats a job state in upper case, colored by outcome.
 pub fn state(state: JobState, more: &str, view: &View) -> String {
     let text = format!("{}{more}", state.as_str().to_uppercase());
-    if !view.colour {
+    if !view.color {
         return text;
     }
     let code = match state {
         JobState::Running | JobState::Starting => "32",
         JobState::Succeeded => "2",
-        JobState::Pending | JobState::Stopping | JobState::Unknown => "33",
-        JobState::Failed
-        | JobState::TimedOut
-        | JobState::OutOfMemory
-        | JobState::ImagePullFailed
-        | JobState::StartFailed
-        | JobState::SystemError
-        | JobState::NodeFailed
-        | JobState::QuotaExceeded
-        | JobState::OutputLimitExceeded
-        | JobState::DiskLimitExceeded => "31",
         JobState::Cancelled => "35",
+        _ if state.is_finished() => "31",
+        _ => "33",
     };
     format!("\u{1b}[{code}m{text}\u{1b}[0m")
 }
@@ -182,7 +173,7 @@ mod tests {
             now,
             interactive: true,
             utc: false,
-            colour: false,
+            color: false,
         };
         let texts = [
             "2026-11-25T11:59:30Z",

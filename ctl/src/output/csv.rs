@@ -54,10 +54,10 @@ mod tests {
 
     #[test]
     fn nested_objects_are_flattened() {
-        let thing = json!({"id": 7, "user": {"name": "a,b", "groups": [1, 2]}, "none": null,
+        let object = json!({"id": 7, "user": {"name": "a,b", "groups": [1, 2]}, "none": null,
             "list": [{"x": 1}]});
         assert_eq!(
-            record(&thing, true),
+            record(&object, true),
             "id,list,none,user.groups,user.name\n7,\"[{\"\"x\"\":1}]\",,1 2,\"a,b\"\n"
         );
         assert_eq!(record(&json!({"id": 7}), false), "7\n");

@@ -45,13 +45,13 @@ impl<T> Column<T> {
     /// Creates a left-aligned column.
     pub const fn left(
         name: &'static str,
-        rank: ColumnPriority,
+        priority: ColumnPriority,
         cell: fn(&T, &View) -> String,
     ) -> Self {
         Column {
             name,
             right: false,
-            priority: rank,
+            priority,
             render: cell,
             csv: Vec::new(),
         }
@@ -60,13 +60,13 @@ impl<T> Column<T> {
     /// Creates a right-aligned column.
     pub const fn right(
         name: &'static str,
-        rank: ColumnPriority,
+        priority: ColumnPriority,
         cell: fn(&T, &View) -> String,
     ) -> Self {
         Column {
             name,
             right: true,
-            priority: rank,
+            priority,
             render: cell,
             csv: Vec::new(),
         }
@@ -147,7 +147,7 @@ impl Layout<'_> {
     pub fn csv<T>(&self, items: &[T], columns: &[Column<T>]) -> Result<String, CliError> {
         let view = View {
             interactive: false,
-            colour: false,
+            color: false,
             ..self.view
         };
         let fields: Vec<CsvField<T>> = self
@@ -171,7 +171,7 @@ impl Layout<'_> {
     /// Formats only the first column, one item per line.
     pub fn names<T>(&self, items: &[T], columns: &[Column<T>]) -> String {
         let view = View {
-            colour: false,
+            color: false,
             ..self.view
         };
         let name = |item| format!("{}\n", (columns[0].render)(item, &view));

@@ -16,8 +16,8 @@ pub fn parse(text: &str) -> Result<Vec<ImageRule>, (usize, String)> {
             continue;
         }
         rules.push(rule(line).ok_or_else(|| {
-            let wrong = format!("`{line}` is not a rule: use allow PATTERN or deny PATTERN");
-            (at + 1, wrong)
+            let invalid = format!("`{line}` is not a rule: use allow PATTERN or deny PATTERN");
+            (at + 1, invalid)
         })?);
     }
     Ok(rules)
@@ -67,9 +67,9 @@ mod tests {
     #[test]
     fn errors_have_line_numbers() {
         for text in ["permit *", "allow", "deny a b", "*"] {
-            let (line, wrong) = parse(&format!("allow *\n{text}\n")).unwrap_err();
+            let (line, invalid) = parse(&format!("allow *\n{text}\n")).unwrap_err();
             assert_eq!(line, 2, "{text}");
-            assert!(wrong.contains("allow PATTERN"), "{wrong}");
+            assert!(invalid.contains("allow PATTERN"), "{invalid}");
         }
     }
 }

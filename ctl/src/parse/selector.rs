@@ -47,7 +47,7 @@ impl FromStr for Selector {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Selector, String> {
-        let wrong = || {
+        let invalid = || {
             format!(
                 "`{text}` selects no jobs: use 42, 40-50, last, last:3, name:align*, tag:T, all"
             )
@@ -60,20 +60,20 @@ impl FromStr for Selector {
         }
         if let Some((kind, what)) = text.split_once(':') {
             return match (kind, what.is_empty()) {
-                (_, true) => Err(wrong()),
+                (_, true) => Err(invalid()),
                 ("name", false) => Ok(Selector::Name(what.into())),
                 ("tag", false) => Ok(Selector::Tag(what.into())),
                 ("last", false) => match what.parse::<usize>() {
                     Ok(count) if count > 0 => Ok(Selector::Last(count)),
-                    Ok(_) | Err(_) => Err(wrong()),
+                    Ok(_) | Err(_) => Err(invalid()),
                 },
-                (_, false) => Err(wrong()),
+                (_, false) => Err(invalid()),
             };
         }
         let (first, last) = text.split_once('-').unwrap_or((text, text));
         match (number(first), number(last)) {
             (Some(first), Some(last)) if first <= last => Ok(Selector::Range(first, last)),
-            (Some(_) | None, Some(_) | None) => Err(wrong()),
+            (Some(_) | None, Some(_) | None) => Err(invalid()),
         }
     }
 }
@@ -98,7 +98,7 @@ pub fn parse_single(text: &str) -> Result<Selector, String> {
     }
     match parse_job_id(text) {
         Ok(number) => Ok(Selector::Range(number, number)),
-        Err(wrong) => Err(format!("{wrong}: use 42, last, name:align or tag:T")),
+        Err(invalid) => Err(format!("{invalid}: use 42, last, name:align or tag:T")),
     }
 }
 
@@ -151,7 +151,7 @@ mod tests {
         for (text, expected) in cases {
             assert_eq!(text.parse(), Ok(expected), "{text}");
         }
-        let wrong = [
+        let invalid = [
             "",
             "0",
             "-1",
@@ -167,7 +167,7 @@ mod tests {
             "+1",
             "99999999999999999999",
         ];
-        for text in wrong {
+        for text in invalid {
             assert!(text.parse::<Selector>().is_err(), "{text}");
         }
     }

@@ -24,7 +24,7 @@ fn durations_accept_units_and_clock_notation() {
     for (text, expected) in cases {
         assert_eq!(millis(text), Ok(expected), "{text}");
     }
-    let wrong = [
+    let invalid = [
         "",
         "s",
         "h1",
@@ -42,7 +42,7 @@ fn durations_accept_units_and_clock_notation() {
         "1 2",
         "\u{661}s",
     ];
-    for text in wrong {
+    for text in invalid {
         assert!(millis(text).is_err(), "{text}");
     }
     assert_eq!(seconds("1ms"), Ok(1), "must be rounded up");
@@ -148,7 +148,7 @@ fn variables_and_volumes_are_validated() {
             sub_path: String::new(),
         })
     );
-    let wrong = [
+    let invalid = [
         "",
         ":ro",
         "home:",
@@ -160,7 +160,7 @@ fn variables_and_volumes_are_validated() {
         "home/../a",
         "home/.:ro",
     ];
-    for text in wrong {
+    for text in invalid {
         assert!(volume(text).is_err(), "{text}");
     }
 }

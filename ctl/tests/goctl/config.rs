@@ -4,14 +4,14 @@ use std::os::unix::fs::PermissionsExt;
 
 use serde_json::json;
 
-use crate::played::{FakeHead, Response};
+use crate::fake_head::{FakeHead, Response};
 use crate::support::{Home, finish};
 
 #[test]
 fn contexts_are_added_used_renamed_and_removed() {
     let home = Home::new();
     home.run(&["context", "add", "a", "http://127.0.0.1:1"])
-        .data();
+        .success();
     home.run(&[
         "context",
         "add",
@@ -19,22 +19,25 @@ fn contexts_are_added_used_renamed_and_removed() {
         "http://127.0.0.1:2",
         "http://127.0.0.1:3",
     ])
-    .data();
-    assert_eq!(home.run(&["context", "current"]).data(), "a\n");
-    home.run(&["context", "use", "b"]).data();
-    home.run(&["context", "rename", "b", "c"]).data();
-    assert_eq!(home.run(&["context", "current"]).data(), "c\n");
+    .success();
+    assert_eq!(home.run(&["context", "current"]).success(), "a\n");
+    home.run(&["context", "use", "b"]).success();
+    home.run(&["context", "rename", "b", "c"]).success();
+    assert_eq!(home.run(&["context", "current"]).success(), "c\n");
     let table = home.run(&["context", "list"]);
     let expected = "\
 CONTEXT  CURRENT  USER  HEADS
 a                 -     http://127.0.0.1:1
 c        *        -     http://127.0.0.1:2 http://127.0.0.1:3
 ";
-    assert_eq!(table.data(), expected);
-    assert_eq!(home.run(&["contexts", "ls", "-o", "name"]).data(), "a\nc\n");
-    home.run(&["context", "remove", "c"]).data();
-    let ran = home.run(&["context", "current"]);
-    assert_eq!(ran.code, 3, "{ran:?}");
+    assert_eq!(table.success(), expected);
+    assert_eq!(
+        home.run(&["contexts", "ls", "-o", "name"]).success(),
+        "a\nc\n"
+    );
+    home.run(&["context", "remove", "c"]).success();
+    let output = home.run(&["context", "current"]);
+    assert_eq!(output.code, 3, "{output:?}");
 }
 
 #[test]
@@ -42,12 +45,12 @@ fn option_or_variable_selects_the_context() {
     let a = FakeHead::new(|_, _| Response::json(200, &json!({"items": []})));
     let b = FakeHead::new(|_, _| Response::json(200, &json!({"items": []})));
     let home = Home::new();
-    home.run(&["context", "add", "a", &a.url()]).data();
-    home.run(&["context", "add", "b", &b.url()]).data();
-    home.run(&["nodes", "-c", "b"]).data();
+    home.run(&["context", "add", "a", &a.url()]).success();
+    home.run(&["context", "add", "b", &b.url()]).success();
+    home.run(&["nodes", "-c", "b"]).success();
     let mut command = home.command(&["nodes"]);
     command.env("GOCTL_CONTEXT", "b");
-    finish(command, "").data();
+    finish(command, "").success();
     assert_eq!((a.calls().len(), b.calls().len()), (0, 2));
     let unknown = home.run(&["nodes", "-c", "nowhere", "-o", "json"]);
     assert_eq!(unknown.code, 3);
@@ -58,18 +61,18 @@ fn option_or_variable_selects_the_context() {
 fn token_is_sent_but_never_printed() {
     let head = FakeHead::new(|_, _| Response::json(200, &json!({"items": []})));
     let home = Home::with_heads(&[&head.url()]);
-    home.run(&["nodes"]).data();
+    home.run(&["nodes"]).success();
     let mut command = home.command(&["nodes"]);
     command.env("GOCTL_TOKEN", "god_other");
-    finish(command, "").data();
+    finish(command, "").success();
     let sent: Vec<_> = head
-        .asked()
+        .requests()
         .iter()
         .map(|a| a.header("Authorization").unwrap().to_owned())
         .collect();
     assert_eq!(sent, ["Bearer god_test_token", "Bearer god_other"]);
     home.run(&["context", "add", "x", "http://127.0.0.1:1"])
-        .data();
+        .success();
     for name in ["config.toml", "credentials.toml"] {
         let mode = std::fs::metadata(home.path(name))
             .unwrap()
@@ -79,7 +82,7 @@ fn token_is_sent_but_never_printed() {
     }
     let verbose = home.run(&["nodes", "--verbose"]);
     assert!(
-        verbose.err.contains("> GET ") && verbose.err.contains("/nodes"),
+        verbose.stderr.contains("> GET ") && verbose.stderr.contains("/nodes"),
         "{verbose:?}"
     );
     assert!(
@@ -89,21 +92,21 @@ fn token_is_sent_but_never_printed() {
     assert!(
         !home
             .run(&["config", "show"])
-            .data()
+            .success()
             .contains("god_test_token")
     );
 }
 
 #[test]
 fn configurations_in_one_directory_have_separate_logins() {
-    let head = FakeHead::new(|_, asked| match asked.what().as_str() {
+    let head = FakeHead::new(|_, request| match request.route().as_str() {
         "GET /cluster" => Response::json(
             200,
             &json!({"name": "lab", "id": "x", "version": "9.9", "api_version": "1.0",
                 "ca_sha256": "", "ca_pem": "", "heads": []}),
         ),
         "POST /login" => {
-            let user = asked.json()["user"].as_str().unwrap().to_owned();
+            let user = request.json()["user"].as_str().unwrap().to_owned();
             let token = format!("god_{user}");
             let expires_at = "2027-01-01T00:00:00Z";
             Response::json(
@@ -117,7 +120,7 @@ fn configurations_in_one_directory_have_separate_logins() {
     let run = |user: &str, args: &[&str]| {
         let mut command = home.command(args);
         command.env("GOCTL_CONFIG", home.path(&format!("{user}.toml")));
-        finish(command, "secret\n").data();
+        finish(command, "secret\n").success();
     };
     for user in ["ann", "ben"] {
         let url = head.url();
@@ -125,7 +128,7 @@ fn configurations_in_one_directory_have_separate_logins() {
     }
     for user in ["ann", "ben"] {
         run(user, &["nodes"]);
-        let sent = head.asked().pop().unwrap();
+        let sent = head.requests().pop().unwrap();
         let token = format!("Bearer god_{user}");
         assert_eq!(sent.header("Authorization"), Some(token.as_str()));
     }
@@ -133,30 +136,30 @@ fn configurations_in_one_directory_have_separate_logins() {
 
 #[test]
 fn context_token_is_not_sent_to_another_server() {
-    let head = FakeHead::new(|_, asked| match asked.header("Authorization") {
+    let head = FakeHead::new(|_, request| match request.header("Authorization") {
         Some(_) => Response::json(200, &json!({"items": []})),
         None => Response::problem(401, "UNAUTHENTICATED", "the bearer token is missing"),
     });
-    let home = Home::with_heads(&[&FakeHead::dead()]);
+    let home = Home::with_heads(&[&FakeHead::unreachable_url()]);
     let run = |token: Option<&str>| {
         let mut command = home.command(&["nodes"]);
         command.env("GOCTL_SERVER", format!(" {}/,\n", head.url()));
         command.envs(token.map(|token| ("GOCTL_TOKEN", token)));
         finish(command, "")
     };
-    run(None).told(
+    run(None).assert_exit(
         4,
         &["the bearer token is missing", "set GOCTL_TOKEN as well"],
     );
-    run(Some("god_other")).data();
+    run(Some("god_other")).success();
     let own = Home::with_heads(&[&head.url()]);
     let mut command = own.command(&["nodes"]);
     command.env("GOCTL_SERVER", head.url());
-    finish(command, "").data();
+    finish(command, "").success();
     let sent: Vec<_> = head
-        .asked()
+        .requests()
         .iter()
-        .map(|asked| asked.header("Authorization").map(str::to_owned))
+        .map(|request| request.header("Authorization").map(str::to_owned))
         .collect();
     let bearer = |token: &str| Some(format!("Bearer {token}"));
     assert_eq!(sent, [None, bearer("god_other"), bearer("god_test_token")]);
@@ -171,21 +174,21 @@ fn variables_are_trimmed_and_validated() {
         command.env(name, value);
         finish(command, "")
     };
-    run("GOCTL_TOKEN", "god_other\n").data();
+    run("GOCTL_TOKEN", "god_other\n").success();
     assert_eq!(
-        head.asked()[0].header("Authorization"),
+        head.requests()[0].header("Authorization"),
         Some("Bearer god_other")
     );
-    run("GOCTL_CONTEXT", "lab\n").data();
-    run("GOCTL_CONTEXT", "").data();
-    run("GOCTL_OUTPUT", "").data();
-    assert_eq!(run("GOCTL_OUTPUT", "json\r\n").data(), "[]\n");
-    let asked = head.calls().len();
-    run("GOCTL_TOKEN", "god_a\ngod_b").told(2, &["GOCTL_TOKEN", "line breaks"]);
-    run("GOCTL_TOKEN", "\"god_a\"").told(2, &["GOCTL_TOKEN", "quotes"]);
-    run("GOCTL_OUTPUT", "xml").told(2, &["GOCTL_OUTPUT", "`xml`", "jsonl"]);
-    run("GOCTL_SERVER", "head1").told(2, &["GOCTL_SERVER", "https://HOST:PORT"]);
-    assert_eq!(head.calls().len(), asked, "no request must be sent");
+    run("GOCTL_CONTEXT", "lab\n").success();
+    run("GOCTL_CONTEXT", "").success();
+    run("GOCTL_OUTPUT", "").success();
+    assert_eq!(run("GOCTL_OUTPUT", "json\r\n").success(), "[]\n");
+    let request = head.calls().len();
+    run("GOCTL_TOKEN", "god_a\ngod_b").assert_exit(2, &["GOCTL_TOKEN", "line breaks"]);
+    run("GOCTL_TOKEN", "\"god_a\"").assert_exit(2, &["GOCTL_TOKEN", "quotes"]);
+    run("GOCTL_OUTPUT", "xml").assert_exit(2, &["GOCTL_OUTPUT", "`xml`", "jsonl"]);
+    run("GOCTL_SERVER", "head1").assert_exit(2, &["GOCTL_SERVER", "https://HOST:PORT"]);
+    assert_eq!(head.calls().len(), request, "no request must be sent");
 }
 
 #[test]
@@ -202,7 +205,7 @@ fn concurrent_changes_are_not_lost() {
     }
     let mut found: Vec<String> = home
         .run(&["context", "list", "-o", "name"])
-        .data()
+        .success()
         .lines()
         .map(str::to_owned)
         .collect();
@@ -216,7 +219,7 @@ fn symlinked_configuration_stays_a_symlink() {
     home.write("real.toml", "");
     std::os::unix::fs::symlink("real.toml", home.path("config.toml")).unwrap();
     home.run(&["context", "add", "a", "http://127.0.0.1:1"])
-        .data();
+        .success();
     assert!(home.path("config.toml").is_symlink());
     assert!(home.read("real.toml").contains("127.0.0.1:1"));
 }
@@ -249,12 +252,16 @@ const BROKEN: [(&str, &str, &str); 6] = [
 
 #[test]
 fn invalid_files_are_reported_with_their_line() {
-    for (name, text, told) in BROKEN {
+    for (name, text, message) in BROKEN {
         let home = Home::with_heads(&["http://127.0.0.1:1"]);
         home.write(name, text);
-        let ran = home.run(&["ps", "-c", "lab"]);
-        assert!((1..=2).contains(&ran.code), "{ran:?}");
-        assert!(ran.err.contains(told), "{told}: {}", ran.err);
+        let output = home.run(&["ps", "-c", "lab"]);
+        assert!((1..=2).contains(&output.code), "{output:?}");
+        assert!(
+            output.stderr.contains(message),
+            "{message}: {}",
+            output.stderr
+        );
     }
 }
 
@@ -267,11 +274,11 @@ fn certificate_must_match_its_fingerprint() {
         "0".repeat(64)
     );
     home.write("config.toml", &text);
-    let ran = home.run(&["ps", "-o", "json"]);
+    let output = home.run(&["ps", "-o", "json"]);
     assert_eq!(
-        (ran.code, &ran.error()["field"]),
+        (output.code, &output.error()["field"]),
         (1, &json!("ca_sha256")),
-        "{ran:?}"
+        "{output:?}"
     );
 }
 
@@ -280,9 +287,9 @@ fn missing_home_directory_is_reported() {
     let home = Home::new();
     let mut command = home.command(&["ps"]);
     command.env_remove("HOME").env_remove("GOCTL_CONFIG");
-    let ran = finish(command, "");
+    let output = finish(command, "");
     assert!(
-        ran.err.contains("HOME is not set") && ran.err.contains("GOCTL_CONFIG"),
-        "{ran:?}"
+        output.stderr.contains("HOME is not set") && output.stderr.contains("GOCTL_CONFIG"),
+        "{output:?}"
     );
 }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::played::{FakeHead, Response};
+use crate::fake_head::{FakeHead, Response};
 use crate::support::Home;
 
 fn message(index: u64, part: u32, last: bool) -> String {
@@ -27,10 +27,10 @@ fn stream(messages: &[String]) -> Response {
 
 #[test]
 fn interrupted_stream_resumes_without_duplicates() {
-    let head = FakeHead::new(|before, asked| match before {
+    let head = FakeHead::new(|before, request| match before {
         0 => Response::json(200, &json!({"items": []})).with("GoDocker-Index", "4"),
         1 => {
-            assert!(asked.path.contains("after=4"), "{asked:?}");
+            assert!(request.path.contains("after=4"), "{request:?}");
             // Log entry 6 has three events; the stream breaks before the last one.
             let first = [
                 message(5, 0, true),
@@ -38,13 +38,13 @@ fn interrupted_stream_resumes_without_duplicates() {
                 message(6, 1, false),
             ]
             .concat();
-            Response::Torn {
+            Response::Truncated {
                 headers: Vec::new(),
                 body: first.into_bytes(),
             }
         }
         2 => {
-            assert!(asked.path.contains("after=5"), "{asked:?}");
+            assert!(request.path.contains("after=5"), "{request:?}");
             let quiet = ": no matching events\nid: 9\n\n".to_owned();
             stream(&[
                 message(6, 0, false),
@@ -54,66 +54,73 @@ fn interrupted_stream_resumes_without_duplicates() {
             ])
         }
         _ => {
-            assert!(asked.path.contains("after=9"), "{asked:?}");
-            let problem = json!({"status": 410, "code": "EVENTS_GONE", "detail": "gone"});
+            assert!(request.path.contains("after=9"), "{request:?}");
+            let problem = json!({"status": 410, "code": "EVENTS_EXPIRED", "detail": "gone"});
             stream(&[format!("event: error\ndata: {problem}\n\n")])
         }
     });
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["events", "-f", "--columns", "index,what", "-o", "csv"]);
+    let output = home.run(&["events", "-f", "--columns", "index,what", "-o", "csv"]);
     let expected = "index,what\n5,50 succeeded\n6,60 succeeded\n\
         6,61 succeeded\n6,62 succeeded\n";
-    assert_eq!((ran.code, ran.out.as_str()), (1, expected), "{ran:?}");
-    assert!(ran.err.contains("gone"), "{ran:?}");
+    assert_eq!(
+        (output.code, output.stdout.as_str()),
+        (1, expected),
+        "{output:?}"
+    );
+    assert!(output.stderr.contains("gone"), "{output:?}");
 }
 
 #[test]
 fn past_events_are_printed_in_every_format() {
-    let head = FakeHead::new(|_, asked| {
+    let head = FakeHead::new(|_, request| {
         assert!(
-            asked.path.contains("after=0") && asked.path.contains("follow=false"),
-            "{asked:?}"
+            request.path.contains("after=0") && request.path.contains("follow=false"),
+            "{request:?}"
         );
-        assert!(asked.path.contains("type=job%2Cnode"), "{asked:?}");
+        assert!(request.path.contains("type=job%2Cnode"), "{request:?}");
         stream(&[message(5, 0, true)])
     });
     let home = Home::with_heads(&[&head.url()]);
-    let ask = |form: &str| {
+    let run_events = |format: &str| {
         home.run(&[
-            "events", "--after", "0", "--type", "job,node", "--utc", "-o", form,
+            "events", "--after", "0", "--type", "job,node", "--utc", "-o", format,
         ])
     };
-    let table = "  INDEX  TIME                       TYPE             USER      WHAT\n      \
+    let table = "  INDEX  TIME                       TYPE             USER      MESSAGE\n      \
         5  2026-11-01T10:00:00Z       job.finished        ada       50 succeeded\n";
-    let ran = ask("table");
+    let output = run_events("table");
     let words = |text: &str| {
         text.split_whitespace()
             .map(str::to_owned)
             .collect::<Vec<_>>()
     };
-    assert_eq!(words(ran.data()), words(table));
-    assert_eq!(ask("name").data(), "5\n");
-    let json: serde_json::Value = serde_json::from_str(ask("json").data()).unwrap();
+    assert_eq!(words(output.success()), words(table));
+    assert_eq!(run_events("name").success(), "5\n");
+    let json: serde_json::Value = serde_json::from_str(run_events("json").success()).unwrap();
     assert_eq!(json[0]["job"], 50);
-    assert_eq!(ask("jsonl").data().lines().count(), 1);
+    assert_eq!(run_events("jsonl").success().lines().count(), 1);
 }
 
 #[test]
 fn history_is_shortened_to_retained_events() {
-    let head = FakeHead::new(|before, asked| match before {
+    let head = FakeHead::new(|before, request| match before {
         0 => Response::json(200, &json!({"items": []})).with("GoDocker-Index", "5000"),
         1 => {
-            assert!(asked.path.contains("after=4000"), "{asked:?}");
-            Response::problem(410, "EVENTS_GONE", "no longer kept")
+            assert!(request.path.contains("after=4000"), "{request:?}");
+            Response::problem(410, "EVENTS_EXPIRED", "no longer kept")
         }
         _ => {
-            assert!(asked.path.contains("after=4900"), "{asked:?}");
+            assert!(request.path.contains("after=4900"), "{request:?}");
             stream(&[message(4901, 0, true)])
         }
     });
     let home = Home::with_heads(&[&head.url()]);
     assert_eq!(
-        home.run(&["events", "-o", "jsonl"]).data().lines().count(),
+        home.run(&["events", "-o", "jsonl"])
+            .success()
+            .lines()
+            .count(),
         1
     );
 }
@@ -122,9 +129,9 @@ fn history_is_shortened_to_retained_events() {
 fn follow_ends_after_the_timeout() {
     let head = FakeHead::new(|before, _| match before {
         0 => Response::json(200, &json!({"items": []})).with("GoDocker-Index", "4"),
-        _ => Response::Silence,
+        _ => Response::Hang,
     });
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["events", "-f", "--timeout", "1s"]);
-    ran.told(8, &["--timeout exceeded"]);
+    let output = home.run(&["events", "-f", "--timeout", "1s"]);
+    output.assert_exit(8, &["--timeout exceeded"]);
 }

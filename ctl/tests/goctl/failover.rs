@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::played::{FakeHead, ReceivedRequest, Response};
+use crate::fake_head::{FakeHead, ReceivedRequest, Response};
 use crate::support::Home;
 
-fn accepted(asked: &ReceivedRequest) -> Response {
-    match asked.what().as_str() {
+fn accepted(request: &ReceivedRequest) -> Response {
+    match request.route().as_str() {
         "POST /jobs" => Response::json(201, &json!({"id": 7, "name": "true", "replayed": false})),
         _ => Response::json(200, &json!({"items": []})),
     }
@@ -18,29 +18,29 @@ const SUBMIT: [&str; 4] = ["submit", "-q", "--", "true"];
 
 #[test]
 fn reachable_head_is_remembered_for_the_next_command() {
-    let live = FakeHead::new(|_, asked| accepted(asked));
-    let silent = FakeHead::new(|_, _| Response::Nothing);
-    let home = Home::with_heads(&[&FakeHead::dead(), &live.url(), &silent.url()]);
-    assert_eq!(home.run(&SUBMIT).data(), "7\n");
-    assert!(home.read("last-heads.toml").contains(&live.url()));
-    home.run(&["nodes"]).data();
-    assert_eq!(live.calls(), ["POST /jobs", "GET /nodes"]);
+    let healthy = FakeHead::new(|_, request| accepted(request));
+    let silent = FakeHead::new(|_, _| Response::Close);
+    let home = Home::with_heads(&[&FakeHead::unreachable_url(), &healthy.url(), &silent.url()]);
+    assert_eq!(home.run(&SUBMIT).success(), "7\n");
+    assert!(home.read("last-heads.toml").contains(&healthy.url()));
+    home.run(&["nodes"]).success();
+    assert_eq!(healthy.calls(), ["POST /jobs", "GET /nodes"]);
     assert_eq!(silent.calls(), Vec::<String>::new());
 }
 
 #[test]
 fn interrupted_submission_is_retried_with_the_same_key() {
-    let broken = FakeHead::new(|_, _| Response::Nothing);
-    let live = FakeHead::new(|_, asked| accepted(asked));
-    let home = Home::with_heads(&[&broken.url(), &live.url()]);
-    assert_eq!(home.run(&SUBMIT).data(), "7\n");
-    let (first, second) = (&broken.asked()[0], &live.asked()[0]);
+    let broken = FakeHead::new(|_, _| Response::Close);
+    let healthy = FakeHead::new(|_, request| accepted(request));
+    let home = Home::with_heads(&[&broken.url(), &healthy.url()]);
+    assert_eq!(home.run(&SUBMIT).success(), "7\n");
+    let (first, second) = (&broken.requests()[0], &healthy.requests()[0]);
     let key = first.header("Idempotency-Key").unwrap();
     assert_eq!(key.len(), 32);
     assert_eq!(second.header("Idempotency-Key"), Some(key));
     assert_eq!(first.json(), second.json());
-    assert_eq!(home.run(&SUBMIT).data(), "7\n");
-    let next = live.asked()[1]
+    assert_eq!(home.run(&SUBMIT).success(), "7\n");
+    let next = healthy.requests()[1]
         .header("Idempotency-Key")
         .unwrap()
         .to_owned();
@@ -49,17 +49,17 @@ fn interrupted_submission_is_retried_with_the_same_key() {
 
 #[test]
 fn unknown_outcome_is_retried_with_the_same_key() {
-    let head = FakeHead::new(|before, asked| match before {
+    let head = FakeHead::new(|before, request| match before {
         0 => Response::problem(504, "OUTCOME_UNKNOWN", "may or may not be"),
-        _ => accepted(asked),
+        _ => accepted(request),
     });
     let home = Home::with_heads(&[&head.url()]);
-    assert_eq!(home.run(&SUBMIT).data(), "7\n");
-    let asked = head.asked();
-    assert_eq!(asked.len(), 2);
+    assert_eq!(home.run(&SUBMIT).success(), "7\n");
+    let requests = head.requests();
+    assert_eq!(requests.len(), 2);
     assert_eq!(
-        asked[0].header("Idempotency-Key"),
-        asked[1].header("Idempotency-Key")
+        requests[0].header("Idempotency-Key"),
+        requests[1].header("Idempotency-Key")
     );
 }
 
@@ -69,27 +69,30 @@ fn given_idempotency_key_is_sent() {
         Response::json(200, &json!({"id": 7, "name": "true", "replayed": true}))
     });
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["submit", "--idempotency-key", "nightly-1", "--", "true"]);
+    let output = home.run(&["submit", "--idempotency-key", "nightly-1", "--", "true"]);
     assert_eq!(
-        ran.data(),
+        output.success(),
         "job 7 \"true\" was already submitted with this key\n"
     );
-    assert_eq!(head.asked()[0].header("Idempotency-Key"), Some("nightly-1"));
+    assert_eq!(
+        head.requests()[0].header("Idempotency-Key"),
+        Some("nightly-1")
+    );
 }
 
 #[test]
 fn retry_after_is_respected() {
-    let head = FakeHead::new(|before, asked| match before {
+    let head = FakeHead::new(|before, request| match before {
         0 => Response::problem(503, "OVERLOADED", "too much").with("Retry-After", "1"),
-        _ => accepted(asked),
+        _ => accepted(request),
     });
     let home = Home::with_heads(&[&head.url()]);
-    let began = Instant::now();
-    assert_eq!(home.run(&SUBMIT).data(), "7\n");
+    let started = Instant::now();
+    assert_eq!(home.run(&SUBMIT).success(), "7\n");
     assert!(
-        began.elapsed() >= Duration::from_secs(1),
+        started.elapsed() >= Duration::from_secs(1),
         "retried after {:?}",
-        began.elapsed()
+        started.elapsed()
     );
     assert_eq!(head.calls().len(), 2);
 }
@@ -97,55 +100,67 @@ fn retry_after_is_respected() {
 #[test]
 fn head_without_a_leader_is_skipped() {
     let cut_off = FakeHead::new(|_, _| Response::problem(503, "NO_LEADER", "no quorum"));
-    let live = FakeHead::new(|_, asked| accepted(asked));
-    let home = Home::with_heads(&[&cut_off.url(), &live.url()]);
-    assert_eq!(home.run(&SUBMIT).data(), "7\n");
-    assert_eq!((cut_off.calls().len(), live.calls().len()), (1, 1));
+    let healthy = FakeHead::new(|_, request| accepted(request));
+    let home = Home::with_heads(&[&cut_off.url(), &healthy.url()]);
+    assert_eq!(home.run(&SUBMIT).success(), "7\n");
+    assert_eq!((cut_off.calls().len(), healthy.calls().len()), (1, 1));
 }
 
 #[test]
 fn non_idempotent_request_is_not_retried() {
-    let broken = FakeHead::new(|_, _| Response::Nothing);
-    let live = FakeHead::new(|_, _| Response::Nothing);
-    let home = Home::with_heads(&[&broken.url(), &live.url()]);
-    let ran = home.run(&["admin", "join-token", "create", "--role", "worker"]);
-    assert_eq!(ran.code, 7, "{ran:?}");
-    assert!(ran.err.contains("may have taken effect"), "{ran:?}");
-    assert_eq!((broken.calls().len(), live.calls().len()), (1, 0));
+    let broken = FakeHead::new(|_, _| Response::Close);
+    let healthy = FakeHead::new(|_, _| Response::Close);
+    let home = Home::with_heads(&[&broken.url(), &healthy.url()]);
+    let output = home.run(&["admin", "join-token", "create", "--role", "worker"]);
+    assert_eq!(output.code, 7, "{output:?}");
+    assert!(
+        output.stderr.contains("may have taken effect"),
+        "{output:?}"
+    );
+    assert_eq!((broken.calls().len(), healthy.calls().len()), (1, 0));
 }
 
 #[test]
 fn idempotent_request_is_retried() {
-    let broken = FakeHead::new(|_, _| Response::Nothing);
-    let answer = json!({"items": [{"id": 4, "result": "stopping"}]});
-    let live = FakeHead::new(move |_, _| Response::json(200, &answer));
-    let home = Home::with_heads(&[&broken.url(), &live.url()]);
+    let broken = FakeHead::new(|_, _| Response::Close);
+    let response = json!({"items": [{"id": 4, "result": "stopping"}]});
+    let healthy = FakeHead::new(move |_, _| Response::json(200, &response));
+    let home = Home::with_heads(&[&broken.url(), &healthy.url()]);
     assert_eq!(
-        home.run(&["cancel", "4", "--reason", "x"]).data(),
+        home.run(&["cancel", "4", "--reason", "x"]).success(),
         "job 4: stopping\n"
     );
-    assert_eq!(broken.asked()[0].json(), json!({"ids": [4], "reason": "x"}));
-    assert_eq!(live.asked()[0].json(), json!({"ids": [4], "reason": "x"}));
+    assert_eq!(
+        broken.requests()[0].json(),
+        json!({"ids": [4], "reason": "x"})
+    );
+    assert_eq!(
+        healthy.requests()[0].json(),
+        json!({"ids": [4], "reason": "x"})
+    );
 }
 
 #[test]
 fn unreachable_heads_are_listed() {
-    let (one, two) = (FakeHead::dead(), FakeHead::dead());
-    let ran = Home::with_heads(&[&one, &two]).run(&["ps"]);
-    assert_eq!(ran.code, 7, "{ran:?}");
-    assert!(ran.err.contains(&one) && ran.err.contains(&two), "{ran:?}");
-    assert!(ran.err.contains("hint: "), "{ran:?}");
+    let (one, two) = (FakeHead::unreachable_url(), FakeHead::unreachable_url());
+    let output = Home::with_heads(&[&one, &two]).run(&["ps"]);
+    assert_eq!(output.code, 7, "{output:?}");
+    assert!(
+        output.stderr.contains(&one) && output.stderr.contains(&two),
+        "{output:?}"
+    );
+    assert!(output.stderr.contains("hint: "), "{output:?}");
 }
 
 #[test]
 fn timeout_limits_retries() {
-    let silent = FakeHead::new(|_, _| Response::Silence);
+    let silent = FakeHead::new(|_, _| Response::Hang);
     let home = Home::with_heads(&[&silent.url()]);
-    let ran = home.run(&["ps", "--timeout", "300ms", "-o", "json"]);
+    let output = home.run(&["ps", "--timeout", "300ms", "-o", "json"]);
     assert_eq!(
-        (ran.code, &ran.error()["code"]),
+        (output.code, &output.error()["code"]),
         (8, &json!("TIMED_OUT")),
-        "{ran:?}"
+        "{output:?}"
     );
 }
 
@@ -163,7 +178,7 @@ fn raft_status_comes_from_the_leader() {
     };
     let leader = FakeHead::new(move |_, _| Response::json(200, &status(2, Some(5))));
     let url = leader.url();
-    let follower = FakeHead::new(move |_, asked| match asked.what().as_str() {
+    let follower = FakeHead::new(move |_, request| match request.route().as_str() {
         "GET /cluster" => Response::json(
             200,
             &json!({
@@ -184,9 +199,9 @@ HEAD    ID  ROLE    DESIRED  MATCH  LAG  ADDRESS
 head-1   1  voter   voter       35    5  127.0.0.1:1
 head-2   2  leader  voter       40    0  127.0.0.1:2
 ";
-    assert_eq!(home.run(&["admin", "raft", "status"]).data(), expected);
+    assert_eq!(home.run(&["admin", "raft", "status"]).success(), expected);
     let local = home.run(&["admin", "raft", "status", "--local", "-o", "json"]);
-    let local: serde_json::Value = serde_json::from_str(local.data()).unwrap();
+    let local: serde_json::Value = serde_json::from_str(local.success()).unwrap();
     assert_eq!(local["node"], 1);
     assert_eq!(leader.calls(), ["GET /raft"]);
 }

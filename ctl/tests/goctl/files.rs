@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::played::{FakeHead, ReceivedRequest, Response};
+use crate::fake_head::{FakeHead, ReceivedRequest, Response};
 use crate::support::{Home, Output};
 
 fn file(name: &str, kind: &str, size: u64) -> Value {
@@ -14,7 +14,7 @@ fn file(name: &str, kind: &str, size: u64) -> Value {
 
 /// A response with a file or a range of it, and its entity tag.
 fn piece(status: u16, tag: &str, text: &str) -> Response {
-    Response::Whole {
+    Response::Complete {
         status,
         headers: vec![("ETag", format!("\"{tag}\""))],
         body: text.into(),
@@ -22,22 +22,22 @@ fn piece(status: u16, tag: &str, text: &str) -> Response {
 }
 
 /// A response that is interrupted.
-fn torn(tag: &str, text: &str) -> Response {
-    Response::Torn {
+fn truncated(tag: &str, text: &str) -> Response {
+    Response::Truncated {
         headers: vec![("ETag", format!("\"{tag}\""))],
         body: text.into(),
     }
 }
 
 /// Files that goctl itself creates in a home directory.
-const OURS: [&str; 3] = ["config.toml", "credentials.toml", "last-heads.toml"];
+const CONFIG_FILES: [&str; 3] = ["config.toml", "credentials.toml", "last-heads.toml"];
 
 /// All other files in a home directory.
 fn left(home: &Home) -> Vec<String> {
     let entries = std::fs::read_dir(home.path("")).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let mut names: Vec<String> = names
-        .filter(|name| !OURS.contains(&name.as_str()))
+        .filter(|name| !CONFIG_FILES.contains(&name.as_str()))
         .collect();
     names.sort();
     names
@@ -47,8 +47,8 @@ fn left(home: &Home) -> Vec<String> {
 fn directory_listing_reads_all_pages() {
     let mut link = file("latest", "link", 0);
     link["target"] = json!("../\u{1b}[2Jout");
-    let head = FakeHead::new(move |_, asked| {
-        let page = if asked.path.contains("cursor=d") {
+    let head = FakeHead::new(move |_, request| {
+        let page = if request.path.contains("cursor=d") {
             json!({"attempt": "7_0#1", "node": "n1", "items": [link, file("pipe", "other", 0)]})
         } else {
             json!({"attempt": "7_0#1", "node": "n1", "next_cursor": "d",
@@ -72,72 +72,75 @@ d/                          0640
 latest -> ../ [2Jout        0640
 pipe                        0640
 ";
-    assert_eq!(home.run(&args).data(), expected);
-    let asked: Vec<String> = head
-        .asked()
+    assert_eq!(home.run(&args).success(), expected);
+    let requests: Vec<String> = head
+        .requests()
         .iter()
-        .map(|asked| asked.path.clone())
+        .map(|request| request.path.clone())
         .collect();
     let path = "/jobs/7/files?path=work%2Fresults";
-    assert_eq!(asked[0], path);
-    assert!(asked[1].contains("cursor=d") && asked[1].contains("path=work%2Fresults"));
+    assert_eq!(requests[0], path);
+    assert!(requests[1].contains("cursor=d") && requests[1].contains("path=work%2Fresults"));
     let json: Value =
-        serde_json::from_str(home.run(&["files", "ls", "7", "-o", "json"]).data()).unwrap();
+        serde_json::from_str(home.run(&["files", "ls", "7", "-o", "json"]).success()).unwrap();
     assert_eq!(json.as_array().unwrap().len(), 4);
     assert_eq!(json[0], file("a.sam", "file", 5_242_880));
     let names = home.run(&["files", "ls", "7", "--attempt", "2", "-o", "name"]);
-    assert_eq!(names.data().lines().next(), Some("a.sam"));
-    assert!(head.asked().last().unwrap().path.contains("attempt=2"));
+    assert_eq!(names.success().lines().next(), Some("a.sam"));
+    assert!(head.requests().last().unwrap().path.contains("attempt=2"));
 }
 
 #[test]
 fn download_does_not_overwrite_files() {
     let head = FakeHead::new(|_, _| piece(200, "ab", "text\n"));
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["files", "get", "7", "work/out.txt"]);
-    assert_eq!((ran.data(), ran.err.as_str()), ("", "out.txt: 5\n"));
+    let output = home.run(&["files", "get", "7", "work/out.txt"]);
+    assert_eq!(
+        (output.success(), output.stderr.as_str()),
+        ("", "out.txt: 5\n")
+    );
     assert_eq!(home.read("out.txt"), "text\n");
     assert_eq!(
-        head.asked()[0].path,
+        head.requests()[0].path,
         "/jobs/7/files/content?path=work%2Fout.txt"
     );
     let again = home.run(&["files", "get", "7", "work/out.txt"]);
-    again.told(1, &["out.txt already exists", "use --force"]);
-    assert_eq!(head.asked().len(), 1, "no request must be sent");
+    again.assert_exit(1, &["out.txt already exists", "use --force"]);
+    assert_eq!(head.requests().len(), 1, "no request must be sent");
     home.write("out.txt", "old");
     home.run(&["files", "get", "7", "work/out.txt", "-f"])
-        .data();
+        .success();
     assert_eq!(home.read("out.txt"), "text\n");
     std::fs::create_dir(home.path("dir")).unwrap();
     home.run(&["files", "get", "7", "work/out.txt", "dir"])
-        .data();
+        .success();
     assert_eq!(home.read("dir/out.txt"), "text\n");
     let shown = home.run(&["files", "get", "7", "work/out.txt", "-"]);
-    assert_eq!((shown.data(), shown.err.as_str()), ("text\n", ""));
+    assert_eq!((shown.success(), shown.stderr.as_str()), ("text\n", ""));
     assert_eq!(left(&home), ["dir", "out.txt"]);
 }
 
 /// The headers of a range request.
-fn rest_of(asked: &ReceivedRequest) -> (Option<&str>, Option<&str>) {
-    (asked.header("Range"), asked.header("If-Range"))
+fn rest_of(request: &ReceivedRequest) -> (Option<&str>, Option<&str>) {
+    (request.header("Range"), request.header("If-Range"))
 }
 
 #[test]
 fn interrupted_download_resumes() {
     let head = FakeHead::new(|before, _| match before {
-        0 => torn("ab12", "01234"),
+        0 => truncated("ab12", "01234"),
         1 => Response::problem(502, "NODE_UNREACHABLE", "n1: no session"),
-        2 => Response::Nothing,
+        2 => Response::Close,
         _ => piece(206, "ab12", "56789"),
     });
     let home = Home::with_heads(&[&head.url()]);
-    home.run(&["files", "get", "7", "work/out"]).data();
+    home.run(&["files", "get", "7", "work/out"]).success();
     assert_eq!(home.read("out"), "0123456789");
     assert_eq!(left(&home), ["out"]);
-    let asked = head.asked();
-    assert_eq!(rest_of(&asked[0]), (None, None));
-    for asked in &asked[1..] {
-        assert_eq!(rest_of(asked), (Some("bytes=5-"), Some("\"ab12\"")));
+    let requests = head.requests();
+    assert_eq!(rest_of(&requests[0]), (None, None));
+    for request in &requests[1..] {
+        assert_eq!(rest_of(request), (Some("bytes=5-"), Some("\"ab12\"")));
     }
 }
 
@@ -147,42 +150,47 @@ fn partial_download_is_resumed_by_a_later_command() {
     let home = Home::with_heads(&[&head.url()]);
     home.write("out.ab12.part", "01234");
     home.write("out.txt.part", "no part of it");
-    home.run(&["files", "get", "7", "work/out"]).data();
+    home.run(&["files", "get", "7", "work/out"]).success();
     assert_eq!(home.read("out"), "0123456789");
-    assert_eq!(rest_of(&head.asked()[0]).0, Some("bytes=5-"));
+    assert_eq!(rest_of(&head.requests()[0]).0, Some("bytes=5-"));
     assert_eq!(left(&home), ["out", "out.txt.part"]);
 }
 
 #[test]
 fn versions_of_a_file_are_never_mixed() {
     let head = FakeHead::new(|before, _| match before {
-        0 => torn("aa", "old old"),
+        0 => truncated("aa", "old old"),
         _ => piece(200, "bb", "new"),
     });
     let home = Home::with_heads(&[&head.url()]);
-    home.run(&["files", "get", "7", "work/out"]).data();
+    home.run(&["files", "get", "7", "work/out"]).success();
     assert_eq!(home.read("out"), "new");
     assert_eq!(left(&home), ["out"]);
     // The file has become shorter.
-    let head = FakeHead::new(|_, asked| match asked.header("Range") {
-        Some(_) => Response::problem(416, "BAD_RANGE", "Range: the file has 3 bytes"),
+    let head = FakeHead::new(|_, request| match request.header("Range") {
+        Some(_) => Response::problem(416, "RANGE_NOT_SATISFIABLE", "Range: the file has 3 bytes"),
         None => piece(200, "bb", "new"),
     });
     let home = Home::with_heads(&[&head.url()]);
     home.write("out.bb.part", "much longer");
-    home.run(&["files", "get", "7", "work/out"]).data();
+    home.run(&["files", "get", "7", "work/out"]).success();
     assert_eq!(home.read("out"), "new");
     assert_eq!(left(&home), ["out"]);
 }
 
 #[test]
 fn constantly_changing_file_fails() {
-    let head = FakeHead::new(|before, _| torn(&format!("{before:x}"), &"x".repeat(100 + before)));
+    let head =
+        FakeHead::new(|before, _| truncated(&format!("{before:x}"), &"x".repeat(100 + before)));
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["files", "get", "7", "work/out"]);
-    ran.told(1, &["keeps changing", "after the job has finished"]);
+    let output = home.run(&["files", "get", "7", "work/out"]);
+    output.assert_exit(1, &["keeps changing", "after the job has finished"]);
     assert!(!home.path("out").exists(), "{:?}", left(&home));
-    assert!(head.asked().len() < 10, "{} requests", head.asked().len());
+    assert!(
+        head.requests().len() < 10,
+        "{} requests",
+        head.requests().len()
+    );
 }
 
 #[test]
@@ -196,24 +204,28 @@ fn permanent_errors_are_not_retried() {
     for (status, code, detail, exit) in cases {
         let head = FakeHead::new(move |_, _| Response::problem(status, code, detail));
         let home = Home::with_heads(&[&head.url()]);
-        let ran = home.run(&["files", "get", "7", "work/out", "-o", "json"]);
-        assert_eq!((ran.code, ran.out.as_str()), (exit, ""), "{ran:?}");
-        assert_eq!(ran.error()["code"], code);
-        assert_eq!(ran.error()["message"], detail);
-        assert_eq!(head.asked().len(), 1);
+        let output = home.run(&["files", "get", "7", "work/out", "-o", "json"]);
+        assert_eq!(
+            (output.code, output.stdout.as_str()),
+            (exit, ""),
+            "{output:?}"
+        );
+        assert_eq!(output.error()["code"], code);
+        assert_eq!(output.error()["message"], detail);
+        assert_eq!(head.requests().len(), 1);
         assert_eq!(left(&home), [""; 0]);
     }
 }
 
 #[test]
 fn interrupted_download_to_stdout_fails() {
-    let head = FakeHead::new(|_, _| torn("ab", "01234"));
+    let head = FakeHead::new(|_, _| truncated("ab", "01234"));
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["files", "get", "7", "work/out", "-"]);
-    assert_eq!(ran.out, "01234");
-    ran.told(7, &["response interrupted"]);
+    let output = home.run(&["files", "get", "7", "work/out", "-"]);
+    assert_eq!(output.stdout, "01234");
+    output.assert_exit(7, &["response interrupted"]);
     assert_eq!(
-        head.asked().len(),
+        head.requests().len(),
         1,
         "must not be retried after partial output"
     );
@@ -224,35 +236,38 @@ fn interrupted_download_to_stdout_fails() {
 fn archive_is_complete_or_absent() {
     let head = FakeHead::new(|_, _| piece(200, "", "packed"));
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["files", "archive", "7"]);
-    assert_eq!((ran.data(), ran.err.as_str()), ("", "job-7.tar.gz: 6\n"));
+    let output = home.run(&["files", "archive", "7"]);
+    assert_eq!(
+        (output.success(), output.stderr.as_str()),
+        ("", "job-7.tar.gz: 6\n")
+    );
     for (to, format) in [("a.tar", "tar"), ("a.TGZ", "tar.gz"), ("a.zip", "zip")] {
         home.run(&["files", "archive", "7", "work/", "--to", to])
-            .data();
-        let asked = head.asked().pop().unwrap().path;
+            .success();
+        let request = head.requests().pop().unwrap().path;
         let query = format!("/jobs/7/files/archive?format={format}&path=work");
-        assert_eq!(asked, query);
+        assert_eq!(request, query);
         assert_eq!(home.read(to), "packed");
     }
     let shown = home.run(&["files", "archive", "7", "--to", "-"]);
-    assert_eq!(shown.data(), "packed");
+    assert_eq!(shown.success(), "packed");
     let kind = home.run(&["files", "archive", "7", "--to", "a.rar"]);
-    kind.told(2, &["unknown archive format", ".tar.gz, .tar or .zip"]);
+    kind.assert_exit(2, &["unknown archive format", ".tar.gz, .tar or .zip"]);
     assert_eq!(left(&home), ["a.TGZ", "a.tar", "a.zip", "job-7.tar.gz"]);
 
-    let head = FakeHead::new(|_, _| torn("", "pack"));
+    let head = FakeHead::new(|_, _| truncated("", "pack"));
     let home = Home::with_heads(&[&head.url()]);
     home.write("a.zip", "of yesterday");
-    let ran = home.run(&["files", "archive", "7", "--to", "a.zip", "--force"]);
-    ran.told(7, &["response interrupted", "archives cannot be resumed"]);
+    let output = home.run(&["files", "archive", "7", "--to", "a.zip", "--force"]);
+    output.assert_exit(7, &["response interrupted", "archives cannot be resumed"]);
     assert_eq!(home.read("a.zip"), "of yesterday");
     assert_eq!(left(&home), ["a.zip"]);
 }
 
 /// Interrupts a download after this number of requests, and returns its output.
-fn interrupted(home: &Home, head: &FakeHead, args: &[&str], asked: usize) -> Output {
+fn interrupted(home: &Home, head: &FakeHead, args: &[&str], request: usize) -> Output {
     let child = home.command(args).spawn().unwrap();
-    while head.asked().len() < asked {
+    while head.requests().len() < request {
         std::thread::yield_now();
     }
     let pid = child.id().to_string();
@@ -269,35 +284,35 @@ fn interrupted(home: &Home, head: &FakeHead, args: &[&str], asked: usize) -> Out
 #[test]
 fn interrupt_keeps_partial_files_but_not_archives() {
     let slow = |before: usize, _: &ReceivedRequest| match before {
-        0 => torn("ab12", "01234"),
-        _ => Response::Silence,
+        0 => truncated("ab12", "01234"),
+        _ => Response::Hang,
     };
     let head = FakeHead::new(slow);
     let home = Home::with_heads(&[&head.url()]);
-    let ran = interrupted(&home, &head, &["files", "get", "7", "work/out"], 2);
-    ran.told(130, &["download interrupted", "to resume"]);
+    let output = interrupted(&home, &head, &["files", "get", "7", "work/out"], 2);
+    output.assert_exit(130, &["download interrupted", "to resume"]);
     assert_eq!(left(&home), ["out.ab12.part"]);
     assert_eq!(home.read("out.ab12.part"), "01234");
 
-    let head = FakeHead::new(|_, _| Response::Silence);
+    let head = FakeHead::new(|_, _| Response::Hang);
     let home = Home::with_heads(&[&head.url()]);
     let args = ["files", "archive", "7", "--to", "a.tar"];
-    let ran = interrupted(&home, &head, &args, 1);
-    ran.told(130, &["download interrupted", "partial file was removed"]);
+    let output = interrupted(&home, &head, &args, 1);
+    output.assert_exit(130, &["download interrupted", "partial file was removed"]);
     assert_eq!(left(&home), [""; 0]);
 }
 
 #[test]
 fn upload_defaults_to_the_work_directory() {
-    let head = FakeHead::new(|_, asked| {
-        let path = asked
+    let head = FakeHead::new(|_, request| {
+        let path = request
             .path
             .split("path=")
             .nth(1)
             .unwrap()
             .replace("%2F", "/");
         let path = path.replace("%5C", "\\");
-        let bytes = asked.body.len();
+        let bytes = request.body.len();
         Response::json(
             200,
             &json!({"attempt": "7_0#1", "path": path, "bytes": bytes}),
@@ -305,8 +320,11 @@ fn upload_defaults_to_the_work_directory() {
     });
     let home = Home::with_heads(&[&head.url()]);
     home.write("more.txt", "some text");
-    let ran = home.run(&["files", "put", "7", "more.txt"]);
-    assert_eq!((ran.data(), ran.err.as_str()), ("", "work/more.txt: 9\n"));
+    let output = home.run(&["files", "put", "7", "more.txt"]);
+    assert_eq!(
+        (output.success(), output.stderr.as_str()),
+        ("", "work/more.txt: 9\n")
+    );
     let deep = home.run(&[
         "files",
         "put",
@@ -316,23 +334,23 @@ fn upload_defaults_to_the_work_directory() {
         "--attempt",
         "1",
     ]);
-    assert!(deep.err.contains("work/a/b: 9"), "{deep:?}");
+    assert!(deep.stderr.contains("work/a/b: 9"), "{deep:?}");
     home.write("back\\slash", "");
     let odd = home.run(&["files", "put", "7", "back\\slash"]);
-    assert!(odd.err.contains("work/back\\x5cslash: 0"), "{odd:?}");
-    let asked = head.asked();
-    assert_eq!(asked[0].what(), "PUT /jobs/7/files/content");
-    assert_eq!(asked[0].body, "some text");
+    assert!(odd.stderr.contains("work/back\\x5cslash: 0"), "{odd:?}");
+    let requests = head.requests();
+    assert_eq!(requests[0].route(), "PUT /jobs/7/files/content");
+    assert_eq!(requests[0].body, "some text");
     assert_eq!(
-        asked[0].header("Content-Type"),
+        requests[0].header("Content-Type"),
         Some("application/octet-stream")
     );
-    assert!(asked[1].path.contains("attempt=1"));
+    assert!(requests[1].path.contains("attempt=1"));
 }
 
 #[test]
 fn invalid_uploads_are_rejected_locally() {
-    let head = FakeHead::new(|_, _| Response::Nothing);
+    let head = FakeHead::new(|_, _| Response::Close);
     let home = Home::with_heads(&[&head.url()]);
     std::fs::create_dir(home.path("dir")).unwrap();
     let cases: [(&[&str], i32, &[&str]); 3] = [
@@ -349,37 +367,37 @@ fn invalid_uploads_are_rejected_locally() {
         (&["files", "put", "all", "dir"], 2, &["all"]),
     ];
     for (args, code, words) in cases {
-        home.run(args).told(code, words);
+        home.run(args).assert_exit(code, words);
     }
     assert_eq!(head.calls(), [""; 0]);
     let full = FakeHead::new(|_, _| Response::problem(507, "DISK_FULL", "n1: no room"));
     let home = Home::with_heads(&[&full.url()]);
     home.write("more.txt", "some text");
     home.run(&["files", "put", "7", "more.txt"])
-        .told(1, &["n1: no room", "DISK_FULL"]);
+        .assert_exit(1, &["n1: no room", "DISK_FULL"]);
 }
 
 #[test]
 fn upload_fails_over_to_another_head() {
-    let head = FakeHead::new(|_, asked| {
-        let bytes = asked.body.len();
+    let head = FakeHead::new(|_, request| {
+        let bytes = request.body.len();
         Response::json(
             200,
             &json!({"attempt": "7_0#1", "path": "work/a", "bytes": bytes}),
         )
     });
-    let dying = FakeHead::new(|_, _| Response::Nothing);
-    let home = Home::with_heads(&[&FakeHead::dead(), &dying.url(), &head.url()]);
+    let failing = FakeHead::new(|_, _| Response::Close);
+    let home = Home::with_heads(&[&FakeHead::unreachable_url(), &failing.url(), &head.url()]);
     home.write("a", "some text");
-    home.run(&["files", "put", "7", "a"]).data();
-    assert_eq!((dying.asked().len(), head.asked().len()), (1, 1));
-    assert_eq!(head.asked()[0].body, "some text");
+    home.run(&["files", "put", "7", "a"]).success();
+    assert_eq!((failing.requests().len(), head.requests().len()), (1, 1));
+    assert_eq!(head.requests()[0].body, "some text");
 }
 
 #[test]
 fn files_and_directories_can_be_removed() {
     let head = FakeHead::new(|before, _| match before {
-        0 => Response::Whole {
+        0 => Response::Complete {
             status: 204,
             headers: Vec::new(),
             body: Vec::new(),
@@ -387,12 +405,12 @@ fn files_and_directories_can_be_removed() {
         _ => Response::problem(404, "FILE_NOT_FOUND", "`work/scratch`: no such file"),
     });
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["files", "rm", "7", "work/scratch/"]);
-    assert_eq!((ran.data(), ran.err.as_str()), ("", ""));
-    assert_eq!(head.asked()[0].what(), "DELETE /jobs/7/files/content");
-    assert!(head.asked()[0].path.ends_with("path=work%2Fscratch"));
+    let output = home.run(&["files", "rm", "7", "work/scratch/"]);
+    assert_eq!((output.success(), output.stderr.as_str()), ("", ""));
+    assert_eq!(head.requests()[0].route(), "DELETE /jobs/7/files/content");
+    assert!(head.requests()[0].path.ends_with("path=work%2Fscratch"));
     home.run(&["files", "rm", "7", "work/scratch"])
-        .told(3, &["no such file"]);
+        .assert_exit(3, &["no such file"]);
 }
 
 #[test]
@@ -400,8 +418,8 @@ fn download_of_a_directory_suggests_an_archive() {
     let head =
         FakeHead::new(|_, _| Response::problem(409, "IS_A_DIRECTORY", "`work` is a directory"));
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["files", "get", "7", "work"]);
-    ran.told(
+    let output = home.run(&["files", "get", "7", "work"]);
+    output.assert_exit(
         2,
         &["hint: download it as an archive: goctl files archive 7 work"],
     );

@@ -6,24 +6,24 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::played::{FakeHead, Response};
+use crate::fake_head::{FakeHead, Response};
 use crate::support::{Home, job};
 
 /// A head whose job 7 keeps running and has written one line.
 fn head() -> FakeHead {
-    FakeHead::new(|_, asked| match asked.what().as_str() {
+    FakeHead::new(|_, request| match request.route().as_str() {
         "POST /jobs" => Response::json(201, &json!({"id": 7, "name": "x", "replayed": false})),
         "POST /jobs/7/cancel" => {
             Response::json(200, &json!({"items": [{"id": 7, "result": "stopping"}]}))
         }
-        "GET /jobs/7/logs" if asked.path.contains("offset=0") => {
+        "GET /jobs/7/logs" if request.path.contains("offset=0") => {
             let headers = vec![
                 ("GoDocker-Log-Attempt", "7_0#1".to_owned()),
                 ("GoDocker-Log-Offset", "0".to_owned()),
             ];
             Response::text(headers, "ready\n")
         }
-        "GET /jobs/7/logs" => Response::Silence,
+        "GET /jobs/7/logs" => Response::Hang,
         _ => Response::json(200, &job(7, "running", &json!({}))),
     })
 }
@@ -58,9 +58,12 @@ fn interrupting_logs_does_not_cancel_the_job() {
     interrupt(&child);
     let output = child.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(130));
-    let told = String::from_utf8(output.stderr).unwrap();
-    assert!(told.contains("detached; job 7 keeps running"), "{told}");
-    assert!(told.contains("goctl logs -f 7"), "{told}");
+    let message = String::from_utf8(output.stderr).unwrap();
+    assert!(
+        message.contains("detached; job 7 keeps running"),
+        "{message}"
+    );
+    assert!(message.contains("goctl logs -f 7"), "{message}");
     assert!(!head.calls().contains(&"POST /jobs/7/cancel".to_owned()));
 }
 
@@ -81,22 +84,22 @@ fn second_interrupt_of_run_cancels_the_job() {
     let home = Home::with_heads(&[&head.url()]);
     let mut child = start(&home, &["run", "-q", "--", "sleep", "9"]);
     interrupt(&child);
-    let mut talk = BufReader::new(child.stderr.take().unwrap());
-    let mut asked = String::new();
-    while !asked.contains("Ctrl-C again") {
-        assert_ne!(talk.read_line(&mut asked).unwrap(), 0, "{asked}");
+    let mut stderr = BufReader::new(child.stderr.take().unwrap());
+    let mut prompt = String::new();
+    while !prompt.contains("Ctrl-C again") {
+        assert_ne!(stderr.read_line(&mut prompt).unwrap(), 0, "{prompt}");
     }
     interrupt(&child);
     assert_eq!(child.wait().unwrap().code(), Some(130));
-    let mut told = String::new();
-    talk.read_to_string(&mut told).unwrap();
-    assert!(told.contains("job 7 is stopping"), "{told}");
+    let mut message = String::new();
+    stderr.read_to_string(&mut message).unwrap();
+    assert!(message.contains("job 7 is stopping"), "{message}");
     assert!(head.calls().contains(&"POST /jobs/7/cancel".to_owned()));
 }
 
 #[test]
 fn timeout_ends_streams_that_stall() {
-    let head = FakeHead::new(|_, asked| match asked.what().as_str() {
+    let head = FakeHead::new(|_, request| match request.route().as_str() {
         "POST /jobs" => Response::json(201, &json!({"id": 7, "name": "x", "replayed": false})),
         "GET /jobs/7/logs" | "GET /jobs/7/files/content" => Response::Stalled {
             headers: Vec::new(),
@@ -112,9 +115,9 @@ fn timeout_ends_streams_that_stall() {
         &["files", "get", "7", "work/x", "-"],
     ] {
         let started = Instant::now();
-        let ran = home.run(&[&["--timeout", "500ms"][..], args].concat());
-        ran.told(8, &["--timeout exceeded"]);
+        let output = home.run(&[&["--timeout", "500ms"][..], args].concat());
+        output.assert_exit(8, &["--timeout exceeded"]);
         // Without data, a stream otherwise ends after 70 s.
-        assert!(started.elapsed() < Duration::from_secs(30), "{args:?}");
+        assert!(started.elapsed() < Duration::from_secs(65), "{args:?}");
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::played::{FakeHead, ReceivedRequest, Response};
+use crate::fake_head::{FakeHead, ReceivedRequest, Response};
 use crate::support::{Home, finished_job, job};
 
 fn output(attempt: u32, offset: usize, body: &str) -> Response {
@@ -14,8 +14,8 @@ fn output(attempt: u32, offset: usize, body: &str) -> Response {
 }
 
 /// The requested offset; negative values count from the end.
-fn offset(asked: &ReceivedRequest, length: usize) -> usize {
-    let (_, behind) = asked.path.split_once("offset=").unwrap();
+fn offset(request: &ReceivedRequest, length: usize) -> usize {
+    let (_, behind) = request.path.split_once("offset=").unwrap();
     let offset: isize = behind.split('&').next().unwrap().parse().unwrap();
     if offset < 0 {
         length.saturating_sub(offset.unsigned_abs())
@@ -24,22 +24,22 @@ fn offset(asked: &ReceivedRequest, length: usize) -> usize {
     }
 }
 
-fn is_stdout(asked: &ReceivedRequest) -> bool {
-    asked.path.contains("stream=stdout")
+fn is_stdout(request: &ReceivedRequest) -> bool {
+    request.path.contains("stream=stdout")
 }
 
 /// A head with job 7, which has finished with this state and exit code.
 fn with_job(state: &'static str, code: i32) -> FakeHead {
-    FakeHead::new(move |_, asked| match asked.what().as_str() {
+    FakeHead::new(move |_, request| match request.route().as_str() {
         "POST /jobs" => Response::json(201, &json!({"id": 7, "name": "align", "replayed": false})),
-        "GET /jobs/7/logs" if is_stdout(asked) => {
+        "GET /jobs/7/logs" if is_stdout(request) => {
             let text = "hello\nno newline at the end";
-            let from = offset(asked, text.len());
+            let from = offset(request, text.len());
             output(1, from, &text[from..])
         }
         "GET /jobs/7/logs" => {
             let text = "warning\n";
-            let from = offset(asked, text.len());
+            let from = offset(request, text.len());
             output(1, from, &text[from..])
         }
         "GET /jobs/7/wait" | "GET /jobs/7" => Response::json(200, &finished_job(7, state, code)),
@@ -51,40 +51,44 @@ fn with_job(state: &'static str, code: i32) -> FakeHead {
 fn run_streams_output_and_propagates_the_exit_code() {
     let head = with_job("failed", 3);
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["run", "--image", "debian:12", "--", "sh", "-c", "exit 3"]);
+    let output = home.run(&["run", "--image", "debian:12", "--", "sh", "-c", "exit 3"]);
     assert_eq!(
-        (ran.code, ran.out.as_str()),
+        (output.code, output.stdout.as_str()),
         (3, "hello\nno newline at the end")
     );
     assert!(
-        ran.err.starts_with("job 7 \"align\" submitted\n"),
+        output.stderr.starts_with("job 7 \"align\" submitted\n"),
         "{}",
-        ran.err
+        output.stderr
     );
-    assert!(ran.err.contains("warning\n"), "{}", ran.err);
-    assert!(ran.err.ends_with("on node-3: exit code 3\n"), "{}", ran.err);
+    assert!(output.stderr.contains("warning\n"), "{}", output.stderr);
+    assert!(
+        output.stderr.ends_with("on node-3: exit code 3\n"),
+        "{}",
+        output.stderr
+    );
     let quiet = home.run(&["run", "-q", "--", "true"]);
-    assert_eq!((quiet.code, quiet.err.as_str()), (3, "warning\n"));
+    assert_eq!((quiet.code, quiet.stderr.as_str()), (3, "warning\n"));
 }
 
 #[test]
 fn submit_prints_the_job_in_every_format() {
     let head = with_job("succeeded", 0);
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["submit", "--", "true"]);
-    assert_eq!(ran.data(), "job 7 \"align\" submitted\n");
-    assert_eq!(ran.err, "  to follow the output: goctl logs -f 7\n");
-    let ran = home.run(&["submit", "-q", "--", "true"]);
-    assert_eq!((ran.data(), ran.err.as_str()), ("7\n", ""));
+    let output = home.run(&["submit", "--", "true"]);
+    assert_eq!(output.success(), "job 7 \"align\" submitted\n");
+    assert_eq!(output.stderr, "  to follow the output: goctl logs -f 7\n");
+    let output = home.run(&["submit", "-q", "--", "true"]);
+    assert_eq!((output.success(), output.stderr.as_str()), ("7\n", ""));
     let json = home.run(&["submit", "-o", "jsonl", "--", "true"]);
     assert_eq!(
-        json.data(),
+        json.success(),
         "{\"id\":7,\"name\":\"align\",\"replayed\":false}\n"
     );
-    assert_eq!(json.err, "");
+    assert_eq!(json.stderr, "");
     let waited = home.run(&["submit", "--wait", "--", "true"]);
     assert!(
-        waited.err.contains("succeeded after 03:10 on node-3"),
+        waited.stderr.contains("succeeded after 03:10 on node-3"),
         "{waited:?}"
     );
     assert_eq!(waited.code, 0);
@@ -97,17 +101,17 @@ fn request_combines_script_and_arguments() {
     let script = "#!/bin/sh\n#GO --cpu 2 --mem 2G -v genomes:ro\necho $1\n";
     home.write("align.sh", script);
     home.run(&["submit", "-q", "--cpu", "0.5", "align.sh", "-n", "3", "x"])
-        .data();
+        .success();
     let expected = json!({
         "name": "align", "script": script, "args": ["-n", "3", "x"], "cpu": 0.5,
         "memory_bytes": 2_147_483_648_u64,
         "volumes": [{"name": "genomes", "read_only": true}],
     });
-    assert_eq!(head.asked()[0].json(), expected);
-    home.run_with(&["submit", "-q", "-"], "#GO --tag t\ntrue\n")
-        .data();
+    assert_eq!(head.requests()[0].json(), expected);
+    home.run_with_stdin(&["submit", "-q", "-"], "#GO --tag t\ntrue\n")
+        .success();
     assert_eq!(
-        head.asked()[1].json(),
+        head.requests()[1].json(),
         json!({"tags": ["t"], "script": "#GO --tag t\ntrue\n"})
     );
 }
@@ -152,38 +156,38 @@ fn job_options_work_as_arguments_directives_and_files() {
         ],
         &["-v", "home/ada/run 1:ro", "--nice", "100", "--", "a b"],
     ];
-    home.run(&words.concat()).data();
-    assert_eq!(head.asked()[0].json(), place());
+    home.run(&words.concat()).success();
+    assert_eq!(head.requests()[0].json(), place());
     home.write("job.json", &place().to_string());
     let yaml = home.run(&["submit", "--dry-run", "-f", "job.json"]);
-    home.write("job.yaml", yaml.data());
-    home.run(&["submit", "-q", "-f", "job.yaml"]).data();
-    assert_eq!(head.asked()[1].json(), place());
+    home.write("job.yaml", yaml.success());
+    home.run(&["submit", "-q", "-f", "job.yaml"]).success();
+    assert_eq!(head.requests()[1].json(), place());
     let toml = "argv = [\"a b\"]\nimage = \"debian:12\"\nproject = \"lab\"\nqueue = \"short\"\n\
         network = \"bridge\"\nrun_as_root = true\nentrypoint = [\"/bin/sh\", \"-c\"]\n\
         output_limit_bytes = 104857600\ndisk_limit_bytes = 10737418240\nports = [8888]\n\
         nice = 100\n[[volumes]]\nname = \"home\"\nread_only = true\n\
         sub_path = \"ada/run 1\"\n";
     home.write("job.toml", toml);
-    home.run(&["submit", "-q", "-f", "job.toml"]).data();
-    assert_eq!(head.asked()[2].json(), place());
+    home.run(&["submit", "-q", "-f", "job.toml"]).success();
+    assert_eq!(head.requests()[2].json(), place());
     let script = "#GO --project lab --queue short --network bridge --root --output-limit 100M\n\
         #GO -v 'home/ada/run 1:ro' -i debian:12 --disk-limit 10G -p 8888 -p 8888\n\
         #GO --nice=100\ntrue\n";
-    home.run_with(&["submit", "-q", "--queue", "long", "-"], script)
-        .data();
+    home.run_with_stdin(&["submit", "-q", "--queue", "long", "-"], script)
+        .success();
     let mut expected = place();
     expected["queue"] = json!("long");
     expected["script"] = json!(script);
     for field in ["argv", "entrypoint"] {
         expected.as_object_mut().unwrap().remove(field);
     }
-    assert_eq!(head.asked()[3].json(), expected);
+    assert_eq!(head.requests()[3].json(), expected);
 }
 
 #[test]
 fn dry_run_prints_the_request_without_sending_it() {
-    let home = Home::with_heads(&[&FakeHead::dead()]);
+    let home = Home::with_heads(&[&FakeHead::unreachable_url()]);
     let args = [
         "submit",
         "--dry-run",
@@ -196,17 +200,17 @@ fn dry_run_prints_the_request_without_sending_it() {
         "-u",
     ];
     let expected = "image: debian:12\nargv:\n- sort\n- -u\ntime_limit_seconds: 3600\n";
-    let ran = home.run(&args);
-    assert_eq!(ran.data(), expected);
-    home.write("again.yaml", ran.data());
+    let output = home.run(&args);
+    assert_eq!(output.success(), expected);
+    home.write("again.yaml", output.success());
     assert_eq!(
         home.run(&["submit", "--dry-run", "-f", "again.yaml"])
-            .data(),
+            .success(),
         expected
     );
     assert_eq!(
-        home.run_with(&["submit", "--dry-run", "-f", "-"], expected)
-            .data(),
+        home.run_with_stdin(&["submit", "--dry-run", "-f", "-"], expected)
+            .success(),
         expected
     );
 }
@@ -217,44 +221,44 @@ fn printed_job_spec_can_be_resubmitted() {
     spec["name"] = json!("align");
     spec["cpu"] = json!(0.5);
     let shown = job(7, "running", &json!({ "spec": spec }));
-    let head = FakeHead::new(move |_, asked| match asked.what().as_str() {
+    let head = FakeHead::new(move |_, request| match request.route().as_str() {
         "POST /jobs" => Response::json(201, &json!({"id": 8, "name": "align", "replayed": false})),
         _ => Response::json(200, &shown),
     });
     let home = Home::with_heads(&[&head.url()]);
     let text = home.run(&["show", "7", "--spec", "-o", "json"]);
-    home.write("job.json", text.data());
-    home.run(&["submit", "-q", "-f", "job.json"]).data();
-    assert_eq!(head.asked()[1].json(), spec);
-    home.write("job.yaml", home.run(&["show", "7", "--spec"]).data());
-    home.run(&["submit", "-q", "-f", "job.yaml"]).data();
-    assert_eq!(head.asked()[3].json(), spec);
+    home.write("job.json", text.success());
+    home.run(&["submit", "-q", "-f", "job.json"]).success();
+    assert_eq!(head.requests()[1].json(), spec);
+    home.write("job.yaml", home.run(&["show", "7", "--spec"]).success());
+    home.run(&["submit", "-q", "-f", "job.yaml"]).success();
+    assert_eq!(head.requests()[3].json(), spec);
 }
 
 #[test]
 fn interrupted_logs_resume_on_another_head() {
-    let torn = FakeHead::new(|before, asked| match before {
+    let truncated = FakeHead::new(|before, request| match before {
         0 => {
-            assert_eq!(offset(asked, 0), 0);
+            assert_eq!(offset(request, 0), 0);
             let headers = vec![
                 ("GoDocker-Log-Attempt", "7_0#1".to_owned()),
                 ("GoDocker-Log-Offset", "0".to_owned()),
             ];
-            Response::Torn {
+            Response::Truncated {
                 headers,
                 body: b"hello".to_vec(),
             }
         }
-        _ => Response::Nothing,
+        _ => Response::Close,
     });
     let live = with_job("succeeded", 0);
-    let home = Home::with_heads(&[&torn.url(), &live.url()]);
-    let ran = home.run(&["logs", "-f", "--stdout", "7"]);
-    assert_eq!(ran.data(), "hello\nno newline at the end");
+    let home = Home::with_heads(&[&truncated.url(), &live.url()]);
+    let output = home.run(&["logs", "-f", "--stdout", "7"]);
+    assert_eq!(output.success(), "hello\nno newline at the end");
     let logs: Vec<ReceivedRequest> = live
-        .asked()
+        .requests()
         .into_iter()
-        .filter(|asked| asked.what() == "GET /jobs/7/logs")
+        .filter(|request| request.route() == "GET /jobs/7/logs")
         .collect();
     assert_eq!(offset(&logs[0], 0), 5);
     assert!(logs[0].path.contains("attempt=1"), "{:?}", logs[0]);
@@ -281,54 +285,57 @@ fn logs_follow_the_next_attempt() {
             ),
         }
     };
-    let head = FakeHead::new(move |before, asked| match asked.what().as_str() {
+    let head = FakeHead::new(move |before, request| match request.route().as_str() {
         "GET /jobs/7/logs" => {
-            let (number, text) = match asked.path.contains("attempt=2") {
+            let (number, text) = match request.path.contains("attempt=2") {
                 true => (2, "whole"),
                 false => (1, "half"),
             };
-            let from = offset(asked, text.len());
+            let from = offset(request, text.len());
             output(number, from, &text[from..])
         }
         _ => Response::json(200, &attempts(before > 5)),
     });
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["logs", "-f", "--stdout", "7"]);
-    assert_eq!(ran.data(), "halfwhole");
-    assert_eq!(ran.err, "job 7 was requeued to node-2\n");
+    let result = home.run(&["logs", "-f", "--stdout", "7"]);
+    assert_eq!(result.success(), "halfwhole");
+    assert_eq!(result.stderr, "job 7 was requeued to node-2\n");
     let only = home.run(&["logs", "-f", "--stdout", "--attempt", "1", "7"]);
-    assert_eq!(only.data(), "half");
+    assert_eq!(only.success(), "half");
 }
 
 #[test]
 fn logs_wait_for_an_attempt_unknown_to_its_node() {
     let starting = json!({"attempts": [{"id": "7_0#1", "number": 1, "state": "starting",
         "node": "node-3", "assigned_at": "2026-11-01T10:00:05Z"}]});
-    let head = FakeHead::new(move |before, asked| match asked.what().as_str() {
+    let head = FakeHead::new(move |before, request| match request.route().as_str() {
         "GET /jobs/7/logs" if before < 4 => Response::problem(404, "NOT_FOUND", "not here"),
         "GET /jobs/7/logs" => {
-            let from = offset(asked, 5);
+            let from = offset(request, 5);
             output(1, from, &"hello"[from..])
         }
         _ if before < 6 => Response::json(200, &job(7, "starting", &starting)),
         _ => Response::json(200, &finished_job(7, "succeeded", 0)),
     });
     let home = Home::with_heads(&[&head.url()]);
-    assert_eq!(home.run(&["logs", "--stdout", "7"]).data(), "");
-    assert_eq!(home.run(&["logs", "--stdout", "-f", "7"]).data(), "hello");
+    assert_eq!(home.run(&["logs", "--stdout", "7"]).success(), "");
+    assert_eq!(
+        home.run(&["logs", "--stdout", "-f", "7"]).success(),
+        "hello"
+    );
 }
 
 #[test]
 fn deleted_output_is_an_error() {
-    let head = FakeHead::new(|_, asked| match asked.what().as_str() {
+    let head = FakeHead::new(|_, request| match request.route().as_str() {
         "GET /jobs/7/logs" => Response::problem(404, "NOT_FOUND", "the node has dropped it"),
         _ => Response::json(200, &finished_job(7, "succeeded", 0)),
     });
     let home = Home::with_heads(&[&head.url()]);
     for args in [&["logs", "7"][..], &["logs", "-f", "7"]] {
-        let ran = home.run(args);
-        assert_eq!(ran.code, 3, "{args:?}: {ran:?}");
-        assert!(ran.err.contains("has dropped it"), "{ran:?}");
+        let output = home.run(args);
+        assert_eq!(output.code, 3, "{args:?}: {output:?}");
+        assert!(output.stderr.contains("has dropped it"), "{output:?}");
     }
 }
 
@@ -338,17 +345,18 @@ fn logs_can_select_a_stream_and_an_offset() {
     let home = Home::with_heads(&[&head.url()]);
     let both = home.run(&["logs", "7"]);
     assert_eq!(
-        (both.data(), both.err.as_str()),
+        (both.success(), both.stderr.as_str()),
         ("hello\nno newline at the end", "warning\n")
     );
     let err = home.run(&["logs", "--err", "7_0#1"]);
-    assert_eq!((err.data(), err.err.as_str()), ("warning\n", ""));
+    assert_eq!((err.success(), err.stderr.as_str()), ("warning\n", ""));
     assert_eq!(
-        home.run(&["logs", "--out", "--offset", "6", "7"]).data(),
+        home.run(&["logs", "--out", "--offset", "6", "7"]).success(),
         "no newline at the end"
     );
     assert_eq!(
-        home.run(&["logs", "--out", "--offset", "-3", "7"]).data(),
+        home.run(&["logs", "--out", "--offset", "-3", "7"])
+            .success(),
         "end"
     );
 }
@@ -358,23 +366,23 @@ fn logs_can_show_only_the_last_lines() {
     let head = with_job("succeeded", 0);
     let home = Home::with_heads(&[&head.url()]);
     let last = home.run(&["logs", "-n", "1", "--out", "7"]);
-    assert_eq!(last.data(), "no newline at the end");
+    assert_eq!(last.success(), "no newline at the end");
     for args in [
         &["logs", "--tail", "20", "7"][..],
         &["logs", "-f", "-n", "20", "7"],
     ] {
         let all = home.run(args);
         assert_eq!(
-            (all.data(), all.err.as_str()),
+            (all.success(), all.stderr.as_str()),
             ("hello\nno newline at the end", "warning\n")
         );
     }
-    assert_eq!(home.run(&["logs", "--lines=0", "7"]).data(), "");
+    assert_eq!(home.run(&["logs", "--lines=0", "7"]).success(), "");
 }
 
 #[test]
 fn wait_exit_code_reflects_the_jobs() {
-    let head = FakeHead::new(|_, asked| match asked.what().as_str() {
+    let head = FakeHead::new(|_, request| match request.route().as_str() {
         "GET /jobs/7/wait" => Response::json(200, &finished_job(7, "succeeded", 0)),
         "GET /jobs/8/wait" => Response::json(200, &finished_job(8, "failed", 4)),
         "GET /jobs/7" => Response::json(200, &finished_job(7, "succeeded", 0)),
@@ -390,8 +398,8 @@ fn wait_exit_code_reflects_the_jobs() {
     assert_eq!(home.run(&["wait", "7-9"]).code, 10);
     assert_eq!(home.run(&["wait", "9"]).code, 125);
     let jsonl = home.run(&["wait", "7", "-o", "jsonl"]);
-    let value: Value = serde_json::from_str(&jsonl.out).unwrap();
-    assert_eq!((value["id"].as_u64(), jsonl.err.as_str()), (Some(7), ""));
+    let value: Value = serde_json::from_str(&jsonl.stdout).unwrap();
+    assert_eq!((value["id"].as_u64(), jsonl.stderr.as_str()), (Some(7), ""));
 }
 
 #[test]
@@ -401,8 +409,8 @@ fn wait_polls_until_the_job_finishes() {
         _ => Response::json(200, &finished_job(7, "succeeded", 0)),
     });
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["wait", "7"]);
-    assert_eq!((ran.code, head.calls().len()), (0, 3), "{ran:?}");
+    let output = home.run(&["wait", "7"]);
+    assert_eq!((output.code, head.calls().len()), (0, 3), "{output:?}");
 }
 
 #[test]

@@ -5,12 +5,12 @@ use std::os::unix::fs::MetadataExt;
 
 use serde_json::{Value, json};
 
-use crate::played::{FakeHead, ReceivedRequest, Response};
+use crate::fake_head::{FakeHead, ReceivedRequest, Response};
 use crate::support::{Home, finish};
 
 /// A head with the account `ada` and the one-time password `first`.
 fn head() -> FakeHead {
-    FakeHead::new(|_, asked| match asked.what().as_str() {
+    FakeHead::new(|_, request| match request.route().as_str() {
         "GET /cluster" => Response::json(
             200,
             &json!({
@@ -19,13 +19,13 @@ fn head() -> FakeHead {
                 {"id": 2, "name": "head-2", "url": "https://head-2:8443", "leader": true},
             ]}),
         ),
-        "POST /login" => login(&asked.json()),
-        "POST /logout" => Response::Whole {
+        "POST /login" => login(&request.json()),
+        "POST /logout" => Response::Complete {
             status: 204,
             headers: Vec::new(),
             body: Vec::new(),
         },
-        "GET /whoami" => whoami(asked),
+        "GET /whoami" => whoami(request),
         "GET /projects" => Response::json(
             200,
             &json!({"items": [
@@ -54,8 +54,8 @@ fn project(name: &str, open_to_all: bool, members: &[&str], managers: &[&str]) -
         "jobs_shared": false, "closed": false, "priority": 50, "quota": {}})
 }
 
-fn whoami(asked: &ReceivedRequest) -> Response {
-    if asked.header("Authorization") != Some("Bearer god_new") {
+fn whoami(request: &ReceivedRequest) -> Response {
+    if request.header("Authorization") != Some("Bearer god_new") {
         return Response::problem(401, "UNAUTHENTICATED", "no valid token");
     }
     Response::json(
@@ -76,14 +76,14 @@ fn login_replaces_a_one_time_password() {
     let home = Home::new();
     let url = head.url();
     let args = ["login", &url, "--user", "ada", "--password-stdin", "--utc"];
-    let ran = home.run_with(&args, "first\n");
-    assert_eq!(ran.code, 5, "no new password: {ran:?}");
-    assert!(ran.err.contains("second line"), "{ran:?}");
-    let ran = home.run_with(&args, "first\nsecond\n");
-    assert_eq!(ran.data(), "");
+    let output = home.run_with_stdin(&args, "first\n");
+    assert_eq!(output.code, 5, "no new password: {output:?}");
+    assert!(output.stderr.contains("second line"), "{output:?}");
+    let output = home.run_with_stdin(&args, "first\nsecond\n");
+    assert_eq!(output.success(), "");
     let expected = "logged in as ada to cluster lab (2 heads), expires 2027-01-01T00:00:00Z; saved \
         as context \"lab\"\n";
-    assert_eq!(ran.err, expected);
+    assert_eq!(output.stderr, expected);
     assert!(home.read("config.toml").contains("https://head-2:8443"));
     assert!(!home.read("config.toml").contains("god_new"));
     let me = home.run(&["whoami", "--utc"]);
@@ -93,12 +93,12 @@ fn login_replaces_a_one_time_password() {
          projects  default, lab, mine\ncluster   lab\nhead      {url}\n\
          token     new, expires 2027-01-01T00:00:00Z\nscopes    read,jobs\n"
     );
-    assert_eq!(me.data(), expected);
-    let json: Value = serde_json::from_str(home.run(&["whoami", "-o", "json"]).data()).unwrap();
+    assert_eq!(me.success(), expected);
+    let json: Value = serde_json::from_str(home.run(&["whoami", "-o", "json"]).success()).unwrap();
     assert_eq!(json["user"]["uid"], 1001);
     assert_eq!(json["scopes"], json!(["read", "jobs"]));
     assert_eq!(json["projects"], json!(["default", "lab", "mine"]));
-    assert_eq!(home.run(&["whoami", "-o", "name"]).data(), "ada\n");
+    assert_eq!(home.run(&["whoami", "-o", "name"]).success(), "ada\n");
 }
 
 #[test]
@@ -114,14 +114,14 @@ fn failed_login_saves_nothing() {
         "-o",
         "json",
     ];
-    let ran = home.run_with(&args, "wrong\n");
+    let output = home.run_with_stdin(&args, "wrong\n");
     assert_eq!(
-        (ran.code, &ran.error()["code"]),
+        (output.code, &output.error()["code"]),
         (4, &json!("BAD_CREDENTIALS"))
     );
     assert!(!home.path("config.toml").exists() && !home.path("credentials.toml").exists());
     assert_eq!(
-        home.run_with(&args, "").code,
+        home.run_with_stdin(&args, "").code,
         2,
         "an empty password must not be sent"
     );
@@ -131,38 +131,44 @@ fn failed_login_saves_nothing() {
 fn prompts_need_a_terminal() {
     let head = head();
     let home = Home::new();
-    let ran = home.run(&["login", &head.url(), "--user", "ada"]);
-    assert_eq!(ran.code, 2, "{ran:?}");
+    let output = home.run(&["login", &head.url(), "--user", "ada"]);
+    assert_eq!(output.code, 2, "{output:?}");
     assert!(
-        ran.err.contains("cannot prompt for input: Password"),
-        "{ran:?}"
+        output.stderr.contains("cannot prompt for input: Password"),
+        "{output:?}"
     );
-    assert!(ran.err.contains("hint: use --password-stdin"), "{ran:?}");
+    assert!(
+        output.stderr.contains("hint: use --password-stdin"),
+        "{output:?}"
+    );
 }
 
 #[test]
 fn expired_token_suggests_a_login() {
     let head = head();
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["whoami"]);
-    assert_eq!(ran.code, 4);
-    assert!(ran.err.contains("hint: goctl login"), "{ran:?}");
+    let output = home.run(&["whoami"]);
+    assert_eq!(output.code, 4);
+    assert!(output.stderr.contains("hint: goctl login"), "{output:?}");
     let nowhere = Home::new().run(&["whoami"]);
     assert_eq!(nowhere.code, 4);
-    assert!(nowhere.err.contains("goctl login https://"), "{nowhere:?}");
+    assert!(
+        nowhere.stderr.contains("goctl login https://"),
+        "{nowhere:?}"
+    );
 }
 
 #[test]
 fn logout_deletes_the_token_without_a_reachable_head() {
     let head = head();
     let home = Home::with_heads(&[&head.url()]);
-    assert_eq!(home.run(&["logout"]).err, "logged out of \"lab\"\n");
+    assert_eq!(home.run(&["logout"]).stderr, "logged out of \"lab\"\n");
     assert_eq!(home.read("credentials.toml"), "");
     assert_eq!(home.run(&["logout"]).code, 4);
-    let home = Home::with_heads(&[&FakeHead::dead()]);
-    let ran = home.run(&["logout"]);
-    assert_eq!(ran.code, 7);
-    assert!(ran.err.contains("may still be valid"), "{ran:?}");
+    let home = Home::with_heads(&[&FakeHead::unreachable_url()]);
+    let output = home.run(&["logout"]);
+    assert_eq!(output.code, 7);
+    assert!(output.stderr.contains("may still be valid"), "{output:?}");
     assert_eq!(home.read("credentials.toml"), "");
 }
 
@@ -176,37 +182,37 @@ fn default_user_is_the_local_one_or_admin_for_root() {
         finish(command, "wrong\n")
     };
     for (variable, value) in [("USER", "ada"), ("LOGNAME", "bob"), ("USER", "root")] {
-        login(&Home::new(), variable, value).told(4, &["wrong user name"]);
+        login(&Home::new(), variable, value).assert_exit(4, &["wrong user name"]);
     }
     // The user of the last login takes precedence.
     let home = Home::new();
-    home.run_with(
+    home.run_with_stdin(
         &["login", &url, "--user", "ada", "--password-stdin"],
         "second\n",
     );
     login(&home, "USER", "root");
     let sent: Vec<Value> = head
-        .asked()
+        .requests()
         .iter()
-        .filter(|asked| asked.method == "POST")
-        .map(|asked| asked.json()["user"].clone())
+        .filter(|request| request.method == "POST")
+        .map(|request| request.json()["user"].clone())
         .collect();
     assert_eq!(sent, ["ada", "bob", "admin", "ada", "ada"]);
-    let unnamed = Home::new().run_with(&["login", &url, "--password-stdin"], "wrong\n");
+    let unnamed = Home::new().run_with_stdin(&["login", &url, "--password-stdin"], "wrong\n");
     if std::fs::metadata("/proc/self").unwrap().uid() == 0 {
-        unnamed.told(4, &["wrong user name"]);
-        assert_eq!(head.asked().pop().unwrap().json()["user"], "admin");
+        unnamed.assert_exit(4, &["wrong user name"]);
+        assert_eq!(head.requests().pop().unwrap().json()["user"], "admin");
     } else {
-        unnamed.told(2, &["no user name", "--user"]);
+        unnamed.assert_exit(2, &["no user name", "--user"]);
     }
 }
 
 #[test]
 fn wrong_url_scheme_is_reported_immediately() {
-    let secure = FakeHead::tls(|_, _| Response::Nothing);
+    let secure = FakeHead::tls(|_, _| Response::Close);
     let plain = secure.url().replace("https:", "http:");
-    let ran = Home::new().run(&["login", &plain, "--user", "ada"]);
-    ran.told(7, &["does not use http", &secure.url()]);
+    let output = Home::new().run(&["login", &plain, "--user", "ada"]);
+    output.assert_exit(7, &["does not use http", &secure.url()]);
 }
 
 #[test]
@@ -234,7 +240,7 @@ fn concurrent_logins_are_not_lost() {
     for number in 0..10 {
         let name = format!("c{number}");
         assert_eq!(
-            home.run(&["-c", &name, "whoami", "-o", "name"]).data(),
+            home.run(&["-c", &name, "whoami", "-o", "name"]).success(),
             "ada\n"
         );
     }

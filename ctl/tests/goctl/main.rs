@@ -1,26 +1,26 @@
 //! Runs the `goctl` binary against fake heads.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
-mod about;
+mod accounts;
+mod api_errors;
+mod compatibility;
 mod config;
 mod events;
 mod failover;
-mod familiar;
+mod fake_head;
 mod files;
+mod help;
 mod interrupts;
+mod invalid_input;
 mod jobs;
 mod login;
-mod mistakes;
 mod output;
 mod pending;
-mod people;
-mod played;
 mod policy;
 mod projects;
-mod refusals;
 mod scripts;
 mod secrets;
 mod selectors;
 mod support;
-mod trust;
+mod tls;
 mod usage;

@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::played::{FakeHead, Response};
+use crate::fake_head::{FakeHead, Response};
 use crate::support::{Home, finished_job, job};
 
 fn jobs() -> FakeHead {
-    let reason = "needs 9 cpus; the largest machine has 4";
+    let reason = "needs 9 cpus; the largest node has 4";
     let items = json!([
         job(
             12,
@@ -28,17 +28,17 @@ fn jobs() -> FakeHead {
 fn ps_prints_a_table() {
     let head = jobs();
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["ps", "--columns", "job,name,state,cpu,mem,where"]);
+    let output = home.run(&["ps", "--columns", "job,name,state,cpu,mem,node"]);
     let expected = "\
-JOB  NAME        STATE      CPU  MEM  WHERE
- 12  a, \"b\" [2J  PENDING    0.5   2G  (needs 9 cpus; the largest machine has 4)
+JOB  NAME        STATE      CPU  MEM  NODE
+ 12  a, \"b\" [2J  PENDING    0.5   2G  (needs 9 cpus; the largest node has 4)
  11  align       RUNNING    0.5   2G  node-3
  10  align       FAILED 3   0.5   2G  node-3
   9  align       SUCCEEDED  0.5   2G  node-3
 ";
-    assert_eq!(ran.data(), expected);
+    assert_eq!(output.success(), expected);
     let plain = home.run(&["ps", "--no-headers", "--columns", "job,time"]);
-    let last = plain.data().lines().last().unwrap();
+    let last = plain.success().lines().last().unwrap();
     assert_eq!(last.split_whitespace().collect::<Vec<_>>(), ["9", "03:10"]);
 }
 
@@ -46,28 +46,28 @@ JOB  NAME        STATE      CPU  MEM  WHERE
 fn ps_prints_csv_json_and_yaml() {
     let head = jobs();
     let home = Home::with_heads(&[&head.url()]);
-    let form = |form: &str| home.run(&["ps", "--columns", "job,name", "-o", form]);
-    assert_eq!(form("name").data(), "12\n11\n10\n9\n");
+    let format = |format: &str| home.run(&["ps", "--columns", "job,name", "-o", format]);
+    assert_eq!(format("name").success(), "12\n11\n10\n9\n");
     assert_eq!(
-        form("csv").data(),
+        format("csv").success(),
         "job,name\n12,\"a, \"\"b\"\" [2J\"\n11,align\n10,align\n9,align\n"
     );
-    let json: Value = serde_json::from_str(form("json").data()).unwrap();
+    let json: Value = serde_json::from_str(format("json").success()).unwrap();
     assert_eq!(
         (json[0]["name"].as_str(), json.as_array().unwrap().len()),
         (Some("a, \"b\"\u{1b}[2J"), 4)
     );
-    assert_eq!(form("jsonl").data().lines().count(), 4);
-    assert!(form("yaml").data().starts_with("- id: 12\n"));
+    assert_eq!(format("jsonl").success().lines().count(), 4);
+    assert!(format("yaml").success().starts_with("- id: 12\n"));
 }
 
 #[test]
 fn csv_has_plain_numbers_with_units_in_the_header() {
     let head = jobs();
     let home = Home::with_heads(&[&head.url()]);
-    let columns = ["--columns", "job,state,cpu,mem,time,where", "-o", "csv"];
+    let columns = ["--columns", "job,state,cpu,mem,time,node", "-o", "csv"];
     let csv = home.run(&[&["ps", "--color", "always"], &columns[..]].concat());
-    let lines: Vec<&str> = csv.data().lines().collect();
+    let lines: Vec<&str> = csv.success().lines().collect();
     assert_eq!(
         lines[0],
         "job,state,exit_code,oom_killed,cpu,mem_bytes,time_seconds,node,reason"
@@ -79,18 +79,24 @@ fn csv_has_plain_numbers_with_units_in_the_header() {
 fn oom_kill_is_shown_for_succeeded_jobs() {
     let mut killed = finished_job(10, "succeeded", 0);
     killed["oom_killed"] = json!(true);
-    let head = FakeHead::new(move |_, asked| match asked.what().as_str() {
+    let head = FakeHead::new(move |_, request| match request.route().as_str() {
         "GET /jobs" => Response::json(200, &json!({"items": [killed]})),
         _ => Response::json(200, &killed),
     });
     let home = Home::with_heads(&[&head.url()]);
-    assert!(home.run(&["ps", "-a"]).data().contains("SUCCEEDED OOM"));
+    assert!(home.run(&["ps", "-a"]).success().contains("SUCCEEDED OOM"));
     let words = "a process was killed by the OOM killer";
-    assert!(home.run(&["show", "10"]).data().contains(words));
+    assert!(home.run(&["show", "10"]).success().contains(words));
     let record = home.run(&["show", "10", "-o", "csv"]);
-    let fields: Vec<&str> = record.data().lines().next().unwrap().split(',').collect();
+    let fields: Vec<&str> = record
+        .success()
+        .lines()
+        .next()
+        .unwrap()
+        .split(',')
+        .collect();
     assert!(fields.contains(&"memory_bytes"), "{record:?}");
-    assert!(home.run(&["wait", "10"]).err.contains(words));
+    assert!(home.run(&["wait", "10"]).stderr.contains(words));
 }
 
 #[test]
@@ -103,10 +109,10 @@ fn total_is_omitted_for_finished_jobs() {
         )
     });
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["ps", "-a", "-n", "1"]);
+    let output = home.run(&["ps", "-a", "-n", "1"]);
     assert!(
-        ran.err.starts_with("showing the first 1; use -n 0"),
-        "{ran:?}"
+        output.stderr.starts_with("showing the first 1; use -n 0"),
+        "{output:?}"
     );
 }
 
@@ -122,14 +128,14 @@ fn ps_sends_filters_and_reads_pages_up_to_the_limit() {
         )
     });
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&[
+    let output = home.run(&[
         "ps",
         "-A",
         "-s",
         "pending,running",
         "--tag",
         "t&u",
-        "--grep",
+        "--name",
         "al",
         "--node",
         "n1",
@@ -141,12 +147,12 @@ fn ps_sends_filters_and_reads_pages_up_to_the_limit() {
         "-o",
         "name",
     ]);
-    assert_eq!(ran.data(), "100\n99\n98\n");
+    assert_eq!(output.success(), "100\n99\n98\n");
     assert_eq!(
-        ran.err,
+        output.stderr,
         "showing the first 3 of 6; use -n 0 for all, or filter with --since\n"
     );
-    let asked = head.asked();
+    let requests = head.requests();
     for part in [
         "state=pending%2Crunning",
         "all_users=true",
@@ -156,14 +162,18 @@ fn ps_sends_filters_and_reads_pages_up_to_the_limit() {
         "since=2026-11-01T00%3A00%3A00Z",
         "limit=3",
     ] {
-        assert!(asked[0].path.contains(part), "{part}: {}", asked[0].path);
+        assert!(
+            requests[0].path.contains(part),
+            "{part}: {}",
+            requests[0].path
+        );
     }
     assert!(
-        asked[1].path.contains("cursor=cursor-0"),
+        requests[1].path.contains("cursor=cursor-0"),
         "{}",
-        asked[1].path
+        requests[1].path
     );
-    assert!(asked[2].path.contains("limit=1"), "{}", asked[2].path);
+    assert!(requests[2].path.contains("limit=1"), "{}", requests[2].path);
 }
 
 #[test]
@@ -204,12 +214,12 @@ started    2026-11-01T10:00:10Z
 finished   2026-11-01T10:03:20Z
 used       12.3 s CPU time, 2G peak memory, at most 4 processes, 1M read, 10 written
 ";
-    assert_eq!(home.run(&["show", "10", "--utc"]).data(), expected);
+    assert_eq!(home.run(&["show", "10", "--utc"]).success(), expected);
 }
 
 #[test]
 fn nodes_are_listed_with_allocated_and_total_resources() {
-    let node = |id: u64, name: &str, further: Value| {
+    let node = |id: u64, name: &str, extra: Value| {
         let mut node = json!({
             "id": id, "name": name, "role": "head", "status": "ready", "jobs": 1,
             "schedulable": true, "status_since": "2026-11-01T10:00:00Z",
@@ -218,7 +228,7 @@ fn nodes_are_listed_with_allocated_and_total_resources() {
             "joined_at": "2026-11-01T10:00:00Z",
             "capacity": {"cpu": 4.0, "memory_bytes": 8_589_934_592_u64},
         });
-        for (key, value) in further.as_object().unwrap() {
+        for (key, value) in extra.as_object().unwrap() {
             node[key] = value.clone();
         }
         node
@@ -257,19 +267,20 @@ node-4  NOT_READY  worker          0.5/4  1G/8G     1  docker   no runc
             .collect::<Vec<Vec<_>>>()
     };
     let table = home.run(&["nodes"]);
-    assert_eq!(words(table.data()), words(expected));
+    assert_eq!(words(table.success()), words(expected));
     assert!(
-        table.data().lines().all(|line| line == line.trim_end()),
+        table.success().lines().all(|line| line == line.trim_end()),
         "{table:?}"
     );
 }
 
 #[test]
 fn message_does_not_continue_the_last_line_of_the_job() {
-    let head = FakeHead::new(|_, asked| match asked.what().as_str() {
+    let head = FakeHead::new(|_, request| match request.route().as_str() {
         "POST /jobs" => Response::json(201, &json!({"id": 7, "name": "align", "replayed": false})),
         "GET /jobs/7/logs" => {
-            let is_new = asked.path.contains("stream=stdout") && asked.path.contains("offset=0");
+            let is_new =
+                request.path.contains("stream=stdout") && request.path.contains("offset=0");
             let (offset, text) = if is_new { (0, "42") } else { (2, "") };
             let headers = vec![
                 ("GoDocker-Log-Attempt", "7_0#1".to_owned()),
@@ -288,23 +299,31 @@ fn message_does_not_continue_the_last_line_of_the_job() {
         job 7 \"align\" failed after 03:10 on node-3: exit code 1\n";
     assert_eq!(home.read("both"), expected);
     // Separate output stays as the job wrote it.
-    assert_eq!(home.run(&["run", "--", "true"]).out, "42");
+    assert_eq!(home.run(&["run", "--", "true"]).stdout, "42");
 }
 
 #[test]
 fn colours_are_optional() {
     let head = jobs();
     let home = Home::with_heads(&[&head.url()]);
-    let coloured = home.run(&["ps", "--color", "always"]);
+    let colored = home.run(&["ps", "--color", "always"]);
     assert!(
-        coloured.data().contains("\u{1b}[31mFAILED 3\u{1b}[0m"),
-        "{coloured:?}"
+        colored.success().contains("\u{1b}[31mFAILED 3\u{1b}[0m"),
+        "{colored:?}"
     );
-    assert!(!home.run(&["ps"]).data().contains('\u{1b}'));
+    assert!(!home.run(&["ps"]).success().contains('\u{1b}'));
     let mut forced = home.command(&["ps"]);
     forced.env("CLICOLOR_FORCE", "1");
-    assert!(crate::support::finish(forced, "").data().contains('\u{1b}'));
+    assert!(
+        crate::support::finish(forced, "")
+            .success()
+            .contains('\u{1b}')
+    );
     let mut both = home.command(&["ps"]);
     both.env("CLICOLOR_FORCE", "1").env("NO_COLOR", "1");
-    assert!(!crate::support::finish(both, "").data().contains('\u{1b}'));
+    assert!(
+        !crate::support::finish(both, "")
+            .success()
+            .contains('\u{1b}')
+    );
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::played::{FakeHead, Response};
+use crate::fake_head::{FakeHead, Response};
 use crate::support::{Home, finished_job, job};
 
 /// A head whose job 7 is pending for this reason; with `ends`, it succeeds after some requests.
@@ -12,7 +12,7 @@ fn head(reason: &'static str, code: &'static str, ends: bool) -> FakeHead {
         "pending",
         &json!({"reason": reason, "reason_code": code}),
     );
-    FakeHead::new(move |before, asked| match asked.what().as_str() {
+    FakeHead::new(move |before, request| match request.route().as_str() {
         "POST /jobs" => Response::json(201, &json!({"id": 7, "name": "x", "replayed": false})),
         "POST /jobs/7/cancel" => Response::json(200, &json!({"items": []})),
         "GET /jobs/7/logs" => Response::problem(404, "NOT_FOUND", "nothing yet"),
@@ -25,16 +25,16 @@ fn head(reason: &'static str, code: &'static str, ends: bool) -> FakeHead {
     })
 }
 
-const TOO_MUCH: &str = "requests 99 cpu, 1G; ready nodes have at most 4 cpu, 4G";
+const UNSATISFIABLE: &str = "requests 99 cpu, 1G; ready nodes have at most 4 cpu, 4G";
 
 #[test]
 fn unsatisfiable_job_is_cancelled_with_the_reason() {
-    let head = head(TOO_MUCH, "Unsatisfiable", false);
+    let head = head(UNSATISFIABLE, "Unsatisfiable", false);
     let home = Home::with_heads(&[&head.url()]);
     for command in [&["run"][..], &["submit", "--wait"]] {
         let before = head.calls().len();
-        let ran = home.run(&[command, &["--cpu", "99", "--", "true"]].concat());
-        ran.told(
+        let output = home.run(&[command, &["--cpu", "99", "--", "true"]].concat());
+        output.assert_exit(
             125,
             &["job 7 can never start: requests 99 cpu", "it was cancelled"],
         );
@@ -50,13 +50,13 @@ fn unsatisfiable_job_is_cancelled_with_the_reason() {
 fn pending_reason_is_printed_once() {
     let head = head("waiting for 1 cpu on one of 3 nodes", "Resources", true);
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["submit", "--wait", "--", "true"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    let told = ran
-        .err
+    let output = home.run(&["submit", "--wait", "--", "true"]);
+    assert_eq!(output.code, 0, "{output:?}");
+    let count = output
+        .stderr
         .matches("job 7 is pending: waiting for 1 cpu")
         .count();
-    assert_eq!(told, 1, "{ran:?}");
+    assert_eq!(count, 1, "{output:?}");
 }
 
 #[test]
@@ -68,15 +68,15 @@ fn unknown_reason_codes_are_accepted() {
     );
     let head = FakeHead::new(move |_, _| Response::json(200, &shown));
     let home = Home::with_heads(&[&head.url()]);
-    assert!(home.run(&["show", "7"]).data().contains("reason     r"));
+    assert!(home.run(&["show", "7"]).success().contains("reason     r"));
 }
 
 #[test]
 fn submit_warns_about_unsatisfiable_jobs() {
-    let head = head(TOO_MUCH, "Unsatisfiable", false);
+    let head = head(UNSATISFIABLE, "Unsatisfiable", false);
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["submit", "--cpu", "99", "--", "true"]);
-    ran.told(0, &["warning: job 7 can never start: requests 99 cpu"]);
-    let ran = home.run(&["submit", "-q", "--cpu", "99", "--", "true"]);
-    assert_eq!((ran.data(), ran.err.as_str()), ("7\n", ""));
+    let output = home.run(&["submit", "--cpu", "99", "--", "true"]);
+    output.assert_exit(0, &["warning: job 7 can never start: requests 99 cpu"]);
+    let output = home.run(&["submit", "-q", "--cpu", "99", "--", "true"]);
+    assert_eq!((output.success(), output.stderr.as_str()), ("7\n", ""));
 }

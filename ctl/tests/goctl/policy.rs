@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::played::{FakeHead, ReceivedRequest, Response};
+use crate::fake_head::{FakeHead, ReceivedRequest, Response};
 use crate::support::Home;
 
 fn policy() -> Value {
@@ -23,9 +23,9 @@ fn policy() -> Value {
 }
 
 /// Returns the body of a PUT request, or the current policy.
-fn cluster(_: usize, asked: &ReceivedRequest) -> Response {
-    match asked.method.as_str() {
-        "PUT" => Response::json(200, &asked.json()),
+fn cluster(_: usize, request: &ReceivedRequest) -> Response {
+    match request.method.as_str() {
+        "PUT" => Response::json(200, &request.json()),
         _ => Response::json(200, &policy()),
     }
 }
@@ -51,8 +51,8 @@ suspect-after      2s
 lease              60s
 lease-margin       15s
 ";
-    assert_eq!(home.run(&["admin", "policy", "show"]).data(), expected);
-    assert_eq!(home.run(&["admin", "policy"]).data(), expected);
+    assert_eq!(home.run(&["admin", "policy", "show"]).success(), expected);
+    assert_eq!(home.run(&["admin", "policy"]).success(), expected);
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn omitted_policy_options_stay_unchanged() {
         --root-volumes denied --output-limit none --disk-limit 1G --publish-users ada \
         --user-disk 5G";
     let args: Vec<&str> = line.split_whitespace().collect();
-    home.run(&args).data();
+    home.run(&args).success();
     let mut expected = policy();
     expected.as_object_mut().unwrap().remove("timeouts");
     let rules = &mut expected["jobs"];
@@ -79,36 +79,39 @@ fn omitted_policy_options_stay_unchanged() {
     rules["root_access"] = json!({"everyone": false, "users": ["ada"]});
     rules["root_volumes"] = json!("denied");
     rules.as_object_mut().unwrap().remove("output_limit_bytes");
-    assert_eq!(head.asked()[1].json(), expected);
+    assert_eq!(head.requests()[1].json(), expected);
     home.run(&["admin", "policy", "set", "--user-cpu", "4"])
-        .data();
+        .success();
     let mut jobs = policy()["jobs"].clone();
     jobs["user_quota"]["cpu"] = json!(4.0);
-    assert_eq!(head.asked()[3].json(), json!({ "jobs": jobs }));
+    assert_eq!(head.requests()[3].json(), json!({ "jobs": jobs }));
     home.run(&["admin", "policy", "set", "--lease", "2m"])
-        .data();
+        .success();
     let mut timeouts = policy()["timeouts"].clone();
     timeouts["lease_ms"] = json!(120_000);
-    assert_eq!(head.asked()[5].json(), json!({ "timeouts": timeouts }));
+    assert_eq!(head.requests()[5].json(), json!({ "timeouts": timeouts }));
 }
 
 #[test]
 fn concurrent_changes_conflict() {
-    let head = FakeHead::new(|before, asked| match (asked.method.as_str(), before) {
-        ("GET", _) => cluster(before, asked).with("ETag", "\"v1\""),
+    let head = FakeHead::new(|before, request| match (request.method.as_str(), before) {
+        ("GET", _) => cluster(before, request).with("ETag", "\"v1\""),
         // The response to the first PUT request is lost.
-        (_, 1) => Response::Nothing,
-        (_, 2) => cluster(before, asked),
-        _ => Response::problem(412, "CHANGED", "the object has changed"),
+        (_, 1) => Response::Close,
+        (_, 2) => cluster(before, request),
+        _ => Response::problem(412, "PRECONDITION_FAILED", "the object has changed"),
     });
     let home = Home::with_heads(&[&head.url()]);
     let set = ["admin", "policy", "set", "--user-cpu", "4"];
-    home.run(&set).data();
-    home.run(&set).told(9, &["the object has changed"]);
-    let asked = head.asked();
-    let demanded: Vec<_> = asked.iter().map(|asked| asked.header("If-Match")).collect();
+    home.run(&set).success();
+    home.run(&set).assert_exit(9, &["the object has changed"]);
+    let requests = head.requests();
+    let conditions: Vec<_> = requests
+        .iter()
+        .map(|request| request.header("If-Match"))
+        .collect();
     let version = Some("\"v1\"");
-    assert_eq!(demanded, [None, version, None, None, version]);
+    assert_eq!(conditions, [None, version, None, None, version]);
 }
 
 #[test]
@@ -116,20 +119,23 @@ fn image_rules_are_read_and_printed_as_lines() {
     let head = FakeHead::new(cluster);
     let home = Home::with_heads(&[&head.url()]);
     let shown = home.run(&["admin", "policy", "images"]);
-    assert_eq!(shown.data(), "allow docker.io/*\ndeny *\n");
+    assert_eq!(shown.success(), "allow docker.io/*\ndeny *\n");
     home.write("images.txt", "# ours\nallow quay.io/bio/*\n\ndeny *\n");
     let set = home.run(&["admin", "policy", "images", "--file", "images.txt"]);
-    assert_eq!(set.data(), "allow quay.io/bio/*\ndeny *\n");
-    home.run_with(&["admin", "policy", "images", "--file", "-"], shown.data())
-        .data();
+    assert_eq!(set.success(), "allow quay.io/bio/*\ndeny *\n");
+    home.run_with_stdin(
+        &["admin", "policy", "images", "--file", "-"],
+        shown.success(),
+    )
+    .success();
     let clear = home.run(&["admin", "policy", "images", "--clear"]);
-    assert_eq!(clear.data(), "");
-    assert_eq!(clear.err, "no rules: all images are allowed\n");
+    assert_eq!(clear.success(), "");
+    assert_eq!(clear.stderr, "no rules: all images are allowed\n");
     let puts: Vec<Value> = head
-        .asked()
+        .requests()
         .iter()
-        .filter(|asked| asked.method == "PUT")
-        .map(|asked| asked.json()["jobs"]["image_rules"].clone())
+        .filter(|request| request.method == "PUT")
+        .map(|request| request.json()["jobs"]["image_rules"].clone())
         .collect();
     let ours =
         json!([{"allow": true, "pattern": "quay.io/bio/*"}, {"allow": false, "pattern": "*"}]);
@@ -141,7 +147,7 @@ fn image_rules_are_read_and_printed_as_lines() {
 
 #[test]
 fn image_rule_file_must_not_be_empty() {
-    let home = Home::with_heads(&[&FakeHead::dead()]);
+    let home = Home::with_heads(&[&FakeHead::unreachable_url()]);
     home.write("wrong.txt", "allow *\npermit x\n");
     let cases = [
         ("", "--clear"),
@@ -149,11 +155,15 @@ fn image_rule_file_must_not_be_empty() {
         ("allow *\npermit x\n", "rules.txt:2: `permit x`"),
         ("allow\n", "allow PATTERN"),
     ];
-    for (text, told) in cases {
+    for (text, message) in cases {
         home.write("rules.txt", text);
-        let ran = home.run(&["admin", "policy", "images", "--file", "rules.txt"]);
-        assert_eq!((ran.code, ran.out.as_str()), (2, ""), "{text:?}: {ran:?}");
-        assert!(ran.err.contains(told), "{text:?}: {ran:?}");
+        let output = home.run(&["admin", "policy", "images", "--file", "rules.txt"]);
+        assert_eq!(
+            (output.code, output.stdout.as_str()),
+            (2, ""),
+            "{text:?}: {output:?}"
+        );
+        assert!(output.stderr.contains(message), "{text:?}: {output:?}");
     }
 }
 
@@ -161,12 +171,12 @@ fn image_rule_file_must_not_be_empty() {
 fn missing_job_policy_is_not_overwritten() {
     let head = FakeHead::new(|_, _| Response::json(200, &json!({})));
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["admin", "policy", "set", "--user-cpu", "4"]);
-    assert_eq!((ran.code, head.calls().len()), (1, 1), "{ran:?}");
+    let output = home.run(&["admin", "policy", "set", "--user-cpu", "4"]);
+    assert_eq!((output.code, head.calls().len()), (1, 1), "{output:?}");
 }
 
-fn volumes(_: usize, asked: &ReceivedRequest) -> Response {
-    match asked.what().as_str() {
+fn volumes(_: usize, request: &ReceivedRequest) -> Response {
+    match request.route().as_str() {
         "GET /volumes/data" => Response::json(
             200,
             &json!({"name": "data", "host_path": "/srv/data", "mount_path": "/data",
@@ -174,7 +184,7 @@ fn volumes(_: usize, asked: &ReceivedRequest) -> Response {
         ),
         "GET /volumes/new" => Response::problem(404, "NOT_FOUND", "no volume new"),
         _ => {
-            let mut volume = asked.json();
+            let mut volume = request.json();
             volume["name"] = json!("data");
             Response::json(200, &volume)
         }
@@ -189,20 +199,20 @@ fn omitted_volume_options_stay_unchanged() {
         let args = format!("admin volume set {line}");
         home.run(&args.split(' ').collect::<Vec<_>>())
     };
-    let said = "jobs of users ada; projects lab may read and write data at /data\n";
-    assert_eq!(set("data --projects lab").data(), said);
+    let summary = "jobs of users ada; projects lab may read and write data at /data\n";
+    assert_eq!(set("data --projects lab").success(), summary);
     assert_eq!(
-        set("data --ro --everyone").data(),
+        set("data --ro --everyone").success(),
         "jobs may read data at /data\n"
     );
     assert_eq!(
-        set("new --path /srv/$USER --mount /u").data(),
+        set("new --path /srv/$USER --mount /u").success(),
         "jobs may read data at /u\n"
     );
     let puts: Vec<Value> = head
-        .asked()
+        .requests()
         .iter()
-        .filter(|asked| asked.method == "PUT")
+        .filter(|request| request.method == "PUT")
         .map(ReceivedRequest::json)
         .collect();
     let expected = [
@@ -214,13 +224,13 @@ fn omitted_volume_options_stay_unchanged() {
             "access": {"everyone": true}}),
     ];
     assert_eq!(puts, expected);
-    for (line, told) in [
+    for (line, message) in [
         ("new", "--path is required"),
         ("new --path /a", "--mount is required"),
     ] {
-        let ran = set(line);
-        assert_eq!(ran.code, 2, "{ran:?}");
-        assert!(ran.err.contains(told), "{ran:?}");
+        let output = set(line);
+        assert_eq!(output.code, 2, "{output:?}");
+        assert!(output.stderr.contains(message), "{output:?}");
     }
 }
 
@@ -232,7 +242,7 @@ fn volumes_have_no_empty_columns_for_users() {
     });
     let home = Home::with_heads(&[&head.url()]);
     let expected = "VOLUME  MODE  MOUNT\ndata    ro    /data\n";
-    assert_eq!(home.run(&["volumes"]).data(), expected);
+    assert_eq!(home.run(&["volumes"]).success(), expected);
 }
 
 #[test]
@@ -253,16 +263,19 @@ ENTRY  TIME                  USER  SOURCE    RESULT  COUNT  REQUEST         REAS
     9  2026-11-01T10:00:00Z  ada   10.0.0.1  done        -  PUT /users/bob
     8  2026-11-01T09:00:00Z  -     10.0.0.2  denied      3  POST /login     wrong password
 ";
-    let ran = home.run(&["admin", "audit", "--utc"]);
-    assert_eq!(ran.data(), expected);
-    assert_eq!(ran.err, "older entries: goctl admin audit --before 8\n");
+    let output = home.run(&["admin", "audit", "--utc"]);
+    assert_eq!(output.success(), expected);
+    assert_eq!(
+        output.stderr,
+        "older entries: goctl admin audit --before 8\n"
+    );
     let args = [
         "admin", "audit", "--user", "ada", "--limit", "5", "--before", "7", "-o", "jsonl",
     ];
-    assert_eq!(home.run(&args).data().lines().count(), 2);
-    assert_eq!(head.asked()[0].path, "/audit");
-    let asked = &head.asked()[1].path;
+    assert_eq!(home.run(&args).success().lines().count(), 2);
+    assert_eq!(head.requests()[0].path, "/audit");
+    let request = &head.requests()[1].path;
     for part in ["user=ada", "limit=5", "cursor=7"] {
-        assert!(asked.contains(part), "{part}: {asked}");
+        assert!(request.contains(part), "{part}: {request}");
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::played::{FakeHead, ReceivedRequest, Response};
+use crate::fake_head::{FakeHead, ReceivedRequest, Response};
 use crate::support::Home;
 
 fn lab() -> Value {
@@ -30,8 +30,8 @@ fn queue() -> Value {
 }
 
 /// A cluster with a project, a queue and quotas. Writes return the existing object.
-fn cluster(_: usize, asked: &ReceivedRequest) -> Response {
-    match asked.what().as_str() {
+fn cluster(_: usize, request: &ReceivedRequest) -> Response {
+    match request.route().as_str() {
         "GET /projects" => Response::json(200, &json!({ "items": [lab()] })),
         "GET /projects/lab" | "PUT /projects/lab" => Response::json(200, &lab()),
         "PUT /projects/new" => Response::json(200, &lab()),
@@ -51,7 +51,7 @@ fn cluster(_: usize, asked: &ReceivedRequest) -> Response {
         "GET /projects/new" | "GET /queues/new" => {
             Response::problem(404, "NOT_FOUND", "there is no such thing")
         }
-        _ => Response::Whole {
+        _ => Response::Complete {
             status: 204,
             headers: Vec::new(),
             body: Vec::new(),
@@ -67,9 +67,10 @@ fn projects_are_listed_with_their_usage() {
 PROJECT  DESCRIPTION  MEMBERS  RUNNING  QUOTA
 lab      wet lab            3        2  4.5/16 cpu, 28.25/100 core-hours
 ";
-    assert_eq!(home.run(&["projects"]).data(), expected);
+    assert_eq!(home.run(&["projects"]).success(), expected);
     assert_eq!(head.calls(), ["GET /projects", "GET /projects/lab/quota"]);
-    let json: Value = serde_json::from_str(home.run(&["projects", "-o", "json"]).data()).unwrap();
+    let json: Value =
+        serde_json::from_str(home.run(&["projects", "-o", "json"]).success()).unwrap();
     assert_eq!(json[0]["members"], json!(["ada", "bob"]));
     assert_eq!(json[0]["used"]["running_jobs"], 2);
     let page = "\
@@ -86,7 +87,7 @@ pending      5
 quota        4.5/16 cpu, 28.25/100 core-hours
 hours        summed over 30 days, including today
 ";
-    assert_eq!(home.run(&["project", "show", "lab"]).data(), page);
+    assert_eq!(home.run(&["project", "show", "lab"]).success(), page);
     assert_eq!(home.run(&["project", "show", "new"]).code, 3);
 }
 
@@ -95,9 +96,13 @@ fn usage_is_omitted_for_many_projects() {
     let many: Vec<Value> = (0..201).map(|_| lab()).collect();
     let head = FakeHead::new(move |_, _| Response::json(200, &json!({ "items": many })));
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["projects"]);
-    assert_eq!(ran.data().lines().count(), 202);
-    assert!(ran.err.contains("goctl project show NAME"), "{}", ran.err);
+    let output = home.run(&["projects"]);
+    assert_eq!(output.success().lines().count(), 202);
+    assert!(
+        output.stderr.contains("goctl project show NAME"),
+        "{}",
+        output.stderr
+    );
     assert_eq!(head.calls(), ["GET /projects"]);
 }
 
@@ -106,18 +111,18 @@ fn members_can_be_added_and_removed() {
     let head = FakeHead::new(cluster);
     let home = Home::with_heads(&[&head.url()]);
     let add = home.run(&["project", "members", "add", "lab", "bob"]);
-    assert_eq!(add.data(), "bob is now a member of project lab\n");
-    let lead = home.run(&["project", "members", "add", "lab", "eve", "--manager"]);
-    assert_eq!(lead.data(), "eve is now a manager of project lab\n");
+    assert_eq!(add.success(), "bob is now a member of project lab\n");
+    let manager = home.run(&["project", "members", "add", "lab", "eve", "--manager"]);
+    assert_eq!(manager.success(), "eve is now a manager of project lab\n");
     let gone = home.run(&["project", "members", "remove", "lab", "bob"]);
-    assert_eq!(gone.data(), "bob removed from project lab\n");
+    assert_eq!(gone.success(), "bob removed from project lab\n");
     let calls = [
         "PUT /projects/lab/members/bob",
         "PUT /projects/lab/members/eve",
         "DELETE /projects/lab/members/bob",
     ];
     assert_eq!(head.calls(), calls);
-    let bodies: Vec<Value> = head.asked()[..2]
+    let bodies: Vec<Value> = head.requests()[..2]
         .iter()
         .map(ReceivedRequest::json)
         .collect();
@@ -141,16 +146,22 @@ core-hours    100  12.25        16      71.75  30 days  default
 gib-hours       -   25.5        32          -  30 days  -
 disk         100G     6G        2G        92G  -        default
 ";
-    let ran = home.run(&["quota"]);
-    assert_eq!(ran.data(), expected);
-    let said = "user ada: default limits; hours are summed over 30 days, including today\n";
-    assert_eq!(ran.err, said);
+    let output = home.run(&["quota"]);
+    assert_eq!(output.success(), expected);
+    let message = "user ada: default limits; hours are summed over 30 days, including today\n";
+    assert_eq!(output.stderr, message);
     let project = home.run(&["quota", "--project", "lab"]);
-    assert!(project.data().contains("own") && project.err.starts_with("project lab: "));
-    let json: Value =
-        serde_json::from_str(home.run(&["quota", "--user", "ada", "-o", "json"]).data()).unwrap();
+    assert!(project.success().contains("own") && project.stderr.starts_with("project lab: "));
+    let json: Value = serde_json::from_str(
+        home.run(&["quota", "--user", "ada", "-o", "json"])
+            .success(),
+    )
+    .unwrap();
     assert_eq!(json["used"]["reserved_core_hours"], 16.0);
-    assert_eq!(home.run(&["quota", "-o", "name"]).data().lines().count(), 7);
+    assert_eq!(
+        home.run(&["quota", "-o", "name"]).success().lines().count(),
+        7
+    );
 }
 
 #[test]
@@ -161,7 +172,7 @@ fn queues_are_listed_with_their_limits() {
 QUEUE  STATE    JOBS     TIME  CPU  MEM  RUNNING  PENDING  DESCRIPTION
 short  stopped     3  1:00:00    8  16G        4        -  an hour
 ";
-    assert_eq!(home.run(&["queues"]).data(), expected);
+    assert_eq!(home.run(&["queues"]).success(), expected);
     let page = "\
 queue        short
 description  an hour
@@ -173,7 +184,7 @@ cpu          at most 8 per job
 mem          at most 16G per job
 running      at most 4 per user
 ";
-    assert_eq!(home.run(&["queue", "show", "short"]).data(), page);
+    assert_eq!(home.run(&["queue", "show", "short"]).success(), page);
 }
 
 /// Runs a command and returns the body of its PUT request.
@@ -182,9 +193,12 @@ fn put(args: &str) -> Value {
     let head = FakeHead::new(cluster);
     let home = Home::with_heads(&[&head.url()]);
     let args: Vec<&str> = args.split(' ').collect();
-    home.run(&args).data();
-    let asked = head.asked();
-    let put = asked.iter().find(|asked| asked.method == "PUT").unwrap();
+    home.run(&args).success();
+    let requests = head.requests();
+    let put = requests
+        .iter()
+        .find(|request| request.method == "PUT")
+        .unwrap();
     put.json()
 }
 
@@ -228,17 +242,17 @@ fn user_quota_can_be_set_reset_and_cleared() {
     let head = FakeHead::new(cluster);
     let home = Home::with_heads(&[&head.url()]);
     let table = home.run(&["admin", "quota", "clear", "ada"]);
-    assert!(table.data().starts_with("RESOURCE"), "{table:?}");
+    assert!(table.success().starts_with("RESOURCE"), "{table:?}");
     for (noun, verb, name) in [
-        ("quota", "reset", "ada"),
-        ("project", "reset", "lab"),
+        ("quota", "reset-usage", "ada"),
+        ("project", "reset-usage", "lab"),
         ("project", "remove", "lab"),
         ("queue", "remove", "short"),
     ] {
         let args = ["admin", noun, verb, name];
         home.run(&args)
-            .told(2, &["cannot prompt for confirmation", "--yes"]);
-        home.run(&[&args[..], &["--yes"]].concat()).data();
+            .assert_exit(2, &["cannot prompt for confirmation", "--yes"]);
+        home.run(&[&args[..], &["--yes"]].concat()).success();
     }
     let calls = [
         "DELETE /users/ada/quota",

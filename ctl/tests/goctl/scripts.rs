@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::played::{FakeHead, Response};
+use crate::fake_head::{FakeHead, Response};
 use crate::support::Home;
 
 fn accepts() -> FakeHead {
@@ -17,13 +17,13 @@ fn windows_scripts_are_converted() {
         "job.sh",
         "\u{feff}#!/bin/sh\r\n#GO --mem 32M --time 1m\r\necho $1\r\n",
     );
-    let ran = home.run(&["submit", "-q", "job.sh"]);
-    assert_eq!(ran.data(), "7\n");
+    let output = home.run(&["submit", "-q", "job.sh"]);
+    assert_eq!(output.success(), "7\n");
     assert_eq!(
-        ran.err,
+        output.stderr,
         "warning: job.sh has Windows line endings (CRLF): converted to Unix ones\n"
     );
-    let sent = head.asked()[0].json();
+    let sent = head.requests()[0].json();
     assert_eq!(
         sent["script"],
         "#!/bin/sh\n#GO --mem 32M --time 1m\necho $1\n"
@@ -36,15 +36,15 @@ fn windows_scripts_are_converted() {
         "job.json",
         "\u{feff}{\"script\": \"#!/bin/sh\\r\\ntrue\\r\\n\"}",
     );
-    home.run(&["submit", "-f", "job.json"]).data();
-    assert_eq!(head.asked()[1].json()["script"], "#!/bin/sh\ntrue\n");
+    home.run(&["submit", "-f", "job.json"]).success();
+    assert_eq!(head.requests()[1].json()["script"], "#!/bin/sh\ntrue\n");
     let utf16: Vec<u8> = "\u{feff}true\n"
         .encode_utf16()
         .flat_map(u16::to_le_bytes)
         .collect();
     std::fs::write(home.path("wide.sh"), utf16).unwrap();
     home.run(&["submit", "wide.sh"])
-        .told(2, &["UTF-16", "save it as UTF-8"]);
+        .assert_exit(2, &["UTF-16", "save it as UTF-8"]);
 }
 
 #[test]
@@ -53,9 +53,9 @@ fn carriage_returns_in_data_are_preserved() {
     let home = Home::with_heads(&[&head.url()]);
     let script = "#!/bin/sh\nprintf 'GET / HTTP/1.0\r\n'\n";
     home.write("job.sh", script);
-    let ran = home.run(&["submit", "-q", "job.sh"]);
-    assert_eq!((ran.data(), ran.err.as_str()), ("7\n", ""));
-    assert_eq!(head.asked()[0].json()["script"], script);
+    let output = home.run(&["submit", "-q", "job.sh"]);
+    assert_eq!((output.success(), output.stderr.as_str()), ("7\n", ""));
+    assert_eq!(head.requests()[0].json()["script"], script);
 }
 
 /// Scripts and the expected warnings.
@@ -85,15 +85,19 @@ fn ignored_directives_cause_warnings() {
     let home = Home::with_heads(&[&head.url()]);
     for (script, warning) in SCRIPTS {
         home.write("job.sh", script);
-        let ran = home.run(&["submit", "-q", "job.sh"]);
+        let output = home.run(&["submit", "-q", "job.sh"]);
         let expected = match warning {
             "" => String::new(),
             warning => format!("warning: {warning}\n"),
         };
-        assert_eq!((ran.data(), &ran.err), ("7\n", &expected), "{script}");
+        assert_eq!(
+            (output.success(), &output.stderr),
+            ("7\n", &expected),
+            "{script}"
+        );
     }
-    let ran = home.run(&["submit", "-q", "--no-directives", "job.sh"]);
-    assert_eq!(ran.err, "");
+    let output = home.run(&["submit", "-q", "--no-directives", "job.sh"]);
+    assert_eq!(output.stderr, "");
 }
 
 #[test]
@@ -101,11 +105,14 @@ fn options_after_the_script_cause_a_warning() {
     let head = accepts();
     let home = Home::with_heads(&[&head.url()]);
     home.write("job.sh", "echo $*\n");
-    let ran = home.run(&["submit", "job.sh", "-n", "3", "--mem", "8G", "file"]);
-    ran.data();
-    assert!(ran.err.contains("warning: --mem follows job.sh"), "{ran:?}");
+    let output = home.run(&["submit", "job.sh", "-n", "3", "--mem", "8G", "file"]);
+    output.success();
+    assert!(
+        output.stderr.contains("warning: --mem follows job.sh"),
+        "{output:?}"
+    );
     assert_eq!(
-        head.asked()[0].json(),
+        head.requests()[0].json(),
         json!({"name": "job", "script": "echo $*\n", "args": ["-n", "3", "--mem", "8G", "file"]})
     );
 }
@@ -117,8 +124,8 @@ fn equivalent_slurm_and_docker_options_are_accepted() {
     let line = "submit --job-name a --cpus-per-task 2 --memory 2g --partition short --rm \
         --time 2-00:00:00 -i x -- true";
     home.run(&line.split_whitespace().collect::<Vec<_>>())
-        .data();
+        .success();
     let expected = json!({"name": "a", "cpu": 2.0, "memory_bytes": 2_u64 << 30, "queue": "short",
         "time_limit_seconds": 172_800, "image": "x", "argv": ["true"]});
-    assert_eq!(head.asked()[0].json(), expected);
+    assert_eq!(head.requests()[0].json(), expected);
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::played::{FakeHead, ReceivedRequest, Response};
+use crate::fake_head::{FakeHead, ReceivedRequest, Response};
 use crate::support::{Home, Output, finish};
 
 /// The secret value, which must never be printed.
@@ -14,10 +14,10 @@ fn secret(name: &str) -> Value {
 }
 
 /// A head that accepts secrets.
-fn keeper() -> FakeHead {
-    FakeHead::new(|_, asked| match asked.method.as_str() {
-        "PUT" => Response::json(200, &secret(asked.path.rsplit('/').next().unwrap())),
-        "DELETE" => Response::Whole {
+fn secrets_head() -> FakeHead {
+    FakeHead::new(|_, request| match request.method.as_str() {
+        "PUT" => Response::json(200, &secret(request.path.rsplit('/').next().unwrap())),
+        "DELETE" => Response::Complete {
             status: 204,
             headers: Vec::new(),
             body: Vec::new(),
@@ -33,18 +33,18 @@ fn keeper() -> FakeHead {
 }
 
 #[track_caller]
-fn says_nothing_of_it(ran: &Output) {
+fn assert_value_hidden(output: &Output) {
     for part in [VALUE, "hunter2"] {
         assert!(
-            !ran.out.contains(part) && !ran.err.contains(part),
-            "{ran:?}"
+            !output.stdout.contains(part) && !output.stderr.contains(part),
+            "{output:?}"
         );
     }
 }
 
 #[test]
 fn secrets_are_listed_without_their_values() {
-    let head = keeper();
+    let head = secrets_head();
     let home = Home::with_heads(&[&head.url()]);
     let expected = "\
 SECRET  PROJECT  REGISTRY       CHANGED               BY
@@ -52,40 +52,41 @@ db                              2026-11-02T10:00:00Z  ada
 hub              ada@docker.io  2026-11-02T10:00:00Z  ada
 db      lab                     2026-11-02T10:00:00Z  ada
 ";
-    assert_eq!(home.run(&["secret", "--utc"]).data(), expected);
-    assert_eq!(home.run(&["secret", "ls", "--utc"]).data(), expected);
+    assert_eq!(home.run(&["secret", "--utc"]).success(), expected);
+    assert_eq!(home.run(&["secret", "ls", "--utc"]).success(), expected);
     let json: Value =
-        serde_json::from_str(home.run(&["secret", "ls", "-o", "json"]).data()).unwrap();
+        serde_json::from_str(home.run(&["secret", "ls", "-o", "json"]).success()).unwrap();
     assert_eq!(json[0], secret("db"));
     assert_eq!(
         (&json[1]["login"], &json[2]["project"]),
         (&json!("ada"), &json!("lab"))
     );
     assert_eq!(
-        home.run(&["secret", "ls", "-o", "name"]).data(),
+        home.run(&["secret", "ls", "-o", "name"]).success(),
         "db\nhub\ndb\n"
     );
 }
 
 #[test]
 fn values_from_files_and_stdin_are_sent_unchanged() {
-    let head = keeper();
+    let head = secrets_head();
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run_with(&["secret", "set", "db", "--verbose"], VALUE);
-    assert_eq!(ran.data(), "secret db saved\n");
-    says_nothing_of_it(&ran);
+    let output = home.run_with_stdin(&["secret", "set", "db", "--verbose"], VALUE);
+    assert_eq!(output.success(), "secret db saved\n");
+    assert_value_hidden(&output);
     home.write("key", &format!("{VALUE}\n"));
-    says_nothing_of_it(&home.run(&["secret", "set", "key", "--file", "key"]));
+    assert_value_hidden(&home.run(&["secret", "set", "key", "--file", "key"]));
     std::fs::write(home.path("binary"), b"\xff\x00\x01").unwrap();
-    home.run(&["secret", "set", "bin", "-f", "binary"]).data();
-    let json = home.run_with(&["secret", "set", "db", "-f", "-", "-o", "json"], VALUE);
-    says_nothing_of_it(&json);
+    home.run(&["secret", "set", "bin", "-f", "binary"])
+        .success();
+    let json = home.run_with_stdin(&["secret", "set", "db", "-f", "-", "-o", "json"], VALUE);
+    assert_value_hidden(&json);
     assert_eq!(
-        serde_json::from_str::<Value>(json.data()).unwrap(),
+        serde_json::from_str::<Value>(json.success()).unwrap(),
         secret("db")
     );
-    let asked = head.asked();
-    let bodies: Vec<Value> = asked.iter().map(ReceivedRequest::json).collect();
+    let requests = head.requests();
+    let bodies: Vec<Value> = requests.iter().map(ReceivedRequest::json).collect();
     let with_end = format!("{VALUE}\n");
     let expected = [
         json!({ "value": VALUE }),
@@ -94,16 +95,18 @@ fn values_from_files_and_stdin_are_sent_unchanged() {
         json!({ "value": VALUE }),
     ];
     assert_eq!(bodies, expected);
-    let named = asked.iter().any(|asked| asked.path.contains("hunter2"));
+    let named = requests
+        .iter()
+        .any(|request| request.path.contains("hunter2"));
     assert!(!named, "a value must not be in a path");
 }
 
 #[test]
 fn secrets_can_belong_to_users_projects_and_registries() {
-    let head = keeper();
+    let head = secrets_head();
     let home = Home::with_heads(&[&head.url()]);
-    home.run_with(&["secret", "set", "db", "--project", "lab"], VALUE)
-        .data();
+    home.run_with_stdin(&["secret", "set", "db", "--project", "lab"], VALUE)
+        .success();
     let hub = [
         "secret",
         "set",
@@ -113,11 +116,11 @@ fn secrets_can_belong_to_users_projects_and_registries() {
         "--login",
         "ada",
     ];
-    home.run_with(&hub, VALUE).data();
+    home.run_with_stdin(&hub, VALUE).success();
     let gone = home.run(&["secret", "rm", "db"]);
-    assert_eq!(gone.data(), "secret db deleted\n");
+    assert_eq!(gone.success(), "secret db deleted\n");
     home.run(&["secret", "remove", "db", "--project", "lab"])
-        .data();
+        .success();
     let calls = [
         "PUT /projects/lab/secrets/db",
         "PUT /secrets/hub",
@@ -126,12 +129,12 @@ fn secrets_can_belong_to_users_projects_and_registries() {
     ];
     assert_eq!(head.calls(), calls);
     let login = json!({"value": VALUE, "registry": "docker.io", "login": "ada"});
-    assert_eq!(head.asked()[1].json(), login);
+    assert_eq!(head.requests()[1].json(), login);
 }
 
 #[test]
 fn values_on_the_command_line_are_rejected() {
-    let head = keeper();
+    let head = secrets_head();
     let home = Home::with_heads(&[&head.url()]);
     let typed: [&[&str]; 5] = [
         &["secret", "set", "db", VALUE],
@@ -141,24 +144,24 @@ fn values_on_the_command_line_are_rejected() {
         &["secret", "set", "db", VALUE, "-o", "json"],
     ];
     for args in typed {
-        let ran = home.run(args);
-        assert_eq!(ran.out, "", "{args:?}");
-        says_nothing_of_it(&ran);
-        ran.told(2, &["not allowed on the command line", "--file FILE"]);
+        let output = home.run(args);
+        assert_eq!(output.stdout, "", "{args:?}");
+        assert_value_hidden(&output);
+        output.assert_exit(2, &["not allowed on the command line", "--file FILE"]);
     }
-    let ran = home.run(&["secret", "set", "db", "--value=hunter2"]);
-    assert_eq!(ran.code, 2, "{ran:?}");
-    says_nothing_of_it(&ran);
+    let output = home.run(&["secret", "set", "db", "--value=hunter2"]);
+    assert_eq!(output.code, 2, "{output:?}");
+    assert_value_hidden(&output);
     let mut command = home.command(&["secret", "set", "db"]);
     command.env("GOCTL_SECRET", VALUE).env("SECRET", VALUE);
-    let ran = finish(command, "");
-    assert_eq!(ran.code, 2, "variables must be ignored: {ran:?}");
+    let output = finish(command, "");
+    assert_eq!(output.code, 2, "variables must be ignored: {output:?}");
     assert_eq!(head.calls(), [""; 0]);
 }
 
 #[test]
 fn invalid_values_are_not_sent() {
-    let head = keeper();
+    let head = secrets_head();
     let home = Home::with_heads(&[&head.url()]);
     home.write("large", &"a".repeat((64 << 10) + 1));
     home.write("empty", "");
@@ -182,17 +185,17 @@ fn invalid_values_are_not_sent() {
         ),
         (&["secret", "set", "hub", "--login", "ada"], &["--registry"]),
     ];
-    for (args, told) in cases {
-        let ran = home.run(args);
-        assert_eq!(ran.out, "", "{args:?}");
-        ran.told(2, told);
+    for (args, message) in cases {
+        let output = home.run(args);
+        assert_eq!(output.stdout, "", "{args:?}");
+        output.assert_exit(2, message);
     }
     assert_eq!(head.calls(), [""; 0]);
 }
 
 #[test]
 fn error_messages_do_not_contain_the_value() {
-    let head = FakeHead::new(|_, asked| match asked.what().as_str() {
+    let head = FakeHead::new(|_, request| match request.route().as_str() {
         "PUT /secrets/db" => {
             Response::problem(409, "LIMIT_REACHED", "secrets of one owner: at most 64")
         }
@@ -202,29 +205,29 @@ fn error_messages_do_not_contain_the_value() {
         _ => Response::problem(404, "NOT_FOUND", "secret db"),
     });
     let home = Home::with_heads(&[&head.url()]);
-    let full = home.run_with(&["secret", "set", "db", "-o", "json"], VALUE);
+    let full = home.run_with_stdin(&["secret", "set", "db", "-o", "json"], VALUE);
     assert_eq!(
         (full.code, &full.error()["code"]),
         (5, &json!("LIMIT_REACHED"))
     );
-    let denied = home.run_with(&["secret", "set", "db", "--project", "lab"], VALUE);
+    let denied = home.run_with_stdin(&["secret", "set", "db", "--project", "lab"], VALUE);
     assert_eq!(denied.code, 5, "{denied:?}");
     let gone = home.run(&["secret", "rm", "db"]);
     assert_eq!(gone.code, 3, "{gone:?}");
-    for ran in [full, denied, gone] {
-        says_nothing_of_it(&ran);
+    for output in [full, denied, gone] {
+        assert_value_hidden(&output);
     }
 }
 
 #[test]
 fn values_fail_over_but_are_never_stored_locally() {
-    let head = keeper();
-    let dying = FakeHead::new(|_, _| Response::Nothing);
-    let home = Home::with_heads(&[&dying.url(), &head.url()]);
-    let ran = home.run_with(&["secret", "set", "db"], VALUE);
-    says_nothing_of_it(&ran);
-    assert_eq!(ran.data(), "secret db saved\n");
-    assert_eq!(head.asked()[0].json()["value"], VALUE);
+    let head = secrets_head();
+    let failing = FakeHead::new(|_, _| Response::Close);
+    let home = Home::with_heads(&[&failing.url(), &head.url()]);
+    let output = home.run_with_stdin(&["secret", "set", "db"], VALUE);
+    assert_value_hidden(&output);
+    assert_eq!(output.success(), "secret db saved\n");
+    assert_eq!(head.requests()[0].json()["value"], VALUE);
     for entry in std::fs::read_dir(home.path("")).unwrap() {
         let text = std::fs::read_to_string(entry.unwrap().path()).unwrap();
         assert!(!text.contains("hunter2"), "{text}");

@@ -2,27 +2,29 @@
 
 use serde_json::{Value, json};
 
-use crate::played::{FakeHead, ReceivedRequest, Response};
+use crate::fake_head::{FakeHead, ReceivedRequest, Response};
 use crate::support::{Home, finished_job, job};
 
 fn list(items: &Value) -> Response {
     Response::json(200, &json!({ "items": items })).with("GoDocker-Index", "40")
 }
 
-fn is_for_ended(asked: &ReceivedRequest) -> bool {
-    asked.path.contains("state=succeeded")
+fn lists_finished(request: &ReceivedRequest) -> bool {
+    request.path.contains("state=succeeded")
 }
 
 /// A head with the finished jobs 7 and 8, which have the tag `nightly`.
 fn nightly() -> FakeHead {
-    FakeHead::new(|_, asked| match asked.what().as_str() {
-        "GET /jobs" if asked.path.contains("tag=nightly") && is_for_ended(asked) => list(&json!([
-            finished_job(8, "succeeded", 0),
-            finished_job(7, "failed", 3)
-        ])),
+    FakeHead::new(|_, request| match request.route().as_str() {
+        "GET /jobs" if request.path.contains("tag=nightly") && lists_finished(request) => {
+            list(&json!([
+                finished_job(8, "succeeded", 0),
+                finished_job(7, "failed", 3)
+            ]))
+        }
         "GET /jobs"
-            if asked.path.contains("tag=nightly")
-                && asked.path.contains("include_finished=true") =>
+            if request.path.contains("tag=nightly")
+                && request.path.contains("include_finished=true") =>
         {
             list(&json!([finished_job(7, "failed", 3)]))
         }
@@ -35,14 +37,20 @@ fn nightly() -> FakeHead {
 fn finished_jobs_are_selected_by_tag() {
     let head = nightly();
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["wait", "tag:nightly"]);
-    assert_eq!(ran.code, 10, "{ran:?}");
-    assert!(ran.err.contains("job 7 \"align\" failed"), "{ran:?}");
-    assert!(ran.err.contains("job 8 \"align\" succeeded"), "{ran:?}");
+    let output = home.run(&["wait", "tag:nightly"]);
+    assert_eq!(output.code, 10, "{output:?}");
+    assert!(
+        output.stderr.contains("job 7 \"align\" failed"),
+        "{output:?}"
+    );
+    assert!(
+        output.stderr.contains("job 8 \"align\" succeeded"),
+        "{output:?}"
+    );
     let ps = home.run(&["ps", "tag:nightly", "-o", "name"]);
-    assert_eq!(ps.data(), "8\n7\n");
+    assert_eq!(ps.success(), "8\n7\n");
     home.run(&["wait", "tag:nightly", "--since", "2026-11-01", "--utc"]);
-    let last = head.asked().last().unwrap().path.clone();
+    let last = head.requests().last().unwrap().path.clone();
     assert!(last.contains("since=2026-11-01T00%3A00%3A00Z"), "{last}");
 }
 
@@ -52,25 +60,25 @@ fn unknown_tags_and_names_are_errors() {
     let home = Home::with_heads(&[&head.url()]);
     for command in ["wait", "eff", "cancel", "ps"] {
         for selector in ["tag:nigthly", "name:aling*"] {
-            let ran = home.run(&[command, selector]);
+            let output = home.run(&[command, selector]);
             let code = if command == "wait" { 125 } else { 3 };
-            ran.told(code, &["no job of yours", "goctl ps -a"]);
+            output.assert_exit(code, &["no job of yours", "goctl ps -a"]);
         }
     }
     // A known tag without active jobs is not an error.
-    let ran = home.run(&["cancel", "tag:nightly", "--yes"]);
+    let output = home.run(&["cancel", "tag:nightly", "--yes"]);
     assert_eq!(
-        (ran.code, ran.err.as_str()),
+        (output.code, output.stderr.as_str()),
         (0, "no matching jobs to cancel\n")
     );
     home.run(&["ps", "40-42"])
-        .told(3, &["none of these jobs exists"]);
+        .assert_exit(3, &["none of these jobs exists"]);
 }
 
 /// A head whose jobs from `first` to `last` run until the events are read.
 fn busy(first: u64, last: u64) -> FakeHead {
-    FakeHead::new(move |_, asked| match asked.what().as_str() {
-        "GET /jobs" if is_for_ended(asked) => list(&json!([])),
+    FakeHead::new(move |_, request| match request.route().as_str() {
+        "GET /jobs" if lists_finished(request) => list(&json!([])),
         "GET /jobs" => {
             let items = (first..=last)
                 .rev()
@@ -83,7 +91,7 @@ fn busy(first: u64, last: u64) -> FakeHead {
                 "expires_at": "", "cluster": "lab"}),
         ),
         "GET /events" => {
-            assert!(asked.path.contains("after=40"), "{asked:?}");
+            assert!(request.path.contains("after=40"), "{request:?}");
             let event = |id: u64| {
                 let event =
                     json!({"index": 40 + id, "time": "", "type": "job.finished", "job": id});
@@ -105,7 +113,10 @@ fn wait_uses_one_event_stream_for_many_jobs() {
     let home = Home::with_heads(&[&head.url()]);
     let any = home.run(&["wait", "--any", "all"]);
     assert_eq!(any.code, 0, "{any:?}");
-    assert!(any.err.contains("job 100 \"align\" succeeded"), "{any:?}");
+    assert!(
+        any.stderr.contains("job 100 \"align\" succeeded"),
+        "{any:?}"
+    );
     assert_eq!(
         head.calls(),
         [
@@ -118,7 +129,7 @@ fn wait_uses_one_event_stream_for_many_jobs() {
     let head = busy(1, 30);
     let home = Home::with_heads(&[&head.url()]);
     let all = home.run(&["wait", "all"]);
-    assert_eq!((all.code, all.err.lines().count()), (0, 30), "{all:?}");
+    assert_eq!((all.code, all.stderr.lines().count()), (0, 30), "{all:?}");
     let streams = head
         .calls()
         .iter()
@@ -129,7 +140,7 @@ fn wait_uses_one_event_stream_for_many_jobs() {
 
 #[test]
 fn cancelling_jobs_of_others_by_range_needs_confirmation() {
-    let head = FakeHead::new(|_, asked| match asked.what().as_str() {
+    let head = FakeHead::new(|_, request| match request.route().as_str() {
         "GET /whoami" => Response::json(
             200,
             &json!({"user": {"name": "ada", "role": "operator", "created_at": ""}, "token": "t",
@@ -138,7 +149,7 @@ fn cancelling_jobs_of_others_by_range_needs_confirmation() {
         "GET /jobs/41" => Response::json(200, &job(41, "running", &json!({"owner": "bob"}))),
         "GET /jobs/42" => Response::json(200, &finished_job(42, "succeeded", 0)),
         "POST /jobs:cancel" => {
-            let items = asked.json()["ids"].as_array().unwrap().clone();
+            let items = request.json()["ids"].as_array().unwrap().clone();
             let items = items
                 .iter()
                 .map(|id| json!({"id": id, "result": "stopping"}));
@@ -147,11 +158,11 @@ fn cancelling_jobs_of_others_by_range_needs_confirmation() {
         _ => Response::json(200, &job(40, "running", &json!({}))),
     });
     let home = Home::with_heads(&[&head.url()]);
-    let ran = home.run(&["cancel", "40-42"]);
-    ran.told(2, &["Cancel 1 job of bob", "--yes"]);
+    let output = home.run(&["cancel", "40-42"]);
+    output.assert_exit(2, &["Cancel 1 job of bob", "--yes"]);
     assert!(!head.calls().contains(&"POST /jobs:cancel".to_owned()));
-    home.run(&["cancel", "40-42", "--yes"]).data();
-    home.run(&["cancel", "41"]).data();
+    home.run(&["cancel", "40-42", "--yes"]).success();
+    home.run(&["cancel", "41"]).success();
 }
 
 #[test]
@@ -159,34 +170,36 @@ fn truncated_ids_on_stdin_are_rejected() {
     let head = FakeHead::new(|_, _| Response::json(200, &json!({"items": []})));
     let home = Home::with_heads(&[&head.url()]);
     let many = "12345678901234567890123\n".repeat(100_001);
-    home.run_with(&["cancel", "@-"], &many)
-        .told(2, &["more than 100000 jobs"]);
+    home.run_with_stdin(&["cancel", "@-"], &many)
+        .assert_exit(2, &["more than 100000 jobs"]);
     assert_eq!(head.calls(), [""; 0]);
 }
 
 #[test]
 fn all_jobs_of_a_user_can_be_cancelled() {
-    let head = FakeHead::new(|_, asked| match asked.what().as_str() {
+    let head = FakeHead::new(|_, request| match request.route().as_str() {
         "GET /jobs" => {
-            assert!(asked.path.contains("user=alice"), "{asked:?}");
+            assert!(request.path.contains("user=alice"), "{request:?}");
             list(&json!([job(4, "running", &json!({"owner": "alice"}))]))
         }
         _ => Response::json(200, &json!({"items": [{"id": 4, "result": "stopping"}]})),
     });
     let home = Home::with_heads(&[&head.url()]);
     let args = ["cancel", "--user", "alice"];
-    home.run(&args).told(2, &["Cancel 1 job of alice", "--yes"]);
-    let ran = home.run(&[&args[..], &["--yes"]].concat());
-    assert_eq!(ran.data(), "job 4: stopping\n");
-    assert_eq!(head.asked().pop().unwrap().json()["ids"], json!([4]));
-    home.run(&["cancel", "--user", ""]).told(2, &["--user"]);
+    home.run(&args)
+        .assert_exit(2, &["Cancel 1 job of alice", "--yes"]);
+    let output = home.run(&[&args[..], &["--yes"]].concat());
+    assert_eq!(output.success(), "job 4: stopping\n");
+    assert_eq!(head.requests().pop().unwrap().json()["ids"], json!([4]));
+    home.run(&["cancel", "--user", ""])
+        .assert_exit(2, &["--user"]);
 }
 
 #[test]
 fn single_job_can_be_selected_by_tag_or_name() {
-    let head = FakeHead::new(|_, asked| match asked.what().as_str() {
-        "GET /jobs" if is_for_ended(asked) => list(&json!([])),
-        "GET /jobs" if asked.path.contains("tag=one") => {
+    let head = FakeHead::new(|_, request| match request.route().as_str() {
+        "GET /jobs" if lists_finished(request) => list(&json!([])),
+        "GET /jobs" if request.path.contains("tag=one") => {
             list(&json!([job(4, "running", &json!({}))]))
         }
         "GET /jobs" => list(&json!([
@@ -196,12 +209,12 @@ fn single_job_can_be_selected_by_tag_or_name() {
         _ => Response::json(200, &job(4, "running", &json!({}))),
     });
     let home = Home::with_heads(&[&head.url()]);
-    home.run(&["show", "tag:one"]).data();
+    home.run(&["show", "tag:one"]).success();
     assert!(head.calls().contains(&"GET /jobs/4".to_owned()));
     for command in [&["show"][..], &["logs"], &["files", "ls"]] {
         for selector in ["name:align", "last:2"] {
-            let ran = home.run(&[command, &[selector]].concat());
-            ran.told(2, &["several jobs match", "5, 4"]);
+            let output = home.run(&[command, &[selector]].concat());
+            output.assert_exit(2, &["several jobs match", "5, 4"]);
         }
     }
 }

@@ -15,8 +15,8 @@ pub(crate) struct Home(TempDir);
 #[derive(Debug)]
 pub(crate) struct Output {
     pub(crate) code: i32,
-    pub(crate) out: String,
-    pub(crate) err: String,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
 }
 
 impl Home {
@@ -67,7 +67,7 @@ impl Home {
     }
 
     /// Runs `goctl` with this standard input.
-    pub(crate) fn run_with(&self, args: &[&str], input: &str) -> Output {
+    pub(crate) fn run_with_stdin(&self, args: &[&str], input: &str) -> Output {
         finish(self.command(args), input)
     }
 }
@@ -80,44 +80,48 @@ pub(crate) fn finish(mut command: Command, input: &str) -> Output {
     let output = child.wait_with_output().unwrap();
     Output {
         code: output.status.code().unwrap_or(-1),
-        out: String::from_utf8(output.stdout).unwrap(),
-        err: String::from_utf8(output.stderr).unwrap(),
+        stdout: String::from_utf8(output.stdout).unwrap(),
+        stderr: String::from_utf8(output.stderr).unwrap(),
     }
 }
 
 impl Output {
     /// Asserts success and returns the standard output.
     #[track_caller]
-    pub(crate) fn data(&self) -> &str {
+    pub(crate) fn success(&self) -> &str {
         assert_eq!(self.code, 0, "{self:?}");
-        &self.out
+        &self.stdout
     }
 
     /// Asserts the exit code and that standard error contains these texts.
     #[track_caller]
-    pub(crate) fn told(&self, code: i32, words: &[&str]) {
+    pub(crate) fn assert_exit(&self, code: i32, words: &[&str]) {
         assert_eq!(self.code, code, "{self:?}");
         for words in words {
-            assert!(self.err.contains(words), "no `{words}` in {}", self.err);
+            assert!(
+                self.stderr.contains(words),
+                "no `{words}` in {}",
+                self.stderr
+            );
         }
     }
 
     /// Returns the JSON error from standard error.
     #[track_caller]
     pub(crate) fn error(&self) -> Value {
-        let last = self.err.lines().last().unwrap_or_default();
+        let last = self.stderr.lines().last().unwrap_or_default();
         let value: Value = serde_json::from_str(last).unwrap_or_else(|e| panic!("{e}: {self:?}"));
         value["error"].clone()
     }
 }
 
 /// A job as returned by the API.
-pub(crate) fn job(id: u64, state: &str, further: &Value) -> Value {
+pub(crate) fn job(id: u64, state: &str, extra: &Value) -> Value {
     let mut job = json!({
         "id": id, "name": "align", "owner": "ada", "state": state, "image": "debian:12",
         "cpu": 0.5, "memory_bytes": 2_147_483_648_u64, "submitted_at": "2026-11-01T10:00:00Z",
     });
-    for (name, value) in further.as_object().unwrap() {
+    for (name, value) in extra.as_object().unwrap() {
         job[name] = value.clone();
     }
     job
@@ -125,7 +129,7 @@ pub(crate) fn job(id: u64, state: &str, further: &Value) -> Value {
 
 /// A finished job that ran on node-3 for 03:10.
 pub(crate) fn finished_job(id: u64, state: &str, code: i32) -> Value {
-    let further = json!({
+    let extra = json!({
         "started_at": "2026-11-01T10:00:10Z", "finished_at": "2026-11-01T10:03:20Z",
         "node": "node-3", "attempt": format!("{id}_0#1"), "exit_code": code,
         "attempts": [{
@@ -134,5 +138,5 @@ pub(crate) fn finished_job(id: u64, state: &str, code: i32) -> Value {
             "finished_at": "2026-11-01T10:03:20Z", "exit_code": code,
         }],
     });
-    job(id, state, &further)
+    job(id, state, &extra)
 }

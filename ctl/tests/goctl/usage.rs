@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::played::{FakeHead, ReceivedRequest, Response};
+use crate::fake_head::{FakeHead, ReceivedRequest, Response};
 use crate::support::Home;
 
 fn row(key: &str, attempts: u64, core_hours: f64, used: f64) -> Value {
@@ -21,8 +21,8 @@ fn job() -> Value {
             "finished_at": "2026-11-26T10:01:40Z"}]})
 }
 
-fn cluster(_: usize, asked: &ReceivedRequest) -> Response {
-    match asked.what().as_str() {
+fn cluster(_: usize, request: &ReceivedRequest) -> Response {
+    match request.route().as_str() {
         "GET /usage" => Response::json(
             200,
             &json!({"since": "2026-11-01T00:00:00Z", "until": "2026-11-26T00:00:00Z",
@@ -50,29 +50,29 @@ fn report_total_is_omitted_in_csv() {
         "lab",
         "--utc",
     ];
-    let table = home.run(&args).data().to_owned();
-    let firsts: Vec<&str> = table
+    let table = home.run(&args).success().to_owned();
+    let keys: Vec<&str> = table
         .lines()
         .filter_map(|line| line.split_whitespace().next())
         .collect();
-    assert_eq!(firsts, ["GROUP", "lab", "default", "total"], "{table}");
+    assert_eq!(keys, ["GROUP", "lab", "default", "total"], "{table}");
     assert!(table.contains("50%"), "{table}");
     let csv = home
         .run(&[&args[..], &["-o", "csv"]].concat())
-        .data()
+        .success()
         .to_owned();
     let expected = "group,attempts,failed,core_hours,core_hours_used,memory_gib_hours,\
         mem_peak_bytes,wait_hours,elapsed_hours,io_read_bytes,io_written_bytes\n\
         lab,3,1,10,5,2.5,1073741824,0.25,3,0,1024\n\
         default,1,1,0,0,2.5,1073741824,0.25,3,0,1024\n";
     assert_eq!(csv, expected);
-    let asked = &head.asked()[0].path;
+    let request = &head.requests()[0].path;
     assert_eq!(
-        asked,
+        request,
         "/usage?by=project&project=lab&since=2026-11-01T00%3A00%3A00Z"
     );
     let json = home.run(&[&args[..], &["-o", "json"]].concat());
-    let json: Value = serde_json::from_str(json.data()).unwrap();
+    let json: Value = serde_json::from_str(json.success()).unwrap();
     assert_eq!(json[0]["core_hours"], 10.0);
 }
 
@@ -80,8 +80,8 @@ fn report_total_is_omitted_in_csv() {
 fn eff_suggests_smaller_requests() {
     let head = FakeHead::new(cluster);
     let home = Home::with_heads(&[&head.url()]);
-    let said = home.run(&["eff", "7"]).data().to_owned();
-    assert!(said.contains("--cpu 2 --mem 320M"), "{said}");
+    let report = home.run(&["eff", "7"]).success().to_owned();
+    assert!(report.contains("--cpu 2 --mem 320M"), "{report}");
     let none = home.run(&["eff", "8"]);
     assert_eq!(none.code, 3, "{none:?}");
     let wrong = home.run(&["usage", "report", "--by", "colour"]);

@@ -1,4 +1,4 @@
-//! User accounts, identity providers, SSH keys, bearer tokens and join tokens.
+//! User accounts, identity providers, SSH keys and bearer tokens.
 //!
 //! Plaintext secrets never enter the state. The head that receives a secret hashes it first:
 //! passwords with Argon2, token secrets with SHA-256.
@@ -6,35 +6,12 @@
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::borrow::Borrow;
-use core::fmt;
 use serde::{Deserialize, Serialize};
 
-use crate::node::NodeRole;
 use crate::quota::Quota;
 use crate::unit::{Millis, Timestamp};
 
-/// A user name: letters, digits, `.`, `_`, `-`.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
-pub struct UserName(pub String);
-
-impl fmt::Display for UserName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-impl From<&str> for UserName {
-    fn from(text: &str) -> Self {
-        UserName(text.into())
-    }
-}
-
-impl Borrow<str> for UserName {
-    fn borrow(&self) -> &str {
-        &self.0
-    }
-}
+pub use crate::name::UserName;
 
 /// A user's role, which grants access to what other users own.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
@@ -183,22 +160,4 @@ pub struct Token {
     pub expires_at: Timestamp,
     /// The scopes that it grants.
     pub scopes: BTreeSet<Scope>,
-}
-
-/// A single-use token with which a node joins the cluster, without its secret.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct JoinToken {
-    /// The id (public half).
-    pub id: TokenId,
-    /// SHA-256 of the secret half.
-    pub hash: [u8; 32],
-    /// The role of the node that joins.
-    pub role: NodeRole,
-    /// The user who created it.
-    pub created_by: UserName,
-    /// When it expires.
-    pub expires_at: Timestamp,
-    /// The node that joined with it, and SHA-256 of that node's public key. The same key may repeat
-    /// the request, in case the response was lost.
-    pub used_by: Option<(crate::id::NodeId, [u8; 32])>,
 }

@@ -6,7 +6,6 @@ use alloc::string::{String, ToString};
 use serde::{Deserialize, Serialize};
 
 use crate::account::UserName;
-use crate::command::Actor;
 use crate::id::AttemptId;
 use crate::job::{AttemptResult, Outcome};
 use crate::resource::{ResourceTime, Resources};
@@ -57,6 +56,17 @@ pub struct AuditEvent {
     pub request: String,
     /// The result.
     pub result: AuditResult,
+}
+
+/// Who sent a request.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Actor {
+    /// The authenticated user; empty if there was none.
+    pub user: String,
+    /// The id (public half) of the token; empty if there was none.
+    pub token: String,
+    /// The IP address of the client.
+    pub source_ip: String,
 }
 
 /// The result of an audited request.

@@ -7,149 +7,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-use crate::account::{TokenId, UserName};
+use crate::account::UserName;
 use crate::accounting::{AuditEvent, UsageRecord};
 use crate::id::{AttemptId, JobId, LogIndex, NodeId};
 use crate::job::{FinishedJob, Outcome};
 use crate::node::NodeStatus;
-use crate::quota::QuotaSubject;
+use crate::table::RecordKey;
 use crate::unit::Timestamp;
-
-/// The tables that make up the state. Each is a separate table on disk.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Table {
-    /// A single record: cluster id and name, counters, cluster time.
-    Meta,
-    /// A single record: the cluster-wide policy.
-    Policy,
-    /// User accounts by name.
-    User,
-    /// Bearer tokens by token id.
-    Token,
-    /// Join tokens by token id.
-    JoinToken,
-    /// Named volumes by name.
-    Volume,
-    /// Nodes by id.
-    Node,
-    /// Specs of unfinished jobs. Written once.
-    Spec,
-    /// Unfinished jobs.
-    Job,
-    /// Idempotency keys by user and key.
-    IdempotencyKey,
-    /// Why nodes are not ready, by node.
-    NodeCondition,
-    /// Projects by name.
-    Project,
-    /// Queues by name.
-    Queue,
-    /// Daily usage of users and projects.
-    UsageHistory,
-    /// Identity providers by name.
-    IdentityProvider,
-    /// SSH public keys by user and fingerprint.
-    SshKey,
-    /// Encrypted secrets by owner and name.
-    Secret,
-    /// Published ports of unfinished jobs, by job.
-    Ports,
-    /// Disk usage of finished attempts, by node.
-    DiskUsage,
-}
-
-impl Table {
-    /// All tables in load order: specs come before jobs, because a job needs its spec.
-    pub const ALL: [Table; 19] = [
-        Table::Meta,
-        Table::Policy,
-        Table::User,
-        Table::Token,
-        Table::JoinToken,
-        Table::Volume,
-        Table::Node,
-        Table::Spec,
-        Table::Job,
-        Table::IdempotencyKey,
-        Table::NodeCondition,
-        Table::Project,
-        Table::Queue,
-        Table::UsageHistory,
-        Table::IdentityProvider,
-        Table::SshKey,
-        Table::Secret,
-        Table::Ports,
-        Table::DiskUsage,
-    ];
-
-    /// The name of the table on disk.
-    pub fn name(self) -> &'static str {
-        match self {
-            Table::Meta => "meta",
-            Table::Policy => "policy",
-            Table::User => "user",
-            Table::Token => "token",
-            Table::JoinToken => "join_token",
-            Table::Volume => "volume",
-            Table::Node => "node",
-            Table::Spec => "spec",
-            Table::Job => "job",
-            Table::IdempotencyKey => "submit_key",
-            Table::NodeCondition => "trouble",
-            Table::Project => "project",
-            Table::Queue => "queue",
-            Table::UsageHistory => "spent",
-            Table::IdentityProvider => "directory",
-            Table::SshKey => "ssh_key",
-            Table::Secret => "secret",
-            Table::Ports => "ports",
-            Table::DiskUsage => "stored",
-        }
-    }
-}
-
-/// The key of one record.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub enum RecordKey {
-    /// See [`Table::Meta`].
-    Meta,
-    /// See [`Table::Policy`].
-    Policy,
-    /// See [`Table::User`].
-    User(UserName),
-    /// See [`Table::Token`].
-    Token(TokenId),
-    /// See [`Table::JoinToken`].
-    JoinToken(TokenId),
-    /// See [`Table::Volume`].
-    Volume(String),
-    /// See [`Table::Node`].
-    Node(NodeId),
-    /// See [`Table::Spec`].
-    Spec(JobId),
-    /// See [`Table::Job`].
-    Job(JobId),
-    /// See [`Table::IdempotencyKey`].
-    IdempotencyKey(UserName, String),
-    /// See [`Table::NodeCondition`].
-    NodeCondition(NodeId),
-    /// See [`Table::Project`].
-    Project(String),
-    /// See [`Table::Queue`].
-    Queue(String),
-    /// See [`Table::UsageHistory`].
-    UsageHistory(QuotaSubject),
-    /// See [`Table::IdentityProvider`].
-    IdentityProvider(String),
-    /// See [`Table::SshKey`].
-    SshKey(UserName, String),
-    /// See [`Table::Secret`].
-    Secret(QuotaSubject, String),
-    /// See [`Table::Ports`].
-    Ports(JobId),
-    /// See [`Table::DiskUsage`].
-    DiskUsage(NodeId),
-}
 
 /// Everything that one command changed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -165,17 +29,6 @@ pub struct ChangeSet {
     pub audit_events: Vec<AuditEvent>,
     /// Events to publish, in order.
     pub events: Vec<Event>,
-}
-
-impl ChangeSet {
-    /// True if there is nothing to write or publish.
-    pub fn is_empty(&self) -> bool {
-        self.dirty.is_empty()
-            && self.finished_jobs.is_empty()
-            && self.usage_records.is_empty()
-            && self.audit_events.is_empty()
-            && self.events.is_empty()
-    }
 }
 
 /// The events of one log entry. A stream resumes after its index.

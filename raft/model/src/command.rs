@@ -3,21 +3,18 @@
 //! `apply` is total: it answers an invalid command with a [`Rejection`] and never panics.
 
 mod audit;
-mod disk_usage;
 mod reply;
-mod secret;
 
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-pub use audit::{Actor, AuditedAction, AuditedCommand, DeniedRequest, Precondition};
-pub use disk_usage::ReportDiskUsage;
+pub use audit::{AuditedAction, AuditedCommand, Precondition};
 pub use reply::{CancelResult, PlacementError, Rejection, Reply};
-pub use secret::RemoveSecret;
 
 use crate::account::{IdentityProvider, Role, SshKey, Token, TokenId, UnixIds, User, UserName};
 use crate::assignment::StatusUpdate;
+use crate::disk_usage::DiskUsage;
 use crate::id::{ClusterId, JobId, NodeId, TaskId};
 use crate::node::{DesiredRaftRole, NodeInfo, NodeRole, NodeStatus};
 use crate::policy::{JobPolicy, PreviousLeases, Timeouts, Volume};
@@ -109,17 +106,15 @@ pub enum Command {
     RotateToken(RotateToken),
     /// Runs a command with the permissions of an API client, and writes an audit event.
     Audited(AuditedCommand),
-    /// Writes requests that the API rejected to the audit log.
-    RecordDeniedRequests(Vec<DeniedRequest>),
     /// Creates or updates a secret.
     PutSecret(Secret),
     /// Removes a secret.
     RemoveSecret(RemoveSecret),
     /// Records the disk usage of finished attempts on a node.
     ReportDiskUsage(ReportDiskUsage),
-    /// Writes actions that were performed or attempted on nodes to the audit log.
+    /// Writes denied requests and actions on nodes to the audit log.
     RecordActions(Vec<AuditedAction>),
-    /// Raise the cluster version ([`crate::state::Meta::version`]).
+    /// Raises the cluster version ([`crate::state::Meta::version`]).
     SetClusterVersion(u8),
     /// Revokes all bearer tokens of a user except the one that the caller uses.
     RevokeTokens(UserName),
@@ -432,4 +427,24 @@ pub struct ClearPreviousLeases {
     pub timeouts: Timeouts,
     /// The previous leases, all expired.
     pub previous_leases: PreviousLeases,
+}
+
+/// See [`Command::ReportDiskUsage`].
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ReportDiskUsage {
+    /// The node.
+    pub node: NodeId,
+    /// Its current disk usage by user.
+    pub usage: DiskUsage,
+}
+
+/// See [`Command::RemoveSecret`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RemoveSecret {
+    /// The owner.
+    pub owner: QuotaSubject,
+    /// The name of the secret.
+    pub name: String,
+    /// The user who removes it: the owner, or a manager of the project.
+    pub by: UserName,
 }

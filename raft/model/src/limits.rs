@@ -129,8 +129,6 @@ pub const CIPHERTEXT_OVERHEAD_MAX: usize = 64;
 pub const JOB_SECRETS_MAX: usize = 32;
 /// Actions in one [`crate::Command::RecordActions`].
 pub const AUDITED_ACTIONS_MAX: usize = 1_000;
-/// Rejected requests in one [`crate::Command::NoteRefusals`].
-pub const DENIED_REQUESTS_MAX: usize = 1_000;
 /// Minimum output limit of a job.
 pub const OUTPUT_LIMIT_MIN: Bytes = Bytes(4 << 10);
 /// Minimum disk limit of a job.

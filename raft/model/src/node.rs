@@ -1,9 +1,10 @@
-//! Nodes of the cluster: role, capacity and status.
+//! Nodes of the cluster: role, capacity, status and join tokens.
 
 use alloc::format;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
+use crate::account::{TokenId, UserName};
 use crate::id::NodeId;
 use crate::limits;
 use crate::resource::Resources;
@@ -101,6 +102,24 @@ pub struct Node {
     /// The most that jobs may use: what the node offered when it joined or was last resumed by an
     /// operator. A node cannot attract more jobs by reporting a larger capacity.
     pub accepted: Option<Resources>,
+}
+
+/// A single-use token with which a node joins the cluster, without its secret.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct JoinToken {
+    /// The id (public half).
+    pub id: TokenId,
+    /// SHA-256 of the secret half.
+    pub hash: [u8; 32],
+    /// The role of the node that joins.
+    pub role: NodeRole,
+    /// The user who created it.
+    pub created_by: UserName,
+    /// When it expires.
+    pub expires_at: Timestamp,
+    /// The node that joined with it, and SHA-256 of that node's public key. The same key may repeat
+    /// the request, in case the response was lost.
+    pub used_by: Option<(NodeId, [u8; 32])>,
 }
 
 impl NodeInfo {

@@ -207,23 +207,3 @@ impl JobSpec {
             .sum()
     }
 }
-
-/// True for a display name: printable, not empty, within the limit, no surrounding white space.
-pub fn is_printable_name(text: &str) -> bool {
-    !text.is_empty()
-        && text.len() <= limits::NAME_BYTES_MAX
-        && text.trim() == text
-        && !text.chars().any(char::is_control)
-}
-
-/// True for the name of an account, node or volume: letters, digits, `.`, `_`, `-`.
-pub fn is_valid_name(text: &str) -> bool {
-    let first = text
-        .bytes()
-        .next()
-        .is_some_and(|b| b.is_ascii_alphanumeric() || b == b'_');
-    let rest = text
-        .bytes()
-        .all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
-    first && rest && text.len() <= limits::NAME_BYTES_MAX
-}

@@ -3,25 +3,32 @@
 //! The tables are stored on disk; the indexes are derived from them and rebuilt on load. Only
 //! [`crate::apply`] and the loader modify a state.
 
+mod admission;
+mod disk_usage;
 mod indexes;
+mod invariants;
 mod job_set;
+mod quotas;
+mod records;
+mod secrets;
 
 use alloc::string::String;
 use alloc::sync::Arc;
 use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
 use serde::{Deserialize, Serialize};
 
-use crate::account::{IdentityProvider, JoinToken, SshKey, Token, TokenId, User, UserName};
+use crate::account::{IdentityProvider, SshKey, Token, TokenId, User, UserName};
 use crate::class::JobClass;
 use crate::disk_usage::DiskUsage;
 use crate::id::{ClusterId, JobId, NodeId};
 use crate::job::Job;
 use crate::limits;
-use crate::node::Node;
+use crate::node::{JoinToken, Node};
 use crate::policy::{Policy, Volume};
 use crate::port::{PortBinding, Ports};
 use crate::project::{DEFAULT, Project, Queue};
-use crate::quota::{QuotaSubject, QuotaUsage, UsageHistory};
+use crate::quota::{QuotaSubject, UsageHistory};
+use crate::quota_usage::QuotaUsage;
 use crate::resource::Resources;
 use crate::secret::Secret;
 use crate::spec::JobSpec;
@@ -153,7 +160,7 @@ pub struct NodeAllocation {
 /// Read access.
 impl State {
     /// True if the first entry has been applied.
-    pub fn is_initialised(&self) -> bool {
+    pub fn is_initialized(&self) -> bool {
         self.meta.cluster != ClusterId::default()
     }
 
@@ -230,15 +237,6 @@ impl State {
             .map(|allocation| allocation.jobs.len())
             .sum();
         self.active_jobs() - allocated_count
-    }
-
-    /// Unfinished jobs of one user by id.
-    pub fn jobs_of(&self, owner: &UserName) -> impl Iterator<Item = &Job> {
-        self.user_indexes
-            .get(owner)
-            .into_iter()
-            .flat_map(|index| index.jobs.iter())
-            .filter_map(|id| self.jobs.get(&id))
     }
 
     /// Unfinished jobs of one user with an id in the range, by id.

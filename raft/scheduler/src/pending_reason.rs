@@ -2,8 +2,8 @@
 
 use core::fmt;
 
+use model::blocked::BlockedReason;
 use model::job::{Job, TaskState};
-use model::quota::BlockedReason;
 use model::unit::Timestamp;
 use model::{Resources, State};
 

@@ -7,9 +7,9 @@
 
 use alloc::collections::BTreeSet;
 
+use model::blocked::BlockedReason;
 use model::command::{CommitPlan, Placement};
 use model::policy::QuotaExceededAction;
-use model::quota::BlockedReason;
 use model::{JobId, State, Timestamp, limits};
 
 use crate::capacity::Capacity;

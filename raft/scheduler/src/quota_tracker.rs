@@ -3,8 +3,9 @@
 use alloc::collections::BTreeMap;
 
 use model::account::UserName;
+use model::blocked::BlockedReason;
 use model::job::Job;
-use model::quota::{BlockedReason, QuotaUsage, UsageScopes};
+use model::quota_usage::{QuotaUsage, UsageScopes};
 use model::{State, Timestamp};
 
 /// Owner, project and queue of a job.

@@ -8,7 +8,7 @@ use std::io;
 
 use openraft::EntryPayload;
 
-use crate::failpoints::io_error;
+use crate::error::io_error;
 use crate::limits;
 use crate::types::{Entry, LogId, Vote};
 

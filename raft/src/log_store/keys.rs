@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::failpoints::io_error;
+use crate::error::io_error;
 
 /// The node and instance that own the database.
 pub(crate) const OWNER: &[u8] = b"Mowner";

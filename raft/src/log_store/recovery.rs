@@ -16,8 +16,8 @@ use super::watermark::{AcknowledgedState, Watermark};
 use super::{keys, writer};
 use crate::codec;
 use crate::database::{Database, Kind, WriteBatch, storage, wal_files};
-use crate::error::RaftError;
-use crate::failpoints::{self, io_error};
+use crate::disk;
+use crate::error::{RaftError, io_error};
 use crate::types::{Entry, LogId, Vote};
 
 /// Identity of a data directory. The instance is random, created with the directory and never
@@ -60,7 +60,7 @@ pub(crate) fn open(dir: &Path, node: u64, kind: Kind) -> Result<OpenedLog, RaftE
     }
     let (watermark, acknowledged) = Watermark::open(dir)?;
     verify_watermark(&db, &cache, acknowledged, &wal_names)?;
-    failpoints::sync_dir(dir).map_err(|error| storage(dir, error))?;
+    disk::sync_dir(dir).map_err(|error| storage(dir, error))?;
     Ok(OpenedLog {
         db,
         cache,

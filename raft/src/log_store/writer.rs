@@ -18,8 +18,8 @@ use super::watermark::Watermark;
 use super::{Shared, keys};
 use crate::codec;
 use crate::database::{WriteBatch, storage};
-use crate::error::RaftError;
-use crate::failpoints::{Failpoint, io_error};
+use crate::error::{RaftError, io_error};
+use crate::failpoints::Failpoint;
 use crate::limits;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
@@ -131,7 +131,7 @@ impl LogWriter {
     }
 
     /// Writes one group of the queued operations. Returns false if there were none.
-    pub(crate) fn write_waiting(&mut self) -> bool {
+    pub(crate) fn write_queued(&mut self) -> bool {
         let mut group = Vec::new();
         self.fill(&mut group);
         let wrote = !group.is_empty();

@@ -43,7 +43,7 @@ impl WriterHandle {
         match self {
             WriterHandle::Thread(thread) => thread.join(),
             WriterHandle::Inline { writer, wake } => {
-                write_waiting(writer);
+                write_queued(writer);
                 wake.notify_one();
             }
         }
@@ -58,13 +58,13 @@ async fn write(writer: Weak<Mutex<LogWriter>>, wake: Arc<Notify>, env: Env) {
         let Some(writer) = writer.upgrade() else {
             return;
         };
-        write_waiting(&writer);
+        write_queued(&writer);
     }
 }
 
-fn write_waiting(writer: &Mutex<LogWriter>) {
+fn write_queued(writer: &Mutex<LogWriter>) {
     let mut writer = writer.lock().unwrap_or_else(PoisonError::into_inner);
-    while writer.write_waiting() {}
+    while writer.write_queued() {}
 }
 
 impl Drop for WriterHandle {

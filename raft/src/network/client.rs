@@ -21,13 +21,12 @@ use super::message::Request;
 use super::peers::{Peers, Priority, RpcError};
 use crate::limits;
 use crate::log_store::{LogStore, cache};
-use crate::snapshot::Snapshot;
 use crate::snapshot::transfer::{self, Chunk, Reader};
+use crate::snapshot::{RaftSnapshot, Snapshot};
 use crate::types::{TypeConfig, Vote};
 
 type Appended = StreamAppendResult<TypeConfig>;
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
-type Built = openraft::alias::SnapshotOf<TypeConfig, Snapshot>;
 
 /// Creates the clients for openraft.
 #[derive(Clone)]
@@ -107,7 +106,7 @@ impl Client {
     async fn send_snapshot(
         &self,
         vote: Vote,
-        snapshot: Built,
+        snapshot: RaftSnapshot,
     ) -> Rpc<SnapshotResponse<TypeConfig>> {
         let io_failed = |error: std::io::Error| network_error(NetError::Closed(error.to_string()));
         let (sent, env) = (snapshot.snapshot.clone(), self.peers.env());
@@ -234,7 +233,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Built,
+        snapshot: RaftSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {

@@ -98,7 +98,7 @@ pub(crate) enum ProposeResponse {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum ReadIndexResponse {
     /// The read must wait until this entry is applied.
-    Upto(u64),
+    Index(u64),
     /// The receiver is not a leader with a quorum.
     NotLeader,
 }

@@ -16,7 +16,7 @@ use crate::env::Env;
 use crate::error::RaftError;
 use crate::limits;
 use crate::log_store::LogStore;
-use crate::node::RaftStatus;
+use crate::status::RaftStatus;
 
 /// Priority of a stream; higher values are sent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

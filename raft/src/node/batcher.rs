@@ -12,9 +12,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::Raft;
 use crate::limits;
 use crate::network::message::ProposeResponse;
-use crate::types::{Proposal, Raft, TypeConfig};
+use crate::types::{Proposal, TypeConfig};
 
 type Outcome = Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>;
 

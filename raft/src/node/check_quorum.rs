@@ -13,7 +13,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio_util::sync::CancellationToken;
 
 use super::RaftMetrics;
-use super::metrics::{MetricsReceiver, quorum_age};
+use super::metrics::{MetricsReceiver, since_quorum_ack};
 use crate::limits;
 use crate::network::peers::Peers;
 
@@ -21,7 +21,7 @@ use crate::network::peers::Peers;
 /// election timeouts.
 pub(super) fn quorum_lost(metrics: &RaftMetrics, election_timeout: Duration) -> bool {
     let limit = election_timeout * limits::CHECK_QUORUM_TIMEOUTS;
-    metrics.state == ServerState::Leader && quorum_age(metrics).is_some_and(|age| age > limit)
+    metrics.state == ServerState::Leader && since_quorum_ack(metrics).is_some_and(|age| age > limit)
 }
 
 /// Checks once per election timeout until cancelled.

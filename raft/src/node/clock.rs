@@ -13,10 +13,11 @@ use model::{NodeId, Timestamp};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::{Member, RaftNode, RaftStatus};
+use super::RaftNode;
 use crate::limits;
 use crate::network::message::Request;
 use crate::network::peers::{Peers, Priority};
+use crate::status::{Member, RaftStatus};
 
 /// Correction of this head's wall clock, in milliseconds.
 #[derive(Clone, Debug, Default)]
@@ -123,7 +124,7 @@ fn correction(offsets: &[Option<i64>]) -> Option<i64> {
     // The missing clocks may all be behind the others or all ahead of them.
     let low = *ahead.get(((clocks - 1) / 2).checked_sub(missing)?)?;
     let high = *ahead.get(clocks / 2)?;
-    let far = millis(limits::CLOCK_CORRECTED_FROM);
+    let far = millis(limits::CLOCK_CORRECTION_MIN);
     if high.abs_diff(low) >= far {
         return None;
     }

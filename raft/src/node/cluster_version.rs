@@ -36,7 +36,7 @@ async fn check(head: &RaftNode) {
         return;
     }
     let state = head.read();
-    if !head.is_leader() || !state.is_initialised() {
+    if !head.is_leader() || !state.is_initialized() {
         return;
     }
     let common = common_version(head);

@@ -11,7 +11,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use crate::types::Raft;
+use super::Raft;
 
 /// Sends heartbeats while this head is leader, until cancelled or until raft has stopped.
 pub(super) async fn run(raft: Raft, interval: Duration, cancel: CancellationToken) {

@@ -13,78 +13,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{RaftMetrics, RaftNode};
 use crate::error::RaftError;
+use crate::status::{Member, RaftStatus, Role};
 use crate::types::TypeConfig;
 
 pub(super) type MetricsReceiver = openraft::alias::WatchReceiverOf<TypeConfig, RaftMetrics>;
-
-/// Raft role of a head.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub enum Role {
-    /// Accepts commands and replicates them.
-    Leader,
-    /// Votes and stores the leader's entries.
-    Follower,
-    /// Asks for votes in an election.
-    Candidate,
-    /// Stores the leader's entries without a vote; also the role before it becomes a member.
-    #[default]
-    Learner,
-    /// Has shut down.
-    Stopped,
-}
-
-impl Role {
-    /// The role as shown to users.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Role::Leader => "leader",
-            Role::Follower => "follower",
-            Role::Candidate => "candidate",
-            Role::Learner => "learner",
-            Role::Stopped => "shutdown",
-        }
-    }
-}
-
-/// Raft status as one head sees it.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct RaftStatus {
-    /// This head.
-    pub node: NodeId,
-    /// The current term.
-    pub term: u64,
-    /// The leader, if known.
-    pub leader: Option<NodeId>,
-    /// This head's role.
-    pub role: Role,
-    /// The last entry in the log.
-    pub last_log: LogIndex,
-    /// The last entry known to be committed.
-    pub committed: LogIndex,
-    /// The last entry applied to the state machine.
-    pub applied: LogIndex,
-    /// The last entry in the newest snapshot.
-    pub snapshot: Option<LogIndex>,
-    /// Milliseconds since a quorum last responded; set on the leader only.
-    pub millis_since_quorum_ack: Option<u64>,
-    /// The members, ordered by id.
-    pub members: Vec<Member>,
-}
-
-/// A member of the Raft cluster.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Member {
-    /// The node id.
-    pub node: NodeId,
-    /// Address for the other heads.
-    pub addr: String,
-    /// True for a voter, false for a learner.
-    pub voter: bool,
-    /// The last entry known to be replicated to it; set on the leader only.
-    pub matched: Option<u64>,
-    /// Number of entries that it lags behind; set on the leader only.
-    pub lag: Option<u64>,
-}
 
 /// Counters of a head since its start.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -133,7 +65,7 @@ impl RaftNode {
     pub fn is_leading(&self) -> bool {
         let metrics = self.metrics();
         let fresh =
-            quorum_age(&metrics).is_some_and(|age| age <= self.0.config.election_timeout_max);
+            since_quorum_ack(&metrics).is_some_and(|age| age <= self.0.config.election_timeout_max);
         self.is_running() && metrics.state == ServerState::Leader && fresh
     }
 
@@ -146,7 +78,7 @@ impl RaftNode {
 
 /// Time since a quorum last responded. Zero for a leader that is the only voter: openraft updates
 /// the value there only when something is proposed.
-pub(super) fn quorum_age(metrics: &RaftMetrics) -> Option<Duration> {
+pub(super) fn since_quorum_ack(metrics: &RaftMetrics) -> Option<Duration> {
     let alone = metrics.membership_config.voter_ids().eq([metrics.id]);
     if alone && metrics.state == ServerState::Leader {
         return Some(Duration::ZERO);
@@ -186,7 +118,7 @@ fn to_status(metrics: &RaftMetrics) -> RaftStatus {
         committed: index(metrics.local_committed.as_ref().map(|at| at.index)),
         applied: index(metrics.last_applied.as_ref().map(|at| at.index)),
         snapshot: metrics.snapshot.as_ref().map(|at| LogIndex(at.index)),
-        millis_since_quorum_ack: quorum_age(metrics)
+        millis_since_quorum_ack: since_quorum_ack(metrics)
             .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
         members: members.collect(),
     }

@@ -100,17 +100,17 @@ impl ReplicatedStore for RaftNode {
 }
 
 impl RaftNode {
-    /// Up to `limit` usage records from `place` on, in the order in which they were written, and
+    /// Up to `limit` usage records from `cursor` on, in the order in which they were written, and
     /// the position after the last one.
     ///
     /// # Errors
     /// [`StoreError::Storage`].
     pub async fn usage_records(
         &self,
-        place: UsageCursor,
+        cursor: UsageCursor,
         limit: usize,
     ) -> Result<(Vec<UsageRecord>, UsageCursor), StoreError> {
-        self.query(move |view| history::usage_records(view, &place, limit))
+        self.query(move |view| history::usage_records(view, &cursor, limit))
             .await
     }
 
@@ -351,7 +351,7 @@ impl RaftNode {
             .call(node, addr, Priority::Request, &Request::ReadIndex, timeout)
             .await;
         match response {
-            Ok(ReadIndexResponse::Upto(index)) => Some(index),
+            Ok(ReadIndexResponse::Index(index)) => Some(index),
             Ok(ReadIndexResponse::NotLeader) => None,
             Err(error) => {
                 tracing::debug!(error = %error.into_inner(), "read index request failed");

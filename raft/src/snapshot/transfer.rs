@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::failpoints::{self, io_error};
+use crate::disk;
+use crate::error::io_error;
 use crate::limits;
 use crate::types::Blob;
 
@@ -30,13 +31,13 @@ pub(crate) struct Chunk {
     /// CRC-32 of the bytes, always encoded in five bytes: RocksDB writes random ids into its files,
     /// and a message length that depended on them would make simulations non-deterministic.
     #[serde(serialize_with = "fixed_width_varint")]
-    pub(crate) sum: u32,
+    pub(crate) checksum: u32,
     pub(crate) bytes: Blob,
 }
 
 /// Encodes a number as postcard's longest varint for `u32`.
-fn fixed_width_varint<S: Serializer>(sum: &u32, serializer: S) -> Result<S::Ok, S::Error> {
-    let group = |at: u32| u8::try_from(sum >> (7 * at) & 0x7f).unwrap_or_default();
+fn fixed_width_varint<S: Serializer>(checksum: &u32, serializer: S) -> Result<S::Ok, S::Error> {
+    let group = |at: u32| u8::try_from(checksum >> (7 * at) & 0x7f).unwrap_or_default();
     [
         group(0) | 0x80,
         group(1) | 0x80,
@@ -108,7 +109,7 @@ impl Reader {
             let chunk = Chunk {
                 file: u32::try_from(self.at).map_err(io_error)?,
                 offset: self.offset,
-                sum: crc32fast::hash(&bytes),
+                checksum: crc32fast::hash(&bytes),
                 bytes: Blob(Bytes::from(bytes)),
             };
             self.offset += size as u64;
@@ -177,7 +178,7 @@ impl Assembler {
                 info.name
             )));
         }
-        if crc32fast::hash(bytes) != chunk.sum {
+        if crc32fast::hash(bytes) != chunk.checksum {
             return Err(io_error(format!(
                 "checksum mismatch in a snapshot chunk of {}",
                 info.name
@@ -205,7 +206,7 @@ impl Assembler {
                 info.name
             )));
         }
-        failpoints::sync_dir(&self.dir)
+        disk::sync_dir(&self.dir)
     }
 
     /// Syncs and closes complete files, and creates empty ones.
@@ -231,12 +232,12 @@ mod tests {
 
     #[test]
     fn chunk_length_does_not_depend_on_the_checksum() {
-        let length = |sum| {
+        let length = |checksum| {
             let bytes = Blob(Bytes::from_static(b"bytes"));
             let chunk = Chunk {
                 file: 1,
                 offset: 2,
-                sum,
+                checksum,
                 bytes,
             };
             let encoded = postcard::to_allocvec(&chunk).unwrap();
@@ -244,8 +245,8 @@ mod tests {
             assert_eq!(decoded, chunk);
             encoded.len()
         };
-        for sum in [0, 1, 0x7f, 0x80, 1 << 27, 1 << 28, u32::MAX] {
-            assert_eq!(length(sum), length(u32::MAX), "{sum:#x}");
+        for checksum in [0, 1, 0x7f, 0x80, 1 << 27, 1 << 28, u32::MAX] {
+            assert_eq!(length(checksum), length(u32::MAX), "{checksum:#x}");
         }
     }
 }

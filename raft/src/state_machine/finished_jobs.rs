@@ -16,7 +16,7 @@ use model::{JobId, Timestamp};
 use super::keys::{self, IndexedField, SortKey};
 use super::{StateView, indexing};
 use crate::database::{Cursor, Reader, WriteBatch};
-use crate::failpoints::io_error;
+use crate::error::io_error;
 use crate::limits;
 
 /// Cursor steps before a seek.

@@ -10,7 +10,7 @@ use model::store::{AuditPage, AuditQuery};
 use model::{EventBatch, LogIndex, Timestamp};
 
 use super::{StateView, keys};
-use crate::failpoints::io_error;
+use crate::error::io_error;
 use crate::limits;
 
 /// Events after the entry `after`; `None` if some of them were removed already.
@@ -20,7 +20,7 @@ pub(crate) fn events(
     limit: usize,
 ) -> io::Result<Option<Vec<EventBatch>>> {
     let from = after.0.saturating_add(1);
-    if from < view.events_floor {
+    if from < view.first_event_index {
         return Ok(None);
     }
     let limit = limit.clamp(1, limits::EVENTS_PAGE_MAX);

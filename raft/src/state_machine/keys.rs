@@ -7,7 +7,7 @@ use model::{JobId, LogIndex, RecordKey, Table, Timestamp};
 /// The last applied entry and the membership.
 pub(crate) const APPLIED: &[u8] = b"Mapplied";
 /// The first log index whose events are retained.
-pub(crate) const EVENTS_FLOOR: &[u8] = b"Mevents_floor";
+pub(crate) const FIRST_EVENT_INDEX: &[u8] = b"Mfirst_event_index";
 
 /// Fields by which finished jobs are indexed, besides owner and time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,30 +29,9 @@ pub(crate) fn state(key: &RecordKey) -> Vec<u8> {
     [table(key.table()).as_slice(), &key.bytes()].concat()
 }
 
-/// Key prefix of a table. The letters are on disk and must never change.
+/// Key prefix of a table.
 pub(crate) fn table(table: Table) -> [u8; 2] {
-    let letter = match table {
-        Table::Meta => b'm',
-        Table::Policy => b'p',
-        Table::User => b'u',
-        Table::Token => b't',
-        Table::JoinToken => b'j',
-        Table::Volume => b'v',
-        Table::Node => b'n',
-        Table::Spec => b's',
-        Table::Job => b'J',
-        Table::IdempotencyKey => b'k',
-        Table::NodeCondition => b'w',
-        Table::Project => b'P',
-        Table::Queue => b'Q',
-        Table::UsageHistory => b'x',
-        Table::IdentityProvider => b'd',
-        Table::SshKey => b'K',
-        Table::Secret => b'S',
-        Table::Ports => b'o',
-        Table::DiskUsage => b'D',
-    };
-    [b'S', letter]
+    [b'S', table.tag()]
 }
 
 /// Key of a finished job's record.

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::keys;
 use crate::codec;
 use crate::database::{Database, Kind, storage};
+use crate::disk;
 use crate::error::RaftError;
-use crate::failpoints;
 use crate::types::{LogId, SnapshotMeta, StoredMembership};
 
 /// Metadata of the state, written with every batch.
@@ -29,7 +29,7 @@ pub(crate) struct AppliedState {
 pub(crate) struct Loaded {
     pub(crate) state: State,
     pub(crate) applied: AppliedState,
-    pub(crate) events_floor: u64,
+    pub(crate) first_event_index: u64,
     /// True if the state violates an invariant.
     pub(crate) is_inconsistent: bool,
 }
@@ -78,7 +78,7 @@ pub(crate) fn current_dir(dir: &Path, generation: u64) -> PathBuf {
 
 /// Makes a generation the current one; this is the commit point of a snapshot installation.
 pub(crate) fn set_current(dir: &Path, generation: u64) -> io::Result<()> {
-    failpoints::atomic_write(
+    disk::atomic_write(
         &dir.join("CURRENT"),
         &codec::encode(b"CURRENT", &generation),
     )
@@ -107,7 +107,7 @@ fn remove_others(dir: &Path, generation: u64) -> io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let path = entry?.path();
         if path.is_dir() && path != current {
-            failpoints::remove_dir(&path)?;
+            disk::remove_dir(&path)?;
         }
     }
     Ok(())
@@ -152,7 +152,7 @@ pub(crate) fn load(db: &Database) -> Result<Loaded, RaftError> {
     Ok(Loaded {
         state,
         applied: applied(db)?,
-        events_floor: events_floor(db)?,
+        first_event_index: first_event_index(db)?,
         is_inconsistent: violation.is_some(),
     })
 }
@@ -194,14 +194,14 @@ fn applied(db: &Database) -> Result<AppliedState, RaftError> {
 }
 
 /// The first log index whose events are retained.
-pub(crate) fn events_floor(db: &Database) -> Result<u64, RaftError> {
+pub(crate) fn first_event_index(db: &Database) -> Result<u64, RaftError> {
     let found = db
-        .get(keys::EVENTS_FLOOR)
+        .get(keys::FIRST_EVENT_INDEX)
         .map_err(|error| storage(db.path(), error))?;
     match found {
         Some(bytes) => {
-            let floor = codec::decode(keys::EVENTS_FLOOR, &bytes);
-            floor.map_err(|why| unreadable(db, "events_floor".into(), why))
+            let floor = codec::decode(keys::FIRST_EVENT_INDEX, &bytes);
+            floor.map_err(|why| unreadable(db, "first_event_index".into(), why))
         }
         None => Ok(0),
     }

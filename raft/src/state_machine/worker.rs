@@ -20,10 +20,12 @@ use super::load::{self, AppliedState, OpenedDatabase};
 use super::{Shared, StateView, keys};
 use crate::codec;
 use crate::database::{Database, Kind, WriteBatch};
-use crate::failpoints::{self, Failpoint, io_error};
+use crate::disk;
+use crate::error::io_error;
+use crate::failpoints::Failpoint;
 use crate::limits;
 use crate::snapshot::Snapshot;
-use crate::types::{Answer, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::types::{Entry, EntryResult, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
 type Done = oneshot::Sender<io::Result<()>>;
 
@@ -35,8 +37,8 @@ pub(crate) enum StateMachineOp {
     },
 }
 
-pub(crate) enum Operation {
-    Work { work: StateMachineOp, done: Done },
+pub(crate) enum WorkerMessage {
+    Execute { op: StateMachineOp, done: Done },
     Stop,
 }
 
@@ -46,7 +48,7 @@ pub(crate) struct StateMachineWorker {
     generation: u64,
     state: State,
     applied: AppliedState,
-    events_floor: u64,
+    first_event_index: u64,
     /// A batch could not be written: the state in memory is ahead of the disk and must not be used.
     failed: bool,
 }
@@ -67,28 +69,28 @@ impl StateMachineWorker {
             generation: opened.generation,
             state: opened.loaded.state,
             applied: opened.loaded.applied,
-            events_floor: opened.loaded.events_floor,
+            first_event_index: opened.loaded.first_event_index,
             failed: false,
         }
     }
 
     /// Runs until stopped or until the queue is closed.
-    pub(crate) fn run(mut self, mut queue: mpsc::Receiver<Operation>) {
+    pub(crate) fn run(mut self, mut queue: mpsc::Receiver<WorkerMessage>) {
         while let Some(op) = queue.blocking_recv() {
             match op {
-                Operation::Work { work, done } => {
-                    let result = self.work(work);
+                WorkerMessage::Execute { op, done } => {
+                    let result = self.execute(op);
                     // The caller may have been cancelled.
                     drop(done.send(result));
                 }
-                Operation::Stop => break,
+                WorkerMessage::Stop => break,
             }
         }
     }
 
     /// Runs one operation.
-    pub(crate) fn work(&mut self, work: StateMachineOp) -> io::Result<()> {
-        match work {
+    pub(crate) fn execute(&mut self, op: StateMachineOp) -> io::Result<()> {
+        match op {
             StateMachineOp::Apply(entries) => self.apply(entries),
             StateMachineOp::Install { meta, snapshot } => self.install(&meta, &snapshot),
         }
@@ -104,7 +106,7 @@ impl StateMachineWorker {
         for (entry, responder) in entries {
             self.check_order(entry.log_id)?;
             let reply = self.apply_one(entry, &mut staged)?;
-            responses.extend(responder.map(|responder| (responder, Answer(reply))));
+            responses.extend(responder.map(|responder| (responder, EntryResult(reply))));
         }
         staged.dirty.sort_unstable();
         staged.dirty.dedup();
@@ -201,13 +203,13 @@ impl StateMachineWorker {
     fn compact_events(&mut self, batch: &mut WriteBatch) {
         let applied = self.applied.last.map_or(0, |last| last.index);
         let floor = applied.saturating_sub(limits::EVENTS_RETAINED);
-        if floor >= self.events_floor + limits::EVENTS_COMPACT_INTERVAL {
-            batch.delete_range(keys::event(self.events_floor), keys::event(floor));
+        if floor >= self.first_event_index + limits::EVENTS_COMPACT_INTERVAL {
+            batch.delete_range(keys::event(self.first_event_index), keys::event(floor));
             batch.put(
-                keys::EVENTS_FLOOR,
-                codec::encode(keys::EVENTS_FLOOR, &floor),
+                keys::FIRST_EVENT_INDEX,
+                codec::encode(keys::FIRST_EVENT_INDEX, &floor),
             );
-            self.events_floor = floor;
+            self.first_event_index = floor;
         }
     }
 
@@ -218,7 +220,7 @@ impl StateMachineWorker {
             applied: self.applied.clone(),
             state: Arc::new(self.state.clone()),
             db: self.db.clone(),
-            events_floor: self.events_floor,
+            first_event_index: self.first_event_index,
         }));
         self.shared.applied_index.send_replace(index);
     }
@@ -235,7 +237,7 @@ impl StateMachineWorker {
         self.shared.failpoints.hit(Failpoint::SnapshotReceived)?;
         let generation = self.generation + 1;
         let dir = load::current_dir(&self.shared.dir, generation);
-        failpoints::hardlink_copy(snapshot.path(), &dir)?;
+        disk::hardlink_copy(snapshot.path(), &dir)?;
         let kind = self.shared.env.kind(Kind::StateMachine);
         let db = Database::open(&dir, kind).map_err(io_error)?;
         let loaded = load::load(&db).map_err(io_error)?;
@@ -247,7 +249,7 @@ impl StateMachineWorker {
         self.generation = generation;
         self.state = loaded.state;
         self.applied = loaded.applied;
-        self.events_floor = loaded.events_floor;
+        self.first_event_index = loaded.first_event_index;
         let is_inconsistent = &self.shared.is_inconsistent;
         is_inconsistent.store(loaded.is_inconsistent, Ordering::Release);
         self.publish();

@@ -14,8 +14,8 @@ use crate::limits;
 use crate::state_machine::{StateMachine, finished_jobs};
 
 /// Number of finished jobs in [`query_cost_does_not_depend_on_other_jobs`], unless
-/// `GODOCKER_ENDED_JOBS` is set.
-const USUAL: u64 = 20_000;
+/// `GODOCKER_FINISHED_JOBS` is set.
+const DEFAULT_JOBS: u64 = 20_000;
 
 /// Job `id` of `all`. Its properties depend on the id, so that a test can count the matches.
 fn job(id: u64, all: u64) -> FinishedJob {
@@ -242,8 +242,8 @@ async fn every_filter_finds_all_matches() {
 /// (`docs/src/concepts/performance.md`).
 #[tokio::test]
 async fn query_cost_does_not_depend_on_other_jobs() {
-    let all = std::env::var("GODOCKER_ENDED_JOBS").ok();
-    let all = all.map_or(USUAL, |all| all.parse().unwrap());
+    let all = std::env::var("GODOCKER_FINISHED_JOBS").ok();
+    let all = all.map_or(DEFAULT_JOBS, |all| all.parse().unwrap());
     let dir = tempfile::tempdir().unwrap();
     let started = Instant::now();
     let state_machine = state_machine(dir.path(), all);
@@ -255,7 +255,7 @@ async fn query_cost_does_not_depend_on_other_jobs() {
     let view = state_machine.view();
     for (name, query) in queries(all) {
         let (page, steps) = finished_jobs::page_with_steps(&view, &query).unwrap();
-        let (p50, p99) = times(|| {
+        let (p50, p99) = latency_percentiles(|| {
             let repeated = finished_jobs::page(&view, &query).unwrap();
             assert_eq!(repeated, page);
         });
@@ -273,7 +273,7 @@ async fn query_cost_does_not_depend_on_other_jobs() {
 }
 
 /// Median and 99th percentile latency, in milliseconds.
-fn times(run: impl Fn()) -> (f64, f64) {
+fn latency_percentiles(run: impl Fn()) -> (f64, f64) {
     let mut times: Vec<Duration> = Vec::new();
     for _ in 0..100 {
         let started = Instant::now();

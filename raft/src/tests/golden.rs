@@ -1,9 +1,9 @@
 //! Golden samples of all stored records and all messages: see `raft/model/golden/README.md`.
 
-#[path = "../../model/tests/golden/book.rs"]
-mod book;
-#[path = "../../transport/tests/golden/frame.rs"]
+#[path = "../../transport/tests/integration/golden/frame.rs"]
 mod frame;
+#[path = "../../model/tests/golden/harness.rs"]
+mod harness;
 mod messages;
 mod snapshot;
 
@@ -21,10 +21,10 @@ use crate::codec::{self, VERSION};
 use crate::log_store::keys as log_keys;
 use crate::log_store::recovery::StoreId;
 use crate::log_store::watermark::{AcknowledgedState, Watermark};
-use crate::state_machine::keys::{self as table_keys, IndexedField};
+use crate::state_machine::keys::{self as state_keys, IndexedField};
 use crate::state_machine::load::AppliedState;
 use crate::types::{Entry, LogId, Proposal, StoredMembership, Vote};
-use book::{Codec, Samples, variants};
+use harness::{Codec, Samples, variants};
 
 fn golden() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("golden")
@@ -107,15 +107,15 @@ fn record_encoding_matches_golden_files() {
         last: Some(log_id(3, 300)),
         membership: StoredMembership::new(Some(log_id(1, 2)), membership()),
     };
-    samples.put("applied", &applied, &record_under!(table_keys::APPLIED));
+    samples.put("applied", &applied, &record_under!(state_keys::APPLIED));
     samples.put(
-        "events_floor",
+        "first_event_index",
         &300_u64,
-        &record_under!(table_keys::EVENTS_FLOOR),
+        &record_under!(state_keys::FIRST_EVENT_INDEX),
     );
-    samples.put("tables/CURRENT", &300_u64, &record_under!(*b"CURRENT"));
+    samples.put("state/CURRENT", &300_u64, &record_under!(*b"CURRENT"));
     keys(&mut samples);
-    samples.put("mark", &acknowledged(), &watermark_file());
+    samples.put("watermark", &acknowledged(), &watermark_file());
     samples.check(&golden(), "records", VERSION);
 }
 
@@ -132,17 +132,17 @@ fn keys(samples: &mut Samples) {
     put("key.purged", log_keys::PURGED);
     put("key.committed", log_keys::COMMITTED);
     put("key.peers", log_keys::PEERS);
-    put("key.applied", table_keys::APPLIED);
-    put("key.events_floor", table_keys::EVENTS_FLOOR);
+    put("key.applied", state_keys::APPLIED);
+    put("key.first_event_index", state_keys::FIRST_EVENT_INDEX);
     for table in Table::ALL {
-        put(&format!("key.{}", table.name()), &table_keys::table(table));
+        put(&format!("key.{}", table.name()), &state_keys::table(table));
     }
     let (time, owner) = (Timestamp(1_700_000_000_000), UserName::from("alice"));
-    put("key.ended", &table_keys::finished_job(JobId(300)));
-    put("key.by_time", &table_keys::by_time(time, JobId(300)));
+    put("key.finished_job", &state_keys::finished_job(JobId(300)));
+    put("key.by_time", &state_keys::by_time(time, JobId(300)));
     put(
         "key.by_owner",
-        &table_keys::by_owner(&owner, time, JobId(300)),
+        &state_keys::by_owner(&owner, time, JobId(300)),
     );
     for (name, field) in [
         ("project", IndexedField::Project),
@@ -151,15 +151,15 @@ fn keys(samples: &mut Samples) {
         ("state", IndexedField::State),
         ("tag", IndexedField::Tag),
     ] {
-        let key = table_keys::by_index(field, "value", time, JobId(300));
+        let key = state_keys::by_index(field, "value", time, JobId(300));
         put(&format!("key.by_{name}"), &key);
     }
     put(
-        "key.ledger",
-        &table_keys::usage_record(time, LogIndex(300), 2),
+        "key.usage_record",
+        &state_keys::usage_record(time, LogIndex(300), 2),
     );
-    put("key.audit", &table_keys::audit(LogIndex(300), 2));
-    put("key.event", &table_keys::event(300));
+    put("key.audit", &state_keys::audit(LogIndex(300), 2));
+    put("key.event", &state_keys::event(300));
 }
 
 fn acknowledged() -> AcknowledgedState {

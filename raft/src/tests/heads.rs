@@ -4,10 +4,10 @@
 //! records which were acknowledged.
 
 mod disks;
-mod failover;
 mod invalid_requests;
+mod leadership_transfer;
 mod load;
-mod members;
+mod membership;
 mod quorum;
 mod versions;
 
@@ -32,7 +32,8 @@ use super::stores;
 use crate::config::Config;
 use crate::error::RaftError;
 use crate::failpoints::{Failpoint, Failpoints};
-use crate::node::{RaftNode, Role};
+use crate::node::RaftNode;
+use crate::status::Role;
 
 pub(crate) use load::Load;
 
@@ -98,7 +99,7 @@ impl Heads {
             self.start(node).await.unwrap();
         }
         let first = self.handle(1).clone();
-        first.initialise(self.addr(1)).await.unwrap();
+        first.initialize(self.addr(1)).await.unwrap();
         first
             .reconcile_members(self.all(1..=count), BTreeMap::new())
             .await
@@ -165,12 +166,12 @@ impl Heads {
     pub(super) async fn crash(&mut self, node: u64) {
         let dir = self.dir(node);
         self.running[&node].frozen.store(true, Ordering::Release);
-        let remains = tokio::task::spawn_blocking(move || stores::crash_image(&dir))
+        let image = tokio::task::spawn_blocking(move || stores::crash_image(&dir))
             .await
             .unwrap();
         self.kill(node).await;
         std::fs::remove_dir_all(self.dir(node)).unwrap();
-        std::fs::rename(remains.keep(), self.dir(node)).unwrap();
+        std::fs::rename(image.keep(), self.dir(node)).unwrap();
     }
 
     /// Stops a head at once and keeps its directory.
@@ -208,6 +209,11 @@ impl Heads {
     /// The running heads.
     pub(super) fn nodes(&self) -> Vec<u64> {
         self.running.keys().copied().collect()
+    }
+
+    /// The first running head that is not `node`.
+    pub(super) fn other_than(&self, node: u64) -> u64 {
+        *self.running.keys().find(|other| **other != node).unwrap()
     }
 
     /// The addresses of these heads, as `reconcile_members` takes them.
@@ -261,6 +267,25 @@ impl Heads {
         self.leader_of(&self.nodes()).await
     }
 
+    /// Makes a head leader. Retries if a transfer times out or another head is elected meanwhile.
+    pub(super) async fn elect(&self, node: u64) {
+        let deadline = Instant::now() + TEST_TIMEOUT;
+        loop {
+            let leader = self.leader().await;
+            if leader == node {
+                return;
+            }
+            let result = self
+                .handle(leader)
+                .transfer_leadership(Some(NodeId(node)))
+                .await;
+            assert!(
+                Instant::now() < deadline,
+                "head {node} is not elected: {result:?}"
+            );
+        }
+    }
+
     /// Waits until all running heads have the same state at the same entry.
     pub(super) async fn wait_converged(&self) {
         self.wait_converged_of(&self.nodes()).await;
@@ -275,12 +300,24 @@ impl Heads {
                 .flat_map(|status| [status.applied, status.last_log])
                 .collect()
         };
-        self.wait_until("the same applied entry", |heads| applied(heads).len() == 1)
-            .await;
-        let states: BTreeSet<_> = nodes
-            .iter()
-            .map(|node| self.handle(*node).state_hash())
-            .collect();
+        let mut states = BTreeSet::new();
+        self.wait_until("the same applied entry", |heads| {
+            if applied(heads).len() > 1 {
+                return false;
+            }
+            states = nodes
+                .iter()
+                .map(|node| heads.handle(*node).state_hash())
+                .collect();
+            // The leader may have committed an entry of its own meanwhile.
+            states
+                .iter()
+                .map(|(index, _)| index)
+                .collect::<BTreeSet<_>>()
+                .len()
+                == 1
+        })
+        .await;
         assert_eq!(states.len(), 1, "heads differ: {states:x?}");
     }
 
@@ -315,7 +352,7 @@ fn freezable(frozen: &Arc<AtomicBool>, inner: Option<&Failpoints>) -> Failpoints
 
 async fn close(head: Head) {
     head.endpoint.close();
-    with_timeout(head.endpoint.drained()).await;
+    with_timeout(head.endpoint.wait_idle()).await;
     head.serving.abort();
     // The task returns a cancellation error.
     let _ = head.serving.await;

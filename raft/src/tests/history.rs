@@ -93,8 +93,8 @@ async fn finished_jobs_are_filtered() {
     check(name("even"), &[6, 4, 2]);
     check(name("odd-3"), &[3]);
     let between = |since, until| FinishedJobQuery {
-        since: since_ms(since),
-        until: since_ms(until),
+        since: timestamp(since),
+        until: timestamp(until),
         ..all.clone()
     };
     check(between(Some(1_006), None), &[6, 5, 4, 3]);
@@ -116,7 +116,7 @@ async fn finished_jobs_are_filtered() {
     assert_eq!(finished_jobs::job(&view, JobId(7)).unwrap(), None);
 }
 
-fn since_ms(at: Option<u64>) -> Option<Timestamp> {
+fn timestamp(at: Option<u64>) -> Option<Timestamp> {
     at.map(Timestamp)
 }
 
@@ -186,15 +186,15 @@ async fn removed_events_are_reported_to_the_reader() {
     let entries = Box::pin(futures_util::stream::iter(entries));
     state_machine.clone().apply(entries).await.unwrap();
     let view = state_machine.view();
-    assert!(view.events_floor > 0);
+    assert!(view.first_event_index > 0);
     assert_eq!(history::events(&view, LogIndex(0), 10).unwrap(), None);
-    let after = LogIndex(view.events_floor - 1);
+    let after = LogIndex(view.first_event_index - 1);
     assert_eq!(history::events(&view, after, 10).unwrap(), Some(Vec::new()));
-    let floor = view.events_floor;
+    let floor = view.first_event_index;
     drop(view);
     close(move || state_machine.close()).await;
     let state_machine = open_state_machine(dir.path()).unwrap();
-    assert_eq!(state_machine.view().events_floor, floor);
+    assert_eq!(state_machine.view().first_event_index, floor);
     assert_eq!(
         history::events(&state_machine.view(), LogIndex(5), 10).unwrap(),
         None

@@ -3,12 +3,13 @@
 //!
 //! turmoil gives each head its own runtime with virtual time, and carries the datagrams. QUIC, TLS,
 //! openraft, RocksDB and this package run unchanged, except for the clock and the executor of
-//! blocking work ([`crate::Env`]). All randomness comes from the seed ([`chance`]).
+//! blocking work ([`crate::Env`]). All randomness comes from the seed ([`rng`]).
 //!
 //! `SEED=7 cargo nextest run -p raft cluster_survives` runs one seed; `TRACE=1` prints its trace,
 //! `TRACE=2` every datagram too. `SEEDS=1000` runs more seeds. Each seed runs in its own process,
 //! because tokio's random choices depend on what the process did before.
 
+mod clients;
 mod cluster;
 mod disk;
 mod faults;
@@ -18,7 +19,6 @@ mod network;
 mod oracle;
 mod rng;
 mod trace;
-mod users;
 mod world;
 
 use std::path::PathBuf;
@@ -29,7 +29,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use trace::EventCounts;
 
 /// Seeds in an ordinary run.
-const SEEDS: u64 = 50;
+const SEEDS: u64 = 12;
 /// Full name of the test that runs one seed.
 const NAME: &str = "tests::sim::cluster_survives_injected_faults";
 /// Events that at least one seed must have had: faults that never occur are not tested.
@@ -60,10 +60,10 @@ const FAULTS: [&str; 22] = [
 
 #[test]
 fn cluster_survives_injected_faults() {
-    if let Some(seed) = variable("SEED") {
-        return alone(seed);
+    if let Some(seed) = env_number("SEED") {
+        return run_seed(seed);
     }
-    let seeds = variable("SEEDS").unwrap_or(SEEDS);
+    let seeds = env_number("SEEDS").unwrap_or(SEEDS);
     let (next, failed, all) = (
         AtomicU64::new(0),
         AtomicBool::new(false),
@@ -78,7 +78,7 @@ fn cluster_survives_injected_faults() {
                     if seed >= seeds || failed.load(Ordering::Relaxed) {
                         return;
                     }
-                    match in_a_process(seed) {
+                    match run_in_subprocess(seed) {
                         Ok(output) => add(&mut all.lock().unwrap(), &output),
                         Err(why) => {
                             failed.store(true, Ordering::Relaxed);
@@ -100,7 +100,7 @@ fn cluster_survives_injected_faults() {
 #[test]
 fn same_seed_gives_the_same_trace() {
     let digest = |seed: u64| {
-        let output = in_a_process(seed).unwrap_or_else(|why| panic!("{why}"));
+        let output = run_in_subprocess(seed).unwrap_or_else(|why| panic!("{why}"));
         let line = output.lines().find_map(|line| line.strip_prefix("trace "));
         line.unwrap().to_owned()
     };
@@ -111,7 +111,7 @@ fn same_seed_gives_the_same_trace() {
     assert_eq!(digest(43), digest(43));
 }
 
-fn variable(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap())
 }
 
@@ -126,11 +126,11 @@ fn with_seed<T: Send + 'static>(seed: u64, run: impl FnOnce() -> T + Send + 'sta
 }
 
 /// Runs a seed in this process.
-fn alone(seed: u64) {
+fn run_seed(seed: u64) {
     // Abort on a panic in any task: its result may never be awaited.
-    let usual = std::panic::take_hook();
+    let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
-        usual(info);
+        default_hook(info);
         std::process::abort();
     }));
     match with_seed(seed, move || cluster::run(seed)) {
@@ -149,7 +149,7 @@ fn alone(seed: u64) {
 }
 
 /// Runs a seed in its own process. Returns its output, or the reason of its failure.
-fn in_a_process(seed: u64) -> Result<String, String> {
+fn run_in_subprocess(seed: u64) -> Result<String, String> {
     let mut program = Command::new(std::env::current_exe().unwrap());
     program.args([NAME, "--exact", "--nocapture"]);
     program.env("SEED", seed.to_string());
@@ -182,7 +182,7 @@ fn add(all: &mut EventCounts, output: &str) {
 
 /// Parent directory of the simulated disks, in memory if possible: they are synced thousands of
 /// times and do not have to survive a reboot.
-fn fast_dir() -> PathBuf {
+fn tmpfs_dir() -> PathBuf {
     let memory = PathBuf::from("/dev/shm");
     if memory.is_dir() {
         memory

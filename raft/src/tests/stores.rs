@@ -90,7 +90,7 @@ pub(super) fn submit(key: &str, bytes: usize) -> Command {
         name: key.into(),
         image: "busybox".into(),
         program: Program::Script {
-            text: noise(key, bytes),
+            text: random_script(key, bytes),
             args: Vec::new(),
         },
         resources: Resources {
@@ -121,7 +121,7 @@ pub(super) fn cancel(job: u64) -> Command {
 }
 
 /// An incompressible script.
-fn noise(seed: &str, bytes: usize) -> String {
+fn random_script(seed: &str, bytes: usize) -> String {
     let mut text = String::from("#!/bin/sh\n# ");
     let mut state = u64::from(crc32fast::hash(seed.as_bytes())) | 1 << 40;
     while text.len() < bytes {
@@ -261,12 +261,12 @@ fn listing(dir: &Path) -> Vec<(PathBuf, u64)> {
 }
 
 /// The files of a RocksDB directory with this extension, oldest first.
-pub(super) fn files(dir: &Path, ending: &str) -> Vec<PathBuf> {
+pub(super) fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir)
         .unwrap()
         .map(|entry| entry.unwrap().path());
     let mut paths: Vec<PathBuf> = paths
-        .filter(|path| path.extension().is_some_and(|found| found == ending))
+        .filter(|path| path.extension().is_some_and(|found| found == extension))
         .collect();
     paths.sort();
     paths

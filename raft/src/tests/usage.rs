@@ -14,7 +14,7 @@ use crate::database::WriteBatch;
 use crate::state_machine::history::UsageCursor;
 use crate::state_machine::{StateMachine, history, keys};
 
-/// Number of records in [`usage_totals_include_every_record`], unless `GODOCKER_LEDGER_LINES` is
+/// Number of records in [`usage_totals_include_every_record`], unless `GODOCKER_USAGE_RECORDS` is
 /// set.
 const DEFAULT_RECORDS: u64 = 20_000;
 const DAY: u64 = 86_400_000;
@@ -111,7 +111,7 @@ async fn usage_records_continue_after_the_last_page() {
 
 #[tokio::test]
 async fn usage_totals_include_every_record() {
-    let records = std::env::var("GODOCKER_LEDGER_LINES").ok();
+    let records = std::env::var("GODOCKER_USAGE_RECORDS").ok();
     let records: u64 = records.map_or(DEFAULT_RECORDS, |records| records.parse().unwrap());
     let dir = tempfile::tempdir().unwrap();
     let state_machine = state_machine(dir.path(), records);

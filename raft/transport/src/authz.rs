@@ -18,8 +18,8 @@
 
 use quinn::Side;
 
-use crate::endpoint::Protocol;
 use crate::message::{JoinRequest, StreamRequest, ToHead, ToWorker};
+use crate::protocol::Protocol;
 
 /// The role of the peer on a connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -35,7 +35,7 @@ pub enum PeerRole {
 impl PeerRole {
     /// The role of the remote side. On the agent and join protocols, the accepting side is the
     /// head.
-    pub(crate) fn opposite(protocol: Protocol, own: Side) -> PeerRole {
+    pub(crate) fn of_remote(protocol: Protocol, own: Side) -> PeerRole {
         match (protocol, own) {
             (Protocol::Raft, Side::Client | Side::Server)
             | (Protocol::Agent | Protocol::Join, Side::Client) => PeerRole::Head,

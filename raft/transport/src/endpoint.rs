@@ -9,72 +9,24 @@ mod datagrams;
 mod dial;
 mod handshakes;
 mod stateless_reset;
-mod stream;
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use model::NodeId;
-use model::node::NodeRole;
 use tokio::sync::mpsc;
 
-pub use connection::Connection;
+pub use connection::{Connection, FrameReceiver, FrameSender, Stream};
 pub use datagrams::Datagrams;
-pub use stream::{FrameReceiver, FrameSender, Stream};
 
 pub(crate) use dial::{client_endpoint, dial};
 
 use crate::error::NetError;
 use crate::limits;
-use crate::tls::{Expect, Identity};
+use crate::protocol::Protocol;
+use crate::tls::{ExpectedPeer, Identity};
 use acceptor::Acceptor;
-
-/// The application protocol of a connection, negotiated by ALPN.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Protocol {
-    /// Raft between heads. Both sides need a head certificate.
-    Raft,
-    /// Worker sessions: the agent of any node with a head.
-    Agent,
-    /// A node without a certificate that joins the cluster.
-    Join,
-}
-
-impl Protocol {
-    /// Every protocol.
-    pub const ALL: [Protocol; 3] = [Protocol::Raft, Protocol::Agent, Protocol::Join];
-
-    /// The ALPN protocol name.
-    pub(crate) fn alpn(self) -> &'static [u8] {
-        match self {
-            Protocol::Raft => b"godocker-raft/1",
-            Protocol::Agent => b"godocker-agent/1",
-            Protocol::Join => b"godocker-join/1",
-        }
-    }
-
-    fn of_alpn(name: &[u8]) -> Option<Protocol> {
-        Protocol::ALL.into_iter().find(|c| c.alpn() == name)
-    }
-
-    fn frame_max(self) -> usize {
-        match self {
-            Protocol::Raft => limits::RAFT_FRAME_MAX,
-            Protocol::Agent => limits::FRAME_MAX,
-            Protocol::Join => limits::JOIN_FRAME_MAX,
-        }
-    }
-}
-
-/// The identity of the remote node, from its certificate.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Peer {
-    /// The node's id.
-    pub node: NodeId,
-    /// The node's role.
-    pub role: NodeRole,
-}
 
 /// A QUIC endpoint on one UDP socket.
 ///
@@ -96,11 +48,11 @@ impl Endpoint {
         let server = dial::server_config(identity)?;
         let bind_error = |error| listen_error(addr.to_string(), &error);
         let socket = std::net::UdpSocket::bind(addr).map_err(bind_error)?;
-        let (settings, runtime) = (
-            stateless_reset::settings(identity),
+        let (config, runtime) = (
+            stateless_reset::config(identity),
             Arc::new(quinn::TokioRuntime),
         );
-        let quic = quinn::Endpoint::new(settings, Some(server), socket, runtime);
+        let quic = quinn::Endpoint::new(config, Some(server), socket, runtime);
         let quic = quic.map_err(|error| listen_error(addr.to_string(), &error))?;
         Ok(Endpoint::from_quic(quic, identity))
     }
@@ -123,12 +75,12 @@ impl Endpoint {
         seed: Option<[u8; 32]>,
         identity: &Identity,
     ) -> Result<Endpoint, NetError> {
-        let mut settings = quinn::EndpointConfig::default();
-        settings.rng_seed(seed);
+        let mut config = quinn::EndpointConfig::default();
+        config.rng_seed(seed);
         let server = Some(dial::server_config(identity)?);
         let runtime = Arc::new(quinn::TokioRuntime);
         let socket = Arc::new(datagrams::Socket(datagrams));
-        let quic = quinn::Endpoint::new_with_abstract_socket(settings, server, socket, runtime);
+        let quic = quinn::Endpoint::new_with_abstract_socket(config, server, socket, runtime);
         let quic = quic.map_err(|error| listen_error("the custom socket".into(), &error))?;
         Ok(Endpoint::from_quic(quic, identity))
     }
@@ -174,7 +126,7 @@ impl Endpoint {
         expect: Option<NodeId>,
         protocol: Protocol,
     ) -> Result<Connection, NetError> {
-        let expect = expect.map_or(Expect::AnyHead, Expect::Node);
+        let expect = expect.map_or(ExpectedPeer::AnyHead, ExpectedPeer::Node);
         let verified = crate::tls::client_config(&self.identity, expect, protocol)?;
         let connection = dial(&self.quic, addr, verified, protocol).await?;
         self.acceptor.register(&connection)?;
@@ -198,7 +150,7 @@ impl Endpoint {
     }
 
     /// Waits until every connection is closed and the peers have been notified.
-    pub async fn drained(&self) {
+    pub async fn wait_idle(&self) {
         self.quic.wait_idle().await;
     }
 }

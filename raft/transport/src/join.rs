@@ -1,7 +1,8 @@
 //! Client side of joining a cluster: connects to a head that is verified by the CA's fingerprint.
 
-use crate::endpoint::{self, Connection, Protocol};
+use crate::endpoint::{self, Connection};
 use crate::error::NetError;
+use crate::protocol::Protocol;
 use crate::tls;
 
 /// Connects to the head at `addr`. `ca` is the SHA-256 of the CA certificate; a head of another CA

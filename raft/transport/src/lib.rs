@@ -6,9 +6,9 @@ pub mod error;
 pub mod join;
 pub mod limits;
 pub mod message;
+mod protocol;
 pub mod tls;
-pub use endpoint::{
-    Connection, Datagrams, Endpoint, FrameReceiver, FrameSender, Peer, Protocol, Stream,
-};
+pub use endpoint::{Connection, Datagrams, Endpoint, FrameReceiver, FrameSender, Stream};
 pub use error::NetError;
-pub use tls::Identity;
+pub use protocol::Protocol;
+pub use tls::{Identity, Peer};

@@ -216,7 +216,7 @@ pub enum JoinResponse {
     /// The node is a member of the cluster.
     Accepted(JoinAccepted),
     /// Rejected for this reason. Nothing was changed.
-    Refused(String),
+    Rejected(String),
     /// The leader could not be reached. Retry later.
     Retry(String),
 }

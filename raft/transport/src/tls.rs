@@ -3,19 +3,30 @@
 //! The identity of a node is a DNS name in its certificate:
 //! `node-ID.ROLE.CLUSTER.godocker.internal`. TLS 1.3 only, Ed25519 keys, *ring* as crypto provider.
 
-mod authority;
+mod ca;
 mod cipher;
-mod settings;
+mod config;
 mod verify;
 
-pub use authority::{Ca, NodeKey, request_key_hash};
+pub use ca::{Ca, NodeKey, request_key_hash};
 pub use cipher::SecretCipher;
-pub use settings::https_config;
-pub(crate) use settings::{VerifiedClientConfig, client_config, join_config, server_config};
-pub(crate) use verify::{Expect, peer_from_certificate};
+pub use config::https_config;
+pub(crate) use config::{VerifiedClientConfig, client_config, join_config, server_config};
+pub(crate) use verify::{ExpectedPeer, peer_from_certificate};
 
 use model::node::NodeRole;
 use model::{ClusterId, NodeId};
+
+use crate::error::NetError;
+
+/// The identity of the remote node, from its certificate.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Peer {
+    /// The node's id.
+    pub node: NodeId,
+    /// The node's role.
+    pub role: NodeRole,
+}
 
 /// Identity and credentials of a node.
 #[derive(Clone, PartialEq, Eq)]
@@ -57,6 +68,10 @@ fn role_name(role: NodeRole) -> &'static str {
         NodeRole::Head => "head",
         NodeRole::Worker => "worker",
     }
+}
+
+fn cert_error(error: impl core::fmt::Display) -> NetError {
+    NetError::Certificate(error.to_string())
 }
 
 /// Installs *ring* as the process-wide default crypto provider of rustls. Idempotent.

@@ -1,8 +1,8 @@
 //! Random command streams: mostly valid, so that jobs run, and invalid often enough to reach every
 //! rejection. Names and tokens come from small sets, so that commands conflict.
 
+mod cluster;
 mod projects;
-mod rest;
 
 use std::collections::BTreeSet;
 
@@ -81,11 +81,11 @@ impl CommandGenerator {
     }
 
     fn command(&mut self, state: &State, time: Timestamp) -> Command {
-        if !state.is_initialised() && self.rng.chance(95) {
+        if !state.is_initialized() && self.rng.chance(95) {
             return self.init();
         }
         if state.nodes().count() < 3 && self.rng.chance(80) {
-            return self.grow(state, time);
+            return self.populate(state, time);
         }
         match self.rng.below(100) {
             0..18 => Command::SubmitJobs(self.submit()),
@@ -97,9 +97,9 @@ impl CommandGenerator {
                 let (job, by) = (self.job(state), self.user());
                 Command::MarkJobLost(MarkJobLost { job, by })
             }
-            73..88 => self.about_nodes(state),
-            88..93 => self.about_projects(time),
-            _ => self.about_accounts(state, time),
+            73..88 => self.node_command(state),
+            88..93 => self.project_command(time),
+            _ => self.account_command(state, time),
         }
     }
 
@@ -195,10 +195,10 @@ impl CommandGenerator {
 
     /// Returns a status update for a running attempt. One in ten is about another attempt or node.
     fn report(&mut self, state: &State) -> (NodeId, StatusUpdate) {
-        let live = state
+        let active = state
             .jobs()
             .filter_map(|job| Some((job.attempt_id()?, job.attempt()?)));
-        let live: Vec<_> = live
+        let active: Vec<_> = active
             .map(|(id, attempt)| (id, attempt.fencing_token, attempt.node))
             .collect();
         let unknown = (
@@ -206,10 +206,10 @@ impl CommandGenerator {
             FencingToken(self.index),
             self.node(state),
         );
-        let (mut attempt, mut fence, mut node) = self.rng.pick(&live).unwrap_or(unknown);
+        let (mut attempt, mut fencing_token, mut node) = self.rng.pick(&active).unwrap_or(unknown);
         match self.rng.below(40) {
             0 => attempt.number += 1,
-            1 => fence.0 -= 1,
+            1 => fencing_token.0 -= 1,
             2 => node = self.node(state),
             3 => attempt.task.index += 1,
             _ => {}
@@ -245,7 +245,7 @@ impl CommandGenerator {
             node,
             StatusUpdate {
                 attempt,
-                fencing_token: fence,
+                fencing_token,
                 event,
             },
         )
@@ -318,12 +318,12 @@ impl CommandGenerator {
 
     /// Returns an active job, or in 10 % of cases an arbitrary id.
     fn job(&mut self, state: &State) -> JobId {
-        let live: Vec<JobId> = state.jobs().map(|job| job.id).collect();
+        let active: Vec<JobId> = state.jobs().map(|job| job.id).collect();
         let any = JobId(self.rng.below(state.meta().next_job + 2));
         if self.rng.chance(10) {
             any
         } else {
-            self.rng.pick(&live).unwrap_or(any)
+            self.rng.pick(&active).unwrap_or(any)
         }
     }
 }

@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail, ensure};
 use model::accounting::UsageRecord;
-use model::change::Table;
 use model::format::{decode, encode};
 use model::job::FinishedJob;
+use model::table::Table;
 use model::{ChangeSet, Command, EntryMeta, RecordKey, Reply, State, limits};
 use sha2::{Digest, Sha256};
 
 use crate::oracle::Oracle;
-use crate::quotas::Quotas;
+use crate::quota_oracle::QuotaOracle;
 
 /// Encoded records by table and key.
 pub type Disk = BTreeMap<(usize, Vec<u8>), Vec<u8>>;
@@ -33,7 +33,7 @@ pub struct Replica {
     /// Accounting records, in order.
     pub usage_records: Vec<UsageRecord>,
     oracle: Oracle,
-    quotas: Quotas,
+    quotas: QuotaOracle,
 }
 
 impl Replica {
@@ -83,7 +83,7 @@ impl Replica {
     fn write(&mut self, changes: &ChangeSet) -> Result<()> {
         for key in &changes.dirty {
             let (table, bytes) = (key.table(), key.bytes());
-            let decoded = RecordKey::parse(table, &bytes)?;
+            let decoded = RecordKey::parse(table, &bytes).context("malformed key")?;
             ensure!(decoded == *key, "key {key:?} decodes as {decoded:?}");
             match self.state.record(key) {
                 Some(record) => self.disk.insert((position(table)?, bytes), record),
@@ -102,10 +102,10 @@ impl Replica {
     /// # Errors
     /// The first difference.
     pub fn check_disk(&self) -> Result<()> {
-        if !self.state.is_initialised() {
+        if !self.state.is_initialized() {
             return Ok(()); // Only the clock exists yet: the first entry writes the policy.
         }
-        differ(&self.disk, &dump(&self.state)?).context("disk and state differ")?;
+        ensure_equal(&self.disk, &dump(&self.state)?).context("disk and state differ")?;
         let mut loaded = State::default();
         for ((table, key), record) in &self.disk {
             let table = Table::ALL.get(*table).copied().context("unknown table")?;
@@ -115,7 +115,7 @@ impl Replica {
             .check()
             .map_err(anyhow::Error::msg)
             .context("after loading")?;
-        differ(&self.disk, &dump(&loaded)?).context("disk and loaded state differ")?;
+        ensure_equal(&self.disk, &dump(&loaded)?).context("disk and loaded state differ")?;
         ensure!(
             self.state.pending().eq(loaded.pending()),
             "loading changed the order of pending jobs"
@@ -158,6 +158,19 @@ fn position(table: Table) -> Result<usize> {
         .context("table is missing from Table::ALL")
 }
 
+/// Returns the state that results from storing and loading all records.
+///
+/// # Errors
+/// A record is missing or does not decode.
+pub fn reload(state: &State) -> Result<State> {
+    let mut loaded = State::default();
+    for key in state.records() {
+        let record = state.record(&key).context("missing record")?;
+        loaded.load(key.table(), &key.bytes(), &record)?;
+    }
+    Ok(loaded)
+}
+
 fn dump(state: &State) -> Result<Disk> {
     let mut disk = Disk::new();
     for key in state.records() {
@@ -173,7 +186,7 @@ fn dump(state: &State) -> Result<Disk> {
 ///
 /// # Errors
 /// The first record that differs.
-pub fn differ(left: &Disk, right: &Disk) -> Result<()> {
+pub fn ensure_equal(left: &Disk, right: &Disk) -> Result<()> {
     let keys = left.keys().chain(right.keys());
     for key in keys {
         if left.get(key) != right.get(key) {

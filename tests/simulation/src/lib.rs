@@ -6,6 +6,6 @@
 pub mod generator;
 pub mod invariants;
 pub mod oracle;
-mod quotas;
+mod quota_oracle;
 pub mod rng;
 pub mod sim;

@@ -122,9 +122,9 @@ impl Oracle {
                 ..
             } => {
                 self.check_end(command, *attempt, *node)?;
-                self.attempt_ended(*attempt, *node, *requeued, changes)
+                self.attempt_finished(*attempt, *node, *requeued, changes)
             }
-            Event::JobFinished { job, outcome, .. } => self.job_ended(*job, *outcome, changes),
+            Event::JobFinished { job, outcome, .. } => self.job_finished(*job, *outcome, changes),
             Event::NodeJoined { node, .. } => self.joined(command, *node),
             Event::NodeStatus { node, status } => {
                 self.node_model(*node)?.ready = *status == NodeStatus::Ready;
@@ -135,8 +135,11 @@ impl Oracle {
                 Ok(())
             }
             Event::NodeRemoved { node, .. } => {
-                let holds = self.allocated(*node) != Resources::default();
-                ensure!(!holds, "a node with allocated resources was removed");
+                let has_allocations = self.allocated(*node) != Resources::default();
+                ensure!(
+                    !has_allocations,
+                    "a node with allocated resources was removed"
+                );
                 ensure!(
                     self.nodes.remove(node).is_some(),
                     "the node was already removed"
@@ -217,16 +220,16 @@ impl Oracle {
 
     fn started(&mut self, command: &Command, attempt: AttemptId, node: NodeId) -> Result<()> {
         let tracked = self.job_model(attempt.task.job)?;
-        let (placed_on, fence) = tracked.active.context("the attempt was not placed")?;
+        let (placed_on, fencing_token) = tracked.active.context("the attempt was not placed")?;
         ensure!(
             placed_on == node,
             "the attempt started on another node than it was placed on"
         );
         let runs = |event: &AttemptEvent| match event {
             AttemptEvent::Running(_) | AttemptEvent::PortsBound(..) => true,
-            AttemptEvent::Exited(ending) => ending.start_info.is_some(),
+            AttemptEvent::Exited(exit) => exit.start_info.is_some(),
         };
-        let reported_by_node = reported(command, node, attempt, fence, runs);
+        let reported_by_node = reported(command, node, attempt, fencing_token, runs);
         ensure!(reported_by_node, "the node did not report the start");
         ensure!(
             attempt.number == tracked.finished_attempts + 1,
@@ -241,20 +244,20 @@ impl Oracle {
     /// requeued) the failure detector.
     fn check_end(&mut self, command: &Command, attempt: AttemptId, node: NodeId) -> Result<()> {
         let tracked = self.job_model(attempt.task.job)?;
-        let (_, fence) = tracked.active.context("the attempt was not placed")?;
+        let (_, fencing_token) = tracked.active.context("the attempt was not placed")?;
         let ends = |event: &AttemptEvent| matches!(event, AttemptEvent::Exited(_));
         let node_failed = matches!(command, Command::UpdateNodeStatus(_));
-        let marked_lost = matches!(command, Command::MarkJobLost(confirm)
-            if confirm.job == attempt.task.job);
-        let reported_by_node = reported(command, node, attempt, fence, ends);
+        let marked_lost = matches!(command, Command::MarkJobLost(mark)
+            if mark.job == attempt.task.job);
+        let reported_by_node = reported(command, node, attempt, fencing_token, ends);
         ensure!(
             reported_by_node || marked_lost || (node_failed && tracked.requeueable),
-            "the attempt ended without a report, an operator or a requeueable node failure"
+            "the attempt finished without a report, an operator or a requeueable node failure"
         );
         Ok(())
     }
 
-    fn attempt_ended(
+    fn attempt_finished(
         &mut self,
         attempt: AttemptId,
         node: NodeId,
@@ -262,7 +265,7 @@ impl Oracle {
         changes: &ChangeSet,
     ) -> Result<()> {
         let tracked = self.job_model(attempt.task.job)?;
-        let (placed_on, fence) = tracked
+        let (placed_on, fencing_token) = tracked
             .active
             .take()
             .context("the attempt was not active")?;
@@ -279,13 +282,13 @@ impl Oracle {
             .find(|usage| usage.attempt == attempt);
         let usage = usage.context("the attempt has no accounting record")?;
         ensure!(
-            usage.result.fencing_token == fence && usage.result.node == node,
+            usage.result.fencing_token == fencing_token && usage.result.node == node,
             "the accounting record is of another attempt"
         );
         let ends = changes
             .finished_jobs
             .iter()
-            .any(|ended| ended.id == attempt.task.job);
+            .any(|finished| finished.id == attempt.task.job);
         ensure!(
             ends != requeued,
             "a task must either be requeued or finish its job"
@@ -301,7 +304,7 @@ impl Oracle {
         Ok(())
     }
 
-    fn job_ended(&mut self, job: JobId, outcome: Outcome, changes: &ChangeSet) -> Result<()> {
+    fn job_finished(&mut self, job: JobId, outcome: Outcome, changes: &ChangeSet) -> Result<()> {
         let tracked = self
             .jobs
             .remove(&job)
@@ -314,7 +317,7 @@ impl Oracle {
         let record = changes
             .finished_jobs
             .iter()
-            .find(|ended| ended.id == job)
+            .find(|finished| finished.id == job)
             .context("the finished job has no record")?;
         ensure!(
             record.outcome == outcome,
@@ -369,12 +372,12 @@ impl Oracle {
         );
         for job in state.jobs() {
             let tracked = self.jobs.get(&job.id).context("the job is unknown")?;
-            let live = job
+            let active = job
                 .attempt()
                 .map(|attempt| (attempt.node, attempt.fencing_token));
             ensure!(
-                live == tracked.active,
-                "job {} has the attempt {live:?}, expected {:?}",
+                active == tracked.active,
+                "job {} has the attempt {active:?}, expected {:?}",
                 job.id,
                 tracked.active
             );
@@ -418,14 +421,14 @@ fn reported(
     command: &Command,
     node: NodeId,
     attempt: AttemptId,
-    fence: FencingToken,
-    is_meant: impl Fn(&AttemptEvent) -> bool,
+    fencing_token: FencingToken,
+    is_expected: impl Fn(&AttemptEvent) -> bool,
 ) -> bool {
     let Command::UpdateAttempts(status) = command else {
         return false;
     };
     status.updates.iter().any(|(from, report)| {
-        let same = report.attempt == attempt && report.fencing_token == fence;
-        *from == node && same && is_meant(&report.event)
+        let same = report.attempt == attempt && report.fencing_token == fencing_token;
+        *from == node && same && is_expected(&report.event)
     })
 }

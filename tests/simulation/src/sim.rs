@@ -16,14 +16,14 @@
 
 mod agents;
 mod engine;
+mod ground_truth;
 mod heads;
 mod leader_tasks;
-mod links;
-mod members;
+mod membership;
 mod nemesis;
+mod network;
 mod setup;
-mod truth;
-mod users;
+mod workload;
 
 use std::collections::BTreeMap;
 
@@ -32,11 +32,11 @@ use model::{Millis, Timestamp};
 
 use crate::rng::Rng;
 use agents::Agent;
+use ground_truth::GroundTruth;
 use heads::{Head, Log};
 use leader_tasks::LeaderTask;
-use links::Link;
-use truth::Truth;
-use users::Users;
+use network::Link;
+use workload::Workload;
 
 /// Wall-clock time at the start of the simulation.
 const START_TIME: Timestamp = Timestamp(1_700_000_000_000);
@@ -58,7 +58,7 @@ enum Event {
     /// The heads check whether an election is due.
     Elect,
     /// An elected head has applied the log and starts to lead.
-    Lead(usize, u64),
+    BecomeLeader(usize, u64),
     /// A deposed leader notices that it no longer leads.
     Depose(usize, u64),
     /// A leader runs one of its tasks.
@@ -103,8 +103,8 @@ struct World {
     heads: Vec<Head>,
     agents: Vec<Agent>,
     links: BTreeMap<u64, Link>,
-    users: Users,
-    truth: Truth,
+    users: Workload,
+    ground_truth: GroundTruth,
     coverage: Coverage,
     trace: Option<Vec<String>>,
 }
@@ -143,7 +143,7 @@ impl World {
         while !self.is_finished() {
             if self.now > end {
                 bail!(
-                    "I20: not over {HEAL_TIME_MAX} ms after the last fault: {}",
+                    "liveness: not finished {HEAL_TIME_MAX} ms after the last fault: {}",
                     self.rest()
                 );
             }
@@ -163,12 +163,12 @@ impl World {
             Event::Commit(head, term) => self.commit(head, term),
             Event::Follow(head) => self.apply_some(head),
             Event::Elect => self.check_leader(),
-            Event::Lead(head, term) => self.lead(head, term),
+            Event::BecomeLeader(head, term) => self.become_leader(head, term),
             Event::Depose(head, term) => {
                 self.depose(head, term);
                 Ok(())
             }
-            Event::RunTask(head, term, what) => self.run_task(head, term, what),
+            Event::RunTask(head, term, task) => self.run_task(head, term, task),
             Event::ToHead(link) => {
                 self.receive_at_head(link);
                 Ok(())
@@ -194,7 +194,7 @@ impl World {
                 self.close_head_end(link);
                 Ok(())
             }
-            Event::Tick(agent, life) => self.tick(agent, life),
+            Event::Tick(agent, generation) => self.tick(agent, generation),
             Event::User => self.user(),
             Event::Nemesis => self.inject_fault(),
             Event::ResumeNodes => {
@@ -229,8 +229,8 @@ impl World {
         self.rng.below(1_000) < permille && !self.healed
     }
 
-    fn cover(&mut self, what: &'static str) {
-        *self.coverage.entry(what).or_default() += 1;
+    fn cover(&mut self, mark: &'static str) {
+        *self.coverage.entry(mark).or_default() += 1;
     }
 
     fn trace_event(&mut self, line: impl FnOnce() -> String) {

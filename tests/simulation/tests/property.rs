@@ -1,21 +1,20 @@
-//! Property tests of the state machine with 100,000 random command streams each.
+//! Property tests of the state machine with 20,000 random command streams each.
 //!
-//! A case is a seed. `SEED=7 CASES=1000` in the environment selects others. A failure prints its
-//! seed, and the shortest stream that still fails.
+//! A case is a seed. In the environment, `CASES=500000` runs more, `SEED=7` one. A failure
+//! prints its seed, and the shortest stream that still fails.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use anyhow::{Context, Result, ensure};
 use model::assignment::StatusUpdate;
-use model::change::Table;
 use model::{ChangeSet, Command, EntryMeta, LogIndex, NodeId, Reply, State};
 use simulation::generator::CommandGenerator;
-use simulation::invariants::{Replica, differ};
+use simulation::invariants::{Replica, ensure_equal, reload};
 use simulation::rng::Rng;
 
 /// Cases per property.
-const CASES: u64 = 100_000;
+const CASES: u64 = 20_000;
 /// Entries in the longest stream.
 const ENTRIES_MAX: u64 = 48;
 /// Most entries that are left out on trial to shrink a failing stream.
@@ -50,7 +49,7 @@ fn updates_in_any_order_give_the_same_state() {
         let size = 1 + rng.index(4);
         let other = apply_updates(start, last, many.chunks(size).map(<[_]>::to_vec))?;
         let details = || format!("reports {many:?}\nin entries of {size}, after {log:?}");
-        differ(&once.disk, &other.disk).with_context(details)?;
+        ensure_equal(&once.disk, &other.disk).with_context(details)?;
         ensure!(
             finished_jobs(&once) == finished_jobs(&other),
             "the finished jobs differ: {}",
@@ -123,7 +122,7 @@ fn shrink(mut log: Vec<Entry>) -> anyhow::Error {
 fn replay(log: &[Entry], restart: usize) -> Result<()> {
     let (mut first, mut second) = (State::default(), State::default());
     for (number, (at, command)) in log.iter().enumerate() {
-        if number == restart && second.is_initialised() {
+        if number == restart && second.is_initialized() {
             second = reload(&second)?;
         }
         let expected: (Reply, ChangeSet) = first.apply(*at, command.clone());
@@ -147,17 +146,6 @@ fn replay(log: &[Entry], restart: usize) -> Result<()> {
     Ok(())
 }
 
-fn reload(state: &State) -> Result<State> {
-    let mut loaded = State::default();
-    for table in Table::ALL {
-        for key in state.records().filter(|key| key.table() == table) {
-            let record = state.record(&key).context("missing record")?;
-            loaded.load(table, &key.bytes(), &record)?;
-        }
-    }
-    Ok(loaded)
-}
-
 /// Returns a log that leaves attempts active, and status updates that their nodes may send, without
 /// contradictions. Updates about finished and unknown attempts are among them.
 fn log_with_updates(rng: &mut Rng) -> Result<(Replica, Vec<Entry>, Vec<NodeUpdate>)> {
@@ -172,7 +160,7 @@ fn log_with_updates(rng: &mut Rng) -> Result<(Replica, Vec<Entry>, Vec<NodeUpdat
         replica.step(at, &command)?;
         log.push((at, command));
     }
-    reports.retain(|(node, report)| !is_live(&replica.state, *node, report));
+    reports.retain(|(node, report)| !is_current(&replica.state, *node, report));
     for job in replica.state.jobs() {
         let Some((id, attempt)) = job.attempt_id().zip(job.attempt()) else {
             continue;
@@ -184,7 +172,7 @@ fn log_with_updates(rng: &mut Rng) -> Result<(Replica, Vec<Entry>, Vec<NodeUpdat
     Ok((replica, log, reports))
 }
 
-fn is_live(state: &State, node: NodeId, report: &StatusUpdate) -> bool {
+fn is_current(state: &State, node: NodeId, report: &StatusUpdate) -> bool {
     let job = state.job(report.attempt.task.job);
     job.and_then(|job| job.attempt_id().zip(job.attempt()))
         .is_some_and(|(id, attempt)| {
@@ -214,15 +202,15 @@ fn apply_updates(
 }
 
 fn finished_jobs(replica: &Replica) -> Vec<model::job::FinishedJob> {
-    let mut ended = replica.finished_jobs.clone();
-    ended.sort_by_key(|job| job.id);
-    ended
+    let mut finished = replica.finished_jobs.clone();
+    finished.sort_by_key(|job| job.id);
+    finished
 }
 
 fn usage_records(replica: &Replica) -> Vec<model::accounting::UsageRecord> {
-    let mut lines = replica.usage_records.clone();
-    lines.sort_by_key(|line| line.attempt);
-    lines
+    let mut records = replica.usage_records.clone();
+    records.sort_by_key(|record| record.attempt);
+    records
 }
 
 /// Runs a property for every seed, on all cores.

@@ -15,19 +15,19 @@ const SEEDS: u64 = 200;
 /// Events per cluster before faults stop.
 const STEPS: u64 = 5_000;
 /// Coverage that the runs must reach together: a fault that never occurred was not tested.
-const FAULTS: [&str; 39] = [
-    "a container was removed behind the agent",
-    "a follower was cut off",
+const COVERAGE_MARKS: [&str; 39] = [
+    "a container was removed externally",
+    "a follower was partitioned",
     "a head became leader",
     "a head crashed",
     "a head received a snapshot",
     "a head was replaced",
     "a job was cancelled",
-    "a leader was cut off",
+    "a leader was partitioned",
     "a leader was voted out",
     "a lease expired",
-    "a node was cut off",
-    "a node was cut off from one head",
+    "a node was partitioned",
+    "a node was partitioned from one head",
     "a node reported that it is unhealthy",
     "a node reported that it is healthy again",
     "a job reached its time limit",
@@ -46,9 +46,9 @@ const FAULTS: [&str; 39] = [
     "an attempt was lost with its node",
     "an engine crashed with its containers",
     "an engine hung",
-    "an engine started nothing",
+    "an engine failed to start containers",
     "an operator marked a job as lost",
-    "an order of a deposed leader was refused",
+    "a command of a deposed leader was rejected",
     "previous leases expired",
     "the clock of a follower jumped",
     "the clock of a leader jumped",
@@ -83,8 +83,8 @@ fn faults_break_no_invariant_and_every_job_finishes() {
                     }
                     let coverage = run_seed(seed, steps, failed);
                     let mut all = all.lock().unwrap();
-                    for (what, count) in coverage {
-                        *all.entry(what).or_default() += count;
+                    for (mark, count) in coverage {
+                        *all.entry(mark).or_default() += count;
                     }
                 }
             });
@@ -93,14 +93,14 @@ fn faults_break_no_invariant_and_every_job_finishes() {
     let all = all.into_inner().unwrap();
     println!("{all:#?}");
     if single_seed.is_none() {
-        for fault in FAULTS {
-            assert!(all.contains_key(fault), "it never happened that {fault}");
+        for mark in COVERAGE_MARKS {
+            assert!(all.contains_key(mark), "it never happened that {mark}");
         }
     }
 }
 
 fn run_seed(seed: u64, steps: u64, failed: &AtomicBool) -> Coverage {
-    let why = match catch_unwind(AssertUnwindSafe(|| run(seed, steps))) {
+    let reason = match catch_unwind(AssertUnwindSafe(|| run(seed, steps))) {
         Ok(Ok(coverage)) => return coverage,
         Ok(Err(error)) => format!("{error:#}"),
         Err(_) => "panicked (see above)".into(),
@@ -108,5 +108,5 @@ fn run_seed(seed: u64, steps: u64, failed: &AtomicBool) -> Coverage {
     let replay_command =
         format!("SEED={seed} STEPS={steps} cargo nextest run -p simulation --test sim");
     failed.store(true, Ordering::Relaxed);
-    panic!("seed {seed}: {why}\nreplay with: {replay_command}");
+    panic!("seed {seed}: {reason}\nreplay with: {replay_command}");
 }

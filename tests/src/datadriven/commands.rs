@@ -21,91 +21,91 @@ use model::{Command, Millis, Timestamp};
 
 pub(super) use jobs::spec;
 
-use super::words::{Words, expand, length, size};
+use super::args::{Args, expand, length, size};
 use super::world::{World, first_entry, node_role};
 
 /// Parses a command, `None` if the name is unknown.
-pub(super) fn parse(world: &World, name: &str, words: &mut Words) -> Result<Option<Command>> {
-    if let Some(command) = jobs::parse(world, name, words)? {
+pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>> {
+    if let Some(command) = jobs::parse(world, name, args)? {
         return Ok(Some(command));
     }
-    if let Some(command) = node(world, name, words)? {
+    if let Some(command) = node(world, name, args)? {
         return Ok(Some(command));
     }
-    if let Some(command) = projects::parse(name, words)? {
+    if let Some(command) = projects::parse(name, args)? {
         return Ok(Some(command));
     }
-    account(world, name, words)
+    account(world, name, args)
 }
 
-fn node(world: &World, name: &str, words: &mut Words) -> Result<Option<Command>> {
+fn node(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>> {
     Ok(Some(match name {
-        "init" => first_entry(timeouts(Timeouts::default(), words)?),
+        "init" => first_entry(timeouts(Timeouts::default(), args)?),
         "join-token" => Command::CreateJoinToken(CreateJoinToken {
-            id: TokenId(expand(&words.next("token id")?)),
-            hash: digest(&words.option_or("secret", "secret")),
-            role: node_role(&words.option_or("role", "worker"))?,
-            by: user(words, "by", "root"),
-            expires_at: expires_at(world, words)?,
+            id: TokenId(expand(&args.next("token id")?)),
+            hash: digest(&args.option_or("secret", "secret")),
+            role: node_role(&args.option_or("role", "worker"))?,
+            by: user(args, "by", "root"),
+            expires_at: expires_at(world, args)?,
         }),
-        "revoke-join-token" => Command::RevokeJoinToken(TokenId(words.next("token id")?)),
+        "revoke-join-token" => Command::RevokeJoinToken(TokenId(args.next("token id")?)),
         "redeem" => {
-            let name = expand(&words.next("node name")?);
+            let name = expand(&args.next("node name")?);
             Command::RedeemJoinToken(RedeemJoinToken {
-                id: TokenId(words.option_or("token", "t")),
-                hash: digest(&words.option_or("secret", "secret")),
-                key_hash: digest(&words.option_or("key", &name)),
+                id: TokenId(args.option_or("token", "t")),
+                hash: digest(&args.option_or("secret", "secret")),
+                key_hash: digest(&args.option_or("key", &name)),
                 name,
-                info: node_info(words)?,
+                info: node_info(args)?,
             })
         }
         "register" => {
-            let node = world.node(&words.next("node")?)?;
+            let node = world.node(&args.next("node")?)?;
             Command::RegisterNode(RegisterNode {
                 node,
-                info: node_info(words)?,
+                info: node_info(args)?,
             })
         }
         "node-status" => Command::UpdateNodeStatus(UpdateNodeStatus {
-            nodes: node_statuses(world, words)?,
+            nodes: node_statuses(world, args)?,
         }),
         "node-condition" => Command::ReportNodeCondition(ReportNodeCondition {
-            node: world.node(&words.next("node")?)?,
-            condition: match words.next("condition or none")?.as_str() {
+            node: world.node(&args.next("node")?)?,
+            condition: match args.next("condition or none")?.as_str() {
                 "none" => None,
                 condition => Some(expand(condition)),
             },
         }),
         "disk-usage" => Command::ReportDiskUsage(ReportDiskUsage {
-            node: world.node(&words.next("node")?)?,
-            usage: disk_usage(words)?,
+            node: world.node(&args.next("node")?)?,
+            usage: disk_usage(args)?,
         }),
         "drain" => Command::DrainNode(DrainNode {
-            node: world.node(&words.next("node")?)?,
-            reason: Some(expand(&words.next("reason")?)),
+            node: world.node(&args.next("node")?)?,
+            reason: Some(expand(&args.next("reason")?)),
         }),
         "undrain" => {
-            let node = world.node(&words.next("node")?)?;
+            let node = world.node(&args.next("node")?)?;
             Command::DrainNode(DrainNode { node, reason: None })
         }
         "raft-role" => Command::SetRaftRole(SetRaftRole {
-            node: world.node(&words.next("node")?)?,
-            raft_role: raft_role(&words.next("Raft role")?)?,
+            node: world.node(&args.next("node")?)?,
+            raft_role: raft_role(&args.next("Raft role")?)?,
         }),
         "remove-node" => Command::RemoveNode(RemoveNode {
-            node: world.node(&words.next("node")?)?,
+            node: world.node(&args.next("node")?)?,
         }),
         "set-timeouts" => {
             let current = world.replica.state.policy().timeouts;
-            Command::SetTimeouts(timeouts(current, words)?)
+            Command::SetTimeouts(timeouts(current, args)?)
         }
         _ => return Ok(None),
     }))
 }
 
 /// Parses `ada:5G,lab/:7G`: disk usage of users and, with a slash, of projects.
-fn disk_usage(words: &mut Words) -> Result<DiskUsage> {
-    let text = words.next("disk usage")?;
+fn disk_usage(args: &mut Args) -> Result<DiskUsage> {
+    let text = args.next("disk usage")?;
     let mut disk_usage = DiskUsage::default();
     for field in text.split(',').filter(|field| !field.is_empty()) {
         let (name, bytes) = field.split_once(':').context("name:size")?;
@@ -118,80 +118,80 @@ fn disk_usage(words: &mut Words) -> Result<DiskUsage> {
     Ok(disk_usage)
 }
 
-fn account(world: &World, name: &str, words: &mut Words) -> Result<Option<Command>> {
+fn account(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>> {
     Ok(Some(match name {
         "user" => Command::PutUser(PutUser {
-            name: UserName(expand(&words.next("name")?)),
-            role: role(&words.option_or("role", "user"))?,
-            ids: words.number("uid")?.map(|id| UnixIds {
+            name: UserName(expand(&args.next("name")?)),
+            role: role(&args.option_or("role", "user"))?,
+            ids: args.number("uid")?.map(|id| UnixIds {
                 uid: id,
                 gid: id,
                 groups: Vec::new(),
             }),
-            disabled: words.flag("disabled"),
+            disabled: args.flag("disabled"),
             ..PutUser::default()
         }),
         "set-password" => Command::SetPassword(SetPassword {
-            user: UserName(words.next("user name")?),
-            password: words.next("new password")?,
-            must_change: words.flag("must_change"),
-            replaces: words.option("replaces"),
+            user: UserName(args.next("user name")?),
+            password: args.next("new password")?,
+            must_change: args.flag("must_change"),
+            replaces: args.option("replaces"),
         }),
         "token" => Command::CreateToken(Token {
-            id: TokenId(expand(&words.next("token id")?)),
+            id: TokenId(expand(&args.next("token id")?)),
             hash: digest("secret"),
-            user: user(words, "user", "ada"),
-            label: words.option_or("label", ""),
+            user: user(args, "user", "ada"),
+            label: args.option_or("label", ""),
             created_at: Timestamp(0),
-            expires_at: expires_at(world, words)?,
-            scopes: scopes(words.option("scopes"))?,
+            expires_at: expires_at(world, args)?,
+            scopes: scopes(args.option("scopes"))?,
         }),
         "revoke-token" => Command::RevokeToken(RevokeToken {
-            id: TokenId(words.next("token id")?),
-            user: words.option("user").map(UserName),
+            id: TokenId(args.next("token id")?),
+            user: args.option("user").map(UserName),
         }),
-        "revoke-tokens" => Command::RevokeTokens(UserName(words.next("user name")?)),
+        "revoke-tokens" => Command::RevokeTokens(UserName(args.next("user name")?)),
         "rotate-token" => Command::RotateToken(RotateToken {
-            old: TokenId(words.next("token id")?),
-            user: user(words, "user", "ada"),
-            id: TokenId(words.next("new token id")?),
+            old: TokenId(args.next("token id")?),
+            user: user(args, "user", "ada"),
+            id: TokenId(args.next("new token id")?),
             hash: digest("secret"),
-            expires_at: expires_at(world, words)?,
+            expires_at: expires_at(world, args)?,
         }),
         "volume" => {
-            let name = expand(&words.next("name")?);
+            let name = expand(&args.next("name")?);
             Command::PutVolume(Volume {
-                host_path: words.option_or("path", &format!("/srv/{name}")),
-                mount_path: words.option_or("mount", &format!("/mnt/{name}")),
-                writable: words.flag("rw"),
-                access: match words.option("access") {
+                host_path: args.option_or("path", &format!("/srv/{name}")),
+                mount_path: args.option_or("mount", &format!("/mnt/{name}")),
+                writable: args.flag("rw"),
+                access: match args.option("access") {
                     None => AccessList::everyone(),
                     some => projects::access_list(some),
                 },
                 name,
             })
         }
-        "remove-volume" => Command::RemoveVolume(words.next("name")?),
+        "remove-volume" => Command::RemoveVolume(args.next("name")?),
         "expire" => Command::Expire,
         _ => return Ok(None),
     }))
 }
 
 /// Parses `cpu= mem=` and other facts about a node. With `no-jobs`, the node runs no jobs.
-pub(super) fn node_info(words: &mut Words) -> Result<NodeInfo> {
-    let capacity = if words.flag("no-jobs") {
+pub(super) fn node_info(args: &mut Args) -> Result<NodeInfo> {
+    let capacity = if args.flag("no-jobs") {
         None
     } else {
-        Some(words.resources("4", "8G")?)
+        Some(args.resources("4", "8G")?)
     };
-    let runtime = match words.option_or("runtime", "docker").as_str() {
+    let runtime = match args.option_or("runtime", "docker").as_str() {
         "docker" => RuntimeKind::Docker,
         "process" => RuntimeKind::Process,
         "mock" => RuntimeKind::Mock,
         other => bail!("unknown runtime `{other}`"),
     };
-    let version = words.option_or("version", "0.1.0");
-    let (peer_addr, api_addr) = (words.option_or("peer", ""), words.option_or("api", ""));
+    let version = args.option_or("version", "0.1.0");
+    let (peer_addr, api_addr) = (args.option_or("peer", ""), args.option_or("api", ""));
     Ok(NodeInfo {
         capacity,
         runtime,
@@ -202,9 +202,9 @@ pub(super) fn node_info(words: &mut Words) -> Result<NodeInfo> {
 }
 
 /// Parses `n1:suspect 9:down`.
-fn node_statuses(world: &World, words: &mut Words) -> Result<Vec<(model::NodeId, NodeStatus)>> {
+fn node_statuses(world: &World, args: &mut Args) -> Result<Vec<(model::NodeId, NodeStatus)>> {
     let mut node_statuses = Vec::new();
-    for word in words.rest() {
+    for word in args.rest() {
         let (node, status) = word.split_once(':').unwrap_or((&word, ""));
         let status = match status {
             "initializing" => NodeStatus::Initializing,
@@ -219,10 +219,9 @@ fn node_statuses(world: &World, words: &mut Words) -> Result<Vec<(model::NodeId,
     Ok(node_statuses)
 }
 
-fn timeouts(current: Timeouts, words: &mut Words) -> Result<Timeouts> {
-    let mut field = |key: &str, current: Millis| -> Result<Millis> {
-        Ok(words.length(key)?.unwrap_or(current))
-    };
+fn timeouts(current: Timeouts, args: &mut Args) -> Result<Timeouts> {
+    let mut field =
+        |key: &str, current: Millis| -> Result<Millis> { Ok(args.length(key)?.unwrap_or(current)) };
     Ok(Timeouts {
         heartbeat: field("heartbeat", current.heartbeat)?,
         suspect_after: field("suspect_after", current.suspect_after)?,
@@ -231,13 +230,13 @@ fn timeouts(current: Timeouts, words: &mut Words) -> Result<Timeouts> {
     })
 }
 
-fn expires_at(world: &World, words: &mut Words) -> Result<Timestamp> {
-    let ttl = length(&words.option_or("ttl", "1h"))?;
+fn expires_at(world: &World, args: &mut Args) -> Result<Timestamp> {
+    let ttl = length(&args.option_or("ttl", "1h"))?;
     Ok(world.now().plus(ttl))
 }
 
-fn user(words: &mut Words, key: &str, default: &str) -> UserName {
-    UserName(words.option_or(key, default))
+fn user(args: &mut Args, key: &str, default: &str) -> UserName {
+    UserName(args.option_or(key, default))
 }
 
 /// Parses `read,jobs`. The default is all scopes.

@@ -3,7 +3,6 @@
 use std::fmt::{Result, Write};
 
 use model::accounting::UsageRecord;
-use model::change::Table;
 use model::command::{CancelResult, PlacementError, Rejection};
 use model::job::{AttemptResult, FinishedJob};
 use model::node::{DesiredRaftRole, NodeStatus};
@@ -303,53 +302,28 @@ fn finished_job(job: &FinishedJob) -> String {
 }
 
 fn record(key: &RecordKey) -> String {
-    let table: Table = key.table();
+    let table = key.table();
     match key {
-        RecordKey::Meta | RecordKey::Policy => table_name(table).into(),
-        RecordKey::User(name) => format!("{} {name}", table_name(table)),
+        RecordKey::Meta | RecordKey::Policy => table.name().into(),
+        RecordKey::User(name) => format!("{} {name}", table.name()),
         RecordKey::Token(id) | RecordKey::JoinToken(id) => {
-            format!("{} {}", table_name(table), id.0)
+            format!("{} {}", table.name(), id.0)
         }
         RecordKey::Volume(name)
         | RecordKey::Project(name)
         | RecordKey::Queue(name)
-        | RecordKey::IdentityProvider(name) => format!("{} {name}", table_name(table)),
-        RecordKey::Secret(owner, name) => format!("{} {owner}/{name}", table_name(table)),
-        RecordKey::UsageHistory(holder) => format!("{} {holder}", table_name(table)),
+        | RecordKey::IdentityProvider(name) => format!("{} {name}", table.name()),
+        RecordKey::Secret(owner, name) => format!("{} {owner}/{name}", table.name()),
+        RecordKey::UsageHistory(subject) => format!("{} {subject}", table.name()),
         RecordKey::Node(id) | RecordKey::NodeCondition(id) | RecordKey::DiskUsage(id) => {
-            format!("{} {id}", table_name(table))
+            format!("{} {id}", table.name())
         }
         RecordKey::Spec(id) | RecordKey::Job(id) | RecordKey::Ports(id) => {
-            format!("{} {id}", table_name(table))
+            format!("{} {id}", table.name())
         }
         RecordKey::IdempotencyKey(user, key) | RecordKey::SshKey(user, key) => {
-            format!("{} {user}/{key}", table_name(table))
+            format!("{} {user}/{key}", table.name())
         }
-    }
-}
-
-/// Names a table as the code does. The names on disk are older.
-fn table_name(table: Table) -> &'static str {
-    match table {
-        Table::IdempotencyKey => "idempotency_key",
-        Table::NodeCondition => "node_condition",
-        Table::UsageHistory => "usage_history",
-        Table::IdentityProvider => "identity_provider",
-        Table::DiskUsage => "disk_usage",
-        Table::Meta
-        | Table::Policy
-        | Table::User
-        | Table::Token
-        | Table::JoinToken
-        | Table::Volume
-        | Table::Node
-        | Table::Spec
-        | Table::Job
-        | Table::Project
-        | Table::Queue
-        | Table::SshKey
-        | Table::Secret
-        | Table::Ports => table.name(),
     }
 }
 
@@ -366,8 +340,8 @@ fn shorten(text: &str) -> String {
     if text.len() <= TEXT_SHOWN_MAX {
         return text.into();
     }
-    let beginning: String = text.chars().take(10).collect();
-    format!("{beginning}… {} bytes", text.len())
+    let prefix: String = text.chars().take(10).collect();
+    format!("{prefix}… {} bytes", text.len())
 }
 
 /// Joins items, and cuts long lists to the first two and the last.

@@ -12,19 +12,19 @@ use model::query::JobFilter;
 use model::{AttemptId, Command, FencingToken};
 use scheduler::pending_reason::PendingReason;
 
+use super::args::Args;
 use super::print::{self, offset};
-use super::words::Words;
 use super::world::World;
 
 /// Runs a view, `None` if the name is unknown.
-pub(super) fn run(world: &mut World, name: &str, words: &mut Words) -> Result<Option<String>> {
+pub(super) fn run(world: &mut World, name: &str, args: &mut Args) -> Result<Option<String>> {
     Ok(Some(match name {
         "jobs" => jobs(world)?,
         "nodes" => nodes(world)?,
         "explain" => explain(world)?,
         "planned" => planned(world)?,
-        "reconcile" => commands(world, words)?,
-        "validate" => spec_errors(words)?,
+        "reconcile" => commands(world, args)?,
+        "validate" => spec_errors(args)?,
         "policy" => policy(world)?,
         "accounts" => accounts(world)?,
         "expired" => format!("{}\n", world.replica.state.has_expired(world.now())),
@@ -33,13 +33,13 @@ pub(super) fn run(world: &mut World, name: &str, words: &mut Words) -> Result<Op
             let (records, digest) = (world.replica.disk.len(), world.replica.digest());
             format!("{records} records, digest {digest}\n")
         }
-        "lead" => {
-            world.lead();
+        "elect-leader" => {
+            world.elect_leader();
             String::new()
         }
         "expire-leases" => expire_leases(world)?,
-        "heartbeat" => heartbeat(world, words)?,
-        "overdue" => overdue(world, words)?,
+        "heartbeat" => heartbeat(world, args)?,
+        "overdue" => overdue(world, args)?,
         _ => return Ok(None),
     }))
 }
@@ -174,10 +174,10 @@ fn planned(world: &World) -> Result<String> {
 }
 
 /// `reconcile n1 1_0#1/7 …`: prints the commands for a node that has these attempts.
-fn commands(world: &World, words: &mut Words) -> Result<String> {
-    let node = world.node(&words.next("node")?)?;
-    let held = held_attempts(world, words)?;
-    let commands = scheduler::reconcile::reconcile(&world.replica.state, node, &held);
+fn commands(world: &World, args: &mut Args) -> Result<String> {
+    let node = world.node(&args.next("node")?)?;
+    let reported = reported_attempts(world, args)?;
+    let commands = scheduler::reconcile::reconcile(&world.replica.state, node, &reported);
     let mut out = String::new();
     for assignment in &commands.assign {
         writeln!(out, "{}", assignment_text(assignment)?)?;
@@ -206,10 +206,10 @@ fn commands(world: &World, words: &mut Words) -> Result<String> {
 }
 
 /// Reads attempts like `1_0#1/7`. The fencing token may be omitted for an active attempt.
-fn held_attempts(world: &World, words: &mut Words) -> Result<BTreeSet<AttemptRef>> {
+fn reported_attempts(world: &World, args: &mut Args) -> Result<BTreeSet<AttemptRef>> {
     let tokens = world.fencing_tokens();
     let mut attempts = BTreeSet::new();
-    for word in words.rest() {
+    for word in args.rest() {
         let (attempt, token) = match word.split_once('/') {
             Some((attempt, token)) => (attempt.parse()?, token.parse()?),
             None => {
@@ -246,9 +246,9 @@ fn assignment_text(assignment: &Assignment) -> Result<String> {
     Ok(text)
 }
 
-fn spec_errors(words: &mut Words) -> Result<String> {
+fn spec_errors(args: &mut Args) -> Result<String> {
     let mut out = String::new();
-    for error in super::commands::spec(words)?.validate() {
+    for error in super::commands::spec(args)?.validate() {
         writeln!(out, "{}: {}; {}", error.field, error.message, error.hint)?;
     }
     Ok(if out.is_empty() { "none\n".into() } else { out })
@@ -327,13 +327,13 @@ fn accounts(world: &World) -> Result<String> {
     Ok(out)
 }
 
-fn heartbeat(world: &mut World, words: &mut Words) -> Result<String> {
-    let node = world.node(&words.next("node")?)?;
+fn heartbeat(world: &mut World, args: &mut Args) -> Result<String> {
+    let node = world.node(&args.next("node")?)?;
     let now = world.monotonic();
     world
         .failure_detector
         .as_mut()
-        .context("there is no leader: use `lead` first")?
+        .context("there is no leader: use `elect-leader` first")?
         .record_heartbeat(node, now);
     Ok(String::new())
 }
@@ -344,7 +344,7 @@ fn expire_leases(world: &mut World) -> Result<String> {
     let failure_detector = world
         .failure_detector
         .as_mut()
-        .context("there is no leader: use `lead` first")?;
+        .context("there is no leader: use `elect-leader` first")?;
     match failure_detector.expired_leases(&world.replica.state, now) {
         Some(expired) => world.propose(&Command::ClearPreviousLeases(expired)),
         None => Ok("nothing\n".into()),
@@ -352,17 +352,17 @@ fn expire_leases(world: &mut World) -> Result<String> {
 }
 
 /// `overdue` prints the node statuses that are due, `overdue apply` also proposes them.
-fn overdue(world: &mut World, words: &mut Words) -> Result<String> {
+fn overdue(world: &mut World, args: &mut Args) -> Result<String> {
     let now = world.monotonic();
     let failure_detector = world
         .failure_detector
         .as_mut()
-        .context("there is no leader: use `lead` first")?;
+        .context("there is no leader: use `elect-leader` first")?;
     let nodes = failure_detector.overdue(&world.replica.state, now);
     let item = |(node, status): &(_, _)| format!("node {node} {}", print::node_status(*status));
     let mut out = print::list(nodes.iter().map(item));
     out += if out.is_empty() { "nothing\n" } else { "\n" };
-    match words.maybe_next().as_deref() {
+    match args.maybe_next().as_deref() {
         None => {}
         Some("apply") => {
             let update = model::command::UpdateNodeStatus { nodes };

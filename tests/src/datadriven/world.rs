@@ -16,7 +16,7 @@ use scheduler::backoff::Backoff;
 use scheduler::failure_detector::FailureDetector;
 use simulation::invariants::Replica;
 
-use super::words::{Words, length};
+use super::args::{Args, length};
 use super::{commands, print, view};
 
 /// Start of the scripts' clock: 2026-01-01T00:00:00Z.
@@ -41,26 +41,26 @@ pub(super) struct World {
 impl World {
     /// Runs one line and returns its trace.
     pub(super) fn run(&mut self, line: &str) -> Result<String> {
-        let mut words = Words::parse(line)?;
-        let name = words.next("command")?;
+        let mut args = Args::parse(line)?;
+        let name = args.next("command")?;
         match name.as_str() {
             "repeat" => return self.repeat(line),
-            "cluster" => return finish(words, self.cluster()),
-            "node" => return self.join_and_register(words),
-            "clock" => return self.clock(words),
+            "cluster" => return finish(args, self.cluster()),
+            "node" => return self.join_and_register(args),
+            "clock" => return self.clock(args),
             "skew" => {
-                self.skew = words.next("milliseconds")?.parse()?;
-                return finish(words, Ok(String::new()));
+                self.skew = args.next("milliseconds")?.parse()?;
+                return finish(args, Ok(String::new()));
             }
             _ => {}
         }
-        if let Some(output) = view::run(self, &name, &mut words)? {
-            return finish(words, Ok(output));
+        if let Some(output) = view::run(self, &name, &mut args)? {
+            return finish(args, Ok(output));
         }
-        let via = words.option("via");
-        let command = commands::parse(self, &name, &mut words)?;
+        let via = args.option("via");
+        let command = commands::parse(self, &name, &mut args)?;
         let command = command.with_context(|| format!("unknown command `{name}`"))?;
-        words.finish()?;
+        args.finish()?;
         self.propose(&match via {
             Some(via) => audited(&via, command),
             None => command,
@@ -79,10 +79,10 @@ impl World {
         Ok(last)
     }
 
-    fn clock(&mut self, mut words: Words) -> Result<String> {
-        self.elapsed = self.elapsed.plus(length(&words.next("duration")?)?);
+    fn clock(&mut self, mut args: Args) -> Result<String> {
+        self.elapsed = self.elapsed.plus(length(&args.next("duration")?)?);
         finish(
-            words,
+            args,
             Ok(format!("{}\n", print::offset(START.plus(self.elapsed)))),
         )
     }
@@ -101,8 +101,8 @@ impl World {
     pub(super) fn run_checks(&mut self) {
         let (now, state) = (self.monotonic(), &self.replica.state);
         self.backoff.in_backoff(state, now);
-        if let Some(liveness) = &mut self.failure_detector {
-            liveness.overdue(state, now);
+        if let Some(detector) = &mut self.failure_detector {
+            detector.overdue(state, now);
         }
     }
 
@@ -113,7 +113,7 @@ impl World {
     }
 
     /// Elects a new leader, whose failure detector starts anew.
-    pub(super) fn lead(&mut self) {
+    pub(super) fn elect_leader(&mut self) {
         self.failure_detector = Some(FailureDetector::new(self.monotonic()));
         self.backoff = Backoff::default();
         self.run_checks();
@@ -172,14 +172,14 @@ impl World {
     }
 
     /// `node n1 cpu=4 mem=8G` joins and registers a node, without a trace.
-    fn join_and_register(&mut self, mut words: Words) -> Result<String> {
-        let name = words.next("name")?;
+    fn join_and_register(&mut self, mut args: Args) -> Result<String> {
+        let name = args.next("name")?;
         let token = format!("for-{name}-{}", self.index);
-        let role = words.option_or("role", "worker");
-        let info = commands::node_info(&mut words)?;
-        words.finish()?;
+        let role = args.option_or("role", "worker");
+        let info = commands::node_info(&mut args)?;
+        args.finish()?;
         let line = format!("join-token {token} role={role}");
-        let mut line = Words::parse(&line)?;
+        let mut line = Args::parse(&line)?;
         let _ = line.next("command")?;
         let create = commands::parse(self, "join-token", &mut line)?.context("unknown command")?;
         self.apply(&create)?;
@@ -257,7 +257,7 @@ pub(super) fn node_role(text: &str) -> Result<NodeRole> {
     }
 }
 
-fn finish(words: Words, output: Result<String>) -> Result<String> {
-    words.finish()?;
+fn finish(args: Args, output: Result<String>) -> Result<String> {
+    args.finish()?;
     output
 }

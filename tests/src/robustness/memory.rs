@@ -10,18 +10,18 @@ use anyhow::Context;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A running measurement.
-pub struct Memory {
+pub struct MemorySampler {
     stop: Arc<AtomicBool>,
     growth: Arc<AtomicU64>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Memory {
+impl MemorySampler {
     /// Starts to sample these processes.
     ///
     /// # Errors
     /// If a process does not exist.
-    pub fn watch(pids: &[u32]) -> anyhow::Result<Memory> {
+    pub fn watch(pids: &[u32]) -> anyhow::Result<MemorySampler> {
         let baseline = pids.iter().map(|pid| Ok((*pid, resident(*pid)?)));
         let baseline: Vec<(u32, u64)> = baseline.collect::<anyhow::Result<_>>()?;
         let (stop, growth) = (
@@ -39,7 +39,7 @@ impl Memory {
                 std::thread::sleep(SAMPLE_INTERVAL);
             }
         });
-        Ok(Memory {
+        Ok(MemorySampler {
             stop,
             growth,
             thread: Some(thread),
@@ -52,7 +52,7 @@ impl Memory {
     }
 }
 
-impl Drop for Memory {
+impl Drop for MemorySampler {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
@@ -62,7 +62,10 @@ impl Drop for Memory {
 }
 
 /// Returns the resident memory of a process in bytes.
-fn resident(pid: u32) -> anyhow::Result<u64> {
+///
+/// # Errors
+/// If the process does not exist.
+pub fn resident(pid: u32) -> anyhow::Result<u64> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kibi = line.and_then(|rest| rest.trim().split(' ').next()?.parse::<u64>().ok());

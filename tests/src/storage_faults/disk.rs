@@ -13,7 +13,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, ensure};
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
-use nix::mount::{MntFlags, umount2};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, unshare};
 use nix::sys::statvfs::statvfs;
 
 use crate::cluster::eventually;
@@ -23,7 +24,7 @@ const SHUTDOWN: u64 = 0x8004_587d;
 /// `EXT4_GOING_FLAGS_NOLOGFLUSH`: pending data and the journal are not written, as in a power loss.
 static NO_FLUSH: u32 = 2;
 /// The file that fills the disk.
-const FILLER: &str = "ballast";
+const FILLER: &str = "filler";
 /// Bytes that are written, not preallocated, to fill the disk to the last block.
 const MARGIN: u64 = 2 << 20;
 const BLOCK: usize = 64 << 10;
@@ -40,7 +41,7 @@ impl Disk {
     ///
     /// # Errors
     /// If this host cannot create or mount it.
-    pub fn make(at: PathBuf, mib: u64) -> anyhow::Result<Disk> {
+    pub fn create(at: PathBuf, mib: u64) -> anyhow::Result<Disk> {
         let image = at.with_extension("ext4");
         File::create_new(&image)?.set_len(mib << 20)?;
         let options = "lazy_itable_init=0,lazy_journal_init=0,nodiscard";
@@ -62,7 +63,7 @@ impl Disk {
     ///
     /// # Errors
     /// If the kernel rejects the call.
-    pub fn cut(&self) -> anyhow::Result<()> {
+    pub fn shut_down(&self) -> anyhow::Result<()> {
         let root = File::open(&self.at)?;
         // SAFETY: the kernel reads four bytes, and `NO_FLUSH` outlives the call.
         let result = unsafe { nix::libc::ioctl(root.as_raw_fd(), SHUTDOWN, &raw const NO_FLUSH) };
@@ -124,7 +125,7 @@ impl Disk {
     ///
     /// # Errors
     /// If the disk was not filled.
-    pub fn make_room(&self) -> anyhow::Result<()> {
+    pub fn remove_filler(&self) -> anyhow::Result<()> {
         Ok(std::fs::remove_file(self.at.join(FILLER))?)
     }
 
@@ -160,6 +161,15 @@ impl Drop for Disk {
     fn drop(&mut self) {
         let _ = umount2(&self.at, MntFlags::MNT_DETACH);
     }
+}
+
+/// Moves this thread, and all that it starts afterwards, into a new mount namespace. Otherwise the
+/// namespaces that concurrent tests create would copy a disk's mount, keep its file system alive
+/// after a power loss, and a remount would return the dead one.
+pub(super) fn isolate_mounts() -> anyhow::Result<()> {
+    unshare(CloneFlags::CLONE_NEWNS).context("create a mount namespace: run this as root")?;
+    let (none, flags) = (None::<&str>, MsFlags::MS_REC | MsFlags::MS_SLAVE);
+    mount(none, "/", none, flags, none).context("stop the propagation of mounts")
 }
 
 fn run(command: &mut Command) -> anyhow::Result<()> {

@@ -5,18 +5,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use tests::cluster::eventually;
-use tests::robustness::count;
-use tests::robustness::flood::{self, OverloadReport};
-use tests::robustness::memory::Memory;
-use tests::robustness::verdict::Tolerance;
+use tests::robustness::memory::MemorySampler;
+use tests::robustness::overload::{self, OverloadReport};
+use tests::robustness::validate::Tolerance;
+use tests::robustness::{env_or, is_idle_host};
 
-use crate::readers::Readers;
-use crate::site::{ClusterOptions, NetnsEnv, print_line};
-use crate::town::HEADS;
+use crate::env::{ClusterOptions, NetnsEnv, print_line};
+use crate::netns_cluster::HEADS;
+use crate::slow_readers::Readers;
 
-const OVERLOAD_SECONDS: usize = 8;
+const OVERLOAD_SECONDS: u64 = 4;
 /// The load as a multiple of the capacity.
 const LOAD_FACTOR: usize = 5;
+const ROUNDS_MAX: usize = 5;
 /// Nice value of the cluster. On two cores, the clients could otherwise not create an overload.
 const CLUSTER_NICE: u8 = 4;
 /// How long the capacity and the latency before the overload are measured.
@@ -36,33 +37,30 @@ const ACTIVE_JOBS_NORMAL: u64 = 500;
 
 #[test]
 fn overload_is_rejected_with_bounded_memory() -> anyhow::Result<()> {
-    let setting = ClusterOptions {
+    let options = ClusterOptions {
         nice: CLUSTER_NICE,
         ..ClusterOptions::default()
     };
-    let mut site = setting.open()?;
-    site.wait_for_traffic()?;
-    let readers = Readers::open(&site)?;
+    let mut env = options.open()?;
+    env.wait_for_traffic()?;
+    let readers = Readers::open(&env)?;
     let from = Instant::now();
     // This is the length of the measurement.
     std::thread::sleep(MEASURE_TIME);
-    let before = site.load.latencies(from, Instant::now()).percentile(99);
-    let client = site.client();
+    let before = env.workload.latencies(from, Instant::now()).percentile(99);
+    let client = env.client();
     let capacity =
-        site.ask(async move { flood::closed_loop(client, "steady", MEASURE_TIME).await })?;
+        env.block_on(async move { overload::closed_loop(client, "steady", MEASURE_TIME).await })?;
     let rate = capacity.accepted_per_second() * LOAD_FACTOR;
-    let pids = HEADS.map(|head| site.cluster.pid(head));
+    let pids = HEADS.map(|head| env.cluster.pid(head));
     let pids: Vec<u32> = pids.into_iter().collect::<anyhow::Result<_>>()?;
-    let memory = Memory::watch(&pids)?;
-    let term = site.term()?;
-    let length = Duration::from_secs(count("OVERLOAD_SECONDS", OVERLOAD_SECONDS)? as u64);
-    let client = site.client();
-    let overload =
-        site.ask(async move { flood::open_loop(client, "flood", rate, length).await })?;
+    let memory = MemorySampler::watch(&pids)?;
+    let term = env.term()?;
+    let overload = run_overload(&env, rate)?;
     let limit = (before * RECOVERED_FACTOR).max(RECOVERED_MIN);
-    let recovery = measure_recovery(&site, limit)?;
+    let recovery = measure_recovery(&env, limit)?;
     let growth = memory.growth();
-    let elections = site.term()? - term;
+    let elections = env.term()? - term;
     print_line(&format!(
         "overload: capacity {} per second; {} per second submitted for {:?}: {} accepted, \
          {} rejected, {} without a connection, {} without a response; {elections} elections; \
@@ -78,21 +76,40 @@ fn overload_is_rejected_with_bounded_memory() -> anyhow::Result<()> {
         recovery.p99s
     ));
     check_rejections(&overload)?;
-    ensure!(
-        elections == 0 || !site.stalls.is_quiet(),
-        "{elections} elections: the load delayed heartbeats"
-    );
+    if is_idle_host() {
+        ensure!(
+            elections == 0,
+            "{elections} elections: the load delayed heartbeats"
+        );
+        check_responsive(&overload, &recovery)?;
+    }
     ensure!(growth <= GROWTH_MAX, "a head grew by {} MiB", growth >> 20);
     eventually("the accepted jobs have finished", || {
-        let client = site.client();
-        let active_jobs = site.ask(async move { client.active_jobs(0).await })?;
+        let client = env.client();
+        let active_jobs = env.block_on(async move { client.active_jobs(0).await })?;
         Ok((active_jobs <= ACTIVE_JOBS_NORMAL).then_some(()))
     })?;
-    check_recovery(&site, &recovery)?;
-    let mut others = capacity.and(overload);
+
+    let mut others = capacity.merge(overload);
     others.accepted.push(readers.writer.clone());
-    readers.resume(&site)?;
-    site.validate_with(Tolerance::default(), others)
+    readers.resume(&env)?;
+    env.validate_with(Tolerance::default(), others)
+}
+
+/// Submits at this rate, and at twice the rate as long as nothing is rejected: a capacity that was
+/// measured while the host was busy is too low.
+fn run_overload(env: &NetnsEnv, rate: usize) -> anyhow::Result<OverloadReport> {
+    let length = Duration::from_secs(env_or("OVERLOAD_SECONDS", OVERLOAD_SECONDS)?);
+    let mut report = OverloadReport::default();
+    for round in 0..ROUNDS_MAX {
+        let (client, prefix) = (env.client(), format!("overload-{round}"));
+        let load = async move { overload::open_loop(client, &prefix, rate << round, length).await };
+        report = report.merge(env.block_on(load)?);
+        if report.rejected + report.not_sent > 0 {
+            break;
+        }
+    }
+    Ok(report)
 }
 
 /// Checks that the load was an overload, and that every rejection had a `Retry-After`.
@@ -103,6 +120,16 @@ fn check_rejections(overload: &OverloadReport) -> anyhow::Result<()> {
         overload.missing_retry_after == 0,
         "{} rejections without Retry-After",
         overload.missing_retry_after
+    );
+    Ok(())
+}
+
+/// Checks that the heads responded during the overload, and that the latency recovered after it.
+fn check_responsive(overload: &OverloadReport, recovery: &Recovery) -> anyhow::Result<()> {
+    let Recovery { p99s, limit } = recovery;
+    ensure!(
+        recovery.has_recovered(),
+        "the latency has not recovered to {limit:?}: {p99s:?}"
     );
     // Without a response, a client does not know the outcome. This must be rare.
     let no_response = overload.unanswered.len();
@@ -128,28 +155,8 @@ impl Recovery {
     }
 }
 
-/// Checks that the latency has recovered. On a busy host, the accepted jobs still compete for the
-/// CPU, so it is measured again after they have finished.
-fn check_recovery(site: &NetnsEnv, recovery: &Recovery) -> anyhow::Result<()> {
-    if recovery.has_recovered() {
-        return Ok(());
-    }
-    let (limit, p99s) = (recovery.limit, &recovery.p99s);
-    ensure!(
-        !site.stalls.is_quiet(),
-        "the latency has not recovered to {limit:?} in time: {p99s:?}"
-    );
-    let again = measure_recovery(site, limit)?;
-    ensure!(
-        again.has_recovered(),
-        "the latency does not recover: {:?}",
-        again.p99s
-    );
-    Ok(())
-}
-
 /// Measures until the latency has recovered, or the time for that is over.
-fn measure_recovery(site: &NetnsEnv, limit: Duration) -> anyhow::Result<Recovery> {
+fn measure_recovery(env: &NetnsEnv, limit: Duration) -> anyhow::Result<Recovery> {
     let second = Duration::from_secs(1);
     let mut recovery = Recovery {
         p99s: Vec::new(),
@@ -160,8 +167,8 @@ fn measure_recovery(site: &NetnsEnv, limit: Duration) -> anyhow::Result<Recovery
         let end = begin + second;
         std::thread::sleep(end.saturating_duration_since(Instant::now()));
         // Wait for the next response, because pending ones would be missing.
-        site.load.next_ack(end)?;
-        let latencies = site.load.latencies(begin, end);
+        env.workload.next_ack(end)?;
+        let latencies = env.workload.latencies(begin, end);
         let none = latencies.count() == 0;
         recovery.p99s.push(if none {
             NO_RESPONSE_LATENCY

@@ -63,7 +63,7 @@ fn system_ids_are_rejected_below_the_minimum() {
 fn system_groups_are_dropped_but_keep_their_names() {
     let mut entry = entry();
     entry.groups = vec![0, 42, 999, 5_000, 1_852, 65_534, 2_000, 5_000];
-    entry.roles = ["wheel", "lab", "lab", "", "two\nlines"]
+    entry.group_names = ["wheel", "lab", "lab", "", "two\nlines"]
         .map(String::from)
         .into();
     let ada = account(entry).unwrap();

@@ -61,8 +61,8 @@ pub(crate) async fn run(
     let (exited, pipes) = wait_exit_and_pipes(exit, pipes).await;
     let status = reap(&mut child, group).await?;
     let timed_out = |elapsed| {
-        let why = format!("the program did not exit within {} ms", limit.as_millis());
-        IdentityError::unavailable_from(why, elapsed)
+        let reason = format!("the program did not exit within {} ms", limit.as_millis());
+        IdentityError::unavailable_from(reason, elapsed)
     };
     exited.map_err(timed_out)??;
     let pipes_open =
@@ -72,8 +72,8 @@ pub(crate) async fn run(
     let stdout = stdout.map_err(failed)?;
     let stderr = stderr.map_err(failed)?;
     if stdout.len() > RESPONSE_BYTES_MAX {
-        let why = format!("the program's response is longer than {RESPONSE_BYTES_MAX} bytes");
-        return Err(IdentityError::unavailable(why));
+        let reason = format!("the program's response is longer than {RESPONSE_BYTES_MAX} bytes");
+        return Err(IdentityError::unavailable(reason));
     }
     Ok(ProgramOutput {
         status,

@@ -21,12 +21,12 @@ struct Request<'a> {
 
 /// A response.
 #[derive(PartialEq, Eq, Debug, Deserialize)]
-#[serde(tag = "verdict", rename_all = "lowercase", deny_unknown_fields)]
+#[serde(tag = "status", rename_all = "lowercase", deny_unknown_fields)]
 pub(crate) enum ResponseStatus {
-    /// The password is correct; in response to `find`, the login exists.
+    /// The password is correct; in response to `lookup`, the login exists.
     Granted {
         /// The account.
-        person: ProviderEntry,
+        account: ProviderEntry,
     },
     /// The password is wrong.
     Denied {},
@@ -39,7 +39,7 @@ pub(crate) fn encode_request(login: &str, password: Option<&str>) -> Zeroizing<V
     let call = if password.is_some() {
         "authenticate"
     } else {
-        "find"
+        "lookup"
     };
     let request = Request {
         version: VERSION,
@@ -76,23 +76,23 @@ mod tests {
         let request = text(encode_request("ada", None));
         assert_eq!(
             request,
-            "{\"version\":1,\"call\":\"find\",\"login\":\"ada\"}\n"
+            "{\"version\":1,\"call\":\"lookup\",\"login\":\"ada\"}\n"
         );
     }
 
     #[test]
     fn invalid_responses_are_rejected() {
-        let granted = br#"{"verdict":"granted","person":{"login":"ada","uid":2000,"gid":2001}}"#;
-        let ResponseStatus::Granted { person } = decode_response(granted).unwrap() else {
+        let granted = br#"{"status":"granted","account":{"login":"ada","uid":2000,"gid":2001}}"#;
+        let ResponseStatus::Granted { account } = decode_response(granted).unwrap() else {
             panic!("not granted");
         };
-        assert_eq!((person.uid, person.gid), (2_000, 2_001));
+        assert_eq!((account.uid, account.gid), (2_000, 2_001));
         assert_eq!(
-            decode_response(b" {\"verdict\":\"denied\"}\n").unwrap(),
+            decode_response(b" {\"status\":\"denied\"}\n").unwrap(),
             ResponseStatus::Denied {}
         );
         assert_eq!(
-            decode_response(b"{\"verdict\":\"unknown\"}").unwrap(),
+            decode_response(b"{\"status\":\"unknown\"}").unwrap(),
             ResponseStatus::Unknown {}
         );
         for invalid in [
@@ -100,15 +100,15 @@ mod tests {
             "granted",
             "{}",
             "[]",
-            r#"{"verdict":"granted"}"#,
-            r#"{"verdict":"yes"}"#,
-            r#"{"verdict":"denied","person":{"login":"ada","uid":2000,"gid":2001}}"#,
-            r#"{"verdict":"denied"}{"verdict":"granted"}"#,
-            r#"{"verdict":"denied","verdict":"unknown"}"#,
-            r#"{"verdict":"granted","person":{"login":"ada","uid":-1,"gid":2001}}"#,
-            r#"{"verdict":"granted","person":{"login":"ada","uid":4294967296,"gid":1}}"#,
-            r#"{"verdict":"granted","person":{"login":"ada","uid":"2000","gid":2001}}"#,
-            r#"{"verdict":"granted","person":{"login":"ada","uid":2000,"gid":2001,"x":1}}"#,
+            r#"{"status":"granted"}"#,
+            r#"{"status":"yes"}"#,
+            r#"{"status":"denied","account":{"login":"ada","uid":2000,"gid":2001}}"#,
+            r#"{"status":"denied"}{"status":"granted"}"#,
+            r#"{"status":"denied","status":"unknown"}"#,
+            r#"{"status":"granted","account":{"login":"ada","uid":-1,"gid":2001}}"#,
+            r#"{"status":"granted","account":{"login":"ada","uid":4294967296,"gid":1}}"#,
+            r#"{"status":"granted","account":{"login":"ada","uid":"2000","gid":2001}}"#,
+            r#"{"status":"granted","account":{"login":"ada","uid":2000,"gid":2001,"x":1}}"#,
         ] {
             assert!(decode_response(invalid.as_bytes()).is_err(), "{invalid}");
         }

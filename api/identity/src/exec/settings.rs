@@ -32,7 +32,7 @@ fn default_cache_ttl() -> u64 {
 
 impl ExecSettings {
     pub(crate) fn validate(&self) -> Result<(), IdentityError> {
-        let invalid = |why: String| Err(IdentityError::misconfigured("command", why));
+        let invalid = |reason: String| Err(IdentityError::misconfigured("command", reason));
         if self
             .command
             .first()

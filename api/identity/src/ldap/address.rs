@@ -33,9 +33,9 @@ impl Address {
     pub(crate) fn parse(text: &str) -> Result<Address, String> {
         let invalid = || format!("`{text}` is not ldaps://HOST[:PORT] or ldap://HOST[:PORT]");
         let scheme = SCHEMES.iter().find(|(scheme, ..)| text.starts_with(scheme));
-        let (scheme, begin, default_port) = *scheme.ok_or_else(invalid)?;
-        let authority = text[scheme.len()..].trim_end_matches('/');
-        let (host, port) = match authority.strip_prefix('[') {
+        let (scheme, tls_mode, default_port) = *scheme.ok_or_else(invalid)?;
+        let test_ca = text[scheme.len()..].trim_end_matches('/');
+        let (host, port) = match test_ca.strip_prefix('[') {
             Some(bracketed) => {
                 let (host, rest) = bracketed.split_once(']').ok_or_else(invalid)?;
                 let port = if rest.is_empty() {
@@ -48,9 +48,9 @@ impl Address {
                 }
                 (host, port)
             }
-            None => match authority.split_once(':') {
+            None => match test_ca.split_once(':') {
                 Some((host, port)) => (host, Some(port)),
-                None => (authority, None),
+                None => (test_ca, None),
             },
         };
         let is_digits = |port: &str| port.bytes().all(|b| b.is_ascii_digit());
@@ -61,7 +61,7 @@ impl Address {
         };
         let name = ServerName::try_from(host.to_owned()).map_err(|_| invalid())?;
         Ok(Address {
-            tls_mode: begin,
+            tls_mode,
             host: host.to_owned(),
             port,
             name,
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn valid_addresses_are_parsed() {
-        for (text, begin, host, port) in [
+        for (text, tls_mode, host, port) in [
             ("ldaps://a.example", TlsMode::Implicit, "a.example", 636),
             ("ldap://a.example/", TlsMode::StartTls, "a.example", 389),
             (
@@ -96,7 +96,7 @@ mod tests {
             let address = Address::parse(text).unwrap();
             assert_eq!(
                 (address.tls_mode, &*address.host, address.port),
-                (begin, host, port)
+                (tls_mode, host, port)
             );
         }
     }

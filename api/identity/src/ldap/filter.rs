@@ -38,7 +38,7 @@ pub(crate) enum Filter {
     Present(String),
     /// One of `=`, `>=`, `<=`, `~=`.
     Compare {
-        how: Compare,
+        comparison: Compare,
         attribute: String,
         value: Value,
     },
@@ -130,13 +130,13 @@ impl Filter {
                 PRESENT
             }
             Filter::Compare {
-                how,
+                comparison,
                 attribute,
                 value,
             } => {
                 put(&mut inner, OCTETS, attribute.as_bytes());
                 put(&mut inner, OCTETS, &bytes(value, args));
-                how.tag()
+                comparison.tag()
             }
             Filter::Substrings { attribute, parts } => {
                 put(&mut inner, OCTETS, attribute.as_bytes());

@@ -148,10 +148,10 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(u32, Response), Malformed> {
 fn ldap_result(content: &mut Reader<'_>) -> Result<LdapResult, Malformed> {
     let code = content.number(ENUMERATED)?;
     content.expect(OCTETS)?; // matchedDN
-    let said = String::from_utf8_lossy(content.expect(OCTETS)?);
+    let diagnostic = String::from_utf8_lossy(content.expect(OCTETS)?);
     Ok(LdapResult {
         result_code: code,
-        diagnostic_message: printable(&said),
+        diagnostic_message: printable(&diagnostic),
     })
 }
 

@@ -119,8 +119,8 @@ impl Session {
                     }
                 }
             }
-            let why = format!("{server} sent more than {MESSAGES_MAX} messages for one search");
-            Err(IdentityError::unavailable(why))
+            let reason = format!("{server} sent more than {MESSAGES_MAX} messages for one search");
+            Err(IdentityError::unavailable(reason))
         };
         with_timeout(server, self.network_timeout, response).await
     }
@@ -156,10 +156,10 @@ async fn start_tls(stream: &mut TcpStream, server: &str) -> Result<(), IdentityE
     }
     let LdapResult {
         result_code: code,
-        diagnostic_message: said,
+        diagnostic_message: diagnostic,
     } = outcome;
-    let why = format!("{server} rejected StartTLS: code {code} {said}");
-    Err(IdentityError::unavailable(why))
+    let reason = format!("{server} rejected StartTLS: code {code} {diagnostic}");
+    Err(IdentityError::unavailable(reason))
 }
 
 async fn with_timeout<T>(
@@ -168,11 +168,11 @@ async fn with_timeout<T>(
     response: impl Future<Output = Result<T, IdentityError>>,
 ) -> Result<T, IdentityError> {
     let timed_out = |elapsed| {
-        let why = format!(
+        let reason = format!(
             "{server} did not respond within {} ms",
             network_timeout.as_millis()
         );
-        IdentityError::unavailable_from(why, elapsed)
+        IdentityError::unavailable_from(reason, elapsed)
     };
     timeout(network_timeout, response)
         .await

@@ -128,8 +128,9 @@ impl LdapSettings {
     pub(crate) fn validate(&self) -> Result<(), IdentityError> {
         self.addresses()?;
         if self.ca_file.is_some() == self.ca_pem.is_some() {
-            let why = "set either `ca_file` or `ca_pem`: servers must have a verified certificate";
-            return Err(IdentityError::misconfigured("ca_file", why));
+            let reason =
+                "set either `ca_file` or `ca_pem`: servers must have a verified certificate";
+            return Err(IdentityError::misconfigured("ca_file", reason));
         }
         check_text("base", &self.base)?;
         if let Some(dn) = &self.bind_dn {
@@ -142,7 +143,7 @@ impl LdapSettings {
     }
 
     pub(super) fn addresses(&self) -> Result<Vec<Address>, IdentityError> {
-        let invalid = |why: String| IdentityError::misconfigured("servers", why);
+        let invalid = |reason: String| IdentityError::misconfigured("servers", reason);
         if !(1..=SERVERS_MAX).contains(&self.servers.len()) {
             return Err(invalid(format!("must list 1 to {SERVERS_MAX} servers")));
         }
@@ -151,7 +152,7 @@ impl LdapSettings {
     }
 
     pub(super) fn account_filter(&self) -> Result<Filter, IdentityError> {
-        let invalid = |why: String| IdentityError::misconfigured("filter", why);
+        let invalid = |reason: String| IdentityError::misconfigured("filter", reason);
         check_text("filter", &self.filter)?;
         let filter = Filter::parse(&self.filter).map_err(|error| invalid(error.to_string()))?;
         if !filter.uses(&Segment::Login) {
@@ -169,7 +170,7 @@ impl LdapSettings {
         let Some(groups) = &self.groups else {
             return Ok(None);
         };
-        let invalid = |why: String| IdentityError::misconfigured("groups.filter", why);
+        let invalid = |reason: String| IdentityError::misconfigured("groups.filter", reason);
         check_text("groups.base", &groups.base)?;
         check_text("groups.filter", &groups.filter)?;
         let filter = Filter::parse(&groups.filter).map_err(|error| invalid(error.to_string()))?;
@@ -201,8 +202,8 @@ impl LdapSettings {
         for (field, name) in fields.into_iter().chain(groups.into_iter().flatten()) {
             check_text(field, name)?;
             if !is_attribute(name) {
-                let why = "not an attribute name: use letters, digits and `-`";
-                return Err(IdentityError::misconfigured(field, why));
+                let reason = "not an attribute name: use letters, digits and `-`";
+                return Err(IdentityError::misconfigured(field, reason));
             }
         }
         Ok(())

@@ -1,13 +1,19 @@
 //! Injection attempts against a real server. They bypass the login syntax check, so that they reach
 //! the filters.
 
-#[allow(dead_code, reason = "shared with tests/ldap, which uses all of it")]
-#[path = "../../tests/ldap/authority.rs"]
-mod authority;
-#[path = "../../tests/ldap/corpus.rs"]
+#[allow(
+    dead_code,
+    reason = "shared with the integration tests, which use all of it"
+)]
+#[path = "../../tests/providers/ldap/ca.rs"]
+mod ca;
+#[path = "../../tests/providers/ldap/corpus.rs"]
 pub(crate) mod corpus;
-#[allow(dead_code, reason = "shared with tests/ldap, which uses all of it")]
-#[path = "../../tests/ldap/slapd.rs"]
+#[allow(
+    dead_code,
+    reason = "shared with the integration tests, which use all of it"
+)]
+#[path = "../../tests/providers/ldap/slapd.rs"]
 mod slapd;
 
 use super::*;
@@ -15,9 +21,11 @@ use crate::ProviderConfig;
 use slapd::Slapd;
 
 fn ldap(settings: &str) -> Ldap {
-    let ProviderConfig::Ldap(settings) = toml::from_str(settings).unwrap() else {
+    let ProviderConfig::Ldap(mut settings) = toml::from_str(settings).unwrap() else {
         panic!("not LDAP: {settings}");
     };
+    settings.network_timeout_ms = 60_000;
+    settings.timeout_ms = 120_000;
     Ldap::open(settings, Some(Secret::new(slapd::READER_PASSWORD))).unwrap()
 }
 

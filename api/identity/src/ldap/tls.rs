@@ -19,8 +19,8 @@ pub(crate) fn connector(settings: &LdapSettings) -> Result<TlsConnector, Identit
         (Some(file), _) => roots("ca_file", &read(file)?)?,
         (None, Some(pem)) => roots("ca_pem", pem.as_bytes())?,
         (None, None) => {
-            let why = "no CA certificates: set `ca_file`";
-            return Err(IdentityError::misconfigured("ca_file", why));
+            let reason = "no CA certificates: set `ca_file`";
+            return Err(IdentityError::misconfigured("ca_file", reason));
         }
     };
     // Passed explicitly: the process-wide default provider belongs to other crates.
@@ -35,13 +35,13 @@ pub(crate) fn connector(settings: &LdapSettings) -> Result<TlsConnector, Identit
 
 fn read(file: &Path) -> Result<Vec<u8>, IdentityError> {
     std::fs::read(file).map_err(|error| {
-        let why = format!("cannot read {}: {error}", file.display());
-        IdentityError::misconfigured("ca_file", why)
+        let reason = format!("cannot read {}: {error}", file.display());
+        IdentityError::misconfigured("ca_file", reason)
     })
 }
 
 fn roots(field: &'static str, pem: &[u8]) -> Result<RootCertStore, IdentityError> {
-    let invalid = |why: String| IdentityError::misconfigured(field, why);
+    let invalid = |reason: String| IdentityError::misconfigured(field, reason);
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem) {
         let certificate = certificate.map_err(|error| invalid(format!("not PEM: {error}")))?;

@@ -20,14 +20,14 @@ pub(super) fn look_up(login: &str) -> Result<Option<ProviderEntry>, IdentityErro
         name.map_err(|error| IdentityError::unavailable_from("name service lookup failed", error))?;
     let groups = getgrouplist(&name, user.gid).map_err(failed)?;
     if groups.len() > GROUPS_MAX {
-        let why = format!("more than {GROUPS_MAX} groups");
-        return Err(IdentityError::invalid_entry(why));
+        let reason = format!("more than {GROUPS_MAX} groups");
+        return Err(IdentityError::invalid_entry(reason));
     }
-    let mut roles = Vec::new();
+    let mut group_names = Vec::new();
     for gid in &groups {
         // A group id may have no name.
         let group = Group::from_gid(Gid::from_raw(gid.as_raw())).map_err(failed)?;
-        roles.extend(group.map(|group| group.name));
+        group_names.extend(group.map(|group| group.name));
     }
     Ok(Some(ProviderEntry {
         login: user.name,
@@ -36,6 +36,6 @@ pub(super) fn look_up(login: &str) -> Result<Option<ProviderEntry>, IdentityErro
         groups: groups.into_iter().map(Gid::as_raw).collect(),
         home: user.dir.to_str().map(str::to_owned),
         mail: None,
-        roles,
+        group_names,
     }))
 }

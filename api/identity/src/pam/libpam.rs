@@ -100,11 +100,11 @@ impl Pam {
     /// Loads libpam.
     pub(super) fn open() -> Result<Pam, IdentityError> {
         let load_failed = |error: libloading::Error| {
-            let why = format!(
+            let reason = format!(
                 "cannot load {LIBRARY} ({error}): \
                  install it (Debian: libpam0g) or use another kind"
             );
-            IdentityError::misconfigured("kind", why)
+            IdentityError::misconfigured("kind", reason)
         };
         // SAFETY: libpam has no initialisation code with requirements for the caller. The function
         // types match its manual pages. The library is stored in the same struct, so it stays
@@ -174,14 +174,14 @@ impl Pam {
                 }
                 (None, _) => (self.start)(service, login, conversation, &raw mut handle),
                 (Some(_), None) => {
-                    let why = "needs libpam 1.4 or newer: remove `pam_dir`";
-                    return Err(IdentityError::misconfigured("pam_dir", why));
+                    let reason = "needs libpam 1.4 or newer: remove `pam_dir`";
+                    return Err(IdentityError::misconfigured("pam_dir", reason));
                 }
             }
         };
         if code != SUCCESS || handle.is_null() {
-            let why = format!("cannot start a PAM transaction: code {code}");
-            return Err(IdentityError::unavailable(why));
+            let reason = format!("cannot start a PAM transaction: code {code}");
+            return Err(IdentityError::unavailable(reason));
         }
         Ok(Transaction {
             pam: self,
@@ -270,26 +270,26 @@ unsafe extern "C" fn converse(
     // SAFETY: the caller guarantees the above. `calloc` returns zeroed memory, so responses without
     // text are null pointers, which `free_all` and libpam skip.
     unsafe {
-        let answers: *mut Response = libc::calloc(len, size_of::<Response>()).cast();
-        if answers.is_null() {
+        let array: *mut Response = libc::calloc(len, size_of::<Response>()).cast();
+        if array.is_null() {
             return BUF_ERR;
         }
         for i in 0..len {
             let code = match (**messages.add(i)).style {
                 PROMPT_ECHO_OFF => {
                     let copy = libc::strdup(data.cast());
-                    (*answers.add(i)).text = copy;
+                    (*array.add(i)).text = copy;
                     if copy.is_null() { BUF_ERR } else { SUCCESS }
                 }
                 ERROR_MSG | TEXT_INFO => SUCCESS,
                 _ => CONV_ERR,
             };
             if code != SUCCESS {
-                free_all(answers, len);
+                free_all(array, len);
                 return code;
             }
         }
-        *responses = answers;
+        *responses = array;
     }
     SUCCESS
 }
@@ -297,18 +297,18 @@ unsafe extern "C" fn converse(
 /// Zeroes and frees the texts, then frees the responses.
 ///
 /// # Safety
-/// `answers` must be an array of `len` responses from `calloc`, each text null or from `strdup`.
-unsafe fn free_all(answers: *mut Response, len: usize) {
+/// `array` must be an array of `len` responses from `calloc`, each text null or from `strdup`.
+unsafe fn free_all(array: *mut Response, len: usize) {
     // SAFETY: the caller guarantees the above; nothing is used after it is freed.
     unsafe {
         for i in 0..len {
-            let text = (*answers.add(i)).text;
+            let text = (*array.add(i)).text;
             if !text.is_null() {
                 libc::explicit_bzero(text.cast(), libc::strlen(text));
                 libc::free(text.cast());
             }
         }
-        libc::free(answers.cast());
+        libc::free(array.cast());
     }
 }
 

@@ -58,13 +58,13 @@ impl PamSettings {
     pub(crate) fn validate(&self) -> Result<(), IdentityError> {
         // The syntax of a login also excludes path separators.
         if !is_login(&self.service) {
-            let why = "must be the name of a file in /etc/pam.d: letters, digits, `.`, `_`, `-`";
-            return Err(IdentityError::misconfigured("service", why));
+            let reason = "must be the name of a file in /etc/pam.d: letters, digits, `.`, `_`, `-`";
+            return Err(IdentityError::misconfigured("service", reason));
         }
         let dir = self.pam_dir.as_ref();
         if dir.is_some_and(|dir| !dir.is_absolute()) {
-            let why = "must be an absolute path: remove it to use /etc/pam.d";
-            return Err(IdentityError::misconfigured("pam_dir", why));
+            let reason = "must be an absolute path: remove it to use /etc/pam.d";
+            return Err(IdentityError::misconfigured("pam_dir", reason));
         }
         Ok(())
     }

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use api_types::{join_token, token, user as api};
-use model::account::{JoinToken, Role, Scope, Token, User};
+use model::account::{Role, Scope, Token, User};
+use model::node::JoinToken;
 
 use super::node::role as node_role;
-use super::time;
+use super::{convert_enum, time};
 
 pub(crate) fn user(user: &User) -> api::User {
     api::User {
@@ -29,20 +30,9 @@ pub(crate) fn user(user: &User) -> api::User {
     }
 }
 
-fn role(role: Role) -> api::Role {
-    match role {
-        Role::User => api::Role::User,
-        Role::Operator => api::Role::Operator,
-        Role::Admin => api::Role::Admin,
-    }
-}
-
-pub(crate) fn role_from_api(role: api::Role) -> Role {
-    match role {
-        api::Role::User => Role::User,
-        api::Role::Operator => Role::Operator,
-        api::Role::Admin => Role::Admin,
-    }
+convert_enum! {
+    role, role_from_api: Role => api::Role,
+    [User, Operator, Admin]
 }
 
 /// Converts a token. `current` is the ID of the token of the request.
@@ -62,22 +52,9 @@ pub(crate) fn scopes(scopes: &BTreeSet<Scope>) -> Vec<token::Scope> {
     scopes.iter().copied().map(scope).collect()
 }
 
-pub(crate) fn scope(scope: Scope) -> token::Scope {
-    match scope {
-        Scope::Read => token::Scope::Read,
-        Scope::Jobs => token::Scope::Jobs,
-        Scope::Account => token::Scope::Account,
-        Scope::Admin => token::Scope::Admin,
-    }
-}
-
-pub(crate) fn scope_from_api(scope: token::Scope) -> Scope {
-    match scope {
-        token::Scope::Read => Scope::Read,
-        token::Scope::Jobs => Scope::Jobs,
-        token::Scope::Account => Scope::Account,
-        token::Scope::Admin => Scope::Admin,
-    }
+convert_enum! {
+    scope, scope_from_api: Scope => token::Scope,
+    [Read, Jobs, Account, Admin]
 }
 
 pub(crate) fn join_token(token: &JoinToken) -> join_token::JoinToken {

@@ -8,7 +8,7 @@ use model::query::ActiveState;
 use model::{AttemptId, JobId, State, Timestamp, image};
 
 use super::request::{cpu, request};
-use super::time;
+use super::{convert_enum, time};
 
 /// How much of a job is converted.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -214,15 +214,9 @@ pub(crate) fn usage(usage: &Usage) -> api::Usage {
     }
 }
 
-/// Converts the state of an active job.
-pub(crate) fn active_state(state: ActiveState) -> JobState {
-    match state {
-        ActiveState::Pending => JobState::Pending,
-        ActiveState::Starting => JobState::Starting,
-        ActiveState::Running => JobState::Running,
-        ActiveState::Stopping => JobState::Stopping,
-        ActiveState::Unknown => JobState::Unknown,
-    }
+convert_enum! {
+    active_state: ActiveState => JobState,
+    [Pending, Starting, Running, Stopping, Unknown]
 }
 
 /// Converts the outcome of a job or attempt.

@@ -6,7 +6,7 @@ use model::node::{DesiredRaftRole, Node, NodeRole, NodeStatus, RuntimeKind};
 use model::{LogIndex, NodeId, Resources, State};
 
 use super::request::cpu;
-use super::time;
+use super::{convert_enum, time};
 use crate::backend::{self, RaftRole};
 use crate::credentials::hex;
 
@@ -51,28 +51,14 @@ fn amount(resources: &Resources) -> api::Amount {
     }
 }
 
-pub(crate) fn role(role: NodeRole) -> api::NodeRole {
-    match role {
-        NodeRole::Head => api::NodeRole::Head,
-        NodeRole::Worker => api::NodeRole::Worker,
-    }
+convert_enum! {
+    role, role_from_api: NodeRole => api::NodeRole,
+    [Head, Worker]
 }
 
-pub(crate) fn role_from_api(role: api::NodeRole) -> NodeRole {
-    match role {
-        api::NodeRole::Head => NodeRole::Head,
-        api::NodeRole::Worker => NodeRole::Worker,
-    }
-}
-
-fn status(status: NodeStatus) -> api::NodeStatus {
-    match status {
-        NodeStatus::Initializing => api::NodeStatus::Initializing,
-        NodeStatus::Ready => api::NodeStatus::Ready,
-        NodeStatus::Suspect => api::NodeStatus::Suspect,
-        NodeStatus::Down => api::NodeStatus::Down,
-        NodeStatus::NotReady => api::NodeStatus::NotReady,
-    }
+convert_enum! {
+    status: NodeStatus => api::NodeStatus,
+    [Initializing, Ready, Suspect, Down, NotReady]
 }
 
 /// The name of a node status, as events and metrics use it.
@@ -86,20 +72,9 @@ pub fn status_name(status: NodeStatus) -> &'static str {
     }
 }
 
-fn raft_role(raft_role: DesiredRaftRole) -> api::DesiredRaftRole {
-    match raft_role {
-        DesiredRaftRole::None => api::DesiredRaftRole::None,
-        DesiredRaftRole::Learner => api::DesiredRaftRole::Learner,
-        DesiredRaftRole::Voter => api::DesiredRaftRole::Voter,
-    }
-}
-
-pub(crate) fn raft_role_from_api(raft_role: api::DesiredRaftRole) -> DesiredRaftRole {
-    match raft_role {
-        api::DesiredRaftRole::None => DesiredRaftRole::None,
-        api::DesiredRaftRole::Learner => DesiredRaftRole::Learner,
-        api::DesiredRaftRole::Voter => DesiredRaftRole::Voter,
-    }
+convert_enum! {
+    raft_role, raft_role_from_api: DesiredRaftRole => api::DesiredRaftRole,
+    [None, Learner, Voter]
 }
 
 /// Converts the status of the Raft group. The names of the nodes come from `state`.

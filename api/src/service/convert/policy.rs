@@ -8,6 +8,7 @@ use model::policy::{self, ImageRule, JobPolicy, Policy, QuotaExceededAction, Roo
 use model::project::AccessList;
 use model::{Bytes, Millis};
 
+use super::convert_enum;
 use super::quota::{quota, quota_from_api};
 use super::request::{network, network_from_api};
 use crate::service::error::Error;
@@ -38,17 +39,11 @@ fn job_policy(job_policy: &JobPolicy) -> api::JobPolicy {
     api::JobPolicy {
         user_quota: quota(&job_policy.user_quota),
         usage_window_days: Some(job_policy.usage_window_days),
-        on_quota_exceeded: match job_policy.on_quota_exceeded {
-            QuotaExceededAction::Wait => api::QuotaExceededAction::Wait,
-            QuotaExceededAction::Fail => api::QuotaExceededAction::Fail,
-        },
+        on_quota_exceeded: quota_action(job_policy.on_quota_exceeded),
         default_network: network(job_policy.default_network),
         bridge_access: access_list(&job_policy.bridge_access),
         root_access: access_list(&job_policy.root_access),
-        root_volumes: match job_policy.root_volumes {
-            RootVolumes::ReadOnly => api::RootVolumes::ReadOnly,
-            RootVolumes::Denied => api::RootVolumes::Denied,
-        },
+        root_volumes: root_volumes(job_policy.root_volumes),
         image_rules: job_policy
             .image_rules
             .iter()
@@ -74,22 +69,26 @@ pub(crate) fn job_policy_from_api(request: api::JobPolicy) -> Result<JobPolicy, 
         usage_window_days: request
             .usage_window_days
             .unwrap_or(defaults.usage_window_days),
-        on_quota_exceeded: match request.on_quota_exceeded {
-            api::QuotaExceededAction::Wait => QuotaExceededAction::Wait,
-            api::QuotaExceededAction::Fail => QuotaExceededAction::Fail,
-        },
+        on_quota_exceeded: quota_action_from_api(request.on_quota_exceeded),
         default_network: network_from_api(request.default_network),
         bridge_access: access_list_from_api(request.bridge_access),
         root_access: access_list_from_api(request.root_access),
-        root_volumes: match request.root_volumes {
-            api::RootVolumes::ReadOnly => RootVolumes::ReadOnly,
-            api::RootVolumes::Denied => RootVolumes::Denied,
-        },
+        root_volumes: root_volumes_from_api(request.root_volumes),
         image_rules: rules.collect(),
         output_limit: request.output_limit_bytes.map(Bytes),
         disk_limit: request.disk_limit_bytes.map(Bytes),
         publish_access: access_list_from_api(request.publish_access),
     })
+}
+
+convert_enum! {
+    quota_action, quota_action_from_api: QuotaExceededAction => api::QuotaExceededAction,
+    [Wait, Fail]
+}
+
+convert_enum! {
+    root_volumes, root_volumes_from_api: RootVolumes => api::RootVolumes,
+    [ReadOnly, Denied]
 }
 
 /// Converts a volume. Only administrators may see its host path and access list.

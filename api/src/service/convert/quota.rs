@@ -1,7 +1,8 @@
 //! Converts quotas, and the usage that counts against them.
 
 use api_types::project as api;
-use model::quota::{Quota, QuotaSubject, QuotaUsage};
+use model::quota::{Quota, QuotaSubject};
+use model::quota_usage::QuotaUsage;
 use model::{Bytes, ResourceTime, State};
 
 use super::request::{cpu, milli_cpus};
@@ -32,8 +33,8 @@ pub(crate) fn quota_from_api(request: &api::Quota, prefix: &str) -> Result<Quota
         };
         whole_millis(amount * unit).map(Some).ok_or_else(|| {
             let message = format!("{amount} is not a valid number of hours");
-            let remedy = "use 0 or more hours, or omit it for no limit";
-            Error::invalid(format!("{prefix}{field}"), message, remedy)
+            let hint = "use 0 or more hours, or omit it for no limit";
+            Error::invalid(format!("{prefix}{field}"), message, hint)
         })
     };
     Ok(Quota {
@@ -41,8 +42,8 @@ pub(crate) fn quota_from_api(request: &api::Quota, prefix: &str) -> Result<Quota
             None => None,
             Some(cores) => Some(milli_cpus(cores).ok_or_else(|| {
                 let message = format!("{cores} is not a valid number of CPU cores");
-                let remedy = "use CPU cores in steps of 0.001";
-                Error::invalid(format!("{prefix}cpu"), message, remedy)
+                let hint = "use CPU cores in steps of 0.001";
+                Error::invalid(format!("{prefix}cpu"), message, hint)
             })?),
         },
         memory: request.memory_bytes.map(Bytes),

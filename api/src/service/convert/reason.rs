@@ -2,8 +2,8 @@
 
 use api_types::job::ReasonCode;
 use model::State;
+use model::blocked::BlockedReason;
 use model::job::Job;
-use model::quota::BlockedReason;
 use scheduler::pending_reason::PendingReason;
 
 /// The reason code for a pending reason.

@@ -11,6 +11,8 @@ use model::project::DEFAULT;
 use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
 use model::{Bytes, MilliCpus, Millis, Resources, image};
 
+use super::convert_enum;
+
 /// Maximum nice value of a job.
 const NICE_MAX: u16 = 10_000;
 
@@ -33,7 +35,7 @@ pub(crate) fn spec(request: JobRequest, prefix: &str) -> Result<JobSpec, Vec<Fie
         name,
         tags: request.tags,
         image: request.image.unwrap_or_default(),
-        pull: pull(request.pull.unwrap_or_default()),
+        pull: pull_from_api(request.pull.unwrap_or_default()),
         program: match request.script {
             Some(text) => Program::Script {
                 text,
@@ -111,13 +113,13 @@ fn check_numbers(request: &JobRequest, prefix: &str) -> Vec<FieldError> {
     let cpu = request.cpu.unwrap_or(DEFAULT_CPU);
     if milli_cpus(cpu).is_none() {
         let message = format!("{cpu} is not a valid number of CPU cores");
-        let remedy = "use more than 0 CPU cores, in steps of 0.001";
-        errors.push(field_error(prefix, "cpu", &message, remedy));
+        let hint = "use more than 0 CPU cores, in steps of 0.001";
+        errors.push(field_error(prefix, "cpu", &message, hint));
     }
     if nice(request.nice).is_none() {
         let message = format!("must be 0 to {NICE_MAX}");
-        let remedy = "use a number in this range: priorities can only be lowered";
-        errors.push(field_error(prefix, "nice", &message, remedy));
+        let hint = "use a number in this range: priorities can only be lowered";
+        errors.push(field_error(prefix, "nice", &message, hint));
     }
     errors
 }
@@ -163,12 +165,12 @@ fn check_list_lengths(request: &JobRequest, prefix: &str) -> Vec<FieldError> {
         ),
     ];
     let exceeded = lists.into_iter().filter(|(_, count, max, _)| count > max);
-    let errors = exceeded.map(|(field, count, max, remedy)| {
+    let errors = exceeded.map(|(field, count, max, hint)| {
         field_error(
             prefix,
             field,
             &format!("{count} entries, at most {max}"),
-            remedy,
+            hint,
         )
     });
     errors.collect()
@@ -184,11 +186,7 @@ pub(crate) fn request(spec: &JobSpec) -> JobRequest {
         name: Some(spec.name.clone()),
         tags: spec.tags.clone(),
         image: (!spec.image.is_empty()).then(|| image::familiar(&spec.image)),
-        pull: Some(match spec.pull {
-            PullPolicy::Missing => api::PullPolicy::Missing,
-            PullPolicy::Always => api::PullPolicy::Always,
-            PullPolicy::Never => api::PullPolicy::Never,
-        }),
+        pull: Some(pull(spec.pull)),
         script,
         args,
         argv,
@@ -283,12 +281,9 @@ fn default_name(request: &JobRequest) -> String {
     }
 }
 
-fn pull(pull: api::PullPolicy) -> PullPolicy {
-    match pull {
-        api::PullPolicy::Missing => PullPolicy::Missing,
-        api::PullPolicy::Always => PullPolicy::Always,
-        api::PullPolicy::Never => PullPolicy::Never,
-    }
+convert_enum! {
+    pull, pull_from_api: PullPolicy => api::PullPolicy,
+    [Missing, Always, Never]
 }
 
 fn volume(volume: api::VolumeMount) -> VolumeMount {
@@ -308,18 +303,9 @@ fn secret(secret: api::SecretRef) -> SecretRef {
     }
 }
 
-pub(crate) fn network_from_api(network: api::Network) -> Network {
-    match network {
-        api::Network::None => Network::None,
-        api::Network::Bridge => Network::Bridge,
-    }
-}
-
-pub(crate) fn network(network: Network) -> api::Network {
-    match network {
-        Network::None => api::Network::None,
-        Network::Bridge => api::Network::Bridge,
-    }
+convert_enum! {
+    network, network_from_api: Network => api::Network,
+    [None, Bridge]
 }
 
 /// Converts the name of a field of the job specification to its name in the API.
@@ -336,11 +322,11 @@ pub(crate) fn api_field(field: &str) -> String {
     }
 }
 
-fn field_error(prefix: &str, field: &str, message: &str, remedy: &str) -> FieldError {
+fn field_error(prefix: &str, field: &str, message: &str, hint: &str) -> FieldError {
     FieldError {
         field: format!("{prefix}{field}"),
         message: message.into(),
-        hint: remedy.into(),
+        hint: hint.into(),
     }
 }
 

@@ -144,7 +144,11 @@ fn range_not_satisfiable(length: u64) -> Response {
     let detail = format!("Range: the file has {length} bytes");
     let hint = "request a smaller range, or omit Range for the whole file";
     let error = Error::unreadable(detail, hint).with_field("Range");
-    let error = ApiError::new(StatusCode::RANGE_NOT_SATISFIABLE, code::BAD_RANGE, error);
+    let error = ApiError::new(
+        StatusCode::RANGE_NOT_SATISFIABLE,
+        code::RANGE_NOT_SATISFIABLE,
+        error,
+    );
     (
         [(header::CONTENT_RANGE, format!("bytes */{length}"))],
         error,

@@ -34,13 +34,13 @@ pub fn http_request(method: &str, path: &str, token: &str, body: &str) -> String
 }
 
 #[derive(Debug)]
-pub struct Answer {
+pub struct RawResponse {
     pub status: u16,
     pub headers: HashMap<String, String>,
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl RawResponse {
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap()
     }
@@ -50,10 +50,10 @@ pub struct Client(StreamOwned<ClientConnection, TcpStream>);
 
 impl Client {
     pub fn connect(addr: SocketAddr, name: &str) -> io::Result<Client> {
-        Client::connect_speaking(addr, name, &[])
+        Client::connect_with_alpn(addr, name, &[])
     }
 
-    pub fn connect_speaking(
+    pub fn connect_with_alpn(
         addr: SocketAddr,
         name: &str,
         protocols: &[&str],
@@ -67,7 +67,7 @@ impl Client {
         Client::handshake(addr, name, config)
     }
 
-    pub fn connect_trusting(
+    pub fn connect_with_roots(
         addr: SocketAddr,
         name: &str,
         roots: &[CertificateDer<'static>],
@@ -113,12 +113,13 @@ impl Client {
         }
     }
 
-    pub fn answer(&mut self) -> Answer {
-        self.try_answer().expect("the server closed the connection")
+    pub fn read_response(&mut self) -> RawResponse {
+        self.try_read_response()
+            .expect("the server closed the connection")
     }
 
     /// Reads a response; `None` if the server closes the connection. Panics on a time-out.
-    pub fn try_answer(&mut self) -> Option<Answer> {
+    pub fn try_read_response(&mut self) -> Option<RawResponse> {
         let status_line = self.try_line()?;
         let status = status_line.split(' ').nth(1)?.parse().unwrap();
         let mut headers = HashMap::new();
@@ -134,7 +135,7 @@ impl Client {
             .map_or(0, |value| value.parse().unwrap());
         let mut body = vec![0; length];
         self.0.read_exact(&mut body).ok()?;
-        Some(Answer {
+        Some(RawResponse {
             status,
             headers,
             body,

@@ -13,7 +13,7 @@ use model::store::BoxFuture;
 
 use super::NOW;
 
-/// A mock file backend. `kept` holds the files by path, or the error of every request.
+/// A mock file backend. `files` holds the files by path, or the error of every request.
 pub struct MockFiles {
     pub files: Mutex<Result<BTreeMap<String, Vec<u8>>, BackendError>>,
     /// The requests received.
@@ -33,7 +33,7 @@ impl Default for MockFiles {
 }
 
 impl MockFiles {
-    fn kept(&self, at: &FileRef) -> Result<BTreeMap<String, Vec<u8>>, BackendError> {
+    fn stored(&self, at: &FileRef) -> Result<BTreeMap<String, Vec<u8>>, BackendError> {
         self.requested.lock().unwrap().push(at.clone());
         self.files.lock().unwrap().clone()
     }
@@ -50,10 +50,10 @@ impl FileBackend for MockFiles {
         after: Option<String>,
         limit: u32,
     ) -> BoxFuture<'_, Result<FileList, BackendError>> {
-        let kept = self.kept(&at);
+        let stored = self.stored(&at);
         Box::pin(async move {
             let limit = usize::try_from(limit).unwrap();
-            let files = kept?.into_iter();
+            let files = stored?.into_iter();
             let mut entries: Vec<FileEntry> = files
                 .filter(|(name, _)| after.as_ref().is_none_or(|after| name > after))
                 .map(|(name, content)| FileEntry {
@@ -72,17 +72,17 @@ impl FileBackend for MockFiles {
     }
 
     fn open(&self, at: FileRef) -> BoxFuture<'_, Result<OpenFile, BackendError>> {
-        let kept = self.kept(&at);
-        let breaks_behind = *self.fail_after_bytes.lock().unwrap();
+        let stored = self.stored(&at);
+        let fail_after = *self.fail_after_bytes.lock().unwrap();
         Box::pin(async move {
-            let content = kept?.remove(&at.path).ok_or_else(|| missing(&at.path))?;
+            let content = stored?.remove(&at.path).ok_or_else(|| missing(&at.path))?;
             let length = content.len() as u64;
             let version = content.iter().map(|byte| u64::from(*byte)).sum();
             let send = move |offset, length| -> Content {
                 let begin = usize::try_from(offset).unwrap();
                 let end = begin + usize::try_from(length).unwrap();
                 let range = &content[begin..end];
-                let sent = breaks_behind.unwrap_or(range.len()).min(range.len());
+                let sent = fail_after.unwrap_or(range.len()).min(range.len());
                 let mut chunks: Vec<_> = range[..sent]
                     .chunks(3)
                     .map(Bytes::copy_from_slice)
@@ -106,9 +106,9 @@ impl FileBackend for MockFiles {
         at: FileRef,
         kind: ArchiveKind,
     ) -> BoxFuture<'_, Result<Content, BackendError>> {
-        let kept = self.kept(&at);
+        let stored = self.stored(&at);
         Box::pin(async move {
-            kept?;
+            stored?;
             let content: Content = Box::pin(stream::iter([Ok(Bytes::from(format!("{kind:?}")))]));
             Ok(content)
         })
@@ -120,27 +120,27 @@ impl FileBackend for MockFiles {
         limit: u64,
         mut content: Content,
     ) -> BoxFuture<'_, Result<u64, BackendError>> {
-        let kept = self.kept(&at);
+        let stored = self.stored(&at);
         Box::pin(async move {
-            let mut kept = kept?;
+            let mut stored = stored?;
             let mut data = Vec::new();
             while let Some(chunk) = content.next().await {
                 data.extend_from_slice(&chunk?);
             }
             let bytes = data.len() as u64;
             assert!(bytes <= limit);
-            kept.insert(at.path, data);
-            *self.files.lock().unwrap() = Ok(kept);
+            stored.insert(at.path, data);
+            *self.files.lock().unwrap() = Ok(stored);
             Ok(bytes)
         })
     }
 
     fn remove(&self, at: FileRef) -> BoxFuture<'_, Result<(), BackendError>> {
-        let kept = self.kept(&at);
+        let stored = self.stored(&at);
         Box::pin(async move {
-            let mut kept = kept?;
-            kept.remove(&at.path).ok_or_else(|| missing(&at.path))?;
-            *self.files.lock().unwrap() = Ok(kept);
+            let mut stored = stored?;
+            stored.remove(&at.path).ok_or_else(|| missing(&at.path))?;
+            *self.files.lock().unwrap() = Ok(stored);
             Ok(())
         })
     }

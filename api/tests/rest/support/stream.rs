@@ -60,7 +60,7 @@ impl ResponseStream {
     }
 
     /// Returns the next event, skipping comments.
-    pub async fn news(&mut self) -> Option<Message> {
+    pub async fn next_event(&mut self) -> Option<Message> {
         loop {
             let message = self.message().await?;
             if message.comment.is_none() {
@@ -72,7 +72,7 @@ impl ResponseStream {
     /// Reads all events until the end and returns their types.
     pub async fn kinds(&mut self) -> Vec<String> {
         let mut kinds = Vec::new();
-        while let Some(message) = self.news().await {
+        while let Some(message) = self.next_event().await {
             kinds.push(message.event);
         }
         kinds

@@ -4,13 +4,12 @@ use std::path::PathBuf;
 
 use api_types::job_request::Network;
 use api_types::policy::{QuotaExceededAction, RootVolumes};
-use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 
 use super::project::{AccessArgs, QuotaLimits};
-use crate::args::job::network;
 use crate::parse;
-use crate::parse::change::{Names, Update, count, hours, names, or_none};
+use crate::parse::enums::{network, quota_exceeded_action, root_volumes};
+use crate::parse::update::{Names, Update, count, hours, names, or_none};
 
 /// `goctl admin policy …`.
 #[derive(Args, Debug)]
@@ -83,11 +82,11 @@ pub struct JobPolicySet {
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=366))]
     pub window_days: Option<u32>,
     /// Action if starting a pending job would exceed a limit: wait, fail
-    #[arg(long, value_name = "WHAT", hide_possible_values = true)]
+    #[arg(long, value_name = "ACTION", hide_possible_values = true)]
     #[arg(value_parser = quota_exceeded_action())]
     pub on_quota_exceeded: Option<QuotaExceededAction>,
     /// Default network of jobs: none, bridge
-    #[arg(long, value_name = "WHAT", hide_possible_values = true, value_parser = network())]
+    #[arg(long, value_name = "MODE", hide_possible_values = true, value_parser = network())]
     pub network: Option<Network>,
     /// Who may use the bridge network.
     #[command(flatten)]
@@ -96,7 +95,7 @@ pub struct JobPolicySet {
     #[command(flatten)]
     pub root: Root,
     /// Volume access of jobs that run as root: read-only, denied
-    #[arg(long, value_name = "WHAT", hide_possible_values = true, value_parser = root_volumes())]
+    #[arg(long, value_name = "MODE", hide_possible_values = true, value_parser = root_volumes())]
     pub root_volumes: Option<RootVolumes>,
     /// Maximum output of an attempt, for example 1G, or none
     #[arg(long, value_name = "SIZE", value_parser = or_none(parse::size))]
@@ -234,18 +233,4 @@ pub struct Audit {
     /// Show entries before this one, by the number in the first column
     #[arg(long, value_name = "ENTRY")]
     pub before: Option<u64>,
-}
-
-fn quota_exceeded_action() -> impl TypedValueParser<Value = QuotaExceededAction> {
-    PossibleValuesParser::new(["wait", "fail"]).map(|word| match word.as_str() {
-        "fail" => QuotaExceededAction::Fail,
-        _ => QuotaExceededAction::Wait,
-    })
-}
-
-fn root_volumes() -> impl TypedValueParser<Value = RootVolumes> {
-    PossibleValuesParser::new(["read-only", "denied"]).map(|word| match word.as_str() {
-        "denied" => RootVolumes::Denied,
-        _ => RootVolumes::ReadOnly,
-    })
 }

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 
 use crate::parse;
-use crate::parse::change::{Names, Update, count, hours, names, or_none};
+use crate::parse::update::{Names, Update, count, hours, names, or_none};
 
 /// `goctl admin project …`.
 #[derive(Subcommand, Debug)]
@@ -14,7 +14,7 @@ pub enum Project {
         name: String,
         /// Properties to set.
         #[command(flatten)]
-        wanted: ProjectSet,
+        changes: ProjectSet,
     },
     /// Delete a project without active jobs
     #[command(visible_alias = "rm")]
@@ -26,7 +26,7 @@ pub enum Project {
         yes: bool,
     },
     /// Reset the core hours and GiB hours used by a project
-    Reset {
+    ResetUsage {
         /// Name of the project
         name: String,
         /// Do not prompt for confirmation
@@ -60,7 +60,7 @@ pub struct ProjectSet {
     pub priority: Option<u8>,
     /// Limits of the project.
     #[command(flatten)]
-    pub bounds: QuotaLimits,
+    pub limits: QuotaLimits,
 }
 
 /// `goctl admin queue …`.
@@ -72,7 +72,7 @@ pub enum Queue {
         name: String,
         /// Properties to set.
         #[command(flatten)]
-        wanted: Box<QueueSet>,
+        changes: Box<QueueSet>,
     },
     /// Delete a queue without active jobs; the queue `default` is reset instead
     #[command(visible_alias = "rm")]
@@ -93,7 +93,7 @@ pub struct QueueSet {
     pub description: Option<String>,
     /// Who may submit to the queue.
     #[command(flatten)]
-    pub who: AccessArgs,
+    pub access: AccessArgs,
     /// Reject new jobs
     #[arg(long, alias = "closed", conflicts_with = "open")]
     pub close: bool,
@@ -135,10 +135,10 @@ pub enum Quota {
         user: String,
         /// Limits to set.
         #[command(flatten)]
-        bounds: QuotaLimits,
+        limits: QuotaLimits,
     },
     /// Reset the core hours and GiB hours used by a user
-    Reset {
+    ResetUsage {
         /// User name
         user: String,
         /// Do not prompt for confirmation

@@ -59,13 +59,13 @@ pub async fn run(session: &Session, args: IdentityProvider) -> Result<(), CliErr
             let path = format!("{}/test", path(&name));
             let request =
                 Request::new(Method::POST, path).body(&IdentityProviderTestRequest { login })?;
-            let answer: IdentityProviderTestResponse = client.request_json(&request).await?;
-            session.output.print_one(&answer, |_| page(&answer))
+            let response: IdentityProviderTestResponse = client.request_json(&request).await?;
+            session.output.print_one(&response, |_| page(&response))
         }
         IdentityProvider::Remove { name, yes } => {
             let shown = cells::sanitize(&name);
-            let question = format!("Delete identity provider {shown} and lock out its users?");
-            session.confirm(&question, yes)?;
+            let prompt = format!("Delete identity provider {shown} and lock out its users?");
+            session.confirm(&prompt, yes)?;
             let request = Request::new(Method::DELETE, path(&name));
             client.execute(&request).await?;
             let message = format!("identity provider {} deleted\n", cells::sanitize(&name));
@@ -77,14 +77,14 @@ pub async fn run(session: &Session, args: IdentityProvider) -> Result<(), CliErr
 /// Reads settings from a TOML or JSON file.
 fn settings(path: &Path) -> Result<Value, CliError> {
     let text = text::read_limited(path, JOB_FILE_BYTES_MAX, SETTINGS_HINT, &mut stdin())
-        .map_err(|failure| failure.field("--file"))?;
+        .map_err(|cli_error| cli_error.field("--file"))?;
     let parsed: Result<Value, String> = if text.trim_start().starts_with('{') {
         serde_json::from_str(&text).map_err(|error| error.to_string())
     } else {
         toml::from_str(&text).map_err(|error| error.message().to_owned())
     };
-    let mut settings = parsed.map_err(|why| {
-        CliError::usage(format!("{}: {why}", path.display()))
+    let mut settings = parsed.map_err(|reason| {
+        CliError::usage(format!("{}: {reason}", path.display()))
             .field("--file")
             .hint("for examples see docs/src/admin/identity-providers.md")
     })?;
@@ -97,7 +97,7 @@ fn settings(path: &Path) -> Result<Value, CliError> {
 /// Reads the first line of a file.
 fn secret(path: &Path) -> Result<String, CliError> {
     let text = text::read_limited(path, JOB_FILE_BYTES_MAX, SETTINGS_HINT, &mut stdin())
-        .map_err(|failure| failure.field("--secret-file"))?;
+        .map_err(|error| error.field("--secret-file"))?;
     match text.lines().next().filter(|line| !line.is_empty()) {
         Some(line) => Ok(line.to_owned()),
         None => Err(CliError::usage("the password is empty")
@@ -106,17 +106,17 @@ fn secret(path: &Path) -> Result<String, CliError> {
     }
 }
 
-fn page(answer: &IdentityProviderTestResponse) -> String {
-    if !answer.found {
+fn page(response: &IdentityProviderTestResponse) -> String {
+    if !response.found {
         return "user not found\n".into();
     }
-    let groups: Vec<String> = answer.groups.iter().map(u32::to_string).collect();
+    let groups: Vec<String> = response.groups.iter().map(u32::to_string).collect();
     fields::format_fields(&[
-        ("uid", answer.uid.map(|uid| uid.to_string())),
-        ("gid", answer.gid.map(|gid| gid.to_string())),
+        ("uid", response.uid.map(|uid| uid.to_string())),
+        ("gid", response.gid.map(|gid| gid.to_string())),
         ("groups", (!groups.is_empty()).then(|| groups.join(","))),
-        ("home", answer.home.as_deref().map(cells::sanitize)),
-        ("mail", answer.mail.as_deref().map(cells::sanitize)),
+        ("home", response.home.as_deref().map(cells::sanitize)),
+        ("mail", response.mail.as_deref().map(cells::sanitize)),
     ])
 }
 

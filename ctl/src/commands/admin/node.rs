@@ -1,6 +1,6 @@
 //! `admin head` and `admin node`: manage Raft members, and drain or remove nodes.
 
-use api_types::node::{DesiredRaftRole, DrainRequest, HeadRequest, Node, NodeList, NodeRole};
+use api_types::node::{DesiredRaftRole, DrainRequest, Node, NodeList, NodeRole, RaftMemberRequest};
 use reqwest::Method;
 
 use crate::args::admin::{Head, Node as NodeArgs};
@@ -39,8 +39,11 @@ pub async fn head(session: &Session, args: Head) -> Result<(), CliError> {
             (head, DesiredRaftRole::None, "leaves the Raft cluster")
         }
     };
-    let request = Request::new(Method::PUT, format!("/heads/{}", percent_encode(&name)));
-    let request = request.body(&HeadRequest { raft_role })?;
+    let request = Request::new(
+        Method::PUT,
+        format!("/raft/members/{}", percent_encode(&name)),
+    );
+    let request = request.body(&RaftMemberRequest { raft_role })?;
     let node: Node = session.client()?.request_json(&request).await?;
     session.output.print_one(&node, |_| {
         format!("{} {result}\n", cells::sanitize(&node.name))

@@ -8,12 +8,12 @@ use reqwest::Method;
 
 use crate::args::admin::policy::{JobPolicySet, PolicyAction, PolicySet, Timeouts as TimeoutArgs};
 use crate::client::{Client, Request};
-use crate::commands::{grant, quota};
+use crate::commands::{access_list, quota};
 use crate::error::CliError;
 use crate::limits::IMAGE_RULES_BYTES_MAX;
 use crate::output::{cells, fields};
-use crate::parse::change::Update;
 use crate::parse::images;
+use crate::parse::update::Update;
 use crate::session::Session;
 use crate::text;
 
@@ -25,13 +25,13 @@ pub async fn run(session: &Session, action: Option<PolicyAction>) -> Result<(), 
     let client = session.client()?;
     match action {
         None | Some(PolicyAction::Show) => print(session, &get(client).await?),
-        Some(PolicyAction::Set(wanted)) => {
-            if *wanted == PolicySet::default() {
+        Some(PolicyAction::Set(args)) => {
+            if *args == PolicySet::default() {
                 return Err(CliError::usage("no option given")
                     .field("--user-cpu")
                     .hint("for example --user-running 10; see goctl help admin policy set"));
             }
-            let changes = changes(*wanted, get(client).await?)?;
+            let changes = changes(*args, get(client).await?)?;
             print(session, &put(client, &changes).await?)
         }
         Some(PolicyAction::Images { file: None, clear }) => {
@@ -86,8 +86,8 @@ fn received<T>(part: Option<T>, name: &str) -> Result<T, CliError> {
 }
 
 /// Applies options to the parts of the policy that they change.
-fn changes(wanted: PolicySet, current: Policy) -> Result<Policy, CliError> {
-    let PolicySet { jobs, timeouts } = wanted;
+fn changes(args: PolicySet, current: Policy) -> Result<Policy, CliError> {
+    let PolicySet { jobs, timeouts } = args;
     let mut changes = Policy::default();
     if timeouts != TimeoutArgs::default() {
         let current = received(current.timeouts, "timeouts")?;
@@ -99,29 +99,29 @@ fn changes(wanted: PolicySet, current: Policy) -> Result<Policy, CliError> {
     Ok(changes)
 }
 
-fn changed_timeouts(wanted: TimeoutArgs, current: Timeouts) -> Timeouts {
+fn changed_timeouts(changes: TimeoutArgs, current: Timeouts) -> Timeouts {
     Timeouts {
-        heartbeat_ms: wanted.heartbeat.unwrap_or(current.heartbeat_ms),
-        suspect_after_ms: wanted.suspect_after.unwrap_or(current.suspect_after_ms),
-        lease_ms: wanted.lease.unwrap_or(current.lease_ms),
-        lease_margin_ms: wanted.lease_margin.unwrap_or(current.lease_margin_ms),
+        heartbeat_ms: changes.heartbeat.unwrap_or(current.heartbeat_ms),
+        suspect_after_ms: changes.suspect_after.unwrap_or(current.suspect_after_ms),
+        lease_ms: changes.lease.unwrap_or(current.lease_ms),
+        lease_margin_ms: changes.lease_margin.unwrap_or(current.lease_margin_ms),
     }
 }
 
-fn changed_jobs(wanted: JobPolicySet, current: JobPolicy) -> JobPolicy {
-    let on_quota_exceeded = wanted.on_quota_exceeded;
+fn changed_jobs(changes: JobPolicySet, current: JobPolicy) -> JobPolicy {
+    let on_quota_exceeded = changes.on_quota_exceeded;
     JobPolicy {
-        user_quota: quota::apply_args(&wanted.user.into(), &current.user_quota),
-        usage_window_days: wanted.window_days.or(current.usage_window_days),
+        user_quota: quota::apply_args(&changes.user.into(), &current.user_quota),
+        usage_window_days: changes.window_days.or(current.usage_window_days),
         on_quota_exceeded: on_quota_exceeded.unwrap_or(current.on_quota_exceeded),
-        default_network: wanted.network.unwrap_or(current.default_network),
-        bridge_access: grant::apply_args(wanted.bridge.into(), current.bridge_access),
-        root_access: grant::apply_args(wanted.root.into(), current.root_access),
-        root_volumes: wanted.root_volumes.unwrap_or(current.root_volumes),
+        default_network: changes.network.unwrap_or(current.default_network),
+        bridge_access: access_list::apply_args(changes.bridge.into(), current.bridge_access),
+        root_access: access_list::apply_args(changes.root.into(), current.root_access),
+        root_volumes: changes.root_volumes.unwrap_or(current.root_volumes),
         image_rules: current.image_rules,
-        output_limit_bytes: Update::apply(wanted.output_limit, current.output_limit_bytes),
-        disk_limit_bytes: Update::apply(wanted.disk_limit, current.disk_limit_bytes),
-        publish_access: grant::apply_args(wanted.publish.into(), current.publish_access),
+        output_limit_bytes: Update::apply(changes.output_limit, current.output_limit_bytes),
+        disk_limit_bytes: Update::apply(changes.disk_limit, current.disk_limit_bytes),
+        publish_access: access_list::apply_args(changes.publish.into(), current.publish_access),
     }
 }
 
@@ -130,10 +130,10 @@ fn read(path: &Path) -> Result<Vec<api_types::policy::ImageRule>, CliError> {
     let hint = "use one line per rule: allow PATTERN or deny PATTERN";
     let mut stdin = std::io::stdin().lock();
     let text = text::read_limited(path, IMAGE_RULES_BYTES_MAX, hint, &mut stdin);
-    let text = text.map_err(|failure| failure.field("--file"))?;
+    let text = text.map_err(|error| error.field("--file"))?;
     let origin = text::display_name(path);
-    let rules = images::parse(&text).map_err(|(line, wrong)| {
-        CliError::usage(format!("{origin}:{line}: {wrong}"))
+    let rules = images::parse(&text).map_err(|(line, invalid)| {
+        CliError::usage(format!("{origin}:{line}: {invalid}"))
             .field("--file")
             .hint("goctl help admin policy images")
     })?;
@@ -199,13 +199,19 @@ fn job_fields(jobs: &JobPolicy) -> Vec<(&'static str, Option<String>)> {
         ),
         ("on-quota-exceeded", Some(on_quota_exceeded.into())),
         ("network", Some(network.into())),
-        ("bridge", Some(grant::format_access(&jobs.bridge_access))),
-        ("root", Some(grant::format_access(&jobs.root_access))),
+        (
+            "bridge",
+            Some(access_list::format_access(&jobs.bridge_access)),
+        ),
+        ("root", Some(access_list::format_access(&jobs.root_access))),
         ("root-volumes", Some(root_volumes.into())),
         ("images", Some(images)),
         ("output-limit", size(jobs.output_limit_bytes)),
         ("disk-limit", size(jobs.disk_limit_bytes)),
-        ("publish", Some(grant::format_access(&jobs.publish_access))),
+        (
+            "publish",
+            Some(access_list::format_access(&jobs.publish_access)),
+        ),
     ]
 }
 

@@ -6,10 +6,10 @@ use reqwest::Method;
 
 use crate::args::admin::project::{Project, ProjectSet, Queue, QueueSet};
 use crate::client::{Request, percent_encode};
-use crate::commands::{grant, project, queue, quota};
+use crate::commands::{access_list, project, queue, quota};
 use crate::error::{CliError, ErrorKind};
 use crate::output::cells;
-use crate::parse::change::Update;
+use crate::parse::update::Update;
 use crate::session::Session;
 
 /// `goctl admin project …`.
@@ -19,9 +19,9 @@ use crate::session::Session;
 pub async fn run(session: &Session, args: Project) -> Result<(), CliError> {
     let client = session.client()?;
     match args {
-        Project::Set { name, wanted } => {
+        Project::Set { name, changes } => {
             let current = optional(project::get(client, &name).await)?;
-            let body = changed(wanted, current);
+            let body = changed(changes, current);
             let path = format!("/projects/{}", percent_encode(&name));
             let request = Request::new(Method::PUT, path).body(&body)?;
             project::print(session, client.request_json(&request).await?).await
@@ -35,10 +35,10 @@ pub async fn run(session: &Session, args: Project) -> Result<(), CliError> {
             let name = cells::sanitize(&name);
             session.output.stdout(&format!("project {name} deleted\n"))
         }
-        Project::Reset { name, yes } => {
+        Project::ResetUsage { name, yes } => {
             let shown = cells::sanitize(&name);
-            let question = format!("Reset the core and GiB hours used by project {shown}?");
-            session.confirm(&question, yes)?;
+            let prompt = format!("Reset the core and GiB hours used by project {shown}?");
+            session.confirm(&prompt, yes)?;
             let path = format!("/projects/{}/quota/usage", percent_encode(&name));
             client.execute(&Request::new(Method::DELETE, path)).await?;
             let name = cells::sanitize(&name);
@@ -53,24 +53,24 @@ pub async fn run(session: &Session, args: Project) -> Result<(), CliError> {
 fn optional<T>(result: Result<T, CliError>) -> Result<Option<T>, CliError> {
     match result {
         Ok(current) => Ok(Some(current)),
-        Err(failure) if failure.kind == ErrorKind::NotFound => Ok(None),
-        Err(failure) => Err(failure),
+        Err(error) if error.kind == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
     }
 }
 
 /// Applies options to a project. Members are omitted, which leaves them unchanged.
-fn changed(wanted: ProjectSet, current: Option<ApiProject>) -> ProjectRequest {
+fn changed(changes: ProjectSet, current: Option<ApiProject>) -> ProjectRequest {
     let priority = current.as_ref().map(|current| current.priority);
     let current = current.unwrap_or_default();
     ProjectRequest {
-        description: wanted.description.unwrap_or(current.description),
-        open_to_all: wanted.everyone.unwrap_or(current.open_to_all),
+        description: changes.description.unwrap_or(current.description),
+        open_to_all: changes.everyone.unwrap_or(current.open_to_all),
         members: None,
         managers: None,
-        jobs_shared: wanted.shared.unwrap_or(current.jobs_shared),
-        closed: wanted.closed || (current.closed && !wanted.open),
-        priority: wanted.priority.or(priority),
-        quota: quota::apply_args(&wanted.bounds, &current.quota),
+        jobs_shared: changes.shared.unwrap_or(current.jobs_shared),
+        closed: changes.closed || (current.closed && !changes.open),
+        priority: changes.priority.or(priority),
+        quota: quota::apply_args(&changes.limits, &current.quota),
     }
 }
 
@@ -81,17 +81,17 @@ fn changed(wanted: ProjectSet, current: Option<ApiProject>) -> ProjectRequest {
 pub async fn run_queue(session: &Session, args: Queue) -> Result<(), CliError> {
     let client = session.client()?;
     match args {
-        Queue::Set { name, wanted } => {
+        Queue::Set { name, changes } => {
             let current = optional(queue::get(client, &name).await)?;
-            let body = changed_queue(*wanted, current.map(|current| current.rules));
+            let body = changed_queue(*changes, current.map(|current| current.rules));
             let path = format!("/queues/{}", percent_encode(&name));
             let request = Request::new(Method::PUT, path).body(&body)?;
             let set: ApiQueue = client.request_json(&request).await?;
             queue::print(session, &set)
         }
         Queue::Remove { name, yes } => {
-            let question = format!("Delete queue {} and its limits?", cells::sanitize(&name));
-            session.confirm(&question, yes)?;
+            let prompt = format!("Delete queue {} and its limits?", cells::sanitize(&name));
+            session.confirm(&prompt, yes)?;
             let path = format!("/queues/{}", percent_encode(&name));
             client.execute(&Request::new(Method::DELETE, path)).await?;
             let name = cells::sanitize(&name);
@@ -101,28 +101,28 @@ pub async fn run_queue(session: &Session, args: Queue) -> Result<(), CliError> {
 }
 
 /// Applies options to a queue.
-fn changed_queue(wanted: QueueSet, current: Option<QueueRequest>) -> QueueRequest {
+fn changed_queue(changes: QueueSet, current: Option<QueueRequest>) -> QueueRequest {
     let current = current.unwrap_or_default();
     let everyone = AccessList {
         everyone: true,
         ..AccessList::default()
     };
     QueueRequest {
-        description: wanted.description.unwrap_or(current.description),
-        access: Some(grant::apply_args(
-            wanted.who,
+        description: changes.description.unwrap_or(current.description),
+        access: Some(access_list::apply_args(
+            changes.access,
             current.access.unwrap_or(everyone),
         )),
-        closed: wanted.close || (current.closed && !wanted.open),
-        stopped: wanted.stop || (current.stopped && !wanted.start),
-        time_limit_max_seconds: Update::apply(wanted.time_max, current.time_limit_max_seconds),
+        closed: changes.close || (current.closed && !changes.open),
+        stopped: changes.stop || (current.stopped && !changes.start),
+        time_limit_max_seconds: Update::apply(changes.time_max, current.time_limit_max_seconds),
         time_limit_default_seconds: Update::apply(
-            wanted.time_default,
+            changes.time_default,
             current.time_limit_default_seconds,
         ),
-        cpu_max: Update::apply(wanted.cpu_max, current.cpu_max),
-        memory_max_bytes: Update::apply(wanted.mem_max, current.memory_max_bytes),
-        running_per_user: Update::apply(wanted.running_per_user, current.running_per_user),
-        pending_per_user: Update::apply(wanted.pending_per_user, current.pending_per_user),
+        cpu_max: Update::apply(changes.cpu_max, current.cpu_max),
+        memory_max_bytes: Update::apply(changes.mem_max, current.memory_max_bytes),
+        running_per_user: Update::apply(changes.running_per_user, current.running_per_user),
+        pending_per_user: Update::apply(changes.pending_per_user, current.pending_per_user),
     }
 }

@@ -17,23 +17,23 @@ use crate::session::Session;
 pub async fn run(session: &Session, args: Quota) -> Result<(), CliError> {
     let client = session.client()?;
     match args {
-        Quota::Set { user, bounds } => {
-            if bounds == QuotaLimits::default() {
+        Quota::Set { user, limits } => {
+            if limits == QuotaLimits::default() {
                 return Err(CliError::usage("no limit given")
                     .field("--cpu")
                     .hint("for example --cpu 16 or --core-hours none"));
             }
             // If the user had the default limits, all of them become the user's own limits.
             let current = quota::of_user(client, &user).await?;
-            let body = quota::apply_args(&bounds, &current.quota);
+            let body = quota::apply_args(&limits, &current.quota);
             let put = Request::new(Method::PUT, path(&user));
             let view: QuotaStatus = client.request_json(&put.body(&body)?).await?;
             quota::print(session, &view)
         }
-        Quota::Reset { user, yes } => {
+        Quota::ResetUsage { user, yes } => {
             let shown = cells::sanitize(&user);
-            let question = format!("Reset the core and GiB hours used by {shown}?");
-            session.confirm(&question, yes)?;
+            let prompt = format!("Reset the core and GiB hours used by {shown}?");
+            session.confirm(&prompt, yes)?;
             let path = format!("/users/{}/quota/usage", percent_encode(&user));
             client.execute(&Request::new(Method::DELETE, path)).await?;
             let user = cells::sanitize(&user);

@@ -40,11 +40,8 @@ async fn status(client: &Client, local: bool) -> Result<RaftStatus, CliError> {
     };
     match client.request_json_at::<RaftStatus>(&url, &request).await {
         Ok(second) => Ok(second),
-        Err(failure) => {
-            crate::output::print_stderr(&format!(
-                "the leader does not respond: {}",
-                failure.message
-            ));
+        Err(error) => {
+            crate::output::print_stderr(&format!("the leader does not respond: {}", error.message));
             Ok(first)
         }
     }

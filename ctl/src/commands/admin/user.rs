@@ -7,12 +7,13 @@ use reqwest::Method;
 
 use crate::args::admin::{AccountArgs, User};
 use crate::client::{Client, Request, new_idempotency_key, percent_encode};
-use crate::commands::account::{account_fields, first_line, role_name as role_word, runs_as};
+use crate::commands::account::{account_fields, role_name, runs_as};
 use crate::commands::token;
 use crate::error::{CliError, ErrorKind};
 use crate::output::table::{Column, ColumnPriority};
 use crate::output::{cells, fields};
 use crate::session::Session;
+use crate::text::read_password;
 
 /// `goctl admin user …`.
 ///
@@ -30,29 +31,29 @@ pub async fn run(session: &Session, args: User) -> Result<(), CliError> {
             name,
             role,
             ids,
-            person,
+            account,
             no_password,
         } => {
-            let wanted = UserRequest {
+            let desired = UserRequest {
                 role,
                 uid: ids.uid,
                 gid: ids.gid,
                 ..UserRequest::default()
             };
-            let wanted = with_details(wanted, person);
-            create(session, &name, &wanted, !no_password).await
+            let desired = with_details(desired, account);
+            create(session, &name, &desired, !no_password).await
         }
         User::Set {
             name,
             role,
             ids,
-            person,
+            account,
         } => {
-            let wanted = request(&get(client, &name).await?);
-            let mut wanted = with_details(wanted, person);
-            wanted.role = role.unwrap_or(wanted.role);
-            (wanted.uid, wanted.gid) = (ids.uid.or(wanted.uid), ids.gid.or(wanted.gid));
-            let user = put(client, &name, &wanted).await?;
+            let desired = request(&get(client, &name).await?);
+            let mut desired = with_details(desired, account);
+            desired.role = role.unwrap_or(desired.role);
+            (desired.uid, desired.gid) = (ids.uid.or(desired.uid), ids.gid.or(desired.gid));
+            let user = put(client, &name, &desired).await?;
             session.output.print_one(&user, |view| page(&user, view))
         }
         User::Disable { name } => set_disabled(session, &name, true).await,
@@ -75,7 +76,7 @@ pub async fn run(session: &Session, args: User) -> Result<(), CliError> {
             permanent,
         } => {
             get(client, &name).await?;
-            let given = if stdin { Some(first_line()?) } else { None };
+            let given = if stdin { Some(read_password()?) } else { None };
             let password = set_password(client, &name, given.clone(), !permanent).await?;
             match given {
                 Some(_) => session
@@ -90,19 +91,19 @@ pub async fn run(session: &Session, args: User) -> Result<(), CliError> {
 async fn create(
     session: &Session,
     name: &str,
-    wanted: &UserRequest,
+    desired: &UserRequest,
     with_password: bool,
 ) -> Result<(), CliError> {
     let client = session.client()?;
     match get(client, name).await {
         Ok(_) => {
-            let failure = CliError::new(ErrorKind::Conflict, format!("user {name} already exists"));
-            return Err(failure.hint(format!("goctl admin user set {name} …")));
+            let error = CliError::new(ErrorKind::Conflict, format!("user {name} already exists"));
+            return Err(error.hint(format!("goctl admin user set {name} …")));
         }
-        Err(failure) if failure.kind == ErrorKind::NotFound => {}
-        Err(failure) => return Err(failure),
+        Err(error) if error.kind == ErrorKind::NotFound => {}
+        Err(error) => return Err(error),
     }
-    let user = put(client, name, wanted).await?;
+    let user = put(client, name, desired).await?;
     if !with_password {
         return session.output.print_one(&user, |view| page(&user, view));
     }
@@ -123,11 +124,11 @@ async fn create(
 
 async fn set_disabled(session: &Session, name: &str, disabled: bool) -> Result<(), CliError> {
     let client = session.client()?;
-    let wanted = UserRequest {
+    let desired = UserRequest {
         disabled,
         ..request(&get(client, name).await?)
     };
-    let user = put(client, name, &wanted).await?;
+    let user = put(client, name, &desired).await?;
     let message = if disabled { "disabled" } else { "enabled" };
     session.output.print_one(&user, |_| {
         format!("user {} {message}\n", cells::sanitize(&user.name))
@@ -154,9 +155,9 @@ async fn get(client: &Client, name: &str) -> Result<Account, CliError> {
         .await
 }
 
-async fn put(client: &Client, name: &str, wanted: &UserRequest) -> Result<Account, CliError> {
+async fn put(client: &Client, name: &str, desired: &UserRequest) -> Result<Account, CliError> {
     let request = Request::new(Method::PUT, format!("/users/{}", percent_encode(name)));
-    client.request_json(&request.body(wanted)?).await
+    client.request_json(&request.body(desired)?).await
 }
 
 /// Sets a password. If none is given, generates one of 128 random bits.
@@ -164,13 +165,13 @@ async fn set_password(
     client: &Client,
     name: &str,
     given: Option<String>,
-    one_time: bool,
+    must_change: bool,
 ) -> Result<String, CliError> {
     let password = given.map_or_else(new_idempotency_key, Ok)?;
     let body = PasswordRequest {
         password: password.clone(),
         current: None,
-        must_change: one_time,
+        must_change,
     };
     let request = Request::new(
         Method::PUT,
@@ -209,7 +210,7 @@ fn columns() -> [Column<Account>; 6] {
             cells::sanitize(&user.name)
         }),
         Column::left("role", ColumnPriority::Always, |user, _| {
-            role_word(user.role).into()
+            role_name(user.role).into()
         }),
         Column::left("runs as", ColumnPriority::Useful, |user, _| {
             runs_as(user).unwrap_or_else(|| "-".into())
@@ -239,7 +240,7 @@ fn login(user: &Account) -> &'static str {
 fn page(user: &Account, view: &crate::output::View) -> String {
     let mut lines = vec![
         ("user", Some(cells::sanitize(&user.name))),
-        ("role", Some(role_word(user.role).into())),
+        ("role", Some(role_name(user.role).into())),
     ];
     lines.extend(account_fields(user, view));
     lines[2]

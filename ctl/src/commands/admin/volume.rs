@@ -8,7 +8,7 @@ use reqwest::Method;
 
 use crate::args::admin::{Volume, VolumeSet};
 use crate::client::{Request, percent_encode};
-use crate::commands::{grant, volumes};
+use crate::commands::{access_list, volumes};
 use crate::error::{CliError, ErrorKind};
 use crate::output::cells;
 use crate::session::Session;
@@ -20,10 +20,10 @@ use crate::session::Session;
 pub async fn run(session: &Session, args: Volume) -> Result<(), CliError> {
     match args {
         Volume::List => volumes::list(session).await,
-        Volume::Set { name, wanted } => set(session, &name, wanted).await,
+        Volume::Set { name, changes } => set(session, &name, changes).await,
         Volume::Remove { name, yes } => {
-            let question = format!("Delete volume {} for new jobs?", cells::sanitize(&name));
-            session.confirm(&question, yes)?;
+            let prompt = format!("Delete volume {} for new jobs?", cells::sanitize(&name));
+            session.confirm(&prompt, yes)?;
             let request = Request::new(
                 Method::DELETE,
                 format!("/volumes/{}", percent_encode(&name)),
@@ -36,7 +36,7 @@ pub async fn run(session: &Session, args: Volume) -> Result<(), CliError> {
     }
 }
 
-async fn set(session: &Session, name: &str, wanted: VolumeSet) -> Result<(), CliError> {
+async fn set(session: &Session, name: &str, changes: VolumeSet) -> Result<(), CliError> {
     let client = session.client()?;
     let request = |method| Request::new(method, format!("/volumes/{}", percent_encode(name)));
     let current = match client
@@ -44,25 +44,25 @@ async fn set(session: &Session, name: &str, wanted: VolumeSet) -> Result<(), Cli
         .await
     {
         Ok(current) => current,
-        Err(failure) if failure.kind == ErrorKind::NotFound => ApiVolume {
+        Err(error) if error.kind == ErrorKind::NotFound => ApiVolume {
             access: Some(AccessList {
                 everyone: true,
                 ..AccessList::default()
             }),
             ..ApiVolume::default()
         },
-        Err(failure) => return Err(failure),
+        Err(error) => return Err(error),
     };
     let missing = |option: &str| {
         CliError::usage(format!("{option} is required to create volume {name}"))
             .field(option)
             .hint("--path is the directory on the nodes, --mount the mount point in the container")
     };
-    let host_path = match &wanted.path {
+    let host_path = match &changes.path {
         Some(path) => text("--path", path)?,
         None => current.host_path.ok_or_else(|| missing("--path"))?,
     };
-    let mount_path = match &wanted.mount {
+    let mount_path = match &changes.mount {
         Some(path) => text("--mount", path)?,
         None if current.mount_path.is_empty() => return Err(missing("--mount")),
         None => current.mount_path,
@@ -70,8 +70,10 @@ async fn set(session: &Session, name: &str, wanted: VolumeSet) -> Result<(), Cli
     let body = VolumeRequest {
         host_path,
         mount_path,
-        writable: wanted.rw || (current.writable && !wanted.ro),
-        access: current.access.map(|who| grant::apply_args(wanted.who, who)),
+        writable: changes.rw || (current.writable && !changes.ro),
+        access: current
+            .access
+            .map(|access| access_list::apply_args(changes.access, access)),
     };
     let volume: ApiVolume = client
         .request_json(&request(Method::PUT).body(&body)?)
@@ -89,26 +91,26 @@ fn description(volume: &ApiVolume) -> String {
         cells::sanitize(&volume.name),
         cells::sanitize(&volume.mount_path),
     );
-    let limited = volume.access.as_ref().filter(|who| !who.everyone);
+    let limited = volume.access.as_ref().filter(|access| !access.everyone);
     match limited {
         None => format!("jobs may {mode} {name} at {mount}\n"),
-        Some(who) => format!(
+        Some(access) => format!(
             "jobs of {} may {mode} {name} at {mount}\n",
-            grant::format_access(who)
+            access_list::format_access(access)
         ),
     }
 }
 
 fn text(option: &str, path: &Path) -> Result<String, CliError> {
-    let wrong = |what: &str| {
+    let invalid = |what: &str| {
         CliError::usage(format!("{option} {} {what}", path.display()))
             .field(option)
             .hint("use a path that starts with /")
     };
-    let text = path.to_str().ok_or_else(|| wrong("is not valid UTF-8"))?;
+    let text = path.to_str().ok_or_else(|| invalid("is not valid UTF-8"))?;
     if path.is_absolute() {
         Ok(text.to_owned())
     } else {
-        Err(wrong("is not an absolute path"))
+        Err(invalid("is not an absolute path"))
     }
 }

@@ -77,7 +77,7 @@ pub(super) async fn whole_to_file(
     // A partial archive is useless, so remove it on any error or interrupt.
     let temp_file = TempFile(part.path.clone());
     let got = part.append(response).await;
-    got.map_err(|failure| failure.hint("run the command again: archives cannot be resumed"))?;
+    got.map_err(|error| error.hint("run the command again: archives cannot be resumed"))?;
     rename(&part.path, to)?;
     drop(temp_file);
     Ok(part.bytes)
@@ -115,15 +115,15 @@ pub(super) async fn to_file(
                 let hint = "download it after the job has finished, or copy it in the job first";
                 return Err(CliError::failed(message).hint(hint));
             }
-            Err(failure) if failure.has_code(code::BAD_RANGE) && part.is_some() => {
+            Err(error) if error.has_code(code::RANGE_NOT_SATISFIABLE) && part.is_some() => {
                 remove_partial(part.take())?;
             }
-            Err(failure) if !is_temporary(&failure) || last_progress.elapsed() > OUTAGE_TIMEOUT => {
+            Err(error) if !is_temporary(&error) || last_progress.elapsed() > OUTAGE_TIMEOUT => {
                 return Err(match &part {
                     Some(part) if part.bytes > 0 => {
-                        failure.hint("run the same command again to resume")
+                        error.hint("run the same command again to resume")
                     }
-                    Some(_) | None => failure,
+                    Some(_) | None => error,
                 });
             }
             Err(_) if before != part.as_ref().map(|part| part.bytes) => {
@@ -235,10 +235,10 @@ fn rename(from: &Path, to: &Path) -> Result<(), CliError> {
     fs::rename(from, to).map_err(|error| failed(to, &error))
 }
 
-fn sibling(to: &Path, ending: &str) -> PathBuf {
+fn sibling(to: &Path, suffix: &str) -> PathBuf {
     let mut name = to.file_name().unwrap_or_default().to_os_string();
     name.push(".");
-    name.push(ending);
+    name.push(suffix);
     to.with_file_name(name)
 }
 
@@ -247,8 +247,8 @@ fn failed(path: &Path, error: &std::io::Error) -> CliError {
 }
 
 /// True if an error may be temporary.
-fn is_temporary(failure: &CliError) -> bool {
-    failure.kind == ErrorKind::Unreachable || failure.has_code(code::NODE_UNREACHABLE)
+fn is_temporary(error: &CliError) -> bool {
+    error.kind == ErrorKind::Unreachable || error.has_code(code::NODE_UNREACHABLE)
 }
 
 /// Progress of a download, shown on a terminal.

@@ -48,7 +48,7 @@ impl Target {
             return Ok("tar.gz");
         };
         let name = file.to_string_lossy().to_lowercase();
-        let ends = |endings: &[&str]| endings.iter().any(|ending| name.ends_with(ending));
+        let ends = |suffixes: &[&str]| suffixes.iter().any(|suffix| name.ends_with(suffix));
         match () {
             () if ends(&[".tar.gz", ".tgz"]) => Ok("tar.gz"),
             () if ends(&[".tar"]) => Ok("tar"),
@@ -68,15 +68,15 @@ mod tests {
     #[test]
     fn existing_files_are_overwritten_only_with_force() {
         let dir = tempfile::tempdir().unwrap();
-        let there = dir.path().join("there");
-        std::fs::write(&there, "").unwrap();
+        let existing = dir.path().join("there");
+        std::fs::write(&existing, "").unwrap();
         let choose =
             |typed: &std::path::Path, force| Target::choose(Some(typed.into()), "n", force);
         assert_eq!(choose("-".as_ref(), false).unwrap(), Target::Out);
         let inside = Target::File(dir.path().join("n"));
         assert_eq!(choose(dir.path(), false).unwrap(), inside);
-        assert!(choose(&there, false).is_err());
-        assert_eq!(choose(&there, true).unwrap(), Target::File(there));
+        assert!(choose(&existing, false).is_err());
+        assert_eq!(choose(&existing, true).unwrap(), Target::File(existing));
         let device = std::path::Path::new("/dev/null");
         assert_eq!(choose(device, true).unwrap(), Target::Device(device.into()));
     }

@@ -15,11 +15,11 @@ impl Reader<'_> {
             let mut response = match self.open(false).await {
                 Ok(response) => response,
                 // There is no output yet.
-                Err(failure) if failure.kind == ErrorKind::NotFound => {
+                Err(cli_error) if cli_error.kind == ErrorKind::NotFound => {
                     self.offset = 0;
                     return Ok(());
                 }
-                Err(failure) => return Err(failure),
+                Err(cli_error) => return Err(cli_error),
             };
             let mut bytes = Vec::new();
             while let Some(chunk) = response

@@ -21,11 +21,11 @@ fn job(state: JobState, code: Option<i32>, signal: Option<u8>) -> Job {
 fn only_succeeded_jobs_exit_with_zero() {
     for state in JobState::ALL {
         for code in [None, Some(0), Some(3), Some(256), Some(-1)] {
-            let code_of_goctl = exit_code(&job(state, code, None), EXIT_CLI_ERROR);
+            let actual = exit_code(&job(state, code, None), EXIT_CLI_ERROR);
             assert_eq!(
-                code_of_goctl == 0,
+                actual == 0,
                 state == JobState::Succeeded,
-                "{state:?} {code:?}: {code_of_goctl}"
+                "{state:?} {code:?}: {actual}"
             );
         }
     }

@@ -23,7 +23,7 @@ fn layout(width: Option<usize>, names: &[String]) -> Layout<'_> {
         now: jiff::Timestamp::UNIX_EPOCH,
         interactive: width.is_some(),
         utc: true,
-        colour: false,
+        color: false,
     };
     Layout {
         names,
@@ -55,13 +55,13 @@ fn narrow_terminal_drops_columns_and_truncates_the_last() {
     );
     assert_eq!(table(20), "  ID\n   7\n1000\n");
     let only = ["id".to_owned(), "text".to_owned()];
-    let rank = [
+    let priority = [
         Column::right("id", ColumnPriority::Always, |row: &Row, _| {
             row.0.to_string()
         }),
         Column::left("text", ColumnPriority::Always, |row, _| row.2.into()),
     ];
-    let cut = layout(Some(14), &only).table(&ROWS, &rank).unwrap();
+    let cut = layout(Some(14), &only).table(&ROWS, &priority).unwrap();
     assert_eq!(cut, "  ID  TEXT\n   7  a text \u{2026}\n1000  b, \"c\"\n");
 }
 
@@ -82,8 +82,8 @@ fn columns_are_selected_or_added_by_name() {
     assert_eq!(head("text,id"), ["TEXT", "ID"]);
     assert_eq!(head("+more"), ["ID", "KIND", "TEXT", "MORE"]);
     let unknown = names("colour");
-    let failure = layout(None, &unknown).table(&ROWS, &columns()).unwrap_err();
-    assert_eq!(failure.hint.as_deref(), Some("columns: id,kind,more,text"));
+    let error = layout(None, &unknown).table(&ROWS, &columns()).unwrap_err();
+    assert_eq!(error.hint.as_deref(), Some("columns: id,kind,more,text"));
 }
 
 #[test]

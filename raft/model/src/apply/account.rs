@@ -6,39 +6,32 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use rpds::RedBlackTreeSetSync as Set;
 
-use super::authorize::forbidden;
 use super::policy::check_unix_account;
-use super::{ApplyContext, clip, invalid, limit, not_found, reject};
-use crate::account::{JoinToken, Role, Scope, SshKey, Token, TokenId, UnixIds, User, UserName};
+use super::{ApplyContext, check_name, forbidden, invalid, limit_exceeded, not_found};
+use crate::account::{Role, Scope, SshKey, Token, TokenId, UnixIds, User, UserName};
 use crate::caller::Credential;
-use crate::change::RecordKey;
 use crate::command::{
     PutUser, Rejection, RemoveSshKey, Reply, RevokeToken, RotateToken, SetPassword,
 };
 use crate::limits;
-use crate::spec::is_valid_name;
+use crate::node::JoinToken;
+use crate::table::RecordKey;
+use crate::text::truncated;
 use crate::unit::Timestamp;
 
 impl ApplyContext<'_> {
-    pub(super) fn put_user(&mut self, put: PutUser) -> Reply {
-        if !is_valid_name(&put.name.0) {
-            return invalid(
-                "name",
-                "letters, digits, `.`, `_` and `-`, at most 128 bytes",
-            );
-        }
+    pub(super) fn put_user(&mut self, put: PutUser) -> Result<Reply, Rejection> {
+        check_name(&put.name.0)?;
         let current = self.state.users.get(&put.name).cloned();
         if current.is_none() && self.state.users.size() >= limits::USERS_MAX {
-            return limit("users", limits::USERS_MAX);
+            return Err(limit_exceeded("users", limits::USERS_MAX));
         }
         let ids = put.ids.clone().unwrap_or_else(placeholder_ids);
-        if let Err(rejection) = check_unix_account(&ids, &put.home, &put.mail) {
-            return reject(rejection);
-        }
+        check_unix_account(&ids, &put.home, &put.mail)?;
         let loses_admin = put.role != Role::Admin || put.disabled;
         if loses_admin && self.is_last_admin(&put.name) {
             let what = format!("{} is the last administrator", put.name);
-            return reject(Rejection::Conflict { what });
+            return Err(Rejection::Conflict { what });
         }
         let now = self.now();
         let previous = current.unwrap_or(User {
@@ -59,7 +52,7 @@ impl ApplyContext<'_> {
         }
         self.state.users.insert_mut(put.name.clone(), user);
         self.mark_dirty(RecordKey::User(put.name));
-        Reply::Done
+        Ok(Reply::Done)
     }
 
     fn is_last_admin(&self, name: &UserName) -> bool {
@@ -74,29 +67,29 @@ impl ApplyContext<'_> {
 
     /// Changes a password and revokes the user's other credentials, because the old password may
     /// have leaked. The token that the caller uses remains valid.
-    pub(super) fn set_password(&mut self, set: SetPassword) -> Reply {
+    pub(super) fn set_password(&mut self, set: SetPassword) -> Result<Reply, Rejection> {
         let Some(mut user) = self.state.users.get(&set.user).cloned() else {
-            return reject(not_found("user", &set.user));
+            return Err(not_found("user", &set.user));
         };
         if set.replaces.is_some_and(|old| old != user.password) {
             let what = "the password was changed concurrently".to_string();
-            return reject(Rejection::Conflict { what });
+            return Err(Rejection::Conflict { what });
         }
         user.password = set.password;
         user.must_change_password = set.must_change;
         self.state.users.insert_mut(set.user.clone(), user);
-        self.revoke_tokens(&set.user);
+        self.revoke_tokens(&set.user)?;
         self.mark_dirty(RecordKey::User(set.user));
-        Reply::Done
+        Ok(Reply::Done)
     }
 
-    pub(super) fn revoke_tokens(&mut self, user: &UserName) -> Reply {
+    pub(super) fn revoke_tokens(&mut self, user: &UserName) -> Result<Reply, Rejection> {
         if !self.state.users.contains_key(user) {
-            return reject(not_found("user", user));
+            return Err(not_found("user", user));
         }
         let except = self.caller_token().map(|token| token.id.clone());
         self.revoke_credentials(user, except.as_ref());
-        Reply::Done
+        Ok(Reply::Done)
     }
 
     /// The token that the caller authenticated with.
@@ -148,61 +141,60 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    pub(super) fn create_token(&mut self, token: Token) -> Reply {
-        if let Err(rejection) = self.check_token_grant(&token.scopes, token.expires_at) {
-            return reject(rejection);
-        }
+    pub(super) fn create_token(&mut self, token: Token) -> Result<Reply, Rejection> {
+        self.check_token_grant(&token.scopes, token.expires_at)?;
         if self
             .state
             .users
             .get(&token.user)
             .is_none_or(|user| user.disabled)
         {
-            return reject(not_found("user", &token.user));
+            return Err(not_found("user", &token.user));
         }
         if self.state.tokens.contains_key(&token.id) {
-            return reject(Rejection::Conflict {
+            return Err(Rejection::Conflict {
                 what: "the token already exists".to_string(),
             });
         }
         let count = self.state.tokens_of(&token.user).count();
         if count >= limits::TOKENS_PER_USER_MAX {
-            return limit("tokens of one user", limits::TOKENS_PER_USER_MAX);
+            return Err(limit_exceeded(
+                "tokens of one user",
+                limits::TOKENS_PER_USER_MAX,
+            ));
         }
         self.mark_dirty(RecordKey::Token(token.id.clone()));
         self.state.put_token(Token {
             created_at: self.now(),
-            label: clip(token.label),
+            label: truncated(token.label),
             ..token
         });
-        Reply::Done
+        Ok(Reply::Done)
     }
 
-    pub(super) fn revoke_token(&mut self, revoke: &RevokeToken) -> Reply {
+    pub(super) fn revoke_token(&mut self, revoke: &RevokeToken) -> Result<Reply, Rejection> {
         let token = self.state.tokens.get(&revoke.id);
         let is_owned = |token: &&Token| revoke.user.as_ref().is_none_or(|user| *user == token.user);
         if token.filter(is_owned).is_none() {
-            return reject(not_found("token", &revoke.id.0));
+            return Err(not_found("token", &revoke.id.0));
         }
         self.state.remove_token(&revoke.id);
         self.mark_dirty(RecordKey::Token(revoke.id.clone()));
-        Reply::Done
+        Ok(Reply::Done)
     }
 
     /// Replaces a token by a new one with the same label and scopes.
-    pub(super) fn rotate_token(&mut self, rotate: &RotateToken) -> Reply {
+    pub(super) fn rotate_token(&mut self, rotate: &RotateToken) -> Result<Reply, Rejection> {
         let is_owned = |token: &&Token| token.user == rotate.user;
         let Some(old) = self.state.tokens.get(&rotate.old).filter(is_owned).cloned() else {
-            return reject(not_found("token", &rotate.old.0));
+            return Err(not_found("token", &rotate.old.0));
         };
         if self.state.tokens.contains_key(&rotate.id) {
-            return reject(Rejection::Conflict {
+            return Err(Rejection::Conflict {
                 what: "the token already exists".to_string(),
             });
         }
-        if let Err(rejection) = self.check_token_grant(&old.scopes, rotate.expires_at) {
-            return reject(rejection);
-        }
+        self.check_token_grant(&old.scopes, rotate.expires_at)?;
         self.state.remove_token(&old.id);
         self.mark_dirty(RecordKey::Token(old.id.clone()));
         self.mark_dirty(RecordKey::Token(rotate.id.clone()));
@@ -213,51 +205,52 @@ impl ApplyContext<'_> {
             expires_at: rotate.expires_at,
             ..old
         });
-        Reply::Done
+        Ok(Reply::Done)
     }
 
-    pub(super) fn put_ssh_key(&mut self, key: SshKey) -> Reply {
-        if let Err(rejection) = self.user(&key.user) {
-            return reject(rejection);
-        }
+    pub(super) fn put_ssh_key(&mut self, key: SshKey) -> Result<Reply, Rejection> {
+        self.user(&key.user)?;
         let is_single_line = |text: &str| !text.is_empty() && !text.chars().any(char::is_control);
         let max = limits::SSH_KEY_BYTES_MAX;
         if !is_single_line(&key.key) || !is_single_line(&key.fingerprint) || key.key.len() > max {
-            return invalid("key", format!("one line of at most {max} bytes"));
+            return Err(invalid("key", format!("one line of at most {max} bytes")));
         }
         if key.fingerprint.len() > limits::NAME_BYTES_MAX {
-            return invalid(
+            return Err(invalid(
                 "fingerprint",
                 format!("at most {} bytes", limits::NAME_BYTES_MAX),
-            );
+            ));
         }
         let record_key = (key.user.clone(), key.fingerprint.clone());
         let exists = self.state.ssh_keys.contains_key(&record_key);
         let count = self.state.ssh_keys_of(&key.user).count();
         if !exists && count >= limits::SSH_KEYS_PER_USER_MAX {
-            return limit("SSH keys of one user", limits::SSH_KEYS_PER_USER_MAX);
+            return Err(limit_exceeded(
+                "SSH keys of one user",
+                limits::SSH_KEYS_PER_USER_MAX,
+            ));
         }
         self.mark_dirty(RecordKey::SshKey(
             record_key.0.clone(),
             record_key.1.clone(),
         ));
-        let (created_at, label) = (self.now(), clip(key.label));
+        let (created_at, label) = (self.now(), truncated(key.label));
         let key = SshKey {
             created_at,
             label,
             ..key
         };
         self.state.ssh_keys.insert_mut(record_key, key);
-        Reply::Done
+        Ok(Reply::Done)
     }
 
-    pub(super) fn remove_ssh_key(&mut self, remove: RemoveSshKey) -> Reply {
+    pub(super) fn remove_ssh_key(&mut self, remove: RemoveSshKey) -> Result<Reply, Rejection> {
         let key = (remove.user, remove.fingerprint);
         if !self.state.ssh_keys.remove_mut(&key) {
-            return reject(not_found("key", &key.1));
+            return Err(not_found("key", &key.1));
         }
         self.mark_dirty(RecordKey::SshKey(key.0, key.1));
-        Reply::Done
+        Ok(Reply::Done)
     }
 
     /// Removes expired records, at most [`limits::EXPIRE_BATCH_MAX`] of each kind.

@@ -5,8 +5,7 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 
-use super::authorize::forbidden;
-use super::{ApplyContext, not_found};
+use super::{ApplyContext, forbidden, not_found};
 use crate::account::UserName;
 use crate::command::Rejection;
 use crate::image;

@@ -9,11 +9,11 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{ApplyContext, clip, limit};
+use super::{ApplyContext, limit_exceeded};
 use crate::accounting::UsageRecord;
 use crate::assignment::{AttemptEvent, ExitReport, StatusUpdate};
-use crate::change::{Event, RecordKey};
-use crate::command::{Reply, UpdateAttempts, UpdateNodeStatus};
+use crate::change::Event;
+use crate::command::{Rejection, Reply, UpdateAttempts, UpdateNodeStatus};
 use crate::id::{JobId, NodeId};
 use crate::job::{
     Attempt, AttemptResult, ExitStatus, Job, Outcome, Phase, StartInfo, TaskState, Usage,
@@ -21,9 +21,12 @@ use crate::job::{
 use crate::limits;
 use crate::node::NodeStatus;
 use crate::port::{PortBinding, Ports};
-use crate::quota::{self, QuotaSubject};
+use crate::quota::QuotaSubject;
+use crate::quota_usage;
 use crate::resource::ResourceTime;
 use crate::state::State;
+use crate::table::RecordKey;
+use crate::text::truncated;
 use crate::unit::{Millis, Timestamp};
 
 impl State {
@@ -56,14 +59,17 @@ impl State {
 }
 
 impl ApplyContext<'_> {
-    pub(super) fn update_attempts(&mut self, status: UpdateAttempts) -> Reply {
+    pub(super) fn update_attempts(&mut self, status: UpdateAttempts) -> Result<Reply, Rejection> {
         if status.updates.len() > limits::STATUS_UPDATES_MAX {
-            return limit("status updates in one entry", limits::STATUS_UPDATES_MAX);
+            return Err(limit_exceeded(
+                "status updates in one entry",
+                limits::STATUS_UPDATES_MAX,
+            ));
         }
         for (node, update) in status.updates {
             self.apply_update(node, update);
         }
-        Reply::Done
+        Ok(Reply::Done)
     }
 
     fn apply_update(&mut self, node: NodeId, update: StatusUpdate) {
@@ -138,7 +144,7 @@ impl ApplyContext<'_> {
             outcome: report.outcome,
             exit: report.status,
             usage: report.usage,
-            message: clip(report.message),
+            message: truncated(report.message),
         };
         self.finish_attempt(job, result);
     }
@@ -178,20 +184,10 @@ impl ApplyContext<'_> {
     /// requeues the task or finishes the job.
     fn finish_attempt(&mut self, mut job: Job, result: AttemptResult) {
         let (id, owner, outcome) = (job.id, job.owner.clone(), result.outcome);
-        let job_outcome = match outcome {
-            Outcome::NotStarted => Outcome::SystemError,
-            Outcome::Succeeded
-            | Outcome::Failed
-            | Outcome::Cancelled
-            | Outcome::TimedOut
-            | Outcome::OutOfMemory
-            | Outcome::ImagePullFailed
-            | Outcome::StartFailed
-            | Outcome::SystemError
-            | Outcome::NodeFailed
-            | Outcome::QuotaExceeded
-            | Outcome::OutputLimitExceeded
-            | Outcome::DiskLimitExceeded => outcome,
+        let job_outcome = if outcome == Outcome::NotStarted {
+            Outcome::SystemError
+        } else {
+            outcome
         };
         let requeue = should_requeue(&job, &result);
         if self.state.ports.remove_mut(&id) {
@@ -226,7 +222,7 @@ impl ApplyContext<'_> {
     fn record_usage(&mut self, job: &Job, result: &AttemptResult) {
         let started_at = result.started.as_ref().map(|started| started.at);
         let ran = started_at.map_or(Millis(0), |started_at| result.finished_at.since(started_at));
-        let charged = quota::cost(&job.spec, ran);
+        let charged = quota_usage::cost(&job.spec, ran);
         let eligible_at = match job.finished_attempts.last() {
             None => job.submitted_at,
             Some(previous) => previous.finished_at,
@@ -258,14 +254,17 @@ impl ApplyContext<'_> {
         }
     }
 
-    pub(super) fn update_node_status(&mut self, command: &UpdateNodeStatus) -> Reply {
+    pub(super) fn update_node_status(
+        &mut self,
+        command: &UpdateNodeStatus,
+    ) -> Result<Reply, Rejection> {
         if command.nodes.len() > limits::NODES_MAX {
-            return limit("nodes", limits::NODES_MAX);
+            return Err(limit_exceeded("nodes", limits::NODES_MAX));
         }
         for (id, status) in &command.nodes {
             self.set_node_status(*id, *status);
         }
-        Reply::Done
+        Ok(Reply::Done)
     }
 
     /// Ignores nodes that were removed in the meantime.
@@ -338,19 +337,10 @@ impl ApplyContext<'_> {
 /// not enough.
 fn should_requeue(job: &Job, result: &AttemptResult) -> bool {
     let never_started = result.outcome == Outcome::NotStarted && result.started.is_none();
-    let is_node_failure = match result.outcome {
-        Outcome::SystemError | Outcome::NodeFailed | Outcome::NotStarted => true,
-        Outcome::Succeeded
-        | Outcome::Failed
-        | Outcome::Cancelled
-        | Outcome::TimedOut
-        | Outcome::OutOfMemory
-        | Outcome::ImagePullFailed
-        | Outcome::StartFailed
-        | Outcome::QuotaExceeded
-        | Outcome::OutputLimitExceeded
-        | Outcome::DiskLimitExceeded => false,
-    };
+    let is_node_failure = matches!(
+        result.outcome,
+        Outcome::SystemError | Outcome::NodeFailed | Outcome::NotStarted
+    );
     is_node_failure
         && (job.spec.requeue || never_started)
         && job.cancel.is_none()

@@ -1,16 +1,18 @@
 //! Writes the audit log, in log order.
 
 use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{ApplyContext, clip, limit, reject};
-use crate::accounting::{AuditEvent, AuditResult};
+use super::{ApplyContext, limit_exceeded};
+use crate::accounting::{Actor, AuditEvent, AuditResult};
 use crate::caller::Credential;
-use crate::command::{Actor, AuditedAction, AuditedCommand, DeniedRequest, Rejection, Reply};
+use crate::command::{AuditedAction, AuditedCommand, Rejection, Reply};
 use crate::limits;
+use crate::text::truncated;
 
 impl ApplyContext<'_> {
-    pub(super) fn audited(&mut self, audited: AuditedCommand) -> Reply {
+    pub(super) fn audited(&mut self, audited: AuditedCommand) -> Result<Reply, Rejection> {
         let AuditedCommand {
             caller,
             source_ip,
@@ -19,27 +21,17 @@ impl ApplyContext<'_> {
             command,
         } = audited;
         let authorized = self.authorize(&caller, &command);
-        let reply = match authorized.and_then(|()| self.check_precondition(precondition.as_ref())) {
-            Ok(()) => {
-                self.caller = Some(caller.clone());
-                let reply = self.dispatch(*command);
-                self.caller = None;
-                reply
-            }
-            Err(reason) => reject(reason),
-        };
+        let authorized = authorized.and_then(|()| self.check_precondition(precondition.as_ref()));
+        self.caller = Some(caller.clone());
+        let reply = authorized.and_then(|()| self.dispatch(*command));
+        self.caller = None;
         let result = match &reply {
-            Reply::Rejected(reason) => AuditResult::Rejected(clip(rejection_message(reason))),
-            Reply::Done
-            | Reply::Submitted { .. }
-            | Reply::Cancelled(_)
-            | Reply::Planned { .. }
-            | Reply::Joined(_)
-            | Reply::Expired(_) => AuditResult::Done,
+            Ok(_) => AuditResult::Done,
+            Err(rejection) => AuditResult::Rejected(truncated(rejection_message(rejection))),
         };
         let token = match caller.credential {
             Credential::Token(id) => id.0,
-            Credential::Password => alloc::string::String::new(),
+            Credential::Password => String::new(),
         };
         let user = caller.user.0;
         self.push_event(
@@ -54,63 +46,52 @@ impl ApplyContext<'_> {
         reply
     }
 
-    pub(super) fn note_refusals(&mut self, rejected: Vec<DeniedRequest>) -> Reply {
-        if rejected.len() > limits::DENIED_REQUESTS_MAX {
-            return limit(
-                "rejected requests in one entry",
-                limits::DENIED_REQUESTS_MAX,
-            );
-        }
-        for rejected in rejected {
-            let result = AuditResult::Denied {
-                reason: clip(rejected.reason),
-                times: rejected.times,
-            };
-            self.push_event(rejected.actor, rejected.request, result);
-        }
-        Reply::Done
-    }
-
-    pub(super) fn record_actions(&mut self, actions: Vec<AuditedAction>) -> Reply {
+    pub(super) fn record_actions(
+        &mut self,
+        actions: Vec<AuditedAction>,
+    ) -> Result<Reply, Rejection> {
         if actions.len() > limits::AUDITED_ACTIONS_MAX {
-            return limit("actions in one entry", limits::AUDITED_ACTIONS_MAX);
+            return Err(limit_exceeded(
+                "actions in one entry",
+                limits::AUDITED_ACTIONS_MAX,
+            ));
         }
         for action in actions {
             let result = match action.result {
                 AuditResult::Done => AuditResult::Done,
-                AuditResult::Rejected(reason) => AuditResult::Rejected(clip(reason)),
-                AuditResult::Denied { reason: why, times } => AuditResult::Denied {
-                    reason: clip(why),
+                AuditResult::Rejected(reason) => AuditResult::Rejected(truncated(reason)),
+                AuditResult::Denied { reason, times } => AuditResult::Denied {
+                    reason: truncated(reason),
                     times,
                 },
                 AuditResult::Repeated { times } => AuditResult::Repeated { times },
-                AuditResult::Failed { reason: why, times } => AuditResult::Failed {
-                    reason: clip(why),
+                AuditResult::Failed { reason, times } => AuditResult::Failed {
+                    reason: truncated(reason),
                     times,
                 },
             };
             self.push_event(action.actor, action.request, result);
         }
-        Reply::Done
+        Ok(Reply::Done)
     }
 
-    fn push_event(&mut self, actor: Actor, request: alloc::string::String, result: AuditResult) {
+    fn push_event(&mut self, actor: Actor, request: String, result: AuditResult) {
         let actor = Actor {
-            user: clip(actor.user),
-            token: clip(actor.token),
-            source_ip: clip(actor.source_ip),
+            user: truncated(actor.user),
+            token: truncated(actor.token),
+            source_ip: truncated(actor.source_ip),
         };
         self.changes.audit_events.push(AuditEvent {
             time: self.now(),
             actor,
-            request: clip(request),
+            request: truncated(request),
             result,
         });
     }
 }
 
 /// Formats a rejection for the audit log.
-fn rejection_message(reason: &Rejection) -> alloc::string::String {
+fn rejection_message(reason: &Rejection) -> String {
     match reason {
         Rejection::NotFound { what } => format!("not found: {what}"),
         Rejection::Conflict { what } => format!("conflict: {what}"),

@@ -2,13 +2,30 @@
 //! same checks before it proposes the command, but the token may have been revoked or the account
 //! disabled since.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 
-use super::ApplyContext;
+use super::{ApplyContext, forbidden};
 use crate::account::{Role, Scope, User};
-use crate::caller::{Caller, Credential, Subject};
+use crate::caller::{Caller, Credential};
 use crate::command::{Command, Precondition, Rejection};
+use crate::permission::Subject;
+use crate::state::State;
+
+impl State {
+    /// The scopes of a caller's credential; `None` if it is expired, revoked or another user's.
+    pub fn scopes_of(&self, caller: &Caller) -> Option<BTreeSet<Scope>> {
+        match &caller.credential {
+            Credential::Password => Some(Scope::ALL.into()),
+            Credential::Token(id) => {
+                let token = self.token(id)?;
+                let valid = token.user == caller.user && token.expires_at > self.now();
+                valid.then(|| token.scopes.clone())
+            }
+        }
+    }
+}
 
 impl ApplyContext<'_> {
     /// Checks that a caller may send a command.
@@ -84,8 +101,4 @@ fn revokes_own_token(caller: &Caller, command: &Command) -> bool {
         return false;
     };
     *own == revoke.id
-}
-
-pub(super) fn forbidden(what: String) -> Rejection {
-    Rejection::Forbidden { what }
 }

@@ -1,22 +1,24 @@
 //! Records the disk usage of finished attempts.
 
-use super::{ApplyContext, reply};
-use crate::change::RecordKey;
-use crate::command::{Reply, ReportDiskUsage};
+use super::ApplyContext;
+use crate::command::{Rejection, Reply, ReportDiskUsage};
 use crate::disk_usage::DiskUsage;
 use crate::id::NodeId;
 use crate::job::Job;
 use crate::limits;
 use crate::quota::QuotaSubject;
+use crate::table::RecordKey;
 use crate::unit::Bytes;
 
 impl ApplyContext<'_> {
-    pub(super) fn report_disk_usage(&mut self, report: &ReportDiskUsage) -> Reply {
-        reply(self.node(report.node).map(|node| {
-            let counted = self.state.countable_disk_usage(node.id, &report.usage);
-            self.set_disk_usage(node.id, counted);
-            Reply::Done
-        }))
+    pub(super) fn report_disk_usage(
+        &mut self,
+        report: &ReportDiskUsage,
+    ) -> Result<Reply, Rejection> {
+        let node = self.node(report.node)?;
+        let counted = self.state.countable_disk_usage(node.id, &report.usage);
+        self.set_disk_usage(node.id, counted);
+        Ok(Reply::Done)
     }
 
     /// Lets the node report disk usage of the job's owner and project from now on.

@@ -7,41 +7,42 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::admission::SubmissionCounts;
-use super::{ApplyContext, clip, invalid, limit, not_found, reject, reply};
+use super::{ApplyContext, invalid, limit_exceeded, not_found};
 use crate::account::{Role, UserName};
-use crate::change::{Event, RecordKey};
+use crate::blocked::BlockedReason;
+use crate::change::Event;
 use crate::command::{CancelJobs, CancelResult, MarkJobLost, Rejection, Reply, SubmitJobs};
 use crate::id::JobId;
 use crate::job::{Cancel, FinishedJob, Job, Outcome, TaskState};
 use crate::limits;
 use crate::node::NodeStatus;
-use crate::quota::BlockedReason;
 use crate::spec::JobSpec;
 use crate::state::IdempotencyRecord;
+use crate::table::RecordKey;
+use crate::text::truncated;
 use crate::unit::Millis;
 
 impl ApplyContext<'_> {
-    pub(super) fn submit_jobs(&mut self, submit: SubmitJobs) -> Reply {
-        reply(self.try_submit(submit))
-    }
-
-    fn try_submit(&mut self, mut submit: SubmitJobs) -> Result<Reply, Rejection> {
+    pub(super) fn submit_jobs(&mut self, mut submit: SubmitJobs) -> Result<Reply, Rejection> {
         self.user(&submit.by)?;
-        if let Some(replayed) = self.replay(&submit) {
+        if let Some(replayed) = self.replay(&submit)? {
             return Ok(replayed);
         }
         if submit.specs.is_empty() {
-            return Ok(invalid("jobs", "at least one"));
+            return Err(invalid("jobs", "at least one"));
         }
         if submit.specs.len() > limits::SUBMIT_BATCH_MAX {
-            return Ok(limit("jobs in one submission", limits::SUBMIT_BATCH_MAX));
+            return Err(limit_exceeded(
+                "jobs in one submission",
+                limits::SUBMIT_BATCH_MAX,
+            ));
         }
         self.check_active_jobs_limit(&submit.by, submit.specs.len())?;
         self.check_spec_bytes_limit(&submit.by, &submit.specs)?;
         let mut counts = SubmissionCounts::default();
         for spec in &mut submit.specs {
             if let Some(error) = spec.validate().into_iter().next() {
-                return Ok(invalid(&error.field, error.message));
+                return Err(invalid(&error.field, error.message));
             }
             self.admit(&submit.by, spec)?;
             self.check_satisfiable(&submit.by, spec)?;
@@ -96,25 +97,29 @@ impl ApplyContext<'_> {
         })
     }
 
-    fn replay(&self, submit: &SubmitJobs) -> Option<Reply> {
-        let key = submit.key.as_ref()?;
+    fn replay(&self, submit: &SubmitJobs) -> Result<Option<Reply>, Rejection> {
+        let Some(key) = &submit.key else {
+            return Ok(None);
+        };
         if key.key.is_empty() || key.key.len() > limits::NAME_BYTES_MAX || key.key.contains('\0') {
-            return Some(invalid(
+            return Err(invalid(
                 "idempotency_key",
                 "must be 1 to 128 bytes without NUL",
             ));
         }
-        let previous = self.state.idempotency_record(&submit.by, &key.key)?;
+        let Some(previous) = self.state.idempotency_record(&submit.by, &key.key) else {
+            return Ok(None);
+        };
         if previous.digest != key.digest {
             let what = "the idempotency key was used for another request".to_string();
-            return Some(reject(Rejection::Conflict { what }));
+            return Err(Rejection::Conflict { what });
         }
         let (first, count) = (previous.first, previous.count);
-        Some(Reply::Submitted {
+        Ok(Some(Reply::Submitted {
             first,
             count,
             replayed: true,
-        })
+        }))
     }
 
     fn create_jobs(&mut self, submit: SubmitJobs) -> Reply {
@@ -180,20 +185,17 @@ impl ApplyContext<'_> {
         }
     }
 
-    pub(super) fn cancel_jobs(&mut self, cancel: &CancelJobs) -> Reply {
+    pub(super) fn cancel_jobs(&mut self, cancel: &CancelJobs) -> Result<Reply, Rejection> {
         if cancel.jobs.len() > limits::CANCEL_MAX {
-            return limit("jobs in one cancel", limits::CANCEL_MAX);
+            return Err(limit_exceeded("jobs in one cancel", limits::CANCEL_MAX));
         }
-        let user = match self.user(&cancel.by) {
-            Ok(user) => user,
-            Err(rejection) => return reject(rejection),
-        };
+        let user = self.user(&cancel.by)?;
         let is_operator = self.acts_as(user, Role::Operator);
         let results = cancel
             .jobs
             .iter()
             .map(|id| (*id, self.cancel_job(*id, cancel, is_operator)));
-        Reply::Cancelled(results.collect())
+        Ok(Reply::Cancelled(results.collect()))
     }
 
     fn cancel_job(&mut self, id: JobId, cancel: &CancelJobs, is_operator: bool) -> CancelResult {
@@ -221,7 +223,7 @@ impl ApplyContext<'_> {
                 Box::new(Cancel {
                     by: cancel.by.clone(),
                     at: self.now(),
-                    reason: clip(cancel.reason.clone()),
+                    reason: truncated(cancel.reason.clone()),
                     grace,
                 })
             };
@@ -243,11 +245,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    pub(super) fn mark_job_lost(&mut self, mark: &MarkJobLost) -> Reply {
-        reply(self.try_mark_job_lost(mark))
-    }
-
-    fn try_mark_job_lost(&mut self, mark: &MarkJobLost) -> Result<Reply, Rejection> {
+    pub(super) fn mark_job_lost(&mut self, mark: &MarkJobLost) -> Result<Reply, Rejection> {
         self.require_role(&mark.by, Role::Operator, "mark a job as lost")?;
         let job = self
             .job(mark.job)
@@ -257,13 +255,13 @@ impl ApplyContext<'_> {
             .ok_or_else(|| not_found("attempt of job", mark.job))?;
         let node = self.node(attempt.node)?;
         if node.status != NodeStatus::Down {
-            let what = alloc::format!(
+            let what = format!(
                 "node {} is not down: it will report the attempt itself",
                 node.name
             );
             return Err(Rejection::Conflict { what });
         }
-        let message = alloc::format!("marked as lost by {}", mark.by);
+        let message = format!("marked as lost by {}", mark.by);
         self.fail_lost_attempt(mark.job, &message);
         Ok(Reply::Done)
     }

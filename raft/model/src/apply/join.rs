@@ -4,14 +4,14 @@ use alloc::format;
 use alloc::string::ToString;
 
 use super::node::check_node_info;
-use super::{ApplyContext, limit, not_found, reject};
-use crate::account::{JoinToken, Role, TokenId};
-use crate::change::RecordKey;
+use super::{ApplyContext, check_name, limit_exceeded, not_found};
+use crate::account::{Role, TokenId};
 use crate::command::{CreateJoinToken, RedeemJoinToken, Rejection, Reply};
 use crate::id::NodeId;
 use crate::limits;
-use crate::spec::is_valid_name;
+use crate::node::JoinToken;
 use crate::state::State;
+use crate::table::RecordKey;
 use crate::unit::Timestamp;
 
 impl State {
@@ -40,37 +40,30 @@ impl State {
         if creator.is_none_or(|creator| creator.disabled || creator.role < Role::Admin) {
             return Err(Rejection::InvalidToken);
         }
-        if !is_valid_name(&redeem.name) {
-            return Err(Rejection::Invalid {
-                field: "name".into(),
-                message: "letters, digits, `.`, `_` and `-`, at most 128 bytes".into(),
-            });
-        }
+        check_name(&redeem.name)?;
         check_node_info(&redeem.info)?;
         if self.node_names.contains_key(&redeem.name) {
             let what = format!("a node named {} already exists", redeem.name);
             return Err(Rejection::Conflict { what });
         }
         if self.nodes.size() >= limits::NODES_MAX {
-            return Err(Rejection::LimitExceeded {
-                name: "nodes".into(),
-                limit: limits::NODES_MAX as u64,
-            });
+            return Err(limit_exceeded("nodes", limits::NODES_MAX));
         }
         Ok(None)
     }
 }
 
 impl ApplyContext<'_> {
-    pub(super) fn create_join_token(&mut self, create: CreateJoinToken) -> Reply {
-        if let Err(rejection) = self.require_role(&create.by, Role::Admin, "create join tokens") {
-            return reject(rejection);
-        }
+    pub(super) fn create_join_token(
+        &mut self,
+        create: CreateJoinToken,
+    ) -> Result<Reply, Rejection> {
+        self.require_role(&create.by, Role::Admin, "create join tokens")?;
         if self.state.join_tokens.size() >= limits::JOIN_TOKENS_MAX {
-            return limit("join tokens", limits::JOIN_TOKENS_MAX);
+            return Err(limit_exceeded("join tokens", limits::JOIN_TOKENS_MAX));
         }
         if self.state.join_tokens.contains_key(&create.id) {
-            return reject(Rejection::Conflict {
+            return Err(Rejection::Conflict {
                 what: "the join token already exists".to_string(),
             });
         }
@@ -83,16 +76,16 @@ impl ApplyContext<'_> {
             used_by: None,
         };
         self.put_join_token(create.id, token);
-        Reply::Done
+        Ok(Reply::Done)
     }
 
-    pub(super) fn revoke_join_token(&mut self, id: TokenId) -> Reply {
+    pub(super) fn revoke_join_token(&mut self, id: TokenId) -> Result<Reply, Rejection> {
         if !self.state.join_tokens.contains_key(&id) {
-            return reject(not_found("join token", id.0));
+            return Err(not_found("join token", id.0));
         }
         self.state.remove_join_token(&id);
         self.mark_dirty(RecordKey::JoinToken(id));
-        Reply::Done
+        Ok(Reply::Done)
     }
 
     fn put_join_token(&mut self, id: TokenId, token: JoinToken) {
@@ -100,20 +93,21 @@ impl ApplyContext<'_> {
         self.state.put_join_token(token);
     }
 
-    pub(super) fn redeem_join_token(&mut self, redeem: RedeemJoinToken) -> Reply {
-        match self.state.check_join(&redeem, self.now()) {
-            Ok(None) => {}
-            Ok(Some(node)) => return Reply::Joined(node),
-            Err(rejection) => return reject(rejection),
+    pub(super) fn redeem_join_token(
+        &mut self,
+        redeem: RedeemJoinToken,
+    ) -> Result<Reply, Rejection> {
+        if let Some(node) = self.state.check_join(&redeem, self.now())? {
+            return Ok(Reply::Joined(node));
         }
         // Checked above.
         let Some(mut token) = self.state.join_tokens.get(&redeem.id).cloned() else {
-            return reject(Rejection::InvalidToken);
+            return Err(Rejection::InvalidToken);
         };
         let id = NodeId(self.at.index.0);
         let id = self.admit_node(id, redeem.name, token.role, redeem.info, redeem.key_hash);
         token.used_by = Some((id, redeem.key_hash));
         self.put_join_token(redeem.id, token);
-        Reply::Joined(id)
+        Ok(Reply::Joined(id))
     }
 }

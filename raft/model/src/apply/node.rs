@@ -5,34 +5,40 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::{ApplyContext, clip, invalid, reject, reply};
+use super::{ApplyContext, invalid};
 use crate::account::{Role, User};
-use crate::change::{Event, RecordKey};
+use crate::change::Event;
 use crate::command::{
     ClearPreviousLeases, DrainNode, InitCluster, RegisterNode, Rejection, RemoveNode, Reply,
     ReportNodeCondition, SetRaftRole,
 };
 use crate::disk_usage::DiskUsage;
 use crate::id::{ClusterId, FIRST_HEAD_ID, NodeId};
+use crate::name::{is_printable_name, is_valid_name};
 use crate::node::{DesiredRaftRole, Node, NodeInfo, NodeRole, NodeStatus};
 use crate::policy::{Policy, Timeouts};
-use crate::spec::{is_printable_name, is_valid_name};
 use crate::state::Meta;
+use crate::table::RecordKey;
+use crate::text::truncated;
 
 impl ApplyContext<'_> {
-    pub(super) fn init_cluster(&mut self, init: InitCluster) -> Reply {
+    pub(super) fn init_cluster(&mut self, init: InitCluster) -> Result<Reply, Rejection> {
         if init.cluster == ClusterId::default() || !is_printable_name(&init.name) {
-            return invalid("name", "the cluster needs an id and a printable name");
+            return Err(invalid(
+                "name",
+                "the cluster needs an id and a printable name",
+            ));
         }
         if !is_valid_name(&init.head_name) || !is_valid_name(&init.admin.0) {
-            return invalid("head_name, admin", "letters, digits, `.`, `_` and `-` only");
+            return Err(invalid(
+                "head_name, admin",
+                "letters, digits, `.`, `_` and `-` only",
+            ));
         }
         if let Err(message) = init.timeouts.validate() {
-            return invalid("timeouts", message);
+            return Err(invalid("timeouts", message));
         }
-        if let Err(rejection) = check_node_info(&init.head_info) {
-            return reject(rejection);
-        }
+        check_node_info(&init.head_info)?;
         let now = self.now();
         self.state.meta = Meta {
             version: crate::format::FIRST_CLUSTER_VERSION,
@@ -60,7 +66,13 @@ impl ApplyContext<'_> {
         let (role, info) = (NodeRole::Head, init.head_info);
         // The first Raft member needs an id before the log has an entry. Index 1 is never a
         // command.
-        Reply::Joined(self.admit_node(FIRST_HEAD_ID, init.head_name, role, info, init.head_key))
+        Ok(Reply::Joined(self.admit_node(
+            FIRST_HEAD_ID,
+            init.head_name,
+            role,
+            info,
+            init.head_key,
+        )))
     }
 
     /// Never lowers the version, because any member's log may have entries that need the current
@@ -106,11 +118,7 @@ impl ApplyContext<'_> {
         id
     }
 
-    pub(super) fn register_node(&mut self, register: RegisterNode) -> Reply {
-        reply(self.try_register_node(register))
-    }
-
-    fn try_register_node(&mut self, register: RegisterNode) -> Result<Reply, Rejection> {
+    pub(super) fn register_node(&mut self, register: RegisterNode) -> Result<Reply, Rejection> {
         let mut node = self.node(register.node)?;
         check_node_info(&register.info)?;
         let is_connected = match node.status {
@@ -140,48 +148,45 @@ impl ApplyContext<'_> {
 
     /// Marks a node as not ready while its agent reports a condition. The report also proves that
     /// the node is connected, whatever its status was.
-    pub(super) fn report_node_condition(&mut self, report: ReportNodeCondition) -> Reply {
-        reply(self.node(report.node).map(|mut node| {
-            let is_not_ready = node.status == NodeStatus::NotReady;
-            match report.condition.map(clip) {
-                Some(reason) => {
-                    if self.state.node_condition(node.id) != Some(reason.as_str()) {
-                        self.mark_dirty(RecordKey::NodeCondition(node.id));
-                        self.state.node_conditions.insert_mut(node.id, reason);
-                    }
-                    if !is_not_ready {
-                        self.set_status(&mut node, NodeStatus::NotReady);
-                        self.put_node(node);
-                    }
+    pub(super) fn report_node_condition(
+        &mut self,
+        report: ReportNodeCondition,
+    ) -> Result<Reply, Rejection> {
+        let mut node = self.node(report.node)?;
+        let is_not_ready = node.status == NodeStatus::NotReady;
+        match report.condition.map(truncated) {
+            Some(reason) => {
+                if self.state.node_condition(node.id) != Some(reason.as_str()) {
+                    self.mark_dirty(RecordKey::NodeCondition(node.id));
+                    self.state.node_conditions.insert_mut(node.id, reason);
                 }
-                None if is_not_ready => {
-                    self.set_status(&mut node, NodeStatus::Ready);
+                if !is_not_ready {
+                    self.set_status(&mut node, NodeStatus::NotReady);
                     self.put_node(node);
                 }
-                None => {}
             }
-            Reply::Done
-        }))
-    }
-
-    pub(super) fn drain_node(&mut self, drain: DrainNode) -> Reply {
-        reply(self.node(drain.node).map(|mut node| {
-            node.drain_reason = drain.reason.map(clip);
-            if node.drain_reason.is_none() {
-                node.accepted = node.info.capacity;
+            None if is_not_ready => {
+                self.set_status(&mut node, NodeStatus::Ready);
+                self.put_node(node);
             }
-            let (id, reason) = (node.id, node.drain_reason.clone());
-            self.put_node(node);
-            self.emit(Event::NodeDrain { node: id, reason });
-            Reply::Done
-        }))
+            None => {}
+        }
+        Ok(Reply::Done)
     }
 
-    pub(super) fn set_raft_role(&mut self, set: &SetRaftRole) -> Reply {
-        reply(self.try_set_raft_role(set))
+    pub(super) fn drain_node(&mut self, drain: DrainNode) -> Result<Reply, Rejection> {
+        let mut node = self.node(drain.node)?;
+        node.drain_reason = drain.reason.map(truncated);
+        if node.drain_reason.is_none() {
+            node.accepted = node.info.capacity;
+        }
+        let (id, reason) = (node.id, node.drain_reason.clone());
+        self.put_node(node);
+        self.emit(Event::NodeDrain { node: id, reason });
+        Ok(Reply::Done)
     }
 
-    fn try_set_raft_role(&mut self, set: &SetRaftRole) -> Result<Reply, Rejection> {
+    pub(super) fn set_raft_role(&mut self, set: &SetRaftRole) -> Result<Reply, Rejection> {
         let mut node = self.node(set.node)?;
         if node.role != NodeRole::Head {
             let what = format!("node {} is a worker: join it again as a head", node.name);
@@ -228,11 +233,7 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    pub(super) fn remove_node(&mut self, remove: &RemoveNode) -> Reply {
-        reply(self.try_remove_node(remove))
-    }
-
-    fn try_remove_node(&mut self, remove: &RemoveNode) -> Result<Reply, Rejection> {
+    pub(super) fn remove_node(&mut self, remove: &RemoveNode) -> Result<Reply, Rejection> {
         let node = self.node(remove.node)?;
         if node.raft_role != DesiredRaftRole::None {
             let what = format!(
@@ -261,13 +262,13 @@ impl ApplyContext<'_> {
         Ok(Reply::Done)
     }
 
-    pub(super) fn set_timeouts(&mut self, timeouts: Timeouts) -> Reply {
+    pub(super) fn set_timeouts(&mut self, timeouts: Timeouts) -> Result<Reply, Rejection> {
         if let Err(message) = timeouts.validate() {
-            return invalid("timeouts", message);
+            return Err(invalid("timeouts", message));
         }
         self.state.policy = Arc::new(self.state.policy.with(timeouts, self.now()));
         self.mark_dirty(RecordKey::Policy);
-        Reply::Done
+        Ok(Reply::Done)
     }
 
     /// Does nothing if the timeouts were changed while the leader waited.

@@ -5,22 +5,26 @@ use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
-use super::{ApplyContext, limit};
+use super::{ApplyContext, limit_exceeded};
+use crate::blocked::BlockedReason;
 use crate::change::Event;
-use crate::command::{CommitPlan, Placement, PlacementError, Reply};
+use crate::command::{CommitPlan, Placement, PlacementError, Rejection, Reply};
 use crate::id::{FencingToken, JobId};
 use crate::job::{Attempt, Job, Outcome, Phase, TaskState};
 use crate::limits;
 use crate::policy::QuotaExceededAction;
-use crate::quota::{BlockedReason, UsageScopes};
+use crate::quota_usage::UsageScopes;
 
 impl ApplyContext<'_> {
-    pub(super) fn commit_plan(&mut self, plan: &CommitPlan) -> Reply {
+    pub(super) fn commit_plan(&mut self, plan: &CommitPlan) -> Result<Reply, Rejection> {
         if plan.placements.len() > limits::PLAN_MAX {
-            return limit("placements in one plan", limits::PLAN_MAX);
+            return Err(limit_exceeded("placements in one plan", limits::PLAN_MAX));
         }
         if plan.over_quota.len() > limits::PLAN_MAX {
-            return limit("jobs over quota in one plan", limits::PLAN_MAX);
+            return Err(limit_exceeded(
+                "jobs over quota in one plan",
+                limits::PLAN_MAX,
+            ));
         }
         for id in &plan.over_quota {
             self.fail_over_quota(*id);
@@ -32,7 +36,7 @@ impl ApplyContext<'_> {
                 Err(error) => refused.push((placement.task, error)),
             }
         }
-        Reply::Planned { accepted, refused }
+        Ok(Reply::Planned { accepted, refused })
     }
 
     fn place(&mut self, placement: &Placement) -> Result<(), PlacementError> {

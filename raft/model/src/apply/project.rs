@@ -4,41 +4,37 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::{ApplyContext, clip, invalid, limit, not_found, reject, reply};
+use super::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
 use crate::account::{Role, UserName};
-use crate::change::RecordKey;
 use crate::command::{ProjectRole, PutMember, Rejection, Reply, SetQuota};
 use crate::limits;
 use crate::project::{AccessList, DEFAULT, Project, Queue};
 use crate::quota::QuotaSubject;
-use crate::spec::is_valid_name;
+use crate::table::RecordKey;
+use crate::text::truncated;
 
 impl ApplyContext<'_> {
-    pub(super) fn put_project(&mut self, project: Project) -> Reply {
-        reply(self.try_put_project(project))
-    }
-
-    fn try_put_project(&mut self, project: Project) -> Result<Reply, Rejection> {
-        self.check_name(&project.name)?;
+    pub(super) fn put_project(&mut self, project: Project) -> Result<Reply, Rejection> {
+        check_name(&project.name)?;
         if project.priority > limits::PRIORITY_MAX {
             let message = format!("0 to {}", limits::PRIORITY_MAX);
-            return Ok(invalid("priority", message));
+            return Err(invalid("priority", message));
         }
         let users = project.members.iter().chain(&project.managers);
         if let Some(unknown) = users.clone().find(|user| !self.user_exists(user)) {
             return Err(not_found("user", unknown));
         }
         if users.count() > limits::MEMBERS_MAX {
-            return Ok(limit("members of a project", limits::MEMBERS_MAX));
+            return Err(limit_exceeded("members of a project", limits::MEMBERS_MAX));
         }
         let current = self.state.projects.get(&project.name);
         if current.is_none() && self.state.projects.size() >= limits::PROJECTS_MAX {
-            return Ok(limit("projects", limits::PROJECTS_MAX));
+            return Err(limit_exceeded("projects", limits::PROJECTS_MAX));
         }
         let previous = self.state.project(&project.name);
         let created_at = previous.map_or(self.now(), |project| project.created_at);
         self.store_project(Project {
-            description: clip(project.description.clone()),
+            description: truncated(project.description.clone()),
             created_at,
             ..project
         });
@@ -52,13 +48,13 @@ impl ApplyContext<'_> {
             .insert_mut(project.name.clone(), project);
     }
 
-    pub(super) fn remove_project(&mut self, name: &str) -> Reply {
+    pub(super) fn remove_project(&mut self, name: &str) -> Result<Reply, Rejection> {
         if !self.state.projects.contains_key(name) {
-            return reject(not_found("project", name));
+            return Err(not_found("project", name));
         }
         if self.state.project_usages.contains_key(name) {
             let what = format!("project {name} has unfinished jobs");
-            return reject(Rejection::Conflict { what });
+            return Err(Rejection::Conflict { what });
         }
         self.state.projects.remove_mut(name);
         self.mark_dirty(RecordKey::Project(name.into()));
@@ -67,7 +63,7 @@ impl ApplyContext<'_> {
         if name != DEFAULT {
             self.remove_from_access_lists(name);
         }
-        Reply::Done
+        Ok(Reply::Done)
     }
 
     /// Removes a project from all access lists, so that a later project of the same name has no
@@ -103,11 +99,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    pub(super) fn put_member(&mut self, put: &PutMember) -> Reply {
-        reply(self.try_put_member(put))
-    }
-
-    fn try_put_member(&mut self, put: &PutMember) -> Result<Reply, Rejection> {
+    pub(super) fn put_member(&mut self, put: &PutMember) -> Result<Reply, Rejection> {
         let by = self.user(&put.by)?;
         let is_admin = self.acts_as(by, Role::Admin);
         let current = self.state.project(&put.project);
@@ -134,18 +126,14 @@ impl ApplyContext<'_> {
             }
         }
         if project.members.len() + project.managers.len() > limits::MEMBERS_MAX {
-            return Ok(limit("members of a project", limits::MEMBERS_MAX));
+            return Err(limit_exceeded("members of a project", limits::MEMBERS_MAX));
         }
         self.store_project(project);
         Ok(Reply::Done)
     }
 
-    pub(super) fn put_queue(&mut self, queue: Queue) -> Reply {
-        reply(self.try_put_queue(queue))
-    }
-
-    fn try_put_queue(&mut self, queue: Queue) -> Result<Reply, Rejection> {
-        self.check_name(&queue.name)?;
+    pub(super) fn put_queue(&mut self, queue: Queue) -> Result<Reply, Rejection> {
+        check_name(&queue.name)?;
         self.check_access_list(&queue.access)?;
         let time_limits = [queue.time_limit_max, queue.time_limit_default];
         let is_invalid =
@@ -153,66 +141,66 @@ impl ApplyContext<'_> {
         if time_limits.iter().flatten().any(is_invalid) {
             let days = limits::TIME_LIMIT_MAX.0 / 86_400_000;
             let message = format!("more than 0, at most {days} days");
-            return Ok(invalid("time_limit_max_seconds", message));
+            return Err(invalid("time_limit_max_seconds", message));
         }
         let exceeds_max = |default| queue.time_limit_max.is_some_and(|max| default > max);
         if queue.time_limit_default.is_some_and(exceeds_max) {
-            return Ok(invalid(
+            return Err(invalid(
                 "time_limit_default_seconds",
                 "at most time_limit_max_seconds",
             ));
         }
         let exists = self.state.queues.contains_key(&queue.name);
         if !exists && self.state.queues.size() >= limits::QUEUES_MAX {
-            return Ok(limit("queues", limits::QUEUES_MAX));
+            return Err(limit_exceeded("queues", limits::QUEUES_MAX));
         }
         self.mark_dirty(RecordKey::Queue(queue.name.clone()));
         self.state.queues.insert_mut(
             queue.name.clone(),
             Queue {
-                description: clip(queue.description.clone()),
+                description: truncated(queue.description.clone()),
                 ..queue
             },
         );
         Ok(Reply::Done)
     }
 
-    pub(super) fn remove_queue(&mut self, name: &str) -> Reply {
+    pub(super) fn remove_queue(&mut self, name: &str) -> Result<Reply, Rejection> {
         if !self.state.queues.contains_key(name) {
-            return reject(not_found("queue", name));
+            return Err(not_found("queue", name));
         }
         // Removing the default queue resets it.
         if name != DEFAULT && self.state.jobs_in(name) > 0 {
             let what = format!("queue {name} has unfinished jobs");
-            return reject(Rejection::Conflict { what });
+            return Err(Rejection::Conflict { what });
         }
         self.state.queues.remove_mut(name);
         self.mark_dirty(RecordKey::Queue(name.into()));
-        Reply::Done
+        Ok(Reply::Done)
     }
 
-    pub(super) fn set_quota(&mut self, set: &SetQuota) -> Reply {
+    pub(super) fn set_quota(&mut self, set: &SetQuota) -> Result<Reply, Rejection> {
         let Some(mut user) = self.state.users.get(&set.user).cloned() else {
-            return reject(not_found("user", &set.user));
+            return Err(not_found("user", &set.user));
         };
         user.quota = set.quota;
         self.state.users.insert_mut(set.user.clone(), user);
         self.mark_dirty(RecordKey::User(set.user.clone()));
-        Reply::Done
+        Ok(Reply::Done)
     }
 
-    pub(super) fn reset_usage(&mut self, subject: QuotaSubject) -> Reply {
+    pub(super) fn reset_usage(&mut self, subject: QuotaSubject) -> Result<Reply, Rejection> {
         let exists = match &subject {
             QuotaSubject::User(name) => self.user_exists(name),
             QuotaSubject::Project(name) => self.state.project(name).is_some(),
         };
         if !exists {
-            return reject(Rejection::NotFound {
+            return Err(Rejection::NotFound {
                 what: format!("{subject}"),
             });
         }
         self.remove_usage(subject);
-        Reply::Done
+        Ok(Reply::Done)
     }
 
     fn remove_usage(&mut self, subject: QuotaSubject) {
@@ -225,23 +213,13 @@ impl ApplyContext<'_> {
         self.state.users.contains_key(user)
     }
 
-    pub(super) fn check_name(&self, name: &str) -> Result<(), Rejection> {
-        if is_valid_name(name) {
-            return Ok(());
-        }
-        Err(Rejection::Invalid {
-            field: "name".into(),
-            message: "letters, digits, `.`, `_` and `-`, at most 128 bytes".into(),
-        })
-    }
-
     /// Checks that everyone in an access list exists, and the size of the list.
     pub(super) fn check_access_list(&self, access: &AccessList) -> Result<(), Rejection> {
         if access.users.len() + access.projects.len() > limits::ACCESS_LIST_MAX {
-            return Err(Rejection::LimitExceeded {
-                name: "users and projects in one access list".into(),
-                limit: limits::ACCESS_LIST_MAX as u64,
-            });
+            return Err(limit_exceeded(
+                "users and projects in one access list",
+                limits::ACCESS_LIST_MAX,
+            ));
         }
         if let Some(unknown) = access.users.iter().find(|user| !self.user_exists(user)) {
             return Err(not_found("user", unknown));

@@ -4,42 +4,38 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{ApplyContext, invalid, limit, not_found, reply};
+use super::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
 use crate::account::{Role, UserName};
-use crate::change::RecordKey;
 use crate::command::{Rejection, RemoveSecret, Reply};
 use crate::image::normalize_domain;
 use crate::limits;
+use crate::name::is_printable_name;
 use crate::quota::QuotaSubject;
 use crate::secret::{Secret, SecretKind};
-use crate::spec::is_printable_name;
+use crate::table::RecordKey;
 
 impl ApplyContext<'_> {
-    pub(super) fn put_secret(&mut self, secret: Secret) -> Reply {
-        reply(self.try_put_secret(secret))
-    }
-
-    fn try_put_secret(&mut self, mut secret: Secret) -> Result<Reply, Rejection> {
+    pub(super) fn put_secret(&mut self, mut secret: Secret) -> Result<Reply, Rejection> {
         self.check_access(&secret.owner, &secret.changed_by)?;
-        self.check_name(&secret.name)?;
+        check_name(&secret.name)?;
         let max = limits::SECRET_BYTES_MAX + limits::CIPHERTEXT_OVERHEAD_MAX;
         if secret.ciphertext.is_empty() || secret.ciphertext.len() > max {
             let message = format!("1 to {} bytes", limits::SECRET_BYTES_MAX);
-            return Ok(invalid("value", message));
+            return Err(invalid("value", message));
         }
         if let SecretKind::Registry { host, login } = &mut secret.kind {
             // The form that image references use.
             let normalized = normalize_domain(host);
             let Some(normalized) = normalized.filter(|host| host.len() <= limits::NAME_BYTES_MAX)
             else {
-                return Ok(invalid(
+                return Err(invalid(
                     "registry",
                     "must be a host with an optional port, such as `registry.lab:5000`",
                 ));
             };
             *host = normalized;
             if !is_printable_name(login) {
-                return Ok(invalid("login", "1 to 128 printable bytes"));
+                return Err(invalid("login", "1 to 128 printable bytes"));
             }
             let conflicts =
                 |other: &&Secret| other.name != secret.name && is_credential_for(other, host);
@@ -56,10 +52,10 @@ impl ApplyContext<'_> {
         if current.is_none() {
             if self.state.secrets_of(&secret.owner).count() >= limits::SECRETS_PER_OWNER_MAX {
                 let name = format!("secrets of {}", secret.owner);
-                return Ok(limit(&name, limits::SECRETS_PER_OWNER_MAX));
+                return Err(limit_exceeded(&name, limits::SECRETS_PER_OWNER_MAX));
             }
             if self.state.secrets.size() >= limits::SECRETS_MAX {
-                return Ok(limit("secrets", limits::SECRETS_MAX));
+                return Err(limit_exceeded("secrets", limits::SECRETS_MAX));
             }
         }
         let key = (secret.owner.clone(), secret.name.clone());
@@ -73,13 +69,9 @@ impl ApplyContext<'_> {
         Ok(Reply::Done)
     }
 
-    pub(super) fn remove_secret(&mut self, remove: &RemoveSecret) -> Reply {
-        reply(self.try_remove_secret(remove))
-    }
-
     /// Removes a secret even if unfinished jobs request it, so that a leaked one can be revoked at
     /// once. Attempts that start later fail with a message.
-    fn try_remove_secret(&mut self, remove: &RemoveSecret) -> Result<Reply, Rejection> {
+    pub(super) fn remove_secret(&mut self, remove: &RemoveSecret) -> Result<Reply, Rejection> {
         self.check_access(&remove.owner, &remove.by)?;
         if self.state.secret(&remove.owner, &remove.name).is_none() {
             return Err(not_found("secret", &remove.name));

@@ -6,10 +6,9 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::Command;
-use crate::accounting::AuditResult;
+use crate::accounting::{Actor, AuditResult};
 use crate::caller::Caller;
-use crate::change::RecordKey;
-use crate::unit::Timestamp;
+use crate::table::RecordKey;
 
 /// See [`Command::Audited`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -34,32 +33,6 @@ pub struct Precondition {
     pub key: RecordKey,
     /// The encoded record, see [`crate::State::record`]; `None` if it did not exist.
     pub record: Option<Vec<u8>>,
-}
-
-/// Who sent a request.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Actor {
-    /// The authenticated user; empty if there was none.
-    pub user: String,
-    /// The id (public half) of the token; empty if there was none.
-    pub token: String,
-    /// The IP address of the client.
-    pub source_ip: String,
-}
-
-/// A request that the API rejected, for the audit log.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct DeniedRequest {
-    /// When it was rejected, by the clock of the head that rejected it.
-    pub at: Timestamp,
-    /// Who sent the request.
-    pub actor: Actor,
-    /// The request.
-    pub request: String,
-    /// The error code of the response.
-    pub reason: String,
-    /// How many identical requests were rejected since the last such record.
-    pub times: u32,
 }
 
 /// An action on a node that is not a command of the log, for the audit log.

@@ -5,9 +5,10 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{FieldError, JobSpec, Program, is_printable_name, is_valid_name};
+use super::{FieldError, JobSpec, Program};
 use crate::image::Reference;
 use crate::limits;
+use crate::name::{is_printable_name, is_valid_name};
 use crate::policy::Network;
 use crate::resource::Resources;
 
@@ -54,7 +55,7 @@ impl JobSpec {
         {
             let message = format!(
                 "`{}` is not 1 to {} printable bytes",
-                clip(tag),
+                excerpt(tag),
                 limits::NAME_BYTES_MAX
             );
             errors.push(field_error(
@@ -66,7 +67,10 @@ impl JobSpec {
         if !self.image.is_empty()
             && let Err(why) = Reference::parse(&self.image)
         {
-            let message = format!("`{}` is not an image reference: {why}", clip(&self.image));
+            let message = format!(
+                "`{}` is not an image reference: {why}",
+                excerpt(&self.image)
+            );
             errors.push(field_error(
                 "image",
                 message,
@@ -88,7 +92,7 @@ impl JobSpec {
             if duplicate || !is_printable_name(&volume.name) {
                 let message = format!(
                     "`{}` is a duplicate or not a valid name",
-                    clip(&volume.name)
+                    excerpt(&volume.name)
                 );
                 errors.push(field_error(
                     &format!("volumes[{index}]"),
@@ -103,7 +107,7 @@ impl JobSpec {
     fn validate_options(&self, errors: &mut Vec<FieldError>) {
         for (field, name) in [("project", &self.project), ("queue", &self.queue)] {
             if !name.is_empty() && !is_valid_name(name) {
-                let message = format!("`{}` is not a valid name", clip(name));
+                let message = format!("`{}` is not a valid name", excerpt(name));
                 errors.push(field_error(field, message, "leave it out for `default`"));
             }
         }
@@ -111,7 +115,7 @@ impl JobSpec {
             if !is_relative_subpath(&volume.sub_path) {
                 let message = format!(
                     "`{}` is not a relative path of at most {} bytes without `.` and `..`",
-                    clip(&volume.sub_path),
+                    excerpt(&volume.sub_path),
                     limits::PATH_BYTES_MAX
                 );
                 let field = format!("volumes[{index}].sub_path");
@@ -179,7 +183,7 @@ impl JobSpec {
             if duplicate || !is_valid_name(&secret.name) || !is_valid_name(file) {
                 let message = format!(
                     "`{}` is not a valid name, or a duplicate file name",
-                    clip(file)
+                    excerpt(file)
                 );
                 errors.push(field_error(
                     &format!("secrets[{index}]"),
@@ -287,7 +291,7 @@ impl JobSpec {
             errors.push(field_error("env", message, "pass long lists in a file"));
         }
         for (name, value) in &self.env {
-            let field = format!("env.{}", clip(name));
+            let field = format!("env.{}", excerpt(name));
             if !is_env_name(name) {
                 let message = String::from("is not a variable name (letters, digits, `_`)");
                 errors.push(field_error(&field, message, "rename the variable"));
@@ -367,7 +371,7 @@ fn is_env_name(text: &str) -> bool {
 }
 
 /// Truncates user input and removes control characters, so that it is safe to print in an error.
-fn clip(text: &str) -> String {
+fn excerpt(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(40).collect()
 }
 

@@ -3,12 +3,12 @@
 use alloc::string::String;
 
 use super::{IdempotencyRecord, State, UserIndex};
-use crate::account::{JoinToken, Token, TokenId, UserName};
+use crate::account::{Token, TokenId, UserName};
 use crate::class::JobClass;
 use crate::id::{JobId, NodeId};
 use crate::job::{Job, TaskState};
-use crate::node::Node;
-use crate::quota::QuotaUsage;
+use crate::node::{JoinToken, Node};
+use crate::quota_usage::QuotaUsage;
 use rpds::RedBlackTreeMapSync as Map;
 
 /// Write access, used by `apply` and the loader only.

@@ -5,11 +5,11 @@ use model::accounting::AuditResult;
 use model::assignment::AttemptEvent;
 use model::command::{
     AuditedAction, AuditedCommand, CancelJobs, CancelResult, ClearPreviousLeases, Command,
-    CommitPlan, CreateJoinToken, DeniedRequest, DrainNode, IdempotencyKey, InitCluster,
-    MarkJobLost, Placement, PlacementError, Precondition, ProjectRole, PutMember, PutUser,
-    RedeemJoinToken, RegisterNode, Rejection, RemoveNode, RemoveSecret, RemoveSshKey, Reply,
-    ReportDiskUsage, ReportNodeCondition, RevokeToken, RotateToken, SetPassword, SetQuota,
-    SetRaftRole, SubmitJobs, SyncUser, UpdateAttempts, UpdateNodeStatus,
+    CommitPlan, CreateJoinToken, DrainNode, IdempotencyKey, InitCluster, MarkJobLost, Placement,
+    PlacementError, Precondition, ProjectRole, PutMember, PutUser, RedeemJoinToken, RegisterNode,
+    Rejection, RemoveNode, RemoveSecret, RemoveSshKey, Reply, ReportDiskUsage, ReportNodeCondition,
+    RevokeToken, RotateToken, SetPassword, SetQuota, SetRaftRole, SubmitJobs, SyncUser,
+    UpdateAttempts, UpdateNodeStatus,
 };
 use model::node::{DesiredRaftRole, NodeRole, NodeStatus};
 use model::policy::PreviousLeases;
@@ -17,11 +17,11 @@ use model::quota::QuotaSubject;
 use model::unit::{Millis, Timestamp};
 use model::{Caller, ClusterId, Credential, JobId, NodeId, RecordKey};
 
-use crate::book::{Samples, variants};
-use crate::parts::{
+use crate::fixtures::{
     disk_usage, exit_report, ids, node_info, secret, spec, start_info, status_update, timeouts,
 };
-use crate::settings::{
+use crate::harness::{Samples, variants};
+use crate::policy_fixtures::{
     actor, identity_provider, job_policy, project, queue, quota, ssh_key, token, volume,
 };
 use crate::{form, part};
@@ -33,7 +33,7 @@ pub(crate) fn commands(samples: &mut Samples) {
         PutVolume, RemoveVolume, SetTimeouts, Expire, RevokeJoinToken, ClearPreviousLeases,
         ReportNodeCondition, PutProject, RemoveProject, PutMember, PutQueue, RemoveQueue, SetQuota,
         ResetUsage, SetJobPolicy, SyncUser, PutIdentityProvider, RemoveIdentityProvider,
-        PutSshKey, RemoveSshKey, RotateToken, Audited, RecordDeniedRequests, PutSecret,
+        PutSshKey, RemoveSshKey, RotateToken, Audited, PutSecret,
         RemoveSecret, ReportDiskUsage, RecordActions, SetClusterVersion, RevokeTokens);
     samples.put_all(all, &values(), &form());
 }
@@ -121,13 +121,6 @@ fn requests() -> Vec<Command> {
             command: Box::new(Command::RevokeTokens(alice())),
         }),
         Command::RevokeTokens(alice()),
-        Command::RecordDeniedRequests(vec![DeniedRequest {
-            at: Timestamp(1_700_000_000_000),
-            actor: actor(),
-            request: "GET /users".into(),
-            reason: "403".into(),
-            times: 3,
-        }]),
         Command::PutSecret(secret()),
         Command::RemoveSecret(RemoveSecret {
             owner: QuotaSubject::User(alice()),

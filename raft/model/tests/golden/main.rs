@@ -1,17 +1,17 @@
 //! Golden tests of everything that this package encodes: see `raft/model/golden/README.md`.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-mod book;
 mod commands;
-mod parts;
+mod enums;
+mod fixtures;
+mod harness;
 mod permissions;
+mod policy_fixtures;
 mod records;
-mod settings;
-mod words;
 
 use std::path::PathBuf;
 
-use book::{Codec, Samples};
+use harness::{Codec, Samples};
 use model::format::{self, VERSION};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -69,6 +69,6 @@ fn event_encoding_matches_the_golden_file() {
 #[test]
 fn enum_encoding_matches_the_golden_file() {
     let mut samples = Samples::default();
-    words::words(&mut samples);
-    check(&samples, "words");
+    enums::enums(&mut samples);
+    check(&samples, "enums");
 }

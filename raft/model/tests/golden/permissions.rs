@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::account::{Role, Scope, Token, TokenId, UserName};
-use model::caller::Subject;
 use model::command::{AuditedCommand, InitCluster, PutUser, Rejection, Reply};
+use model::permission::Subject;
 use model::{Caller, ClusterId, Command, Credential, EntryMeta, LogIndex, State, Timestamp};
 
 use crate::commands;
-use crate::parts::{node_info, timeouts};
+use crate::fixtures::{node_info, timeouts};
 
 /// The scope and role that each command requires; `-`: clients cannot send it.
 const TABLE: &str = "
@@ -55,7 +55,6 @@ const TABLE: &str = "
     ReportNodeCondition - -
     SyncUser - -
     Audited - -
-    RecordDeniedRequests - -
     ReportDiskUsage - -
     RecordActions - -
     SetClusterVersion - -

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use model::account::{ExternalIdentity, JoinToken, Role, TokenId, User};
+use model::account::{ExternalIdentity, Role, TokenId, User};
 use model::accounting::{AuditEvent, AuditResult, UsageRecord};
 use model::change::{Event, EventBatch};
 use model::job::{FinishedJob, Job, Outcome, Phase, TaskState};
-use model::node::{DesiredRaftRole, Node, NodeRole, NodeStatus};
+use model::node::{DesiredRaftRole, JoinToken, Node, NodeRole, NodeStatus};
 use model::policy::{Policy, PreviousLeases};
 use model::port::Ports;
 use model::quota::{QuotaSubject, UsageHistory};
@@ -14,12 +14,12 @@ use model::state::{IdempotencyRecord, Meta};
 use model::unit::{Millis, Timestamp};
 use model::{ClusterId, JobId, LogIndex, NodeId, RecordKey, ResourceTime, Table};
 
-use crate::book::{Codec, Samples, variants};
-use crate::parts::{
+use crate::fixtures::{
     attempt, attempt_id, attempt_result, cancel, disk_usage, ids, node_info, ports, resources,
     secret, spec, timeouts,
 };
-use crate::settings::{
+use crate::harness::{Codec, Samples, variants};
+use crate::policy_fixtures::{
     actor, identity_provider, job_policy, project, queue, quota, ssh_key, token, volume,
 };
 use crate::{form, part};
@@ -260,7 +260,7 @@ pub(crate) fn keys(samples: &mut Samples) {
                 .into_iter()
                 .find(has_name)
                 .ok_or("no such table")?;
-            RecordKey::parse(table, &bytes[separator + 1..]).map_err(|error| error.to_string())
+            RecordKey::parse(table, &bytes[separator + 1..]).ok_or_else(|| "malformed key".into())
         },
     };
     samples.put_all(all, &keys, &form);

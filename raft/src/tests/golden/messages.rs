@@ -9,8 +9,8 @@ use openraft::raft::{
 };
 use transport::codec::VERSION;
 
-use super::book::{Samples, variants};
-use super::frame::form;
+use super::frame::framed;
+use super::harness::{Samples, variants};
 use super::{entries, golden, log_id, membership};
 use crate::network::message::{
     PeerHello, PeerHelloAck, ProposeResponse, ReadIndexResponse, Request,
@@ -79,15 +79,15 @@ fn requests(samples: &mut Samples) {
     ];
     let all = variants!(Request: Hello, Append, StreamAppend, Vote, PreVote, TransferLeader,
         Snapshot, Propose, ReadIndex, Clock);
-    samples.put_all(all, &requests, &form());
-    samples.put("append", &append(), &form());
+    samples.put_all(all, &requests, &framed());
+    samples.put("append", &append(), &framed());
     let chunk = Chunk {
         file: 2,
         offset: 1 << 20,
-        sum: 0xdead_beef,
+        checksum: 0xdead_beef,
         bytes: Blob(Bytes::from_static(b"bytes")),
     };
-    samples.put("chunk", &chunk, &form());
+    samples.put("chunk", &chunk, &framed());
 }
 
 fn responses(samples: &mut Samples) {
@@ -101,7 +101,7 @@ fn responses(samples: &mut Samples) {
     samples.put_all(
         variants!(PeerHelloAck: Accepted, IdentityConflict),
         &acks,
-        &form(),
+        &framed(),
     );
     let proposed = [
         ProposeResponse::Applied {
@@ -114,18 +114,18 @@ fn responses(samples: &mut Samples) {
         ProposeResponse::OutcomeUnknown,
     ];
     let all = variants!(ProposeResponse: Applied, NotLeader, Overloaded, NoSpace, OutcomeUnknown);
-    samples.put_all(all, &proposed, &form());
-    let indexes = [ReadIndexResponse::Upto(300), ReadIndexResponse::NotLeader];
+    samples.put_all(all, &proposed, &framed());
+    let indexes = [ReadIndexResponse::Index(300), ReadIndexResponse::NotLeader];
     samples.put_all(
-        variants!(ReadIndexResponse: Upto, NotLeader),
+        variants!(ReadIndexResponse: Index, NotLeader),
         &indexes,
-        &form(),
+        &framed(),
     );
 }
 
 type Appended = AppendEntriesResponse<TypeConfig>;
-type Refused = StreamAppendError<TypeConfig>;
-type NotTransferred = TransferLeaderError<TypeConfig>;
+type AppendError = StreamAppendError<TypeConfig>;
+type TransferError = TransferLeaderError<TypeConfig>;
 
 fn openraft_responses(samples: &mut Samples) {
     let appended = [
@@ -135,35 +135,39 @@ fn openraft_responses(samples: &mut Samples) {
         Appended::HigherVote(vote()),
     ];
     let all = variants!(Appended: Success, PartialSuccess, Conflict, HigherVote);
-    samples.put_all(all, &appended, &form());
-    let refused = [
-        Refused::Conflict(log_id(3, 299)),
-        Refused::HigherVote(vote()),
+    samples.put_all(all, &appended, &framed());
+    let rejected = [
+        AppendError::Conflict(log_id(3, 299)),
+        AppendError::HigherVote(vote()),
     ];
-    samples.put_all(variants!(Refused: Conflict, HigherVote), &refused, &form());
+    samples.put_all(
+        variants!(AppendError: Conflict, HigherVote),
+        &rejected,
+        &framed(),
+    );
     let streamed: StreamAppendResult<TypeConfig> = Ok(Some(log_id(3, 300)));
-    samples.put("streamed", &streamed, &form());
-    let streamed: StreamAppendResult<TypeConfig> = Err(Refused::HigherVote(vote()));
-    samples.put("streamed.refused", &streamed, &form());
+    samples.put("streamed", &streamed, &framed());
+    let streamed: StreamAppendResult<TypeConfig> = Err(AppendError::HigherVote(vote()));
+    samples.put("streamed.rejected", &streamed, &framed());
     let voted: VoteResponse<TypeConfig> = VoteResponse::new(vote(), Some(log_id(3, 300)), true);
-    samples.put("voted", &voted, &form());
+    samples.put("voted", &voted, &framed());
     let transferred: TransferLeaderResponse<TypeConfig> = Ok(());
-    samples.put("transferred", &transferred, &form());
+    samples.put("transferred", &transferred, &framed());
     let not = [
-        NotTransferred::VoteChanged {
+        TransferError::VoteChanged {
             expected: vote(),
             actual: Vote::new(8, 1),
         },
-        NotTransferred::LogNotFlushed {
+        TransferError::LogNotFlushed {
             expected: Some(log_id(3, 300)),
             actual: None,
         },
     ];
     samples.put_all(
-        variants!(NotTransferred: VoteChanged, LogNotFlushed),
+        variants!(TransferError: VoteChanged, LogNotFlushed),
         &not,
-        &form(),
+        &framed(),
     );
     let installed: SnapshotResponse<TypeConfig> = SnapshotResponse::new(vote());
-    samples.put("installed", &installed, &form());
+    samples.put("installed", &installed, &framed());
 }

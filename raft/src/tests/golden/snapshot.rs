@@ -82,7 +82,7 @@ async fn golden_snapshot_is_readable() {
     let (_dir, built) = build_snapshot().await;
     check_content(&built);
     let golden = golden().join(VERSION.to_string()).join("snapshot");
-    if std::env::var("GOLDEN").is_ok_and(|word| word == "write") {
+    if std::env::var("GOLDEN").is_ok_and(|mode| mode == "write") {
         // Removes files that the new snapshot does not have.
         drop(fs::remove_dir_all(&golden));
         copy(&built, &golden);

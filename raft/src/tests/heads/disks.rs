@@ -25,19 +25,14 @@ async fn leader_fails_at(point: Failpoint, kind: io::ErrorKind) {
         .with_failpoints(1, failpoints)
         .start_all(3)
         .await;
-    let leader = heads.leader().await;
-    let to_first = heads
-        .handle(leader)
-        .transfer_leadership(Some(model::NodeId(1)));
-    with_timeout(to_first).await.unwrap();
-    assert_eq!(heads.leader().await, 1);
+    heads.elect(1).await;
     heads.propose(1, user("user-1")).await.unwrap();
 
     let failed = heads.handle(1).failed();
     switch.fail_at(point, kind);
-    let refused = heads.propose(1, user("user-2")).await;
+    let rejected = heads.propose(1, user("user-2")).await;
     // The command may have reached a quorum nevertheless; then it is committed.
-    let committed = refused.is_ok();
+    let committed = rejected.is_ok();
     let error = with_timeout(failed).await;
     assert!(
         matches!(error, RaftError::Storage { .. } | RaftError::Fatal(_)),
@@ -45,10 +40,10 @@ async fn leader_fails_at(point: Failpoint, kind: io::ErrorKind) {
     );
     switch.clear();
     for _ in 0..3 {
-        let refused = heads.propose(1, user("user-3")).await;
+        let rejected = heads.propose(1, user("user-3")).await;
         assert!(
-            matches!(refused, Err(StoreError::Storage(_))),
-            "{refused:?}"
+            matches!(rejected, Err(StoreError::Storage(_))),
+            "{rejected:?}"
         );
     }
     assert!(!heads.handle(1).is_leading());
@@ -105,16 +100,16 @@ async fn single_head_recovers_from_a_full_disk() {
     for number in 6..=8 {
         switch.fail_at(Failpoint::LogWrite, io::ErrorKind::StorageFull);
         let failed = heads.handle(1).failed();
-        let refused = heads.propose(1, user(&format!("user-{number}"))).await;
-        assert!(refused.is_err(), "{refused:?}");
+        let rejected = heads.propose(1, user(&format!("user-{number}"))).await;
+        assert!(rejected.is_err(), "{rejected:?}");
         assert!(matches!(
             with_timeout(failed).await,
             RaftError::Storage { .. }
         ));
-        let refused = heads.propose(1, user("user-9")).await;
+        let rejected = heads.propose(1, user("user-9")).await;
         assert!(
-            matches!(refused, Err(StoreError::Storage(_))),
-            "{refused:?}"
+            matches!(rejected, Err(StoreError::Storage(_))),
+            "{rejected:?}"
         );
         // The head can only restart when there is space.
         heads.kill(1).await;
@@ -140,10 +135,10 @@ async fn head_stops_when_a_snapshot_cannot_be_built() {
     switch.fail_at(Failpoint::SnapshotBuilt, io::ErrorKind::StorageFull);
     heads.handle(1).snapshot_now().await.unwrap();
     with_timeout(failed).await;
-    let refused = heads.propose(1, user("user-1")).await;
+    let rejected = heads.propose(1, user("user-1")).await;
     assert!(
-        matches!(refused, Err(StoreError::Storage(_))),
-        "{refused:?}"
+        matches!(rejected, Err(StoreError::Storage(_))),
+        "{rejected:?}"
     );
 }
 
@@ -166,10 +161,10 @@ async fn head_stops_when_a_thread_panics() {
         armed.store(true, Ordering::Release);
         assert!(heads.propose(1, user("user-1")).await.is_err());
         with_timeout(failed).await;
-        let refused = heads.propose(1, user("user-2")).await;
+        let rejected = heads.propose(1, user("user-2")).await;
         assert!(
-            matches!(refused, Err(StoreError::Storage(_))),
-            "{refused:?}"
+            matches!(rejected, Err(StoreError::Storage(_))),
+            "{rejected:?}"
         );
     }
 }

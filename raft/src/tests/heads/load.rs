@@ -26,8 +26,8 @@ pub(crate) struct Load {
 #[derive(Default)]
 struct Shared {
     heads: Mutex<Vec<RaftNode>>,
-    /// The acknowledged jobs by idempotency key, with the time of acknowledgement.
-    acknowledged: Mutex<BTreeMap<String, (JobId, Instant)>>,
+    /// The acknowledged jobs by idempotency key.
+    acknowledged: Mutex<BTreeMap<String, JobId>>,
     count: AtomicU64,
     stop: AtomicBool,
 }
@@ -74,24 +74,13 @@ impl Load {
         self.shared.count.load(Ordering::Acquire)
     }
 
-    /// The longest time between two acknowledgements.
-    pub(crate) fn longest_gap(&self) -> Duration {
-        let acknowledged = self.shared.acknowledged.lock().unwrap();
-        let mut times: Vec<Instant> = acknowledged.values().map(|(_, time)| *time).collect();
-        times.sort_unstable();
-        let gaps = times.windows(2).map(|pair| pair[1] - pair[0]);
-        gaps.max().unwrap_or_default()
-    }
-
     /// Stops the clients after their current submission; returns the acknowledged jobs by key.
     pub(crate) async fn stop(mut self) -> BTreeMap<String, JobId> {
         self.shared.stop.store(true, Ordering::Release);
-        while let Some(ended) = super::with_timeout(self.clients.join_next()).await {
-            ended.unwrap();
+        while let Some(result) = super::with_timeout(self.clients.join_next()).await {
+            result.unwrap();
         }
-        let acknowledged = self.shared.acknowledged.lock().unwrap();
-        let job = |(key, (job, _)): (&String, &(JobId, Instant))| (key.clone(), *job);
-        acknowledged.iter().map(job).collect()
+        self.shared.acknowledged.lock().unwrap().clone()
     }
 }
 
@@ -102,12 +91,7 @@ async fn submit_all(shared: Arc<Shared>, client: u64, bytes: usize) {
         }
         let key = format!("client-{client}-{number}");
         let job = submit_one(&shared, client + number, &key, bytes).await;
-        let acknowledged = (job, Instant::now());
-        let before = shared
-            .acknowledged
-            .lock()
-            .unwrap()
-            .insert(key, acknowledged);
+        let before = shared.acknowledged.lock().unwrap().insert(key, job);
         assert_eq!(before, None);
         shared.count.fetch_add(1, Ordering::AcqRel);
     }
@@ -137,7 +121,7 @@ async fn submit_one(shared: &Shared, first: u64, key: &str, bytes: usize) -> Job
 }
 
 impl Shared {
-    /// The head for this turn.
+    /// The head for this attempt.
     fn head(&self, attempt: u64) -> Option<RaftNode> {
         let heads = self.heads.lock().unwrap();
         let index = usize::try_from(attempt).unwrap().checked_rem(heads.len())?;

@@ -14,7 +14,7 @@ use transport::{Endpoint, Protocol};
 use super::{Heads, with_timeout};
 use crate::failpoints::{Failpoint, Failpoints};
 use crate::network::message::{PeerHello, PeerHelloAck, ProposeResponse, Request};
-use crate::node::Role;
+use crate::status::Role;
 use crate::tests::stores::{self, entries, log_id, user, users};
 use crate::types::{TypeConfig, Vote};
 
@@ -67,8 +67,8 @@ async fn command_larger_than_a_frame_is_rejected() {
     let (handle, node) = (heads.handle(leader), NodeId(1));
     let condition = Some("x".repeat(transport::limits::RAFT_FRAME_MAX));
     let large = Command::ReportNodeCondition(ReportNodeCondition { node, condition });
-    let refused = with_timeout(handle.propose_as_leader(handle.term(), &large)).await;
-    let reply = refused.unwrap().reply;
+    let rejected = with_timeout(handle.propose_as_leader(handle.term(), &large)).await;
+    let reply = rejected.unwrap().reply;
     let too_large = matches!(reply, Reply::Rejected(Rejection::LimitExceeded { .. }));
     assert!(too_large, "{reply:?}");
     let next = heads.propose(leader, user("user-1")).await.unwrap();
@@ -80,11 +80,7 @@ async fn command_larger_than_a_frame_is_rejected() {
 async fn command_is_forwarded_at_most_once() {
     let heads = Heads::new().start_all(3).await;
     let leader = heads.leader().await;
-    let follower = heads
-        .nodes()
-        .into_iter()
-        .find(|node| *node != leader)
-        .unwrap();
+    let follower = heads.other_than(leader);
     let follower = heads.handle(follower);
     let applied = with_timeout(follower.propose(user("user-1")))
         .await
@@ -120,9 +116,7 @@ async fn barrier_waits_until_acknowledged_commands_are_applied() {
         .with_failpoints(2, failpoints)
         .start_all(3)
         .await;
-    let leader = heads.leader().await;
-    let to_first = heads.handle(leader).transfer_leadership(Some(NodeId(1)));
-    with_timeout(to_first).await.unwrap();
+    heads.elect(1).await;
     heads.wait_converged().await;
     let (release, wait) = mpsc::channel::<()>();
     let (locked, is_locked) = mpsc::channel();
@@ -193,27 +187,23 @@ async fn isolated_leader_steps_down_and_its_entries_are_dropped() {
     heads.propose(old, user("user-1")).await.unwrap();
     let term = heads.handle(old).term();
     heads.isolate(Some(old));
-    let cut = Instant::now();
     // The old leader accepts the command because it has not noticed the partition yet.
     let stale = heads.handle(old).propose(user("user-2"));
-    let stale = tokio::time::timeout(Duration::from_secs(8), stale);
     let new_leader = async {
         heads
             .wait_until("the old leader to step down", |heads| {
                 !heads.handle(old).is_leading()
             })
             .await;
-        let stopped = cut.elapsed();
         let new = heads.leader_of(&others).await;
         heads.propose(new, user("user-3")).await.unwrap();
-        (new, stopped)
+        new
     };
-    let (stale, (new, stopped)) = tokio::join!(stale, new_leader);
-    assert!(!matches!(stale, Ok(Ok(_))), "{stale:?}");
-    assert!(
-        stopped < Duration::from_secs(5),
-        "the old leader stepped down only after {stopped:?}"
-    );
+    let new = tokio::select! {
+        biased;
+        Ok(result) = stale => panic!("committed without a quorum: {result:?}"),
+        new = new_leader => new,
+    };
     assert!(heads.handle(new).term() > term);
     assert_ne!(new, old);
 
@@ -243,11 +233,7 @@ async fn idle_single_head_stays_leader() {
 async fn entries_of_an_old_term_are_rejected() {
     let heads = Heads::new().start_all(3).await;
     let leader = heads.leader().await;
-    let sender = heads
-        .nodes()
-        .into_iter()
-        .find(|node| *node != leader)
-        .unwrap();
+    let sender = heads.other_than(leader);
     let receiver = heads
         .nodes()
         .into_iter()

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use model::NodeId;
 use model::store::ReplicatedStore;
 
 use super::{Heads, with_timeout};
 use crate::error::RaftError;
+use crate::limits;
 use crate::tests::stores::{user, users};
 
 /// The cluster version in a head's state.
@@ -14,43 +14,47 @@ fn version(heads: &Heads, node: u64) -> u8 {
     heads.handle(node).read().meta().version
 }
 
-/// Upgrades a head, as a package upgrade does, and makes it leader.
+/// Restarts a head with another release and makes it leader of a new term.
 async fn install(heads: &mut Heads, node: u64, release: u8) {
+    let term = heads.handle(node).term();
     heads.stop(node).await.unwrap();
     heads.config.cluster_version = release;
     heads.start(node).await.unwrap();
     heads.wait_converged().await;
-    loop {
-        let leader = heads.leader().await;
-        if leader == node {
-            return;
-        }
-        // Another head may be elected meanwhile: retry with that one.
-        let transfer = heads.handle(leader).transfer_leadership(Some(NodeId(node)));
-        drop(with_timeout(transfer).await);
-    }
+    heads.elect(node).await;
+    assert!(heads.handle(node).term() > term, "there was no election");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_version_follows_the_oldest_member() {
+async fn cluster_rolls_to_version_2_and_back_to_mixed_releases() {
     let mut heads = Heads::new()
         .with_config(|config| config.cluster_version = 1)
         .start_all(3)
         .await;
-    for node in 1..=3 {
-        assert!((1..=3).all(|node| version(&heads, node) == 1));
-        install(&mut heads, node, 2).await;
+    // Head 1 is downgraded in between, so one head always has the old release.
+    for (step, (node, release)) in (1..).zip([(1, 2), (2, 2), (1, 1), (3, 2)]) {
+        install(&mut heads, node, release).await;
+        // Gives the leader an occasion to raise the version too early.
+        tokio::time::sleep(limits::VERSION_INTERVAL * 5 / 4).await;
         heads
-            .propose(node, user(&format!("user-{node}")))
+            .propose(node, user(&format!("user-{step}")))
             .await
             .unwrap();
+        heads.wait_converged().await;
+        assert!(
+            (1..=3).all(|node| version(&heads, node) == 1),
+            "step {step}"
+        );
     }
+    install(&mut heads, 1, 2).await;
     let all_upgraded = |heads: &Heads| (1..=3).all(|node| version(heads, node) == 2);
     heads.wait_until("cluster version 2", all_upgraded).await;
-    heads.propose(1, user("user-4")).await.unwrap();
-    heads.wait_converged().await;
 
-    // The old release rejects the data of an upgraded head and does not modify it.
+    downgraded_head_refuses_to_start(&mut heads).await;
+    old_head_joins_and_votes_but_does_not_apply(&mut heads).await;
+}
+
+async fn downgraded_head_refuses_to_start(heads: &mut Heads) {
     heads.stop(3).await.unwrap();
     heads.config.cluster_version = 1;
     let rejected = heads.start(3).await.unwrap_err();
@@ -68,17 +72,10 @@ async fn cluster_version_follows_the_oldest_member() {
     heads.config.cluster_version = 2;
     heads.start(3).await.unwrap();
     heads.wait_converged().await;
+    heads.elect(3).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn old_head_in_a_newer_cluster_votes_but_does_not_apply() {
-    let mut heads = Heads::new()
-        .with_config(|config| config.cluster_version = 2)
-        .start_all(3)
-        .await;
-    heads
-        .wait_until("cluster version 2", |heads| version(heads, 1) == 2)
-        .await;
+async fn old_head_joins_and_votes_but_does_not_apply(heads: &mut Heads) {
     heads.config.cluster_version = 1;
     heads.start(4).await.unwrap();
     let leader = heads.leader_of(&[1, 2, 3]).await;
@@ -86,7 +83,7 @@ async fn old_head_in_a_newer_cluster_votes_but_does_not_apply() {
         .handle(leader)
         .reconcile_members(heads.all(1..=4), BTreeMap::new());
     with_timeout(members).await.unwrap();
-    heads.propose(leader, user("user-1")).await.unwrap();
+    heads.propose(leader, user("user-5")).await.unwrap();
     heads
         .wait_until("the old head to receive newer entries", |heads| {
             heads.handle(4).state_machine().unsupported() == Some(2)
@@ -105,11 +102,9 @@ async fn old_head_in_a_newer_cluster_votes_but_does_not_apply() {
             new.iter().any(|node| heads.handle(*node).is_leading())
         })
         .await;
-    heads.propose(new[0], user("user-2")).await.unwrap();
-    assert_eq!(users(&heads.handle(4).read()), [0; 0]);
+    heads.propose(new[0], user("user-6")).await.unwrap();
+    assert_eq!(users(&heads.handle(4).read()), [1, 2, 3, 4]);
 
-    heads.stop(4).await.unwrap();
-    heads.start(4).await.unwrap();
-    heads.wait_converged().await;
-    assert_eq!(users(&heads.handle(4).read()), [1, 2]);
+    install(heads, 4, 2).await;
+    assert_eq!(users(&heads.handle(4).read()), [1, 2, 3, 4, 5, 6]);
 }

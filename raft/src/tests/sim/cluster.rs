@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use super::clients::{self, ClientHistory};
 use super::disk::{Crash, Disk};
 use super::faults::FaultInjector;
 use super::host::{self, HeadRequest};
 use super::network::ip;
 use super::rng::Rng;
 use super::trace::EventCounts;
-use super::users::{self, ClientHistory};
 use super::world::{Members, World};
 
 /// Virtual time that each host runs before the next one.
@@ -57,15 +57,15 @@ struct Phase {
 
 /// Runs one seed. An error contains the violations and the end of the trace.
 pub(super) fn run(seed: u64) -> Result<Report, String> {
-    run_through(seed, |cluster| cluster.run())
+    run_with(seed, |cluster| cluster.run())
 }
 
 /// Runs other phases than [`run`].
-pub(super) fn run_through(
+pub(super) fn run_with(
     seed: u64,
     phases: impl FnOnce(&mut Cluster<'_>) -> Result<(), String>,
 ) -> Result<Report, String> {
-    let dir = tempfile::tempdir_in(super::fast_dir()).unwrap();
+    let dir = tempfile::tempdir_in(super::tmpfs_dir()).unwrap();
     let mut cluster = Cluster::new(seed, Arc::new(World::new(seed, dir.path())));
     let world = cluster.world.clone();
     let result = phases(&mut cluster);
@@ -96,7 +96,7 @@ impl Cluster<'_> {
         let mut cluster = Cluster {
             sim,
             world,
-            rng: Rng::new(seed, "weather"),
+            rng: Rng::new(seed, "faults"),
             down: BTreeMap::new(),
             retired: BTreeSet::new(),
             newest: 0,
@@ -110,7 +110,7 @@ impl Cluster<'_> {
         for _ in 0..heads {
             cluster.add_head();
         }
-        cluster.add_users();
+        cluster.add_clients();
         cluster
     }
 
@@ -125,20 +125,20 @@ impl Cluster<'_> {
         node
     }
 
-    fn add_users(&mut self) {
+    fn add_clients(&mut self) {
         let (world, history, phase) =
             (self.world.clone(), self.history.clone(), self.phase.clone());
-        self.sim.host("users", move || {
+        self.sim.host("clients", move || {
             let (world, history, phase) = (world.clone(), history.clone(), phase.clone());
             async move {
-                users::initialize(world.clone()).await;
-                tokio::spawn(users::operate(world.clone()));
+                clients::initialize(world.clone()).await;
+                tokio::spawn(clients::reconcile_voters(world.clone()));
                 phase.initialized.store(true, Ordering::Relaxed);
-                users::work(world.clone(), history.clone()).await;
+                clients::run(world.clone(), history.clone()).await;
                 while !phase.check.load(Ordering::Relaxed) {
                     tokio::time::sleep(TICK).await;
                 }
-                users::check(world, history).await;
+                clients::check(world, history).await;
                 phase.checked.store(true, Ordering::Relaxed);
                 std::future::pending().await
             }
@@ -251,10 +251,10 @@ impl Cluster<'_> {
     pub(super) fn kill(&mut self, node: u64, crash: Crash, duration: Duration) {
         self.world.log(&format!("head {node} crashes: {crash:?}"));
         let dir = self.world.dir(node);
-        let remains = self.world.disk(node).after_crash(&dir, crash);
+        let image = self.world.disk(node).after_crash(&dir, crash);
         self.world.closed(node);
         self.sim.crash(ip(node));
-        Disk::restore(&dir, remains);
+        Disk::restore(&dir, image);
         self.down.insert(node, self.world.now() + duration);
     }
 
@@ -297,7 +297,7 @@ impl Cluster<'_> {
             return false;
         };
         let desired = self.world.desired.lock().unwrap().clone();
-        self.world.vote_committed(leader, &desired)
+        self.world.has_committed_voters(leader, &desired)
     }
 
     fn is_complete(&self) -> bool {

@@ -94,24 +94,24 @@ impl Disk {
     /// Copies what a crash at this moment leaves of the directory. Call [`Disk::restore`] once the
     /// head has stopped.
     pub(super) fn after_crash(&self, dir: &Path, crash: Crash) -> tempfile::TempDir {
-        let remains = stores::crash_image(dir);
+        let image = stores::crash_image(dir);
         match crash {
             Crash::Kill => {}
-            Crash::Power => self.truncate_wal(remains.path()),
+            Crash::Power => self.truncate_wal(image.path()),
         }
-        remains
+        image
     }
 
     /// Replaces the directory of a crashed head by what the crash left.
-    pub(super) fn restore(dir: &Path, remains: tempfile::TempDir) {
+    pub(super) fn restore(dir: &Path, image: tempfile::TempDir) {
         fs::remove_dir_all(dir).unwrap();
-        fs::rename(remains.keep(), dir).unwrap();
+        fs::rename(image.keep(), dir).unwrap();
     }
 
     /// Truncates the state machine's write-ahead log at a random position, because it is never
     /// synced. (The log store syncs every group and buffers unsynced data in its process.)
     fn truncate_wal(&self, dir: &Path) {
-        let Ok(generations) = fs::read_dir(dir.join("tables")) else {
+        let Ok(generations) = fs::read_dir(dir.join("state")) else {
             return;
         };
         let mut generations: Vec<_> = generations.map(|entry| entry.unwrap().path()).collect();

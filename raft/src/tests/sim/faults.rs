@@ -286,7 +286,6 @@ impl FaultInjector {
         let kind = cluster.rng.range(0..10);
         if kind < 2 && desired.len() < VOTERS_MAX {
             desired.insert(self.add_head(cluster));
-            cluster.world.count_event("head added");
         } else if kind < 4 && desired.len() > 2 {
             desired.remove(&leaving);
         } else {
@@ -301,6 +300,7 @@ impl FaultInjector {
     /// Adds a head, whose disk may freeze while it installs its first snapshot.
     fn add_head(&mut self, cluster: &mut Cluster<'_>) -> u64 {
         let node = cluster.add_head();
+        cluster.world.count_event("head added");
         if cluster.rng.chance_per_mille(400) {
             let point = cluster.rng.choose(&POINTS[4..]);
             cluster

@@ -26,7 +26,7 @@ pub(super) enum HeadRequest {
     ),
     /// A linearizable read.
     Read(oneshot::Sender<Result<Read, StoreError>>),
-    Initialise(oneshot::Sender<Result<(), RaftError>>),
+    Initialize(oneshot::Sender<Result<(), RaftError>>),
     SetMembers(Members, oneshot::Sender<Result<(), RaftError>>),
     TransferLeadership(oneshot::Sender<Result<(), RaftError>>),
     /// Build a snapshot now.
@@ -108,9 +108,9 @@ async fn handle_request(request: HeadRequest, handle: &RaftNode) {
     match request {
         HeadRequest::Propose(command, to) => drop(to.send(handle.propose(*command).await)),
         HeadRequest::Read(to) => drop(to.send(read(handle).await)),
-        HeadRequest::Initialise(to) => {
+        HeadRequest::Initialize(to) => {
             let own = addr(handle.me().0).to_string();
-            drop(to.send(handle.initialise(own).await));
+            drop(to.send(handle.initialize(own).await));
         }
         HeadRequest::SetMembers(members, mut to) => {
             let at = |node: &u64| (NodeId(*node), addr(*node).to_string());
@@ -158,7 +158,7 @@ async fn observe(world: Arc<World>, node: u64, handle: RaftNode) {
     );
     let mut seen = None;
     loop {
-        let settled = crate::membership::is_settled(&handle.metrics());
+        let settled = crate::node::membership::is_settled(&handle.metrics());
         world.record_status(node, handle.status(), settled);
         let view = handle.state_machine().view();
         if let Some(last) = view.applied.last

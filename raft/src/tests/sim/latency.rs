@@ -18,7 +18,7 @@ const SEED: u64 = 2;
 
 #[test]
 fn high_latency_causes_no_elections() {
-    let result = super::with_seed(SEED, || cluster::run_through(SEED, run).map(drop));
+    let result = super::with_seed(SEED, || cluster::run_with(SEED, run).map(drop));
     assert_eq!(result, Ok(()));
 }
 

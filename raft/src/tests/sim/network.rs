@@ -13,7 +13,7 @@ use turmoil::net::UdpSocket;
 use super::world::World;
 
 /// Capacity of the receive queue; datagrams beyond it are dropped, as in a kernel's buffer.
-const WAITING_MAX: usize = 2_048;
+const QUEUE_CAPACITY: usize = 2_048;
 /// Size of the largest datagram.
 const BYTES_MAX: usize = 2_048;
 /// The port of every head.
@@ -55,7 +55,7 @@ impl Socket {
     pub(super) async fn open(world: Arc<World>, node: u64) -> io::Result<Arc<Socket>> {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, PORT)).await?;
         let socket = Arc::new(socket);
-        let (sender, received) = mpsc::channel(WAITING_MAX);
+        let (sender, received) = mpsc::channel(QUEUE_CAPACITY);
         tokio::spawn(receive(socket.clone(), sender));
         Ok(Arc::new(Socket {
             world,

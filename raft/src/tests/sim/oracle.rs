@@ -10,7 +10,8 @@ use model::{Command, EntryMeta, LogIndex, Reply, State, Timestamp};
 use openraft::EntryPayload;
 
 use crate::codec;
-use crate::node::{Role, state_digest};
+use crate::node::state_digest;
+use crate::status::Role;
 use crate::types::Entry;
 
 type Digest = [u8; 32];

@@ -25,7 +25,7 @@ use crate::config::Config;
 use crate::env::Env;
 use crate::error::RaftError;
 use crate::failpoints::Failpoints;
-use crate::node::RaftStatus;
+use crate::status::RaftStatus;
 use crate::types::{Entry, LogId};
 
 /// The voters.
@@ -224,7 +224,7 @@ impl World {
     pub(super) fn leader(&self) -> Option<u64> {
         let heads = self.heads.lock().unwrap();
         let leading = heads.iter().filter(|(_, head)| {
-            head.requests.is_some() && head.status.role == crate::node::Role::Leader
+            head.requests.is_some() && head.status.role == crate::status::Role::Leader
         });
         let latest = leading.max_by_key(|(_, head)| head.status.term);
         latest.map(|(node, _)| *node)
@@ -235,7 +235,7 @@ impl World {
     }
 
     /// True if a head's committed membership is exactly these voters.
-    pub(super) fn vote_committed(&self, node: u64, desired: &Members) -> bool {
+    pub(super) fn has_committed_voters(&self, node: u64, desired: &Members) -> bool {
         let heads = self.heads.lock().unwrap();
         let head = &heads[&node];
         let members = head.status.members.iter();

@@ -14,8 +14,9 @@ use tokio::sync::mpsc;
 
 use super::connection::{self, Connection, FORBIDDEN, WeakConnection};
 use super::handshakes::{self, Handshakes};
-use super::{Peer, Protocol};
 use crate::error::NetError;
+use crate::protocol::Protocol;
+use crate::tls::Peer;
 use crate::{limits, tls};
 
 const NODE_REMOVED: &str = "this node was removed from the cluster";
@@ -198,7 +199,7 @@ pub(super) async fn accept_loop(
 
 fn negotiated_protocol(quic: &quinn::Connection) -> Option<Protocol> {
     let data = quic.handshake_data()?.downcast::<HandshakeData>().ok()?;
-    Protocol::of_alpn(data.protocol.as_deref()?)
+    Protocol::from_alpn(data.protocol.as_deref()?)
 }
 
 fn close_reason(error: &NetError) -> String {

@@ -1,15 +1,19 @@
 //! A QUIC connection between two nodes.
 
+mod stream;
+
 use std::sync::{Arc, Weak};
 
 use quinn::ConnectionError;
 use rustls::pki_types::CertificateDer;
 
-use super::stream::Stream;
-use super::{Peer, Protocol};
+pub use stream::{FrameReceiver, FrameSender, Stream};
+
 use crate::authz::PeerRole;
 use crate::error::NetError;
 use crate::limits;
+use crate::protocol::Protocol;
+use crate::tls::Peer;
 
 /// Application close code: regular shutdown.
 pub(super) const CLOSED: u32 = 0;
@@ -62,13 +66,13 @@ impl Connection {
     }
 
     /// The negotiated protocol.
-    pub fn channel(&self) -> Protocol {
+    pub fn protocol(&self) -> Protocol {
         self.0.protocol
     }
 
     /// The peer's role, which determines the messages it may send.
     pub fn peer_role(&self) -> PeerRole {
-        PeerRole::opposite(self.0.protocol, self.0.quic.side())
+        PeerRole::of_remote(self.0.protocol, self.0.quic.side())
     }
 
     /// The peer's address.
@@ -83,7 +87,7 @@ impl Connection {
     /// As [`Connection::closed`].
     pub async fn open(&self) -> Result<Stream, NetError> {
         let opened = self.0.quic.open_bi().await;
-        let (send, receive) = opened.map_err(|error| self.ended(error))?;
+        let (send, receive) = opened.map_err(|error| self.close_error(error))?;
         Ok(Stream::new(self, send, receive))
     }
 
@@ -93,7 +97,7 @@ impl Connection {
     /// As [`Connection::closed`].
     pub async fn accept(&self) -> Result<Stream, NetError> {
         let accepted = self.0.quic.accept_bi().await;
-        let (send, receive) = accepted.map_err(|error| self.ended(error))?;
+        let (send, receive) = accepted.map_err(|error| self.close_error(error))?;
         Ok(Stream::new(self, send, receive))
     }
 
@@ -120,11 +124,11 @@ impl Connection {
     /// this node: [`NetError::Forbidden`], [`NetError::Untrusted`], [`NetError::OwnExpired`].
     pub async fn closed(&self) -> NetError {
         let error = self.0.quic.closed().await;
-        self.ended(error)
+        self.close_error(error)
     }
 
     /// Converts the close reason of QUIC.
-    pub(super) fn ended(&self, error: ConnectionError) -> NetError {
+    fn close_error(&self, error: ConnectionError) -> NetError {
         let addr = self.remote_addr().to_string();
         match error {
             ConnectionError::ApplicationClosed(close) => {

@@ -7,10 +7,10 @@ use std::time::Duration;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{ConnectionError, TransportConfig};
 
-use super::Protocol;
 use super::connection::{self, Connection};
 use crate::error::NetError;
 use crate::limits;
+use crate::protocol::Protocol;
 use crate::tls::{self, Identity, VerifiedClientConfig};
 
 /// Binds a client socket to any free port: dual-stack if the system has IPv6, otherwise IPv4.
@@ -34,14 +34,14 @@ pub(crate) async fn dial(
     };
     let crypto = QuicClientConfig::try_from(verified.config)
         .map_err(|error| NetError::Certificate(error.to_string()))?;
-    let mut settings = quinn::ClientConfig::new(Arc::new(crypto));
-    settings.transport_config(transport(limits::STREAMS_MAX, limits::CONNECTION_WINDOW));
+    let mut config = quinn::ClientConfig::new(Arc::new(crypto));
+    config.transport_config(transport(limits::STREAMS_MAX, limits::CONNECTION_WINDOW));
     let connected = async {
         let targets = resolve(quic, addr).await.map_err(&unreachable)?;
         let timeout = limits::HANDSHAKE_TIMEOUT / u32::try_from(targets.len()).unwrap_or(u32::MAX);
         let mut last_error = unreachable("no address found".into());
         for target in targets {
-            match handshake(quic, settings.clone(), target, timeout).await {
+            match handshake(quic, config.clone(), target, timeout).await {
                 Ok(connection) => return Ok(connection),
                 Err(DialError::NoResponse(why)) => last_error = unreachable(why),
                 Err(DialError::Rejected(error)) => {
@@ -70,12 +70,12 @@ enum DialError {
 
 async fn handshake(
     quic: &quinn::Endpoint,
-    settings: quinn::ClientConfig,
+    config: quinn::ClientConfig,
     target: SocketAddr,
     timeout: Duration,
 ) -> Result<quinn::Connection, DialError> {
     // The server name is not verified: the verifier checks the node id in the certificate instead.
-    let connecting = quic.connect_with(settings, target, "node.godocker.internal");
+    let connecting = quic.connect_with(config, target, "node.godocker.internal");
     let connecting = connecting.map_err(|error| DialError::NoResponse(error.to_string()))?;
     match tokio::time::timeout(timeout, connecting).await {
         Ok(Ok(connection)) => Ok(connection),
@@ -114,9 +114,9 @@ async fn resolve(quic: &quinn::Endpoint, addr: &str) -> Result<Vec<SocketAddr>, 
 pub(super) fn server_config(identity: &Identity) -> Result<quinn::ServerConfig, NetError> {
     let crypto = QuicServerConfig::try_from(tls::server_config(identity)?)
         .map_err(|error| NetError::Certificate(error.to_string()))?;
-    let mut settings = quinn::ServerConfig::with_crypto(Arc::new(crypto));
-    settings.transport_config(transport(limits::JOIN_STREAMS_MAX, limits::JOIN_WINDOW));
-    Ok(settings)
+    let mut config = quinn::ServerConfig::with_crypto(Arc::new(crypto));
+    config.transport_config(transport(limits::JOIN_STREAMS_MAX, limits::JOIN_WINDOW));
+    Ok(config)
 }
 
 fn transport(streams: u32, window: u32) -> Arc<TransportConfig> {

@@ -86,11 +86,11 @@ pub enum FilesResponse {
         bytes: u64,
     },
     /// The operation failed.
-    Refused {
+    Error {
         /// The error code.
-        fault: FileError,
+        code: FileError,
         /// The error message. It names paths as the user wrote them.
-        words: String,
+        message: String,
     },
 }
 
@@ -143,9 +143,9 @@ pub enum FileError {
     /// The node has no job directory of the attempt (any more), or the job belongs to another user.
     NoDirectory,
     /// There is no such file or directory.
-    Missing,
+    NotFound,
     /// The path is invalid.
-    Name,
+    InvalidPath,
     /// The path is a directory, but a file is required.
     IsDirectory,
     /// The path is not a directory, but one is required.
@@ -153,11 +153,11 @@ pub enum FileError {
     /// The path is or leads through a symbolic link, pipe, socket or device.
     NotFile,
     /// The job's user lacks the permission.
-    Denied,
+    PermissionDenied,
     /// A size limit is exceeded.
     TooLarge,
     /// The disk or the user's disk quota is full.
-    Full,
+    NoSpace,
     /// The file is changing, or the node is busy. Retry later.
     Retry,
     /// Any other error of the node.

@@ -34,7 +34,7 @@ pub enum SecretResponse {
     /// The credentials, if the job's owner or project has some for the registry.
     Login(Option<RegistryCredentials>),
     /// The attempt may not have the secrets (any more), for this reason.
-    Refused(String),
+    Rejected(String),
     /// The head does not know the attempt (yet).
     UnknownAttempt,
 }

@@ -14,13 +14,12 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use x509_parser::extensions::GeneralName;
 
-use super::{DOMAIN, node_name, role_name};
-use crate::endpoint::Peer;
+use super::{DOMAIN, Peer, node_name, role_name};
 use crate::error::NetError;
 
 /// The node that a client expects to reach.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Expect {
+pub(crate) enum ExpectedPeer {
     /// The head with this node id.
     Node(NodeId),
     /// Any head of the cluster.
@@ -31,9 +30,9 @@ pub(crate) enum Expect {
 /// name.
 #[derive(Debug)]
 pub(crate) struct HeadVerifier {
-    pub(crate) roots: Roots,
+    pub(crate) roots: TrustAnchor,
     pub(crate) cluster: Option<ClusterId>,
-    pub(crate) expect: Expect,
+    pub(crate) expect: ExpectedPeer,
     pub(crate) algorithms: WebPkiSupportedAlgorithms,
     pub(crate) rejection: Arc<Rejection>,
 }
@@ -67,18 +66,18 @@ impl Rejection {
 
 /// How the CA is known.
 #[derive(Debug)]
-pub(crate) enum Roots {
+pub(crate) enum TrustAnchor {
     /// By its certificate.
-    Known(Arc<RootCertStore>),
+    Certificate(Arc<RootCertStore>),
     /// By the SHA-256 of its certificate, which the head sends in its chain.
     Fingerprint([u8; 32]),
 }
 
 impl HeadVerifier {
     pub(crate) fn new(
-        roots: Roots,
+        roots: TrustAnchor,
         cluster: Option<ClusterId>,
-        expect: Expect,
+        expect: ExpectedPeer,
         provider: &CryptoProvider,
     ) -> Arc<HeadVerifier> {
         let algorithms = provider.signature_verification_algorithms;
@@ -93,8 +92,8 @@ impl HeadVerifier {
 
     fn roots(&self, chain: &[CertificateDer<'_>]) -> Result<Arc<RootCertStore>, RejectReason> {
         let expected = match &self.roots {
-            Roots::Known(roots) => return Ok(roots.clone()),
-            Roots::Fingerprint(expected) => expected,
+            TrustAnchor::Certificate(roots) => return Ok(roots.clone()),
+            TrustAnchor::Fingerprint(expected) => expected,
         };
         let matches =
             |ca: &&CertificateDer<'_>| bool::from(Sha256::digest(ca).as_slice().ct_eq(expected));
@@ -127,13 +126,13 @@ impl HeadVerifier {
         }
         match (self.expect, peer.role) {
             (_, NodeRole::Worker) => untrusted("it is not a head"),
-            (Expect::Node(node), NodeRole::Head) if peer.node != node => {
+            (ExpectedPeer::Node(node), NodeRole::Head) if peer.node != node => {
                 Err(RejectReason::WrongNode {
                     expected: node,
                     found: peer.node,
                 })
             }
-            (Expect::Node(_) | Expect::AnyHead, NodeRole::Head) => Ok(()),
+            (ExpectedPeer::Node(_) | ExpectedPeer::AnyHead, NodeRole::Head) => Ok(()),
         }
     }
 }

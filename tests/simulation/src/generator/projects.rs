@@ -11,7 +11,7 @@ use model::{Bytes, Caller, Credential, MilliCpus, Millis, Timestamp};
 use super::CommandGenerator;
 
 impl CommandGenerator {
-    pub(super) fn about_projects(&mut self, _now: Timestamp) -> Command {
+    pub(super) fn project_command(&mut self, _now: Timestamp) -> Command {
         let command = match self.rng.below(13) {
             0..3 => Command::PutProject(Project {
                 name: self.rng.choose(["lab", "closed", "default"]).into(),
@@ -57,9 +57,9 @@ impl CommandGenerator {
                 disk_limit: self.rng.choose([None, None, Some(Bytes(2 << 30))]),
                 ..JobPolicy::default()
             }),
-            9 => Command::ResetUsage(self.holder()),
+            9 => Command::ResetUsage(self.quota_subject()),
             10..12 => Command::PutSecret(Secret {
-                owner: self.holder(),
+                owner: self.quota_subject(),
                 name: self.secret(),
                 kind: self.secret_kind(),
                 ciphertext: vec![1; self.rng.choose([0, 8, 8, 8])],
@@ -68,7 +68,7 @@ impl CommandGenerator {
                 changed_by: self.user(),
             }),
             _ => Command::RemoveSecret(RemoveSecret {
-                owner: self.holder(),
+                owner: self.quota_subject(),
                 name: self.secret(),
                 by: self.user(),
             }),
@@ -110,7 +110,7 @@ impl CommandGenerator {
         }
     }
 
-    pub(super) fn holder(&mut self) -> QuotaSubject {
+    pub(super) fn quota_subject(&mut self) -> QuotaSubject {
         if self.rng.chance(50) {
             return QuotaSubject::User(self.user());
         }

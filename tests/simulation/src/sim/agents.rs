@@ -57,51 +57,51 @@ pub(super) struct Process {
     /// Session with each head.
     pub(super) sessions: BTreeMap<usize, u64>,
     pub(super) attempts: AttemptTable,
-    runs: BTreeMap<AttemptId, Run>,
+    runs: BTreeMap<AttemptId, AttemptRunner>,
     lease: LeaseDeadline,
-    lease_ended: bool,
+    lease_expired: bool,
     heartbeat: Millis,
     probe_state: ProbeState,
     probe_requested: bool,
 }
 
 /// An attempt in progress.
-struct Run {
+struct AttemptRunner {
     handle: AttemptHandle,
     retries: StartRetries,
     /// The start was requested, so the program may have run.
-    start_asked: bool,
+    start_requested: bool,
     /// Earliest time of the next action.
     not_before: u64,
     failures: u32,
-    ending_since: Option<u64>,
+    stopping_since: Option<u64>,
     sigterm_sent: bool,
     killed_at: Option<u64>,
     removed: bool,
 }
 
-impl Run {
-    fn new(taken: AttemptHandle) -> (AttemptId, Run) {
-        let run = Run {
+impl AttemptRunner {
+    fn new(handle: AttemptHandle) -> (AttemptId, AttemptRunner) {
+        let run = AttemptRunner {
             retries: StartRetries::default(),
-            start_asked: false,
+            start_requested: false,
             not_before: 0,
             failures: 0,
-            ending_since: None,
+            stopping_since: None,
             sigterm_sent: false,
             killed_at: None,
             removed: false,
-            handle: taken,
+            handle,
         };
         (run.handle.assignment.attempt, run)
     }
 }
 
 impl Agent {
-    pub(super) fn new(node: NodeId, facts: NodeInfo, clock: Clock, heads: usize) -> Agent {
+    pub(super) fn new(node: NodeId, info: NodeInfo, clock: Clock, heads: usize) -> Agent {
         Agent {
             node,
-            info: facts,
+            info,
             clock,
             engine: Engine::default(),
             up_blocked_until: vec![0; heads],
@@ -127,26 +127,26 @@ impl Agent {
     }
 
     /// True if the attempt neither runs here nor can start any more.
-    pub(super) fn has_ended(&self, attempt: AttemptId) -> bool {
-        let over = |(_, state): &(Assignment, PersistedAttempt)| match state.progress {
+    pub(super) fn has_finished(&self, attempt: AttemptId) -> bool {
+        let is_finished = |(_, state): &(Assignment, PersistedAttempt)| match state.progress {
             AttemptProgress::Accepted | AttemptProgress::Running(_) => false,
             AttemptProgress::Ended(_) => true,
         };
-        self.disk.attempts.get(&attempt).is_none_or(over) && !self.engine.has(attempt)
+        self.disk.attempts.get(&attempt).is_none_or(is_finished) && !self.engine.has(attempt)
     }
 
     /// Removes a container behind the agent's back. Only one that was never started, or whose start
     /// the agent has requested or recorded: if a container starts and is removed while the agent is
     /// down, it cannot be told from one that never started.
     pub(super) fn lose_container(&mut self, rng: &mut Rng, now: u64) -> bool {
-        let runs = self.process.as_ref().map(|live| &live.runs);
-        let asked = |attempt: &AttemptId| {
+        let runs = self.process.as_ref().map(|process| &process.runs);
+        let is_start_requested = |attempt: &AttemptId| {
             runs.and_then(|runs| runs.get(attempt))
-                .is_some_and(|run| run.start_asked)
+                .is_some_and(|run| run.start_requested)
         };
         let start_known = |attempt: &AttemptId| match self.disk.attempts.get(attempt) {
             Some((_, state)) => match state.progress {
-                AttemptProgress::Accepted => asked(attempt),
+                AttemptProgress::Accepted => is_start_requested(attempt),
                 AttemptProgress::Running(_) | AttemptProgress::Ended(_) => true,
             },
             None => false,
@@ -159,7 +159,7 @@ impl Agent {
         let Some(attempt) = rng.pick(&removable) else {
             return false;
         };
-        self.engine.lose(attempt);
+        self.engine.remove_externally(attempt);
         true
     }
 
@@ -184,24 +184,24 @@ impl World {
             return;
         }
         let span = LeaseDeadline::resume(started.disk.lease, BOOT);
-        let holds = span.remaining(started.clock.monotonic(now)) > Millis(0);
+        let has_lease = span.remaining(started.clock.monotonic(now)) > Millis(0);
         let persisted = started.disk.attempts.values().cloned().collect();
-        let (book, taken) = AttemptTable::resume(persisted, holds);
+        let (table, handles) = AttemptTable::resume(persisted, has_lease);
         started.process = Some(Process {
             sessions: BTreeMap::new(),
-            attempts: book,
-            runs: taken.into_iter().map(Run::new).collect(),
+            attempts: table,
+            runs: handles.into_iter().map(AttemptRunner::new).collect(),
             lease: span,
-            lease_ended: false,
+            lease_expired: false,
             heartbeat: Millis(1_000),
             probe_state: ProbeState::new(started.clock.monotonic(now)),
             probe_requested: false,
         });
         started.generation += 1;
         started.last_failure = now;
-        started.lease_expired_at = if holds { u64::MAX } else { now };
-        let process = started.generation;
-        self.schedule_in(1, 80, Event::Tick(agent, process));
+        started.lease_expired_at = if has_lease { u64::MAX } else { now };
+        let generation = started.generation;
+        self.schedule_in(1, 80, Event::Tick(agent, generation));
         for head in 0..self.heads.len() {
             self.schedule_in(1, 200, Event::Connect(agent, head));
         }
@@ -220,11 +220,11 @@ impl World {
     }
 
     pub(super) fn on_connected(&mut self, agent: usize, head: usize, link: u64) {
-        let Some(live) = &mut self.agents[agent].process else {
+        let Some(process) = &mut self.agents[agent].process else {
             return;
         };
-        live.sessions.insert(head, link);
-        if let Some(reason) = live.probe_state.unhealthy_reason() {
+        process.sessions.insert(head, link);
+        if let Some(reason) = process.probe_state.unhealthy_reason() {
             let condition = Some(reason.to_owned());
             self.send_to_head(link, ToHead::Condition(condition));
         }
@@ -235,23 +235,23 @@ impl World {
         let now = self.now;
         let probed = &mut self.agents[agent];
         let clock = probed.clock.monotonic(now);
-        let Some(live) = probed.process.as_mut() else {
+        let Some(process) = probed.process.as_mut() else {
             return;
         };
-        if live
+        if process
             .probe_state
-            .next_probe(live.probe_requested)
+            .next_probe(process.probe_requested)
             .is_none_or(|at| at > clock)
         {
             return;
         }
-        live.probe_requested = false;
-        let before = live.probe_state.unhealthy_reason().map(str::to_owned);
+        process.probe_requested = false;
+        let before = process.probe_state.unhealthy_reason().map(str::to_owned);
         let outcome = probed.engine.probe(now);
         let outcome = outcome.map_err(|error| error.to_string());
-        live.probe_state.record_probe(clock, outcome);
-        let condition = live.probe_state.unhealthy_reason().map(str::to_owned);
-        let links: Vec<u64> = live.sessions.values().copied().collect();
+        process.probe_state.record_probe(clock, outcome);
+        let condition = process.probe_state.unhealthy_reason().map(str::to_owned);
+        let links: Vec<u64> = process.sessions.values().copied().collect();
         if condition == before {
             return;
         }
@@ -272,7 +272,7 @@ impl World {
         let every = agent
             .process
             .as_ref()
-            .map_or(1_000, |live| live.heartbeat.0);
+            .map_or(1_000, |process| process.heartbeat.0);
         let Some(number) = open.session.next_heartbeat(agent.clock.monotonic(self.now)) else {
             self.cover("an agent closed a silent session");
             self.close_agent_end(link);
@@ -296,18 +296,15 @@ impl World {
         &mut self,
         agent: usize,
         link: u64,
-        word: ToWorker,
+        message: ToWorker,
     ) -> anyhow::Result<()> {
-        match word {
+        match message {
             ToWorker::HeartbeatAck(ack) => self.on_heartbeat_ack(agent, link, &ack),
-            ToWorker::Command {
-                term,
-                command: order,
-            } => {
+            ToWorker::Command { term, command } => {
                 if self.accept_term(agent, term) {
-                    self.run_command(agent, order);
+                    self.run_command(agent, command);
                 } else {
-                    self.cover("an order of a deposed leader was refused");
+                    self.cover("a command of a deposed leader was rejected");
                 }
             }
         }
@@ -343,16 +340,16 @@ impl World {
             .links
             .get_mut(&link)
             .is_some_and(|open| open.session.on_leader(leader.term));
-        let Some(live) = self.agents[agent].process.as_mut().filter(|_| new) else {
+        let Some(process) = self.agents[agent].process.as_mut().filter(|_| new) else {
             return;
         };
-        let held = live.attempts.attempts();
+        let attempt_refs = process.attempts.attempts();
         let term = leader.term;
         self.send_to_head(
             link,
             ToHead::Attempts {
                 term,
-                attempts: held,
+                attempts: attempt_refs,
             },
         );
         self.report(agent);
@@ -361,31 +358,31 @@ impl World {
     fn renew(&mut self, agent: usize, sent: Millis, length: Millis) {
         let now = self.now;
         let renewed = &mut self.agents[agent];
-        let Some(live) = renewed.process.as_mut() else {
+        let Some(process) = renewed.process.as_mut() else {
             return;
         };
-        if let Some(until) = live.lease.renew(sent, length) {
+        if let Some(until) = process.lease.renew(sent, length) {
             renewed.disk.lease = PersistedLease {
                 until_boot_ms: until.0,
                 boot_id: BOOT,
             };
         }
-        if live.lease.remaining(renewed.clock.monotonic(now)) > Millis(0) {
+        if process.lease.remaining(renewed.clock.monotonic(now)) > Millis(0) {
             renewed.lease_expired_at = u64::MAX;
         }
     }
 
-    fn run_command(&mut self, agent: usize, order: WorkerCommand) {
+    fn run_command(&mut self, agent: usize, command: WorkerCommand) {
         let now = self.now;
         let worker = &mut self.agents[agent];
-        let Some(live) = worker.process.as_mut() else {
+        let Some(process) = worker.process.as_mut() else {
             return;
         };
-        match order {
+        match command {
             WorkerCommand::Assign(assignments) => {
-                let holds = live.lease.remaining(worker.clock.monotonic(now)) > Millis(0);
+                let has_lease = process.lease.remaining(worker.clock.monotonic(now)) > Millis(0);
                 for new in assignments {
-                    if !live.attempts.is_new(new.attempt) {
+                    if !process.attempts.is_new(new.attempt) {
                         continue;
                     }
                     let state = PersistedAttempt {
@@ -394,25 +391,25 @@ impl World {
                     };
                     let written = (new.clone(), state.clone());
                     worker.disk.attempts.insert(new.attempt, written);
-                    let taken = live.attempts.insert(new.into(), state, holds);
-                    live.runs.extend(taken.map(Run::new));
+                    let handle = process.attempts.insert(new.into(), state, has_lease);
+                    process.runs.extend(handle.map(AttemptRunner::new));
                 }
-                if !holds {
+                if !has_lease {
                     self.cover("an assignment arrived without a lease");
                 }
             }
-            WorkerCommand::Stop(stops) => live.attempts.stop(&stops),
-            WorkerCommand::AckRunning(held) => live.attempts.ack_running(&held),
-            WorkerCommand::AckExited(held) => live.attempts.ack_exited(&held),
+            WorkerCommand::Stop(stops) => process.attempts.stop(&stops),
+            WorkerCommand::AckRunning(attempt_refs) => process.attempts.ack_running(&attempt_refs),
+            WorkerCommand::AckExited(attempt_refs) => process.attempts.ack_exited(&attempt_refs),
         }
     }
 
     /// Sends unacknowledged updates to the leader.
     fn report(&mut self, agent: usize) {
-        let Some(live) = &self.agents[agent].process else {
+        let Some(process) = &self.agents[agent].process else {
             return;
         };
-        let links: Vec<u64> = live.sessions.values().copied().collect();
+        let links: Vec<u64> = process.sessions.values().copied().collect();
         for link in links {
             let Some(open) = self
                 .links
@@ -421,10 +418,10 @@ impl World {
             else {
                 continue;
             };
-            let Some(live) = &self.agents[agent].process else {
+            let Some(process) = &self.agents[agent].process else {
                 return;
             };
-            let updates = open.session.unsent_updates(&live.attempts);
+            let updates = open.session.unsent_updates(&process.attempts);
             if !updates.is_empty() {
                 self.send_to_head(link, ToHead::StatusUpdates(updates));
             }
@@ -434,26 +431,26 @@ impl World {
     pub(super) fn tick(&mut self, agent: usize, process: u64) -> anyhow::Result<()> {
         let now = self.now;
         let ticked = &mut self.agents[agent];
-        let Some(live) = ticked
+        let Some(process) = ticked
             .process
             .as_mut()
             .filter(|_| ticked.generation == process)
         else {
             return Ok(());
         };
-        let holds = live.lease.remaining(ticked.clock.monotonic(now)) > Millis(0);
-        if !holds && !live.lease_ended {
-            let ended = live.attempts.stop_on_lease_expiry();
+        let has_lease = process.lease.remaining(ticked.clock.monotonic(now)) > Millis(0);
+        if !has_lease && !process.lease_expired {
+            let stopped = process.attempts.stop_on_lease_expiry();
             ticked.lease_expired_at = ticked.lease_expired_at.min(now);
-            if ended > 0 {
+            if stopped > 0 {
                 self.cover("a lease expired");
             }
         }
-        let Some(live) = self.agents[agent].process.as_mut() else {
+        let Some(process) = self.agents[agent].process.as_mut() else {
             return Ok(());
         };
-        live.lease_ended = !holds;
-        let attempts: Vec<AttemptId> = live.runs.keys().copied().collect();
+        process.lease_expired = !has_lease;
+        let attempts: Vec<AttemptId> = process.runs.keys().copied().collect();
         for attempt in attempts {
             self.run_attempt(agent, attempt)?;
             if self.agents[agent].process.is_none() {
@@ -461,7 +458,7 @@ impl World {
             }
         }
         self.run_health_probe(agent);
-        self.schedule_in(20, 80, Event::Tick(agent, process));
+        self.schedule_in(20, 80, Event::Tick(agent, generation));
         Ok(())
     }
 }

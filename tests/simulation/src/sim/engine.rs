@@ -19,19 +19,19 @@ pub(super) struct Engine {
 }
 
 struct Container {
-    fence: FencingToken,
+    fencing_token: FencingToken,
     stage: ContainerStage,
 }
 
 enum ContainerStage {
     Created,
-    Running(Life),
-    Exited(Life, ExitStatus, bool),
+    Running(Execution),
+    Exited(Execution, ExitStatus, bool),
 }
 
 /// What a program does unless it is signalled.
 #[derive(Clone, Debug)]
-pub(super) struct Life {
+pub(super) struct Execution {
     /// Reported by the engine when it starts.
     pub(super) started: StartInfo,
     /// When it exits.
@@ -39,7 +39,7 @@ pub(super) struct Life {
     /// Its exit code.
     pub(super) code: i32,
     /// Ignores SIGTERM.
-    pub(super) stubborn: bool,
+    pub(super) ignores_sigterm: bool,
 }
 
 /// A fault injected into one engine call.
@@ -79,14 +79,14 @@ impl Engine {
     /// Exits the programs whose time has come.
     fn expire_programs(&mut self, now: u64) {
         for container in self.containers.values_mut() {
-            if let ContainerStage::Running(life) = &container.stage
-                && life.until <= now
+            if let ContainerStage::Running(execution) = &container.stage
+                && execution.until <= now
             {
                 let exit = ExitStatus {
-                    code: Some(life.code),
+                    code: Some(execution.code),
                     ..ExitStatus::default()
                 };
-                container.stage = ContainerStage::Exited(life.clone(), exit, false);
+                container.stage = ContainerStage::Exited(execution.clone(), exit, false);
             }
         }
     }
@@ -96,15 +96,19 @@ impl Engine {
         now: u64,
         fault: CallFault,
         attempt: AttemptId,
-        fence: FencingToken,
+        fencing_token: FencingToken,
     ) -> Result<(), RuntimeError> {
         self.call(now, fault, |engine| {
             let existing = engine.containers.get(&attempt);
-            if existing.is_none_or(|existing| existing.fence < fence) {
+            if existing.is_none_or(|existing| existing.fencing_token < fencing_token) {
                 let stage = ContainerStage::Created;
-                engine
-                    .containers
-                    .insert(attempt, Container { fence, stage });
+                engine.containers.insert(
+                    attempt,
+                    Container {
+                        fencing_token,
+                        stage,
+                    },
+                );
             }
             Ok(())
         })
@@ -116,8 +120,8 @@ impl Engine {
         now: u64,
         fault: CallFault,
         attempt: AttemptId,
-        life: Life,
-        begun: &mut bool,
+        execution: Execution,
+        has_started: &mut bool,
     ) -> Result<StartInfo, RuntimeError> {
         self.call(now, fault, |engine| {
             let container = engine.containers.get_mut(&attempt);
@@ -125,13 +129,13 @@ impl Engine {
             match &container.stage {
                 ContainerStage::Created if engine.broken_until > now => Err(start_error()),
                 ContainerStage::Created => {
-                    *begun = true;
-                    let started = life.started.clone();
-                    container.stage = ContainerStage::Running(life);
+                    *has_started = true;
+                    let started = execution.started.clone();
+                    container.stage = ContainerStage::Running(execution);
                     Ok(started)
                 }
-                ContainerStage::Running(life) | ContainerStage::Exited(life, _, _) => {
-                    Ok(life.started.clone())
+                ContainerStage::Running(execution) | ContainerStage::Exited(execution, _, _) => {
+                    Ok(execution.started.clone())
                 }
             }
         })
@@ -156,8 +160,12 @@ impl Engine {
     /// Probes whether the engine can start containers.
     pub(super) fn probe(&mut self, now: u64) -> Result<(), RuntimeError> {
         self.call(now, CallFault::None, |engine| {
-            let works = engine.broken_until <= now;
-            if works { Ok(()) } else { Err(start_error()) }
+            let is_healthy = engine.broken_until <= now;
+            if is_healthy {
+                Ok(())
+            } else {
+                Err(start_error())
+            }
         })
     }
 
@@ -176,14 +184,14 @@ impl Engine {
                 Signal::Term => 143,
                 Signal::Kill => 137,
             };
-            if let ContainerStage::Running(life) = &container.stage
-                && (signal == Signal::Kill || !life.stubborn)
+            if let ContainerStage::Running(execution) = &container.stage
+                && (signal == Signal::Kill || !execution.ignores_sigterm)
             {
                 let exit = ExitStatus {
                     code: Some(code),
                     ..ExitStatus::default()
                 };
-                container.stage = ContainerStage::Exited(life.clone(), exit, false);
+                container.stage = ContainerStage::Exited(execution.clone(), exit, false);
             }
             Ok(())
         })
@@ -202,9 +210,11 @@ impl Engine {
         let container = self.containers.get(&attempt)?;
         Some(match &container.stage {
             ContainerStage::Created => ContainerState::Created,
-            ContainerStage::Running(life) => ContainerState::Running(life.started.clone()),
-            ContainerStage::Exited(life, exit, engine_failed) => ContainerState::Exited {
-                start_info: life.started.clone(),
+            ContainerStage::Running(execution) => {
+                ContainerState::Running(execution.started.clone())
+            }
+            ContainerStage::Exited(execution, exit, engine_failed) => ContainerState::Exited {
+                start_info: execution.started.clone(),
                 exit: *exit,
                 engine_failed: *engine_failed,
             },
@@ -224,16 +234,16 @@ impl Engine {
     }
 
     /// Crashes the engine and everything that runs in it. Returns how many containers exited.
-    pub(super) fn die(&mut self, now: u64) -> usize {
+    pub(super) fn crash(&mut self, now: u64) -> usize {
         self.expire_programs(now);
         let mut exited = 0;
         for container in self.containers.values_mut() {
-            if let ContainerStage::Running(life) = &container.stage {
+            if let ContainerStage::Running(execution) = &container.stage {
                 let exit = ExitStatus {
                     code: Some(137),
                     ..ExitStatus::default()
                 };
-                container.stage = ContainerStage::Exited(life.clone(), exit, true);
+                container.stage = ContainerStage::Exited(execution.clone(), exit, true);
                 exited += 1;
             }
         }
@@ -258,9 +268,10 @@ impl Engine {
     /// Returns every attempt with a container, and whether it was started.
     pub(super) fn attempts(&mut self, now: u64) -> Vec<(AttemptId, bool)> {
         self.expire_programs(now);
-        let begun = |stage: &ContainerStage| !matches!(stage, ContainerStage::Created);
-        let held = self.containers.iter();
-        held.map(|(attempt, container)| (*attempt, begun(&container.stage)))
+        let has_started = |stage: &ContainerStage| !matches!(stage, ContainerStage::Created);
+        let containers = self.containers.iter();
+        containers
+            .map(|(attempt, container)| (*attempt, has_started(&container.stage)))
             .collect()
     }
 
@@ -270,7 +281,7 @@ impl Engine {
     }
 
     /// Removes a container behind the agent's back.
-    pub(super) fn lose(&mut self, attempt: AttemptId) {
+    pub(super) fn remove_externally(&mut self, attempt: AttemptId) {
         self.containers.remove(&attempt);
     }
 

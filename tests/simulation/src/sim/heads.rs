@@ -17,9 +17,9 @@ use scheduler::backoff::Backoff;
 use scheduler::failure_detector::FailureDetector;
 
 use super::leader_tasks::LeaderTask;
-use super::members::reload;
 use super::{Clock, Event, World};
 use crate::invariants::Replica;
+use crate::invariants::reload;
 
 /// Longest time that a deposed leader acts as leader: openraft's `is_leading` turns false after an
 /// election timeout without a quorum.
@@ -38,7 +38,7 @@ pub(super) struct Log {
     pub(super) voters: Vec<usize>,
     index: u64,
     proposals: BTreeMap<u64, Proposal>,
-    last_ticket: u64,
+    last_proposal_id: u64,
     leaderless_since: Option<u64>,
 }
 
@@ -103,7 +103,7 @@ impl Log {
             voters: vec![0, 1, 2],
             index: 1,
             proposals: BTreeMap::new(),
-            last_ticket: 0,
+            last_proposal_id: 0,
             leaderless_since: None,
         }
     }
@@ -161,8 +161,8 @@ impl World {
         };
         let duplicated = may_duplicate && self.has_fault(30);
         for copy in 0..1 + u64::from(duplicated) {
-            self.log.last_ticket += 1;
-            let ticket = self.log.last_ticket;
+            self.log.last_proposal_id += 1;
+            let proposal_id = self.log.last_proposal_id;
             let waiter = if copy == 0 { waiter } else { Waiter::None };
             let command = command.clone();
             let proposal = Proposal {
@@ -172,7 +172,7 @@ impl World {
                 command,
                 waiter,
             };
-            self.log.proposals.insert(ticket, proposal);
+            self.log.proposals.insert(proposal_id, proposal);
             self.schedule_in(3, 60, Event::Commit(head, term));
         }
         if duplicated {
@@ -184,18 +184,19 @@ impl World {
     pub(super) fn commit(&mut self, head: usize, term: u64) -> Result<()> {
         let of = |p: &Proposal| p.head == head && p.term == term;
         let first = self.log.proposals.iter().find(|(_, p)| of(p));
-        let Some(ticket) = first.map(|(ticket, _)| *ticket) else {
+        let Some(proposal_id) = first.map(|(proposal_id, _)| *proposal_id) else {
             return Ok(());
         };
-        let leads = self.heads[head].up && self.log.leader == Some(head) && self.log.term == term;
-        if leads && !self.has_quorum(head) {
+        let is_leading =
+            self.heads[head].up && self.log.leader == Some(head) && self.log.term == term;
+        if is_leading && !self.has_quorum(head) {
             self.schedule_in(50, 200, Event::Commit(head, term));
             return Ok(());
         }
-        let Some(proposal) = self.log.proposals.remove(&ticket) else {
+        let Some(proposal) = self.log.proposals.remove(&proposal_id) else {
             return Ok(());
         };
-        if !leads {
+        if !is_leading {
             self.cover("a proposal was lost");
             return self.respond(proposal.waiter, None);
         }
@@ -225,7 +226,7 @@ impl World {
 
     pub(super) fn append_at(&mut self, at: EntryMeta, command: Command) -> Result<Reply> {
         let result = self.log.replica.step(at, &command);
-        let result = result.with_context(|| format!("I4, I6: entry {command:?}"))?;
+        let result = result.with_context(|| format!("oracle: entry {command:?}"))?;
         self.on_entry(at, &command, &result.1)?;
         let reply = result.0.clone();
         self.log.entries.push(Entry {
@@ -238,8 +239,8 @@ impl World {
 
     fn respond(&mut self, waiter: Waiter, reply: Option<Reply>) -> Result<()> {
         match waiter {
-            Waiter::Task(head, term, what) => {
-                self.on_task_reply(head, term, what, reply.as_ref());
+            Waiter::Task(head, term, task) => {
+                self.on_task_reply(head, term, task, reply.as_ref());
                 Ok(())
             }
             Waiter::Submit(request) => self.on_submit_reply(request, reply),
@@ -258,7 +259,7 @@ impl World {
             let result = head.state.apply(entry.at, entry.command.clone());
             ensure!(
                 result == entry.result,
-                "I10: this head returned {result:?} for {:?}, others {:?}",
+                "determinism: this head returned {result:?} for {:?}, others {:?}",
                 entry.command,
                 entry.result
             );
@@ -285,8 +286,8 @@ impl World {
 
     /// True if two heads can reach each other.
     pub(super) fn connected(&self, one: usize, other: usize) -> bool {
-        let alone = |head: usize| self.heads[head].partitioned_until > self.now;
-        one == other || !(alone(one) || alone(other))
+        let is_isolated = |head: usize| self.heads[head].partitioned_until > self.now;
+        one == other || !(is_isolated(one) || is_isolated(other))
     }
 
     pub(super) fn has_quorum(&self, head: usize) -> bool {
@@ -298,8 +299,8 @@ impl World {
     pub(super) fn check_leader(&mut self) -> Result<()> {
         self.schedule_in(100, 300, Event::Elect);
         let leader = self.log.leader;
-        let leads = leader.is_some_and(|head| self.heads[head].up && self.has_quorum(head));
-        if leads {
+        let is_leading = leader.is_some_and(|head| self.heads[head].up && self.has_quorum(head));
+        if is_leading {
             self.log.leaderless_since = None;
             if self.has_fault(8) {
                 self.cover("a leader was voted out");
@@ -329,17 +330,17 @@ impl World {
         if let Some(old) = old.filter(|old| self.heads[*old].up) {
             self.schedule_in(0, LEADER_TIMEOUT, Event::Depose(old, old_term));
         }
-        self.schedule_in(2, 150, Event::Lead(new, self.log.term));
+        self.schedule_in(2, 150, Event::BecomeLeader(new, self.log.term));
         Ok(())
     }
 
     /// Commits some open proposals of the previous leader, as if a quorum had received them.
     fn adopt_proposals(&mut self, term: u64) -> Result<()> {
         let open = self.log.proposals.iter().filter(|(_, p)| p.term == term);
-        let open: Vec<u64> = open.map(|(ticket, _)| *ticket).collect();
+        let open: Vec<u64> = open.map(|(proposal_id, _)| *proposal_id).collect();
         let count = self.rng.index(open.len() + 1);
-        for ticket in open.into_iter().take(count) {
-            if let Some(proposal) = self.log.proposals.remove(&ticket) {
+        for proposal_id in open.into_iter().take(count) {
+            if let Some(proposal) = self.log.proposals.remove(&proposal_id) {
                 self.cover("the next leader adopted a proposal");
                 let waiter = proposal.waiter;
                 self.append(proposal)?;
@@ -349,7 +350,7 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn lead(&mut self, head: usize, term: u64) -> Result<()> {
+    pub(super) fn become_leader(&mut self, head: usize, term: u64) -> Result<()> {
         let elected = self.log.leader == Some(head) && self.log.term == term;
         if !elected || !self.heads[head].up {
             return Ok(());
@@ -361,8 +362,8 @@ impl World {
         self.heads[head].failure_detector = FailureDetector::new(now);
         self.heads[head].retries = Backoff::default();
         self.cover("a head became leader");
-        for what in LeaderTask::ALL {
-            self.schedule_in(1, 50, Event::RunTask(head, term, what));
+        for task in LeaderTask::ALL {
+            self.schedule_in(1, 50, Event::RunTask(head, term, task));
         }
         Ok(())
     }
@@ -409,11 +410,11 @@ impl World {
             let keys: Vec<_> = expected.records().collect();
             ensure!(
                 keys.iter().cloned().eq(state.records()),
-                "I10: head {head} has other records"
+                "determinism: head {head} has other records"
             );
             for key in keys {
                 if state.record(&key) != expected.record(&key) {
-                    bail!("I10: {key:?} differs on head {head}");
+                    bail!("determinism: {key:?} differs on head {head}");
                 }
             }
         }

@@ -76,11 +76,11 @@ impl World {
         if task == LeaderTask::UpdateNodeStatus && reply.is_some() {
             self.heads[head].pending_status.clear();
         }
-        let settled = std::mem::take(&mut self.heads[head].pending_updates);
+        let batch = std::mem::take(&mut self.heads[head].pending_updates);
         if task != LeaderTask::CommitUpdates {
-            self.heads[head].pending_updates = settled;
+            self.heads[head].pending_updates = batch;
         } else if reply == Some(&Reply::Done) {
-            self.acknowledge(head, term, &settled);
+            self.acknowledge(head, term, &batch);
         }
     }
 
@@ -147,8 +147,8 @@ impl World {
         self.propose_task(head, term, LeaderTask::CommitUpdates, &command);
     }
 
-    fn acknowledge(&mut self, head: usize, term: u64, settled: &[(NodeId, StatusUpdate)]) {
-        for (node, committed) in status_updates::acks_by_node(settled) {
+    fn acknowledge(&mut self, head: usize, term: u64, batch: &[(NodeId, StatusUpdate)]) {
+        for (node, committed) in status_updates::acks_by_node(batch) {
             let Some(link) = self.heads[head].sessions.get(&node).copied() else {
                 continue;
             };

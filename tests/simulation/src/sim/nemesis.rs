@@ -45,7 +45,7 @@ impl World {
             20..22 => self.jump(agent, head),
             22 => self.change_members()?,
             23 => {
-                self.cover("an engine started nothing");
+                self.cover("an engine failed to start containers");
                 self.agents[agent].engine.broken_until = self.now + 1_000 + self.rng.below(15_000);
             }
             _ => self.remove_container(agent),
@@ -73,7 +73,7 @@ impl World {
     fn remove_container(&mut self, agent: usize) {
         let now = self.now;
         if self.agents[agent].lose_container(&mut self.rng, now) {
-            self.cover("a container was removed behind the agent");
+            self.cover("a container was removed externally");
         }
     }
 
@@ -87,35 +87,35 @@ impl World {
 
     fn isolate(&mut self, head: usize) {
         self.cover(if self.log.leader == Some(head) {
-            "a leader was cut off"
+            "a leader was partitioned"
         } else {
-            "a follower was cut off"
+            "a follower was partitioned"
         });
         self.heads[head].partitioned_until = self.now + 200 + self.rng.below(6_000);
     }
 
     /// Partitions a node from all heads, in one or both directions.
     fn partition_node(&mut self, agent: usize) {
-        self.cover("a node was cut off");
+        self.cover("a node was partitioned");
         let until = self.now + 500 + self.rng.below(16_000);
         let (up, down) =
             self.rng
                 .choose([(true, true), (true, true), (true, false), (false, true)]);
         for head in 0..self.heads.len() {
-            self.cut(agent, head, up, down, until);
+            self.block_link(agent, head, up, down, until);
         }
     }
 
     fn partition_from_head(&mut self, agent: usize, head: usize) {
-        self.cover("a node was cut off from one head");
+        self.cover("a node was partitioned from one head");
         let until = self.now + 500 + self.rng.below(10_000);
         let (up, down) = self
             .rng
             .choose([(true, true), (true, false), (false, true)]);
-        self.cut(agent, head, up, down, until);
+        self.block_link(agent, head, up, down, until);
     }
 
-    fn cut(&mut self, agent: usize, head: usize, up: bool, down: bool, until: u64) {
+    fn block_link(&mut self, agent: usize, head: usize, up: bool, down: bool, until: u64) {
         let agent = &mut self.agents[agent];
         if up {
             agent.up_blocked_until[head] = until;
@@ -129,7 +129,7 @@ impl World {
         let now = self.now;
         let engine = &mut self.agents[agent].engine;
         engine.hung_until = now + 200;
-        if engine.die(now) > 0 {
+        if engine.crash(now) > 0 {
             self.cover("an engine crashed with its containers");
         }
     }
@@ -144,7 +144,7 @@ impl World {
     /// Changes the lease duration. Longer leases given before stay valid.
     fn change_timeouts(&mut self) {
         let timeouts = timeouts(self.rng.choose([4_000, 5_000, 7_000]));
-        self.cover("the timings were changed");
+        self.cover("the timeouts were changed");
         self.call(&Command::SetTimeouts(timeouts), Waiter::None);
     }
 
@@ -159,7 +159,7 @@ impl World {
             self.agents[agent].engine.hung_until = 0;
             self.agents[agent].engine.broken_until = 0;
             for head in 0..self.heads.len() {
-                self.cut(agent, head, true, true, 0);
+                self.block_link(agent, head, true, true, 0);
             }
             self.schedule_in(0, 500, Event::AgentUp(agent));
         }
@@ -176,11 +176,11 @@ impl World {
         };
         let lost = self.agents.iter().filter(lost);
         let jobs = lost.flat_map(|agent| state.jobs_on(agent.node).map(move |job| (agent, job)));
-        let has_ended = |(agent, job): &(&Agent, &Job)| {
+        let has_finished = |(agent, job): &(&Agent, &Job)| {
             let attempt = job.attempt_id();
-            attempt.is_some_and(|attempt| agent.has_ended(attempt))
+            attempt.is_some_and(|attempt| agent.has_finished(attempt))
         };
-        let jobs: Vec<JobId> = jobs.filter(has_ended).map(|(_, job)| job.id).collect();
+        let jobs: Vec<JobId> = jobs.filter(has_finished).map(|(_, job)| job.id).collect();
         let Some(job) = self.rng.pick(&jobs) else {
             return;
         };

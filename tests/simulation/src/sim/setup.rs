@@ -11,10 +11,10 @@ use model::{
 };
 
 use super::agents::Agent;
+use super::ground_truth::GroundTruth;
 use super::heads::{Head, Log};
 use super::nemesis::timeouts;
-use super::truth::Truth;
-use super::users::Users;
+use super::workload::Workload;
 use super::{Clock, Event, START_TIME, World};
 use crate::rng::Rng;
 
@@ -36,8 +36,8 @@ impl World {
             heads: clocks.map(Head::new).into(),
             agents: Vec::new(),
             links: BTreeMap::new(),
-            users: Users::default(),
-            truth: Truth::default(),
+            users: Workload::default(),
+            ground_truth: GroundTruth::default(),
             coverage: BTreeMap::new(),
             trace,
         };

@@ -11,17 +11,17 @@ use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
 use model::{Bytes, Command, FencingToken, JobId, NodeId, TaskId, Timestamp};
 
 use super::{World, digest, user};
-use crate::datadriven::words::{Words, expand, length, range};
+use crate::datadriven::args::{Args, expand, length, range};
 
 /// Parses a command, `None` if the name is unknown.
-pub(super) fn parse(world: &World, name: &str, words: &mut Words) -> Result<Option<Command>> {
+pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>> {
     Ok(Some(match name {
-        "submit" => Command::SubmitJobs(submit(words)?),
+        "submit" => Command::SubmitJobs(submit(args)?),
         "cancel" => Command::CancelJobs(CancelJobs {
-            jobs: jobs(words)?,
-            by: user(words, "by", "ada"),
-            reason: words.option_or("reason", ""),
-            grace: words.length("grace")?,
+            jobs: jobs(args)?,
+            by: user(args, "by", "ada"),
+            reason: args.option_or("reason", ""),
+            grace: args.length("grace")?,
         }),
         "plan" => Command::CommitPlan(scheduler::plan(
             &world.replica.state,
@@ -29,15 +29,15 @@ pub(super) fn parse(world: &World, name: &str, words: &mut Words) -> Result<Opti
             world.now(),
         )),
         "place" => Command::CommitPlan(CommitPlan {
-            placements: placements(world, words)?,
+            placements: placements(world, args)?,
             over_quota: Vec::new(),
         }),
         "report" => {
-            let times = words.number("times")?.unwrap_or(1);
-            let line = words.next("quoted status updates")?;
+            let times = args.number("times")?.unwrap_or(1);
+            let line = args.next("quoted status updates")?;
             let mut reports = Vec::new();
             for one in line.split(';') {
-                reports.push(status_update(world, &mut Words::parse(one.trim())?)?);
+                reports.push(status_update(world, &mut Args::parse(one.trim())?)?);
             }
             let reports = reports.iter().cloned().cycle().take(reports.len() * times);
             Command::UpdateAttempts(UpdateAttempts {
@@ -45,42 +45,42 @@ pub(super) fn parse(world: &World, name: &str, words: &mut Words) -> Result<Opti
             })
         }
         "running" | "finished" => {
-            let status_update = status_update_of(world, name, words)?;
+            let status_update = status_update_of(world, name, args)?;
             Command::UpdateAttempts(UpdateAttempts {
                 updates: vec![status_update],
             })
         }
         "mark-lost" => Command::MarkJobLost(MarkJobLost {
-            job: words.next("job id")?.parse()?,
-            by: user(words, "by", "ops"),
+            job: args.next("job id")?.parse()?,
+            by: user(args, "by", "ops"),
         }),
         _ => return Ok(None),
     }))
 }
 
-fn submit(words: &mut Words) -> Result<SubmitJobs> {
-    let by = user(words, "by", "ada");
-    let request = words.option_or("digest", "the request");
-    let key = words.option("idempotency_key").map(|key| IdempotencyKey {
+fn submit(args: &mut Args) -> Result<SubmitJobs> {
+    let by = user(args, "by", "ada");
+    let request = args.option_or("digest", "the request");
+    let key = args.option("idempotency_key").map(|key| IdempotencyKey {
         key,
         digest: digest(&request),
     });
-    let count = words.number("count")?.unwrap_or(1);
+    let count = args.number("count")?.unwrap_or(1);
     Ok(SubmitJobs {
         by,
         key,
-        specs: vec![spec(words)?; count],
+        specs: vec![spec(args)?; count],
     })
 }
 
 /// Parses a job spec. The defaults are a minimal job.
-pub(in crate::datadriven) fn spec(words: &mut Words) -> Result<JobSpec> {
+pub(in crate::datadriven) fn spec(args: &mut Args) -> Result<JobSpec> {
     let list = |text: Option<String>| -> Vec<String> {
         let text = text.filter(|text| !text.is_empty());
         text.map(|text| text.split(',').map(str::to_owned).collect())
             .unwrap_or_default()
     };
-    let volumes = list(words.option("volumes")).into_iter().map(|text| {
+    let volumes = list(args.option("volumes")).into_iter().map(|text| {
         let name = text.strip_suffix(":ro");
         VolumeMount {
             name: name.unwrap_or(&text).into(),
@@ -88,7 +88,7 @@ pub(in crate::datadriven) fn spec(words: &mut Words) -> Result<JobSpec> {
             sub_path: String::new(),
         }
     });
-    let secrets = list(words.option("secrets")).into_iter().map(|text| {
+    let secrets = list(args.option("secrets")).into_iter().map(|text| {
         let (name, file) = text.split_once(':').unwrap_or((&text, ""));
         SecretRef {
             name: name.into(),
@@ -96,51 +96,51 @@ pub(in crate::datadriven) fn spec(words: &mut Words) -> Result<JobSpec> {
             owner: None,
         }
     });
-    let env = list(words.option("env")).into_iter().map(|text| {
+    let env = list(args.option("env")).into_iter().map(|text| {
         let (name, value) = text.split_once(':').unwrap_or((&text, ""));
         (name.to_owned(), value.to_owned())
     });
-    let ports = list(words.option("ports")).into_iter();
+    let ports = list(args.option("ports")).into_iter();
     let ports = ports.map(|port| Ok(port.parse()?));
-    let args = list(words.option("args"));
-    let program = match words.option("script") {
-        Some(text) => Program::Script { text, args },
-        None => Program::Exec(args),
+    let argv = list(args.option("args"));
+    let program = match args.option("script") {
+        Some(text) => Program::Script { text, args: argv },
+        None => Program::Exec(argv),
     };
     Ok(JobSpec {
         volumes: volumes.collect(),
         secrets: secrets.collect(),
         env: env.collect(),
         program,
-        name: expand(&words.maybe_next().unwrap_or_else(|| "job".into())),
-        tags: list(words.option("tags")),
-        image: words.option_or("image", "debian"),
+        name: expand(&args.maybe_next().unwrap_or_else(|| "job".into())),
+        tags: list(args.option("tags")),
+        image: args.option_or("image", "debian"),
         pull: PullPolicy::Missing,
-        resources: words.resources("1", "1G")?,
-        time_limit: words.length("time")?,
-        grace_period: length(&words.option_or("grace", "10s"))?,
-        requeue: words.flag("requeue"),
-        project: words.option_or("project", ""),
-        queue: words.option_or("queue", ""),
+        resources: args.resources("1", "1G")?,
+        time_limit: args.length("time")?,
+        grace_period: length(&args.option_or("grace", "10s"))?,
+        requeue: args.flag("requeue"),
+        project: args.option_or("project", ""),
+        queue: args.option_or("queue", ""),
         ports: ports.collect::<Result<_>>()?,
-        disk_limit: words.size("disk_limit")?,
-        nice: words.number("nice")?.unwrap_or_default(),
+        disk_limit: args.size("disk_limit")?,
+        nice: args.number("nice")?.unwrap_or_default(),
         ..JobSpec::default()
     })
 }
 
-fn jobs(words: &mut Words) -> Result<Vec<JobId>> {
+fn jobs(args: &mut Args) -> Result<Vec<JobId>> {
     let mut jobs = Vec::new();
-    for word in words.rest() {
+    for word in args.rest() {
         jobs.extend(range(&word)?.map(JobId));
     }
     Ok(jobs)
 }
 
 /// Parses `1@n1`, `1..3@n1`, and `1_5@n1` for a task that does not exist.
-fn placements(world: &World, words: &mut Words) -> Result<Vec<Placement>> {
+fn placements(world: &World, args: &mut Args) -> Result<Vec<Placement>> {
     let mut placements = Vec::new();
-    for word in words.rest() {
+    for word in args.rest() {
         let (tasks, node) = word.split_once('@').with_context(|| word.clone())?;
         let node = world.node(node)?;
         if tasks.contains('_') {
@@ -158,42 +158,38 @@ fn placements(world: &World, words: &mut Words) -> Result<Vec<Placement>> {
     Ok(placements)
 }
 
-fn status_update(world: &World, words: &mut Words) -> Result<(NodeId, StatusUpdate)> {
-    let name = words.next("running or finished")?;
-    status_update_of(world, &name, words)
+fn status_update(world: &World, args: &mut Args) -> Result<(NodeId, StatusUpdate)> {
+    let name = args.next("running or finished")?;
+    status_update_of(world, &name, args)
 }
 
 /// Parses a status update as the node of the active attempt would send it. `number=`,
 /// `fencing_token=` and `node=` override this.
-fn status_update_of(
-    world: &World,
-    name: &str,
-    words: &mut Words,
-) -> Result<(NodeId, StatusUpdate)> {
-    let job: JobId = words.next("job id")?.parse()?;
+fn status_update_of(world: &World, name: &str, args: &mut Args) -> Result<(NodeId, StatusUpdate)> {
+    let job: JobId = args.next("job id")?.parse()?;
     let task = TaskId {
         job,
-        index: words.number("task")?.unwrap_or(0),
+        index: args.number("task")?.unwrap_or(0),
     };
     let active = world.replica.state.job(job).and_then(|job| job.attempt());
-    let number = words
+    let number = args
         .number("number")?
         .or(active.map(|active| active.number));
-    let fencing_token = words
+    let fencing_token = args
         .number("fencing_token")?
         .or(active.map(|active| active.fencing_token.0));
-    let node = match words.option("node") {
+    let node = match args.option("node") {
         Some(node) => world.node(&node)?,
         None => active
             .map(|active| active.node)
             .context("the job has no active attempt: add node=")?,
     };
     let event = match name {
-        "running" => match port_bindings(words)? {
-            ports if ports.is_empty() => AttemptEvent::Running(started(world, words)?),
-            ports => AttemptEvent::PortsBound(started(world, words)?, ports),
+        "running" => match port_bindings(args)? {
+            ports if ports.is_empty() => AttemptEvent::Running(started(world, args)?),
+            ports => AttemptEvent::PortsBound(started(world, args)?, ports),
         },
-        "finished" => AttemptEvent::Exited(exit_report(world, words)?),
+        "finished" => AttemptEvent::Exited(exit_report(world, args)?),
         other => bail!("`{other}` is neither running nor finished"),
     };
     let attempt = task.attempt(number.context("the job has no active attempt: add number=")?);
@@ -210,8 +206,8 @@ fn status_update_of(
 }
 
 /// Parses `ports=80:20001,443:20002`: container ports and their node ports.
-fn port_bindings(words: &mut Words) -> Result<Vec<PortBinding>> {
-    let text = words.option("ports").unwrap_or_default();
+fn port_bindings(args: &mut Args) -> Result<Vec<PortBinding>> {
+    let text = args.option("ports").unwrap_or_default();
     let pairs = text.split(',').filter(|pair| !pair.is_empty());
     let port = |pair: &str| {
         let (container, host) = pair.split_once(':').context("container:host")?;
@@ -224,14 +220,14 @@ fn port_bindings(words: &mut Words) -> Result<Vec<PortBinding>> {
 }
 
 /// Returns the node's wall clock, with an error of `skew=` milliseconds.
-fn node_clock(world: &World, words: &mut Words) -> Result<Timestamp> {
-    let skew: i64 = words.number("skew")?.unwrap_or(0);
+fn node_clock(world: &World, args: &mut Args) -> Result<Timestamp> {
+    let skew: i64 = args.number("skew")?.unwrap_or(0);
     Ok(Timestamp(world.now().0.saturating_add_signed(skew)))
 }
 
-fn started(world: &World, words: &mut Words) -> Result<StartInfo> {
-    let at = node_clock(world, words)?;
-    let container = words.option_or("container", "c1");
+fn started(world: &World, args: &mut Args) -> Result<StartInfo> {
+    let at = node_clock(world, args)?;
+    let container = args.option_or("container", "c1");
     Ok(StartInfo {
         at,
         container,
@@ -239,8 +235,8 @@ fn started(world: &World, words: &mut Words) -> Result<StartInfo> {
     })
 }
 
-fn exit_report(world: &World, words: &mut Words) -> Result<ExitReport> {
-    let outcome = match words.maybe_next().as_deref().unwrap_or("succeeded") {
+fn exit_report(world: &World, args: &mut Args) -> Result<ExitReport> {
+    let outcome = match args.maybe_next().as_deref().unwrap_or("succeeded") {
         "succeeded" => Outcome::Succeeded,
         "failed" => Outcome::Failed,
         "cancelled" => Outcome::Cancelled,
@@ -255,15 +251,15 @@ fn exit_report(world: &World, words: &mut Words) -> Result<ExitReport> {
         other => bail!("unknown outcome `{other}`"),
     };
     let exit = ExitStatus {
-        code: words.number("code")?,
-        signal: words.number("signal")?,
-        oom_killed: words.flag("oom"),
+        code: args.number("code")?,
+        signal: args.number("signal")?,
+        oom_killed: args.flag("oom"),
     };
-    let cpu_micros = words.number("cpu_us")?.unwrap_or(0);
-    let memory_peak = Bytes(words.number("peak")?.unwrap_or(0));
-    let at = node_clock(world, words)?;
-    let ran = words.length("ran")?.unwrap_or_default();
-    let started = words.option("started").map(|container| StartInfo {
+    let cpu_micros = args.number("cpu_us")?.unwrap_or(0);
+    let memory_peak = Bytes(args.number("peak")?.unwrap_or(0));
+    let at = node_clock(world, args)?;
+    let ran = args.length("ran")?.unwrap_or_default();
+    let started = args.option("started").map(|container| StartInfo {
         at: Timestamp(at.0.saturating_sub(ran.0)),
         container,
         image_digest: String::new(),
@@ -273,7 +269,7 @@ fn exit_report(world: &World, words: &mut Words) -> Result<ExitReport> {
         memory_peak,
         ..Usage::default()
     };
-    let message = words.option_or("message", "");
+    let message = args.option_or("message", "");
     Ok(ExitReport {
         start_info: started,
         exited_at: at,

@@ -9,54 +9,54 @@ use model::quota::{Quota, QuotaSubject};
 use model::secret::{Secret, SecretKind};
 use model::{Command, Timestamp};
 
-use super::super::words::Words;
+use super::super::args::Args;
 use super::user;
 
 /// Parses a command, `None` if the name is unknown.
-pub(super) fn parse(name: &str, words: &mut Words) -> Result<Option<Command>> {
+pub(super) fn parse(name: &str, args: &mut Args) -> Result<Option<Command>> {
     Ok(Some(match name {
-        "project" => Command::PutProject(project(words)?),
-        "remove-project" => Command::RemoveProject(words.next("project")?),
+        "project" => Command::PutProject(project(args)?),
+        "remove-project" => Command::RemoveProject(args.next("project")?),
         "member" => Command::PutMember(PutMember {
-            project: words.next("project")?,
-            user: UserName(words.next("user name")?),
-            role: match words.option_or("role", "member").as_str() {
+            project: args.next("project")?,
+            user: UserName(args.next("user name")?),
+            role: match args.option_or("role", "member").as_str() {
                 "none" => ProjectRole::None,
                 "member" => ProjectRole::Member,
                 "manager" => ProjectRole::Manager,
                 other => bail!("unknown project role `{other}`"),
             },
-            by: user(words, "by", "root"),
+            by: user(args, "by", "root"),
         }),
-        "queue" => Command::PutQueue(queue(words)?),
-        "remove-queue" => Command::RemoveQueue(words.next("queue")?),
+        "queue" => Command::PutQueue(queue(args)?),
+        "remove-queue" => Command::RemoveQueue(args.next("queue")?),
         "quota" => Command::SetQuota(SetQuota {
-            user: UserName(words.next("user name")?),
-            quota: if words.flag("default") {
+            user: UserName(args.next("user name")?),
+            quota: if args.flag("default") {
                 None
             } else {
-                Some(quota(words)?)
+                Some(quota(args)?)
             },
         }),
-        "secret" => Command::PutSecret(secret(words)?),
+        "secret" => Command::PutSecret(secret(args)?),
         "remove-secret" => {
-            let (owner, name) = secret_name(words)?;
-            let by = user(words, "by", "root");
+            let (owner, name) = secret_name(args)?;
+            let by = user(args, "by", "root");
             Command::RemoveSecret(RemoveSecret { owner, name, by })
         }
-        "reset-usage" => Command::ResetUsage(QuotaSubject::Project(words.next("project")?)),
+        "reset-usage" => Command::ResetUsage(QuotaSubject::Project(args.next("project")?)),
         "set-policy" => Command::SetJobPolicy(JobPolicy {
-            on_quota_exceeded: match words.option_or("on_quota_exceeded", "wait").as_str() {
+            on_quota_exceeded: match args.option_or("on_quota_exceeded", "wait").as_str() {
                 "wait" => QuotaExceededAction::Wait,
                 "fail" => QuotaExceededAction::Fail,
                 other => bail!("`{other}` is neither wait nor fail"),
             },
-            usage_window_days: words.number("window_days")?.unwrap_or(30),
-            root_access: access_list(words.option("root")),
-            image_rules: image_rules(words),
-            user_quota: quota(words)?,
-            publish_access: access_list(words.option("publish")),
-            disk_limit: words.size("disk_limit")?,
+            usage_window_days: args.number("window_days")?.unwrap_or(30),
+            root_access: access_list(args.option("root")),
+            image_rules: image_rules(args),
+            user_quota: quota(args)?,
+            publish_access: access_list(args.option("publish")),
+            disk_limit: args.size("disk_limit")?,
             ..JobPolicy::default()
         }),
         _ => return Ok(None),
@@ -64,8 +64,8 @@ pub(super) fn parse(name: &str, words: &mut Words) -> Result<Option<Command>> {
 }
 
 /// Parses `alice/db`, a user's secret, or `lab:db`, a project's.
-fn secret_name(words: &mut Words) -> Result<(QuotaSubject, String)> {
-    let word = words.next("secret")?;
+fn secret_name(args: &mut Args) -> Result<(QuotaSubject, String)> {
+    let word = args.next("secret")?;
     match (word.split_once('/'), word.split_once(':')) {
         (Some((user, name)), None) => Ok((QuotaSubject::User(user.into()), name.into())),
         (None, Some((project, name))) => Ok((QuotaSubject::Project(project.into()), name.into())),
@@ -75,83 +75,83 @@ fn secret_name(words: &mut Words) -> Result<(QuotaSubject, String)> {
     }
 }
 
-fn secret(words: &mut Words) -> Result<Secret> {
-    let (owner, name) = secret_name(words)?;
-    let bytes = words.number("bytes")?.unwrap_or(8);
+fn secret(args: &mut Args) -> Result<Secret> {
+    let (owner, name) = secret_name(args)?;
+    let bytes = args.number("bytes")?.unwrap_or(8);
     Ok(Secret {
         owner,
         name,
-        kind: match words.option("registry") {
+        kind: match args.option("registry") {
             None => SecretKind::File,
             Some(host) => SecretKind::Registry {
                 host,
-                login: words.option_or("login", "me"),
+                login: args.option_or("login", "me"),
             },
         },
         ciphertext: vec![1; bytes],
         created_at: Timestamp(0),
         changed_at: Timestamp(0),
-        changed_by: user(words, "by", "root"),
+        changed_by: user(args, "by", "root"),
     })
 }
 
-fn project(words: &mut Words) -> Result<Project> {
-    let name = words.next("name")?;
+fn project(args: &mut Args) -> Result<Project> {
+    let name = args.next("name")?;
     Ok(Project {
-        open_to_all: words.flag("everyone"),
-        members: names(words.option("members")).map(UserName).collect(),
-        managers: names(words.option("managers")).map(UserName).collect(),
-        jobs_shared: words.flag("shared"),
-        closed: words.flag("closed"),
-        priority: words.number("priority")?.unwrap_or(50),
-        quota: quota(words)?,
+        open_to_all: args.flag("everyone"),
+        members: names(args.option("members")).map(UserName).collect(),
+        managers: names(args.option("managers")).map(UserName).collect(),
+        jobs_shared: args.flag("shared"),
+        closed: args.flag("closed"),
+        priority: args.number("priority")?.unwrap_or(50),
+        quota: quota(args)?,
         name,
         ..Project::default_project()
     })
 }
 
-fn queue(words: &mut Words) -> Result<Queue> {
+fn queue(args: &mut Args) -> Result<Queue> {
     Ok(Queue {
-        name: words.next("name")?,
-        access: match words.option("access") {
+        name: args.next("name")?,
+        access: match args.option("access") {
             None => AccessList::everyone(),
             some => access_list(some),
         },
-        enabled: !words.flag("closed"),
-        started: !words.flag("stopped"),
-        time_limit_max: words.length("time_max")?,
-        time_limit_default: words.length("time_default")?,
-        running_per_user: words.number("running_per_user")?,
-        pending_per_user: words.number("pending_per_user")?,
+        enabled: !args.flag("closed"),
+        started: !args.flag("stopped"),
+        time_limit_max: args.length("time_max")?,
+        time_limit_default: args.length("time_default")?,
+        running_per_user: args.number("running_per_user")?,
+        pending_per_user: args.number("pending_per_user")?,
         ..Queue::default()
     })
 }
 
 /// Parses `cpu= mem= running= pending= core_hours= disk=`.
-fn quota(words: &mut Words) -> Result<Quota> {
-    let requested = words.option("cpu").map(|cpu| (cpu, words.option("mem")));
+fn quota(args: &mut Args) -> Result<Quota> {
+    let requested = args.option("cpu").map(|cpu| (cpu, args.option("mem")));
     let amount = match requested {
         None => None,
         Some((cpu, mem)) => {
-            let mut line = Words::parse(&format!("cpu={cpu} mem={}", mem.unwrap_or("1T".into())))?;
+            let mut line = Args::parse(&format!("cpu={cpu} mem={}", mem.unwrap_or("1T".into())))?;
             Some(line.resources("1", "1G")?)
         }
     };
     Ok(Quota {
         cpu: amount.map(|amount| amount.cpu),
         memory: amount.map(|amount| amount.memory),
-        running: words.number("running")?,
-        pending: words.number("pending")?,
-        cpu_time: words
+        running: args.number("running")?,
+        pending: args.number("pending")?,
+        cpu_time: args
             .number("core_hours")?
             .map(|hours: u64| hours.saturating_mul(3_600_000)),
         memory_time: None,
-        disk: words.size("disk")?,
+        disk: args.size("disk")?,
     })
 }
 
-fn image_rules(words: &mut Words) -> Vec<ImageRule> {
-    let rules = names(words.option("images")).map(|rule| match rule.strip_prefix('!') {
+fn image_rules(args: &mut Args) -> Vec<ImageRule> {
+    let rules = names(args.option("images")).map(|rule| match rule.strip_prefix('!') {
         Some(pattern) => (false, pattern.to_owned()),
         None => (true, rule),
     });

@@ -6,10 +6,10 @@ use crate::limits::FILTER_DEPTH_MAX;
 
 /// A syntax error and its position.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("at character {at}: {why}")]
+#[error("at character {at}: {reason}")]
 pub(crate) struct FilterError {
     at: usize,
-    why: &'static str,
+    reason: &'static str,
 }
 
 /// The placeholders of values.
@@ -51,9 +51,9 @@ impl<'a> Parser<'a> {
         &self.text[self.at..]
     }
 
-    fn error(&self, why: &'static str) -> FilterError {
+    fn error(&self, reason: &'static str) -> FilterError {
         let at = self.text[..self.at].chars().count() + 1;
-        FilterError { at, why }
+        FilterError { at, reason }
     }
 
     fn take(&mut self, token: &str) -> bool {
@@ -62,11 +62,11 @@ impl<'a> Parser<'a> {
         matches
     }
 
-    fn expect(&mut self, token: &str, why: &'static str) -> Result<(), FilterError> {
+    fn expect(&mut self, token: &str, reason: &'static str) -> Result<(), FilterError> {
         if self.take(token) {
             Ok(())
         } else {
-            Err(self.error(why))
+            Err(self.error(reason))
         }
     }
 
@@ -111,12 +111,12 @@ impl<'a> Parser<'a> {
         let operator = OPERATORS
             .into_iter()
             .find(|(operator, _)| self.take(operator));
-        let (_, how) =
+        let (_, comparison) =
             operator.ok_or_else(|| self.error("unknown operator: use =, >=, <= or ~="))?;
         let mut parts = self.parts()?;
-        match (how, parts.len()) {
+        match (comparison, parts.len()) {
             (_, 1) => Ok(Filter::Compare {
-                how,
+                comparison,
                 attribute,
                 value: parts.remove(0),
             }),
@@ -187,8 +187,8 @@ impl<'a> Parser<'a> {
                 }
                 '{' | '}' => {
                     let placeholder = PLACEHOLDERS.into_iter().find(|(token, _)| self.take(token));
-                    let why = "only {login} and {dn} are allowed: write braces as \\7b and \\7d";
-                    placeholder.ok_or_else(|| self.error(why))?.1
+                    let reason = "only {login} and {dn} are allowed: write braces as \\7b and \\7d";
+                    placeholder.ok_or_else(|| self.error(reason))?.1
                 }
                 '\\' => Segment::Bytes(vec![self.escaped()?]),
                 literal => {

@@ -1,4 +1,4 @@
-//! Tests of the PAM conversation function. Whole transactions are tested in `tests/system.rs`.
+//! Tests of the PAM conversation function. Transactions are tested in `tests/providers/pam.rs`.
 
 use super::*;
 
@@ -13,24 +13,24 @@ fn call_converse(styles: &[c_int]) -> (c_int, Vec<Option<String>>) {
         })
         .collect();
     let mut pointers: Vec<*const Message> = messages.iter().map(ptr::from_ref).collect();
-    let mut answers: *mut Response = ptr::null_mut();
+    let mut responses: *mut Response = ptr::null_mut();
     let mut secret = c"hunter2".to_owned().into_bytes_with_nul();
     let count = c_int::try_from(styles.len()).unwrap();
     // SAFETY: the arguments are those that libpam passes.
     unsafe {
         let data = secret.as_mut_ptr().cast();
-        let code = converse(count, pointers.as_mut_ptr(), &raw mut answers, data);
+        let code = converse(count, pointers.as_mut_ptr(), &raw mut responses, data);
         if code != SUCCESS {
-            assert!(answers.is_null());
+            assert!(responses.is_null());
             return (code, Vec::new());
         }
         let mut texts = Vec::new();
         for i in 0..styles.len() {
-            let text = (*answers.add(i)).text;
+            let text = (*responses.add(i)).text;
             let copy = || CStr::from_ptr(text).to_str().unwrap().to_owned();
             texts.push((!text.is_null()).then(copy));
         }
-        free_all(answers, styles.len());
+        free_all(responses, styles.len());
         (code, texts)
     }
 }

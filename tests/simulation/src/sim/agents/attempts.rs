@@ -15,8 +15,8 @@ use model::job::{StartInfo, Usage};
 use model::{AttemptId, Millis};
 
 use super::super::World;
-use super::super::engine::{CallFault, Life};
-use super::Run;
+use super::super::engine::{CallFault, Execution};
+use super::AttemptRunner;
 
 /// Milliseconds between two SIGKILLs.
 const KILL_INTERVAL: u64 = 2_000;
@@ -51,7 +51,8 @@ impl World {
             return Ok(());
         };
         let next = next_action(&progress, seen.as_ref(), stop.map(|request| request.cause));
-        let next = or_container_missing(next, run.start_asked, stop.map(|request| request.cause));
+        let next =
+            or_container_missing(next, run.start_requested, stop.map(|request| request.cause));
         let next = or_wait(next, any_remaining(&run.handle.previous_attempts));
         match or_start_failed(next, &run.retries) {
             Action::Create => self.prepare(agent, attempt),
@@ -61,14 +62,14 @@ impl World {
                 Ok(())
             }
             Action::RecordStarted(started) => self.record_started(agent, attempt, started),
-            Action::Wait => self.watch(agent, attempt, stop),
-            Action::Finalize(outcome) => self.conclude(agent, attempt, outcome),
+            Action::Wait => self.supervise(agent, attempt, stop),
+            Action::Finalize(outcome) => self.finalize_attempt(agent, attempt, outcome),
             Action::RemoveUnstarted(outcome) => self.discard(agent, attempt, outcome),
             Action::CleanUp => self.clean_up(agent, attempt),
         }
     }
 
-    fn run(&mut self, agent: usize, attempt: AttemptId) -> Option<&mut Run> {
+    fn run(&mut self, agent: usize, attempt: AttemptId) -> Option<&mut AttemptRunner> {
         self.agents[agent].process.as_mut()?.runs.get_mut(&attempt)
     }
 
@@ -127,8 +128,8 @@ impl World {
     fn back_off(&mut self, agent: usize, attempt: AttemptId) -> anyhow::Result<()> {
         let now = self.now;
         self.agents[agent].last_failure = now;
-        if let Some(live) = &mut self.agents[agent].process {
-            live.probe_requested = true;
+        if let Some(process) = &mut self.agents[agent].process {
+            process.probe_requested = true;
         }
         if let Some(run) = self.run(agent, attempt) {
             run.failures = (run.failures + 1).min(10);
@@ -142,10 +143,10 @@ impl World {
         let Some(run) = self.run(agent, attempt) else {
             return Ok(());
         };
-        let fence = run.handle.assignment.fencing_token;
+        let fencing_token = run.handle.assignment.fencing_token;
         let done = self.agents[agent]
             .engine
-            .prepare(now, fault, attempt, fence);
+            .prepare(now, fault, attempt, fencing_token);
         if self.crashes(agent) {
             return Ok(());
         }
@@ -154,19 +155,19 @@ impl World {
 
     fn start(&mut self, agent: usize, attempt: AttemptId) -> anyhow::Result<()> {
         let (now, fault) = (self.now, self.next_fault(agent));
-        let life = self.life(agent, attempt);
-        let code = life.code;
-        let mut begun = false;
+        let execution = self.execution(agent, attempt);
+        let code = execution.code;
+        let mut has_started = false;
         let engine = &mut self.agents[agent].engine;
-        let done = engine.start(now, fault, attempt, life, &mut begun);
-        if begun {
+        let done = engine.start(now, fault, attempt, execution, &mut has_started);
+        if has_started {
             self.on_start(agent, attempt, code)?;
         }
         if self.crashes(agent) {
             return Ok(());
         }
         if let Some(run) = self.run(agent, attempt) {
-            run.start_asked |= !matches!(done, Err(RuntimeError::NotFound));
+            run.start_requested |= !matches!(done, Err(RuntimeError::NotFound));
         }
         match done {
             Ok(started) => self.record_started(agent, attempt, started),
@@ -175,7 +176,7 @@ impl World {
     }
 
     /// Returns how the program will behave. A job named `endless` never exits by itself.
-    fn life(&mut self, agent: usize, attempt: AttemptId) -> Life {
+    fn execution(&mut self, agent: usize, attempt: AttemptId) -> Execution {
         let now = self.now;
         let clock = self.agents[agent].clock;
         let job = self.run(agent, attempt);
@@ -186,7 +187,7 @@ impl World {
         } else {
             now + 20 + self.rng.below(long)
         };
-        Life {
+        Execution {
             started: StartInfo {
                 at: clock.wall(now),
                 container: format!("c{attempt}"),
@@ -194,7 +195,7 @@ impl World {
             },
             until,
             code: self.rng.choose([0, 0, 0, 1, 7, 200]),
-            stubborn: self.rng.chance(30),
+            ignores_sigterm: self.rng.chance(30),
         }
     }
 
@@ -212,7 +213,7 @@ impl World {
             return Ok(());
         };
         if let Some(outcome) = terminal_error(&error) {
-            return self.conclude(agent, attempt, outcome);
+            return self.finalize_attempt(agent, attempt, outcome);
         }
         if let Some(run) = self.run(agent, attempt) {
             run.retries.count += 1;
@@ -245,22 +246,22 @@ impl World {
         if self.crashes(agent) {
             return;
         }
-        let Some(live) = self.agents[agent].process.as_mut() else {
+        let Some(process) = self.agents[agent].process.as_mut() else {
             return;
         };
-        let Some(run) = live.runs.get(&attempt) else {
+        let Some(run) = process.runs.get(&attempt) else {
             return;
         };
-        let held = AttemptRef {
+        let attempt_ref = AttemptRef {
             attempt,
             fencing_token: run.handle.assignment.fencing_token,
         };
-        live.attempts.set_update(held, event);
+        process.attempts.set_update(attempt_ref, event);
         self.report(agent);
     }
 
     /// Signals a program that has to stop, and checks its time limit.
-    fn watch(
+    fn supervise(
         &mut self,
         agent: usize,
         attempt: AttemptId,
@@ -274,7 +275,7 @@ impl World {
         let Some(run) = self.run(agent, attempt) else {
             return Ok(());
         };
-        let since = *run.ending_since.get_or_insert(now);
+        let since = *run.stopping_since.get_or_insert(now);
         let kills = now >= since + request.grace.0;
         let kill_due = run.killed_at.is_none_or(|at| now >= at + KILL_INTERVAL);
         let signal = if kills && kill_due {
@@ -303,25 +304,25 @@ impl World {
             return;
         };
         let spec = &run.handle.assignment.spec;
-        let over = |limit: Millis| elapsed.0 >= running.boot_ms + limit.0;
-        if !spec.time_limit.is_some_and(over) {
+        let is_exceeded = |limit: Millis| elapsed.0 >= running.boot_ms + limit.0;
+        if !spec.time_limit.is_some_and(is_exceeded) {
             return;
         }
         let request = StopCondition {
             cause: StopCause::TimeLimit,
             grace: spec.grace_period,
         };
-        let held = AttemptRef {
+        let attempt_ref = AttemptRef {
             attempt,
             fencing_token: run.handle.assignment.fencing_token,
         };
-        if let Some(live) = &self.agents[agent].process {
-            live.attempts.request_stop(held, request);
+        if let Some(process) = &self.agents[agent].process {
+            process.attempts.request_stop(attempt_ref, request);
         }
         self.cover("a job reached its time limit");
     }
 
-    fn conclude(
+    fn finalize_attempt(
         &mut self,
         agent: usize,
         attempt: AttemptId,
@@ -329,12 +330,12 @@ impl World {
     ) -> anyhow::Result<()> {
         let at = self.agents[agent].clock.wall(self.now);
         let before = self.progress(agent, attempt);
-        let ended = exit_report(outcome, &before, at, Usage::default());
+        let report = exit_report(outcome, &before, at, Usage::default());
         if let Some(run) = self.run(agent, attempt) {
-            run.handle.state.progress = AttemptProgress::Ended(ended.clone());
+            run.handle.state.progress = AttemptProgress::Ended(report.clone());
         }
         self.save(agent, attempt);
-        self.publish(agent, attempt, AttemptEvent::Exited(ended));
+        self.publish(agent, attempt, AttemptEvent::Exited(report));
         Ok(())
     }
 
@@ -346,7 +347,7 @@ impl World {
     ) -> anyhow::Result<()> {
         let (now, fault) = (self.now, self.next_fault(agent));
         match self.agents[agent].engine.discard(now, fault, attempt) {
-            Ok(true) if !self.crashes(agent) => self.conclude(agent, attempt, outcome),
+            Ok(true) if !self.crashes(agent) => self.finalize_attempt(agent, attempt, outcome),
             Ok(_) => Ok(()),
             Err(_) => self.back_off(agent, attempt),
         }
@@ -360,8 +361,8 @@ impl World {
                 return self.back_off(agent, attempt);
             }
         }
-        if let Some(live) = self.agents[agent].process.as_mut() {
-            live.attempts.mark_removed(attempt);
+        if let Some(process) = self.agents[agent].process.as_mut() {
+            process.attempts.mark_removed(attempt);
         }
         if let Some(run) = self.run(agent, attempt) {
             run.removed = true;
@@ -374,9 +375,9 @@ impl World {
         }
         let worker = &mut self.agents[agent];
         worker.disk.attempts.remove(&attempt);
-        if let Some(live) = worker.process.as_mut() {
-            live.attempts.remove(attempt);
-            live.runs.remove(&attempt);
+        if let Some(process) = worker.process.as_mut() {
+            process.attempts.remove(attempt);
+            process.runs.remove(&attempt);
         }
         Ok(())
     }

@@ -1,0 +1,210 @@
+//! A mock backend whose responses are set by the test.
+
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+use api::Backend;
+use api::backend::files::FileBackend;
+use api::backend::{
+    BackendError, ClusterCa, Counters, LogRequest, LogResponse, OutputStart, RaftMember, RaftRole,
+    RaftStatus,
+};
+use bytes::Bytes;
+use futures_util::stream;
+use model::account::{TokenId, UserName};
+use model::id::FIRST_HEAD_ID;
+use model::job::Usage;
+use model::node::NodeRole;
+use model::store::{BoxFuture, ReplicatedStore};
+use model::{AttemptId, LogIndex, NodeId, Timestamp};
+use tokio::sync::mpsc;
+
+use super::NOW;
+use super::files::MockFiles;
+use super::store::MemoryStore;
+
+pub struct MockBackend {
+    store: Arc<MemoryStore>,
+    /// The stdout of every attempt, or the error of reading it.
+    pub output: Mutex<Result<Vec<u8>, BackendError>>,
+    pub files: MockFiles,
+    pub usage: Mutex<Result<Option<Usage>, BackendError>>,
+    pub transfer: Mutex<Result<(), BackendError>>,
+    pub counters: Mutex<Counters>,
+    /// A live stdout stream, which replaces `output` for the next request.
+    pub follow: Mutex<Option<mpsc::Receiver<Result<Bytes, BackendError>>>>,
+    /// How the backend treats requests to nodes.
+    pub mode: Mutex<BackendMode>,
+    /// The current time. Changes only if a test sets it.
+    pub now: Mutex<Timestamp>,
+    /// The log requests received.
+    pub requested: Mutex<Vec<LogRequest>>,
+    /// The job owners of the usage requests received.
+    pub usage_requests: Mutex<Vec<UserName>>,
+}
+
+/// How the backend treats requests to nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum BackendMode {
+    #[default]
+    Respond,
+    Hang,
+    Panic,
+}
+
+impl MockBackend {
+    async fn hang_or_panic(&self) {
+        let mode = *self.mode.lock().unwrap();
+        match mode {
+            BackendMode::Respond => {}
+            BackendMode::Hang => std::future::pending().await,
+            BackendMode::Panic => panic!("mock backend panic"),
+        }
+    }
+
+    pub fn new(store: Arc<MemoryStore>) -> MockBackend {
+        MockBackend {
+            store,
+            output: Mutex::new(Ok(Vec::new())),
+            files: MockFiles::default(),
+            usage: Mutex::new(Ok(None)),
+            transfer: Mutex::new(Ok(())),
+            counters: Mutex::default(),
+            follow: Mutex::new(None),
+            mode: Mutex::default(),
+            now: Mutex::new(NOW),
+            requested: Mutex::default(),
+            usage_requests: Mutex::default(),
+        }
+    }
+}
+
+impl Backend for MockBackend {
+    fn store(&self) -> Arc<dyn ReplicatedStore> {
+        self.store.clone()
+    }
+
+    fn now(&self) -> Timestamp {
+        *self.now.lock().unwrap()
+    }
+
+    fn open_log(&self, request: LogRequest) -> BoxFuture<'_, Result<LogResponse, BackendError>> {
+        Box::pin(async move {
+            self.requested.lock().unwrap().push(request.clone());
+            self.hang_or_panic().await;
+            if let Some(receiver) = self.follow.lock().unwrap().take() {
+                let next = |mut receiver: mpsc::Receiver<_>| async move {
+                    let chunk = receiver.recv().await?;
+                    Some((chunk, receiver))
+                };
+                let (offset, chunks) = (0, Box::pin(stream::unfold(receiver, next)));
+                return Ok(LogResponse { offset, chunks });
+            }
+            let bytes = self.output.lock().unwrap().clone()?;
+            let length = bytes.len() as u64;
+            let offset = match request.position {
+                OutputStart::Offset(offset) => offset.min(length),
+                OutputStart::BeforeEnd(count) => length.saturating_sub(count),
+            };
+            let rest = bytes[usize::try_from(offset).unwrap()..].to_vec();
+            let chunks: Vec<_> = rest
+                .chunks(3)
+                .map(|c| Ok(Bytes::copy_from_slice(c)))
+                .collect();
+            Ok(LogResponse {
+                offset,
+                chunks: Box::pin(stream::iter(chunks)),
+            })
+        })
+    }
+
+    fn files(&self) -> &dyn FileBackend {
+        &self.files
+    }
+
+    fn usage(
+        &self,
+        _: AttemptId,
+        _: NodeId,
+        owner: UserName,
+    ) -> BoxFuture<'_, Result<Option<Usage>, BackendError>> {
+        self.usage_requests.lock().unwrap().push(owner);
+        let usage = self.usage.lock().unwrap().clone();
+        Box::pin(async move {
+            self.hang_or_panic().await;
+            usage
+        })
+    }
+
+    fn counters(&self) -> Counters {
+        self.counters.lock().unwrap().clone()
+    }
+
+    fn state_hash(&self) -> BoxFuture<'_, Result<(LogIndex, [u8; 32]), BackendError>> {
+        Box::pin(async { Ok((LogIndex(9), [0xab; 32])) })
+    }
+
+    fn raft_status(&self) -> RaftStatus {
+        let member = RaftMember {
+            node: FIRST_HEAD_ID,
+            addr: "head1.lab:8444".into(),
+            voter: true,
+            matched: Some(LogIndex(9)),
+            lag: Some(0),
+        };
+        RaftStatus {
+            node: FIRST_HEAD_ID,
+            term: 3,
+            leader: Some(FIRST_HEAD_ID),
+            role: RaftRole::Leader,
+            last_log: LogIndex(9),
+            committed: LogIndex(9),
+            applied: LogIndex(9),
+            snapshot: None,
+            millis_since_quorum_ack: Some(12),
+            members: vec![member],
+        }
+    }
+
+    fn transfer_leadership(&self, _: Option<NodeId>) -> BoxFuture<'_, Result<(), BackendError>> {
+        let result = self.transfer.lock().unwrap().clone();
+        Box::pin(async move {
+            self.hang_or_panic().await;
+            result
+        })
+    }
+
+    /// Inverts the bytes. Not secure, but shows that no secret is stored in plain text.
+    fn encrypt(&self, secret: &[u8]) -> Option<Vec<u8>> {
+        Some(secret.iter().map(|byte| !byte).collect())
+    }
+
+    fn encrypt_for(&self, context: &str, secret: &[u8]) -> Option<Vec<u8>> {
+        let key = context.bytes().cycle();
+        Some(secret.iter().zip(key).map(|(a, b)| !(a ^ b)).collect())
+    }
+
+    fn decrypt(&self, encrypted: &[u8]) -> Option<Vec<u8>> {
+        Some(encrypted.iter().map(|byte| !byte).collect())
+    }
+
+    fn decrypt_for(&self, context: &str, encrypted: &[u8]) -> Option<Vec<u8>> {
+        let key = context.bytes().cycle();
+        Some(encrypted.iter().zip(key).map(|(a, b)| !a ^ b).collect())
+    }
+
+    fn identity_programs(&self) -> &Path {
+        Path::new("/")
+    }
+
+    fn cluster_ca(&self) -> ClusterCa {
+        ClusterCa {
+            pem: "-----BEGIN CERTIFICATE-----\n".into(),
+            sha256: [0xab; 32],
+        }
+    }
+
+    fn encode_join_token(&self, id: &TokenId, secret: &str, role: NodeRole) -> String {
+        format!("GOJ1-{}-{secret}-{role:?}", id.0)
+    }
+}

@@ -1,0 +1,79 @@
+//! Parsers for options whose value is an enum of the API.
+
+use api_types::job_request::{Network, PullPolicy};
+use api_types::node::NodeRole;
+use api_types::policy::{QuotaExceededAction, RootVolumes};
+use api_types::token::Scope;
+use api_types::usage::UsageBy;
+use api_types::user::Role;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use serde::de::DeserializeOwned;
+
+pub(crate) fn pull() -> impl TypedValueParser<Value = PullPolicy> {
+    one_of(["missing", "always", "never"])
+}
+
+pub(crate) fn network() -> impl TypedValueParser<Value = Network> {
+    one_of(["none", "bridge"])
+}
+
+pub(crate) fn usage_by() -> impl TypedValueParser<Value = UsageBy> {
+    one_of(["user", "project", "queue", "image", "node", "state", "day"])
+}
+
+pub(crate) fn node_role() -> impl TypedValueParser<Value = NodeRole> {
+    one_of(["head", "worker"])
+}
+
+pub(crate) fn role() -> impl TypedValueParser<Value = Role> {
+    one_of(["user", "operator", "admin"])
+}
+
+pub(crate) fn scope() -> impl TypedValueParser<Value = Scope> {
+    one_of(Scope::ALL.map(Scope::as_str))
+}
+
+pub(crate) fn quota_exceeded_action() -> impl TypedValueParser<Value = QuotaExceededAction> {
+    one_of(["wait", "fail"])
+}
+
+pub(crate) fn root_volumes() -> impl TypedValueParser<Value = RootVolumes> {
+    one_of(["read-only", "denied"])
+}
+
+/// Accepts the variants with these names: those in JSON, with `-` in place of `_`.
+fn one_of<T, const N: usize>(names: [&'static str; N]) -> impl TypedValueParser<Value = T>
+where
+    T: DeserializeOwned + Clone + Send + Sync + 'static,
+{
+    PossibleValuesParser::new(names)
+        .try_map(|name| serde_json::from_value::<T>(name.replace('-', "_").into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(parser: &impl TypedValueParser) {
+        let command = clap::Command::new("goctl");
+        for value in parser.possible_values().expect("a list of names") {
+            let name = value.get_name();
+            assert!(
+                parser.parse_ref(&command, None, name.as_ref()).is_ok(),
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn every_name_is_a_variant() {
+        check(&pull());
+        check(&network());
+        check(&usage_by());
+        check(&node_role());
+        check(&role());
+        check(&scope());
+        check(&quota_exceeded_action());
+        check(&root_volumes());
+    }
+}

@@ -1,0 +1,224 @@
+//! The transition function of the state machine: the only code that modifies the state.
+//!
+//! It is total and deterministic, with one file per group of commands. An invalid command from a
+//! client, node or stale leader is answered with a [`Rejection`] or ignored; a failed `assert!` is
+//! a bug.
+
+mod account;
+mod admission;
+mod attempts;
+mod audit;
+mod authorize;
+mod disk_usage;
+mod jobs;
+mod join;
+mod node;
+mod plan;
+mod policy;
+mod project;
+mod secret;
+
+use alloc::format;
+use alloc::string::String;
+
+use crate::account::{Role, User, UserName};
+use crate::caller::Caller;
+use crate::change::{ChangeSet, Event};
+use crate::command::{Command, Rejection, Reply};
+use crate::id::{EntryMeta, JobId, NodeId};
+use crate::job::Job;
+use crate::limits;
+use crate::name::is_valid_name;
+use crate::node::{Node, NodeStatus};
+use crate::state::State;
+use crate::table::RecordKey;
+use crate::unit::Timestamp;
+
+impl State {
+    /// Applies one log entry and returns its reply and changes.
+    ///
+    /// The same state and entry give the same result on every head. A rejected command changes only
+    /// the cluster time.
+    pub fn apply(&mut self, at: EntryMeta, command: Command) -> (Reply, ChangeSet) {
+        let mut context = ApplyContext {
+            changes: ChangeSet::default(),
+            at,
+            caller: None,
+            state: self,
+        };
+        context.advance_clock();
+        let reply = context.dispatch(command).unwrap_or_else(Reply::Rejected);
+        let mut changes = context.changes;
+        changes.dirty.sort_unstable();
+        changes.dirty.dedup();
+        #[cfg(debug_assertions)]
+        self.debug_check();
+        (reply, changes)
+    }
+}
+
+/// The context of one entry being applied: the state, the entry and the changes so far.
+struct ApplyContext<'a> {
+    state: &'a mut State,
+    at: EntryMeta,
+    changes: ChangeSet,
+    /// The API client that sent the command; `None` for the cluster's own commands.
+    caller: Option<Caller>,
+}
+
+impl ApplyContext<'_> {
+    fn dispatch(&mut self, command: Command) -> Result<Reply, Rejection> {
+        let is_init = matches!(command, Command::InitCluster(_));
+        if is_init == self.state.is_initialized() {
+            let what = if is_init {
+                "the cluster is already initialized"
+            } else {
+                "the cluster is not initialized"
+            };
+            return Err(Rejection::FailedPrecondition { what: what.into() });
+        }
+        match command {
+            Command::InitCluster(init) => self.init_cluster(init),
+            Command::SubmitJobs(submit) => self.submit_jobs(submit),
+            Command::CancelJobs(cancel) => self.cancel_jobs(&cancel),
+            Command::CommitPlan(plan) => self.commit_plan(&plan),
+            Command::UpdateAttempts(update) => self.update_attempts(update),
+            Command::MarkJobLost(mark) => self.mark_job_lost(&mark),
+            Command::RegisterNode(register) => self.register_node(register),
+            Command::UpdateNodeStatus(update) => self.update_node_status(&update),
+            Command::DrainNode(drain) => self.drain_node(drain),
+            Command::SetRaftRole(set) => self.set_raft_role(&set),
+            Command::RemoveNode(remove) => self.remove_node(&remove),
+            Command::CreateJoinToken(create) => self.create_join_token(create),
+            Command::RedeemJoinToken(redeem) => self.redeem_join_token(redeem),
+            Command::PutUser(put) => self.put_user(put),
+            Command::SetPassword(set) => self.set_password(set),
+            Command::CreateToken(token) => self.create_token(token),
+            Command::RevokeToken(revoke) => self.revoke_token(&revoke),
+            Command::PutVolume(volume) => self.put_volume(volume),
+            Command::RemoveVolume(name) => self.remove_volume(&name),
+            Command::SetTimeouts(timeouts) => self.set_timeouts(timeouts),
+            Command::Expire => Ok(self.expire()),
+            Command::RevokeJoinToken(id) => self.revoke_join_token(id),
+            Command::ClearPreviousLeases(clear) => Ok(self.clear_previous_leases(&clear)),
+            Command::ReportNodeCondition(report) => self.report_node_condition(report),
+            Command::PutProject(project) => self.put_project(project),
+            Command::RemoveProject(name) => self.remove_project(&name),
+            Command::PutMember(put) => self.put_member(&put),
+            Command::PutQueue(queue) => self.put_queue(queue),
+            Command::RemoveQueue(name) => self.remove_queue(&name),
+            Command::SetQuota(set) => self.set_quota(&set),
+            Command::ResetUsage(subject) => self.reset_usage(subject),
+            Command::SetJobPolicy(job_policy) => self.set_job_policy(job_policy),
+            Command::SyncUser(sync) => self.sync_user(sync),
+            Command::PutIdentityProvider(provider) => self.put_identity_provider(provider),
+            Command::RemoveIdentityProvider(name) => self.remove_identity_provider(&name),
+            Command::PutSshKey(key) => self.put_ssh_key(key),
+            Command::RemoveSshKey(remove) => self.remove_ssh_key(remove),
+            Command::RotateToken(rotate) => self.rotate_token(&rotate),
+            Command::Audited(audited) => self.audited(audited),
+            Command::PutSecret(secret) => self.put_secret(secret),
+            Command::RemoveSecret(remove) => self.remove_secret(&remove),
+            Command::ReportDiskUsage(report) => self.report_disk_usage(&report),
+            Command::RecordActions(actions) => self.record_actions(actions),
+            Command::SetClusterVersion(version) => Ok(self.set_cluster_version(version)),
+            Command::RevokeTokens(user) => self.revoke_tokens(&user),
+        }
+    }
+
+    /// Advances the cluster time to that of the entry. It does not move backwards if a new leader's
+    /// clock is slightly behind. If it is ahead by more than the allowed clock skew, a wrong clock
+    /// had set it, and it is reset.
+    fn advance_clock(&mut self) {
+        let (time, now) = (self.at.time, self.state.meta.now);
+        if time > now || now.since(time) > limits::CLOCK_SKEW_MAX {
+            self.state.meta.now = time;
+            self.mark_dirty(RecordKey::Meta);
+        }
+    }
+
+    fn now(&self) -> Timestamp {
+        self.state.meta.now
+    }
+
+    fn mark_dirty(&mut self, key: RecordKey) {
+        self.changes.dirty.push(key);
+    }
+
+    fn emit(&mut self, event: Event) {
+        self.changes.events.push(event);
+    }
+
+    fn put_job(&mut self, job: Job) {
+        self.mark_dirty(RecordKey::Job(job.id));
+        self.state.put_job(job);
+    }
+
+    fn job(&self, id: JobId) -> Option<Job> {
+        self.state.jobs.get(&id).cloned()
+    }
+
+    fn put_node(&mut self, node: Node) {
+        if node.status != NodeStatus::NotReady && self.state.node_conditions.remove_mut(&node.id) {
+            self.mark_dirty(RecordKey::NodeCondition(node.id));
+        }
+        self.mark_dirty(RecordKey::Node(node.id));
+        self.state.put_node(node);
+    }
+
+    /// Returns an enabled user account.
+    fn user(&self, name: &UserName) -> Result<&User, Rejection> {
+        let user = self.state.users.get(name).filter(|user| !user.disabled);
+        user.ok_or_else(|| not_found("user", name))
+    }
+
+    /// Checks that an account is enabled and has a role.
+    fn require_role(&self, name: &UserName, role: Role, what: &str) -> Result<(), Rejection> {
+        if self.acts_as(self.user(name)?, role) {
+            return Ok(());
+        }
+        let what = format!("{name} may not {what}");
+        Err(Rejection::Forbidden { what })
+    }
+
+    fn node(&self, id: NodeId) -> Result<Node, Rejection> {
+        self.state
+            .nodes
+            .get(&id)
+            .cloned()
+            .ok_or_else(|| not_found("node", id))
+    }
+}
+
+fn not_found(kind: &str, name: impl core::fmt::Display) -> Rejection {
+    Rejection::NotFound {
+        what: format!("{kind} {name}"),
+    }
+}
+
+fn limit_exceeded(name: &str, limit: usize) -> Rejection {
+    Rejection::LimitExceeded {
+        name: name.into(),
+        limit: limit as u64,
+    }
+}
+
+fn invalid(field: &str, message: impl Into<String>) -> Rejection {
+    Rejection::Invalid {
+        field: field.into(),
+        message: message.into(),
+    }
+}
+
+fn forbidden(what: String) -> Rejection {
+    Rejection::Forbidden { what }
+}
+
+fn check_name(name: &str) -> Result<(), Rejection> {
+    if is_valid_name(name) {
+        return Ok(());
+    }
+    let max = limits::NAME_BYTES_MAX;
+    let message = format!("letters, digits, `.`, `_` and `-`, at most {max} bytes");
+    Err(invalid("name", message))
+}

@@ -1,0 +1,105 @@
+//! The permission that each command requires. [`crate::apply`] checks it when the command is
+//! committed.
+
+use crate::account::{Role, Scope, UserName};
+use crate::command::Command;
+
+/// The permission that a command requires.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Permission<'a> {
+    /// The required scope of the credential.
+    pub scope: Scope,
+    /// The minimum role of the account.
+    pub role: Role,
+    /// The account that the command acts for.
+    pub subject: Subject<'a>,
+}
+
+/// The account that a command acts for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Subject<'a> {
+    /// No account, or any.
+    Any,
+    /// The caller's own, regardless of their role.
+    Caller(&'a UserName),
+    /// The caller's own, or any account if the caller is an administrator.
+    Managed(&'a UserName),
+}
+
+impl Command {
+    /// The permission that an API client needs to send this command; `None` if clients cannot send
+    /// it.
+    pub fn permission(&self) -> Option<Permission<'_>> {
+        let (scope, role, subject) = match self {
+            Command::SubmitJobs(submit) => own(Scope::Jobs, &submit.by),
+            Command::CancelJobs(cancel) => own(Scope::Jobs, &cancel.by),
+            Command::MarkJobLost(mark) => (Scope::Admin, Role::Operator, Subject::Caller(&mark.by)),
+            Command::DrainNode(_) => (Scope::Admin, Role::Operator, Subject::Any),
+            Command::CreateJoinToken(create) => {
+                (Scope::Admin, Role::Admin, Subject::Caller(&create.by))
+            }
+            Command::SetPassword(set) => managed(Scope::Account, &set.user),
+            Command::RevokeTokens(user) => managed(Scope::Account, user),
+            Command::RevokeToken(revoke) => match &revoke.user {
+                Some(user) => own(Scope::Account, user),
+                None => admin(),
+            },
+            Command::CreateToken(token) => own(Scope::Account, &token.user),
+            Command::RotateToken(rotate) => own(Scope::Account, &rotate.user),
+            Command::PutSshKey(key) => own(Scope::Account, &key.user),
+            Command::RemoveSshKey(remove) => own(Scope::Account, &remove.user),
+            Command::PutMember(put) => own(Scope::Account, &put.by),
+            Command::PutSecret(secret) => own(Scope::Account, &secret.changed_by),
+            Command::RemoveSecret(remove) => own(Scope::Account, &remove.by),
+            Command::SetRaftRole(_)
+            | Command::RemoveNode(_)
+            | Command::RevokeJoinToken(_)
+            | Command::PutUser(_)
+            | Command::PutVolume(_)
+            | Command::RemoveVolume(_)
+            | Command::SetTimeouts(_)
+            | Command::PutProject(_)
+            | Command::RemoveProject(_)
+            | Command::PutQueue(_)
+            | Command::RemoveQueue(_)
+            | Command::SetQuota(_)
+            | Command::ResetUsage(_)
+            | Command::SetJobPolicy(_)
+            | Command::PutIdentityProvider(_)
+            | Command::RemoveIdentityProvider(_) => admin(),
+            Command::InitCluster(_)
+            | Command::CommitPlan(_)
+            | Command::UpdateAttempts(_)
+            | Command::RegisterNode(_)
+            | Command::UpdateNodeStatus(_)
+            | Command::RedeemJoinToken(_)
+            | Command::Expire
+            | Command::ClearPreviousLeases(_)
+            | Command::ReportNodeCondition(_)
+            | Command::SyncUser(_)
+            | Command::Audited(_)
+            | Command::ReportDiskUsage(_)
+            | Command::RecordActions(_)
+            | Command::SetClusterVersion(_) => return None,
+        };
+        Some(Permission {
+            scope,
+            role,
+            subject,
+        })
+    }
+}
+
+type RequiredPermission<'a> = (Scope, Role, Subject<'a>);
+
+fn own(scope: Scope, user: &UserName) -> RequiredPermission<'_> {
+    (scope, Role::User, Subject::Caller(user))
+}
+
+fn managed(scope: Scope, user: &UserName) -> RequiredPermission<'_> {
+    (scope, Role::User, Subject::Managed(user))
+}
+
+fn admin() -> RequiredPermission<'static> {
+    (Scope::Admin, Role::Admin, Subject::Any)
+}

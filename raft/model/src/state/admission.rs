@@ -1,0 +1,115 @@
+//! Checks whether a job is permitted by memberships, access lists and policy. They run when the job
+//! is submitted and again before it starts, because an administrator may have revoked access since.
+
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+
+use super::State;
+use crate::account::{User, UserName};
+use crate::command::Rejection;
+use crate::image;
+use crate::policy::{JobPolicy, Network, RootVolumes};
+use crate::project::Project;
+use crate::spec::JobSpec;
+
+impl State {
+    /// Returns why a pending job of this owner and project may not start, regardless of its spec:
+    /// the account is disabled, or no longer a member of the project.
+    pub fn owner_denial(&self, owner: &UserName, project: &str) -> Option<String> {
+        if self.user(&owner.0).is_none_or(|user| user.disabled) {
+            return Some(format!("the account of {owner} is disabled"));
+        }
+        let is_member = self.member_project(owner, project).is_some();
+        (!is_member).then(|| format!("{owner} is no longer a member of project {project}"))
+    }
+
+    /// Returns why a pending job may not start because of its spec.
+    pub fn spec_denial(&self, owner: &UserName, spec: &JobSpec) -> Option<String> {
+        let result = self.check_container(owner, spec);
+        let result = result.and_then(|()| self.check_volumes(owner, spec));
+        match result.err()? {
+            Rejection::NotFound { what } => Some(format!("{owner} no longer has access to {what}")),
+            Rejection::Forbidden { what } => Some(what),
+            other => Some(format!("{other:?}")),
+        }
+    }
+
+    /// Returns a project if the user may charge jobs to it. Hides the existence of other projects.
+    pub(crate) fn member_project(&self, user: &UserName, name: &str) -> Option<&Project> {
+        self.project(name)
+            .filter(|project| project.can_submit(user))
+    }
+
+    /// Checks image, published ports, network and root.
+    pub(crate) fn check_container(&self, by: &UserName, spec: &JobSpec) -> Result<(), Rejection> {
+        let policy = &self.policy.jobs;
+        if let Err(denied) = policy.allows_image(&spec.image) {
+            let reason = match denied {
+                Some(rule) => format!("denied by rule `{}`", rule.pattern),
+                None => String::from("not allowed by any rule"),
+            };
+            let image = image::familiar(&spec.image);
+            return forbidden(format!("image {image}: {reason}"));
+        }
+        if !spec.ports.is_empty() && !policy.publish_access.allows(by, &spec.project) {
+            let what = "publishing ports is not allowed: ask an administrator for access";
+            return forbidden(what.into());
+        }
+        let default = policy.default_network(spec);
+        let network = spec.network.unwrap_or(default);
+        let allowed = network == default || network == Network::None;
+        if !allowed && !policy.bridge_access.allows(by, &spec.project) {
+            let what = "network bridge is not allowed: ask an administrator for access";
+            return forbidden(what.into());
+        }
+        if spec.run_as_root && !policy.root_access.allows(by, &spec.project) {
+            let what = "running as root is not allowed: ask an administrator for access";
+            return forbidden(what.into());
+        }
+        if spec.run_as_root
+            && !spec.volumes.is_empty()
+            && policy.root_volumes == RootVolumes::Denied
+        {
+            let what = "running as root with volumes is not allowed";
+            return forbidden(what.into());
+        }
+        Ok(())
+    }
+
+    /// Checks that the user has access to the volumes and that no two share a mount path.
+    pub(crate) fn check_volumes(&self, by: &UserName, spec: &JobSpec) -> Result<(), Rejection> {
+        let mut mount_paths = BTreeSet::new();
+        for mount in &spec.volumes {
+            let volume = self.volume(&mount.name);
+            let volume = volume.filter(|volume| volume.access.allows(by, &spec.project));
+            let volume = volume.ok_or_else(|| Rejection::NotFound {
+                what: format!("volume {}", mount.name),
+            })?;
+            if !mount_paths.insert(&volume.mount_path) {
+                let what = format!("volume {}: its mount path is already in use", volume.name);
+                return forbidden(what);
+            }
+            let host_path = |user: &User| volume.host_path_for(user, &spec.project);
+            if self.user(&by.0).and_then(host_path).is_none() {
+                let what = format!("volume {}: {by} has no user id", volume.name);
+                return forbidden(what);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl JobPolicy {
+    /// The network of a job that requests none. Published ports require a bridge.
+    pub(crate) fn default_network(&self, spec: &JobSpec) -> Network {
+        match spec.ports.is_empty() {
+            true => self.default_network,
+            false => Network::Bridge,
+        }
+    }
+}
+
+fn forbidden(what: String) -> Result<(), Rejection> {
+    Err(Rejection::Forbidden { what })
+}

@@ -1,0 +1,117 @@
+//! Disk usage by node, and its totals by user and project.
+
+use super::State;
+use crate::account::UserName;
+use crate::disk_usage::DiskUsage;
+use crate::id::NodeId;
+use crate::limits;
+use crate::quota::QuotaSubject;
+use crate::unit::Bytes;
+
+impl State {
+    /// The disk usage on a node.
+    pub fn disk_usage_on(&self, node: NodeId) -> Option<&DiskUsage> {
+        self.disk_usages.get(&node)
+    }
+
+    /// The part of a node's report that counts: users and projects with a finished attempt on the
+    /// node.
+    pub fn countable_disk_usage(&self, node: NodeId, reported: &DiskUsage) -> DiskUsage {
+        let subjects = self
+            .disk_usage_on(node)
+            .into_iter()
+            .flat_map(|subjects| subjects.by_subject.keys());
+        let bytes = |subject: &QuotaSubject| {
+            let bytes = reported
+                .by_subject
+                .get(subject)
+                .copied()
+                .unwrap_or_default();
+            bytes.min(limits::DISK_USAGE_BYTES_MAX)
+        };
+        DiskUsage {
+            by_subject: subjects
+                .map(|subject| (subject.clone(), bytes(subject)))
+                .collect(),
+        }
+    }
+
+    /// The disk usage of a user or project on all nodes that are not drained.
+    pub fn disk_usage_by(&self, subject: &QuotaSubject) -> Bytes {
+        self.disk_usage_totals
+            .get(subject)
+            .copied()
+            .unwrap_or_default()
+    }
+
+    /// The disk quota that leaves the least space for more files of a user in a project, and how
+    /// much; `None` if neither has one.
+    pub fn disk_quota_left(&self, user: &UserName, project: &str) -> Option<(QuotaSubject, Bytes)> {
+        let of_user = (
+            QuotaSubject::User(user.clone()),
+            self.quota_of(user).disk,
+            self.user_usage(user).disk,
+        );
+        let of_project = (
+            QuotaSubject::Project(project.into()),
+            self.project(project).and_then(|found| found.quota.disk),
+            self.project_usage(project).disk,
+        );
+        let quotas = [of_user, of_project].into_iter();
+        let left = quotas.filter_map(|(subject, limit, reserved)| {
+            let used = self.disk_usage_by(&subject).0.saturating_add(reserved.0);
+            Some((subject, Bytes(limit?.0.saturating_sub(used))))
+        });
+        left.min_by_key(|(_, left)| *left)
+    }
+
+    /// False for a drained node: an operator can thereby exclude a node that reports too much.
+    pub(crate) fn counts_disk_usage(&self, node: NodeId) -> bool {
+        let node = self.node(node);
+        node.is_none_or(|node| node.drain_reason.is_none())
+    }
+
+    /// Replaces the disk usage of a node; an empty one removes the record.
+    pub(crate) fn put_disk_usage(&mut self, node: NodeId, usage: DiskUsage) {
+        if self.counts_disk_usage(node) {
+            let previous = self.disk_usages.get(&node).cloned();
+            self.subtract_disk_usage(previous.unwrap_or_default());
+            self.add_disk_usage(&usage);
+        }
+        if usage.by_subject.is_empty() {
+            self.disk_usages.remove_mut(&node);
+        } else {
+            self.disk_usages.insert_mut(node, usage);
+        }
+    }
+
+    /// Updates the totals after a node was drained or resumed.
+    pub(crate) fn recount_disk_usage(&mut self, node: NodeId) {
+        let Some(usage) = self.disk_usages.get(&node).cloned() else {
+            return;
+        };
+        if self.counts_disk_usage(node) {
+            self.add_disk_usage(&usage);
+        } else {
+            self.subtract_disk_usage(usage);
+        }
+    }
+
+    fn add_disk_usage(&mut self, usage: &DiskUsage) {
+        for (subject, bytes) in usage.by_subject.iter().filter(|(_, bytes)| bytes.0 > 0) {
+            let total = self.disk_usage_by(subject).0.saturating_add(bytes.0);
+            self.disk_usage_totals
+                .insert_mut(subject.clone(), Bytes(total));
+        }
+    }
+
+    fn subtract_disk_usage(&mut self, usage: DiskUsage) {
+        for (subject, bytes) in usage.by_subject {
+            let remaining = self.disk_usage_by(&subject).0.saturating_sub(bytes.0);
+            match remaining {
+                0 => drop(self.disk_usage_totals.remove_mut(&subject)),
+                remaining => self.disk_usage_totals.insert_mut(subject, Bytes(remaining)),
+            }
+        }
+    }
+}

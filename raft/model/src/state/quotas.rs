@@ -1,0 +1,137 @@
+//! Checks jobs against queues and quotas. The scheduler, `apply` and the pending reason share this
+//! comparison.
+
+use super::State;
+use crate::account::UserName;
+use crate::blocked::{BlockedReason, QuotaResource};
+use crate::job::Job;
+use crate::quota::{Quota, QuotaSubject};
+use crate::quota_usage::{QuotaUsage, UsageScopes};
+use crate::resource::ResourceTime;
+use crate::spec::JobSpec;
+use crate::unit::Timestamp;
+
+impl State {
+    /// Returns what blocks a pending job from starting at the given usage. `now` is ignored if it
+    /// is behind the cluster time.
+    pub fn blocked_by(
+        &self,
+        job: &Job,
+        usage: UsageScopes<'_>,
+        now: Timestamp,
+    ) -> Option<BlockedReason> {
+        let now = now.max(self.now());
+        let spec = &job.spec;
+        let denial = self.owner_denial(&job.owner, &spec.project);
+        if let Some(reason) = denial.or_else(|| self.spec_denial(&job.owner, spec)) {
+            return Some(BlockedReason::Denied(reason));
+        }
+        let queue = self.queue(&spec.queue)?;
+        if !queue.started {
+            return Some(BlockedReason::QueueStopped(queue.name.clone()));
+        }
+        let is_full = |limit: &u32| usage.in_queue.running >= *limit;
+        if let Some(limit) = queue.running_per_user.filter(is_full) {
+            let queue = queue.name.clone();
+            return Some(BlockedReason::QueueRunning { queue, limit });
+        }
+        let user = || QuotaSubject::User(job.owner.clone());
+        let project = || QuotaSubject::Project(spec.project.clone());
+        self.exceeded(&self.quota_of(&job.owner), user, usage.user, spec, now)
+            .or_else(|| {
+                let quota = self.project(&spec.project)?.quota;
+                self.exceeded(&quota, project, usage.project, spec, now)
+            })
+    }
+
+    /// The quota of a user: their own, or the default.
+    pub fn quota_of(&self, user: &UserName) -> Quota {
+        let user_quota = self.user(&user.0).and_then(|user| user.quota);
+        user_quota.unwrap_or(self.policy().jobs.user_quota)
+    }
+
+    /// The usage of a user or project in the window that ends now.
+    pub fn usage_history(&self, subject: &QuotaSubject, now: Timestamp) -> ResourceTime {
+        let days = self.policy().jobs.usage_window_days;
+        let history = self.usage_histories.get(subject);
+        history.map_or_else(ResourceTime::default, |history| history.within(now, days))
+    }
+
+    /// Returns the quota that the job would exceed even without any other usage, and the field of
+    /// the spec that requests too much.
+    pub fn exceeds_alone(
+        &self,
+        owner: &UserName,
+        spec: &JobSpec,
+    ) -> Option<(&'static str, BlockedReason)> {
+        let check = |quota: &Quota, subject| exceeded(quota, &subject, spec, |_| 0);
+        let user = QuotaSubject::User(owner.clone());
+        let blocked = check(&self.quota_of(owner), user).or_else(|| {
+            let project = QuotaSubject::Project(spec.project.clone());
+            check(&self.project(&spec.project)?.quota, project)
+        })?;
+        let field = match blocked {
+            BlockedReason::Quota { resource, .. } => resource.field(),
+            BlockedReason::TimeLimitRequired(_) => QuotaResource::CpuTime.field(),
+            BlockedReason::QueueStopped(_)
+            | BlockedReason::QueueRunning { .. }
+            | BlockedReason::Denied(_) => "queue",
+        };
+        Some((field, blocked))
+    }
+
+    /// Returns the first limit of a quota that the job would exceed now.
+    fn exceeded(
+        &self,
+        quota: &Quota,
+        subject: impl Fn() -> QuotaSubject,
+        usage: &QuotaUsage,
+        spec: &JobSpec,
+        now: Timestamp,
+    ) -> Option<BlockedReason> {
+        if !quota.applies_at_start() {
+            return None;
+        }
+        let subject = subject();
+        exceeded(quota, &subject, spec, |resource| match resource {
+            QuotaResource::Cpu => usage.allocated.cpu.0,
+            QuotaResource::Memory => usage.allocated.memory.0,
+            QuotaResource::Running => usage.running.into(),
+            QuotaResource::Disk => self.disk_usage_by(&subject).0.saturating_add(usage.disk.0),
+            QuotaResource::CpuTime => self.usage_history(&subject, now).plus(&usage.reserved).cpu,
+            QuotaResource::MemoryTime => {
+                self.usage_history(&subject, now)
+                    .plus(&usage.reserved)
+                    .memory
+            }
+        })
+    }
+}
+
+/// Returns the first limit that the job would exceed, given the current usage.
+fn exceeded(
+    quota: &Quota,
+    subject: &QuotaSubject,
+    spec: &JobSpec,
+    used: impl Fn(QuotaResource) -> u64,
+) -> Option<BlockedReason> {
+    for resource in QuotaResource::ALL {
+        let Some(limit) = resource.limit(quota) else {
+            continue;
+        };
+        let Some(requested) = resource.requested(spec) else {
+            return Some(BlockedReason::TimeLimitRequired(subject.clone()));
+        };
+        let used = used(resource);
+        if used.saturating_add(requested) > limit {
+            return Some(BlockedReason::Quota {
+                subject: subject.clone(),
+                resource,
+                requested,
+                used,
+                limit,
+            });
+        }
+    }
+    None
+}

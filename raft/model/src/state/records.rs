@@ -1,0 +1,133 @@
+//! Converts between the state and its stored records.
+
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::iter;
+
+use super::{Map, State};
+use crate::format::{FormatError, decode, encode};
+use crate::job::Job;
+use crate::spec::JobSpec;
+use crate::table::{RecordKey, Table};
+
+type Keys<'a> = Box<dyn Iterator<Item = RecordKey> + 'a>;
+
+impl State {
+    /// Encodes the current record; `None` if it does not exist and must be deleted from disk.
+    pub fn record(&self, key: &RecordKey) -> Option<Vec<u8>> {
+        match key {
+            RecordKey::Meta => Some(encode(&self.meta)),
+            RecordKey::Policy => Some(encode(&*self.policy)),
+            RecordKey::User(name) => self.users.get(name).map(encode),
+            RecordKey::Token(id) => self.tokens.get(id).map(encode),
+            RecordKey::JoinToken(id) => self.join_tokens.get(id).map(encode),
+            RecordKey::Volume(name) => self.volumes.get(name).map(encode),
+            RecordKey::Node(id) => self.nodes.get(id).map(encode),
+            RecordKey::NodeCondition(id) => self.node_conditions.get(id).map(encode),
+            RecordKey::Spec(id) => self.jobs.get(id).map(|job| encode(&*job.spec)),
+            RecordKey::Job(id) => self.jobs.get(id).map(encode),
+            RecordKey::IdempotencyKey(user, key) => self
+                .idempotency_keys
+                .get(&(user.clone(), key.clone()))
+                .map(encode),
+            RecordKey::Project(name) => self.projects.get(name).map(encode),
+            RecordKey::Queue(name) => self.queues.get(name).map(encode),
+            RecordKey::UsageHistory(subject) => self.usage_histories.get(subject).map(encode),
+            RecordKey::IdentityProvider(name) => self.identity_providers.get(name).map(encode),
+            RecordKey::SshKey(user, key) => {
+                let key = (user.clone(), key.clone());
+                self.ssh_keys.get(&key).map(encode)
+            }
+            RecordKey::Secret(owner, name) => self.secret(owner, name).map(encode),
+            RecordKey::Ports(id) => self.ports.get(id).map(encode),
+            RecordKey::DiskUsage(id) => self.disk_usages.get(id).map(encode),
+        }
+    }
+
+    /// Loads one stored record. Tables must be loaded in the order of [`Table::ALL`].
+    ///
+    /// # Errors
+    /// [`FormatError`] if the key or the record is malformed, or from a newer release.
+    pub fn load(&mut self, table: Table, key: &[u8], bytes: &[u8]) -> Result<(), FormatError> {
+        match RecordKey::parse(table, key).ok_or(FormatError::BadKey(table))? {
+            RecordKey::Meta => self.meta = decode(bytes)?,
+            RecordKey::Policy => self.policy = Arc::new(decode(bytes)?),
+            RecordKey::User(name) => self.users.insert_mut(name, decode(bytes)?),
+            RecordKey::Token(_) => self.put_token(decode(bytes)?),
+            RecordKey::JoinToken(_) => self.put_join_token(decode(bytes)?),
+            RecordKey::Volume(name) => self.volumes.insert_mut(name, decode(bytes)?),
+            RecordKey::Node(_) => self.put_node(decode(bytes)?),
+            RecordKey::NodeCondition(id) => self.node_conditions.insert_mut(id, decode(bytes)?),
+            RecordKey::Spec(id) => {
+                let spec: JobSpec = decode(bytes)?;
+                self.loaded_specs.insert_mut(id, Arc::new(spec));
+            }
+            RecordKey::Job(id) => {
+                let mut job: Job = decode(bytes)?;
+                let spec = self.loaded_specs.get(&id).cloned();
+                job.spec = spec.ok_or(FormatError::MissingSpec(id))?;
+                self.loaded_specs.remove_mut(&id);
+                self.put_job(job);
+            }
+            RecordKey::IdempotencyKey(user, key) => {
+                self.put_idempotency_key(user, key, decode(bytes)?)
+            }
+            RecordKey::Project(name) => self.projects.insert_mut(name, decode(bytes)?),
+            RecordKey::Queue(name) => self.queues.insert_mut(name, decode(bytes)?),
+            RecordKey::UsageHistory(subject) => {
+                self.usage_histories.insert_mut(subject, decode(bytes)?)
+            }
+            RecordKey::IdentityProvider(name) => {
+                self.identity_providers.insert_mut(name, decode(bytes)?)
+            }
+            RecordKey::SshKey(user, key) => self.ssh_keys.insert_mut((user, key), decode(bytes)?),
+            RecordKey::Secret(owner, name) => {
+                self.secrets.insert_mut((owner, name), decode(bytes)?);
+            }
+            RecordKey::Ports(id) => self.ports.insert_mut(id, decode(bytes)?),
+            RecordKey::DiskUsage(id) => self.put_disk_usage(id, decode(bytes)?),
+        }
+        Ok(())
+    }
+
+    /// The keys of all records, table by table in key order: the contents of a full snapshot.
+    pub fn records(&self) -> impl Iterator<Item = RecordKey> {
+        Table::ALL.into_iter().flat_map(|table| self.keys(table))
+    }
+
+    /// The keys of one table, in order.
+    fn keys(&self, table: Table) -> Keys<'_> {
+        match table {
+            Table::Meta => Box::new(iter::once(RecordKey::Meta)),
+            Table::Policy => Box::new(iter::once(RecordKey::Policy)),
+            Table::User => keys(&self.users, RecordKey::User),
+            Table::Token => keys(&self.tokens, RecordKey::Token),
+            Table::JoinToken => keys(&self.join_tokens, RecordKey::JoinToken),
+            Table::Volume => keys(&self.volumes, RecordKey::Volume),
+            Table::Node => keys(&self.nodes, RecordKey::Node),
+            Table::Spec => keys(&self.jobs, RecordKey::Spec),
+            Table::Job => keys(&self.jobs, RecordKey::Job),
+            Table::IdempotencyKey => keys(&self.idempotency_keys, |(user, key)| {
+                RecordKey::IdempotencyKey(user, key)
+            }),
+            Table::NodeCondition => keys(&self.node_conditions, RecordKey::NodeCondition),
+            Table::Project => keys(&self.projects, RecordKey::Project),
+            Table::Queue => keys(&self.queues, RecordKey::Queue),
+            Table::UsageHistory => keys(&self.usage_histories, RecordKey::UsageHistory),
+            Table::IdentityProvider => keys(&self.identity_providers, RecordKey::IdentityProvider),
+            Table::SshKey => keys(&self.ssh_keys, |(user, fingerprint)| {
+                RecordKey::SshKey(user, fingerprint)
+            }),
+            Table::Secret => keys(&self.secrets, |(owner, name)| {
+                RecordKey::Secret(owner, name)
+            }),
+            Table::Ports => keys(&self.ports, RecordKey::Ports),
+            Table::DiskUsage => keys(&self.disk_usages, RecordKey::DiskUsage),
+        }
+    }
+}
+
+fn keys<K: Ord + Clone, V>(map: &Map<K, V>, to_key: fn(K) -> RecordKey) -> Keys<'_> {
+    Box::new(map.keys().cloned().map(to_key))
+}

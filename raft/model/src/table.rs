@@ -1,0 +1,195 @@
+//! The tables of the state, and the encoding of their keys.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+use crate::account::{TokenId, UserName};
+use crate::id::{JobId, NodeId};
+use crate::quota::QuotaSubject;
+
+/// Separates the parts of a key. Only the last part may contain it.
+const SEPARATOR: u8 = 0;
+
+/// Defines [`Table`] and [`RecordKey`] from rows of `Table(parts of the key) = tag, name;`.
+macro_rules! tables {
+    ($(#[$doc:meta] $table:ident $(($($part:ident: $ty:ty),+))? = $tag:expr, $name:expr;)+) => {
+        /// A table of the state.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+        pub enum Table {
+            $(#[$doc] $table,)+
+        }
+
+        /// The key of one record.
+        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+        pub enum RecordKey {
+            $(#[$doc] $table $(($($ty),+))?,)+
+        }
+
+        impl Table {
+            /// All tables in load order: specs come before jobs, because a job needs its spec.
+            pub const ALL: [Table; [$($tag),+].len()] = [$(Table::$table),+];
+
+            /// The byte that identifies the table on disk. It must never change.
+            pub fn tag(self) -> u8 {
+                match self {
+                    $(Table::$table => $tag,)+
+                }
+            }
+
+            /// The name of the table in messages and in the digest of the state.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Table::$table => $name,)+
+                }
+            }
+        }
+
+        impl RecordKey {
+            /// The table of the record.
+            pub fn table(&self) -> Table {
+                match self {
+                    $(RecordKey::$table { .. } => Table::$table,)+
+                }
+            }
+
+            /// Encodes the key within its table.
+            pub fn bytes(&self) -> Vec<u8> {
+                match self {
+                    $(RecordKey::$table $(($($part),+))? => join(&[$($($part),+)?]),)+
+                }
+            }
+
+            /// Decodes what [`RecordKey::bytes`] wrote; `None` if it is malformed.
+            pub fn parse(table: Table, bytes: &[u8]) -> Option<RecordKey> {
+                match table {
+                    $(Table::$table => {
+                        $(let [$($part),+] = split(bytes)?;)?
+                        Some(RecordKey::$table $(($(KeyPart::decode($part)?),+))?)
+                    })+
+                }
+            }
+        }
+    };
+}
+
+tables! {
+    /// A single record: cluster id and name, counters, cluster time.
+    Meta = b'm', "meta";
+    /// A single record: the cluster-wide policy.
+    Policy = b'p', "policy";
+    /// User accounts by name.
+    User(name: UserName) = b'u', "user";
+    /// Bearer tokens by token id.
+    Token(id: TokenId) = b't', "token";
+    /// Join tokens by token id.
+    JoinToken(id: TokenId) = b'j', "join_token";
+    /// Named volumes by name.
+    Volume(name: String) = b'v', "volume";
+    /// Nodes by id.
+    Node(id: NodeId) = b'n', "node";
+    /// Specs of unfinished jobs. Written once.
+    Spec(job: JobId) = b's', "spec";
+    /// Unfinished jobs.
+    Job(id: JobId) = b'J', "job";
+    /// Idempotency keys by user and key.
+    IdempotencyKey(user: UserName, key: String) = b'k', "idempotency_key";
+    /// Why nodes are not ready, by node.
+    NodeCondition(node: NodeId) = b'w', "node_condition";
+    /// Projects by name.
+    Project(name: String) = b'P', "project";
+    /// Queues by name.
+    Queue(name: String) = b'Q', "queue";
+    /// Daily usage of users and projects.
+    UsageHistory(subject: QuotaSubject) = b'x', "usage_history";
+    /// Identity providers by name.
+    IdentityProvider(name: String) = b'd', "identity_provider";
+    /// SSH public keys by user and fingerprint.
+    SshKey(user: UserName, fingerprint: String) = b'K', "ssh_key";
+    /// Encrypted secrets by owner and name.
+    Secret(owner: QuotaSubject, name: String) = b'S', "secret";
+    /// Published ports of unfinished jobs, by job.
+    Ports(job: JobId) = b'o', "ports";
+    /// Disk usage of finished attempts, by node.
+    DiskUsage(node: NodeId) = b'D', "disk_usage";
+}
+
+fn join(parts: &[&dyn KeyPart]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for (index, part) in parts.iter().enumerate() {
+        if index > 0 {
+            bytes.push(SEPARATOR);
+        }
+        part.encode(&mut bytes);
+    }
+    bytes
+}
+
+fn split<const N: usize>(bytes: &[u8]) -> Option<[&[u8]; N]> {
+    let parts: Vec<_> = bytes.splitn(N, |byte| *byte == SEPARATOR).collect();
+    parts.try_into().ok()
+}
+
+/// One part of a key.
+trait KeyPart {
+    fn encode(&self, bytes: &mut Vec<u8>);
+
+    fn decode(bytes: &[u8]) -> Option<Self>
+    where
+        Self: Sized;
+}
+
+impl KeyPart for String {
+    fn encode(&self, bytes: &mut Vec<u8>) {
+        bytes.extend_from_slice(self.as_bytes());
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        String::from_utf8(bytes.to_vec()).ok()
+    }
+}
+
+/// Big-endian, so that byte order is numeric order.
+impl KeyPart for u64 {
+    fn encode(&self, bytes: &mut Vec<u8>) {
+        bytes.extend_from_slice(&self.to_be_bytes());
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        bytes.try_into().ok().map(u64::from_be_bytes)
+    }
+}
+
+impl KeyPart for QuotaSubject {
+    fn encode(&self, bytes: &mut Vec<u8>) {
+        let (kind, name) = match self {
+            QuotaSubject::User(name) => (b'u', &name.0),
+            QuotaSubject::Project(name) => (b'p', name),
+        };
+        bytes.push(kind);
+        name.encode(bytes);
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        match bytes.strip_prefix(b"u") {
+            Some(name) => KeyPart::decode(name).map(QuotaSubject::User),
+            None => KeyPart::decode(bytes.strip_prefix(b"p")?).map(QuotaSubject::Project),
+        }
+    }
+}
+
+macro_rules! newtype_key_parts {
+    ($($newtype:ident),+) => {$(
+        impl KeyPart for $newtype {
+            fn encode(&self, bytes: &mut Vec<u8>) {
+                self.0.encode(bytes);
+            }
+
+            fn decode(bytes: &[u8]) -> Option<Self> {
+                KeyPart::decode(bytes).map($newtype)
+            }
+        }
+    )+};
+}
+
+newtype_key_parts!(JobId, NodeId, TokenId, UserName);

@@ -1,0 +1,156 @@
+//! Samples of all enums in records and messages, and of what agents and heads send about attempts.
+
+use model::account::{Role, Scope};
+use model::accounting::AuditResult;
+use model::assignment::{AttemptEvent, StopCause};
+use model::command::ProjectRole;
+use model::job::Outcome;
+use model::node::{DesiredRaftRole, NodeRole, NodeStatus, RuntimeKind};
+use model::policy::{Network, QuotaExceededAction, RootVolumes};
+use model::quota::QuotaSubject;
+use model::secret::SecretKind;
+use model::spec::{Program, PullPolicy};
+
+use crate::fixtures::{
+    assignment, attempt_ref, exit_report, ports, start_info, status_update, stop,
+};
+use crate::harness::{Samples, variants};
+use crate::{form, part};
+
+pub(crate) fn enums(samples: &mut Samples) {
+    job_enums(samples);
+    node_enums(samples);
+    account_enums(samples);
+    let all = variants!(AttemptEvent: Running, Exited, PortsBound);
+    let events = [
+        AttemptEvent::Running(start_info()),
+        AttemptEvent::Exited(exit_report()),
+        AttemptEvent::PortsBound(start_info(), ports()),
+    ];
+    samples.put_all(all, &events, &part());
+    samples.put("assignment", &assignment(), &form());
+    samples.put("stop", &stop(), &part());
+    samples.put("held", &attempt_ref(), &part());
+    samples.put(
+        "report",
+        &status_update(AttemptEvent::Exited(exit_report())),
+        &part(),
+    );
+}
+
+fn job_enums(samples: &mut Samples) {
+    let all = variants!(Outcome: Succeeded, Failed, Cancelled, TimedOut, OutOfMemory,
+        ImagePullFailed, StartFailed, SystemError, NodeFailed, NotStarted, QuotaExceeded,
+        OutputLimitExceeded, DiskLimitExceeded);
+    let outcomes = [
+        Outcome::Succeeded,
+        Outcome::Failed,
+        Outcome::Cancelled,
+        Outcome::TimedOut,
+        Outcome::OutOfMemory,
+        Outcome::ImagePullFailed,
+        Outcome::StartFailed,
+        Outcome::SystemError,
+        Outcome::NodeFailed,
+        Outcome::NotStarted,
+        Outcome::QuotaExceeded,
+        Outcome::OutputLimitExceeded,
+        Outcome::DiskLimitExceeded,
+    ];
+    samples.put_all(all, &outcomes, &part());
+    let all = variants!(Program: Script, Exec);
+    let script = Program::Script {
+        text: "true\n".into(),
+        args: vec!["x".into()],
+    };
+    let argv = Program::Exec(vec!["sleep".into(), "1".into()]);
+    samples.put_all(all, &[script, argv], &part());
+    let all = variants!(PullPolicy: Missing, Always, Never);
+    let policies = [PullPolicy::Missing, PullPolicy::Always, PullPolicy::Never];
+    samples.put_all(all, &policies, &part());
+    let all = variants!(StopCause: Cancel, TimeLimit, LeaseLost, Orphaned, OutputLimit, DiskLimit);
+    let causes = [
+        StopCause::Cancel,
+        StopCause::TimeLimit,
+        StopCause::LeaseLost,
+        StopCause::Orphaned,
+        StopCause::OutputLimit,
+        StopCause::DiskLimit,
+    ];
+    samples.put_all(all, &causes, &part());
+}
+
+fn account_enums(samples: &mut Samples) {
+    let all = variants!(Scope: Read, Jobs, Account, Admin);
+    samples.put_all(all, &Scope::ALL, &part());
+    let all = variants!(Network: None, Bridge);
+    samples.put_all(all, &[Network::None, Network::Bridge], &part());
+    let all = variants!(QuotaExceededAction: Wait, Fail);
+    samples.put_all(
+        all,
+        &[QuotaExceededAction::Wait, QuotaExceededAction::Fail],
+        &part(),
+    );
+    let all = variants!(RootVolumes: ReadOnly, Denied);
+    let root_volumes = [RootVolumes::ReadOnly, RootVolumes::Denied];
+    samples.put_all(all, &root_volumes, &part());
+    let all = variants!(ProjectRole: None, Member, Manager);
+    let project_roles = [ProjectRole::None, ProjectRole::Member, ProjectRole::Manager];
+    samples.put_all(all, &project_roles, &part());
+    let all = variants!(QuotaSubject: User, Project);
+    let subjects = [
+        QuotaSubject::User("alice".into()),
+        QuotaSubject::Project("lab".into()),
+    ];
+    samples.put_all(all, &subjects, &part());
+    let all = variants!(SecretKind: File, Registry);
+    let kinds = [
+        SecretKind::File,
+        SecretKind::Registry {
+            host: "registry.lab:5000".into(),
+            login: "alice".into(),
+        },
+    ];
+    samples.put_all(all, &kinds, &part());
+    let all = variants!(AuditResult: Done, Rejected, Denied, Repeated, Failed);
+    let audit_results = [
+        AuditResult::Done,
+        AuditResult::Rejected("limit".into()),
+        AuditResult::Denied {
+            reason: "403".into(),
+            times: 3,
+        },
+        AuditResult::Repeated { times: 300 },
+        AuditResult::Failed {
+            reason: "502".into(),
+            times: 2,
+        },
+    ];
+    samples.put_all(all, &audit_results, &part());
+}
+
+fn node_enums(samples: &mut Samples) {
+    let all = variants!(Role: User, Operator, Admin);
+    samples.put_all(all, &[Role::User, Role::Operator, Role::Admin], &part());
+    let all = variants!(NodeRole: Head, Worker);
+    samples.put_all(all, &[NodeRole::Head, NodeRole::Worker], &part());
+    let all = variants!(DesiredRaftRole: None, Learner, Voter);
+    let raft_roles = [
+        DesiredRaftRole::None,
+        DesiredRaftRole::Learner,
+        DesiredRaftRole::Voter,
+    ];
+    samples.put_all(all, &raft_roles, &part());
+    let all = variants!(NodeStatus: Initializing, Ready, Suspect, Down, NotReady);
+    let statuses = [
+        NodeStatus::Initializing,
+        NodeStatus::Ready,
+        NodeStatus::Suspect,
+        NodeStatus::Down,
+        NodeStatus::NotReady,
+    ];
+    samples.put_all(all, &statuses, &part());
+    let all = variants!(RuntimeKind: Docker, Process, Mock);
+    let kinds = [RuntimeKind::Docker, RuntimeKind::Process, RuntimeKind::Mock];
+    samples.put_all(all, &kinds, &part());
+}

@@ -1,0 +1,127 @@
+//! Sample values of policy, projects, queues and credentials, for records and commands.
+
+use model::account::{IdentityProvider, Scope, SshKey, Token, TokenId};
+use model::accounting::Actor;
+use model::policy::{ImageRule, JobPolicy, Network, QuotaExceededAction, RootVolumes, Volume};
+use model::project::{AccessList, Project, Queue};
+use model::quota::Quota;
+use model::unit::{Bytes, MilliCpus, Millis, Timestamp};
+
+pub(crate) fn token() -> Token {
+    Token {
+        id: TokenId("tk".into()),
+        hash: [6; 32],
+        user: "alice".into(),
+        label: "laptop".into(),
+        created_at: Timestamp(1_700_000_000_000),
+        expires_at: Timestamp(1_700_000_900_000),
+        scopes: [Scope::Read, Scope::Account].into(),
+    }
+}
+
+pub(crate) fn access_list() -> AccessList {
+    AccessList {
+        everyone: true,
+        users: ["alice".into()].into(),
+        projects: ["lab".into()].into(),
+    }
+}
+
+pub(crate) fn quota() -> Quota {
+    Quota {
+        cpu: Some(MilliCpus(1_500)),
+        memory: Some(Bytes(70_001)),
+        running: Some(300),
+        pending: Some(301),
+        cpu_time: Some(70_002),
+        memory_time: Some(70_003),
+        disk: Some(Bytes(70_009)),
+    }
+}
+
+pub(crate) fn job_policy() -> JobPolicy {
+    JobPolicy {
+        user_quota: quota(),
+        usage_window_days: 31,
+        on_quota_exceeded: QuotaExceededAction::Fail,
+        default_network: Network::Bridge,
+        bridge_access: access_list(),
+        root_access: access_list(),
+        root_volumes: RootVolumes::ReadOnly,
+        image_rules: vec![ImageRule {
+            allow: true,
+            pattern: "docker.io/*".into(),
+        }],
+        output_limit: Some(Bytes(70_004)),
+        disk_limit: Some(Bytes::mebi(9)),
+        publish_access: access_list(),
+    }
+}
+
+pub(crate) fn project() -> Project {
+    Project {
+        name: "lab".into(),
+        description: "genomes".into(),
+        open_to_all: true,
+        members: ["alice".into()].into(),
+        managers: ["bob".into()].into(),
+        jobs_shared: true,
+        closed: true,
+        priority: 60,
+        quota: quota(),
+        created_at: Timestamp(1_700_000_000_000),
+    }
+}
+
+pub(crate) fn queue() -> Queue {
+    Queue {
+        name: "night".into(),
+        description: "long jobs".into(),
+        access: access_list(),
+        enabled: true,
+        started: true,
+        time_limit_max: Some(Millis(300)),
+        time_limit_default: Some(Millis(301)),
+        cpu_max: Some(MilliCpus(302)),
+        memory_max: Some(Bytes(303)),
+        running_per_user: Some(304),
+        pending_per_user: Some(305),
+    }
+}
+
+pub(crate) fn identity_provider() -> IdentityProvider {
+    IdentityProvider {
+        name: "ldap".into(),
+        settings: "{}".into(),
+        ciphertext: vec![1, 2, 3],
+        cache_ttl: Millis(300_000),
+    }
+}
+
+pub(crate) fn ssh_key() -> SshKey {
+    SshKey {
+        user: "alice".into(),
+        fingerprint: "SHA256:ab".into(),
+        key: "ssh-ed25519 AAAA".into(),
+        label: "laptop".into(),
+        created_at: Timestamp(1_700_000_000_000),
+    }
+}
+
+pub(crate) fn actor() -> Actor {
+    Actor {
+        user: "alice".into(),
+        token: "tk".into(),
+        source_ip: "10.0.0.1".into(),
+    }
+}
+
+pub(crate) fn volume() -> Volume {
+    Volume {
+        name: "genomes".into(),
+        host_path: "/srv/genomes".into(),
+        mount_path: "/data/genomes".into(),
+        writable: true,
+        access: access_list(),
+    }
+}

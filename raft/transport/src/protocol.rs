@@ -1,0 +1,42 @@
+//! The application protocols between nodes, with their ALPN names and frame limits.
+
+use crate::limits;
+
+/// The application protocol of a connection, negotiated by ALPN.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Protocol {
+    /// Raft between heads. Both sides need a head certificate.
+    Raft,
+    /// Worker sessions: the agent of any node with a head.
+    Agent,
+    /// A node without a certificate that joins the cluster.
+    Join,
+}
+
+impl Protocol {
+    /// Every protocol.
+    pub const ALL: [Protocol; 3] = [Protocol::Raft, Protocol::Agent, Protocol::Join];
+
+    /// The ALPN protocol name.
+    pub(crate) fn alpn(self) -> &'static [u8] {
+        match self {
+            Protocol::Raft => b"godocker-raft/1",
+            Protocol::Agent => b"godocker-agent/1",
+            Protocol::Join => b"godocker-join/1",
+        }
+    }
+
+    pub(crate) fn from_alpn(name: &[u8]) -> Option<Protocol> {
+        Protocol::ALL
+            .into_iter()
+            .find(|protocol| protocol.alpn() == name)
+    }
+
+    pub(crate) fn frame_max(self) -> usize {
+        match self {
+            Protocol::Raft => limits::RAFT_FRAME_MAX,
+            Protocol::Agent => limits::FRAME_MAX,
+            Protocol::Join => limits::JOIN_FRAME_MAX,
+        }
+    }
+}

@@ -1,0 +1,301 @@
+//! Authorization matrix: every message from every kind of client on every protocol.
+
+use std::collections::{BTreeSet, HashSet};
+use std::time::{Duration, SystemTime};
+
+use model::assignment::AttemptRef;
+use model::disk_usage::DiskUsage;
+use model::node::{NodeInfo, RuntimeKind};
+use model::{FencingToken, JobId, NodeId};
+use serde::{Deserialize, Serialize};
+use transport::authz::{Authorize, PeerRole};
+use transport::codec;
+use transport::message::{
+    FileOperation, FilesRequest, HeartbeatAck, Hello, JoinRequest, OutputRequest, OutputStart,
+    OutputStream, SecretRequest, SecretRequestKind, StreamRequest, ToHead, ToWorker, WorkerCommand,
+};
+use transport::{Endpoint, FrameReceiver, Identity, NetError, Protocol};
+
+use crate::fixture::{Cluster, connect_raw, listen, timeout};
+
+/// Stands in for the Raft messages, which this crate does not know.
+#[derive(Serialize, Deserialize)]
+struct RaftMessage;
+
+impl Authorize for RaftMessage {
+    const PROTOCOL: Protocol = Protocol::Raft;
+
+    fn sender(&self) -> PeerRole {
+        PeerRole::Head
+    }
+}
+
+/// A message of any type.
+enum Message {
+    Join(JoinRequest),
+    Stream(StreamRequest),
+    ToHead(ToHead),
+    ToWorker(ToWorker),
+    RaftMessage(RaftMessage),
+}
+
+impl Message {
+    fn all() -> Vec<Message> {
+        let attempt = JobId(1).task().attempt(1);
+        let output = OutputRequest {
+            attempt,
+            stream: OutputStream::Stdout,
+            start: OutputStart::Offset(0),
+            follow: false,
+        };
+        let files = FilesRequest {
+            attempt,
+            owner: "alice".into(),
+            path: String::new(),
+            operation: FileOperation::Read,
+        };
+        let secrets = SecretRequest {
+            attempt: AttemptRef {
+                attempt,
+                fencing_token: FencingToken(1),
+            },
+            kind: SecretRequestKind::Files,
+        };
+        let join = JoinRequest {
+            token: "t".into(),
+            secret: "s".into(),
+            name: "n".into(),
+            request_pem: "p".into(),
+            names: Vec::new(),
+            info: node_info(),
+        };
+        let ack = HeartbeatAck {
+            number: 1,
+            leader: None,
+            heartbeat_ms: 250,
+            heads: Vec::new(),
+        };
+        let command = ToWorker::Command {
+            term: 1,
+            command: WorkerCommand::Stop(Vec::new()),
+        };
+        vec![
+            Message::Join(join),
+            Message::Stream(StreamRequest::Session(Hello { info: node_info() })),
+            Message::Stream(StreamRequest::Secrets(secrets)),
+            Message::Stream(StreamRequest::Files(files)),
+            Message::Stream(StreamRequest::Output {
+                owner: "alice".into(),
+                request: output,
+            }),
+            Message::Stream(StreamRequest::Usage {
+                owner: "alice".into(),
+                attempt,
+            }),
+            Message::ToHead(ToHead::Heartbeat(1)),
+            Message::ToHead(ToHead::Attempts {
+                term: 1,
+                attempts: Vec::new(),
+            }),
+            Message::ToHead(ToHead::StatusUpdates(Vec::new())),
+            Message::ToHead(ToHead::Condition(None)),
+            Message::ToHead(ToHead::DiskUsage(DiskUsage::default())),
+            Message::ToWorker(ToWorker::HeartbeatAck(ack)),
+            Message::ToWorker(command),
+            Message::RaftMessage(RaftMessage),
+        ]
+    }
+
+    /// Name in the expected results. A new message needs one here, and a sample in
+    /// [`Message::all`].
+    fn name(&self) -> &'static str {
+        match self {
+            Message::Join(_) => "join",
+            Message::Stream(StreamRequest::Session(_)) => "session",
+            Message::Stream(StreamRequest::Secrets(_)) => "secrets",
+            Message::Stream(StreamRequest::Files(_)) => "files",
+            Message::Stream(StreamRequest::Output { .. }) => "output",
+            Message::Stream(StreamRequest::Usage { .. }) => "usage",
+            Message::ToHead(ToHead::Heartbeat(_)) => "heartbeat",
+            Message::ToHead(ToHead::Attempts { .. }) => "attempts",
+            Message::ToHead(ToHead::StatusUpdates(_)) => "status updates",
+            Message::ToHead(ToHead::Condition(_)) => "condition",
+            Message::ToHead(ToHead::DiskUsage(_)) => "disk usage",
+            Message::ToWorker(ToWorker::HeartbeatAck(_)) => "heartbeat ack",
+            Message::ToWorker(ToWorker::Command { .. }) => "command",
+            Message::RaftMessage(_) => "raft",
+        }
+    }
+
+    fn body(&self) -> Vec<u8> {
+        match self {
+            Message::Join(message) => codec::encode(message),
+            Message::Stream(message) => codec::encode(message),
+            Message::ToHead(message) => codec::encode(message),
+            Message::ToWorker(message) => codec::encode(message),
+            Message::RaftMessage(message) => codec::encode(message),
+        }
+        .unwrap()
+    }
+
+    /// True if a receiver that expects this type of message accepts it.
+    async fn is_accepted(&self, receiver: &mut FrameReceiver) -> bool {
+        let accepted = match self {
+            Message::Join(_) => receiver
+                .receive_authorized::<JoinRequest>()
+                .await
+                .map(|message| message.is_some()),
+            Message::Stream(_) => receiver
+                .receive_authorized::<StreamRequest>()
+                .await
+                .map(|message| message.is_some()),
+            Message::ToHead(_) => receiver
+                .receive_authorized::<ToHead>()
+                .await
+                .map(|message| message.is_some()),
+            Message::ToWorker(_) => receiver
+                .receive_authorized::<ToWorker>()
+                .await
+                .map(|message| message.is_some()),
+            Message::RaftMessage(_) => receiver
+                .receive_authorized::<RaftMessage>()
+                .await
+                .map(|message| message.is_some()),
+        };
+        match accepted {
+            Ok(accepted) => accepted,
+            Err(NetError::Forbidden(_)) => false,
+            Err(error) => panic!("{}: {error}", self.name()),
+        }
+    }
+}
+
+fn node_info() -> NodeInfo {
+    NodeInfo {
+        capacity: None,
+        runtime: RuntimeKind::Docker,
+        version: "1".into(),
+        peer_addr: String::new(),
+        api_addr: String::new(),
+    }
+}
+
+const PROTOCOLS: [(Protocol, &str, &[u8]); 3] = [
+    (Protocol::Raft, "raft", b"godocker-raft/1"),
+    (Protocol::Agent, "agent", b"godocker-agent/1"),
+    (Protocol::Join, "join", b"godocker-join/1"),
+];
+
+/// The messages that a head accepts from `dialer`, of all messages on all protocols.
+async fn accepted_by_head(
+    cluster: &Cluster,
+    head: &Identity,
+    dialer: Option<&Identity>,
+) -> BTreeSet<String> {
+    let (endpoint, addr) = listen(head);
+    endpoint.revoke(HashSet::from([NodeId(9)]));
+    let mut accepted = BTreeSet::new();
+    for (_, name, alpn) in PROTOCOLS {
+        for message in Message::all() {
+            let Ok(dialer) = connect_raw(cluster, &addr, alpn, dialer).await else {
+                continue;
+            };
+            let connection = tokio::select! {
+                connection = endpoint.accept() => connection.unwrap(),
+                _ = dialer.closed() => continue,
+            };
+            let (mut send, _receive) = timeout(dialer.open_bi()).await.unwrap();
+            let frame = codec::frame(&message.body(), usize::MAX).unwrap();
+            timeout(send.write_all(&frame)).await.unwrap();
+            let mut stream = timeout(connection.accept()).await.unwrap();
+            if timeout(message.is_accepted(&mut stream.receiver)).await {
+                accepted.insert(format!("{} on {name}", message.name()));
+            } else {
+                let why = timeout(dialer.closed()).await.to_string();
+                assert!(why.contains("not allowed"), "{why}");
+            }
+        }
+    }
+    accepted
+}
+
+fn set(names: &[&str]) -> BTreeSet<String> {
+    names.iter().map(|name| (*name).to_owned()).collect()
+}
+
+#[tokio::test]
+async fn head_accepts_only_messages_of_the_client_role() {
+    let (cluster, foreign) = (Cluster::new(1), Cluster::new(1));
+    let head = cluster.head(1);
+    let worker_messages = [
+        "session on agent",
+        "secrets on agent",
+        "heartbeat on agent",
+        "attempts on agent",
+        "status updates on agent",
+        "condition on agent",
+        "disk usage on agent",
+    ];
+    let head_messages = [&worker_messages[..], &["raft on raft"]].concat();
+    let hour = Duration::from_secs(3_600);
+    let two = [cluster.head_name(2), cluster.head_name(3)];
+    let cases: [(&str, Option<Identity>, &[&str]); 9] = [
+        ("a node without certificate", None, &["join on join"]),
+        ("a worker", Some(cluster.worker(5)), &worker_messages),
+        ("another worker", Some(cluster.worker(6)), &worker_messages),
+        ("a head", Some(cluster.head(2)), &head_messages),
+        ("a removed worker", Some(cluster.worker(9)), &[]),
+        ("an expired head", Some(cluster.expired_head(2)), &[]),
+        ("a worker of another cluster", Some(foreign.worker(5)), &[]),
+        ("a head of another cluster", Some(foreign.head(2)), &[]),
+        (
+            "a certificate with two node names",
+            Some(cluster.forged(&two, SystemTime::now() + hour)),
+            &[],
+        ),
+    ];
+    for (who, dialer, expected) in cases {
+        let accepted = accepted_by_head(&cluster, &head, dialer.as_ref()).await;
+        assert_eq!(accepted, set(expected), "{who}");
+    }
+}
+
+/// The messages that a node accepts from the head it connected to.
+#[tokio::test]
+async fn node_accepts_only_messages_head_messages() {
+    let cluster = Cluster::new(1);
+    let mut accepted = BTreeSet::new();
+    for (protocol, name, _) in PROTOCOLS {
+        for message in Message::all() {
+            let (head, addr) = listen(&cluster.head(1));
+            let dialer = match protocol {
+                Protocol::Raft => cluster.head(2),
+                Protocol::Agent => cluster.worker(5),
+                // Only `transport::join` connects with it, and it receives no requests.
+                Protocol::Join => continue,
+            };
+            let dialer = Endpoint::dialer(&dialer).unwrap();
+            let client = timeout(dialer.connect(&addr, None, protocol))
+                .await
+                .unwrap();
+            let server = timeout(head.accept()).await.unwrap();
+            let mut stream = timeout(server.open()).await.unwrap();
+            timeout(stream.sender.send_bytes(&message.body()))
+                .await
+                .unwrap();
+            let mut incoming = timeout(client.accept()).await.unwrap();
+            if timeout(message.is_accepted(&mut incoming.receiver)).await {
+                accepted.insert(format!("{} on {name}", message.name()));
+            }
+        }
+    }
+    let expected = [
+        "heartbeat ack on agent",
+        "files on agent",
+        "raft on raft",
+        "command on agent",
+        "output on agent",
+        "usage on agent",
+    ];
+    assert_eq!(accepted, set(&expected));
+}

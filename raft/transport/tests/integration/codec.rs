@@ -1,0 +1,123 @@
+//! Frame codec: round trips with any chunking, and no panic on any input.
+
+use bytes::Bytes;
+use proptest::collection::vec;
+use proptest::prelude::*;
+use transport::NetError;
+use transport::codec::{Decoder, VERSION, decode, encode, frame};
+use transport::message::{StreamRequest, ToHead, ToWorker};
+
+const LIMIT: usize = 512;
+
+fn drain(decoder: &mut Decoder) -> Result<Vec<Bytes>, NetError> {
+    std::iter::from_fn(|| decoder.next_frame().transpose()).collect()
+}
+
+proptest! {
+    #[test]
+    fn frames_survive_any_chunking(
+        bodies in vec(vec(any::<u8>(), 0..LIMIT), 0..12),
+        chunk_sizes in vec(1_usize..200, 1..64),
+    ) {
+        let mut wire = Vec::new();
+        for body in &bodies {
+            wire.extend_from_slice(&frame(body, LIMIT).unwrap());
+        }
+        let (mut decoder, mut decoded, mut rest) = (Decoder::new(LIMIT), Vec::new(), &wire[..]);
+        for cut in chunk_sizes.iter().cycle() {
+            if rest.is_empty() {
+                break;
+            }
+            let (chunk, remaining) = rest.split_at((*cut).min(rest.len()));
+            decoder.push(chunk);
+            decoded.extend(drain(&mut decoder).unwrap());
+            rest = remaining;
+        }
+        prop_assert_eq!(decoded, bodies);
+        prop_assert_eq!(decoder.finish(), Ok(()));
+    }
+
+    #[test]
+    fn truncated_stream_is_an_error(
+        body in vec(any::<u8>(), 0..LIMIT),
+        cut in any::<prop::sample::Index>(),
+    ) {
+        let wire = frame(&body, LIMIT).unwrap();
+        let end = cut.index(wire.len() - 1) + 1;
+        let mut decoder = Decoder::new(LIMIT);
+        decoder.push(&wire[..end]);
+        let whole = decoder.next_frame().unwrap().is_some();
+        prop_assert_eq!(whole, end == wire.len());
+        prop_assert_eq!(decoder.finish().is_err(), end != wire.len());
+    }
+
+    #[test]
+    fn garbage_stream_does_not_panic(chunks in vec(vec(any::<u8>(), 0..64), 0..16)) {
+        let mut decoder = Decoder::new(LIMIT);
+        for chunk in &chunks {
+            decoder.push(chunk);
+            match drain(&mut decoder) {
+                Ok(bodies) => for body in bodies {
+                    prop_assert!(body.len() <= LIMIT);
+                    let _ = decode::<ToHead>(&body);
+                },
+                Err(error) => {
+                    prop_assert_eq!(decoder.next_frame(), Err(error), "the error is permanent");
+                    break;
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn garbage_body_does_not_panic(body in vec(any::<u8>(), 0..LIMIT)) {
+        let _ = decode::<ToHead>(&body);
+        let _ = decode::<ToWorker>(&body);
+        let _ = decode::<StreamRequest>(&body);
+    }
+
+    #[test]
+    fn message_round_trips_and_trailing_bytes_are_rejected(
+        number in any::<u64>(),
+        more in 1_usize..9,
+    ) {
+        let mut body = encode(&ToHead::Heartbeat(number)).unwrap();
+        prop_assert_eq!(decode::<ToHead>(&body), Ok(ToHead::Heartbeat(number)));
+        body.resize(body.len() + more, 0);
+        let rejected = decode::<ToHead>(&body);
+        prop_assert_eq!(rejected, Err(NetError::Malformed("trailing bytes after the message")));
+    }
+
+    #[test]
+    fn oversized_frame_is_rejected_by_its_header(bytes in LIMIT + 1..=u32::MAX as usize) {
+        let mut decoder = Decoder::new(LIMIT);
+        decoder.push(&u32::try_from(bytes).unwrap().to_le_bytes());
+        decoder.push(&[VERSION]);
+        let rejected = decoder.next_frame();
+        prop_assert_eq!(rejected, Err(NetError::TooLarge { bytes, limit: LIMIT }));
+    }
+
+    #[test]
+    fn unknown_version_is_rejected(version in any::<u8>()) {
+        prop_assume!(version != VERSION);
+        let mut decoder = Decoder::new(LIMIT);
+        decoder.push(&[1, 0, 0, 0, version, 9]);
+        prop_assert_eq!(decoder.next_frame(), Err(NetError::Malformed("unknown version")));
+    }
+}
+
+#[test]
+fn version_1_frame_layout() {
+    let wire = frame(&[0xAA, 0xBB, 0xCC], LIMIT).unwrap();
+    assert_eq!(&wire[..], [3, 0, 0, 0, 1, 0xAA, 0xBB, 0xCC]);
+}
+
+#[test]
+fn frame_limit_is_inclusive() {
+    assert!(frame(&[0; LIMIT], LIMIT).is_ok());
+    let rejected = NetError::TooLarge {
+        bytes: LIMIT + 1,
+        limit: LIMIT,
+    };
+    assert_eq!(frame(&[0; LIMIT + 1], LIMIT), Err(rejected));
+}

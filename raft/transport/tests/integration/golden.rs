@@ -1,0 +1,305 @@
+//! Golden file of every message between workers and heads: see `raft/model/golden/README.md`.
+
+#[path = "../../../model/tests/golden/fixtures.rs"]
+#[allow(
+    dead_code,
+    reason = "values for several crates; this one needs some of them"
+)]
+mod fixtures;
+mod frame;
+#[path = "../../../model/tests/golden/harness.rs"]
+mod harness;
+
+use std::path::PathBuf;
+
+use frame::framed;
+use harness::{Samples, variants};
+use model::assignment::AttemptEvent;
+use model::{ClusterId, NodeId};
+use transport::codec::VERSION;
+use transport::message::{
+    ArchiveKind, ByteRange, FileEntry, FileError, FileKind, FileOperation, FilesRequest,
+    FilesResponse, HeadAddr, HeartbeatAck, Hello, JoinAccepted, JoinRequest, JoinResponse,
+    LeaderLease, OutputRequest, OutputResponse, OutputStart, OutputStream, RegistryCredentials,
+    SecretBytes, SecretFile, SecretRequest, SecretRequestKind, SecretResponse, StreamRequest,
+    ToHead, ToWorker, UsageResponse, WindowUpdate, WorkerCommand,
+};
+
+#[test]
+fn message_encoding_matches_the_golden_file() {
+    let mut samples = Samples::default();
+    stream_requests(&mut samples);
+    secrets(&mut samples);
+    session_messages(&mut samples);
+    join_messages(&mut samples);
+    files(&mut samples);
+    let golden = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("golden");
+    samples.check(&golden, "messages", VERSION);
+}
+
+fn request(stream: OutputStream, start: OutputStart) -> OutputRequest {
+    OutputRequest {
+        attempt: fixtures::attempt_id(),
+        stream,
+        start,
+        follow: true,
+    }
+}
+
+fn stream_requests(samples: &mut Samples) {
+    let starts = [OutputStart::Offset(70_000), OutputStart::BeforeEnd(5)];
+    samples.put_all(
+        variants!(OutputStart: Offset, BeforeEnd),
+        &starts,
+        &framed(),
+    );
+    let streams = [OutputStream::Stdout, OutputStream::Stderr];
+    samples.put_all(variants!(OutputStream: Stdout, Stderr), &streams, &framed());
+    let hello = Hello {
+        info: fixtures::node_info(),
+    };
+    let stream_requests = [
+        StreamRequest::Session(hello),
+        StreamRequest::Secrets(SecretRequest {
+            attempt: fixtures::attempt_ref(),
+            kind: SecretRequestKind::Login,
+        }),
+        StreamRequest::Files(FilesRequest {
+            attempt: fixtures::attempt_id(),
+            owner: "alice".into(),
+            path: "work/out.sam".into(),
+            operation: FileOperation::Read,
+        }),
+        StreamRequest::Output {
+            owner: "alice".into(),
+            request: request(OutputStream::Stdout, starts[1]),
+        },
+        StreamRequest::Usage {
+            owner: "alice".into(),
+            attempt: fixtures::attempt_id(),
+        },
+    ];
+    samples.put_all(
+        variants!(StreamRequest: Session, Secrets, Files, Output, Usage),
+        &stream_requests,
+        &framed(),
+    );
+    let responses = [
+        OutputResponse::Found { offset: 70_000 },
+        OutputResponse::Missing,
+        OutputResponse::Busy("busy".into()),
+    ];
+    samples.put_all(
+        variants!(OutputResponse: Found, Missing, Busy),
+        &responses,
+        &framed(),
+    );
+    samples.put("usage", &UsageResponse(Some(fixtures::usage())), &framed());
+    samples.put("usage.none", &UsageResponse(None), &framed());
+}
+
+fn secrets(samples: &mut Samples) {
+    let secret_kinds = [SecretRequestKind::Files, SecretRequestKind::Login];
+    samples.put_all(
+        variants!(SecretRequestKind: Files, Login),
+        &secret_kinds,
+        &framed(),
+    );
+    let file = SecretFile {
+        name: "password".into(),
+        value: SecretBytes(b"hunter2".to_vec()),
+    };
+    let login = RegistryCredentials {
+        host: "registry.lab:5000".into(),
+        login: "alice".into(),
+        password: SecretBytes(b"hunter3".to_vec()),
+        credential_id: "user alice/lab 7".into(),
+    };
+    let responses = [
+        SecretResponse::Files(vec![file]),
+        SecretResponse::Login(Some(login)),
+        SecretResponse::Rejected("there is no secret db".into()),
+        SecretResponse::UnknownAttempt,
+    ];
+    let all = variants!(SecretResponse: Files, Login, Rejected, UnknownAttempt);
+    samples.put_all(all, &responses, &framed());
+}
+
+fn files(samples: &mut Samples) {
+    let archives = [ArchiveKind::Tar, ArchiveKind::TarGz, ArchiveKind::Zip];
+    samples.put_all(
+        variants!(ArchiveKind: Tar, TarGz, Zip),
+        &archives,
+        &framed(),
+    );
+    let operations = [
+        FileOperation::List {
+            after: Some("a".into()),
+            limit: 1_000,
+        },
+        FileOperation::Read,
+        FileOperation::Archive(ArchiveKind::Zip),
+        FileOperation::Write { limit: 70_000 },
+        FileOperation::Remove,
+    ];
+    samples.put_all(
+        variants!(FileOperation: List, Read, Archive, Write, Remove),
+        &operations,
+        &framed(),
+    );
+    let kinds = [
+        FileKind::File,
+        FileKind::Directory,
+        FileKind::Link,
+        FileKind::Other,
+    ];
+    samples.put_all(
+        variants!(FileKind: File, Directory, Link, Other),
+        &kinds,
+        &framed(),
+    );
+    file_errors(samples);
+    let entry = FileEntry {
+        name: "out.sam".into(),
+        kind: FileKind::Link,
+        size: 300,
+        modified_ms: 1_700_000_000_000,
+        mode: 0o640,
+        target: Some("b".into()),
+    };
+    let responses = [
+        FilesResponse::Listed {
+            entries: vec![entry],
+            more: true,
+        },
+        FilesResponse::Content {
+            length: 70_000,
+            version: 300,
+        },
+        FilesResponse::Archive,
+        FilesResponse::Ready,
+        FilesResponse::WindowUpdate(1),
+        FilesResponse::Done { bytes: 70_000 },
+        FilesResponse::Error {
+            code: FileError::NoSpace,
+            message: "full".into(),
+        },
+    ];
+    samples.put_all(
+        variants!(FilesResponse: Listed, Content, Archive, Ready, WindowUpdate, Done,
+            Error),
+        &responses,
+        &framed(),
+    );
+    let range = ByteRange {
+        offset: 300,
+        length: 70_000,
+    };
+    samples.put("byte_range", &range, &framed());
+    samples.put("window_update", &WindowUpdate(1), &framed());
+}
+
+fn file_errors(samples: &mut Samples) {
+    let file_errors = [
+        FileError::NoDirectory,
+        FileError::NotFound,
+        FileError::InvalidPath,
+        FileError::IsDirectory,
+        FileError::NotDirectory,
+        FileError::NotFile,
+        FileError::PermissionDenied,
+        FileError::TooLarge,
+        FileError::NoSpace,
+        FileError::Retry,
+        FileError::Failed,
+    ];
+    samples.put_all(
+        variants!(FileError: NoDirectory, NotFound, InvalidPath, IsDirectory, NotDirectory,
+            NotFile, PermissionDenied, TooLarge, NoSpace, Retry, Failed),
+        &file_errors,
+        &framed(),
+    );
+}
+
+fn session_messages(samples: &mut Samples) {
+    let to_head = [
+        ToHead::Heartbeat(300),
+        ToHead::Attempts {
+            term: 7,
+            attempts: vec![fixtures::attempt_ref()],
+        },
+        ToHead::StatusUpdates(vec![
+            fixtures::status_update(AttemptEvent::Running(fixtures::start_info())),
+            fixtures::status_update(AttemptEvent::Exited(fixtures::exit_report())),
+        ]),
+        ToHead::Condition(Some("no runc".into())),
+        ToHead::DiskUsage(fixtures::disk_usage()),
+    ];
+    samples.put_all(
+        variants!(ToHead: Heartbeat, Attempts, StatusUpdates, Condition, DiskUsage),
+        &to_head,
+        &framed(),
+    );
+    let commands = [
+        WorkerCommand::Assign(vec![fixtures::assignment()]),
+        WorkerCommand::Stop(vec![fixtures::stop()]),
+        WorkerCommand::AckRunning(vec![fixtures::attempt_ref()]),
+        WorkerCommand::AckExited(vec![fixtures::attempt_ref()]),
+    ];
+    let all = variants!(WorkerCommand: Assign, Stop, AckRunning, AckExited);
+    samples.put_all(all, &commands, &framed());
+    let ack = HeartbeatAck {
+        number: 300,
+        leader: Some(LeaderLease {
+            term: 7,
+            lease_ms: 10_000,
+        }),
+        heartbeat_ms: 250,
+        heads: heads(),
+    };
+    let command = ToWorker::Command {
+        term: 7,
+        command: commands[1].clone(),
+    };
+    let to_worker = [ToWorker::HeartbeatAck(ack), command];
+    samples.put_all(
+        variants!(ToWorker: HeartbeatAck, Command),
+        &to_worker,
+        &framed(),
+    );
+}
+
+fn heads() -> Vec<HeadAddr> {
+    vec![HeadAddr {
+        node: NodeId(17),
+        addr: "head1:8443".into(),
+    }]
+}
+
+fn join_messages(samples: &mut Samples) {
+    let request = JoinRequest {
+        token: "jt".into(),
+        secret: "s".into(),
+        name: "node7".into(),
+        request_pem: "PEM".into(),
+        names: vec!["node7.lab".into()],
+        info: fixtures::node_info(),
+    };
+    samples.put("join", &request, &framed());
+    let accepted = JoinAccepted {
+        cluster: ClusterId([9; 16]),
+        node: NodeId(17),
+        head: true,
+        certificate_pem: "CERT".into(),
+        ca_pem: "CA".into(),
+        ca_key_pem: Some("KEY".into()),
+        heads: heads(),
+    };
+    let responses = [
+        JoinResponse::Accepted(accepted),
+        JoinResponse::Rejected("used".into()),
+        JoinResponse::Retry("no leader".into()),
+    ];
+    let all = variants!(JoinResponse: Accepted, Rejected, Retry);
+    samples.put_all(all, &responses, &framed());
+}

@@ -1,0 +1,26 @@
+//! Encodes and decodes golden samples as whole frames.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use transport::codec::{self, Decoder};
+
+use super::harness::Codec;
+
+const FRAME_MAX: usize = 1 << 20;
+
+/// Encodes a message as one frame.
+pub(crate) fn framed<T: Serialize + DeserializeOwned>() -> Codec<T> {
+    Codec {
+        encode: |message| {
+            let body = codec::encode(message).unwrap();
+            codec::frame(&body, FRAME_MAX).unwrap().to_vec()
+        },
+        decode: |bytes| {
+            let mut decoder = Decoder::new(FRAME_MAX);
+            decoder.push(bytes);
+            let body = decoder.next_frame().map_err(|why| why.to_string())?;
+            let body = body.ok_or("incomplete frame")?;
+            codec::decode(&body).map_err(|why| why.to_string())
+        },
+    }
+}

@@ -1,0 +1,113 @@
+//! End-to-end benchmarks: from a submission to the disks of a quorum, to the start of the job, and
+//! to its end.
+//!
+//! Clients, heads, agents and the container engine share one host. All numbers are from this run. A
+//! request that fails or is rejected aborts the run.
+//!
+//!     make bench                              optimised build, all benchmarks
+//!     make bench PROFILE=dev                  the profile that tests use
+//!     BENCH=submit,failover make bench        only these benchmarks, without a report
+//!
+//! The results are printed. A full run also writes them to `target/bench/report.json`.
+
+mod engine;
+mod failover;
+mod host;
+mod job_throughput;
+mod memory;
+mod report;
+mod rest;
+mod start_latency;
+mod submissions;
+
+use report::Report;
+use tests::cluster::{Cluster, Layout};
+use tokio::runtime::Runtime;
+
+/// The benchmarks, in order.
+const PARTS: [&str; 6] = [
+    "start",
+    "throughput",
+    "submit",
+    "memory",
+    "failover",
+    "engine",
+];
+
+/// State shared by all benchmarks.
+pub(crate) struct Bench {
+    pub(crate) runtime: Runtime,
+    pub(crate) report: Report,
+}
+
+fn main() -> anyhow::Result<()> {
+    transport::tls::install_crypto();
+    let selection = std::env::var("BENCH").unwrap_or_default();
+    let selected: Vec<&str> = selection
+        .split(',')
+        .filter(|name| !name.is_empty())
+        .collect();
+    for name in &selected {
+        anyhow::ensure!(PARTS.contains(name), "BENCH={name}: one of {PARTS:?}");
+    }
+    let is_selected = |part: &str| selected.is_empty() || selected.contains(&part);
+    let mut bench = Bench {
+        runtime: Runtime::new()?,
+        report: Report::default(),
+    };
+    host::print_host()?;
+    if ["start", "throughput", "submit"]
+        .into_iter()
+        .any(is_selected)
+    {
+        run_on_three_heads(&mut bench, is_selected)?;
+    }
+    if is_selected("memory") {
+        memory::measure(&mut bench)?;
+    }
+    if is_selected("failover") {
+        failover::measure(&mut bench)?;
+    }
+    if is_selected("engine") {
+        engine::measure(&mut bench)?;
+    }
+    if selected.is_empty() {
+        bench.report.write()?;
+    }
+    let violations = &bench.report.violations;
+    anyhow::ensure!(violations.is_empty(), "{}", violations.join("\n"));
+    Ok(())
+}
+
+/// Runs the benchmarks without faults and containers: three heads, two agents, mock runtime.
+fn run_on_three_heads(bench: &mut Bench, is_selected: impl Fn(&str) -> bool) -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let execution_log = dir.path().join("execution.log");
+    // Enough resources for all jobs at once, so that none of them waits.
+    let resources = ["--cpus", "2000", "--memory-mib", "1000000"];
+    let options = ["--log", "warn", "--mock-trace"];
+    let mut extra_args: Vec<String> = resources
+        .into_iter()
+        .chain(options)
+        .map(str::to_owned)
+        .collect();
+    extra_args.push(execution_log.display().to_string());
+    let cluster = Cluster::start(&Layout {
+        heads: 3,
+        workers: 2,
+        runtime: "mock",
+        extra_args,
+    })?;
+    host::measure_syncs(&cluster.path())?;
+    if is_selected("start") {
+        start_latency::measure(bench, &cluster, &execution_log)?;
+    }
+    if is_selected("throughput") {
+        job_throughput::measure(bench, &cluster)?;
+    }
+    if is_selected("submit") {
+        job_throughput::drain_nodes(&cluster)?;
+        submissions::measure(bench, &cluster)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,165 @@
+//! Invariants about what really happened: the containers, not their reported states.
+//!
+//! * durability: an acknowledged submission is in the log, and its job finishes.
+//! * idempotency: one idempotency key makes one job.
+//! * at-most-once: an attempt starts at most once, and only after its placement is committed. A
+//!   task without requeueing starts once. Attempts of a task never run at the same time on one
+//!   node, and on two nodes only if an agent or its engine could not enforce the lease.
+//! * oracle: late and duplicate messages change nothing. The allocated resources are those of the
+//!   running attempts, and fit. [`crate::invariants`] and [`crate::oracle`] check every entry.
+//! * exit: an exit is recorded only once the program has exited, with its exit code.
+//! * determinism: all heads have the same state.
+//! * liveness: once faults have stopped, every job finishes.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, ensure};
+use model::accounting::UsageRecord;
+use model::job::Outcome;
+use model::{AttemptId, ChangeSet, Command, EntryMeta, Event, FencingToken, JobId, NodeId, TaskId};
+use transport::message::WorkerCommand;
+
+use super::World;
+
+/// What really happened.
+#[derive(Default)]
+pub(super) struct GroundTruth {
+    /// Committed placements.
+    placements: BTreeMap<AttemptId, (NodeId, FencingToken)>,
+    /// Exit code of every program that started.
+    exit_codes: BTreeMap<AttemptId, i32>,
+    /// Whether a job may run more than once.
+    requeue: BTreeMap<JobId, bool>,
+}
+
+impl World {
+    /// Checks that an assignment is committed before it is sent.
+    pub(super) fn check_committed(&self, node: NodeId, command: &WorkerCommand) -> Result<()> {
+        let WorkerCommand::Assign(assignments) = command else {
+            return Ok(());
+        };
+        for sent in assignments {
+            let placements = self.ground_truth.placements.get(&sent.attempt);
+            ensure!(
+                placements == Some(&(node, sent.fencing_token)),
+                "at-most-once: {} with token {} is sent to node {node} before it is committed",
+                sent.attempt,
+                sent.fencing_token
+            );
+        }
+        Ok(())
+    }
+
+    /// Checks the start of a program.
+    pub(super) fn on_start(&mut self, agent: usize, attempt: AttemptId, code: i32) -> Result<()> {
+        self.trace_event(|| format!("  {attempt} starts on agent {agent}"));
+        let earlier = self.ground_truth.exit_codes.insert(attempt, code);
+        ensure!(
+            earlier.is_none(),
+            "at-most-once: attempt {attempt} starts a second time"
+        );
+        let id = |number| TaskId::attempt(attempt.task, number);
+        let others = self.ground_truth.exit_codes.range(id(0)..id(u32::MAX));
+        let others: Vec<AttemptId> = others.map(|(other, _)| *other).collect();
+        let requeue = self.ground_truth.requeue.get(&attempt.task.job).copied();
+        ensure!(
+            others.len() == 1 || requeue == Some(true),
+            "at-most-once: {attempt} starts, but its job must not run twice"
+        );
+        for other in 0..self.agents.len() {
+            let running = self.agents[other].engine.all_running(self.now);
+            let duplicate = |one: &AttemptId| one.task == attempt.task && *one != attempt;
+            let Some(duplicate) = running.into_iter().find(duplicate) else {
+                continue;
+            };
+            ensure!(
+                other != agent,
+                "at-most-once: {attempt} starts on agent {agent}, which still runs {duplicate}"
+            );
+            ensure!(
+                !self.agents[other].could_enforce_lease(self.now),
+                "at-most-once: {attempt} starts on agent {agent} while {duplicate} runs on {other}"
+            );
+            self.cover("two attempts ran because an agent could not keep its lease");
+        }
+        if attempt.number > 1 {
+            self.cover("a task was retried");
+        }
+        Ok(())
+    }
+
+    pub(super) fn on_entry(
+        &mut self,
+        at: EntryMeta,
+        command: &Command,
+        changes: &ChangeSet,
+    ) -> Result<()> {
+        for event in &changes.events {
+            if let Event::AttemptPlaced { attempt, node, .. } = event {
+                let placements = (*node, FencingToken(at.index.0));
+                self.ground_truth.placements.insert(*attempt, placements);
+            }
+        }
+        if let Command::SubmitJobs(submit) = command {
+            let first = self.log.state().meta().next_job - submit.specs.len() as u64;
+            for (id, spec) in (first..).zip(&submit.specs) {
+                self.ground_truth
+                    .requeue
+                    .entry(JobId(id))
+                    .or_insert(spec.requeue);
+            }
+        }
+        for record in &changes.usage_records {
+            self.attempt_finished(command, record)
+                .with_context(|| format!("{:?}", record.result))?;
+        }
+        Ok(())
+    }
+
+    /// Checks that an attempt that ended in the log has really ended.
+    fn attempt_finished(&mut self, command: &Command, record: &UsageRecord) -> Result<()> {
+        let (attempt, now) = (record.attempt, self.now);
+        let agent = self
+            .agents
+            .iter_mut()
+            .find(|agent| agent.node == record.result.node);
+        let agent = agent.context("the node has no agent")?;
+        let runs = agent.engine.runs(now, attempt);
+        if !matches!(command, Command::UpdateAttempts(_)) {
+            ensure!(
+                !runs || !agent.could_enforce_lease(now),
+                "at-most-once: {attempt} is marked lost while its agent may run it"
+            );
+            self.cover("an attempt was lost with its node");
+            return Ok(());
+        }
+        ensure!(
+            !runs,
+            "exit: {attempt} is finished in the log, but still runs"
+        );
+        let code = self.ground_truth.exit_codes.get(&attempt).copied();
+        ensure!(
+            record.result.outcome != Outcome::NotStarted || code.is_none(),
+            "exit: {attempt} is reported as not started, but it started"
+        );
+        let exited_itself = match record.result.outcome {
+            Outcome::Succeeded | Outcome::Failed => true,
+            Outcome::Cancelled
+            | Outcome::TimedOut
+            | Outcome::OutOfMemory
+            | Outcome::ImagePullFailed
+            | Outcome::StartFailed
+            | Outcome::SystemError
+            | Outcome::NodeFailed
+            | Outcome::NotStarted
+            | Outcome::QuotaExceeded
+            | Outcome::OutputLimitExceeded
+            | Outcome::DiskLimitExceeded => false,
+        };
+        ensure!(
+            !exited_itself || code == record.result.exit.code,
+            "exit: {attempt} was recorded with another exit code than {code:?}"
+        );
+        Ok(())
+    }
+}

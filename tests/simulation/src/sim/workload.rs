@@ -1,0 +1,212 @@
+//! Simulated users: they submit with idempotency keys, retry until they get a response (and
+//! sometimes after that), and cancel some of their jobs.
+
+use anyhow::{Result, bail, ensure};
+use model::account::UserName;
+use model::command::{CancelJobs, IdempotencyKey, SubmitJobs};
+use model::spec::{JobSpec, Program};
+use model::{Bytes, Command, JobId, MilliCpus, Millis, Reply, Resources};
+
+use super::heads::Waiter;
+use super::{Event, World};
+
+/// Users submit no more jobs while so many are active.
+const ACTIVE_JOBS_MAX: usize = 12;
+
+/// All requests of all users.
+#[derive(Default)]
+pub(super) struct Workload {
+    requests: Vec<Request>,
+    /// Every request before this index is complete.
+    first_open: usize,
+}
+
+struct Request {
+    submit: SubmitJobs,
+    job: Option<JobId>,
+    /// The job is to be cancelled, until that is acknowledged.
+    cancel: bool,
+}
+
+impl World {
+    pub(super) fn user(&mut self) -> Result<()> {
+        self.schedule_in(10, 120, Event::User);
+        let active = self.log.state().active_jobs();
+        if !self.healed && active < ACTIVE_JOBS_MAX && self.rng.chance(40) {
+            self.new_request();
+        }
+        let open = self.users.first_open..self.users.requests.len();
+        for number in open.clone() {
+            if self.rng.chance(15) {
+                self.retry(number);
+            }
+        }
+        let request = |number: &usize| &self.users.requests[*number];
+        let is_open = |number: &usize| request(number).job.is_none() || request(number).cancel;
+        self.users.first_open = open.clone().find(is_open).unwrap_or(open.end);
+        let old = self.rng.index(self.users.requests.len());
+        if old < self.users.requests.len() && self.rng.chance(5) {
+            self.cover("a user repeated an old request");
+            self.submit(old);
+        }
+        Ok(())
+    }
+
+    fn new_request(&mut self) {
+        let number = self.users.requests.len();
+        let user = self.rng.choose(["ada", "bob"]);
+        let never_exits = self.rng.chance(10);
+        let limited = self.rng.chance(30);
+        let requeue = self.rng.choose([false, true, true]);
+        let spec = JobSpec {
+            name: if never_exits { "endless" } else { "job" }.into(),
+            image: "debian".into(),
+            program: Program::Exec(vec!["true".into()]),
+            resources: Resources {
+                cpu: MilliCpus(self.rng.choose([500, 1_000, 2_000, 4_000])),
+                memory: Bytes::mebi(self.rng.choose([64, 512, 1_024])),
+            },
+            time_limit: limited.then_some(Millis(2_000)),
+            grace_period: Millis(self.rng.choose([0, 300, 1_500])),
+            requeue,
+            ..JobSpec::default()
+        };
+        let key = IdempotencyKey {
+            key: format!("key{number}"),
+            digest: [1; 32],
+        };
+        let submit = SubmitJobs {
+            by: UserName::from(user),
+            key: Some(key),
+            specs: vec![spec],
+        };
+        let cancel = (never_exits && !limited) || self.rng.chance(10);
+        self.users.requests.push(Request {
+            submit,
+            job: None,
+            cancel,
+        });
+        self.submit(number);
+    }
+
+    /// Retries a submission or a cancellation that has no response yet.
+    fn retry(&mut self, number: usize) {
+        match self.users.requests[number].job {
+            None => self.submit(number),
+            Some(job) if self.users.requests[number].cancel => {
+                let by = self.users.requests[number].submit.by.clone();
+                let command = Command::CancelJobs(CancelJobs {
+                    jobs: vec![job],
+                    by,
+                    reason: String::new(),
+                    grace: None,
+                });
+                self.call(&command, Waiter::Cancel(number));
+            }
+            Some(_) => {}
+        }
+    }
+
+    fn submit(&mut self, number: usize) {
+        let command = Command::SubmitJobs(self.users.requests[number].submit.clone());
+        self.call(&command, Waiter::Submit(number));
+    }
+
+    /// Sends a command to a random head, which forwards it to the leader if it can reach one.
+    pub(super) fn call(&mut self, command: &Command, waiter: Waiter) {
+        let receiver = self.rng.index(self.heads.len());
+        if !self.heads[receiver].up {
+            return;
+        }
+        let is_leading =
+            |head: &usize| self.heads[*head].up && self.heads[*head].leading_term.is_some();
+        let reached = (0..self.heads.len())
+            .filter(is_leading)
+            .find(|head| self.connected(receiver, *head));
+        let leader = reached.and_then(|head| Some((head, self.heads[head].leading_term?)));
+        if let Some((head, term)) = leader {
+            self.propose(head, term, command, waiter);
+        }
+    }
+
+    pub(super) fn on_submit_reply(&mut self, number: usize, reply: Option<Reply>) -> Result<()> {
+        let Some(reply) = reply else {
+            self.cover("a user got no response");
+            return Ok(());
+        };
+        let Reply::Submitted { first, .. } = reply else {
+            bail!("durability: request {number} got the reply {reply:?}");
+        };
+        let job = *self.users.requests[number].job.get_or_insert(first);
+        ensure!(
+            job == first,
+            "idempotency: request {number} is both job {job} and job {first}"
+        );
+        let exists = self.log.state().was_issued(first);
+        ensure!(
+            exists,
+            "durability: job {first} was acknowledged, but is not in the log"
+        );
+        Ok(())
+    }
+
+    pub(super) fn on_cancel_reply(&mut self, number: usize, reply: Option<&Reply>) {
+        if let Some(Reply::Cancelled(_)) = reply {
+            self.cover("a job was cancelled");
+            self.users.requests[number].cancel = false;
+        }
+    }
+
+    /// True if every request has a response, every job has finished, and no node has work left.
+    pub(super) fn is_finished(&self) -> bool {
+        let is_acknowledged = |request: &Request| request.job.is_some() && !request.cancel;
+        self.users.requests.iter().all(is_acknowledged)
+            && self.log.state().active_jobs() == 0
+            && self.agents.iter().all(super::Agent::is_idle)
+    }
+
+    /// Describes what is unfinished, for error messages.
+    pub(super) fn rest(&self) -> String {
+        let jobs: Vec<_> = self
+            .log
+            .state()
+            .jobs()
+            .map(|job| (job.id, &job.task))
+            .collect();
+        let open = |request: &&Request| request.job.is_none() || request.cancel;
+        let open = self.users.requests.iter().filter(open).count();
+        let agents: Vec<String> = self.agents.iter().map(super::Agent::rest).collect();
+        let nodes: Vec<_> = self
+            .log
+            .state()
+            .nodes()
+            .map(|n| (n.id, n.status, &n.drain_reason))
+            .collect();
+        format!("jobs {jobs:?}\n{open} requests\nagents {agents:#?}\nnodes {nodes:?}")
+    }
+
+    /// Checks that every acknowledged job has finished exactly once.
+    pub(super) fn check_finished_jobs(&self) -> Result<()> {
+        for (number, request) in self.users.requests.iter().enumerate() {
+            let finished = &self.log.replica.finished_jobs;
+            let count = finished
+                .iter()
+                .filter(|job| Some(job.id) == request.job)
+                .count();
+            ensure!(
+                count == 1,
+                "durability: request {number}, job {:?}, finished {count} times",
+                request.job
+            );
+        }
+        let (requested, finished) = (
+            self.users.requests.len(),
+            self.log.replica.finished_jobs.len(),
+        );
+        ensure!(
+            requested == finished,
+            "idempotency: {requested} requests became {finished} jobs"
+        );
+        Ok(())
+    }
+}

@@ -1,0 +1,172 @@
+//! The examples of the user guide and the administrator guide, run in the order of the pages.
+
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, ensure};
+use tests::cluster::{Cluster, Layout};
+use tests::console::{ConsoleSession, PromptReply, Step, blocks};
+use tests::live_cluster::{IMAGE, shared_engine};
+
+use super::page;
+
+/// Returns the text of all pages in a directory of the book, in the order of its table of contents.
+fn guide(dir: &str) -> anyhow::Result<String> {
+    let contents = page("docs/src/SUMMARY.md")?;
+    let links = contents.split("](").skip(1);
+    let links = links.filter_map(|link| link.split(')').next());
+    let pages = links.filter(|link| link.starts_with(dir));
+    let pages: anyhow::Result<Vec<String>> = pages
+        .map(|link| page(&format!("docs/src/{link}")))
+        .collect();
+    Ok(pages?.join("\n"))
+}
+
+/// The new password of `ada`.
+const PASSWORD: &str = "correct horse battery";
+
+fn start(
+    heads: u32,
+    workers: u32,
+    runtime: &'static str,
+    more: &[&str],
+) -> anyhow::Result<Cluster> {
+    let resources = ["--cpus", "8", "--memory-mib", "16384"];
+    let extra_args = resources.iter().chain(more).map(|word| (*word).to_owned());
+    Cluster::start(&Layout {
+        heads,
+        workers,
+        runtime,
+        extra_args: extra_args.collect(),
+    })
+}
+
+/// Prepares the cluster for the user guide, as an administrator would.
+fn prepare(cluster: &Cluster, dir: &Path) -> anyhow::Result<String> {
+    // Jobs run as `ada`, and need access to this directory.
+    std::fs::set_permissions(dir, Permissions::from_mode(0o755))?;
+    let genomes = dir.join("genomes");
+    std::fs::create_dir(&genomes)?;
+    let records = (1..=17).map(|number| format!(">chr{number}\nACGTACGT\n"));
+    std::fs::write(genomes.join("yeast.fa"), records.collect::<String>())?;
+    let genomes = genomes.to_str().context("the path is not UTF-8")?;
+    let lines = [
+        "admin user create bob --no-password".to_owned(),
+        format!("admin volume set genomes --path {genomes} --mount /data/genomes"),
+        "admin project set lab --description wet-lab --cpu 16".into(),
+        "project members add lab ada --manager".into(),
+        "admin queue set short --time-max 1h --time-default 10m".into(),
+        "admin policy set --publish-everyone".into(),
+    ];
+    let create = [
+        "admin", "user", "create", "ada", "--uid", "12001", "--gid", "12001",
+    ];
+    let password = cluster.goctl(&create)?;
+    for line in lines {
+        cluster.goctl(&line.split(' ').collect::<Vec<_>>())?;
+    }
+    Ok(password.trim().to_owned())
+}
+
+/// Tags the test image on the shared engine with the name used in the guide. Any image with a
+/// shell works.
+fn provide_image(engine: &str) -> anyhow::Result<()> {
+    let tag = ["tag", IMAGE, "debian:12"];
+    let status = Command::new("docker")
+        .env("DOCKER_HOST", engine)
+        .args(tag)
+        .status()?;
+    ensure!(status.success(), "docker tag: {status}");
+    Ok(())
+}
+
+fn visible_reply(prompt: &str, text: &str) -> PromptReply {
+    PromptReply {
+        prompt: prompt.into(),
+        text: text.into(),
+        secret: false,
+    }
+}
+
+#[test]
+fn user_guide_examples_work_as_shown() -> anyhow::Result<()> {
+    let engine = shared_engine()?;
+    provide_image(&engine)?;
+    let cluster = start(1, 1, "docker", &["--docker-socket", &engine])?;
+    let dir = tempfile::tempdir()?;
+    let password = prepare(&cluster, dir.path())?;
+    let context = cluster.goctl_json(&["context", "list"])?;
+    let text =
+        |value: &serde_json::Value| value.as_str().map(str::to_owned).context("not a string");
+    let mut session = ConsoleSession::new(dir.path());
+    session.variables = vec![("USER".into(), "ada".into())];
+    session.names = vec![
+        ("https://head1:8443".into(), text(&context[0]["heads"][0])?),
+        ("9f2c…".into(), text(&context[0]["ca_sha256"])?),
+    ];
+    let hidden = [
+        ("New password: ", PASSWORD),
+        ("New password again: ", PASSWORD),
+        ("Password: ", password.as_str()),
+        ("Value of db: ", "secret"),
+        ("Value of hub: ", "secret"),
+    ];
+    session.replies = vec![visible_reply("User [ada]: ", "")];
+    session
+        .replies
+        .extend(hidden.map(|(prompt, text)| PromptReply {
+            secret: true,
+            ..visible_reply(prompt, text)
+        }));
+    run_all(&mut session, &blocks(&guide("user/")?))
+}
+
+#[test]
+fn admin_guide_examples_work_as_shown() -> anyhow::Result<()> {
+    let cluster = start(3, 2, "process", &[])?;
+    let dir = tempfile::tempdir()?;
+    let mut session = ConsoleSession::new(dir.path());
+    std::fs::write(dir.path().join("images.txt"), "allow docker.io/library/*\n")?;
+    let config = cluster.path().join("goctl.toml");
+    let config = config.to_str().context("the path is not UTF-8")?;
+    session.variables = vec![("GOCTL_CONFIG".into(), config.to_owned())];
+    session.replies = vec![visible_reply("[y/N] ", "y")];
+    let name = |documented: &str, actual: &str| (documented.to_owned(), actual.to_owned());
+    session.names = vec![name("head3", "head-3"), name("node7", "worker-2")];
+    run_all(&mut session, &runnable(&guide("admin/")?))
+}
+
+/// Returns the blocks that consist of `goctl` commands of a logged-in user only, and are not marked
+/// as needing more than a cluster on one host.
+fn runnable(guide: &str) -> Vec<Vec<Step>> {
+    let mut parts = guide.split("<!-- not run:");
+    let first = parts.next().unwrap_or_default().to_owned();
+    let rest = parts.map(|part| {
+        // Skip the block after the marker.
+        let (_, block) = part.split_once("```console\n").unwrap_or_default();
+        block.split_once("\n```").unwrap_or_default().1
+    });
+    let page = rest.fold(first, |page, part| page + part);
+    // `node7# goagent run` is typed on a node.
+    let on_another_host = |line: &String| {
+        line.split(' ')
+            .next()
+            .is_some_and(|word| word.ends_with('#'))
+    };
+    let context = |step: &Step| {
+        let command = step.command.strip_prefix("goctl ");
+        command.is_some_and(|command| !command.starts_with("login"))
+            && !step.expected.iter().any(on_another_host)
+    };
+    let mut blocks = blocks(&page);
+    blocks.retain(|block| block.iter().all(context));
+    blocks
+}
+
+fn run_all(session: &mut ConsoleSession, blocks: &[Vec<Step>]) -> anyhow::Result<()> {
+    ensure!(blocks.len() > 5, "{} examples were found", blocks.len());
+    let mut steps = blocks.iter().flatten();
+    steps.try_for_each(|step| session.run_step(step))
+}

@@ -1,0 +1,11 @@
+//! End-to-end tests of jobs: how they finish, what they write, and what stops them. The same cases
+//! run on a Docker engine and on the `process` runtime.
+
+mod docker;
+mod exit_codes;
+
+mod output;
+mod ports_and_disk;
+mod registries;
+mod secret_leaks;
+mod secrets;

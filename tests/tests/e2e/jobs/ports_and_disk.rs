@@ -1,0 +1,110 @@
+//! Published ports and disk limits of jobs.
+
+use std::io::Read;
+use std::net::TcpStream;
+
+use anyhow::{Context, ensure};
+use serde_json::Value;
+use tests::cluster::eventually;
+use tests::live_cluster::{LiveCluster, Program, TestJob};
+
+fn set_policy(live: &LiveCluster, args: &[&str]) -> anyhow::Result<()> {
+    let all: Vec<&str> = ["admin", "policy", "set"]
+        .iter()
+        .chain(args)
+        .copied()
+        .collect();
+    live.cluster.goctl(&all).map(drop)
+}
+
+/// Returns the node port of a job's published port.
+fn node_port(job: &Value, port: u64) -> Option<u16> {
+    let ports = job["attempts"].as_array()?.last()?["ports"].as_array()?;
+    let found = ports.iter().find(|binding| binding["container"] == port)?;
+    u16::try_from(found["host"].as_u64()?).ok()
+}
+
+#[test]
+fn published_port_is_reachable_while_the_job_runs() -> anyhow::Result<()> {
+    let live = LiveCluster::docker()?;
+    let program = Program::Script("while :; do echo from inside | nc -l -p 8080; done");
+    let args = &["--publish", "8080", "-p", "9090"];
+    let rejected = live.submit(&TestJob { args, program });
+    let message = format!(
+        "{:#}",
+        rejected
+            .err()
+            .context("the port was published without permission")?
+    );
+    ensure!(message.contains("publishing ports"), "{message}");
+
+    set_policy(&live, &["--publish-everyone"])?;
+    let id = live.submit(&TestJob { args, program })?;
+    let port = eventually("the job reports its port", || {
+        Ok(node_port(&live.show(id)?, 8080))
+    })?;
+    ensure!(node_port(&live.show(id)?, 9090).is_some_and(|other| other != port));
+    let response = eventually("the port responds", || {
+        let mut response = String::new();
+        let mut stream = TcpStream::connect(("127.0.0.1", port))?;
+        // Docker's proxy accepts connections before the job does.
+        let received = stream.read_to_string(&mut response).is_ok() && !response.is_empty();
+        Ok(received.then_some(response))
+    })?;
+    ensure!(response == "from inside\n", "{response}");
+    let page = live.cluster.goctl(&["show", &id.to_string()])?;
+    ensure!(page.contains(&format!("8080 at worker-1:{port}")), "{page}");
+
+    live.cluster.goctl(&["cancel", &id.to_string()])?;
+    let job = live.wait_finished(id)?;
+    ensure!(node_port(&job, 8080).is_none(), "{job:#}");
+    Ok(())
+}
+
+/// Exceeds the disk limit. The remaining files count against the user's quota, and block the next
+/// job until they are removed.
+fn check_disk_limit(live: &LiveCluster) -> anyhow::Result<()> {
+    // Allocates everything at once: a writing program would be stopped at an unknown size.
+    let program = Program::Script("fallocate -l 70M big; sleep 600");
+    let id = live.submit(&TestJob {
+        args: &["--disk-limit", "32M"],
+        program,
+    })?;
+    let job = live.wait_finished(id)?;
+    ensure!(job["state"] == "disk_limit_exceeded", "{job:#}");
+    let message = job["message"].as_str().unwrap_or_default();
+    ensure!(message.contains("disk limit exceeded"), "{job:#}");
+
+    let disk_usage = eventually("the disk usage is reported", || {
+        let quota = live.cluster.goctl_json(&["quota"])?;
+        Ok(quota["used"]["disk_bytes"]
+            .as_u64()
+            .filter(|bytes| *bytes > 0))
+    })?;
+    ensure!((70 << 20..80 << 20).contains(&disk_usage), "{disk_usage}");
+    set_policy(live, &["--user-disk", "64M"])?;
+    let next = live.submit(&TestJob {
+        args: &["--disk-limit", "1M"],
+        program: Program::Script("true"),
+    })?;
+    eventually("the next job is pending with the reason", || {
+        let job = live.show(next)?;
+        let message = job["reason"].as_str().unwrap_or_default();
+        Ok(message.contains("of 64M disk in use").then_some(()))
+    })?;
+    let id = id.to_string();
+    live.cluster.goctl(&["files", "rm", &id, "work/big"])?;
+    let job = live.wait_finished(next)?;
+    ensure!(job["state"] == "succeeded", "{job:#}");
+    Ok(())
+}
+
+#[test]
+fn docker_disk_limits_and_quotas_are_enforced() -> anyhow::Result<()> {
+    check_disk_limit(&LiveCluster::docker()?)
+}
+
+#[test]
+fn process_disk_limits_and_quotas_are_enforced() -> anyhow::Result<()> {
+    check_disk_limit(&LiveCluster::process()?)
+}

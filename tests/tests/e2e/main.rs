@@ -1,0 +1,21 @@
+//! End-to-end tests: clusters of real processes, used through `goctl` and the REST API.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod cluster;
+mod docs;
+mod files;
+mod fixture;
+mod influxdb;
+mod jobs;
+mod ldap_login;
+mod local_node;
+mod metrics;
+mod misconfiguration;
+mod peer_protocol;
+
+#[allow(dead_code, reason = "shared with the tests of the identity package")]
+#[path = "../../../api/identity/tests/providers/ldap/ca.rs"]
+mod ca;
+#[allow(dead_code, reason = "shared with the tests of the identity package")]
+#[path = "../../../api/identity/tests/providers/ldap/slapd.rs"]
+mod slapd;

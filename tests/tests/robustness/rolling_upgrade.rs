@@ -1,0 +1,80 @@
+//! A rolling upgrade and downgrade of all nodes under load.
+//!
+//! `FROM_BIN_DIR` is the directory of the older goagent. Without it, this is a rolling restart.
+//! `DOWNGRADE=0` omits the downgrade, for a version whose data the older one cannot read.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use nix::sys::signal::Signal;
+use tests::cluster::binary;
+use tests::robustness::validate::Tolerance;
+use tests::robustness::{Times, env_or};
+
+use crate::env::{ClusterOptions, NetnsEnv, print_times};
+use crate::netns_cluster::{HEADS, WORKERS, name};
+
+/// After a node has stopped, acknowledgements are observed for this long.
+const OBSERVE_AFTER: Duration = Duration::from_millis(300);
+
+#[test]
+fn rolling_upgrade_and_downgrade_lose_no_jobs() -> anyhow::Result<()> {
+    let new = binary("goagent")?;
+    let old = std::env::var_os("FROM_BIN_DIR").map(|dir| PathBuf::from(dir).join("goagent"));
+    let old = old.unwrap_or_else(|| new.clone());
+    let options = ClusterOptions {
+        program: Some(old.clone()),
+        ..ClusterOptions::default()
+    };
+    let mut env = options.open()?;
+    let mut gaps = Times::default();
+    for host in WORKERS {
+        gaps.push(replace(&mut env, host, &new)?);
+    }
+    for host in followers_first(&env)? {
+        gaps.push(replace(&mut env, host, &new)?);
+    }
+    let mut restarts = WORKERS.len();
+    if old != new && env_or("DOWNGRADE", 1)? == 1 {
+        for host in followers_first(&env)? {
+            gaps.push(replace(&mut env, host, &old)?);
+        }
+        for host in WORKERS {
+            gaps.push(replace(&mut env, host, &old)?);
+        }
+        restarts += WORKERS.len();
+    }
+    print_times(
+        "replacement of a node's binary: longest time without an acknowledgement",
+        &gaps,
+    );
+
+    env.validate(Tolerance {
+        missing_starts: restarts,
+    })
+}
+
+/// Returns the heads, with the leader last.
+fn followers_first(env: &NetnsEnv) -> anyhow::Result<Vec<u8>> {
+    let leader = env.leader()?;
+    let followers = HEADS.into_iter().filter(|head| *head != leader);
+    Ok(followers.chain([leader]).collect())
+}
+
+/// Stops a node, and starts it with another binary. Returns the longest time without an
+/// acknowledgement.
+fn replace(env: &mut NetnsEnv, host: u8, program: &Path) -> anyhow::Result<Duration> {
+    env.wait_for_traffic()?;
+    let stopped_at = Instant::now();
+    env.stop_node(host, Signal::SIGTERM)?;
+    env.cluster.install(host, program);
+    env.cluster.start(host)?;
+    if HEADS.contains(&host) {
+        env.wait_caught_up(host)?;
+    } else {
+        env.wait_events(2).with_context(|| name(host))?;
+    }
+    env.workload.next_ack(Instant::now() + OBSERVE_AFTER)?;
+    Ok(env.workload.longest_ack_gap(stopped_at, Instant::now()))
+}

@@ -1,0 +1,239 @@
+//! The schedule of power losses, and how a head is brought to each.
+//!
+//! Some happen at any time. The others happen at a failpoint in a head's storage code, where the
+//! head stops itself (`GODOCKER_FAILPOINT`) and waits for the power loss.
+
+use std::time::Duration;
+
+use anyhow::Context;
+use api_types::raft::RaftStatus;
+use raft::Failpoint;
+use serde_json::{Value, json};
+use simulation::rng::Rng;
+
+use tests::cluster::eventually;
+use tests::robustness::env::RobustnessEnv;
+use tests::storage_faults::cluster::DiskFaultCluster;
+
+/// Longest time from steady traffic to a power loss at any time, in milliseconds.
+const DELAY_MAX_MS: u64 = 400;
+/// Highest crossing at which a frequent failpoint triggers.
+const CROSSINGS_MAX: u64 = 150;
+/// A head this many entries behind receives a snapshot.
+const SNAPSHOT_LAG: u64 = 400;
+/// Entries that an isolated leader writes. The first is on its disk by then.
+const UNCOMMITTED_ENTRIES: u64 = 8;
+
+/// When the power fails.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum PowerLossTime {
+    /// This long after the traffic is steady.
+    Any(Duration),
+    /// When a head reaches this failpoint for the given number of times.
+    At(Failpoint, u64),
+}
+
+/// One power loss.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct PowerLoss {
+    /// When.
+    pub(super) time: PowerLossTime,
+    /// True if all heads lose power.
+    pub(super) all_heads: bool,
+    /// Index of the head.
+    pub(super) head: usize,
+}
+
+/// Returns a schedule that depends only on the seed. Of five power losses, one hits one head at any
+/// time, one hits all heads at any time, and three happen at failpoints. Every failpoint is used
+/// once before any is repeated.
+pub(super) fn generate(seed: u64, count: usize) -> Vec<PowerLoss> {
+    let mut rng = Rng::new(seed);
+    let mut points = Vec::new();
+    let mut losses = Vec::new();
+    for number in 0..count {
+        let head = rng.index(3);
+        let any = PowerLossTime::Any(Duration::from_millis(rng.below(DELAY_MAX_MS)));
+        let (time, all_heads) = match number % 5 {
+            0 => (any, false),
+            2 => (any, true),
+            _ => (at(&mut rng, &mut points), rng.chance(25)),
+        };
+        losses.push(PowerLoss {
+            time,
+            all_heads,
+            head,
+        });
+    }
+    losses
+}
+
+fn at(rng: &mut Rng, points: &mut Vec<Failpoint>) -> PowerLossTime {
+    if points.is_empty() {
+        *points = Failpoint::ALL.to_vec();
+        rng.shuffle(points);
+    }
+    let point = points.pop().unwrap_or(Failpoint::LogWrite);
+    let crossings = match point {
+        Failpoint::LogWrite
+        | Failpoint::LogSynced
+        | Failpoint::AppendWrite
+        | Failpoint::AppendSynced
+        | Failpoint::StateMachineWrite => CROSSINGS_MAX,
+        Failpoint::VoteWrite
+        | Failpoint::VoteSynced
+        | Failpoint::TruncateWrite
+        | Failpoint::TruncateSynced
+        | Failpoint::PurgeWrite
+        | Failpoint::PurgeSynced
+        | Failpoint::SnapshotBuilt
+        | Failpoint::SnapshotCommitted
+        | Failpoint::SnapshotReceived
+        | Failpoint::InstallBeforeMarker
+        | Failpoint::InstallAfterMarker => 1,
+    };
+    PowerLossTime::At(point, 1 + rng.below(crossings))
+}
+
+impl PowerLoss {
+    /// Formats the power loss: `append-synced:40 of head-2`.
+    pub(super) fn describe(&self, head: &str) -> String {
+        let scope = if self.all_heads { "of all heads" } else { "" };
+        match self.time {
+            PowerLossTime::Any(after) => format!("{after:?} after, {head} {scope}"),
+            PowerLossTime::At(point, crossing) => {
+                format!("{}:{crossing} of {head} {scope}", point.name())
+            }
+        }
+    }
+}
+
+/// Brings a head to the time of its power loss, under load.
+pub(super) fn drive_to(
+    env: &mut RobustnessEnv<DiskFaultCluster>,
+    head: &str,
+    time: PowerLossTime,
+) -> anyhow::Result<()> {
+    env.wait_for_traffic()?;
+    let (point, crossing) = match time {
+        PowerLossTime::Any(after) => {
+            std::thread::sleep(after);
+            return Ok(());
+        }
+        PowerLossTime::At(point, crossing) => (point, crossing),
+    };
+    match point {
+        Failpoint::TruncateWrite | Failpoint::TruncateSynced => prepare_truncation(env, head)?,
+        Failpoint::SnapshotReceived
+        | Failpoint::InstallBeforeMarker
+        | Failpoint::InstallAfterMarker => fall_behind(env, head)?,
+        Failpoint::LogWrite
+        | Failpoint::LogSynced
+        | Failpoint::VoteWrite
+        | Failpoint::VoteSynced
+        | Failpoint::AppendWrite
+        | Failpoint::AppendSynced
+        | Failpoint::PurgeWrite
+        | Failpoint::PurgeSynced
+        | Failpoint::StateMachineWrite
+        | Failpoint::SnapshotBuilt
+        | Failpoint::SnapshotCommitted => env.cluster.nodes.kill(head)?,
+    }
+    let failpoint = format!("{}:{crossing}", point.name());
+    let variables = [("GODOCKER_FAILPOINT", failpoint.as_str())];
+    env.cluster.nodes.restart_with(head, &variables)?;
+    eventually("the head reaches its failpoint", || {
+        let is_stopped = env.cluster.is_stopped(head)?;
+        if !is_stopped && matches!(point, Failpoint::VoteWrite | Failpoint::VoteSynced) {
+            // Becoming leader makes it vote for itself. It may still be starting, or already lead.
+            let _ = transfer_leadership(env, head);
+        }
+        Ok(is_stopped.then_some(()))
+    })
+    .with_context(|| failpoint.clone())
+}
+
+/// Transfers the leadership to a head.
+pub(super) fn transfer_leadership(
+    env: &RobustnessEnv<DiskFaultCluster>,
+    head: &str,
+) -> anyhow::Result<()> {
+    let client = env.client().clone();
+    let body = json!({ "to": head });
+    env.block_on(async move {
+        let leader = client.leader().await?;
+        client.post::<Value>(leader, "/raft/transfer", &body).await
+    })?;
+    Ok(())
+}
+
+/// Makes a head truncate its log: as leader it loses the followers, writes entries that no one else
+/// has, and is killed, while the others commit different entries.
+fn prepare_truncation(env: &mut RobustnessEnv<DiskFaultCluster>, head: &str) -> anyhow::Result<()> {
+    eventually("the head is leader", || {
+        if env.leader()? == head {
+            return Ok(Some(()));
+        }
+        transfer_leadership(env, head).map(|()| None)
+    })?;
+    env.wait_for_traffic()?;
+    let mut others = env.cluster.heads();
+    others.retain(|other| other != head);
+    for other in &others {
+        env.cluster
+            .nodes
+            .signal(other, nix::sys::signal::Signal::SIGKILL)?;
+    }
+    for other in &others {
+        env.cluster.nodes.wait_exit(other)?;
+    }
+    let at = env.client().head(head)?;
+    let before = status(env, at)?.last_log;
+    eventually("the isolated leader writes entries", || {
+        let now = status(env, at)?;
+        // The entries may have arrived in one batch, whose first sync is still in progress.
+        let own = now.members.iter().find(|member| member.name == head);
+        let synced = own
+            .and_then(|own| own.matched)
+            .is_some_and(|at| at > before);
+        Ok((synced && now.last_log >= before + UNCOMMITTED_ENTRIES).then_some(()))
+    })?;
+    env.cluster.nodes.kill(head)?;
+    let killed_at = std::time::Instant::now();
+    for other in &others {
+        env.cluster.nodes.restart(other)?;
+    }
+    env.workload.next_ack(killed_at)?;
+    Ok(())
+}
+
+/// Kills a head, and waits until the others have purged the entries that it needs.
+fn fall_behind(env: &mut RobustnessEnv<DiskFaultCluster>, head: &str) -> anyhow::Result<()> {
+    let before = status(env, env.client().head(head)?)?.applied;
+    env.cluster.nodes.kill(head)?;
+    eventually("the others have purged their logs", || {
+        let leader = status(env, env.client().head(&env.leader()?)?)?;
+        let snapshot = leader.snapshot.unwrap_or(0);
+        let is_purged =
+            leader.applied >= before + SNAPSHOT_LAG && snapshot > before + SNAPSHOT_LAG / 2;
+        Ok(is_purged.then_some(()))
+    })
+}
+
+fn status(env: &RobustnessEnv<DiskFaultCluster>, head: usize) -> anyhow::Result<RaftStatus> {
+    let client = env.client().clone();
+    env.block_on(async move { client.raft_status(head).await })
+}
+
+#[test]
+fn schedule_covers_every_failpoint_and_depends_only_on_the_seed() {
+    let losses = generate(7, 100);
+    assert_eq!(losses, generate(7, 100));
+    assert_ne!(losses, generate(8, 100));
+    for point in Failpoint::ALL {
+        let has = |loss: &&PowerLoss| matches!(loss.time, PowerLossTime::At(at, _) if at == point);
+        assert!(losses.iter().filter(has).count() >= 3, "{point:?}");
+    }
+    let all = losses.iter().filter(|loss| loss.all_heads).count();
+    assert!((20..80).contains(&all), "{all}");
+}
