@@ -5,16 +5,18 @@
 #   checks.sh jobs KIND         run jobs; KIND is a runtime, docker or process
 #   checks.sh prereboot KIND    start jobs that a reboot will interrupt
 #   checks.sh postreboot        check the states of these jobs
+#   checks.sh guide             run the examples of the administrator guide (guide.sh)
 #
 # Prints the result of each check. A step fails if one of its checks fails.
 set -euo pipefail
 shopt -s inherit_errexit
-export TERM=dumb HOME=/root
+export TERM=dumb
 
+HERE=$(dirname "$0")
 CONFIG=/etc/godocker/goagent.toml
-STATE_FILE=/root/interrupted-jobs
+STATE_FILE=$HERE/interrupted-jobs
 CGROUP_DIR=/sys/fs/cgroup/godocker.slice
-WAIT_SECONDS=600
+WAIT_SECONDS=300
 failures=0
 
 # Compares two values: NAME EXPECTED ACTUAL
@@ -36,13 +38,13 @@ expect_within() {
     expect "$1 ($4, allowed: $2 to $3)" yes "$in_range"
 }
 
-# Runs a command until it succeeds.
+# Runs a command until it succeeds. Ends the step after WAIT_SECONDS.
 wait_until() {
     local deadline=$((SECONDS + WAIT_SECONDS))
     until "$@" >/dev/null 2>&1; do
         if [ "$SECONDS" -ge "$deadline" ]; then
             expect "within $WAIT_SECONDS s: $*" yes no
-            return
+            exit 1
         fi
         sleep 0.5
     done
@@ -190,7 +192,7 @@ step_install() {
     local password ca
     systemctl daemon-reload
     docker import --change 'CMD ["/bin/sh"]' --change 'ENV PATH=/bin:/usr/bin' \
-        /root/busybox.tar godocker/busybox:1 >/dev/null
+        "$HERE/busybox.tar" godocker/busybox:1 >/dev/null
     configure docker
     expect 'goagent check' 'can serve' "$(check_host)"
     # Docker needs apparmor_parser only if its profile is not loaded yet.
@@ -198,17 +200,18 @@ step_install() {
     printf docker-default >/sys/kernel/security/apparmor/.remove
     expect 'goagent check without apparmor_parser' 'cannot serve' "$(check_host)"
     mv /usr/sbin/apparmor_parser.away /usr/sbin/apparmor_parser
-    goagent init --name vm >/root/init.log
-    systemctl enable --now goagent
-    password=$(awk '/one-time password/ { print $3 }' /root/init.log)
-    ca=$(awk '/CA sha256/ { print $3 }' /root/init.log)
+    run_example install.md#docker
+    run_example cluster.md#the-first-head
+    password=$(awk '/one-time password/ { print $3 }' "$EXAMPLE_OUTPUT")
+    ca=$(awk '/CA sha256/ { print $3 }' "$EXAMPLE_OUTPUT" | tr -d '\r')
+    run_example install.md#start
     wait_until is_listening
     # The login command that `goagent init` prints, with a different address.
     printf '%s\n%s\n' "$password" 'correct-horse-12' |
         goctl login https://vm:8443 -u admin --ca-sha256 "$ca" --password-stdin
 }
 
-check_host() { if goagent check >/root/check.log; then echo can serve; else echo cannot serve; fi; }
+check_host() { if goagent check >&2; then echo can serve; else echo cannot serve; fi; }
 is_listening() { (: </dev/tcp/127.0.0.1/8443); }
 
 step_jobs() {
@@ -249,8 +252,10 @@ step_postreboot() {
 
 has_second_attempt() { [ "$(field "$1" '.attempts | length')" = 2 ]; }
 
+source "$HERE/guide.sh"
+
 case ${1:-} in
-    install | jobs | prereboot | postreboot) "step_$1" "${@:2}" ;;
-    *) echo "usage: checks.sh install | jobs KIND | prereboot KIND | postreboot" >&2; exit 2 ;;
+    install | jobs | prereboot | postreboot | guide) "step_$1" "${@:2}" ;;
+    *) echo "usage: checks.sh install|jobs KIND|prereboot KIND|postreboot|guide" >&2; exit 2 ;;
 esac
 [ "$failures" = 0 ]

@@ -8,6 +8,8 @@ set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/../.."
 
+# Directory of the checks in the VM.
+CHECKS=/opt/checks
 machine=packaging/vm/machine.sh
 failed=()
 
@@ -28,13 +30,13 @@ stage_files() {
     install -D --mode=644 --target-directory "$1/usr/lib/systemd/system" \
         packaging/systemd/goagent.service
     busybox=$(packaging/images.sh tar godocker/busybox:1)
-    install -D --mode=644 "$busybox" "$1/root/busybox.tar"
-    install packaging/vm/checks.sh "$1/root/checks.sh"
+    install -D --mode=644 "$busybox" "$1$CHECKS/busybox.tar"
+    cp --recursive packaging/vm/{checks,guide}.sh docs/src/admin "$1$CHECKS"
 }
 
 check() {
     log "$*"
-    "$machine" run /root/checks.sh "$@" || failed+=("$*")
+    "$machine" run "$CHECKS/checks.sh" "$@" || failed+=("$*")
 }
 
 log "build"
@@ -64,6 +66,7 @@ check prereboot process
 log "power failure"
 "$machine" reset
 check postreboot
+check guide
 
 echo
 if [ "${#failed[@]}" -gt 0 ]; then

@@ -139,7 +139,7 @@ async fn request_from(
     response.ok_or_else(|| NetError::Closed("the head sent no response".into()))
 }
 
-/// Turns a refusal or an unexpected response into an error.
+/// Turns a rejection or an unexpected response into an error.
 fn to_error(response: SecretResponse) -> RuntimeError {
     let why = match response {
         SecretResponse::Rejected(why) => why,

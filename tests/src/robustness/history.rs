@@ -204,7 +204,7 @@ mod tests {
         Observation::read(Some(&serde_json::from_value::<Job>(job).unwrap()))
     }
 
-    fn verdict(operations: &[(u64, u64, Observation)]) -> Result<(), String> {
+    fn check_job(operations: &[(u64, u64, Observation)]) -> Result<(), String> {
         check(1, &history(operations))
     }
 
@@ -223,13 +223,13 @@ mod tests {
             (31, 32, job("stopping", 2, true)),
             (33, 34, job("cancelled", 2, true)),
         ];
-        verdict(&life).unwrap();
+        check_job(&life).unwrap();
     }
 
     #[test]
     fn concurrent_operations_may_be_ordered_either_way() {
         let running = job("running", 1, false);
-        verdict(&[(0, 10, running), (5, 15, job("pending", 0, false))]).unwrap();
+        check_job(&[(0, 10, running), (5, 15, job("pending", 0, false))]).unwrap();
     }
 
     #[test]
@@ -255,13 +255,13 @@ mod tests {
                 "moved back",
             ),
         ] {
-            let error = verdict(&[(0, 1, first), (2, 3, second)]).unwrap_err();
+            let error = check_job(&[(0, 1, first), (2, 3, second)]).unwrap_err();
             assert!(error.contains(expected), "{error}");
         }
         let ends = [
             (0, 10, job("failed", 1, false)),
             (5, 15, job("succeeded", 1, false)),
         ];
-        assert!(verdict(&ends).unwrap_err().contains("two outcomes"));
+        assert!(check_job(&ends).unwrap_err().contains("two outcomes"));
     }
 }

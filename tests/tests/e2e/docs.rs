@@ -1,6 +1,6 @@
 //! The console examples in the documentation work as shown: the sessions in the README and the
 //! quick start, every example of the user guide, and the examples of the administrator guide that
-//! a cluster on one host can run.
+//! need no root. `make test-vm` runs the others.
 
 mod guides;
 

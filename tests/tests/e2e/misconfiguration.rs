@@ -174,7 +174,7 @@ const DAMAGES: [Damage; 6] = [
     ),
     (|data| fs::remove_file(data.join("tls/ca.key")), &["ca.key"]),
     (
-        |data| fs::write(data.join("state.redb"), "not a journal"),
+        |data| fs::write(data.join("state.redb"), "not a database"),
         &["state.redb"],
     ),
 ];

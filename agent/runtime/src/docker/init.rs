@@ -2,7 +2,7 @@
 //! mounts and its report.
 //!
 //! The job can write to these files too. Only its own user reads what they contain, and a reported
-//! start error counts only once the container has exited ([`InitReport::refusal`]).
+//! start error counts only once the container has exited ([`InitReport::start_error`]).
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read};
@@ -44,7 +44,7 @@ pub(super) struct Init {
 pub(super) struct InitReport {
     /// The program was started.
     pub(super) started: bool,
-    /// Exit code and reason if the program could not be started. See [`InitReport::refusal`].
+    /// Exit code and reason if the program could not be started. See [`InitReport::start_error`].
     start_error: Option<(i32, String)>,
     /// Why some output could not be copied.
     lost: Option<String>,

@@ -28,7 +28,7 @@ pub async fn run(session: &Session, args: Project) -> Result<(), CliError> {
         }
         Project::Remove { name, yes } => {
             let shown = cells::sanitize(&name);
-            let lost = "including its members, limits, access rights and secrets";
+            let lost = "including its members, limits, permissions and secrets";
             session.confirm(&format!("Delete project {shown}, {lost}?"), yes)?;
             let path = format!("/projects/{}", percent_encode(&name));
             client.execute(&Request::new(Method::DELETE, path)).await?;

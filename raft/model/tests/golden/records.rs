@@ -86,7 +86,7 @@ pub(crate) fn records(samples: &mut Samples) {
         },
         result: attempt_result(),
     };
-    samples.put("ledger", &record, &form());
+    samples.put("usage_record", &record, &form());
     let record = AuditEvent {
         time: Timestamp(1_700_000_000_000),
         actor: actor(),

@@ -11,6 +11,7 @@ use tests::console::{ConsoleSession, PromptReply, Step, blocks};
 use tests::live_cluster::{IMAGE, shared_engine};
 
 use super::page;
+use crate::slapd::{READER_PASSWORD, Slapd};
 
 /// Returns the text of all pages in a directory of the book, in the order of its table of contents.
 fn guide(dir: &str) -> anyhow::Result<String> {
@@ -24,7 +25,7 @@ fn guide(dir: &str) -> anyhow::Result<String> {
     Ok(pages?.join("\n"))
 }
 
-/// The new password of `ada`.
+/// The password that replaces the one-time password.
 const PASSWORD: &str = "correct horse battery";
 
 fn start(
@@ -90,17 +91,12 @@ fn visible_reply(prompt: &str, text: &str) -> PromptReply {
     }
 }
 
-#[test]
-fn user_guide_examples_work_as_shown() -> anyhow::Result<()> {
-    let engine = shared_engine()?;
-    provide_image(&engine)?;
-    let cluster = start(1, 1, "docker", &["--docker-socket", &engine])?;
-    let dir = tempfile::tempdir()?;
-    let password = prepare(&cluster, dir.path())?;
+/// Returns the session of a user who has not logged in yet.
+fn session(cluster: &Cluster, dir: &Path, one_time_password: &str) -> anyhow::Result<ConsoleSession> {
     let context = cluster.goctl_json(&["context", "list"])?;
     let text =
         |value: &serde_json::Value| value.as_str().map(str::to_owned).context("not a string");
-    let mut session = ConsoleSession::new(dir.path());
+    let mut session = ConsoleSession::new(dir);
     session.variables = vec![("USER".into(), "ada".into())];
     session.names = vec![
         ("https://head1:8443".into(), text(&context[0]["heads"][0])?),
@@ -109,7 +105,7 @@ fn user_guide_examples_work_as_shown() -> anyhow::Result<()> {
     let hidden = [
         ("New password: ", PASSWORD),
         ("New password again: ", PASSWORD),
-        ("Password: ", password.as_str()),
+        ("Password: ", one_time_password),
         ("Value of db: ", "secret"),
         ("Value of hub: ", "secret"),
     ];
@@ -120,6 +116,17 @@ fn user_guide_examples_work_as_shown() -> anyhow::Result<()> {
             secret: true,
             ..visible_reply(prompt, text)
         }));
+Ok(session)
+}
+
+#[test]
+fn user_guide_examples_work_as_shown() -> anyhow::Result<()> {
+    let engine = shared_engine()?;
+    provide_image(&engine)?;
+    let cluster = start(1, 1, "docker", &["--docker-socket", &engine])?;
+    let dir = tempfile::tempdir()?;
+    let password = prepare(&cluster, dir.path())?;
+    let mut session = session(&cluster, dir.path(), &password)?;
     run_all(&mut session, &blocks(&guide("user/")?))
 }
 
@@ -127,42 +134,27 @@ fn user_guide_examples_work_as_shown() -> anyhow::Result<()> {
 fn admin_guide_examples_work_as_shown() -> anyhow::Result<()> {
     let cluster = start(3, 2, "process", &[])?;
     let dir = tempfile::tempdir()?;
-    let mut session = ConsoleSession::new(dir.path());
     std::fs::write(dir.path().join("images.txt"), "allow docker.io/library/*\n")?;
-    let config = cluster.path().join("goctl.toml");
-    let config = config.to_str().context("the path is not UTF-8")?;
-    session.variables = vec![("GOCTL_CONFIG".into(), config.to_owned())];
-    session.replies = vec![visible_reply("[y/N] ", "y")];
-    let name = |documented: &str, actual: &str| (documented.to_owned(), actual.to_owned());
-    session.names = vec![name("head3", "head-3"), name("node7", "worker-2")];
-    run_all(&mut session, &runnable(&guide("admin/")?))
+    let (slapd, ca) = Slapd::trusted();
+    let provider = slapd.settings(&ca).replace("cache_ttl_ms = 0", "");
+    let provider = format!("[identity_provider]\n{provider}");
+    std::fs::write(dir.path().join("campus.toml"), provider)?;
+    std::fs::write(dir.path().join("password"), READER_PASSWORD)?;
+    let password = cluster.goctl(&["admin", "user", "create", "eve", "--role", "admin"])?;
+    let mut session = session(&cluster, dir.path(), password.trim())?;
+    session.replies.push(visible_reply("[y/N] ", "y"));
+    let names = [("-u admin", "-u eve"), ("head3", "head-3"), ("node7", "worker-2")];
+    session.names.extend(names.map(|(documented, actual)| (documented.into(), actual.into())));
+    let mut blocks = blocks(&guide("admin/")?);
+    blocks.retain(|block| !needs_root(block));
+    run_all(&mut session, &blocks)
 }
 
-/// Returns the blocks that consist of `goctl` commands of a logged-in user only, and are not marked
-/// as needing more than a cluster on one host.
-fn runnable(guide: &str) -> Vec<Vec<Step>> {
-    let mut parts = guide.split("<!-- not run:");
-    let first = parts.next().unwrap_or_default().to_owned();
-    let rest = parts.map(|part| {
-        // Skip the block after the marker.
-        let (_, block) = part.split_once("```console\n").unwrap_or_default();
-        block.split_once("\n```").unwrap_or_default().1
-    });
-    let page = rest.fold(first, |page, part| page + part);
-    // `node7# goagent run` is typed on a node.
-    let on_another_host = |line: &String| {
-        line.split(' ')
-            .next()
-            .is_some_and(|word| word.ends_with('#'))
-    };
-    let context = |step: &Step| {
-        let command = step.command.strip_prefix("goctl ");
-        command.is_some_and(|command| !command.starts_with("login"))
-            && !step.expected.iter().any(on_another_host)
-    };
-    let mut blocks = blocks(&page);
-    blocks.retain(|block| block.iter().all(context));
-    blocks
+/// True if the block has a root prompt, `#` or `node7#`. `packaging/vm/guide.sh` runs these.
+fn needs_root(block: &[Step]) -> bool {
+    let lines = block.iter().flat_map(|step| &step.expected);
+    let mut first_words = lines.filter_map(|line| line.split(' ').next());
+    first_words.any(|word| word.ends_with('#'))
 }
 
 fn run_all(session: &mut ConsoleSession, blocks: &[Vec<Step>]) -> anyhow::Result<()> {

@@ -38,14 +38,14 @@ type Messages = fn(&Attacker, u64, &[Assignment]) -> Vec<Bytes>;
 pub(super) async fn false_clock_and_usage(attacker: Attacker) -> anyhow::Result<()> {
     run_session(attacker, excessive_resources(), PAUSE, |_, _, assigned| {
         let reports = assigned.iter().flat_map(|assignment| {
-            let (attempt, fence) = (assignment.attempt, assignment.fencing_token);
+            let (attempt, token) = (assignment.attempt, assignment.fencing_token);
             let event = [
                 AttemptEvent::Running(StartInfo::default()),
                 AttemptEvent::Exited(exit_report(String::new())),
             ];
             event.map(|event| StatusUpdate {
                 attempt,
-                fencing_token: fence,
+                fencing_token: token,
                 event,
             })
         });
@@ -333,10 +333,10 @@ fn encode(message: &ToHead) -> Bytes {
 fn guessed(attacker: &Attacker, number: u64) -> impl Iterator<Item = AttemptRef> {
     let jobs = attacker.jobs_of_others.to_vec();
     let fencing_tokens = number * FENCING_TOKENS..(number + 1) * FENCING_TOKENS;
-    fencing_tokens.flat_map(move |fence| {
+    fencing_tokens.flat_map(move |token| {
         let held = |job: &u64| AttemptRef {
             attempt: JobId(*job).task().attempt(1),
-            fencing_token: FencingToken(fence),
+            fencing_token: FencingToken(token),
         };
         jobs.iter().map(held).collect::<Vec<_>>()
     })
