@@ -124,9 +124,9 @@ async fn propose_initial(
     let mut replies = Vec::new();
     for (at, command) in std::iter::once(first).chain(extra_commands).enumerate() {
         let reply = raft.propose(command).await?.reply;
-        if let Reply::Rejected(why) = &reply {
+        if let Reply::Rejected(reason) = &reply {
             return Err(AgentError::JoinRejected {
-                why: rejection_message(why),
+                reason: rejection_message(reason),
             });
         }
         if at > 0 {
@@ -177,8 +177,8 @@ pub async fn join(config: &Config, token: &str) -> Result<NodeRecord, AgentError
             Ok(JoinResponse::Accepted(accepted)) => {
                 return install_identity(&dir, &key, request.name, &accepted);
             }
-            Ok(JoinResponse::Rejected(why)) => return Err(AgentError::JoinRejected { why }),
-            Ok(JoinResponse::Retry(why)) => last_error = AgentError::JoinRejected { why },
+            Ok(JoinResponse::Rejected(reason)) => return Err(AgentError::JoinRejected { reason }),
+            Ok(JoinResponse::Retry(reason)) => last_error = AgentError::JoinRejected { reason },
             Err(error) => last_error = error,
         }
     }
@@ -207,10 +207,10 @@ async fn request_join(
         stream.sender.finish()?;
         let response = stream.receiver.receive::<JoinResponse>().await?;
         connection.close("done");
-        Ok::<_, transport::NetError>(response)
+        Ok::<_, transport::TransportError>(response)
     };
     let no_response = || AgentError::JoinRejected {
-        why: format!("no response from {addr}"),
+        reason: format!("no response from {addr}"),
     };
     let response = tokio::time::timeout(JOIN_TIMEOUT, exchange)
         .await
@@ -355,8 +355,8 @@ fn generate_password() -> String {
 }
 
 /// Formats the reason why a command was rejected.
-pub fn rejection_message(why: &Rejection) -> String {
-    match why {
+pub fn rejection_message(reason: &Rejection) -> String {
+    match reason {
         Rejection::InvalidToken => {
             "the join token is invalid, expired, already used, or of another cluster".into()
         }

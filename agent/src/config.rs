@@ -63,7 +63,7 @@ pub struct RuntimeConfig {
     /// and isolates containers from each other.
     pub docker_network: String,
     /// Host port range for published container ports, `first-last`; empty: the engine chooses.
-    pub docker_ports: String,
+    pub docker_port_range: String,
     /// Disk usage of the engine, in percent, above which unused images are removed; 100: never.
     pub image_gc_high_percent: u8,
     /// Disk usage, in percent, at which the image removal stops.
@@ -183,7 +183,7 @@ impl Default for RuntimeConfig {
             kind: RuntimeChoice::Auto,
             docker_socket: "unix:///var/run/docker.sock".into(),
             docker_network: "godocker".into(),
-            docker_ports: String::new(),
+            docker_port_range: String::new(),
             image_gc_high_percent: 85,
             image_gc_low_percent: 80,
             cpus: 0.0,
@@ -233,28 +233,28 @@ pub enum ConfigError {
         source: std::io::Error,
     },
     /// The file has a syntax error, an unknown key or a value of the wrong type.
-    #[error("{path}: {why}")]
+    #[error("{path}: {reason}")]
     Malformed {
         /// The file.
         path: PathBuf,
         /// Message with line and known keys.
-        why: String,
+        reason: String,
     },
     /// An environment variable that overrides a key is invalid.
-    #[error("environment variable {name}: {why}")]
+    #[error("environment variable {name}: {reason}")]
     Variable {
         /// Name of the variable.
         name: String,
         /// The reason.
-        why: String,
+        reason: String,
     },
     /// A value is out of range.
-    #[error("{field}: {why}")]
+    #[error("{field}: {reason}")]
     Invalid {
         /// The key, as `section.key`.
         field: &'static str,
         /// The reason, with the allowed values.
-        why: String,
+        reason: String,
     },
 }
 
@@ -280,9 +280,9 @@ impl Config {
                 });
             }
         };
-        let malformed = |why: String| ConfigError::Malformed {
+        let malformed = |reason: String| ConfigError::Malformed {
             path: path.into(),
-            why,
+            reason,
         };
         let mut table: toml::Table = toml::from_str(&text).map_err(|e| malformed(e.to_string()))?;
         // Parsed alone first, so that errors have line numbers.
@@ -295,7 +295,7 @@ impl Config {
                 .try_into()
                 .map_err(|e: toml::de::Error| ConfigError::Variable {
                     name: format!("{ENV_PREFIX}…"),
-                    why: e.message().to_string(),
+                    reason: e.message().to_string(),
                 })?;
         config.validate()?;
         Ok(config)
@@ -303,20 +303,20 @@ impl Config {
 
     fn validate(&self) -> Result<(), ConfigError> {
         let head = &self.head;
-        let invalid = |field, why: String| Err(ConfigError::Invalid { field, why });
+        let invalid = |field, reason: String| Err(ConfigError::Invalid { field, reason });
         if head.election_timeout_min_ms < head.heartbeat_interval_ms.saturating_mul(2) {
-            let why = format!(
+            let reason = format!(
                 "must be at least twice head.heartbeat_interval_ms ({})",
                 head.heartbeat_interval_ms
             );
-            return invalid("head.election_timeout_min_ms", why);
+            return invalid("head.election_timeout_min_ms", reason);
         }
         if head.election_timeout_max_ms <= head.election_timeout_min_ms {
-            let why = format!(
+            let reason = format!(
                 "must be more than head.election_timeout_min_ms ({})",
                 head.election_timeout_min_ms
             );
-            return invalid("head.election_timeout_max_ms", why);
+            return invalid("head.election_timeout_max_ms", reason);
         }
         if !self.runtime.cpus.is_finite() || self.runtime.cpus < 0.0 {
             return invalid(
@@ -324,10 +324,11 @@ impl Config {
                 "must be a number of CPUs, or 0 for all".into(),
             );
         }
-        let ports = &self.runtime.docker_ports;
+        let ports = &self.runtime.docker_port_range;
         if !ports.is_empty() && !is_port_range(ports) {
-            let why = format!("invalid port range `{ports}`: use the form `20000-29999`, or empty");
-            return invalid("runtime.docker_ports", why);
+            let reason =
+                format!("invalid port range `{ports}`: use the form `20000-29999`, or empty");
+            return invalid("runtime.docker_port_range", reason);
         }
         let (low, high) = (
             self.runtime.image_gc_low_percent,
@@ -340,21 +341,21 @@ impl Config {
             );
         }
         if low > high {
-            let why = format!("must be at most runtime.image_gc_high_percent ({high})");
-            return invalid("runtime.image_gc_low_percent", why);
+            let reason = format!("must be at most runtime.image_gc_high_percent ({high})");
+            return invalid("runtime.image_gc_low_percent", reason);
         }
         if !self.node.data_dir.is_absolute() {
-            let why = format!("`{}` is not an absolute path", self.node.data_dir.display());
-            return invalid("node.data_dir", why);
+            let reason = format!("`{}` is not an absolute path", self.node.data_dir.display());
+            return invalid("node.data_dir", reason);
         }
-        if let Some((field, why)) = self.influxdb.invalid_field() {
-            return invalid(field, why);
+        if let Some((field, reason)) = self.influxdb.invalid_field() {
+            return invalid(field, reason);
         }
         if let Some(shared) = self.files.shared()
             && (!shared.is_absolute() || shared.parent().is_none())
         {
-            let why = format!("`{}` is not a directory below `/`", shared.display());
-            return invalid("files.shared", why);
+            let reason = format!("`{}` is not a directory below `/`", shared.display());
+            return invalid("files.shared", reason);
         }
         Ok(())
     }
@@ -378,9 +379,9 @@ fn override_key(table: &mut toml::Table, name: &str, value: &str) -> Result<(), 
         return Ok(());
     };
     let (section, key) = (section.to_lowercase(), key.to_lowercase());
-    let invalid = |why: String| ConfigError::Variable {
+    let invalid = |reason: String| ConfigError::Variable {
         name: name.into(),
-        why,
+        reason,
     };
     let known = toml::Value::try_from(Config::default()).map_err(|e| invalid(e.to_string()))?;
     let Some(default) = known.get(&section).and_then(|section| section.get(&key)) else {
@@ -470,7 +471,7 @@ mod tests {
             (
                 "[runtime]\ndocker_ports = \"9-1\"\n",
                 &[],
-                "runtime.docker_ports",
+                "runtime.docker_port_range",
             ),
             ("[files]\nshared = \"srv\"\n", &[], "files.shared"),
             ("", &[("GODOCKER_FILES__SHARED", "/")], "files.shared"),

@@ -230,11 +230,11 @@ async fn storage_failed(head: Option<&Head>) -> raft::RaftError {
 type TaskResult = Result<(), tokio::task::JoinError>;
 
 fn task_ended(task: Option<TaskResult>) -> AgentError {
-    let why = match task {
+    let reason = match task {
         Some(Ok(())) | None => "a task of the node exited unexpectedly".into(),
         Some(Err(error)) => format!("a task of the node failed: {error}"),
     };
-    AgentError::Runtime { why }
+    AgentError::Runtime { reason }
 }
 
 async fn start_head(
@@ -282,7 +282,7 @@ async fn accept(endpoint: Arc<Endpoint>, head: Arc<Head>) {
 async fn serve(head: Arc<Head>, connection: Connection) {
     match connection.protocol() {
         Protocol::Raft => head.raft.serve(connection).await,
-        Protocol::Agent => {
+        Protocol::Worker => {
             head.sessions
                 .clone()
                 .serve(connection, head.leader.clone())

@@ -19,7 +19,7 @@ pub enum AgentError {
     Identity(#[from] crate::identity::IdentityError),
     /// Network or TLS error.
     #[error("network")]
-    Net(#[from] transport::NetError),
+    Net(#[from] transport::TransportError),
     /// Raft error.
     #[error("raft")]
     Raft(#[from] raft::RaftError),
@@ -30,10 +30,10 @@ pub enum AgentError {
     #[error(transparent)]
     StateDb(#[from] worker::StateDbError),
     /// The configured runtime is unavailable.
-    #[error("runtime: {why}; see `goagent check`")]
+    #[error("runtime: {reason}; see `goagent check`")]
     Runtime {
         /// The reason.
-        why: String,
+        reason: String,
     },
     /// REST API error.
     #[error("REST API")]
@@ -51,10 +51,10 @@ pub enum AgentError {
         path: PathBuf,
     },
     /// The heads rejected the join request.
-    #[error("join request rejected: {why}")]
+    #[error("join request rejected: {reason}")]
     JoinRejected {
         /// The head's message.
-        why: String,
+        reason: String,
     },
     /// The join token is malformed.
     #[error(transparent)]

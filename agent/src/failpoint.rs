@@ -28,7 +28,7 @@ pub(crate) fn from_environment() -> Result<Failpoints, AgentError> {
 
 fn stop_at(text: &str) -> Result<Failpoints, AgentError> {
     let (wanted, count) = parse(text).ok_or_else(|| AgentError::Runtime {
-        why: format!("{VARIABLE}={text} is invalid: use the form append-synced:40"),
+        reason: format!("{VARIABLE}={text} is invalid: use the form append-synced:40"),
     })?;
     let hits = AtomicU64::new(0);
     Ok(Failpoints::new(move |point| {

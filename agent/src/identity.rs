@@ -31,12 +31,12 @@ pub enum IdentityError {
         source: io::Error,
     },
     /// A file is malformed.
-    #[error("{path}: {why}")]
+    #[error("{path}: {reason}")]
     Malformed {
         /// The file.
         path: PathBuf,
         /// The reason.
-        why: String,
+        reason: String,
     },
 }
 
@@ -147,7 +147,7 @@ impl DataDir {
         let parsed = serde_json::from_str(&text);
         parsed.map_err(|error| IdentityError::Malformed {
             path,
-            why: error.to_string(),
+            reason: error.to_string(),
         })
     }
 
@@ -168,7 +168,7 @@ impl DataDir {
         let text =
             serde_json::to_string_pretty(node).map_err(|error| IdentityError::Malformed {
                 path: path.clone(),
-                why: error.to_string(),
+                reason: error.to_string(),
             })?;
         write(&path, text.as_bytes(), 0o644)
     }
@@ -231,7 +231,7 @@ impl NodeRecord {
             .map(|number| ClusterId(number.to_be_bytes()))
             .map_err(|error| IdentityError::Malformed {
                 path: path.into(),
-                why: format!("cluster: {error}"),
+                reason: format!("cluster: {error}"),
             })
     }
 }

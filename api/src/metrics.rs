@@ -36,7 +36,7 @@ pub(crate) struct Family {
 enum Values {
     Gauge(Vec<(Labels, f64)>),
     Counter(Vec<(Labels, u64)>),
-    Durations(Vec<(Labels, Histogram)>),
+    Histogram(Vec<(Labels, Histogram)>),
 }
 
 /// All metrics of one scrape.
@@ -65,7 +65,7 @@ impl Family {
         let kind = match self.values {
             Values::Gauge(_) => MetricType::Gauge,
             Values::Counter(_) => MetricType::Counter,
-            Values::Durations(_) => MetricType::Histogram,
+            Values::Histogram(_) => MetricType::Histogram,
         };
         let unit = self.unit.as_ref();
         let mut metric = encoder.encode_descriptor(self.name, self.help, unit, kind)?;
@@ -81,7 +81,7 @@ impl Family {
                     metric.encode_counter::<Labels, u64, f64>(value, None)?;
                 }
             }
-            Values::Durations(values) => {
+            Values::Histogram(values) => {
                 for (labels, value) in values {
                     let (sum, count) = (seconds(value.total_micros), value.count());
                     let mut metric = metric.encode_family(labels)?;

@@ -46,7 +46,7 @@ impl Default for RequestLimits {
                 limits::READS_ACTIVE_PER_USER_MAX,
             ),
             short_changes: pool(
-                "change requests in progress",
+                "write requests in progress",
                 limits::SHORT_REQUESTS_MAX,
                 limits::SHORT_REQUESTS_PER_USER_MAX,
                 limits::CHANGES_ACTIVE_PER_USER_MAX,

@@ -147,7 +147,7 @@ impl Client {
     /// Like [`Client::execute_retrying`]; decodes the JSON response.
     ///
     /// # Errors
-    /// Returns the error of the server, or `Unreachable` after [`OUTAGE_MAX`].
+    /// Returns the error of the server, or `Unreachable` after [`OUTAGE_TIMEOUT`].
     pub async fn request_json_retrying<T: DeserializeOwned>(
         &self,
         request: &Request,
@@ -190,7 +190,7 @@ impl Client {
     /// Sends a read-only request and retries it during outages of the whole cluster.
     ///
     /// # Errors
-    /// Returns the error of the server, or `Unreachable` after [`OUTAGE_MAX`].
+    /// Returns the error of the server, or `Unreachable` after [`OUTAGE_TIMEOUT`].
     pub async fn execute_retrying(&self, request: &Request) -> Result<Response, CliError> {
         let started = Instant::now();
         let mut reported = false;

@@ -107,7 +107,7 @@ pub async fn jobs(
     Ok(selection)
 }
 
-/// Returns the active jobs of a user, at most [`SELECT_MAX`].
+/// Returns the active jobs of a user, at most [`SELECTED_JOBS_MAX`].
 ///
 /// # Errors
 /// Returns the error of the server.

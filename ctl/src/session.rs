@@ -317,7 +317,7 @@ impl Session {
         rpassword::prompt_password(label).map_err(CliError::from)
     }
 
-    /// Prompts twice for a new password, up to [`PASSWORD_TRIES`] times.
+    /// Prompts twice for a new password, up to [`PASSWORD_ATTEMPTS_MAX`] times.
     ///
     /// # Errors
     /// Returns an error if prompting is impossible, or no attempt was valid.

@@ -12,7 +12,8 @@ declare -A placeholders=()
 example_commands() {
     (cd "$GUIDE" && awk '
         /^```/ { if (root) printf "%s", commands; console = /console/; root = 0; commands = "" }
-        /^## / { heading = tolower(substr($0, 4)); gsub(/ /, "-", heading) }
+        /^#+ / && !console { heading = tolower(substr($0, length($1) + 2)) }
+        { gsub(/ /, "-", heading) }
         console && match($0, /^(\$|[a-z0-9]*#) /) {
             if (!/^\$/) root = 1
             commands = commands FILENAME "#" heading " " substr($0, RLENGTH + 1) "\n"
@@ -41,7 +42,7 @@ run_example() {
 
 check_maintenance_examples() {
     run_example nodes.md#jobs-and-systemd
-    run_example upgrade.md#UPG
+    run_example upgrade.md#upgrade
     wait_for_service
 
     mkdir -p /backup

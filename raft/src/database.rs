@@ -238,24 +238,24 @@ pub(crate) fn wal_files(path: &Path) -> String {
 
 /// Adds the write-ahead log's files to an error without a file name: RocksDB omits them.
 fn with_wal_names(error: rocksdb::Error, wal_names: &str) -> String {
-    let why = error.into_string();
+    let reason = error.into_string();
     let has_file_name = [".sst", ".log", "MANIFEST"]
         .iter()
-        .any(|name| why.contains(name));
+        .any(|name| reason.contains(name));
     if has_file_name || wal_names.is_empty() {
-        why
+        reason
     } else {
-        format!("{why} (in {wal_names})")
+        format!("{reason} (in {wal_names})")
     }
 }
 
 /// Converts an error of the disk or RocksDB. RocksDB's corruption errors begin with `Corruption`.
 pub(crate) fn storage(path: &Path, error: impl std::fmt::Display) -> RaftError {
-    let (path, why) = (path.to_owned(), error.to_string());
-    if why.starts_with("Corruption") {
-        RaftError::Corrupted { path, why }
+    let (path, reason) = (path.to_owned(), error.to_string());
+    if reason.starts_with("Corruption") {
+        RaftError::Corrupted { path, reason }
     } else {
-        RaftError::Storage { path, why }
+        RaftError::Storage { path, reason }
     }
 }
 

@@ -29,31 +29,31 @@ pub enum RaftError {
         found: NodeId,
     },
     /// The disk or RocksDB returned an error.
-    #[error("storage error at {path}: {why}; free disk space or repair the disk, then restart")]
+    #[error("storage error at {path}: {reason}; free disk space or repair the disk, then restart")]
     Storage {
         /// The file or directory.
         path: PathBuf,
         /// The error text.
-        why: String,
+        reason: String,
     },
     /// RocksDB found a corrupted file; its message names it.
-    #[error("{path} is damaged: {why}; {RECOVERY_HINT}")]
+    #[error("{path} is damaged: {reason}; {RECOVERY_HINT}")]
     Corrupted {
         /// The database directory.
         path: PathBuf,
         /// The error text.
-        why: String,
+        reason: String,
     },
     /// A record cannot be decoded. Records are never skipped: join again as a new node, or install
     /// a release that knows the format.
-    #[error("record {key} in {path} cannot be read: {why}; {RECOVERY_HINT}")]
+    #[error("record {key} in {path} cannot be read: {reason}; {RECOVERY_HINT}")]
     Unreadable {
         /// The database directory.
         path: PathBuf,
         /// The record's key.
         key: String,
         /// Why it cannot be decoded.
-        why: String,
+        reason: String,
     },
     /// The data has a newer cluster version than this release supports: install a newer release.
     #[error(
@@ -97,10 +97,10 @@ pub enum RaftError {
         node: NodeId,
     },
     /// A membership change or leadership transfer was refused: retry later.
-    #[error("cannot change the raft members: {why}")]
+    #[error("cannot change the raft members: {reason}")]
     Membership {
         /// Why it was refused.
-        why: String,
+        reason: String,
     },
     /// An operation timed out: retry.
     #[error("timed out: {0}")]

@@ -107,7 +107,7 @@ impl LogStore {
         })))
     }
 
-    /// The node and instance that own the directory.
+    /// The node and incarnation that own the directory.
     pub(crate) fn owner(&self) -> StoreId {
         self.0.owner
     }
@@ -131,19 +131,19 @@ impl LogStore {
         index < cache::next(self.purged().as_ref())
     }
 
-    /// True if another head still has the store instance that it had when first seen. Records the
-    /// instance durably on the first contact.
-    pub(crate) async fn is_known_instance(
+    /// True if another head still has the store incarnation that it had when first seen. Records
+    /// the incarnation durably on the first contact.
+    pub(crate) async fn is_known_incarnation(
         &self,
         node: u64,
-        instance: [u8; 16],
+        incarnation: [u8; 16],
     ) -> io::Result<bool> {
         let record = {
             let mut peers = self.0.peers.lock().unwrap_or_else(PoisonError::into_inner);
             if let Some(known) = peers.get(&node) {
-                return Ok(*known == instance);
+                return Ok(*known == incarnation);
             }
-            peers.insert(node, instance);
+            peers.insert(node, incarnation);
             codec::encode(keys::PEERS, &*peers)
         };
         self.write_durably(|done| WriteOp::Peers { record, done })
@@ -151,8 +151,8 @@ impl LogStore {
         Ok(true)
     }
 
-    /// The store instance of another head when first seen.
-    pub(crate) fn known_instance(&self, node: u64) -> Option<[u8; 16]> {
+    /// The store incarnation of another head when first seen.
+    pub(crate) fn known_incarnation(&self, node: u64) -> Option<[u8; 16]> {
         let peers = self.0.peers.lock().unwrap_or_else(PoisonError::into_inner);
         peers.get(&node).copied()
     }

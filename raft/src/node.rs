@@ -168,7 +168,7 @@ impl RaftNode {
             let members = self.metrics().membership_config.membership().clone();
             if members.voter_ids().ne([me]) {
                 return Err(RaftError::Membership {
-                    why: error.to_string(),
+                    reason: error.to_string(),
                 });
             }
         }

@@ -215,7 +215,9 @@ impl Client {
         }
         match read(response).await {
             CallResult::Done(submitted) => SubmitOutcome::Accepted(submitted),
-            CallResult::Retry(why) | CallResult::Rejected(why) => SubmitOutcome::Unknown(why),
+            CallResult::Retry(reason) | CallResult::Rejected(reason) => {
+                SubmitOutcome::Unknown(reason)
+            }
         }
     }
 
@@ -260,8 +262,8 @@ impl Client {
                 Some(item) => CallResult::Done(item.result),
                 None => CallResult::Rejected("the response has no items".into()),
             },
-            CallResult::Retry(why) => CallResult::Retry(why),
-            CallResult::Rejected(why) => CallResult::Rejected(why),
+            CallResult::Retry(reason) => CallResult::Retry(reason),
+            CallResult::Rejected(reason) => CallResult::Rejected(reason),
         }
     }
 
@@ -285,8 +287,8 @@ impl Client {
                 job: Some(job),
                 stale,
             }),
-            CallResult::Retry(why) => CallResult::Retry(why),
-            CallResult::Rejected(why) => CallResult::Rejected(why),
+            CallResult::Retry(reason) => CallResult::Retry(reason),
+            CallResult::Rejected(reason) => CallResult::Rejected(reason),
         }
     }
 
@@ -396,7 +398,7 @@ impl Client {
         let request = self.http.post(self.url(head, path)).json(body);
         match self.send(request).await {
             CallResult::Done(response) => Ok(response),
-            CallResult::Retry(why) | CallResult::Rejected(why) => bail!("{path}: {why}"),
+            CallResult::Retry(reason) | CallResult::Rejected(reason) => bail!("{path}: {reason}"),
         }
     }
 
@@ -413,7 +415,7 @@ impl Client {
         let request = self.http.put(self.url(head, path)).json(body);
         match self.send(request).await {
             CallResult::Done(response) => Ok(response),
-            CallResult::Retry(why) | CallResult::Rejected(why) => bail!("{path}: {why}"),
+            CallResult::Retry(reason) | CallResult::Rejected(reason) => bail!("{path}: {reason}"),
         }
     }
 

@@ -293,7 +293,7 @@ impl AttemptTable {
 
 /// Stops an attempt that may be requeued after the node's lease has expired.
 const LEASE_EXPIRED: StopCondition = StopCondition {
-    cause: StopCause::LeaseLost,
+    cause: StopCause::LeaseExpired,
     grace: Millis(0),
 };
 
@@ -332,7 +332,7 @@ fn pending_event(spec: &JobSpec, progress: &AttemptProgress) -> Option<AttemptEv
         AttemptProgress::Accepted => None,
         AttemptProgress::Running(_) if !spec.ports.is_empty() => None,
         AttemptProgress::Running(running) => Some(AttemptEvent::Running(running.started.clone())),
-        AttemptProgress::Ended(report) => Some(AttemptEvent::Exited(report.clone())),
+        AttemptProgress::Finished(report) => Some(AttemptEvent::Exited(report.clone())),
     }
 }
 

@@ -25,7 +25,7 @@ pub enum Action {
     WaitForPrevious,
     /// Persist and report the start.
     RecordStarted(StartInfo),
-    /// Wait for the exit and collect logs; send signals if a stop was requested.
+    /// Wait for the exit; send signals if a stop was requested.
     Wait,
     /// Complete the logs, then persist and report this outcome.
     Finalize(AttemptOutcome),
@@ -43,7 +43,7 @@ pub fn next_action(
     stop: Option<StopCause>,
 ) -> Action {
     match (progress, state) {
-        (AttemptProgress::Ended(_), _) => Action::CleanUp,
+        (AttemptProgress::Finished(_), _) => Action::CleanUp,
         (
             _,
             Some(ContainerState::Exited {
@@ -77,12 +77,12 @@ pub struct StartRetries {
     /// Number of tries.
     pub count: u32,
     /// The last error.
-    pub why: String,
+    pub reason: String,
 }
 
 /// Does not create or start an attempt before all previous ones of the same task are removed. If
 /// the kill of one hangs, the task would otherwise run twice on one node.
-pub fn or_wait(action: Action, previous_remain: bool) -> Action {
+pub fn wait_if_previous_remain(action: Action, previous_remain: bool) -> Action {
     match action {
         Action::Create | Action::Start if previous_remain => Action::WaitForPrevious,
         other => other,
@@ -91,7 +91,7 @@ pub fn or_wait(action: Action, previous_remain: bool) -> Action {
 
 /// Does not recreate a container after a start request: it may have run and been removed since,
 /// even if the request timed out.
-pub fn or_container_missing(
+pub fn fail_if_container_missing(
     action: Action,
     start_requested: bool,
     stop: Option<StopCause>,
@@ -106,13 +106,13 @@ pub fn or_container_missing(
 /// that the attempt is not running, because a start request that timed out may have taken effect.
 ///
 /// The task is then requeued, so the attempt must not have started and must never start: a created
-/// container is removed, and for a missing one no start was requested ([`or_container_missing`]
-/// comes first).
-pub fn or_start_failed(action: Action, tries: &StartRetries) -> Action {
+/// container is removed, and for a missing one no start was requested
+/// ([`fail_if_container_missing`] comes first).
+pub fn fail_if_retries_exhausted(action: Action, tries: &StartRetries) -> Action {
     let exhausted = tries.count >= START_TRIES;
     match action {
-        Action::Create if exhausted => Action::Finalize(not_started(&tries.why)),
-        Action::Start if exhausted => Action::RemoveUnstarted(not_started(&tries.why)),
+        Action::Create if exhausted => Action::Finalize(not_started(&tries.reason)),
+        Action::Start if exhausted => Action::RemoveUnstarted(not_started(&tries.reason)),
         other => other,
     }
 }
@@ -198,7 +198,7 @@ mod tests {
             ),
             (
                 exit(137, false),
-                Some(StopCause::LeaseLost),
+                Some(StopCause::LeaseExpired),
                 Outcome::NodeFailed,
             ),
         ];
@@ -215,16 +215,22 @@ mod tests {
     fn attempt_waits_until_previous_ones_are_removed() {
         let running_state = ContainerState::Running(StartInfo::default());
         let next = |state, stop| next_action(&AttemptProgress::Accepted, state, stop);
-        assert_eq!(or_wait(next(None, None), true), Action::WaitForPrevious);
         assert_eq!(
-            or_wait(next(Some(&ContainerState::Created), None), true),
+            wait_if_previous_remain(next(None, None), true),
             Action::WaitForPrevious
         );
-        assert_eq!(or_wait(next(None, None), false), Action::Create);
+        assert_eq!(
+            wait_if_previous_remain(next(Some(&ContainerState::Created), None), true),
+            Action::WaitForPrevious
+        );
+        assert_eq!(
+            wait_if_previous_remain(next(None, None), false),
+            Action::Create
+        );
         // An attempt that is already running is recorded, and a stop request is handled.
-        let started = or_wait(next(Some(&running_state), None), true);
+        let started = wait_if_previous_remain(next(Some(&running_state), None), true);
         assert_eq!(started, Action::RecordStarted(StartInfo::default()));
-        let stopped = or_wait(next(None, Some(StopCause::Cancel)), true);
+        let stopped = wait_if_previous_remain(next(None, Some(StopCause::Cancel)), true);
         assert_eq!(outcome(stopped), Outcome::Cancelled);
     }
 
@@ -232,9 +238,9 @@ mod tests {
     fn retries_end_only_for_an_attempt_that_is_not_running() {
         let tries = StartRetries {
             count: START_TRIES,
-            why: "no answer".into(),
+            reason: "no answer".into(),
         };
-        let unstarted = or_start_failed(
+        let unstarted = fail_if_retries_exhausted(
             next_action(
                 &AttemptProgress::Accepted,
                 Some(&ContainerState::Created),
@@ -247,20 +253,21 @@ mod tests {
             "{unstarted:?}"
         );
         assert_eq!(outcome(unstarted), Outcome::NotStarted);
-        let missing = or_start_failed(next_action(&AttemptProgress::Accepted, None, None), &tries);
+        let missing =
+            fail_if_retries_exhausted(next_action(&AttemptProgress::Accepted, None, None), &tries);
         assert_eq!(outcome(missing), Outcome::NotStarted);
         // After a start request it may have run, and must not be reported as not started.
-        let removed = or_container_missing(
+        let removed = fail_if_container_missing(
             next_action(&AttemptProgress::Accepted, None, None),
             true,
             None,
         );
         assert_eq!(
-            outcome(or_start_failed(removed, &tries)),
+            outcome(fail_if_retries_exhausted(removed, &tries)),
             Outcome::SystemError
         );
         let running_state = ContainerState::Running(StartInfo::default());
-        let action = or_start_failed(
+        let action = fail_if_retries_exhausted(
             next_action(&AttemptProgress::Accepted, Some(&running_state), None),
             &tries,
         );
@@ -282,15 +289,21 @@ mod tests {
     #[test]
     fn missing_container_is_not_recreated_after_a_start_request() {
         let create = || next_action(&AttemptProgress::Accepted, None, None);
-        assert_eq!(or_container_missing(create(), false, None), Action::Create);
-        let missing = or_container_missing(create(), true, None);
+        assert_eq!(
+            fail_if_container_missing(create(), false, None),
+            Action::Create
+        );
+        let missing = fail_if_container_missing(create(), true, None);
         assert_eq!(outcome(missing), Outcome::SystemError);
         let created = next_action(
             &AttemptProgress::Accepted,
             Some(&ContainerState::Created),
             None,
         );
-        assert_eq!(or_container_missing(created, true, None), Action::Start);
+        assert_eq!(
+            fail_if_container_missing(created, true, None),
+            Action::Start
+        );
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub fn terminal_error(error: &RuntimeError) -> Option<AttemptOutcome> {
         | RuntimeError::NoHeadAvailable { .. }
         | RuntimeError::Unavailable { .. }
         | RuntimeError::Storage { .. }
-        | RuntimeError::Disk { .. }
+        | RuntimeError::Io { .. }
         | RuntimeError::NotFound => return None,
     };
     let exit = ExitStatus {
@@ -79,7 +79,7 @@ pub fn exit_report(
 ) -> ExitReport {
     let started = result.started.or_else(|| match before {
         AttemptProgress::Running(running) => Some(running.started.clone()),
-        AttemptProgress::Accepted | AttemptProgress::Ended(_) => None,
+        AttemptProgress::Accepted | AttemptProgress::Finished(_) => None,
     });
     let mut report = ExitReport {
         start_info: started,
@@ -93,7 +93,7 @@ pub fn exit_report(
         },
         message: first_line(&result.message),
     };
-    report.bound();
+    report.truncate();
     report
 }
 
@@ -126,12 +126,12 @@ pub(crate) fn exited(
 }
 
 /// The outcome of an attempt that the node gave up: the task is requeued.
-pub(crate) fn not_started(why: &str) -> AttemptOutcome {
+pub(crate) fn not_started(reason: &str) -> AttemptOutcome {
     AttemptOutcome {
         started: None,
         outcome: Outcome::NotStarted,
         exit: ExitStatus::default(),
-        message: format!("the node could not start the attempt: {why}"),
+        message: format!("the node could not start the attempt: {reason}"),
     }
 }
 
@@ -162,7 +162,7 @@ fn outcome_of(cause: StopCause) -> Outcome {
     match cause {
         StopCause::Cancel | StopCause::Orphaned => Outcome::Cancelled,
         StopCause::TimeLimit => Outcome::TimedOut,
-        StopCause::LeaseLost => Outcome::NodeFailed,
+        StopCause::LeaseExpired => Outcome::NodeFailed,
         StopCause::OutputLimit => Outcome::OutputLimitExceeded,
         StopCause::DiskLimit => Outcome::DiskLimitExceeded,
     }
@@ -172,7 +172,7 @@ fn stop_message(cause: StopCause) -> &'static str {
     match cause {
         StopCause::Cancel => "cancelled",
         StopCause::TimeLimit => "stopped: time limit reached",
-        StopCause::LeaseLost => "stopped: the node lost contact to the leader",
+        StopCause::LeaseExpired => "stopped: the node lost contact to the leader",
         StopCause::Orphaned => "stopped: no longer assigned to this node",
         StopCause::OutputLimit => "stopped: output limit exceeded",
         StopCause::DiskLimit => "stopped: disk limit exceeded",

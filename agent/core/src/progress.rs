@@ -31,7 +31,7 @@ pub enum AttemptProgress {
     /// The attempt has started.
     Running(Running),
     /// The attempt has exited. Its report is kept until the leader acknowledges it.
-    Ended(ExitReport),
+    Finished(ExitReport),
 }
 
 /// Start of an attempt. After a restart of `goagent` the time limit is measured from it.

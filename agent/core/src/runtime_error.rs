@@ -7,32 +7,32 @@ use std::path::PathBuf;
 pub enum RuntimeError {
     /// The image is not available: unknown, denied by its registry, or absent and not to be pulled.
     /// Do not retry.
-    #[error("image {image}: {why}")]
+    #[error("image {image}: {reason}")]
     Image {
         /// The image that the job names.
         image: String,
         /// The engine's message.
-        why: String,
+        reason: String,
     },
     /// The program cannot be executed. Do not retry.
-    #[error("cannot start: {why}")]
+    #[error("cannot start: {reason}")]
     StartFailed {
         /// The engine's message.
-        why: String,
+        reason: String,
         /// The exit code that `docker run` would have: 126 not executable, 127 not found.
         code: i32,
     },
     /// The engine rejected the request. Do not retry.
-    #[error("invalid container request: {why}")]
+    #[error("invalid container request: {reason}")]
     InvalidRequest {
         /// The engine's message.
-        why: String,
+        reason: String,
     },
     /// The job may not use a secret, or the secret cannot be mounted on this node. Do not retry.
-    #[error("secrets: {why}")]
+    #[error("secrets: {reason}")]
     Secret {
         /// The reason; never contains a secret's value.
-        why: String,
+        reason: String,
     },
     /// No head answered. Retry.
     #[error("no head sent the {what} of the attempt within {seconds} s")]
@@ -51,23 +51,23 @@ pub enum RuntimeError {
         seconds: u64,
     },
     /// The engine is not reachable or failed, so the state is unknown. Retry.
-    #[error("container engine failed on `{call}`: {why}")]
+    #[error("container engine failed on `{call}`: {reason}")]
     Unavailable {
         /// The name of the call.
         call: &'static str,
         /// The engine's message.
-        why: String,
+        reason: String,
     },
     /// The storage of job directories is not mounted or belongs to another cluster. Nothing was
     /// created.
-    #[error("{why}")]
+    #[error("{reason}")]
     Storage {
         /// Which storage, why, and what to do.
-        why: String,
+        reason: String,
     },
     /// An I/O error on this node's disk.
     #[error("{path}")]
-    Disk {
+    Io {
         /// The file or directory.
         path: PathBuf,
         /// The I/O error.

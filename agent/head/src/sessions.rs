@@ -23,7 +23,7 @@ use transport::message::{
     HeadAddr, HeartbeatAck, Hello, LeaderLease, SecretRequest, SecretResponse, StreamRequest,
     ToHead, ToWorker, WorkerCommand,
 };
-use transport::{Connection, FrameReceiver, FrameSender, NetError, Stream};
+use transport::{Connection, FrameReceiver, FrameSender, Stream, TransportError};
 
 /// Maximum number of commands queued for a slow worker; beyond it the session is closed.
 const OUTGOING_CAPACITY: usize = 1_024;
@@ -51,6 +51,8 @@ pub struct Sessions {
     /// Notified when a worker has sent status updates.
     updates_received: Notify,
     opened: AtomicU64,
+    /// Time of the last message of each node. Outlives the session, as the node's lease does.
+    last_heartbeats: Mutex<BTreeMap<NodeId, Arc<AtomicU64>>>,
     /// Nodes that are about to be marked as down: they get no lease and no commands.
     suspended: Mutex<BTreeSet<NodeId>>,
 }
@@ -68,7 +70,7 @@ pub struct Session {
     /// Response to the latest heartbeat. It covers earlier ones, and is sent before any command.
     heartbeat_ack: watch::Sender<Option<HeartbeatAck>>,
     inbox: Mutex<UpdateInbox>,
-    last_heartbeat: AtomicU64,
+    last_heartbeat: Arc<AtomicU64>,
     view: Mutex<WorkerView>,
     condition: Mutex<Option<String>>,
     disk_usage: Mutex<Option<Arc<DiskUsage>>>,
@@ -82,6 +84,7 @@ impl Sessions {
             changed: watch::Sender::new(0),
             updates_received: Notify::new(),
             opened: AtomicU64::new(0),
+            last_heartbeats: Mutex::default(),
             suspended: Mutex::default(),
         })
     }
@@ -113,6 +116,8 @@ impl Sessions {
         }
         let (outgoing, commands) = mpsc::channel(OUTGOING_CAPACITY);
         let (heartbeat_ack, acks) = watch::channel(None);
+        let last_heartbeat = self.heartbeats().entry(peer.node).or_default().clone();
+        last_heartbeat.fetch_max(clock::monotonic().0, Ordering::Relaxed);
         let session = Arc::new(Session {
             node: peer.node,
             info,
@@ -121,7 +126,7 @@ impl Sessions {
             outgoing,
             heartbeat_ack,
             inbox: Mutex::default(),
-            last_heartbeat: AtomicU64::new(clock::monotonic().0),
+            last_heartbeat,
             view: Mutex::default(),
             condition: Mutex::default(),
             disk_usage: Mutex::default(),
@@ -170,6 +175,20 @@ impl Sessions {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn heartbeats(&self) -> MutexGuard<'_, BTreeMap<NodeId, Arc<AtomicU64>>> {
+        self.last_heartbeats
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns [`Session::last_heartbeat`] of each node, also if its session has closed.
+    pub fn last_heartbeats(&self) -> Vec<(NodeId, Millis)> {
+        self.heartbeats()
+            .iter()
+            .map(|(node, time)| (*node, Millis(time.load(Ordering::Relaxed))))
+            .collect()
+    }
+
     /// Returns all open sessions.
     pub fn all(&self) -> Vec<Arc<Session>> {
         self.sessions().values().cloned().collect()
@@ -216,11 +235,11 @@ impl Sessions {
         session: &Session,
         mut receiver: FrameReceiver,
         status: Arc<dyn LeaderStatus>,
-    ) -> Result<(), NetError> {
+    ) -> Result<(), TransportError> {
         while let Some(message) = receiver.receive_authorized::<ToHead>().await? {
             session
                 .last_heartbeat
-                .store(clock::monotonic().0, Ordering::Relaxed);
+                .fetch_max(clock::monotonic().0, Ordering::Relaxed);
             match message {
                 ToHead::Heartbeat(number) => {
                     session.heartbeat_ack.send_replace(Some(HeartbeatAck {
@@ -233,11 +252,8 @@ impl Sessions {
                         heads: status.heads(),
                     }));
                 }
-                ToHead::Attempts {
-                    term,
-                    attempts: held,
-                } => {
-                    session.view().reset(term, held);
+                ToHead::Attempts { term, attempts } => {
+                    session.view().reset(term, attempts);
                     self.notify();
                 }
                 ToHead::Condition(reason) => {
@@ -322,11 +338,8 @@ impl Session {
     /// Called with `view` locked, so that commands are sent in the order of the decisions. A worker
     /// that does not keep up loses its session and reports its attempts again.
     fn send_commands(&self, term: u64, commands: Vec<WorkerCommand>) {
-        for order in commands {
-            if !self.send(ToWorker::Command {
-                term,
-                command: order,
-            }) {
+        for command in commands {
+            if !self.send(ToWorker::Command { term, command }) {
                 return;
             }
         }
@@ -346,7 +359,9 @@ impl Session {
     }
 }
 
-async fn open(connection: &Connection) -> Result<(Hello, FrameSender, FrameReceiver), NetError> {
+async fn open(
+    connection: &Connection,
+) -> Result<(Hello, FrameSender, FrameReceiver), TransportError> {
     let mut stream = connection.accept().await?;
     match stream
         .receiver
@@ -360,12 +375,15 @@ async fn open(connection: &Connection) -> Result<(Hello, FrameSender, FrameRecei
             | StreamRequest::Output { .. }
             | StreamRequest::Usage { .. },
         )
-        | None => Err(NetError::Closed("expected a session request".into())),
+        | None => Err(TransportError::Closed("expected a session request".into())),
     }
 }
 
 /// Handles the worker's secret requests.
-async fn serve_secrets(session: &Session, status: Arc<dyn LeaderStatus>) -> Result<(), NetError> {
+async fn serve_secrets(
+    session: &Session,
+    status: Arc<dyn LeaderStatus>,
+) -> Result<(), TransportError> {
     let mut requests = JoinSet::new();
     loop {
         tokio::select! {
@@ -382,7 +400,7 @@ async fn serve_secret(
     node: NodeId,
     mut stream: Stream,
     status: Arc<dyn LeaderStatus>,
-) -> Result<(), NetError> {
+) -> Result<(), TransportError> {
     match stream
         .receiver
         .receive_authorized::<StreamRequest>()
@@ -407,7 +425,7 @@ async fn write(
     mut sender: FrameSender,
     mut commands: mpsc::Receiver<ToWorker>,
     mut acks: watch::Receiver<Option<HeartbeatAck>>,
-) -> Result<(), NetError> {
+) -> Result<(), TransportError> {
     loop {
         let message = tokio::select! {
             biased;

@@ -87,7 +87,7 @@ impl Fixture {
         let endpoint = Endpoint::dialer(&identity(&self.ca, node, NodeRole::Worker)).unwrap();
         let addr = self.head.local_addr().unwrap().to_string();
         let connection = endpoint
-            .connect(&addr, None, Protocol::Agent)
+            .connect(&addr, None, Protocol::Worker)
             .await
             .unwrap();
         let mut stream = connection.open().await.unwrap();
@@ -162,4 +162,20 @@ async fn invalid_node_info_closes_the_connection() {
     let closed = tokio::time::timeout(TEST_TIMEOUT, connection.closed()).await;
     let reason = closed.unwrap().to_string();
     assert_eq!(reason, "closed: version: at most 128 bytes");
+}
+
+/// Otherwise the leader could mark the node as down while its lease is valid.
+#[tokio::test]
+async fn last_heartbeat_outlives_the_session() {
+    let (fixture, node) = (Fixture::new(), NodeId(2));
+    let (connection, mut stream, _endpoint) = fixture.open(node.0, NodeInfo::default()).await;
+    stream.sender.send(&ToHead::Heartbeat(1)).await.unwrap();
+    stream.receiver.receive::<ToWorker>().await.unwrap();
+    let time = fixture.sessions.get(node).unwrap().last_heartbeat();
+    let mut changes = fixture.sessions.changes();
+    connection.close("test");
+    while fixture.sessions.get(node).is_some() {
+        changes.changed().await.unwrap();
+    }
+    assert_eq!(fixture.sessions.last_heartbeats(), [(node, time)]);
 }

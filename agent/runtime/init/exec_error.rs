@@ -18,7 +18,7 @@ const ENOEXEC: i32 = 8;
 pub(crate) fn of(program: &OsStr, error: &io::Error, path: &OsStr) -> (u8, String) {
     let name = program.to_string_lossy();
     let found = find(program, path);
-    let why = match (error.kind(), &found) {
+    let reason = match (error.kind(), &found) {
         (ErrorKind::NotFound, None) if name.contains('/') => {
             return (NOT_FOUND, format!("`{name}`: no such file"));
         }
@@ -37,7 +37,7 @@ pub(crate) fn of(program: &OsStr, error: &io::Error, path: &OsStr) -> (u8, Strin
         }
         _ => format!("`{name}`: {error}"),
     };
-    (NOT_EXECUTABLE, why)
+    (NOT_EXECUTABLE, reason)
 }
 
 /// Finds the file that would be executed.
@@ -104,9 +104,9 @@ mod tests {
             (file("4", "x"), EACCES, 126, "permission denied"),
             (file("5", "x"), ENOEXEC, 126, "architecture"),
         ] {
-            let (exit_code, why) = describe(&path, error);
-            assert_eq!(exit_code, code, "{why}");
-            assert!(why.contains(expected_text), "{why}");
+            let (exit_code, reason) = describe(&path, error);
+            assert_eq!(exit_code, code, "{reason}");
+            assert!(reason.contains(expected_text), "{reason}");
         }
     }
 }

@@ -5,7 +5,7 @@
 //! It uses the standard library only. It reports to the agent by appending lines to [`STATUS`]:
 //! `started` or `failed CODE REASON`, after `started` possibly `lost REASON` for lost output, and
 //! `complete` at the end. Without `complete` this process was killed while it copied output. The
-//! signal [`signals::END`] kills the job but leaves time to copy its remaining output.
+//! signal [`signals::KILL_JOB`] kills the job but leaves time to copy its remaining output.
 #![allow(
     unsafe_code,
     reason = "signals and processes, which the standard library does not offer"
@@ -54,8 +54,8 @@ fn run() -> io::Result<u8> {
     let mut child = match start(&program, args) {
         Ok(child) => child,
         Err(error) => {
-            let (code, why) = exec_error::of(&program, &error, &path());
-            report(&format!("failed {code} {why}"))?;
+            let (code, reason) = exec_error::of(&program, &error, &path());
+            report(&format!("failed {code} {reason}"))?;
             return Ok(code);
         }
     };
@@ -71,8 +71,8 @@ fn run() -> io::Result<u8> {
     signals::kill_and_reap_others();
     let mut reported = Ok(());
     for copier in copiers {
-        if let Err(why) = copier.finish() {
-            reported = reported.and(report(&format!("lost {why}")));
+        if let Err(reason) = copier.finish() {
+            reported = reported.and(report(&format!("lost {reason}")));
         }
     }
     // An error means that the agent misses the last line. The exit code is still the program's.
@@ -166,7 +166,7 @@ mod signals {
 
     /// Kills all processes except this one. `SIGRTMIN+6`, a real-time signal that programs do not
     /// use.
-    pub(super) const END: c_int = 40;
+    pub(super) const KILL_JOB: c_int = 40;
     const SIG_SETMASK: c_int = 2;
     const SIGKILL: c_int = 9;
     const SIGCHLD: c_int = 17;
@@ -221,7 +221,7 @@ mod signals {
             match signal {
                 // `sigwait` was interrupted, or a child has exited.
                 0 | SIGCHLD => {}
-                END => kill_others(),
+                KILL_JOB => kill_others(),
                 other => {
                     // SAFETY: no pointers. The pid is still the program's, because it is not
                     // reaped.

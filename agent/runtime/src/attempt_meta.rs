@@ -36,7 +36,7 @@ pub struct AttemptMeta {
     pub bytes: Option<u64>,
     /// Disk limit of the attempt, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub disk_max: Option<u64>,
+    pub disk_limit: Option<u64>,
     /// A container's root writes or has written here, possibly files with set-user-ID: only root
     /// may enter the directory, and its files must not be changed through the API.
     pub closed: bool,
@@ -64,7 +64,7 @@ impl AttemptMeta {
             groups: ids.groups,
             project: assignment.spec.project.clone(),
             bytes: None,
-            disk_max: assignment.spec.disk_limit.map(|limit| limit.0),
+            disk_limit: assignment.spec.disk_limit.map(|limit| limit.0),
             closed: assignment.spec.run_as_root,
             shared: None,
         }
@@ -78,7 +78,7 @@ impl AttemptMeta {
     /// Returns the credentials with which the files are opened.
     ///
     /// # Errors
-    /// [`PathError::Ids`] for credentials that are not allowed, such as root.
+    /// [`PathError::InvalidCredentials`] for credentials that are not allowed, such as root.
     pub fn ids(&self) -> Result<Credentials, PathError> {
         Credentials::new(self.uid, self.gid, self.groups.clone())
     }
@@ -126,7 +126,7 @@ mod tests {
             groups: vec![7],
             project: "lab".into(),
             bytes: Some(300),
-            disk_max: Some(400),
+            disk_limit: Some(400),
             closed: true,
             shared: Some("/srv/godocker".into()),
         };
@@ -147,7 +147,7 @@ mod tests {
             groups: Vec::new(),
             project: String::new(),
             bytes: None,
-            disk_max: None,
+            disk_limit: None,
             closed: false,
             shared: None,
         };

@@ -12,7 +12,7 @@ pub async fn blocking<T: Send + 'static>(
 ) -> Result<T, RuntimeError> {
     let result = tokio::task::spawn_blocking(work).await;
     result.unwrap_or_else(|panic| {
-        let why = panic.to_string();
-        Err(RuntimeError::Unavailable { call, why })
+        let reason = panic.to_string();
+        Err(RuntimeError::Unavailable { call, reason })
     })
 }

@@ -28,8 +28,8 @@ impl Runtime for DisabledRuntime {
         _: &'a Assignment,
         _: &'a AttemptDir,
     ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        let why = "this node runs no jobs".to_owned();
-        Box::pin(async { Err(RuntimeError::InvalidRequest { why }) })
+        let reason = "this node runs no jobs".to_owned();
+        Box::pin(async { Err(RuntimeError::InvalidRequest { reason }) })
     }
 
     fn start<'a>(&'a self, _: &'a AttemptDir) -> BoxFuture<'a, Result<StartInfo, RuntimeError>> {

@@ -225,7 +225,7 @@ impl Runtime for DockerRuntime {
         Box::pin(self.remove_stale_containers())
     }
 
-    fn collect_images(&self) -> BoxFuture<'_, Result<usize, RuntimeError>> {
+    fn gc_images(&self) -> BoxFuture<'_, Result<usize, RuntimeError>> {
         let engine_dir = Path::new(&self.info.root_dir);
         let thresholds = self.config.image_gc;
         Box::pin(self.pulled.collect(&self.engine, engine_dir, thresholds))

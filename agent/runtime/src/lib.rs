@@ -137,7 +137,7 @@ pub trait Runtime: Send + Sync {
     }
 
     /// Removes unused images while the engine's disk is nearly full. Returns how many.
-    fn collect_images(&self) -> BoxFuture<'_, Result<usize, RuntimeError>> {
+    fn gc_images(&self) -> BoxFuture<'_, Result<usize, RuntimeError>> {
         Box::pin(async { Ok(0) })
     }
 

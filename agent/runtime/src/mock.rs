@@ -60,10 +60,10 @@ impl MockRuntime {
     /// Creates a runtime with its records in `dir`, which appends starts and exits to `trace`.
     ///
     /// # Errors
-    /// [`RuntimeError::Disk`] if a file cannot be created or read.
+    /// [`RuntimeError::Io`] if a file cannot be created or read.
     pub fn new(dir: &Path, trace: Option<PathBuf>) -> Result<MockRuntime, RuntimeError> {
         let created = std::fs::create_dir_all(dir);
-        created.map_err(|source| RuntimeError::Disk {
+        created.map_err(|source| RuntimeError::Io {
             path: dir.into(),
             source,
         })?;
@@ -91,7 +91,7 @@ impl MockRuntime {
             Some(existing) if existing.fencing_token == attempt_dir.fencing_token => Ok(()),
             Some(existing) if existing.fencing_token > attempt_dir.fencing_token => {
                 Err(RuntimeError::InvalidRequest {
-                    why: format!(
+                    reason: format!(
                         "container name in use by newer fencing token {}",
                         existing.fencing_token
                     ),
@@ -173,13 +173,13 @@ impl MockRuntime {
             groups: Vec::new(),
             project: String::new(),
             bytes: None,
-            disk_max: None,
+            disk_limit: None,
             closed: false,
             shared: None,
         };
         let created = std::fs::create_dir_all(&attempt_dir.dir)
             .and_then(|()| owner.write(&meta_path(&attempt_dir.dir)));
-        created.map_err(|source| RuntimeError::Disk {
+        created.map_err(|source| RuntimeError::Io {
             path: attempt_dir.dir.clone(),
             source,
         })?;
@@ -188,7 +188,7 @@ impl MockRuntime {
             (attempt_dir.stderr(), ""),
         ] {
             let result = std::fs::write(&path, text);
-            result.map_err(|source| RuntimeError::Disk { path, source })?;
+            result.map_err(|source| RuntimeError::Io { path, source })?;
         }
         Ok(())
     }
@@ -244,7 +244,7 @@ impl MockTrace {
         let opened = File::options().create(true).append(true).open(&path);
         match opened {
             Ok(file) => Ok(MockTrace { path, file }),
-            Err(source) => Err(RuntimeError::Disk { path, source }),
+            Err(source) => Err(RuntimeError::Io { path, source }),
         }
     }
 
@@ -256,7 +256,7 @@ impl MockTrace {
             attempt_dir.attempt, attempt_dir.fencing_token
         );
         let result = (&self.file).write_all(line.as_bytes());
-        result.map_err(|source| RuntimeError::Disk {
+        result.map_err(|source| RuntimeError::Io {
             path: self.path.clone(),
             source,
         })

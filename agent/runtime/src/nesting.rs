@@ -14,11 +14,11 @@ pub(crate) fn check_nesting<'a>(
         return Ok(());
     };
     let (point, dir) = (point.display(), dir.display());
-    let why = format!(
+    let reason = format!(
         "{point} cannot be mounted inside of {dir}, which the job can write to: mount one of them \
          somewhere else, or {dir} read-only"
     );
-    Err(RuntimeError::InvalidRequest { why })
+    Err(RuntimeError::InvalidRequest { reason })
 }
 
 #[cfg(test)]

@@ -50,7 +50,7 @@ impl ProcessRuntime {
     /// Creates a runtime with this configuration.
     ///
     /// # Errors
-    /// [`RuntimeError::Disk`] if the parent of the state directories cannot be created.
+    /// [`RuntimeError::Io`] if the parent of the state directories cannot be created.
     pub fn new(config: ProcessConfig) -> Result<ProcessRuntime, RuntimeError> {
         std::fs::create_dir_all(&config.state).map_err(|error| disk_error(&config.state, error))?;
         Ok(ProcessRuntime {
@@ -75,12 +75,12 @@ impl ProcessRuntime {
                 ShimState::Starting => tokio::time::sleep(POLL_INTERVAL).await,
                 ShimState::StartFailed(error_record) => {
                     return Err(RuntimeError::StartFailed {
-                        why: error_record.why,
+                        reason: error_record.reason,
                         code: error_record.code,
                     });
                 }
                 ShimState::Running(record) => return Ok(record.started),
-                ShimState::Ended(record, _) | ShimState::Crashed(record) => {
+                ShimState::Exited(record, _) | ShimState::Crashed(record) => {
                     return Ok(record.map(|record| record.started).unwrap_or_default());
                 }
             }
@@ -96,7 +96,7 @@ impl ProcessRuntime {
                 ShimState::Created | ShimState::StartFailed(_) => {
                     return Err(engine_error("wait", &"the attempt was never started"));
                 }
-                ShimState::Ended(_, record) => return Ok(record.exit),
+                ShimState::Exited(_, record) => return Ok(record.exit),
                 ShimState::Crashed(_) => {
                     let record = cleanup::reap_crashed(&state).await?;
                     return Ok(record.exit);
@@ -125,7 +125,7 @@ impl ProcessRuntime {
                 ContainerState::Created
             }
             ShimState::Running(record) => ContainerState::Running(record.started),
-            ShimState::Ended(record, end) => ContainerState::Exited {
+            ShimState::Exited(record, end) => ContainerState::Exited {
                 start_info: started(record),
                 exit: end.exit,
                 engine_failed: end.engine_failed,
@@ -166,7 +166,7 @@ impl ProcessRuntime {
         let state = self.state(attempt_dir);
         let sample = match shim_state(&state).await?.ok_or(RuntimeError::NotFound)? {
             ShimState::Created | ShimState::StartFailed(_) => return Ok(Usage::default()),
-            ShimState::Ended(_, record) => record.used,
+            ShimState::Exited(_, record) => record.used,
             ShimState::Starting | ShimState::Running(_) | ShimState::Crashed(_) => {
                 blocking("usage", move || {
                     let process_spec = read_spec(&state)?.ok_or(RuntimeError::NotFound)?;
@@ -242,7 +242,7 @@ impl Runtime for ProcessRuntime {
         // The shim copies the output, and has copied everything when it exits.
         Box::pin(async move {
             Ok(match shim_state(&self.state(attempt_dir)).await? {
-                Some(ShimState::Ended(_, record)) => record.output_lost,
+                Some(ShimState::Exited(_, record)) => record.output_lost,
                 Some(_) | None => None,
             })
         })

@@ -29,7 +29,7 @@ pub(crate) async fn write_script(
     };
     let attempt_dir = attempt_dir.clone();
     blocking("create", move || {
-        let disk_error = |path: &Path, source| RuntimeError::Disk {
+        let disk_error = |path: &Path, source| RuntimeError::Io {
             path: path.to_owned(),
             source,
         };

@@ -236,8 +236,8 @@ impl Supervised {
         let limit = Arc::new(OutputLimit::new(spec.output_bytes));
         let out = LogCopier::start(self.stdout, output::open(&spec.stdout)?, limit.clone())?;
         let err = LogCopier::start(self.stderr, output::open(&spec.stderr)?, limit)?;
-        if let Some(Message::Exec { code, why }) = self.program.next() {
-            state.write_start_error(&StartErrorRecord { code, why })?;
+        if let Some(Message::Exec { code, reason }) = self.program.next() {
+            state.write_start_error(&StartErrorRecord { code, reason })?;
             waitpid(self.init, None)?;
             return Ok((None, self.open_files));
         }
@@ -268,17 +268,17 @@ impl Supervised {
 
 /// Waits until the program is about to be executed. Returns the error if the setup failed.
 fn wait_ready(program: &mut MessageReader, status: &mut MessageReader) -> io::Result<()> {
-    let why = match program.next() {
+    let reason = match program.next() {
         Some(Message::Ready) => return Ok(()),
-        Some(Message::Setup { why }) => why,
+        Some(Message::Setup { reason }) => reason,
         Some(Message::Exec { .. } | Message::Ended { .. }) | None => match status.next() {
-            Some(Message::Setup { why }) => why,
+            Some(Message::Setup { reason }) => reason,
             Some(Message::Ready | Message::Exec { .. } | Message::Ended { .. }) | None => {
                 "PID 1 of the attempt exited during its setup".into()
             }
         },
     };
-    Err(io::Error::other(why))
+    Err(io::Error::other(reason))
 }
 
 fn exit_record(end: Option<&Message>, group: &Group, output_lost: Option<String>) -> ExitRecord {

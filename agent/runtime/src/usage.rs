@@ -186,7 +186,7 @@ impl CgroupPaths {
         }
         files::key(&stat, "usage_usec").ok_or_else(|| UsageError::File {
             path: self.cpu.join("cpu.stat"),
-            why: "`usage_usec` is missing".into(),
+            reason: "`usage_usec` is missing".into(),
         })
     }
 
@@ -220,7 +220,7 @@ impl CgroupPaths {
         let pids = PidController::new(self.processes.clone(), PathBuf::new(), self.unified);
         let current = pids.get_pid_current().map_err(|error| UsageError::File {
             path: self.processes.join("pids.current"),
-            why: error.to_string(),
+            reason: error.to_string(),
         })?;
         let peak = files::number(&self.processes.join("pids.peak")).unwrap_or(current);
         Ok((current, peak.max(current)))

@@ -13,12 +13,12 @@ use crate::limits::{COMPONENT_BYTES_MAX, COMPONENTS_MAX, PATH_BYTES_MAX};
 #[derive(Debug, thiserror::Error)]
 pub enum PathError {
     /// The path is invalid; nothing was looked up.
-    #[error("invalid path `{path}`: {why}")]
+    #[error("invalid path `{path}`: {reason}")]
     Name {
         /// The path.
         path: String,
         /// The reason.
-        why: InvalidPath,
+        reason: InvalidPath,
     },
     /// There is no such file or directory.
     #[error("`{0}`: no such file or directory")]
@@ -68,33 +68,33 @@ pub enum PathError {
         limit: u64,
     },
     /// The user or group ids are not allowed, for instance those of root.
-    #[error("invalid credentials: user {uid}, group {gid}: {why}")]
-    Ids {
+    #[error("invalid credentials: user {uid}, group {gid}: {reason}")]
+    InvalidCredentials {
         /// The user id.
         uid: u32,
         /// The group id.
         gid: u32,
         /// The reason.
-        why: &'static str,
+        reason: &'static str,
     },
     /// The thread could not switch to the user's credentials. Nothing was done.
-    #[error("cannot switch to user {uid}: {why}")]
+    #[error("cannot switch to user {uid}: {reason}")]
     Identity {
         /// The user id.
         uid: u32,
         /// The step that failed.
-        why: &'static str,
+        reason: &'static str,
         /// The error of the operating system, if there is one.
         #[source]
         source: Option<io::Error>,
     },
     /// A directory that the daemon or the administrator provides is unsuitable.
-    #[error("{}: {why}", path.display())]
+    #[error("{}: {reason}", path.display())]
     UnsuitableDirectory {
         /// Its path.
         path: PathBuf,
         /// The reason.
-        why: &'static str,
+        reason: &'static str,
     },
     /// The name of a bind mount is empty, too long, or has characters other than letters, digits
     /// and `._#-`.

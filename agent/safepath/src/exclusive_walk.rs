@@ -47,8 +47,8 @@ impl Names {
 /// Visits every entry below the directory `top`, but not the directory itself.
 ///
 /// # Errors
-/// The first error stops the traversal. [`PathError::Changing`] if a directory was renamed
-/// meanwhile, [`PathError::TooMany`] above [`WALK_ENTRIES_MAX`] entries.
+/// The first error stops the traversal. [`PathError::ConcurrentModification`] if a directory was
+/// renamed meanwhile, [`PathError::TooMany`] above [`WALK_ENTRIES_MAX`] entries.
 pub(crate) fn visit(top: OwnedFd, visitor: &mut Visit<'_>) -> Result<(), PathError> {
     let (mut dir, mut count) = (top, 0);
     let (mut names, mut levels) = (Names::default(), Vec::new());

@@ -35,9 +35,9 @@ impl Credentials {
     /// the administrator decides about group membership.
     ///
     /// # Errors
-    /// [`PathError::Ids`] for uid 0, for the id -1, and for too many groups.
+    /// [`PathError::InvalidCredentials`] for uid 0, for the id -1, and for too many groups.
     pub fn new(uid: u32, gid: u32, mut groups: Vec<u32>) -> Result<Credentials, PathError> {
-        let invalid = |why| Err(PathError::Ids { uid, gid, why });
+        let invalid = |reason| Err(PathError::InvalidCredentials { uid, gid, reason });
         if uid == 0 {
             return invalid("root is not allowed");
         }
@@ -142,10 +142,10 @@ fn check(ids: &Credentials) -> Result<(), PathError> {
     Ok(())
 }
 
-fn switch_error(ids: &Credentials, why: &'static str, source: Option<io::Error>) -> PathError {
+fn switch_error(ids: &Credentials, reason: &'static str, source: Option<io::Error>) -> PathError {
     PathError::Identity {
         uid: ids.uid,
-        why,
+        reason,
         source,
     }
 }

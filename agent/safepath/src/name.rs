@@ -14,9 +14,9 @@ impl<'a> RelativePath<'a> {
 
     /// Validates a path.
     pub(crate) fn parse(text: &'a [u8]) -> Result<RelativePath<'a>, PathError> {
-        let invalid = |why| PathError::Name {
+        let invalid = |reason| PathError::Name {
             path: truncated(text),
-            why,
+            reason,
         };
         validate(text).map_err(invalid)?;
         Ok(RelativePath(text))
@@ -53,7 +53,7 @@ impl<'a> RelativePath<'a> {
             Some(index) => Ok((RelativePath(&self.0[..index]), &self.0[index + 1..])),
             None if self.0.is_empty() => Err(PathError::Name {
                 path: String::new(),
-                why: InvalidPath::Top,
+                reason: InvalidPath::Top,
             }),
             None => Ok((RelativePath::TOP, self.0)),
         }
@@ -184,8 +184,8 @@ mod tests {
             (&long_path, InvalidPath::TooLong),
             (deep.as_bytes(), InvalidPath::TooDeep),
         ];
-        for (text, why) in cases {
-            assert_eq!(validate(text), Err(why), "{}", truncated(text));
+        for (text, reason) in cases {
+            assert_eq!(validate(text), Err(reason), "{}", truncated(text));
         }
     }
 

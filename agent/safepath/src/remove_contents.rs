@@ -50,7 +50,7 @@ impl Pass {
 /// error messages.
 ///
 /// # Errors
-/// The first error, after everything else was removed; [`PathError::Changing`].
+/// The first error, after everything else was removed; [`PathError::ConcurrentModification`].
 pub(crate) fn remove_contents(top: BorrowedFd<'_>, path: &[u8]) -> Result<(), PathError> {
     let mut name_counter = 0;
     let mut idle_passes = 0;

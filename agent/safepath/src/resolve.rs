@@ -48,7 +48,7 @@ impl AsFd for ResolvedDir {
 /// # Errors
 /// [`PathError::Name`] if `sub` is invalid; [`PathError::Missing`], [`PathError::Link`],
 /// [`PathError::NotDirectory`], [`PathError::Denied`], [`PathError::Outside`] with the first
-/// component of `sub` that failed; [`PathError::DataDirectory`] if `root` cannot be opened.
+/// component of `sub` that failed; [`PathError::System`] if `root` cannot be opened.
 pub fn resolve(root: &Path, sub: &str, ids: &Credentials) -> Result<ResolvedDir, PathError> {
     let path = RelativePath::parse(sub.as_bytes())?;
     let root = open_root(root)?;
@@ -69,9 +69,9 @@ fn find(root: BorrowedFd<'_>, path: RelativePath<'_>) -> Result<OwnedFd, PathErr
 
 /// Opens a directory that the daemon or the administrator chose.
 pub(crate) fn open_root(root: &Path) -> Result<OwnedFd, PathError> {
-    let invalid = |why| PathError::UnsuitableDirectory {
+    let invalid = |reason| PathError::UnsuitableDirectory {
         path: root.to_path_buf(),
-        why,
+        reason,
     };
     if !root.is_absolute() {
         return Err(invalid("the path must be absolute"));

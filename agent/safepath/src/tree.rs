@@ -48,7 +48,7 @@ impl Root {
     /// Opens a directory that the daemon chose. The user must not have write access to its parent.
     ///
     /// # Errors
-    /// [`PathError::DataDirectory`] if the path is not absolute; [`PathError::Missing`],
+    /// [`PathError::UnsuitableDirectory`] if the path is not absolute; [`PathError::Missing`],
     /// [`PathError::Link`] and [`PathError::NotDirectory`] for its last component.
     pub fn open(dir: &Path, ids: Credentials) -> Result<Root, PathError> {
         let (_, _, dir) = open_dir(dir)?;
@@ -84,7 +84,7 @@ fn open_dir(dir: &Path) -> Result<(OwnedFd, RelativePath<'_>, OwnedFd), PathErro
     let (Some(parent), Some(name)) = (dir.parent(), dir.file_name()) else {
         return Err(PathError::UnsuitableDirectory {
             path: dir.to_path_buf(),
-            why: "the path must have a parent and a file name",
+            reason: "the path must have a parent and a file name",
         });
     };
     let parent = open_root(parent)?;

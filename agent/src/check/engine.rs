@@ -36,19 +36,19 @@ pub(super) async fn run(config: &Config, cluster: ClusterId, node: NodeId) -> Ve
 /// Result of the container probe.
 fn container(error: Option<String>) -> CheckResult {
     let name = "container";
-    let Some(why) = error else {
+    let Some(reason) = error else {
         return CheckResult::ok(name, "a test container was started and removed");
     };
-    let hint = if why.contains("apparmor_parser") {
+    let hint = if reason.contains("apparmor_parser") {
         "apt-get install apparmor, then systemctl restart docker"
     } else {
         "check `docker run --rm hello-world` and `journalctl -u docker`"
     };
-    CheckResult::fail(name, why, hint)
+    CheckResult::fail(name, reason, hint)
 }
 
-fn unavailable(config: &Config, socket: &str, why: &str) -> CheckResult {
-    let detail = format!("no container engine on {socket}: {why}");
+fn unavailable(config: &Config, socket: &str, reason: &str) -> CheckResult {
+    let detail = format!("no container engine on {socket}: {reason}");
     let install = "install and start docker.io, or set its socket in runtime.docker_socket";
     match config.runtime.kind {
         RuntimeChoice::Docker => CheckResult::fail(NAME, detail, install),
@@ -110,9 +110,10 @@ mod tests {
     #[test]
     fn failed_container_probe_fails_the_check() {
         assert_eq!(container(None).status, CheckStatus::Ok);
-        let why = "AppArmor enabled on system but the docker-default profile could not be loaded: \
+        let reason = "AppArmor enabled on system but the docker-default profile could not be \
+                   loaded: \
                    exec: \"apparmor_parser\": executable file not found in $PATH";
-        let result = container(Some(why.into()));
+        let result = container(Some(reason.into()));
         assert_eq!(result.status, CheckStatus::Fail);
         assert!(result.hint.contains("install apparmor"), "{result:?}");
     }

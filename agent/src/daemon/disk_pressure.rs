@@ -23,24 +23,24 @@ const FULL_MIB: u64 = 64;
 const RESUME_MIB: u64 = 160;
 
 /// Reports disk pressure to Raft whenever it begins or ends. Never returns.
-pub(super) async fn watch(reserve_mib: u64, dir: PathBuf, raft: raft::RaftNode) {
+pub(super) async fn watch(min_free_mib: u64, dir: PathBuf, raft: raft::RaftNode) {
     let mut under_pressure = false;
     let mut last_transfer: Option<Instant> = None;
     loop {
         // statvfs reads no data; if it fails, the last result stays.
         if let Some(free_mib) = free_mib(&dir) {
-            let below_reserve = free_mib < reserve_mib;
+            let below_reserve = free_mib < min_free_mib;
             if below_reserve != under_pressure {
                 raft.set_disk_pressure(below_reserve);
                 under_pressure = below_reserve;
                 if below_reserve {
                     tracing::error!(
                         free_mib,
-                        reserve_mib,
+                        min_free_mib,
                         "disk pressure: accepting no new jobs"
                     );
                 } else {
-                    tracing::info!(free_mib, reserve_mib, "disk pressure ended");
+                    tracing::info!(free_mib, min_free_mib, "disk pressure ended");
                 }
             }
         }

@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use transport::message::{JoinAccepted, JoinRequest, JoinResponse};
 use transport::tls::Ca;
-use transport::{Connection, NetError, Stream};
+use transport::{Connection, Stream, TransportError};
 
 use crate::bootstrap::{CERTIFICATE_DAYS, JOIN_TIMEOUT, rejection_message};
 
@@ -89,7 +89,7 @@ impl Joins {
             Err(error) => JoinResponse::Retry(error.to_string()),
             Ok(applied) => match applied.reply {
                 Reply::Joined(node) => self.accept(request, node).await,
-                Reply::Rejected(why) => JoinResponse::Rejected(rejection_message(&why)),
+                Reply::Rejected(reason) => JoinResponse::Rejected(rejection_message(&reason)),
                 Reply::Done
                 | Reply::Submitted { .. }
                 | Reply::Cancelled(_)
@@ -116,7 +116,7 @@ impl Joins {
         if checked.is_err() {
             tokio::time::sleep(REJECT_DELAY).await;
         }
-        checked.map_err(|why| JoinResponse::Rejected(rejection_message(&why)))
+        checked.map_err(|reason| JoinResponse::Rejected(rejection_message(&reason)))
     }
 
     /// Issues the node's certificate.
@@ -152,10 +152,10 @@ impl Joins {
     }
 }
 
-async fn receive(connection: &Connection) -> Result<(JoinRequest, Stream), NetError> {
+async fn receive(connection: &Connection) -> Result<(JoinRequest, Stream), TransportError> {
     let mut stream = connection.accept().await?;
     let request = stream.receiver.receive_authorized::<JoinRequest>().await?;
-    let request = request.ok_or_else(|| NetError::Closed("no request".into()))?;
+    let request = request.ok_or_else(|| TransportError::Closed("no request".into()))?;
     Ok((request, stream))
 }
 
@@ -164,7 +164,7 @@ async fn respond(
     connection: &Connection,
     mut stream: Stream,
     response: &JoinResponse,
-) -> Result<(), NetError> {
+) -> Result<(), TransportError> {
     stream.sender.send(response).await?;
     stream.sender.finish()?;
     // After the timeout the connection is closed, and the response is lost.

@@ -85,8 +85,8 @@ pub(crate) async fn for_existing_attempts(
     credentials: &Arc<dyn CredentialProvider>,
 ) -> Result<Option<Arc<dyn Runtime>>, AgentError> {
     let (chosen, existing) = (config.runtime.kind, ExistingAttempts::of(attempts));
-    if let Some(why) = existing.conflict(chosen) {
-        return Err(AgentError::Runtime { why });
+    if let Some(reason) = existing.conflict(chosen) {
+        return Err(AgentError::Runtime { reason });
     }
     match (chosen, existing) {
         (RuntimeChoice::Docker | RuntimeChoice::Auto, ExistingAttempts::Containers(_)) => {}
@@ -169,7 +169,7 @@ async fn docker(
     let mut options = DockerConfig::new(socket, owner.cluster, owner.node);
     options.default_ids = (config.runtime.default_uid, config.runtime.default_gid);
     options.network = config.runtime.docker_network.clone();
-    options.ports = config.runtime.docker_ports.clone();
+    options.ports = config.runtime.docker_port_range.clone();
     options.mounts = dir.mounts();
     options.private_images = dir.private_images();
     options.pulled_images = dir.pulled_images();
@@ -181,7 +181,7 @@ async fn docker(
     match DockerRuntime::connect(options).await {
         Ok(docker) => Ok(Arc::new(docker.with_credentials(credentials.clone()))),
         Err(error) => Err(AgentError::Runtime {
-            why: error.to_string(),
+            reason: error.to_string(),
         }),
     }
 }
@@ -198,7 +198,7 @@ fn process(
     match ProcessRuntime::new(options) {
         Ok(process) => Ok(Arc::new(process)),
         Err(error) => Err(AgentError::Runtime {
-            why: error.to_string(),
+            reason: error.to_string(),
         }),
     }
 }
@@ -206,7 +206,7 @@ fn process(
 #[cfg(not(feature = "mock"))]
 fn mock(_: &Config, _: &DataDir) -> Result<Arc<dyn Runtime>, AgentError> {
     Err(AgentError::Runtime {
-        why: crate::error::MOCK_UNAVAILABLE.into(),
+        reason: crate::error::MOCK_UNAVAILABLE.into(),
     })
 }
 
@@ -217,7 +217,7 @@ fn mock(config: &Config, dir: &DataDir) -> Result<Arc<dyn Runtime>, AgentError> 
     match runtime::mock::MockRuntime::new(&dir.0.join("mock"), trace) {
         Ok(mock) => Ok(Arc::new(mock)),
         Err(error) => Err(AgentError::Runtime {
-            why: error.to_string(),
+            reason: error.to_string(),
         }),
     }
 }
@@ -259,8 +259,9 @@ mod tests {
     fn runtime_that_cannot_see_existing_attempts_is_rejected() {
         let conflict =
             |images: &[&str], chosen| ExistingAttempts::of(&attempts(images)).conflict(chosen);
-        let why = conflict(&["debian:12"], RuntimeChoice::Process).expect("containers need docker");
-        assert!(why.contains("runtime.kind to `docker`"), "{why}");
+        let reason =
+            conflict(&["debian:12"], RuntimeChoice::Process).expect("containers need docker");
+        assert!(reason.contains("runtime.kind to `docker`"), "{reason}");
         assert!(conflict(&[""], RuntimeChoice::Docker).is_some());
         for chosen in [RuntimeChoice::Auto, RuntimeChoice::Docker] {
             assert_eq!(conflict(&["debian:12"], chosen), None);

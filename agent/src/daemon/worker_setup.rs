@@ -57,8 +57,8 @@ pub(super) async fn start(
     };
     if runtime.is_none() && !attempts.is_empty() {
         let count = attempts.len();
-        let why = format!("{count} attempts exist on this node, but runtime.kind is `none`");
-        return Err(AgentError::Runtime { why });
+        let reason = format!("{count} attempts exist on this node, but runtime.kind is `none`");
+        return Err(AgentError::Runtime { reason });
     }
     let role = match file.head {
         true => NodeRole::Head,
@@ -120,7 +120,7 @@ async fn without_engine(
         .attempts
         .iter()
         .filter(|(assignment, _)| assignment.stop_on_lease_expiry)
-        .filter(|(_, persisted)| !matches!(persisted.progress, AttemptProgress::Ended(_)))
+        .filter(|(_, persisted)| !matches!(persisted.progress, AttemptProgress::Finished(_)))
         .map(|(assignment, persisted)| (assignment.attempt, container_id(&persisted.progress)))
         .collect();
     loop {
@@ -145,7 +145,7 @@ async fn without_engine(
 fn container_id(progress: &AttemptProgress) -> &str {
     match progress {
         AttemptProgress::Running(running) => &running.started.container,
-        AttemptProgress::Accepted | AttemptProgress::Ended(_) => "",
+        AttemptProgress::Accepted | AttemptProgress::Finished(_) => "",
     }
 }
 
@@ -156,7 +156,7 @@ fn options(
     secrets: Arc<SecretsClient>,
 ) -> Result<RunnerOptions, AgentError> {
     let volumes = Volumes::new(&dir.mounts()).map_err(|error| AgentError::Runtime {
-        why: error.to_string(),
+        reason: error.to_string(),
     })?;
     Ok(RunnerOptions {
         storage,
@@ -192,7 +192,7 @@ async fn run_gc(runner: Weak<Runner>, retention: Retention) {
         if is_due {
             last_gc = Some(Instant::now());
         }
-        runner.collect_images().await;
+        runner.gc_images().await;
         let removed = tokio::task::spawn_blocking(move || {
             if is_due {
                 runner.gc(retention.max_age);

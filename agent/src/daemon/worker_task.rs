@@ -59,7 +59,7 @@ impl WorkerTask {
         if let Some(started) = &self.started {
             return Ok(started.head_client.clone());
         }
-        let failed = |why: String| AgentError::Runtime { why };
+        let failed = |reason: String| AgentError::Runtime { reason };
         let Some(starting) = &mut self.starting else {
             return Err(failed("the worker did not start".into()));
         };

@@ -30,7 +30,7 @@ pub(super) async fn cleanup(config: &Config) -> Result<(), AgentError> {
         return Ok(());
     };
     let to_error = |error: RuntimeError| AgentError::Runtime {
-        why: error.to_string(),
+        reason: error.to_string(),
     };
     let storage = AttemptDirs::new(dir.attempts(), owner.cluster);
     for status in runtime.list().await.map_err(to_error)? {

@@ -70,14 +70,16 @@ impl HeadClient {
                     return;
                 }
                 Err(session::SessionError::Net(error)) => {
-                    let why = error.to_string();
-                    if why != last_error && why.contains(NODE_REMOVED) {
+                    let reason = error.to_string();
+                    if reason != last_error && reason.contains(NODE_REMOVED) {
                         let hint = "join again with an empty data directory";
-                        tracing::error!(head = %node, why, hint, "node removed from the cluster");
+                        tracing::error!(
+                            head = %node, reason, hint, "node removed from the cluster"
+                        );
                     } else {
-                        tracing::debug!(head = %node, addr, why, "session ended");
+                        tracing::debug!(head = %node, addr, reason, "session ended");
                     }
-                    last_error = why;
+                    last_error = reason;
                 }
             }
             let was_stable = started.elapsed() > RECONNECT_BACKOFF.max;
@@ -93,7 +95,7 @@ impl HeadClient {
     /// Waits until no attempt is running whose lease has expired.
     pub async fn wait_expired_stopped(&self) {
         if !self.lease.is_valid() {
-            self.runner.wait_requeued_removed().await;
+            self.runner.wait_requeueable_removed().await;
         }
     }
 

@@ -74,8 +74,8 @@ impl Health {
         self.reason.send_if_modified(|published| {
             let changed = published.as_deref() != reason;
             match (published.is_some(), reason) {
-                (false, Some(why)) => {
-                    tracing::error!(why, "node unhealthy: it cannot run attempts")
+                (false, Some(reason)) => {
+                    tracing::error!(reason, "node unhealthy: it cannot run attempts")
                 }
                 (true, None) => tracing::info!("node healthy again"),
                 (true, Some(_)) | (false, None) => {}

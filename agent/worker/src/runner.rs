@@ -140,7 +140,7 @@ impl Runner {
     }
 
     /// Waits until no attempt that may be requeued is running.
-    pub async fn wait_requeued_removed(&self) {
+    pub async fn wait_requeueable_removed(&self) {
         let requeued = self.shared.table().requeued();
         for mut removed in requeued {
             // An error means that the entry was dropped, which happens only after removal.
@@ -281,8 +281,8 @@ impl Runner {
     }
 
     /// Removes unused images while the engine's disk is nearly full.
-    pub async fn collect_images(&self) {
-        match self.shared.runtime.collect_images().await {
+    pub async fn gc_images(&self) {
+        match self.shared.runtime.gc_images().await {
             Ok(0) => {}
             Ok(removed) => tracing::info!(removed, "removed unused images"),
             Err(error) => tracing::warn!(%error, "cannot remove unused images"),

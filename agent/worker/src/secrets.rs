@@ -19,7 +19,7 @@ use transport::message::{
     RegistryCredentials, SecretFile, SecretRequest, SecretRequestKind, SecretResponse,
     StreamRequest,
 };
-use transport::{Connection, NetError};
+use transport::{Connection, TransportError};
 
 /// Timeout for the response of one head.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -131,21 +131,21 @@ impl CredentialProvider for SecretsClient {
 async fn request_from(
     connection: &Connection,
     request: SecretRequest,
-) -> Result<SecretResponse, NetError> {
+) -> Result<SecretResponse, TransportError> {
     let mut stream = connection.open().await?;
     stream.sender.send(&StreamRequest::Secrets(request)).await?;
     stream.sender.finish()?;
     let response = stream.receiver.receive::<SecretResponse>().await?;
-    response.ok_or_else(|| NetError::Closed("the head sent no response".into()))
+    response.ok_or_else(|| TransportError::Closed("the head sent no response".into()))
 }
 
 /// Turns a rejection or an unexpected response into an error.
 fn to_error(response: SecretResponse) -> RuntimeError {
-    let why = match response {
-        SecretResponse::Rejected(why) => why,
+    let reason = match response {
+        SecretResponse::Rejected(reason) => reason,
         SecretResponse::Files(_) | SecretResponse::Login(_) | SecretResponse::UnknownAttempt => {
             "unexpected response from a head".into()
         }
     };
-    RuntimeError::Secret { why }
+    RuntimeError::Secret { reason }
 }

@@ -83,7 +83,7 @@ impl StateDb {
             .spawn(move || writer.run(&receiver))
             .map_err(|error| StateDbError::Database {
                 path: PathBuf::from("thread"),
-                why: error.to_string(),
+                reason: error.to_string(),
             })?;
         Ok((StateDb { sender }, restored))
     }

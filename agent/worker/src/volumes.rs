@@ -71,8 +71,9 @@ impl Volumes {
             return Ok(assignment.clone());
         }
         let Some(bind_mounts) = &self.mounts else {
-            let why = "volumes are not available: goagent does not run as root on this node".into();
-            return Err(RuntimeError::InvalidRequest { why });
+            let reason =
+                "volumes are not available: goagent does not run as root on this node".into();
+            return Err(RuntimeError::InvalidRequest { reason });
         };
         let ids = credentials(ids)?;
         let mounts = assignment.mounts.iter().enumerate();
@@ -109,8 +110,9 @@ impl Volumes {
         owner: (u32, u32),
     ) -> Result<Mount, RuntimeError> {
         let Some(mounts) = &self.mounts else {
-            let why = "secrets are not available: goagent does not run as root on this node".into();
-            return Err(RuntimeError::Secret { why });
+            let reason =
+                "secrets are not available: goagent does not run as root on this node".into();
+            return Err(RuntimeError::Secret { reason });
         };
         let files: Vec<(&str, &[u8])> = files
             .iter()
@@ -167,15 +169,15 @@ fn mount_one(
     as_root: bool,
 ) -> Result<PathBuf, RuntimeError> {
     let invalid = |error: &PathError| RuntimeError::InvalidRequest {
-        why: format!("volume at {}: {error}", mount.mount_path),
+        reason: format!("volume at {}: {error}", mount.mount_path),
     };
     let root = Path::new(&mount.host_path);
     if !root.is_dir() {
-        let why = format!(
+        let reason = format!(
             "volume at {}: the directory does not exist on this node",
             mount.mount_path
         );
-        return Err(RuntimeError::InvalidRequest { why });
+        return Err(RuntimeError::InvalidRequest { reason });
     }
     let resolved = resolve(root, &mount.sub_path, ids).map_err(|error| invalid(&error))?;
     let options = MountOptions {
@@ -206,13 +208,13 @@ fn mount_one(
 fn credentials(ids: &UnixIds) -> Result<Credentials, RuntimeError> {
     let credentials = Credentials::new(ids.uid, ids.gid, ids.groups.clone());
     credentials.map_err(|error| RuntimeError::InvalidRequest {
-        why: error.to_string(),
+        reason: error.to_string(),
     })
 }
 
 fn unavailable(error: &PathError) -> RuntimeError {
     RuntimeError::Unavailable {
         call: "mount volumes",
-        why: error_chain(error),
+        reason: error_chain(error),
     }
 }

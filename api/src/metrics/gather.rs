@@ -166,7 +166,7 @@ fn log(state: &State, raft: &RaftStatus, counters: &Counters) -> Vec<Family> {
             name: "raft_commit",
             help: "Time from the proposal to the result of commands proposed by this head.",
             unit: Some(Unit::Seconds),
-            values: Values::Durations(vec![(Vec::new(), counters.commits)]),
+            values: Values::Histogram(vec![(Vec::new(), counters.commits)]),
         },
         gauge(
             "commands_waiting",
@@ -241,7 +241,7 @@ fn scheduler(counters: &Counters) -> [Family; 3] {
             name: "scheduler_plan",
             help: "Duration of scheduling runs while this head was leader.",
             unit: Some(Unit::Seconds),
-            values: Values::Durations(vec![(Vec::new(), counters.plans)]),
+            values: Values::Histogram(vec![(Vec::new(), counters.plans)]),
         },
         counter(
             "scheduler_placed",

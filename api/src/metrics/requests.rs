@@ -18,10 +18,10 @@ const NO_ROUTE: &str = "none";
 
 /// Request metrics of one server. Their number is limited: labels do not contain client input.
 #[derive(Debug, Default)]
-pub(crate) struct RequestMetrics(Mutex<Counted>);
+pub(crate) struct RequestMetrics(Mutex<Counters>);
 
 #[derive(Debug, Default)]
-struct Counted {
+struct Counters {
     /// By method, route and status.
     responses: BTreeMap<(&'static str, String, u16), u64>,
     /// By route.
@@ -99,7 +99,7 @@ impl RequestMetrics {
                 help: "Time until the response headers are sent. \
                        Includes the waiting time of long polls.",
                 unit: Some(Unit::Seconds),
-                values: Values::Durations(durations.collect()),
+                values: Values::Histogram(durations.collect()),
             },
         ]
     }

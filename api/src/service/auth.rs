@@ -1,7 +1,7 @@
 //! Authentication with bearer tokens and passwords.
 //!
-//! Errors do not reveal whether a user or token exists: unknown users take as much time as known
-//! ones, and all failures look the same.
+//! Errors do not reveal whether a user or token exists: all failures look the same. Without
+//! identity providers, unknown users also take as much time as known ones.
 
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Instant;
@@ -51,8 +51,7 @@ impl Service {
         })
     }
 
-    /// Checks a password and returns its user. Failed logins are throttled. Unknown users take the
-    /// same time as known ones.
+    /// Checks a password and returns its user. Failed logins are throttled.
     pub(super) async fn check_password(
         &self,
         name: &str,
@@ -84,9 +83,12 @@ impl Service {
             drop(permit);
             let result = self.authenticate_external(&state, account, name, password);
             let result = result.await;
-            if result
-                .as_ref()
-                .is_err_and(|error| error.code.is_server_error())
+            // Of several providers, an earlier one may have rejected the password.
+            let one_provider = account.is_some() || state.identity_providers().count() == 1;
+            if one_provider
+                && result
+                    .as_ref()
+                    .is_err_and(|error| error.code.is_server_error())
             {
                 // The provider did not respond, so the password was not checked.
                 self.lock_throttle().withdraw(&login_key);

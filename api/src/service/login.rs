@@ -9,6 +9,7 @@ use model::{Millis, State as ClusterState};
 
 use super::caller::{Caller, RequestInfo};
 use super::error::{Code, Error};
+use super::pool::Client;
 use super::throttle::LoginSource;
 use super::{Service, convert};
 use crate::credentials;
@@ -114,7 +115,7 @@ impl Service {
     ) -> Result<LoginResponse, Error> {
         let source = match self.device(&request) {
             Some(device) => LoginSource::Device(device),
-            None => LoginSource::Address(info.source_ip),
+            None => LoginSource::Address(Client::at(info.source_ip)),
         };
         let user = self
             .check_password(&request.user, &request.password, source)

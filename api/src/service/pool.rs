@@ -69,18 +69,18 @@ pub(crate) struct Pool(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     size: PoolSize,
-    held: Mutex<Held>,
+    in_use: Mutex<PoolUsage>,
 }
 
 #[derive(Debug, Default)]
-struct Held {
+struct PoolUsage {
     total: usize,
     by_client: HashMap<Client, Share>,
 }
 
 #[derive(Debug)]
 struct Share {
-    held: usize,
+    in_use: usize,
     active: Arc<Semaphore>,
 }
 
@@ -95,8 +95,8 @@ pub(crate) struct Permit {
 
 impl Pool {
     pub(crate) fn new(size: PoolSize) -> Pool {
-        let held = Mutex::default();
-        Pool(Arc::new(Shared { size, held }))
+        let in_use = Mutex::default();
+        Pool(Arc::new(Shared { size, in_use }))
     }
 
     /// Takes a permit for a user. Administrators get one even if the pool is exhausted.
@@ -118,19 +118,19 @@ impl Pool {
     /// "Too many requests" if the client has used up its share, "overloaded" if the pool is
     /// exhausted.
     pub(crate) fn acquire(&self, client: &Client, count: usize) -> Result<Permit, Error> {
-        let mut held = self.lock();
-        let own = held.by_client.get(client).map_or(0, |share| share.held);
+        let mut in_use = self.lock();
+        let own = in_use.by_client.get(client).map_or(0, |share| share.in_use);
         let PoolSize {
             resource: what,
             total,
             per_client,
             ..
         } = self.0.size;
-        let free = total.saturating_sub(held.total);
+        let free = total.saturating_sub(in_use.total);
         if own + count <= free.min(per_client) {
-            return Ok(self.add(&mut held, client, count));
+            return Ok(self.add(&mut in_use, client, count));
         }
-        drop(held);
+        drop(in_use);
         Err(if own == 0 && count <= per_client {
             Error::overloaded(format!(
                 "too many {what}: all clients together have {total}"
@@ -149,36 +149,36 @@ impl Pool {
     /// # Errors
     /// "Too many requests" if the client has reached its limit.
     fn acquire_privileged(&self, client: &Client, count: usize) -> Result<Permit, Error> {
-        let mut held = self.lock();
-        let own = held.by_client.get(client).map_or(0, |share| share.held);
+        let mut in_use = self.lock();
+        let own = in_use.by_client.get(client).map_or(0, |share| share.in_use);
         let PoolSize {
             resource: what,
             per_client,
             ..
         } = self.0.size;
         if own + count <= per_client {
-            return Ok(self.add(&mut held, client, count));
+            return Ok(self.add(&mut in_use, client, count));
         }
         let detail = format!("too many {what}: {client} has {own}, at most {per_client}");
         Err(Error::slow_down(detail, 1))
     }
 
     /// Number of permits in use.
-    pub(crate) fn held(&self) -> usize {
+    pub(crate) fn in_use(&self) -> usize {
         self.lock().total
     }
 
-    fn add(&self, held: &mut Held, client: &Client, count: usize) -> Permit {
-        let share = held
+    fn add(&self, in_use: &mut PoolUsage, client: &Client, count: usize) -> Permit {
+        let share = in_use
             .by_client
             .entry(client.clone())
             .or_insert_with(|| Share {
-                held: 0,
+                in_use: 0,
                 active: Arc::new(Semaphore::new(self.0.size.active)),
             });
-        share.held += count;
+        share.in_use += count;
         let active = share.active.clone();
-        held.total += count;
+        in_use.total += count;
         Permit {
             pool: self.clone(),
             client: client.clone(),
@@ -187,8 +187,8 @@ impl Pool {
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Held> {
-        self.0.held.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> std::sync::MutexGuard<'_, PoolUsage> {
+        self.0.in_use.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -218,12 +218,12 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let mut held = self.pool.lock();
-        held.total -= self.count;
-        if let Some(share) = held.by_client.get_mut(&self.client) {
-            share.held -= self.count;
-            if share.held == 0 {
-                held.by_client.remove(&self.client);
+        let mut in_use = self.pool.lock();
+        in_use.total -= self.count;
+        if let Some(share) = in_use.by_client.get_mut(&self.client) {
+            share.in_use -= self.count;
+            if share.in_use == 0 {
+                in_use.by_client.remove(&self.client);
             }
         }
     }
@@ -262,15 +262,15 @@ mod tests {
         assert!(pool.acquire(&user("mallory"), 1).is_err());
         assert!(pool.acquire(&user("alice"), 30).is_ok());
         drop((mallory, trudy));
-        assert_eq!(pool.held(), 0);
+        assert_eq!(pool.in_use(), 0);
         assert!(pool.lock().by_client.is_empty());
     }
 
     #[test]
     fn client_limit_holds_in_an_empty_pool() {
         let pool = pool(120, 10);
-        let held = fill(&pool, &user("alice"));
-        assert_eq!(held.len(), 10);
+        let in_use = fill(&pool, &user("alice"));
+        assert_eq!(in_use.len(), 10);
         let error = pool.acquire(&user("alice"), 1).err().unwrap();
         assert_eq!(error.code, Code::TooManyRequests);
         assert!(error.detail.contains("alice has 10, at most 10"));
@@ -280,16 +280,16 @@ mod tests {
     fn full_pool_rejects_new_clients_unless_privileged() {
         let pool = pool(4, 4);
         let names = ["a", "b", "c", "d"];
-        let held: Vec<_> = names
+        let in_use: Vec<_> = names
             .map(|name| pool.acquire(&user(name), 1).unwrap())
             .into();
         let error = pool.acquire(&user("e"), 1).err().unwrap();
         assert_eq!(error.code, Code::Overloaded);
         let admin = pool.acquire_privileged(&user("admin"), 1).unwrap();
-        assert_eq!(pool.held(), 5);
+        assert_eq!(pool.in_use(), 5);
         assert!(pool.acquire_privileged(&user("admin"), 4).is_err());
-        drop((held, admin));
-        assert_eq!(pool.held(), 0);
+        drop((in_use, admin));
+        assert_eq!(pool.in_use(), 0);
     }
 
     #[test]
@@ -298,9 +298,9 @@ mod tests {
         let mut permit = pool.acquire(&user("alice"), 30).unwrap();
         permit.grow(5).unwrap();
         assert!(permit.grow(40).is_err());
-        assert_eq!((permit.count(), pool.held()), (35, 35));
+        assert_eq!((permit.count(), pool.in_use()), (35, 35));
         drop(permit);
-        assert_eq!(pool.held(), 0);
+        assert_eq!(pool.in_use(), 0);
     }
 
     #[test]

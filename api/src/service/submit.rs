@@ -121,7 +121,9 @@ fn check_sizes(specs: &[JobSpec], prefix: fn(usize) -> String) -> Result<(), Err
         let bytes = model::format::encode(spec).len();
         total += bytes;
         if bytes > SPEC_BYTES_MAX {
-            let what = format!("{}the job ({bytes} bytes)", prefix(index));
+            let prefix = prefix(index);
+            let job = prefix.strip_suffix('.').unwrap_or("the job");
+            let what = format!("{job} ({bytes} bytes)");
             let hint = "put data into a volume or the image, not into script, argv or env";
             return Err(Error::too_large(&what, SPEC_BYTES_MAX, hint));
         }

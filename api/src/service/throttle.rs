@@ -8,7 +8,6 @@
 //! resets the count. The number of entries is limited.
 
 use std::collections::HashMap;
-use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use super::pool::Client;
@@ -22,8 +21,8 @@ pub(crate) type LoginKey = (String, LoginSource);
 /// The client of a login.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum LoginSource {
-    /// Any client at this address.
-    Address(IpAddr),
+    /// Any client at this address ([`Client::at`]).
+    Address(Client),
     /// A device from which the same user has logged in before.
     Device(Vec<u8>),
     /// Requests with a valid token of the same user. All tokens count together, because a stolen
@@ -36,7 +35,7 @@ impl LoginSource {
     /// so that others at the same address cannot lock them out.
     pub(crate) fn client(&self, user: &str) -> Client {
         match self {
-            LoginSource::Address(address) => Client::at(*address),
+            LoginSource::Address(client) => client.clone(),
             LoginSource::Device(_) | LoginSource::Token => Client::User(user.into()),
         }
     }
@@ -120,7 +119,10 @@ mod tests {
     use super::*;
 
     fn key(name: &str) -> LoginKey {
-        (name.into(), LoginSource::Address([127, 0, 0, 1].into()))
+        (
+            name.into(),
+            LoginSource::Address(Client::at([127, 0, 0, 1].into())),
+        )
     }
 
     #[test]

@@ -16,6 +16,9 @@ use super::users::find_visible;
 use crate::credentials;
 use crate::limits::{TOKEN_SECONDS_DEFAULT, TOKEN_SECONDS_MAX, TOKEN_SECONDS_MIN};
 
+/// Longer ids in requests are truncated, so that they cannot fill the log.
+const TOKEN_ID_CHARS_MAX: usize = 64;
+
 impl Caller {
     /// Lists the caller's tokens.
     pub(crate) fn list_tokens(&self) -> Result<TokenList, Error> {
@@ -125,7 +128,7 @@ impl Caller {
         id: String,
         request: RotateRequest,
     ) -> Result<TokenResponse, Error> {
-        let old = TokenId(id.chars().take(64).collect());
+        let old = TokenId(id.chars().take(TOKEN_ID_CHARS_MAX).collect());
         let state = self.service.state();
         let old_token = state.token(&old).filter(|token| token.user == *self.name());
         let old_token = old_token.ok_or_else(|| Error::not_found(format!("token {}", old.0)))?;
@@ -157,7 +160,7 @@ impl Caller {
     pub(crate) async fn revoke_token(&self, id: String) -> Result<(), Error> {
         let user = (!self.has_role(Role::Admin)).then(|| self.name().clone());
         let revoke = RevokeToken {
-            id: TokenId(id.chars().take(64).collect()),
+            id: TokenId(id.chars().take(TOKEN_ID_CHARS_MAX).collect()),
             user,
         };
         self.apply(Command::RevokeToken(revoke)).await

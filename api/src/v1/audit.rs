@@ -54,6 +54,7 @@ fn ownership_text(ownership: Ownership) -> Option<&'static str> {
         Ownership::VisibleJobs => {
             Some("for your own jobs, and those of projects that share them with you")
         }
+        Ownership::OwnJobs => Some("for your own jobs"),
         Ownership::Own => Some("for your own objects"),
         Ownership::Accessible => Some("for projects, queues and volumes that you have access to"),
         Ownership::Managed => Some("for projects that you manage"),

@@ -126,10 +126,10 @@ fn json_error(path: &str, error: &serde_json::Error) -> Error {
             let message = text.split(" at line ").next().unwrap_or_default();
             let field = field_of(path, message, "body");
             let hint = "see the schema in /api/v1/openapi.json";
-            Error::invalid(clip(&field), clip(message), hint)
+            Error::invalid(truncate(&field), truncate(message), hint)
         }
         Category::Syntax | Category::Eof | Category::Io => {
-            let detail = format!("the body is not JSON: {}", clip(&error.to_string()));
+            let detail = format!("the body is not JSON: {}", truncate(&error.to_string()));
             let hint = format!("look at line {}, column {}", error.line(), error.column());
             Error::unreadable(detail, hint)
         }
@@ -137,7 +137,7 @@ fn json_error(path: &str, error: &serde_json::Error) -> Error {
 }
 
 /// Shortens client input for error messages.
-fn clip(text: &str) -> String {
+fn truncate(text: &str) -> String {
     let mut shown: String = text.chars().take(ECHO_CHARS_MAX).collect();
     if shown.len() < text.len() {
         shown.push('…');
@@ -176,7 +176,7 @@ impl<T: DeserializeOwned> FromRequestParts<AppState> for Query<T> {
                 let (path, message) = message.split_once(": ").unwrap_or(("", message));
                 let hint = "see the parameters in /api/v1/openapi.json";
                 let field = field_of(path, message, "query");
-                Error::invalid(clip(&field), clip(message), hint)
+                Error::invalid(truncate(&field), truncate(message), hint)
             })
     }
 }

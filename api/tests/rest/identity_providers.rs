@@ -281,3 +281,21 @@ async fn open_stream_outlives_the_cached_account() {
         assert_eq!(stream.chunk().await.unwrap().unwrap(), b"a");
     }
 }
+
+#[tokio::test]
+async fn guessing_is_throttled_while_a_later_provider_is_unavailable() {
+    let (fixture, broken) = (Fixture::new().await, Fixture::new().await);
+    broken.set_mode("broken");
+    let command = [path(&broken.dir.path().join("accounts"))];
+    let body = json!({"settings": {"kind": "exec", "command": command}}).to_string();
+    let saved = fixture
+        .head
+        .request("admin", "PUT", "/identity-providers/zone", &body);
+    saved.await.expect(201);
+    for _ in 0..20 {
+        if fixture.login("ada", "wrong").await.status == 429 {
+            return;
+        }
+    }
+    panic!("no login was throttled");
+}

@@ -74,8 +74,8 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
     Ok(exit_code)
 }
 
-/// Waits for Ctrl-C, which detaches from the job; a second one within [`SECOND_INTERRUPT`] cancels
-/// it.
+/// Waits for Ctrl-C, which detaches from the job; a second one within
+/// [`SECOND_INTERRUPT_WINDOW`] cancels it.
 async fn interrupts(client: &Client, id: u64) -> CliError {
     if let Err(error) = tokio::signal::ctrl_c().await {
         return error.into();

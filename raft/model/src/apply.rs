@@ -174,7 +174,7 @@ impl ApplyContext<'_> {
 
     /// Checks that an account is enabled and has a role.
     fn require_role(&self, name: &UserName, role: Role, what: &str) -> Result<(), Rejection> {
-        if self.acts_as(self.user(name)?, role) {
+        if self.has_role(self.user(name)?, role) {
             return Ok(());
         }
         let what = format!("{name} may not {what}");

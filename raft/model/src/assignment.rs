@@ -137,7 +137,7 @@ pub enum StopCause {
     /// Reached its time limit.
     TimeLimit,
     /// The node's lease expired.
-    LeaseLost,
+    LeaseExpired,
     /// The attempt is no longer in the state: it has finished there or was requeued.
     Orphaned,
     /// Reached its output limit.
@@ -171,12 +171,12 @@ impl StatusUpdate {
     #[must_use]
     pub fn bounded(mut self) -> StatusUpdate {
         match &mut self.event {
-            AttemptEvent::Running(start) => start.bound(),
+            AttemptEvent::Running(start) => start.truncate(),
             AttemptEvent::PortsBound(start, ports) => {
-                start.bound();
+                start.truncate();
                 ports.truncate(limits::JOB_PORTS_MAX);
             }
-            AttemptEvent::Exited(report) => report.bound(),
+            AttemptEvent::Exited(report) => report.truncate(),
         }
         self
     }
@@ -212,9 +212,9 @@ pub struct ExitReport {
 
 impl ExitReport {
     /// Truncates its texts to their limits: the message may quote an engine or registry.
-    pub fn bound(&mut self) {
+    pub fn truncate(&mut self) {
         if let Some(start) = &mut self.start_info {
-            start.bound();
+            start.truncate();
         }
         self.message = truncated(mem::take(&mut self.message));
     }

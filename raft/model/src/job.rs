@@ -111,7 +111,7 @@ pub struct StartInfo {
 
 impl StartInfo {
     /// Truncates its texts to their limits.
-    pub fn bound(&mut self) {
+    pub fn truncate(&mut self) {
         for (text, max) in [
             (&mut self.container, limits::NAME_BYTES_MAX),
             (&mut self.image_digest, limits::IMAGE_BYTES_MAX),

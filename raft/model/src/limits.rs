@@ -6,7 +6,7 @@
 use crate::unit::{Bytes, MilliCpus, Millis};
 
 /// Unfinished jobs in the cluster. One user may have at most half of what others leave
-/// ([`threshold`]).
+/// ([`per_user_limit`]).
 pub const ACTIVE_JOBS_MAX: usize = 2_000_000;
 /// Memory for the specs of all unfinished jobs ([`crate::spec::JobSpec::heap_bytes`]), which every
 /// head holds. Enough for [`ACTIVE_JOBS_MAX`] small jobs. One user may have at most half of what
@@ -143,7 +143,7 @@ pub const DISK_USAGE_BYTES_MAX: Bytes = Bytes(1 << 49);
 
 /// Dynamic threshold, as in shared-memory switch buffers: one user may take half of what others
 /// leave of a shared limit, so there is always room for the next user.
-pub fn threshold(limit: usize, others: usize) -> usize {
+pub fn per_user_limit(limit: usize, others: usize) -> usize {
     limit.saturating_sub(others) / 2
 }
 
@@ -155,11 +155,11 @@ mod tests {
     fn threshold_leaves_room_for_the_next_user() {
         let mut used = 0;
         for _ in 0..15 {
-            let share = threshold(ACTIVE_JOBS_MAX, used);
+            let share = per_user_limit(ACTIVE_JOBS_MAX, used);
             assert!(share > 0, "{used} in use");
             used += share;
         }
         assert!(used < ACTIVE_JOBS_MAX);
-        assert_eq!(threshold(10, 11), 0);
+        assert_eq!(per_user_limit(10, 11), 0);
     }
 }

@@ -8,8 +8,8 @@ use alloc::string::String;
 use crate::limits;
 
 /// Host directories that no volume may expose: kernel files, devices, control sockets of services,
-/// and the data of container engines.
-const DENIED_HOST_PATHS: [&str; 8] = [
+/// and the data of container engines and of `goagent`.
+const DENIED_HOST_PATHS: [&str; 9] = [
     "/proc",
     "/sys",
     "/dev",
@@ -18,14 +18,27 @@ const DENIED_HOST_PATHS: [&str; 8] = [
     "/boot",
     "/var/lib/docker",
     "/var/lib/containerd",
+    "/var/lib/godocker",
 ];
 
-/// Container paths that no volume may cover: system directories, the job directory and secrets.
-const RESERVED_MOUNT_PATHS: [&str; 5] = ["/proc", "/sys", "/dev", "/mnt/go-docker", "/run/secrets"];
+/// Container paths that no volume may cover: system directories, init, job directory, secrets.
+const RESERVED_MOUNT_PATHS: [&str; 6] = [
+    "/proc",
+    "/sys",
+    "/dev",
+    "/.godocker",
+    "/mnt/go-docker",
+    "/run/secrets",
+];
 
 /// Returns why a host directory must not be exposed to jobs; `None` if it may be.
 pub fn denied_host_path(path: &str) -> Option<String> {
-    invalid_path(path, &DENIED_HOST_PATHS)
+    invalid_path(path, &DENIED_HOST_PATHS).or_else(|| {
+        let denied = DENIED_HOST_PATHS
+            .iter()
+            .find(|denied| is_inside(denied, path))?;
+        Some(format!("must not contain {denied}"))
+    })
 }
 
 /// Returns why a container path is not a valid mount point; `None` if it is valid.
@@ -43,10 +56,12 @@ fn invalid_path(path: &str, denied: &[&str]) -> Option<String> {
     {
         return Some("must be an absolute path without `..` and `:`".into());
     }
-    let inside =
-        |parent: &&str| components(parent).eq(components(path).take(components(parent).count()));
-    (components(path).next().is_none() || denied.iter().any(inside))
+    (components(path).next().is_none() || denied.iter().any(|parent| is_inside(path, parent)))
         .then(|| format!("must not be `/` or inside one of {}", denied.join(", ")))
+}
+
+fn is_inside(path: &str, parent: &str) -> bool {
+    components(parent).eq(components(path).take(components(parent).count()))
 }
 
 /// The normalized components of a path: `//` and `/./` must not bypass the check.
@@ -88,6 +103,9 @@ mod tests {
             "/run/docker.sock",
             "/var/run",
             "/dev/sda",
+            "/var",
+            "/var/lib/",
+            "/var/lib/godocker/tls",
             "/var/lib/docker/volumes",
         ] {
             assert!(denied_host_path(path).is_some(), "{path:?}");
@@ -100,6 +118,7 @@ mod tests {
             "//proc",
             "/./proc",
             "/proc/sys",
+            "/.godocker",
         ] {
             assert!(reserved_mount_path(path).is_some(), "{path:?}");
         }

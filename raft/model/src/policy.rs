@@ -40,7 +40,7 @@ impl Default for Timeouts {
 impl Timeouts {
     /// How long after the last heartbeat a node is down, if its lease was granted with these
     /// timeouts.
-    pub fn lost_after(&self) -> Millis {
+    pub fn down_after(&self) -> Millis {
         self.lease.plus(self.lease_margin)
     }
 
@@ -224,7 +224,7 @@ pub struct Policy {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PreviousLeases {
     /// How long after the last heartbeat such a lease has certainly expired.
-    pub lost_after: Millis,
+    pub down_after: Millis,
     /// The approximate time at which they all have expired; for display only.
     pub until: Timestamp,
 }
@@ -234,13 +234,13 @@ impl Policy {
     pub(crate) fn with(&self, new: Timeouts, now: Timestamp) -> Policy {
         let previous = self
             .previous_leases
-            .map_or(Millis(0), |previous| previous.lost_after);
-        let lost_after = self.timeouts.lost_after().max(previous);
-        let is_shorter = new.lost_after() < lost_after;
-        let until = now.plus(lost_after);
+            .map_or(Millis(0), |previous| previous.down_after);
+        let down_after = self.timeouts.down_after().max(previous);
+        let is_shorter = new.down_after() < down_after;
+        let until = now.plus(down_after);
         Policy {
             timeouts: new,
-            previous_leases: is_shorter.then_some(PreviousLeases { lost_after, until }),
+            previous_leases: is_shorter.then_some(PreviousLeases { down_after, until }),
             jobs: self.jobs.clone(),
         }
     }

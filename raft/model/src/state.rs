@@ -453,7 +453,7 @@ impl State {
     }
 
     /// The oldest idempotency key of a user who has more than their share; see
-    /// [`limits::threshold`].
+    /// [`limits::per_user_limit`].
     pub fn surplus_idempotency_key(&self, user: &UserName) -> Option<&(UserName, String)> {
         self.surplus_key_of(user, limits::IDEMPOTENCY_KEYS_MAX)
     }
@@ -461,7 +461,7 @@ impl State {
     fn surplus_key_of(&self, user: &UserName, keys_max: usize) -> Option<&(UserName, String)> {
         let keys = self.idempotency_keys_by_user.get(user)?;
         let others = self.idempotency_keys.size() - keys.len();
-        let exceeds = keys.len() > limits::threshold(keys_max, others).max(1);
+        let exceeds = keys.len() > limits::per_user_limit(keys_max, others).max(1);
         self.idempotency_keys_by_age
             .get(&keys.first().filter(|_| exceeds)?)
     }

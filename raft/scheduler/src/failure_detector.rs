@@ -44,7 +44,7 @@ impl FailureDetector {
     /// Returns the nodes that are now suspect or down and not yet marked as such.
     pub fn overdue(&mut self, state: &State, now: Millis) -> Vec<(NodeId, NodeStatus)> {
         let suspect_after = state.policy().timeouts.suspect_after;
-        let lost_after = self.lost_after(state.policy(), now);
+        let down_after = self.down_after(state.policy(), now);
         let mut overdue = Vec::new();
         for node in state.nodes() {
             let last = self
@@ -56,7 +56,7 @@ impl FailureDetector {
             let new_status = match node.status {
                 NodeStatus::Initializing | NodeStatus::Down => None,
                 NodeStatus::Ready | NodeStatus::NotReady | NodeStatus::Suspect
-                    if elapsed >= lost_after =>
+                    if elapsed >= down_after =>
                 {
                     Some(NodeStatus::Down)
                 }
@@ -77,7 +77,7 @@ impl FailureDetector {
         let expired = now
             >= self
                 .leases_known_since(policy, now)
-                .plus(previous.lost_after);
+                .plus(previous.down_after);
         expired.then_some(ClearPreviousLeases {
             timeouts,
             previous_leases: previous,
@@ -85,12 +85,12 @@ impl FailureDetector {
     }
 
     /// How long after the last heartbeat a node is down, given the longest lease that it may hold.
-    fn lost_after(&mut self, policy: &Policy, now: Millis) -> Millis {
-        let current = policy.timeouts.lost_after();
+    fn down_after(&mut self, policy: &Policy, now: Millis) -> Millis {
+        let current = policy.timeouts.down_after();
         let since = self.leases_known_since(policy, now);
         match policy.previous_leases {
-            Some(previous) if now < since.plus(previous.lost_after) => {
-                current.max(previous.lost_after)
+            Some(previous) if now < since.plus(previous.down_after) => {
+                current.max(previous.down_after)
             }
             Some(_) | None => current,
         }

@@ -4,15 +4,15 @@ use std::io;
 
 use crate::error::io_error;
 
-/// The node and instance that own the database.
-pub(crate) const OWNER: &[u8] = b"Mowner";
+/// The node and incarnation that own the database.
+pub(crate) const STORE_ID: &[u8] = b"Mowner";
 /// The last vote.
 pub(crate) const VOTE: &[u8] = b"Mvote";
 /// The last purged entry.
 pub(crate) const PURGED: &[u8] = b"Mpurged";
 /// The last entry known to be committed; may be older than the last applied one.
 pub(crate) const COMMITTED: &[u8] = b"Mcommitted";
-/// The store instances of the other heads.
+/// The store incarnations of the other heads.
 pub(crate) const PEERS: &[u8] = b"Mpeers";
 /// The first key after all entries.
 pub(crate) const ENTRIES_END: [u8; 1] = [b'E' + 1];

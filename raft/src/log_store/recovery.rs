@@ -20,12 +20,12 @@ use crate::disk;
 use crate::error::{RaftError, io_error};
 use crate::types::{Entry, LogId, Vote};
 
-/// Identity of a data directory. The instance is random, created with the directory and never
+/// Identity of a data directory. The incarnation is random, created with the directory and never
 /// changes: other heads detect a node that comes back with another directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct StoreId {
     pub(crate) node: u64,
-    pub(crate) instance: [u8; 16],
+    pub(crate) incarnation: [u8; 16],
 }
 
 /// A verified log.
@@ -34,7 +34,7 @@ pub(crate) struct OpenedLog {
     pub(crate) cache: Cache,
     pub(crate) watermark: Watermark,
     pub(crate) owner: StoreId,
-    /// The store instances of the other heads when first seen.
+    /// The store incarnations of the other heads when first seen.
     pub(crate) peers: BTreeMap<u64, [u8; 16]>,
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn open(dir: &Path, node: u64, kind: Kind) -> Result<OpenedLog, RaftE
 
 /// Reads the owner of the directory; a new directory is assigned to `node` durably.
 fn owner(db: &Database, dir: &Path, node: u64, initialized: bool) -> Result<StoreId, RaftError> {
-    let found: Option<StoreId> = meta(db, keys::OWNER)?;
+    let found: Option<StoreId> = meta(db, keys::STORE_ID)?;
     match found {
         Some(owner) if owner.node == node => Ok(owner),
         Some(owner) => Err(RaftError::WrongNode {
@@ -85,11 +85,11 @@ fn owner(db: &Database, dir: &Path, node: u64, initialized: bool) -> Result<Stor
             what: "the owner of the log".into(),
         }),
         None => {
-            let mut instance = [0; 16];
-            getrandom::fill(&mut instance).map_err(|error| storage(dir, error))?;
-            let owner = StoreId { node, instance };
+            let mut incarnation = [0; 16];
+            getrandom::fill(&mut incarnation).map_err(|error| storage(dir, error))?;
+            let owner = StoreId { node, incarnation };
             let mut batch = WriteBatch::default();
-            writer::put_meta(&mut batch, keys::OWNER, &owner);
+            writer::put_meta(&mut batch, keys::STORE_ID, &owner);
             db.write(batch, true).map_err(|error| storage(dir, error))?;
             Ok(owner)
         }
@@ -109,8 +109,8 @@ fn load(db: &Database) -> Result<(Cache, Peers), RaftError> {
     let scanned = db.scan(&keys::entry(0), &keys::ENTRIES_END, |key, value| {
         let index = keys::entry_index(key)?;
         if index != expected {
-            let why = format!("entry {expected} before it is missing");
-            damage = Some((index, why));
+            let reason = format!("entry {expected} before it is missing");
+            damage = Some((index, reason));
             return Ok(ControlFlow::Break(()));
         }
         expected = index + 1;
@@ -119,7 +119,7 @@ fn load(db: &Database) -> Result<(Cache, Peers), RaftError> {
             Ok(entry) => {
                 damage = Some((index, format!("it contains entry {}", entry.log_id.index)))
             }
-            Err(why) => damage = Some((index, why)),
+            Err(reason) => damage = Some((index, reason)),
         }
         Ok(if damage.is_some() {
             ControlFlow::Break(())
@@ -128,8 +128,8 @@ fn load(db: &Database) -> Result<(Cache, Peers), RaftError> {
         })
     });
     scanned.map_err(|error| storage(db.path(), error))?;
-    if let Some((index, why)) = damage {
-        return Err(unreadable(db, format!("log entry {index}"), why));
+    if let Some((index, reason)) = damage {
+        return Err(unreadable(db, format!("log entry {index}"), reason));
     }
     let mut cache = Cache::loaded(purged, last);
     (cache.vote, cache.committed) = (vote, committed.flatten());
@@ -184,14 +184,14 @@ fn meta<T: DeserializeOwned>(db: &Database, key: &[u8]) -> Result<Option<T>, Raf
     let name = String::from_utf8_lossy(&key[1..]).into_owned();
     codec::decode(key, &bytes)
         .map(Some)
-        .map_err(|why| unreadable(db, name, why))
+        .map_err(|reason| unreadable(db, name, reason))
 }
 
-fn unreadable(db: &Database, key: String, why: String) -> RaftError {
+fn unreadable(db: &Database, key: String, reason: String) -> RaftError {
     RaftError::Unreadable {
         path: db.path().to_owned(),
         key,
-        why,
+        reason,
     }
 }
 
@@ -206,7 +206,7 @@ pub(crate) fn read(db: &Database, from: u64, below: u64, bytes: usize) -> io::Re
         budget = budget.saturating_sub(value.len());
         let index = keys::entry_index(key)?;
         let entry = codec::decode::<Entry>(key, value);
-        entries.push(entry.map_err(|why| io_error(format!("log entry {index}: {why}")))?);
+        entries.push(entry.map_err(|reason| io_error(format!("log entry {index}: {reason}")))?);
         Ok(ControlFlow::Continue(()))
     })?;
     Ok(entries)

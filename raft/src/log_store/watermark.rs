@@ -80,8 +80,8 @@ impl Watermark {
             }
             None => {
                 let key = "acknowledged".to_owned();
-                let why = "both slots are damaged".to_owned();
-                return Err(RaftError::Unreadable { path, key, why });
+                let reason = "both slots are damaged".to_owned();
+                return Err(RaftError::Unreadable { path, key, reason });
             }
         };
         let mut watermark = Watermark {

@@ -143,14 +143,14 @@ impl LogWriter {
 
     fn commit(&mut self, group: Vec<Queued>) {
         let result = match &self.poisoned {
-            Some(why) => Err(io_error(format!("the log writer failed earlier: {why}"))),
+            Some(reason) => Err(io_error(format!("the log writer failed earlier: {reason}"))),
             None => {
                 let written = self.write(&group);
                 self.check(written)
             }
         };
         for (op, permit) in group {
-            self.answer(op, &result);
+            self.complete(op, &result);
             drop(permit);
         }
     }
@@ -238,7 +238,7 @@ impl LogWriter {
         Ok(true)
     }
 
-    fn answer(&self, op: WriteOp, result: &io::Result<()>) {
+    fn complete(&self, op: WriteOp, result: &io::Result<()>) {
         let result = match result {
             Ok(()) => Ok(()),
             Err(error) => Err(io::Error::new(error.kind(), error.to_string())),

@@ -15,7 +15,7 @@ use openraft::raft::{
 use openraft::{BasicNode, OptionalSend};
 use serde::de::DeserializeOwned;
 use tokio_util::task::AbortOnDropHandle;
-use transport::{FrameReceiver, FrameSender, NetError};
+use transport::{FrameReceiver, FrameSender, TransportError};
 
 use super::message::Request;
 use super::peers::{Peers, Priority, RpcError};
@@ -97,7 +97,7 @@ impl Client {
         };
         match tokio::time::timeout(timeout, open).await {
             Ok(result) => result.map_err(network_error),
-            Err(_) => Err(network_error(NetError::Closed(
+            Err(_) => Err(network_error(TransportError::Closed(
                 "timed out opening a stream".into(),
             ))),
         }
@@ -108,7 +108,8 @@ impl Client {
         vote: Vote,
         snapshot: RaftSnapshot,
     ) -> Rpc<SnapshotResponse<TypeConfig>> {
-        let io_failed = |error: std::io::Error| network_error(NetError::Closed(error.to_string()));
+        let io_failed =
+            |error: std::io::Error| network_error(TransportError::Closed(error.to_string()));
         let (sent, env) = (snapshot.snapshot.clone(), self.peers.env());
         let list = env.run(move || {
             sent.check()?;
@@ -141,17 +142,17 @@ impl Client {
         stream.sender.finish().map_err(network_error)?;
         let response = stream.receiver.receive().await.map_err(network_error)?;
         response.ok_or_else(|| {
-            network_error(NetError::Closed(
+            network_error(TransportError::Closed(
                 "the peer did not install the snapshot".into(),
             ))
         })
     }
 }
 
-async fn send_chunk(sender: &mut FrameSender, chunk: &Chunk) -> Result<(), NetError> {
+async fn send_chunk(sender: &mut FrameSender, chunk: &Chunk) -> Result<(), TransportError> {
     match tokio::time::timeout(limits::SNAPSHOT_IDLE_TIMEOUT, sender.send(chunk)).await {
         Ok(sent) => sent,
-        Err(_) => Err(NetError::Closed(
+        Err(_) => Err(TransportError::Closed(
             "timed out sending a snapshot chunk".into(),
         )),
     }
@@ -310,7 +311,7 @@ struct ResponseStream {
 
 impl ResponseStream {
     /// The next response; an error if one is overdue.
-    async fn next(&mut self) -> Result<Option<Appended>, NetError> {
+    async fn next(&mut self) -> Result<Option<Appended>, TransportError> {
         loop {
             let overdue = self.sent.load(Ordering::Acquire) > self.received;
             let wait = tokio::time::timeout(limits::APPEND_TIMEOUT, self.receiver.receive());
@@ -320,7 +321,9 @@ impl ResponseStream {
                     return response;
                 }
                 Err(_) if overdue => {
-                    return Err(NetError::Closed("timed out waiting for a response".into()));
+                    return Err(TransportError::Closed(
+                        "timed out waiting for a response".into(),
+                    ));
                 }
                 Err(_) => {}
             }
@@ -328,10 +331,10 @@ impl ResponseStream {
     }
 }
 
-fn unreachable(error: NetError) -> RPCError<TypeConfig> {
+fn unreachable(error: TransportError) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::from_string(error))
 }
 
-fn network_error(error: NetError) -> RPCError<TypeConfig> {
+fn network_error(error: TransportError) -> RPCError<TypeConfig> {
     RPCError::Network(NetworkError::from_string(error))
 }

@@ -63,8 +63,8 @@ impl Authorize for Request {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct PeerHello {
     pub(crate) node: u64,
-    pub(crate) instance: [u8; 16],
-    /// The callee's store instance as the caller knows it. The callee detects here that its data
+    pub(crate) incarnation: [u8; 16],
+    /// The callee's store incarnation as the caller knows it. The callee detects here that its data
     /// directory was replaced.
     pub(crate) known: Option<[u8; 16]>,
 }
@@ -72,8 +72,8 @@ pub(crate) struct PeerHello {
 /// Response to [`PeerHello`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum PeerHelloAck {
-    /// The callee's store instance and the newest cluster version that it supports.
-    Accepted { instance: [u8; 16], version: u8 },
+    /// The callee's store incarnation and the newest cluster version that it supports.
+    Accepted { incarnation: [u8; 16], version: u8 },
     /// The caller's node id is known with another data directory.
     IdentityConflict,
 }

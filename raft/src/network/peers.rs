@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use transport::{Connection, Endpoint, NetError, Protocol};
+use transport::{Connection, Endpoint, Protocol, TransportError};
 
 use super::message::{PeerHello, PeerHelloAck, Request};
 use crate::env::Env;
@@ -31,9 +31,9 @@ pub(crate) enum Priority {
 #[derive(Debug)]
 pub(crate) enum RpcError {
     /// The request was not sent.
-    NotSent(NetError),
+    NotSent(TransportError),
     /// The request may have been received.
-    NoResponse(NetError),
+    NoResponse(TransportError),
 }
 
 pub(crate) struct Peers {
@@ -49,7 +49,7 @@ pub(crate) struct Peers {
     cancel: CancellationToken,
 }
 
-type ConnectResult = Option<Result<Connection, NetError>>;
+type ConnectResult = Option<Result<Connection, TransportError>>;
 
 /// State of the connection to one peer.
 enum Link {
@@ -93,14 +93,14 @@ impl Peers {
         node: u64,
         addr: &str,
         timeout: Duration,
-    ) -> Result<Connection, NetError> {
+    ) -> Result<Connection, TransportError> {
         let mut connecting = match self.link(node, addr) {
             Link::Open(connection) => return Ok(connection),
             Link::Connecting(connecting) => connecting,
         };
-        let timed_out = || NetError::Unreachable {
+        let timed_out = || TransportError::Unreachable {
             addr: addr.into(),
-            why: "still connecting".into(),
+            reason: "still connecting".into(),
         };
         let result = tokio::time::timeout(timeout, connecting.wait_for(Option::is_some)).await;
         match result {
@@ -152,10 +152,13 @@ impl Peers {
         let dial = async move {
             let result = tokio::select! {
                 result = tokio::time::timeout(limits::CONNECT_TIMEOUT, peers.dial(node, &addr)) => {
-                    let timed_out = || NetError::Unreachable { addr, why: "timed out".into() };
+                    let timed_out =
+                        || TransportError::Unreachable { addr, reason: "timed out".into() };
                     result.unwrap_or_else(|_| Err(timed_out()))
                 }
-                () = peers.cancel.cancelled() => Err(NetError::Closed("shutting down".into())),
+                () = peers.cancel.cancelled() => {
+                    Err(TransportError::Closed("shutting down".into()))
+                }
             };
             if let Ok(connection) = &result {
                 peers.lock().insert(node, Link::Open(connection.clone()));
@@ -166,23 +169,26 @@ impl Peers {
         Link::Connecting(connecting)
     }
 
-    async fn dial(&self, node: u64, addr: &str) -> Result<Connection, NetError> {
+    async fn dial(&self, node: u64, addr: &str) -> Result<Connection, TransportError> {
         let expect = Some(NodeId(node));
         let connection = self.endpoint.connect(addr, expect, Protocol::Raft).await?;
         let owner = self.log.owner();
         let hello = PeerHello {
             node: owner.node,
-            instance: owner.instance,
-            known: self.log.known_instance(node),
+            incarnation: owner.incarnation,
+            known: self.log.known_incarnation(node),
         };
         let mut stream = connection.open().await?;
         stream.sender.set_priority(Priority::Heartbeat as i32)?;
         stream.sender.send(&Request::Hello(hello)).await?;
         stream.sender.finish()?;
         match stream.receiver.receive::<PeerHelloAck>().await? {
-            Some(PeerHelloAck::Accepted { instance, version }) => {
+            Some(PeerHelloAck::Accepted {
+                incarnation,
+                version,
+            }) => {
                 self.versions().insert(node, version);
-                let known = self.log.is_known_instance(node, instance).await;
+                let known = self.log.is_known_incarnation(node, incarnation).await;
                 match known {
                     Ok(true) => Ok(connection),
                     Ok(false) => {
@@ -190,11 +196,11 @@ impl Peers {
                             node,
                             "peer has another data directory than before, ignoring it"
                         );
-                        Err(NetError::Forbidden(format!(
+                        Err(TransportError::Forbidden(format!(
                             "node {node} has another data directory than before"
                         )))
                     }
-                    Err(error) => Err(NetError::Closed(error.to_string())),
+                    Err(error) => Err(TransportError::Closed(error.to_string())),
                 }
             }
             Some(PeerHelloAck::IdentityConflict) => {
@@ -203,11 +209,11 @@ impl Peers {
                 };
                 tracing::error!(%error, "rejected by node {node}");
                 error.report(&self.failed);
-                Err(NetError::Forbidden(
+                Err(TransportError::Forbidden(
                     "this head has another data directory than before".into(),
                 ))
             }
-            None => Err(NetError::Closed("no response to hello".into())),
+            None => Err(TransportError::Closed("no response to hello".into())),
         }
     }
 
@@ -224,7 +230,7 @@ impl Peers {
         let connection = self.connection(node, addr, timeout).await;
         let connection = connection.map_err(RpcError::NotSent)?;
         let open = tokio::time::timeout_at(send_deadline, connection.open()).await;
-        let timed_out = || NetError::Closed("request timed out".into());
+        let timed_out = || TransportError::Closed("request timed out".into());
         let mut stream = match open {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return Err(RpcError::NotSent(error)),
@@ -235,7 +241,7 @@ impl Peers {
             stream.sender.send(request).await?;
             stream.sender.finish()?;
             let response = stream.receiver.receive::<T>().await?;
-            response.ok_or_else(|| NetError::Closed("no response".into()))
+            response.ok_or_else(|| TransportError::Closed("no response".into()))
         };
         // A new timeout, so that time spent connecting does not count.
         match tokio::time::timeout(timeout, response).await {
@@ -279,17 +285,17 @@ impl Peers {
     }
 
     /// Closes the connection to a head; the next request opens a new one.
-    pub(crate) fn disconnect(&self, node: u64, why: &str) {
+    pub(crate) fn disconnect(&self, node: u64, reason: &str) {
         let mut links = self.lock();
         if let Some(Link::Open(connection)) = links.get(&node) {
-            connection.close(why);
+            connection.close(reason);
             links.remove(&node);
         }
     }
 }
 
 impl RpcError {
-    pub(crate) fn into_inner(self) -> NetError {
+    pub(crate) fn into_inner(self) -> TransportError {
         match self {
             RpcError::NotSent(error) | RpcError::NoResponse(error) => error,
         }

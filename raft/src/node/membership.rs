@@ -49,11 +49,11 @@ impl RaftNode {
         let voters: BTreeSet<u64> = voters.into_keys().collect();
         if voters.is_empty() {
             return Err(RaftError::Membership {
-                why: "at least one voter is required".into(),
+                reason: "at least one voter is required".into(),
             });
         }
         for _ in 0..limits::MEMBER_STEPS_MAX {
-            let metrics = self.settled().await?;
+            let metrics = self.wait_stable_membership().await?;
             if metrics.current_leader != Some(self.me().0) {
                 let leader = metrics.current_leader.map(NodeId);
                 return Err(RaftError::NotLeader { leader });
@@ -71,12 +71,12 @@ impl RaftNode {
             }
         }
         Err(RaftError::Membership {
-            why: "too many steps".into(),
+            reason: "too many steps".into(),
         })
     }
 
     /// Waits until no membership change is in progress and returns the metrics.
-    async fn settled(&self) -> Result<RaftMetrics, RaftError> {
+    async fn wait_stable_membership(&self) -> Result<RaftMetrics, RaftError> {
         let wait = self.raft().wait(Some(limits::OUTCOME_TIMEOUT));
         // Only a leader has to wait.
         let settled = |metrics: &RaftMetrics| {
@@ -100,7 +100,7 @@ impl RaftNode {
                 })
             }
             Ok(Err(error)) => Err(RaftError::Membership {
-                why: error.to_string(),
+                reason: error.to_string(),
             }),
             Err(_) => Err(RaftError::TimedOut("membership change")),
         }
@@ -158,7 +158,7 @@ impl RaftNode {
         };
         let Some(chosen) = chosen else {
             return Err(RaftError::Membership {
-                why: "no other voter to transfer leadership to".into(),
+                reason: "no other voter to transfer leadership to".into(),
             });
         };
         self.raft()

@@ -28,6 +28,9 @@ use crate::state_machine::history::UsageCursor;
 use crate::state_machine::{StateView, finished_jobs, history};
 use crate::types::{Blob, Proposal};
 
+/// Timeout for connecting to the leader.
+const FORWARD_CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
+
 /// Where to send a request for the leader.
 enum Route {
     Local,
@@ -171,13 +174,13 @@ impl RaftNode {
                 ProposeResponse::Overloaded => return Err(StoreError::Overloaded),
                 ProposeResponse::NoSpace => return Err(StoreError::NoSpace),
                 ProposeResponse::OutcomeUnknown => return Err(StoreError::OutcomeUnknown),
-                ProposeResponse::NotLeader => self.pause(deadline).await?,
+                ProposeResponse::NotLeader => self.wait_before_retry(deadline).await?,
             }
         }
     }
 
     /// Waits [`limits::RETRY_INTERVAL`] before a retry; fails after the deadline.
-    async fn pause(&self, deadline: Instant) -> Result<(), StoreError> {
+    async fn wait_before_retry(&self, deadline: Instant) -> Result<(), StoreError> {
         self.check_running()?;
         if Instant::now() >= deadline {
             return Err(StoreError::NoLeader);
@@ -236,8 +239,8 @@ impl RaftNode {
         match model::format::decode::<Command>(&command) {
             Ok(command) if self.has_space_for(&command) => {}
             Ok(_) => return ProposeResponse::NoSpace,
-            Err(why) => {
-                let (field, message) = ("command".into(), why.to_string());
+            Err(reason) => {
+                let (field, message) = ("command".into(), reason.to_string());
                 let reply = Reply::Rejected(Rejection::Invalid { field, message });
                 return ProposeResponse::Applied {
                     index: self.applied().0,
@@ -281,7 +284,7 @@ impl RaftNode {
         let connection = self
             .0
             .peers
-            .connection(node, addr, Duration::from_millis(200))
+            .connection(node, addr, FORWARD_CONNECT_TIMEOUT)
             .await;
         if connection.is_err() {
             return ProposeResponse::NotLeader;
@@ -322,7 +325,7 @@ impl RaftNode {
             };
             match found {
                 Some(index) => break LogIndex(index),
-                None => self.pause(deadline).await?,
+                None => self.wait_before_retry(deadline).await?,
             }
         };
         let mut applied = self.state_machine().applied_changes();

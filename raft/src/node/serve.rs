@@ -6,7 +6,7 @@ use futures_util::{StreamExt, stream};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use transport::{Connection, FrameReceiver, NetError, Protocol, Stream};
+use transport::{Connection, FrameReceiver, Protocol, Stream, TransportError};
 
 use super::RaftNode;
 use crate::error::io_error;
@@ -33,14 +33,14 @@ pub(crate) async fn serve(head: &RaftNode, connection: Connection) {
     }
 }
 
-async fn serve_streams(head: &RaftNode, connection: &Connection) -> Result<(), NetError> {
+async fn serve_streams(head: &RaftNode, connection: &Connection) -> Result<(), TransportError> {
     if !handshake(head, connection).await? {
         return Ok(());
     }
     let permits = Arc::new(Semaphore::new(limits::STREAMS_SERVED_MAX));
     let mut serving = JoinSet::new();
     loop {
-        let shutting_down = || NetError::Closed("shutting down".into());
+        let shutting_down = || TransportError::Closed("shutting down".into());
         let permit = permits
             .clone()
             .acquire_owned()
@@ -58,32 +58,32 @@ async fn serve_streams(head: &RaftNode, connection: &Connection) -> Result<(), N
     }
 }
 
-/// Accepts a head only with the store instance that it had when first seen.
-async fn handshake(head: &RaftNode, connection: &Connection) -> Result<bool, NetError> {
+/// Accepts a head only with the store incarnation that it had when first seen.
+async fn handshake(head: &RaftNode, connection: &Connection) -> Result<bool, TransportError> {
     let mut stream = connection.accept().await?;
     let request = stream.receiver.receive_authorized::<Request>().await?;
     let Some(Request::Hello(PeerHello {
         node,
-        instance,
+        incarnation,
         known: expected,
     })) = request
     else {
-        return Err(NetError::Malformed("the first request must be hello"));
+        return Err(TransportError::Malformed("the first request must be hello"));
     };
     if connection.peer().map(|peer| peer.node.0) != Some(node) {
-        return Err(NetError::Malformed(
+        return Err(TransportError::Malformed(
             "the node id in hello does not match the certificate",
         ));
     }
-    let own = head.log().owner().instance;
+    let own = head.log().owner().incarnation;
     if expected.is_some_and(|expected| expected != own) {
         head.report_identity_conflict();
     }
-    let known = head.log().is_known_instance(node, instance).await;
-    let known = known.map_err(|error| NetError::Closed(error.to_string()))?;
+    let known = head.log().is_known_incarnation(node, incarnation).await;
+    let known = known.map_err(|error| TransportError::Closed(error.to_string()))?;
     let ack = if known {
         PeerHelloAck::Accepted {
-            instance: own,
+            incarnation: own,
             version: head.supported_version(),
         }
     } else {
@@ -101,14 +101,14 @@ async fn handshake(head: &RaftNode, connection: &Connection) -> Result<bool, Net
     Ok(known)
 }
 
-async fn handle(head: &RaftNode, mut stream: Stream) -> Result<(), NetError> {
+async fn handle(head: &RaftNode, mut stream: Stream) -> Result<(), TransportError> {
     let Some(request) = stream.receiver.receive_authorized::<Request>().await? else {
         return Ok(());
     };
     let raft = head.raft();
     let sender = &mut stream.sender;
     match request {
-        Request::Hello(_) => return Err(NetError::Malformed("hello was sent twice")),
+        Request::Hello(_) => return Err(TransportError::Malformed("hello was sent twice")),
         Request::Append(request) => {
             sender
                 .send(&raft.append_entries(request).await.map_err(closed)?)
@@ -156,8 +156,8 @@ async fn handle(head: &RaftNode, mut stream: Stream) -> Result<(), NetError> {
     sender.finish()
 }
 
-fn closed(error: impl std::fmt::Display) -> NetError {
-    NetError::Closed(error.to_string())
+fn closed(error: impl std::fmt::Display) -> TransportError {
+    TransportError::Closed(error.to_string())
 }
 
 /// The append requests on a stream, until it ends or a request is malformed.
@@ -181,7 +181,7 @@ async fn receive(
     head: &RaftNode,
     files: Vec<FileInfo>,
     receiver: &mut FrameReceiver,
-) -> Result<Snapshot, NetError> {
+) -> Result<Snapshot, TransportError> {
     let _permit = head
         .receiving()
         .try_acquire()
@@ -217,7 +217,7 @@ async fn install(
     vote: Vote,
     meta: SnapshotMeta,
     snapshot: Snapshot,
-) -> Result<openraft::raft::SnapshotResponse<TypeConfig>, NetError> {
+) -> Result<openraft::raft::SnapshotResponse<TypeConfig>, TransportError> {
     // Verify before openraft sees the snapshot: it relies on the announced metadata.
     let path = snapshot.path().to_owned();
     let verify = move || crate::state_machine::load::verify(&path).map_err(io_error);

@@ -49,9 +49,9 @@ pub(crate) fn job(view: &StateView, id: JobId) -> io::Result<Option<FinishedJob>
 /// Decodes the record of an indexed job, which must exist.
 pub(super) fn parse(id: JobId, bytes: Option<&[u8]>) -> io::Result<FinishedJob> {
     let bytes = bytes.ok_or_else(|| io_error(format!("finished job {id} has no record")))?;
-    model::format::decode(bytes).map_err(|why| {
+    model::format::decode(bytes).map_err(|reason| {
         io_error(format!(
-            "cannot decode the record of finished job {id}: {why}"
+            "cannot decode the record of finished job {id}: {reason}"
         ))
     })
 }

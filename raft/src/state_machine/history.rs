@@ -29,7 +29,7 @@ pub(crate) fn events(
     let end = keys::event(view.index.0.saturating_add(1));
     view.db.scan(&keys::event(from), &end, |_, value| {
         let event: EventBatch = model::format::decode(value)
-            .map_err(|why| io_error(format!("cannot decode events of a log entry: {why}")))?;
+            .map_err(|reason| io_error(format!("cannot decode events of a log entry: {reason}")))?;
         count += event.events.len();
         events.push(event);
         let full = events.len() >= limit || count >= model::limits::EVENTS_READ_MAX;
@@ -66,7 +66,7 @@ pub(crate) fn audit(view: &StateView, query: &AuditQuery) -> io::Result<AuditPag
             scanned += 1;
             last = Some(index);
             let event: AuditEvent = model::format::decode(value)
-                .map_err(|why| io_error(format!("cannot decode an audit event: {why}")))?;
+                .map_err(|reason| io_error(format!("cannot decode an audit event: {reason}")))?;
             let user = query.user.as_ref();
             if user.is_none_or(|user| *user == event.actor.user) {
                 page.events.push((index, event));
@@ -110,7 +110,7 @@ pub(crate) fn usage_records(
 
 fn decode_usage_record(value: &[u8]) -> io::Result<UsageRecord> {
     let record = model::format::decode(value);
-    record.map_err(|why| io_error(format!("cannot decode a usage record: {why}")))
+    record.map_err(|reason| io_error(format!("cannot decode a usage record: {reason}")))
 }
 
 /// Totals over usage records, grouped as the query says.

@@ -88,10 +88,10 @@ fn current(dir: &Path) -> Result<Option<u64>, RaftError> {
     let path = dir.join("CURRENT");
     match std::fs::read(&path) {
         Ok(bytes) => {
-            let unreadable = |why| RaftError::Unreadable {
+            let unreadable = |reason| RaftError::Unreadable {
                 path: dir.to_owned(),
                 key: "CURRENT".into(),
-                why,
+                reason,
             };
             codec::decode(b"CURRENT", &bytes)
                 .map(Some)
@@ -144,10 +144,10 @@ pub(crate) fn load(db: &Database) -> Result<Loaded, RaftError> {
         load_table(db, &mut state, table)?;
     }
     let violation = state.check().err();
-    if let Some(why) = &violation {
+    if let Some(reason) = &violation {
         // All heads have the same state: an error here would keep every head from starting.
         let path = db.path().display();
-        tracing::error!(%path, why, "the state violates an invariant, please report this bug");
+        tracing::error!(%path, reason, "the state violates an invariant, please report this bug");
     }
     Ok(Loaded {
         state,
@@ -175,7 +175,7 @@ fn load_table(db: &Database, state: &mut State, table: Table) -> Result<(), Raft
     });
     scanned.map_err(|error| storage(db.path(), error))?;
     match damage {
-        Some((key, why)) => Err(unreadable(db, key, why)),
+        Some((key, reason)) => Err(unreadable(db, key, reason)),
         None => Ok(()),
     }
 }
@@ -187,7 +187,7 @@ fn applied(db: &Database) -> Result<AppliedState, RaftError> {
     match found {
         Some(bytes) => {
             let applied = codec::decode(keys::APPLIED, &bytes);
-            applied.map_err(|why| unreadable(db, "applied".into(), why))
+            applied.map_err(|reason| unreadable(db, "applied".into(), reason))
         }
         None => Ok(AppliedState::default()),
     }
@@ -201,16 +201,16 @@ pub(crate) fn first_event_index(db: &Database) -> Result<u64, RaftError> {
     match found {
         Some(bytes) => {
             let floor = codec::decode(keys::FIRST_EVENT_INDEX, &bytes);
-            floor.map_err(|why| unreadable(db, "first_event_index".into(), why))
+            floor.map_err(|reason| unreadable(db, "first_event_index".into(), reason))
         }
         None => Ok(0),
     }
 }
 
-fn unreadable(db: &Database, key: String, why: String) -> RaftError {
+fn unreadable(db: &Database, key: String, reason: String) -> RaftError {
     RaftError::Unreadable {
         path: db.path().to_owned(),
         key,
-        why,
+        reason,
     }
 }

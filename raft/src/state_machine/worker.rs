@@ -154,9 +154,9 @@ impl StateMachineWorker {
             }
             EntryPayload::Normal(proposal) => {
                 let command = proposal.decode();
-                let command = command.map_err(|why| {
+                let command = command.map_err(|reason| {
                     io_error(format!(
-                        "cannot decode the command of log entry {}: {why}",
+                        "cannot decode the command of log entry {}: {reason}",
                         id.index
                     ))
                 })?;

@@ -87,9 +87,9 @@ fn record_encoding_matches_golden_files() {
     );
     let owner = StoreId {
         node: 17,
-        instance: [7; 16],
+        incarnation: [7; 16],
     };
-    samples.put("owner", &owner, &record_under!(log_keys::OWNER));
+    samples.put("owner", &owner, &record_under!(log_keys::STORE_ID));
     let committed: Vote = Vote::new_committed(7, 17);
     samples.put("vote", &Vote::new(7, 17), &record_under!(log_keys::VOTE));
     samples.put("vote.committed", &committed, &record_under!(log_keys::VOTE));
@@ -127,7 +127,7 @@ fn keys(samples: &mut Samples) {
     };
     let mut put = |name: &str, key: &[u8]| samples.put(name, &key.to_vec(), &raw);
     put("key.log_entry", &log_keys::entry(300));
-    put("key.owner", log_keys::OWNER);
+    put("key.store_id", log_keys::STORE_ID);
     put("key.vote", log_keys::VOTE);
     put("key.purged", log_keys::PURGED);
     put("key.committed", log_keys::COMMITTED);
@@ -188,7 +188,7 @@ fn watermark_file() -> Codec<AcknowledgedState> {
             let mut bytes = bytes.to_vec();
             bytes.resize(2 * 4_096, 0);
             fs::write(dir.path().join("acknowledged"), bytes).unwrap();
-            let opened = Watermark::open(dir.path()).map_err(|why| why.to_string())?;
+            let opened = Watermark::open(dir.path()).map_err(|reason| reason.to_string())?;
             Ok(opened.1)
         },
     }

@@ -80,9 +80,9 @@ fn cluster_survives_injected_faults() {
                     }
                     match run_in_subprocess(seed) {
                         Ok(output) => add(&mut all.lock().unwrap(), &output),
-                        Err(why) => {
+                        Err(reason) => {
                             failed.store(true, Ordering::Relaxed);
-                            panic!("{why}");
+                            panic!("{reason}");
                         }
                     }
                 }
@@ -100,7 +100,7 @@ fn cluster_survives_injected_faults() {
 #[test]
 fn same_seed_gives_the_same_trace() {
     let digest = |seed: u64| {
-        let output = run_in_subprocess(seed).unwrap_or_else(|why| panic!("{why}"));
+        let output = run_in_subprocess(seed).unwrap_or_else(|reason| panic!("{reason}"));
         let line = output.lines().find_map(|line| line.strip_prefix("trace "));
         line.unwrap().to_owned()
     };
@@ -141,8 +141,8 @@ fn run_seed(seed: u64) {
             }
             println!("trace {}", report.digest);
         }
-        Err(why) => {
-            println!("seed {seed}: {why}");
+        Err(reason) => {
+            println!("seed {seed}: {reason}");
             std::process::exit(1);
         }
     }

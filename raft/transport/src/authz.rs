@@ -38,8 +38,8 @@ impl PeerRole {
     pub(crate) fn of_remote(protocol: Protocol, own: Side) -> PeerRole {
         match (protocol, own) {
             (Protocol::Raft, Side::Client | Side::Server)
-            | (Protocol::Agent | Protocol::Join, Side::Client) => PeerRole::Head,
-            (Protocol::Agent, Side::Server) => PeerRole::Worker,
+            | (Protocol::Worker | Protocol::Join, Side::Client) => PeerRole::Head,
+            (Protocol::Worker, Side::Server) => PeerRole::Worker,
             (Protocol::Join, Side::Server) => PeerRole::Unauthenticated,
         }
     }
@@ -63,7 +63,7 @@ impl Authorize for JoinRequest {
 }
 
 impl Authorize for StreamRequest {
-    const PROTOCOL: Protocol = Protocol::Agent;
+    const PROTOCOL: Protocol = Protocol::Worker;
 
     fn sender(&self) -> PeerRole {
         match self {
@@ -76,7 +76,7 @@ impl Authorize for StreamRequest {
 }
 
 impl Authorize for ToHead {
-    const PROTOCOL: Protocol = Protocol::Agent;
+    const PROTOCOL: Protocol = Protocol::Worker;
 
     fn sender(&self) -> PeerRole {
         match self {
@@ -90,7 +90,7 @@ impl Authorize for ToHead {
 }
 
 impl Authorize for ToWorker {
-    const PROTOCOL: Protocol = Protocol::Agent;
+    const PROTOCOL: Protocol = Protocol::Worker;
 
     fn sender(&self) -> PeerRole {
         match self {

@@ -7,7 +7,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::error::NetError;
+use crate::error::TransportError;
 
 /// Version of the frame format and of the messages.
 pub const VERSION: u8 = 1;
@@ -38,17 +38,18 @@ impl Decoder {
     /// Returns the body of the next complete frame, or `None` if more bytes are needed.
     ///
     /// # Errors
-    /// [`NetError::TooLarge`] or [`NetError::Malformed`]. The stream is unusable after an error.
-    pub fn next_frame(&mut self) -> Result<Option<Bytes>, NetError> {
+    /// [`TransportError::TooLarge`] or [`TransportError::Malformed`]. The stream is unusable after
+    /// an error.
+    pub fn next_frame(&mut self) -> Result<Option<Bytes>, TransportError> {
         let Some(header) = self.buffer.first_chunk::<HEADER_BYTES>() else {
             return Ok(None);
         };
         let length = u32::from_le_bytes([header[0], header[1], header[2], header[3]]) as usize;
         if header[4] != VERSION {
-            return Err(NetError::Malformed("unknown version"));
+            return Err(TransportError::Malformed("unknown version"));
         }
         if length > self.limit {
-            return Err(NetError::TooLarge {
+            return Err(TransportError::TooLarge {
                 bytes: length,
                 limit: self.limit,
             });
@@ -63,12 +64,12 @@ impl Decoder {
     /// Checks at the end of the stream that no partial frame is left.
     ///
     /// # Errors
-    /// [`NetError::Malformed`] if the stream ended inside a frame.
-    pub fn finish(&self) -> Result<(), NetError> {
+    /// [`TransportError::Malformed`] if the stream ended inside a frame.
+    pub fn finish(&self) -> Result<(), TransportError> {
         if self.buffer.is_empty() {
             Ok(())
         } else {
-            Err(NetError::Malformed("stream ended inside a frame"))
+            Err(TransportError::Malformed("stream ended inside a frame"))
         }
     }
 }
@@ -76,15 +77,15 @@ impl Decoder {
 /// Encodes a frame with the given body.
 ///
 /// # Errors
-/// [`NetError::TooLarge`] if the body is larger than `limit`.
-pub fn frame(body: &[u8], limit: usize) -> Result<Bytes, NetError> {
+/// [`TransportError::TooLarge`] if the body is larger than `limit`.
+pub fn frame(body: &[u8], limit: usize) -> Result<Bytes, TransportError> {
     if body.len() > limit {
-        return Err(NetError::TooLarge {
+        return Err(TransportError::TooLarge {
             bytes: body.len(),
             limit,
         });
     }
-    let length = u32::try_from(body.len()).map_err(|_| NetError::TooLarge {
+    let length = u32::try_from(body.len()).map_err(|_| TransportError::TooLarge {
         bytes: body.len(),
         limit,
     })?;
@@ -98,19 +99,22 @@ pub fn frame(body: &[u8], limit: usize) -> Result<Bytes, NetError> {
 /// Encodes a message as a frame body.
 ///
 /// # Errors
-/// [`NetError::Malformed`] for types that postcard cannot encode; no message type is one.
-pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, NetError> {
-    postcard::to_allocvec(message).map_err(|_| NetError::Malformed("cannot encode the message"))
+/// [`TransportError::Malformed`] for types that postcard cannot encode; no message type is one.
+pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, TransportError> {
+    postcard::to_allocvec(message)
+        .map_err(|_| TransportError::Malformed("cannot encode the message"))
 }
 
 /// Decodes a message from a frame body.
 ///
 /// # Errors
-/// [`NetError::Malformed`] if the body is not exactly one message.
-pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, NetError> {
+/// [`TransportError::Malformed`] if the body is not exactly one message.
+pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, TransportError> {
     match postcard::take_from_bytes(body) {
         Ok((message, [])) => Ok(message),
-        Ok((_, _)) => Err(NetError::Malformed("trailing bytes after the message")),
-        Err(_) => Err(NetError::Malformed("cannot decode the message")),
+        Ok((_, _)) => Err(TransportError::Malformed(
+            "trailing bytes after the message",
+        )),
+        Err(_) => Err(TransportError::Malformed("cannot decode the message")),
     }
 }

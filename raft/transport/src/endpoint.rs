@@ -22,7 +22,7 @@ pub use datagrams::Datagrams;
 
 pub(crate) use dial::{client_endpoint, dial};
 
-use crate::error::NetError;
+use crate::error::TransportError;
 use crate::limits;
 use crate::protocol::Protocol;
 use crate::tls::{ExpectedPeer, Identity};
@@ -43,8 +43,8 @@ impl Endpoint {
     /// Binds to `addr`, to accept and to open connections. Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// [`NetError::Listen`], [`NetError::Certificate`].
-    pub fn bind(addr: SocketAddr, identity: &Identity) -> Result<Endpoint, NetError> {
+    /// [`TransportError::Listen`], [`TransportError::Certificate`].
+    pub fn bind(addr: SocketAddr, identity: &Identity) -> Result<Endpoint, TransportError> {
         let server = dial::server_config(identity)?;
         let bind_error = |error| listen_error(addr.to_string(), &error);
         let socket = std::net::UdpSocket::bind(addr).map_err(bind_error)?;
@@ -60,8 +60,8 @@ impl Endpoint {
     /// Binds to any free port, only to open connections.
     ///
     /// # Errors
-    /// [`NetError::Listen`] if no port is available.
-    pub fn dialer(identity: &Identity) -> Result<Endpoint, NetError> {
+    /// [`TransportError::Listen`] if no port is available.
+    pub fn dialer(identity: &Identity) -> Result<Endpoint, TransportError> {
         Ok(Endpoint::from_quic(client_endpoint()?, identity))
     }
 
@@ -69,12 +69,12 @@ impl Endpoint {
     /// makes the connection ids reproducible.
     ///
     /// # Errors
-    /// [`NetError::Certificate`], [`NetError::Listen`].
+    /// [`TransportError::Certificate`], [`TransportError::Listen`].
     pub fn with_socket(
         datagrams: Arc<dyn Datagrams>,
         seed: Option<[u8; 32]>,
         identity: &Identity,
-    ) -> Result<Endpoint, NetError> {
+    ) -> Result<Endpoint, TransportError> {
         let mut config = quinn::EndpointConfig::default();
         config.rng_seed(seed);
         let server = Some(dial::server_config(identity)?);
@@ -105,8 +105,8 @@ impl Endpoint {
     /// The local address of the socket.
     ///
     /// # Errors
-    /// [`NetError::Listen`] if the operating system does not report it.
-    pub fn local_addr(&self) -> Result<SocketAddr, NetError> {
+    /// [`TransportError::Listen`] if the operating system does not report it.
+    pub fn local_addr(&self) -> Result<SocketAddr, TransportError> {
         let addr = self.quic.local_addr();
         addr.map_err(|error| listen_error("the local address".into(), &error))
     }
@@ -114,18 +114,19 @@ impl Endpoint {
     /// Connects to a head at `host:port`. `None` accepts any head of the cluster.
     ///
     /// The peer verifies our certificate after this returns. If it rejects us, the first use of the
-    /// connection fails with [`NetError::Forbidden`], [`NetError::Untrusted`] or
-    /// [`NetError::OwnExpired`].
+    /// connection fails with [`TransportError::Forbidden`], [`TransportError::Untrusted`] or
+    /// [`TransportError::OwnExpired`].
     ///
     /// # Errors
-    /// [`NetError::Unreachable`], [`NetError::Untrusted`], [`NetError::WrongNode`],
-    /// [`NetError::PeerExpired`]; [`NetError::Forbidden`] if the head was removed from the cluster.
+    /// [`TransportError::Unreachable`], [`TransportError::Untrusted`],
+    /// [`TransportError::WrongNode`], [`TransportError::PeerExpired`];
+    /// [`TransportError::Forbidden`] if the head was removed from the cluster.
     pub async fn connect(
         &self,
         addr: &str,
         expect: Option<NodeId>,
         protocol: Protocol,
-    ) -> Result<Connection, NetError> {
+    ) -> Result<Connection, TransportError> {
         let expect = expect.map_or(ExpectedPeer::AnyHead, ExpectedPeer::Node);
         let verified = crate::tls::client_config(&self.identity, expect, protocol)?;
         let connection = dial(&self.quic, addr, verified, protocol).await?;
@@ -161,7 +162,7 @@ impl Drop for Endpoint {
     }
 }
 
-fn listen_error(addr: String, error: &std::io::Error) -> NetError {
-    let why = error.to_string();
-    NetError::Listen { addr, why }
+fn listen_error(addr: String, error: &std::io::Error) -> TransportError {
+    let reason = error.to_string();
+    TransportError::Listen { addr, reason }
 }

@@ -4,33 +4,33 @@ use model::NodeId;
 
 /// A failed or closed connection, stream or endpoint.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum NetError {
+pub enum TransportError {
     /// A key, certificate or certificate request is malformed.
     #[error("invalid certificate: {0}")]
     Certificate(String),
     /// An address cannot be bound.
-    #[error("cannot listen on {addr}: {why}")]
+    #[error("cannot listen on {addr}: {reason}")]
     Listen {
         /// The address.
         addr: String,
         /// The error of the operating system.
-        why: String,
+        reason: String,
     },
     /// The address cannot be resolved or does not respond. Retry later.
-    #[error("cannot reach {addr}: {why}")]
+    #[error("cannot reach {addr}: {reason}")]
     Unreachable {
         /// The address.
         addr: String,
         /// The reason.
-        why: String,
+        reason: String,
     },
     /// TLS verification failed on either side, because the CAs differ. Retrying does not help.
-    #[error("TLS verification with {addr} failed: {why}")]
+    #[error("TLS verification with {addr} failed: {reason}")]
     Untrusted {
         /// The address.
         addr: String,
         /// The reason that TLS reported.
-        why: String,
+        reason: String,
     },
     /// A head of the cluster, but not the expected node: the address was reassigned.
     #[error("{addr} is node {found}, not node {expected}")]

@@ -1,7 +1,7 @@
 //! Client side of joining a cluster: connects to a head that is verified by the CA's fingerprint.
 
 use crate::endpoint::{self, Connection};
-use crate::error::NetError;
+use crate::error::TransportError;
 use crate::protocol::Protocol;
 use crate::tls;
 
@@ -9,9 +9,9 @@ use crate::tls;
 /// is rejected in the handshake, before anything is sent to it.
 ///
 /// # Errors
-/// [`NetError::Untrusted`] if the CA is a different one or did not sign the head's certificate;
-/// [`NetError::PeerExpired`], [`NetError::Unreachable`].
-pub async fn dial(addr: &str, ca: [u8; 32]) -> Result<Connection, NetError> {
+/// [`TransportError::Untrusted`] if the CA is a different one or did not sign the head's
+/// certificate; [`TransportError::PeerExpired`], [`TransportError::Unreachable`].
+pub async fn dial(addr: &str, ca: [u8; 32]) -> Result<Connection, TransportError> {
     let quic = endpoint::client_endpoint()?;
     endpoint::dial(&quic, addr, tls::join_config(ca)?, Protocol::Join).await
 }

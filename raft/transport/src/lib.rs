@@ -9,6 +9,6 @@ pub mod message;
 mod protocol;
 pub mod tls;
 pub use endpoint::{Connection, Datagrams, Endpoint, FrameReceiver, FrameSender, Stream};
-pub use error::NetError;
+pub use error::TransportError;
 pub use protocol::Protocol;
 pub use tls::{Identity, Peer};

@@ -8,20 +8,20 @@ pub enum Protocol {
     /// Raft between heads. Both sides need a head certificate.
     Raft,
     /// Worker sessions: the agent of any node with a head.
-    Agent,
+    Worker,
     /// A node without a certificate that joins the cluster.
     Join,
 }
 
 impl Protocol {
     /// Every protocol.
-    pub const ALL: [Protocol; 3] = [Protocol::Raft, Protocol::Agent, Protocol::Join];
+    pub const ALL: [Protocol; 3] = [Protocol::Raft, Protocol::Worker, Protocol::Join];
 
     /// The ALPN protocol name.
     pub(crate) fn alpn(self) -> &'static [u8] {
         match self {
             Protocol::Raft => b"godocker-raft/1",
-            Protocol::Agent => b"godocker-agent/1",
+            Protocol::Worker => b"godocker-worker/1",
             Protocol::Join => b"godocker-join/1",
         }
     }
@@ -35,7 +35,7 @@ impl Protocol {
     pub(crate) fn frame_max(self) -> usize {
         match self {
             Protocol::Raft => limits::RAFT_FRAME_MAX,
-            Protocol::Agent => limits::FRAME_MAX,
+            Protocol::Worker => limits::FRAME_MAX,
             Protocol::Join => limits::JOIN_FRAME_MAX,
         }
     }

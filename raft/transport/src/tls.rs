@@ -17,7 +17,7 @@ pub(crate) use verify::{ExpectedPeer, peer_from_certificate};
 use model::node::NodeRole;
 use model::{ClusterId, NodeId};
 
-use crate::error::NetError;
+use crate::error::TransportError;
 
 /// The identity of the remote node, from its certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -70,8 +70,8 @@ fn role_name(role: NodeRole) -> &'static str {
     }
 }
 
-fn cert_error(error: impl core::fmt::Display) -> NetError {
-    NetError::Certificate(error.to_string())
+fn cert_error(error: impl core::fmt::Display) -> TransportError {
+    TransportError::Certificate(error.to_string())
 }
 
 /// Installs *ring* as the process-wide default crypto provider of rustls. Idempotent.

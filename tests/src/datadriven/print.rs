@@ -62,7 +62,7 @@ pub(super) fn reply(reply: &Reply) -> String {
         }
         Reply::Planned {
             accepted,
-            refused: rejected,
+            rejected: rejected,
         } => {
             let item =
                 |(task, error): &(_, PlacementError)| format!("{task} {}", placement_error(*error));

@@ -186,7 +186,7 @@ fn commands(world: &World, args: &mut Args) -> Result<String> {
         let cause = match stop.cause {
             StopCause::Cancel => "cancelled",
             StopCause::TimeLimit => "time limit",
-            StopCause::LeaseLost => "lease lost",
+            StopCause::LeaseExpired => "lease lost",
             StopCause::Orphaned => "orphaned",
             StopCause::OutputLimit => "output limit",
             StopCause::DiskLimit => "disk limit",
@@ -269,10 +269,10 @@ fn policy(world: &World) -> Result<String> {
         print::duration(timeouts.lease_margin)
     )?;
     if let Some(previous) = world.replica.state.policy().previous_leases {
-        let (lost_after, until) = (print::duration(previous.lost_after), offset(previous.until));
+        let (down_after, until) = (print::duration(previous.down_after), offset(previous.until));
         writeln!(
             out,
-            "previous leases: down after {lost_after}, until {until}"
+            "previous leases: down after {down_after}, until {until}"
         )?;
     }
     for volume in world.replica.state.volumes() {

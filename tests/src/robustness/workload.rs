@@ -73,8 +73,8 @@ impl Shared {
         update(&mut self.report.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn fail(&self, why: String) {
-        self.with_report(|report| report.failures.push(why));
+    fn fail(&self, reason: String) {
+        self.with_report(|report| report.failures.push(reason));
     }
 }
 
@@ -133,8 +133,8 @@ impl Workload {
         eventually("a submission is deferred", || {
             Ok(self.shared.with_report(|report| {
                 let last = report.last_retriable_error.as_ref();
-                let last = last.filter(|(at, why)| *at > after && why.contains(words));
-                last.map(|(_, why)| why.clone())
+                let last = last.filter(|(at, reason)| *at > after && reason.contains(words));
+                last.map(|(_, reason)| reason.clone())
             }))
         })
     }

@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use model::node::NodeRole;
 use model::{ClusterId, NodeId};
 use tests::cluster::{Cluster, Layout, NodeProcess};
-use transport::{Endpoint, Identity, NetError, Protocol};
+use transport::{Endpoint, Identity, Protocol, TransportError};
 
 struct HeadUnderTest {
     cluster: Cluster,
@@ -71,14 +71,17 @@ async fn worker_certificate_is_rejected_for_raft_and_join() -> anyhow::Result<()
     let head = HeadUnderTest::new()?;
     let endpoint = Endpoint::dialer(&head.worker)?;
     for protocol in [Protocol::Raft, Protocol::Join] {
-        let why = match endpoint
+        let reason = match endpoint
             .connect(&head.peer, Some(NodeId(1)), protocol)
             .await
         {
             Err(error) => error,
             Ok(connection) => connection.closed().await,
         };
-        ensure!(matches!(why, NetError::Forbidden(_)), "{protocol:?}: {why}");
+        ensure!(
+            matches!(reason, TransportError::Forbidden(_)),
+            "{protocol:?}: {reason}"
+        );
     }
     head.check_serving()
 }
@@ -95,7 +98,7 @@ async fn malformed_frames_close_only_their_connection() -> anyhow::Result<()> {
         b"GET / HTTP/1.1\r\n\r\n",
     ] {
         let connection = endpoint
-            .connect(&head.peer, Some(NodeId(1)), Protocol::Agent)
+            .connect(&head.peer, Some(NodeId(1)), Protocol::Worker)
             .await?;
         let mut stream = connection.open().await?;
         stream.sender.send_bytes(garbage).await?;

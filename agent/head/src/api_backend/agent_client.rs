@@ -14,7 +14,7 @@ use model::NodeId;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use transport::message::{self, OutputRequest, OutputResponse, StreamRequest};
-use transport::{NetError, Stream};
+use transport::{Stream, TransportError};
 
 use crate::sessions::Sessions;
 
@@ -42,8 +42,8 @@ pub(super) async fn call<T: serde::de::DeserializeOwned>(
         stream.sender.send(&request).await?;
         let response = stream.receiver.receive::<T>().await?;
         let response =
-            response.ok_or_else(|| NetError::Closed("the node closed the stream".into()))?;
-        Ok::<_, NetError>((response, stream))
+            response.ok_or_else(|| TransportError::Closed("the node closed the stream".into()))?;
+        Ok::<_, TransportError>((response, stream))
     };
     match timeout(RESPONSE_TIMEOUT, exchange).await {
         Ok(Ok(response)) => Ok(response),

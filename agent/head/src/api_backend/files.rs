@@ -21,7 +21,7 @@ use transport::limits::{FILE_FRAME_MAX, FILE_WINDOW_FRAMES};
 use transport::message::{
     self, ByteRange, FileOperation, FilesRequest, FilesResponse, StreamRequest, WindowUpdate,
 };
-use transport::{NetError, Stream};
+use transport::{Stream, TransportError};
 
 use super::agent_client;
 use crate::sessions::Sessions;
@@ -194,7 +194,7 @@ async fn forward(
     range: Option<ByteRange>,
     sender: &mpsc::Sender<Result<Chunk, BackendError>>,
     mut credits: mpsc::Receiver<()>,
-) -> Result<(), NetError> {
+) -> Result<(), TransportError> {
     let mut remaining = range.map(|range| range.length);
     if let Some(range) = range {
         stream.sender.send(&range).await?;
@@ -205,12 +205,13 @@ async fn forward(
                 let Some(bytes) = frame? else { break };
                 if let Some(remaining) = &mut remaining {
                     let left = remaining.checked_sub(bytes.len() as u64);
-                    let excess = || NetError::Closed("the node sent more than requested".into());
+                    let excess =
+                        || TransportError::Closed("the node sent more than requested".into());
                     *remaining = left.ok_or_else(excess)?;
                 }
                 if sender.try_send(Ok(Chunk::Bytes(bytes))).is_err() {
-                    let why = "the node exceeded the flow control window";
-                    return Err(NetError::Closed(why.into()));
+                    let reason = "the node exceeded the flow control window";
+                    return Err(TransportError::Closed(reason.into()));
                 }
             }
             Some(()) = credits.recv() => {
@@ -223,7 +224,7 @@ async fn forward(
     }
     match remaining {
         None | Some(0) => Ok(()),
-        Some(bytes) => Err(NetError::Closed(format!(
+        Some(bytes) => Err(TransportError::Closed(format!(
             "transfer truncated: {bytes} bytes are missing"
         ))),
     }

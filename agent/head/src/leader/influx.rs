@@ -121,13 +121,13 @@ impl Exporter {
                 }
                 true
             }
-            Err(PushError::Rejected(why)) => {
-                tracing::warn!(why, "InfluxDB rejected some points, dropping them");
+            Err(PushError::Rejected(reason)) => {
+                tracing::warn!(reason, "InfluxDB rejected some points, dropping them");
                 true
             }
-            Err(PushError::Retryable(why)) => {
+            Err(PushError::Retryable(reason)) => {
                 if self.failures == 0 {
-                    tracing::warn!(why, "cannot write to InfluxDB, retrying");
+                    tracing::warn!(reason, "cannot write to InfluxDB, retrying");
                 }
                 self.failures = self.failures.saturating_add(1);
                 sleep(BACKOFF.delay(self.failures)).await;

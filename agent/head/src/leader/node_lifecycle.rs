@@ -89,8 +89,8 @@ fn overdue_now(
     ctx: &LeaderContext,
     failure_detector: &mut FailureDetector,
 ) -> Vec<(NodeId, NodeStatus)> {
-    for session in ctx.sessions.all() {
-        failure_detector.record_heartbeat(session.node, session.last_heartbeat());
+    for (node, time) in ctx.sessions.last_heartbeats() {
+        failure_detector.record_heartbeat(node, time);
     }
     failure_detector.overdue(&ctx.raft.read(), clock::monotonic())
 }
@@ -130,7 +130,7 @@ async fn sync_nodes(ctx: &LeaderContext, state: &State, updates: &mut Updates) {
             tracing::warn!(
                 name,
                 %capacity,
-                "node capacity has grown: resume the node to use all of it"
+                "node capacity has grown: undrain the node to use all of it"
             );
         }
         for command in commands {

@@ -24,7 +24,9 @@ pub(super) fn handle(
     }
     let response = match request.kind {
         SecretRequestKind::Files => files(state, cipher, job).map(SecretResponse::Files),
-        SecretRequestKind::Login => credentials(state, cipher, job).map(SecretResponse::Login),
+        SecretRequestKind::RegistryCredentials => {
+            credentials(state, cipher, job).map(SecretResponse::RegistryCredentials)
+        }
     };
     response.unwrap_or_else(SecretResponse::Rejected)
 }
@@ -75,6 +77,6 @@ fn credentials(
 fn decrypt(cipher: Option<&SecretCipher>, secret: &Secret) -> Result<SecretBytes, String> {
     let aad = Secret::aad(&secret.owner, &secret.name);
     let plaintext = cipher.and_then(|cipher| cipher.decrypt_for(&aad, &secret.ciphertext));
-    let why = || format!("cannot decrypt secret {}: set it again", secret.name);
-    plaintext.map(SecretBytes).ok_or_else(why)
+    let reason = || format!("cannot decrypt secret {}: set it again", secret.name);
+    plaintext.map(SecretBytes).ok_or_else(reason)
 }

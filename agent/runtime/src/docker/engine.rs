@@ -50,7 +50,7 @@ pub(super) enum ApiError {
         /// The HTTP status.
         status: u16,
         /// The engine's message.
-        why: String,
+        reason: String,
     },
     /// The engine did not answer, or not with valid HTTP.
     Transport(RuntimeError),
@@ -60,7 +60,7 @@ impl ApiError {
     /// Converts to an error of the runtime; `call` names the API call.
     pub(super) fn into_runtime_error(self, call: &'static str) -> RuntimeError {
         match self {
-            ApiError::Status { why, .. } => RuntimeError::Unavailable { call, why },
+            ApiError::Status { reason, .. } => RuntimeError::Unavailable { call, reason },
             ApiError::Transport(error) => error,
         }
     }
@@ -261,7 +261,7 @@ impl Engine {
         };
         match with_timeout("read file", self.timeouts.call, read).await {
             Ok(archive) => first_file(&archive).map_err(|bytes| RuntimeError::InvalidRequest {
-                why: format!(
+                reason: format!(
                     "{path} of the image has {bytes} bytes, at most {FILE_BYTES_MAX} are allowed: \
                      use an image with fewer accounts"
                 ),
@@ -373,16 +373,16 @@ fn api_error(call: &'static str, error: &Error) -> ApiError {
             message,
         } => ApiError::Status {
             status: *status_code,
-            why: first_line(message),
+            reason: first_line(message),
         },
         // Errors within the stream of a pull come from the registry, not from the engine.
         Error::DockerStreamError { error } => ApiError::Status {
             status: 500,
-            why: first_line(error),
+            reason: first_line(error),
         },
         other => ApiError::Transport(RuntimeError::Unavailable {
             call,
-            why: first_line(&error_chain(other)),
+            reason: first_line(&error_chain(other)),
         }),
     }
 }

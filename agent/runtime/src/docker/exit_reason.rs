@@ -83,7 +83,7 @@ pub(super) async fn daemon_start_time(socket: &str) -> Result<Option<Timestamp>,
         Ok(Ok(stream)) => Ok(listener_started(&stream)),
         Ok(Err(error)) => Err(RuntimeError::Unavailable {
             call,
-            why: error.to_string(),
+            reason: error.to_string(),
         }),
         Err(_) => Err(RuntimeError::TimedOut {
             call,
@@ -137,37 +137,45 @@ fn process_started(pid: i32) -> Option<Timestamp> {
 /// Classifies the engine's error for a create request.
 pub(super) fn classify_create_error(error: ApiError) -> RuntimeError {
     match error {
-        ApiError::Status { why, .. } if is_job_error(&why) => RuntimeError::InvalidRequest { why },
+        ApiError::Status { reason, .. } if is_job_error(&reason) => {
+            RuntimeError::InvalidRequest { reason }
+        }
         error => error.into_runtime_error("create"),
     }
 }
 
-fn is_job_error(why: &str) -> bool {
-    JOB_ERRORS.iter().any(|error| why.contains(error))
+fn is_job_error(reason: &str) -> bool {
+    JOB_ERRORS.iter().any(|error| reason.contains(error))
 }
 
 /// Classifies the engine's error for a start request. The container's first process is our init, so
 /// a missing program is not among the causes, but a volume that does not fit the image is.
-pub(super) fn classify_start_error(status: u16, why: String) -> RuntimeError {
-    let container_error = why.split_once("container process: ");
-    let Some((_, detail)) = container_error.filter(|_| !why.contains(init::PATH)) else {
+pub(super) fn classify_start_error(status: u16, reason: String) -> RuntimeError {
+    let container_error = reason.split_once("container process: ");
+    let Some((_, detail)) = container_error.filter(|_| !reason.contains(init::PATH)) else {
         // Docker 20.10 answers 400 if the OCI runtime fails.
         return match status {
-            400 | 500.. if !is_job_error(&why) => RuntimeError::Unavailable { call: "start", why },
-            _ => RuntimeError::InvalidRequest { why },
+            400 | 500.. if !is_job_error(&reason) => RuntimeError::Unavailable {
+                call: "start",
+                reason,
+            },
+            _ => RuntimeError::InvalidRequest { reason },
         };
     };
     if detail.contains("OOM-killed") {
-        let why = "memory limit is too low to start a container".into();
-        return RuntimeError::InvalidRequest { why };
+        let reason = "memory limit is too low to start a container".into();
+        return RuntimeError::InvalidRequest { reason };
     }
-    if status >= 500 && !is_job_error(&why) {
-        return RuntimeError::Unavailable { call: "start", why };
+    if status >= 500 && !is_job_error(&reason) {
+        return RuntimeError::Unavailable {
+            call: "start",
+            reason,
+        };
     }
     let reason = detail.trim_start_matches("error during container init: ");
     let reason = reason.trim_end_matches(": unknown");
-    let why = format!("cannot set up container: {reason}");
-    RuntimeError::InvalidRequest { why }
+    let reason = format!("cannot set up container: {reason}");
+    RuntimeError::InvalidRequest { reason }
 }
 
 /// Parses an RFC 3339 timestamp. Year 1, which engines report for never, gives 0.
@@ -268,7 +276,7 @@ mod tests {
         let user_error = "unable to find user 1000: bufio.Scanner: token too long";
         let env_error = "runc create failed: unable to start container process: error during \
                          container init: environment variable name can't be empty: \"=x\": unknown";
-        for (status, text, why) in [
+        for (status, text, reason) in [
             (500, user_error, Some("unable to find user")),
             (
                 500,
@@ -284,9 +292,9 @@ mod tests {
             (400, init_error, None),
             (400, runtime_error, None),
         ] {
-            match (classify_start_error(status, text.into()), why) {
-                (RuntimeError::InvalidRequest { why }, Some(word)) => {
-                    assert!(why.contains(word), "{why}")
+            match (classify_start_error(status, text.into()), reason) {
+                (RuntimeError::InvalidRequest { reason }, Some(word)) => {
+                    assert!(reason.contains(word), "{reason}")
                 }
                 (RuntimeError::Unavailable { .. }, None) => {}
                 (other, _) => panic!("{text}: {other:?}"),
@@ -296,9 +304,9 @@ mod tests {
 
     #[test]
     fn create_errors_of_the_image_are_permanent() {
-        let classify = |why: &str| {
-            let (status, why) = (500, why.into());
-            classify_create_error(ApiError::Status { status, why })
+        let classify = |reason: &str| {
+            let (status, reason) = (500, reason.into());
+            classify_create_error(ApiError::Status { status, reason })
         };
         let volume_error = "cannot mount volume over existing file, file exists /merged/bin/sh";
         let image_error = classify(volume_error);

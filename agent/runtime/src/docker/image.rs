@@ -47,15 +47,15 @@ impl DockerRuntime {
         attempt_ref: AttemptRef,
     ) -> Result<Image, RuntimeError> {
         let image = &assignment.spec.image;
-        let parsed = Reference::parse(image).map_err(|why| RuntimeError::Image {
+        let parsed = Reference::parse(image).map_err(|reason| RuntimeError::Image {
             image: image.clone(),
-            why: why.into(),
+            reason: reason.into(),
         })?;
         let reference = parsed.to_string();
-        let unavailable = |why: &str| {
+        let unavailable = |reason: &str| {
             Err(RuntimeError::Image {
                 image: image.clone(),
-                why: why.into(),
+                reason: reason.into(),
             })
         };
         let local_image = self.engine.image(&reference).await?;
@@ -82,8 +82,8 @@ impl DockerRuntime {
         }
         let previous = previous_id.as_deref();
         let fetched = self.fetch(assignment, &parsed, attempt_ref, previous);
-        if let Err(why) = fetched.await? {
-            return unavailable(&why);
+        if let Err(reason) = fetched.await? {
+            return unavailable(&reason);
         }
         let Some(local_image) = self.engine.image(&reference).await? else {
             return unavailable("removed from the engine right after it was pulled");
@@ -142,9 +142,9 @@ impl DockerRuntime {
         }
         // For a digest that is on the node the engine does not contact the registry.
         if reference.contains('@')
-            && let Err(why) = self.check_registry(reference, credentials.as_ref()).await?
+            && let Err(reason) = self.check_registry(reference, credentials.as_ref()).await?
         {
-            return Ok(Err(why));
+            return Ok(Err(reason));
         }
         // Only jobs with the same credentials may share this pull.
         let credential_id = credentials
@@ -176,8 +176,11 @@ impl DockerRuntime {
                 }
                 Ok(Ok(()))
             }
-            PullResult::Unavailable(why) => Ok(Err(why)),
-            PullResult::EngineError(why) => Err(RuntimeError::Unavailable { call: "pull", why }),
+            PullResult::Unavailable(reason) => Ok(Err(reason)),
+            PullResult::EngineError(reason) => Err(RuntimeError::Unavailable {
+                call: "pull",
+                reason,
+            }),
         }
     }
 
@@ -188,7 +191,7 @@ impl DockerRuntime {
     ) -> Result<Result<(), String>, RuntimeError> {
         match self.engine.check_registry(reference, credentials).await {
             Ok(()) => Ok(Ok(())),
-            Err(ApiError::Status { why, .. }) => Ok(Err(registry_error(&why))),
+            Err(ApiError::Status { reason, .. }) => Ok(Err(registry_error(&reason))),
             Err(ApiError::Transport(RuntimeError::TimedOut { seconds, .. })) => {
                 Ok(Err(format!("registry sent no data for {seconds} s")))
             }

@@ -25,7 +25,7 @@ impl ImageContainer<'_> {
         if self.runtime.engine.inspect(&self.name).await?.is_none() {
             return Err(RuntimeError::Unavailable {
                 call: "read image",
-                why: format!("container {} was removed meanwhile", self.name),
+                reason: format!("container {} was removed meanwhile", self.name),
             });
         }
         self.runtime.remove_by_name(&self.name).await

@@ -146,7 +146,7 @@ impl PulledImages {
     }
 
     fn error(&self, source: io::Error) -> RuntimeError {
-        RuntimeError::Disk {
+        RuntimeError::Io {
             path: self.dir.clone(),
             source,
         }

@@ -22,7 +22,8 @@ use crate::output_bytes;
 const EXECUTABLE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/init"));
 /// Path of the executable in the container.
 pub(super) const PATH: &str = "/.godocker/init";
-/// Signal that makes the init kill the job and copy the rest of its output: `signals::END` there.
+/// Signal that makes the init kill the job and copy the rest of its output: `signals::KILL_JOB`
+/// there.
 pub(super) const END_SIGNAL: &str = "40";
 /// The init's report, a file in the attempt's directory until the container is removed. The job can
 /// write to it, so it must be where its size counts towards the job's disk usage.
@@ -208,8 +209,8 @@ impl InitReport {
                 "complete" => report.complete = true,
                 "lost" => report.lost = Some(first_line(rest)),
                 "failed" => {
-                    let (code, why) = rest.split_once(' ').unwrap_or((rest, ""));
-                    report.start_error = code.parse().ok().map(|code| (code, first_line(why)));
+                    let (code, reason) = rest.split_once(' ').unwrap_or((rest, ""));
+                    report.start_error = code.parse().ok().map(|code| (code, first_line(reason)));
                 }
                 _ => {}
             }
@@ -219,7 +220,7 @@ impl InitReport {
 }
 
 fn disk(path: &Path, source: io::Error) -> RuntimeError {
-    RuntimeError::Disk {
+    RuntimeError::Io {
         path: path.to_owned(),
         source,
     }

@@ -106,7 +106,7 @@ impl DockerRuntime {
             }
         }
         Err(RuntimeError::InvalidRequest {
-            why: format!("container name {name} is in use"),
+            reason: format!("container name {name} is in use"),
         })
     }
 
@@ -128,10 +128,10 @@ impl DockerRuntime {
                 self.remove_by_name(name).await
             }
             Some(existing) => Err(RuntimeError::InvalidRequest {
-                why: format!("container {name} exists with newer fencing token {existing}"),
+                reason: format!("container {name} exists with newer fencing token {existing}"),
             }),
             None => Err(RuntimeError::InvalidRequest {
-                why: format!("container {name} exists and belongs to another cluster"),
+                reason: format!("container {name} exists and belongs to another cluster"),
             }),
         }
     }
@@ -152,7 +152,7 @@ impl DockerRuntime {
         let spec = &assignment.spec;
         if container::command(spec, &image).is_empty() {
             return Err(RuntimeError::StartFailed {
-                why: "no command: neither the job nor its image has one".into(),
+                reason: "no command: neither the job nor its image has one".into(),
                 code: NO_PROGRAM,
             });
         }
@@ -176,12 +176,15 @@ impl DockerRuntime {
                 Ok(true)
             }
             Err(ApiError::Status { status: 409, .. }) => Ok(false),
-            Err(ApiError::Status { status: 404, why }) => Err(RuntimeError::Image {
+            Err(ApiError::Status {
+                status: 404,
+                reason,
+            }) => Err(RuntimeError::Image {
                 image: spec.image.clone(),
-                why,
+                reason,
             }),
-            Err(ApiError::Status { status, why }) if status < 500 => {
-                Err(RuntimeError::InvalidRequest { why })
+            Err(ApiError::Status { status, reason }) if status < 500 => {
+                Err(RuntimeError::InvalidRequest { reason })
             }
             Err(error) => Err(exit_reason::classify_create_error(error)),
         }
@@ -231,13 +234,14 @@ impl DockerRuntime {
                 self.isolate_bridge();
                 self.wait_exec(attempt_dir).await
             }
-            Err(ApiError::Status { status: 404, why }) if why.contains("No such container") => {
-                Err(RuntimeError::NotFound)
-            }
-            Err(ApiError::Status { status, why }) => {
+            Err(ApiError::Status {
+                status: 404,
+                reason,
+            }) if reason.contains("No such container") => Err(RuntimeError::NotFound),
+            Err(ApiError::Status { status, reason }) => {
                 // The request was rejected, so no start is pending.
                 self.local_state().created.insert(name);
-                Err(exit_reason::classify_start_error(status, why))
+                Err(exit_reason::classify_start_error(status, reason))
             }
             Err(error @ ApiError::Transport(_)) => Err(error.into_runtime_error("start")),
         }
@@ -308,7 +312,7 @@ impl DockerRuntime {
                 let report = Init::report(attempt_dir)?;
                 if let ContainerPhase::Exited { exit, .. } = info.phase {
                     return match report.start_error(exit.code) {
-                        Some((code, why)) => Err(RuntimeError::StartFailed { why, code }),
+                        Some((code, reason)) => Err(RuntimeError::StartFailed { reason, code }),
                         None => Ok(info.started),
                     };
                 }
@@ -423,7 +427,7 @@ impl DockerRuntime {
             let mode = Permissions::from_mode(OUTPUT_MODE);
             match tokio::fs::set_permissions(&path, mode).await {
                 Err(error) if error.kind() != ErrorKind::NotFound => {
-                    return Err(RuntimeError::Disk {
+                    return Err(RuntimeError::Io {
                         path,
                         source: error,
                     });

@@ -44,12 +44,12 @@ impl DockerRuntime {
         }
         let paths = with_parents(&points);
         if paths.len() > PATHS_MAX {
-            let why = format!(
+            let reason = format!(
                 "the volumes of the job and its image have {} parent directories, at most \
                  {PATHS_MAX} are allowed: use fewer volumes",
                 paths.len()
             );
-            return Err(RuntimeError::InvalidRequest { why });
+            return Err(RuntimeError::InvalidRequest { reason });
         }
         let result = self.checked_mount_points.of(&image.id, &paths);
         let check = || self.check_links(image, assignment.attempt, &paths);
@@ -66,12 +66,12 @@ impl DockerRuntime {
         let link = self.first_link(&container.name, paths).await;
         container.remove().await?;
         let Some(link) = link? else { return Ok(()) };
-        let why = format!(
+        let reason = format!(
             "{} is a link in the image, and files are mounted there: use an image without this \
              link, or mount the job's volumes read-only",
             link.display()
         );
-        Err(RuntimeError::InvalidRequest { why })
+        Err(RuntimeError::InvalidRequest { reason })
     }
 
     /// Finds a link in a container. A path must follow its parents, as in a sorted set.

@@ -150,7 +150,7 @@ impl PrivateImages {
             None => read(&self.path),
         };
         let result = read.and_then(|read| update(records.insert(read)));
-        result.map_err(|source| RuntimeError::Disk {
+        result.map_err(|source| RuntimeError::Io {
             path: self.path.clone(),
             source,
         })

@@ -219,26 +219,26 @@ async fn try_to_pull(
 ) -> PullResult {
     let mut attempt_no = 1;
     loop {
-        let why = match pull_once(engine, timeouts, reference, credentials).await {
+        let reason = match pull_once(engine, timeouts, reference, credentials).await {
             Ok(()) => return PullResult::Done,
             Err(ApiError::Transport(error)) => {
                 return PullResult::EngineError(error.to_string());
             }
-            Err(ApiError::Status { status, why }) => {
-                if why.contains(NO_SPACE) {
-                    return PullResult::EngineError(why);
+            Err(ApiError::Status { status, reason }) => {
+                if reason.contains(NO_SPACE) {
+                    return PullResult::EngineError(reason);
                 }
-                let why = registry_error(&why);
-                if status < 500 || is_permanent(&why) {
-                    return PullResult::Unavailable(why);
+                let reason = registry_error(&reason);
+                if status < 500 || is_permanent(&reason) {
+                    return PullResult::Unavailable(reason);
                 }
-                why
+                reason
             }
         };
         if attempt_no == PULL_TRIES {
-            return PullResult::Unavailable(why);
+            return PullResult::Unavailable(reason);
         }
-        tracing::info!(reference, why, attempt_no, "pull failed, retrying");
+        tracing::info!(reference, reason, attempt_no, "pull failed, retrying");
         sleep(RETRY_BACKOFF.delay(attempt_no)).await;
         attempt_no += 1;
     }
@@ -261,8 +261,11 @@ async fn pull_once(
             Err(_) if layers.wait_for_others() => {}
             Err(_) => {
                 let seconds = limit.as_secs();
-                let why = format!("registry sent no data for {seconds} s");
-                return Err(ApiError::Status { status: 504, why });
+                let reason = format!("registry sent no data for {seconds} s");
+                return Err(ApiError::Status {
+                    status: 504,
+                    reason,
+                });
             }
         }
     }
@@ -270,19 +273,19 @@ async fn pull_once(
 
 /// Removes quoted response bodies from an engine's error, before a user sees it. A reference can
 /// name any host, so the body may come from a service that only the node can reach.
-pub(super) fn registry_error(why: &str) -> String {
+pub(super) fn registry_error(reason: &str) -> String {
     let body_start = QUOTED_BODY_MARKERS
         .iter()
-        .filter_map(|marker| why.find(marker))
+        .filter_map(|marker| reason.find(marker))
         .min();
     match body_start {
-        Some(at) => format!("{}: invalid response from registry", &why[..at]),
-        None => why.to_owned(),
+        Some(at) => format!("{}: invalid response from registry", &reason[..at]),
+        None => reason.to_owned(),
     }
 }
 
 /// True if a retry would get the same answer from the registry.
-fn is_permanent(why: &str) -> bool {
+fn is_permanent(reason: &str) -> bool {
     [
         "manifest unknown",
         "not found",
@@ -292,7 +295,7 @@ fn is_permanent(why: &str) -> bool {
         "no basic auth credentials",
     ]
     .iter()
-    .any(|marker| why.contains(marker))
+    .any(|marker| reason.contains(marker))
 }
 
 #[cfg(test)]

@@ -73,7 +73,7 @@ impl Image {
     /// Rejects an image whose containers would be a burden for the engine.
     pub(super) fn check_config(&self) -> Result<(), RuntimeError> {
         let (bytes, volumes) = (self.config_bytes, self.volumes.len());
-        let why = if bytes > CONFIG_BYTES_MAX {
+        let reason = if bytes > CONFIG_BYTES_MAX {
             format!(
                 "the image's configuration has {bytes} bytes, at most {CONFIG_BYTES_MAX} are \
                  allowed: shorten its labels and environment"
@@ -83,6 +83,6 @@ impl Image {
         } else {
             return Ok(());
         };
-        Err(RuntimeError::InvalidRequest { why })
+        Err(RuntimeError::InvalidRequest { reason })
     }
 }

@@ -136,9 +136,9 @@ impl StatsReader {
             Err(UsageError::Gone { .. } | UsageError::Missing { .. }) => {
                 Ok(self.samples.last(attempt))
             }
-            Err(UsageError::File { path, why }) => Err(RuntimeError::Disk {
+            Err(UsageError::File { path, reason }) => Err(RuntimeError::Io {
                 path,
-                source: std::io::Error::other(why),
+                source: std::io::Error::other(reason),
             }),
         }
     }

@@ -48,7 +48,7 @@ struct Line {
 impl MockRecords {
     /// Reads the records from the file. Starts empty if the file does not exist.
     pub(super) fn open(path: PathBuf) -> Result<MockRecords, RuntimeError> {
-        let disk_error = |source| RuntimeError::Disk {
+        let disk_error = |source| RuntimeError::Io {
             path: path.clone(),
             source,
         };
@@ -125,7 +125,7 @@ impl MockRecords {
 
     fn append(&mut self, record: &MockRecord) -> Result<(), RuntimeError> {
         let result = self.try_append(record);
-        result.map_err(|source| RuntimeError::Disk {
+        result.map_err(|source| RuntimeError::Io {
             path: self.path.clone(),
             source,
         })

@@ -31,12 +31,12 @@ const CONTROLLERS_V2: [&str; 4] = ["cpu", "memory", "pids", "io"];
 
 /// Why an operation on a cgroup failed.
 #[derive(Debug, thiserror::Error)]
-#[error("cgroup {name}: {why}")]
+#[error("cgroup {name}: {reason}")]
 pub(crate) struct GroupError {
     /// Path relative to the root of every hierarchy.
     pub name: String,
     /// The kernel's message.
-    pub why: String,
+    pub reason: String,
 }
 
 /// One attempt's cgroup, which may not exist yet.
@@ -178,10 +178,10 @@ impl Group {
         pids.filter(|pid| *pid > 1).map(Pid::from_raw).collect()
     }
 
-    fn error(&self, why: String) -> GroupError {
+    fn error(&self, reason: String) -> GroupError {
         GroupError {
             name: self.name.clone(),
-            why,
+            reason,
         }
     }
 }

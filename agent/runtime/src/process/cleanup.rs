@@ -56,7 +56,7 @@ pub(super) async fn reap_crashed(state: &StateDir) -> Result<ExitRecord, Runtime
         let io_error = |error| disk_error(&state.0, error);
         // Wait for a concurrent call, or for a shim that is running after all.
         let _lock = state.lock().map_err(io_error)?;
-        if let Some(ShimState::Ended(_, record)) = state.shim_state().map_err(io_error)? {
+        if let Some(ShimState::Exited(_, record)) = state.shim_state().map_err(io_error)? {
             return Ok(record);
         }
         let group = group(&state)?;
@@ -97,11 +97,11 @@ pub(super) async fn remove_stale(
     });
     for token in tokens.await? {
         if token > attempt_dir.fencing_token {
-            let why = format!(
+            let reason = format!(
                 "{} exists with newer fencing token {token}",
                 attempt_dir.attempt
             );
-            return Err(RuntimeError::InvalidRequest { why });
+            return Err(RuntimeError::InvalidRequest { reason });
         }
         if token < attempt_dir.fencing_token {
             remove(StateDir(

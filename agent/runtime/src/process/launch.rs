@@ -84,7 +84,7 @@ pub(super) async fn launch(
             "start",
             &format!("the shim exited with {status}"),
         )),
-        why => Err(engine_error("start", &why)),
+        reason => Err(engine_error("start", &reason)),
     }
 }
 

@@ -75,7 +75,7 @@ pub(crate) struct ProcessSpec {
     pub(crate) mounts: Vec<Mount>,
     /// The agent's data directory or the shared storage, whichever contains the job directory.
     /// Hidden from the job, except for the job directory.
-    pub(crate) hidden: PathBuf,
+    pub(crate) masked_path: PathBuf,
     /// The other of the two, hidden completely.
     pub(crate) masked: Option<PathBuf>,
     /// Shares the host's network. Otherwise the job has only a loopback interface.
@@ -107,7 +107,7 @@ pub(crate) struct StartErrorRecord {
     /// Exit code: 126 not executable, 127 not found.
     pub(crate) code: i32,
     /// The kernel's message.
-    pub(crate) why: String,
+    pub(crate) reason: String,
 }
 
 /// Written when the attempt has exited.
@@ -135,7 +135,7 @@ pub(crate) enum ShimState {
     /// The program is running.
     Running(StartRecord),
     /// The attempt has exited.
-    Ended(Option<StartRecord>, ExitRecord),
+    Exited(Option<StartRecord>, ExitRecord),
     /// The shim died before it recorded the exit.
     Crashed(Option<StartRecord>),
 }
@@ -157,7 +157,7 @@ impl StateDir {
         }
         let started = self.read::<StartRecord>(STARTED)?;
         if let Some(exit) = self.read::<ExitRecord>(EXIT)? {
-            return Ok(Some(ShimState::Ended(started, exit)));
+            return Ok(Some(ShimState::Exited(started, exit)));
         }
         let exec_started = self.0.join(EXEC_STARTED).exists();
         Ok(Some(match (locked, exec_started, started) {
@@ -336,7 +336,7 @@ mod tests {
             groups: Vec::new(),
             ids: (1, 1),
             mounts: Vec::new(),
-            hidden: PathBuf::new(),
+            masked_path: PathBuf::new(),
             masked: None,
             host_network: false,
         }
@@ -379,7 +379,7 @@ mod tests {
         state.write_exit(&exit).unwrap();
         assert_eq!(
             state.shim_state().unwrap(),
-            Some(ShimState::Ended(Some(record), exit))
+            Some(ShimState::Exited(Some(record), exit))
         );
     }
 

@@ -28,9 +28,9 @@ pub(super) fn check(assignment: &Assignment) -> Result<(), RuntimeError> {
     }
     let image = &assignment.spec.image;
     if !image.is_empty() {
-        let why = "the process runtime has no images";
+        let reason = "the process runtime has no images";
         return invalid_request(format!(
-            "image {image} is not supported on this node: {why}"
+            "image {image} is not supported on this node: {reason}"
         ));
     }
     let has_root = |ids: &UnixIds| ids.uid == 0 || ids.gid == 0 || ids.groups.contains(&0);
@@ -100,8 +100,8 @@ fn check_mount(mount: &Mount) -> Result<(), RuntimeError> {
     Ok(())
 }
 
-fn invalid_request(why: String) -> Result<(), RuntimeError> {
-    Err(RuntimeError::InvalidRequest { why })
+fn invalid_request(reason: String) -> Result<(), RuntimeError> {
+    Err(RuntimeError::InvalidRequest { reason })
 }
 
 /// Writes the script and the spec, unless the spec exists.
@@ -146,7 +146,7 @@ fn process_spec(
     let data_dir = config.masked_paths.canonicalize()?;
     let shared = config.shared.as_ref();
     let shared = shared.and_then(|root| root.canonicalize().ok());
-    let (hidden, masked) = match shared {
+    let (masked_path, masked) = match shared {
         Some(root) if dir.starts_with(&root) => (root, Some(data_dir)),
         other => (data_dir, other),
     };
@@ -169,7 +169,7 @@ fn process_spec(
         ids: (ids.uid, ids.gid),
         groups: ids.groups.clone(),
         mounts: assignment.mounts.clone(),
-        hidden,
+        masked_path,
         masked,
         host_network: config.host_network && assignment.spec.network == Some(Network::Bridge),
     })

@@ -86,15 +86,15 @@ pub(super) async fn with_timeout<T>(
     }
 }
 
-pub(super) fn engine_error(call: &'static str, why: &dyn std::fmt::Display) -> RuntimeError {
+pub(super) fn engine_error(call: &'static str, reason: &dyn std::fmt::Display) -> RuntimeError {
     RuntimeError::Unavailable {
         call,
-        why: why.to_string(),
+        reason: reason.to_string(),
     }
 }
 
 pub(super) fn disk_error(path: &Path, source: io::Error) -> RuntimeError {
-    RuntimeError::Disk {
+    RuntimeError::Io {
         path: path.to_path_buf(),
         source,
     }

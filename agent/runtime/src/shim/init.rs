@@ -68,7 +68,7 @@ pub(super) fn main(spec: &ProcessSpec, pipes: InitPipes) -> u8 {
             let _ = send(
                 &status,
                 &Message::Setup {
-                    why: error.to_string(),
+                    reason: error.to_string(),
                 },
             );
             1

@@ -94,7 +94,7 @@ fn mask(spec: &ProcessSpec) -> io::Result<()> {
     let masked = spec.masked.as_deref();
     let tops = [
         first_inaccessible(&spec.work),
-        if_parent(&spec.work, &spec.hidden),
+        if_parent(&spec.work, &spec.masked_path),
         masked.and_then(|masked| if_parent(&spec.work, masked)),
     ];
     if let Some(masked) = masked.filter(|masked| !spec.work.starts_with(masked)) {

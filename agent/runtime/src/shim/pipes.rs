@@ -17,14 +17,14 @@ pub(super) enum Message {
     /// The setup failed; the program has not been executed.
     Setup {
         /// The reason.
-        why: String,
+        reason: String,
     },
     /// exec failed.
     Exec {
         /// Exit code, 126 or 127.
         code: i32,
         /// The reason.
-        why: String,
+        reason: String,
     },
     /// The program has exited.
     Ended {

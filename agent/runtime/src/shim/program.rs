@@ -38,7 +38,7 @@ pub(super) fn main(spec: &ProcessSpec, pipes: &ProgramPipes) -> u8 {
         let _ = send(
             &pipes.program,
             &Message::Setup {
-                why: error.to_string(),
+                reason: error.to_string(),
             },
         );
         return 1;
@@ -54,12 +54,12 @@ pub(super) fn main(spec: &ProcessSpec, pipes: &ProgramPipes) -> u8 {
     let program = spec.argv.first().map_or("", String::as_str);
     let path = spec.env.iter().find(|(name, _)| name == "PATH");
     let path = path.map_or("", |(_, path)| path);
-    let (code, why) = exec_error::of(program.as_ref(), &error, path.as_ref());
+    let (code, reason) = exec_error::of(program.as_ref(), &error, path.as_ref());
     let _ = send(
         &pipes.program,
         &Message::Exec {
             code: i32::from(code),
-            why,
+            reason,
         },
     );
     code

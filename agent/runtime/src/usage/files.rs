@@ -22,12 +22,12 @@ pub enum UsageError {
         controller: &'static str,
     },
     /// A file of the cgroup cannot be read or parsed.
-    #[error("{path}: {why}")]
+    #[error("{path}: {reason}")]
     File {
         /// The file.
         path: PathBuf,
         /// The I/O or parser error.
-        why: String,
+        reason: String,
     },
 }
 
@@ -56,7 +56,7 @@ pub(super) fn text(path: &Path) -> Result<Option<String>, UsageError> {
         }),
         Err(error) => Err(UsageError::File {
             path: path.to_path_buf(),
-            why: error.to_string(),
+            reason: error.to_string(),
         }),
     }
 }
@@ -76,9 +76,9 @@ pub(super) fn key(text: &str, key: &str) -> Option<u64> {
 
 /// Reads the value of `name` from a file with lines of `key value`.
 pub(super) fn read_value(path: &Path, name: &str) -> Result<u64, UsageError> {
-    let file_error = |why: String| UsageError::File {
+    let file_error = |reason: String| UsageError::File {
         path: path.to_path_buf(),
-        why,
+        reason,
     };
     let text = text(path)?.ok_or_else(|| file_error("no such file".into()))?;
     key(&text, name).ok_or_else(|| file_error(format!("`{name}` is missing")))

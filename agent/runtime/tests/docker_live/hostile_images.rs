@@ -45,7 +45,7 @@ impl TestImage {
         let mut assignment = assignment(&attempt_dir, spec);
         assignment.mounts = mounts;
         match fixture.runtime.create(&assignment, &attempt_dir).await {
-            Err(RuntimeError::InvalidRequest { why }) => why,
+            Err(RuntimeError::InvalidRequest { reason }) => reason,
             other => panic!("{}: {other:?}", self.0),
         }
     }
@@ -87,8 +87,8 @@ async fn image_cannot_create_files_in_a_volume() {
         ),
     ] {
         let image = TestImage::new(name, command, &instructions);
-        let why = image.rejection(&fixture, vec![mount.clone()]).await;
-        assert!(why.contains(expected), "{why}");
+        let reason = image.rejection(&fixture, vec![mount.clone()]).await;
+        assert!(reason.contains(expected), "{reason}");
         assert_eq!(fs::read_dir(&private).unwrap().count(), 0, "{name}");
     }
 }
@@ -98,12 +98,12 @@ async fn large_configurations_and_account_files_are_rejected() {
     let fixture = Fixture::new().await;
     let label = |name: &str| format!("LABEL {name}={}", "x".repeat(60_000));
     let image = TestImage::new("labels", "true", &["a", "b", "c", "d", "e"].map(label));
-    let why = image.rejection(&fixture, Vec::new()).await;
-    assert!(why.contains("configuration"), "{why}");
+    let reason = image.rejection(&fixture, Vec::new()).await;
+    assert!(reason.contains("configuration"), "{reason}");
     let command = "head -c 70000 /dev/zero | tr '\\0' x > /etc/passwd";
     let image = TestImage::new("accounts", command, &[]);
-    let why = image.rejection(&fixture, Vec::new()).await;
-    assert!(why.contains("/etc/passwd"), "{why}");
+    let reason = image.rejection(&fixture, Vec::new()).await;
+    assert!(reason.contains("/etc/passwd"), "{reason}");
 }
 
 /// The labels name an attempt with a newer fencing token than its own.
@@ -167,9 +167,9 @@ async fn image_that_lost_its_tag_is_collected() {
     let hour = Duration::from_secs(3_600);
     file.set_modified(SystemTime::now() - hour).unwrap();
 
-    assert_eq!(fixture.runtime.collect_images().await.unwrap(), 0);
+    assert_eq!(fixture.runtime.gc_images().await.unwrap(), 0);
     run(docker(socket()).args(["tag", IMAGE, &image.0]));
-    assert_eq!(fixture.runtime.collect_images().await.unwrap(), 1);
+    assert_eq!(fixture.runtime.gc_images().await.unwrap(), 1);
     let mut inspect = docker(socket());
     let inspected = inspect.args(["image", "inspect", id]).output().unwrap();
     assert!(!inspected.status.success(), "{id}");

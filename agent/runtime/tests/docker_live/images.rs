@@ -32,10 +32,10 @@ async fn create_error(
         Ok(()) => None,
         Err(RuntimeError::Image {
             image: reported,
-            why,
+            reason,
         }) => {
             assert_eq!(reported, image);
-            Some(why)
+            Some(reason)
         }
         Err(other) => panic!("expected an image error, got {other:?}"),
     }

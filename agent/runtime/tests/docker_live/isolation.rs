@@ -136,8 +136,8 @@ async fn missing_volume_is_rejected_and_not_created() {
         writable: true,
     }];
     match fixture.runtime.create(&assignment, &attempt_dir).await {
-        Err(RuntimeError::InvalidRequest { why }) => {
-            assert!(why.contains("does not exist"), "{why}")
+        Err(RuntimeError::InvalidRequest { reason }) => {
+            assert!(reason.contains("does not exist"), "{reason}")
         }
         other => panic!("expected a rejection, got {other:?}"),
     }

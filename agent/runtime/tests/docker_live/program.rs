@@ -136,7 +136,9 @@ async fn failed_exec_differs_from_exit_code_126_and_127() {
             .await
             .unwrap();
         match fixture.runtime.start(&attempt_dir).await {
-            Err(RuntimeError::StartFailed { code, why }) => assert_eq!(code, expected, "{why}"),
+            Err(RuntimeError::StartFailed { code, reason }) => {
+                assert_eq!(code, expected, "{reason}")
+            }
             other => panic!("case {job}: expected {expected}, got {other:?}"),
         }
     }

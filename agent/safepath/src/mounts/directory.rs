@@ -21,9 +21,9 @@ pub(super) fn open(dir: &Path) -> Result<(OwnedFd, PathBuf), PathError> {
         let path = truncated(dir.as_os_str().as_bytes());
         move |source| PathError::System { what, path, source }
     };
-    let invalid = |why| PathError::UnsuitableDirectory {
+    let invalid = |reason| PathError::UnsuitableDirectory {
         path: dir.to_path_buf(),
-        why,
+        reason,
     };
     let (Some(parent), Some(name)) = (dir.parent(), dir.file_name()) else {
         return Err(invalid("this path cannot hold the mount points"));

@@ -29,8 +29,8 @@ impl Root {
     ///
     /// # Errors
     /// The first error. [`PathError::OtherFileSystem`] if there is a mount point in the tree,
-    /// [`PathError::TooMany`], [`PathError::Changing`], [`PathError::Denied`] if the daemon is not
-    /// root.
+    /// [`PathError::TooMany`], [`PathError::ConcurrentModification`], [`PathError::Denied`] if the
+    /// daemon is not root.
     pub fn chown_recursive(&self) -> Result<(), PathError> {
         let owner = (self.ids.uid(), self.ids.gid());
         visit(self.entries()?, &mut |fd, stat| {

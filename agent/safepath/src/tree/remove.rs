@@ -21,7 +21,7 @@ impl Root {
     ///
     /// # Errors
     /// Errors of the path as in [`resolve`](crate::resolve()); the first error of the removal,
-    /// after everything else was removed; [`PathError::Changing`].
+    /// after everything else was removed; [`PathError::ConcurrentModification`].
     pub fn remove(&self, path: &Path) -> Result<(), PathError> {
         let path = RelativePath::parse(path.as_os_str().as_bytes())?;
         let (parent, name) = path.split()?;

@@ -183,11 +183,11 @@ impl AttemptDirs {
     }
 
     /// Creates the error for unavailable storage of new attempts.
-    fn unavailable(&self, why: &str) -> RuntimeError {
+    fn unavailable(&self, reason: &str) -> RuntimeError {
         match &self.shared {
-            Some(shared) => shared.unavailable(why),
+            Some(shared) => shared.unavailable(reason),
             None => RuntimeError::Storage {
-                why: format!("{}: {why}", self.attempts.display()),
+                reason: format!("{}: {reason}", self.attempts.display()),
             },
         }
     }
@@ -195,7 +195,7 @@ impl AttemptDirs {
     /// Creates an attempt's directory, with `work` for the job inside.
     ///
     /// # Errors
-    /// [`RuntimeError::Disk`] with the path, or [`RuntimeError::Storage`].
+    /// [`RuntimeError::Io`] with the path, or [`RuntimeError::Storage`].
     pub fn create(
         &self,
         attempt_dir: &AttemptDir,
@@ -208,7 +208,7 @@ impl AttemptDirs {
             let created = created
                 .and_then(|()| link_original_names(&attempt_dir.dir))
                 .and_then(|()| self.set_ownership(attempt_dir, &meta));
-            return created.map_err(|source| RuntimeError::Disk {
+            return created.map_err(|source| RuntimeError::Io {
                 path: attempt_dir.work(),
                 source,
             });

@@ -110,7 +110,7 @@ impl DiskUsageTable {
             return;
         }
         match measured(attempt_dir, &meta) {
-            Ok(usage) => meta.bytes = Some(usage.at_least(meta.disk_max)),
+            Ok(usage) => meta.bytes = Some(usage.at_least(meta.disk_limit)),
             Err(error) => {
                 tracing::warn!(
                     attempt = %attempt_dir.attempt,
@@ -235,7 +235,7 @@ mod tests {
             groups: Vec::new(),
             project: project.into(),
             bytes: None,
-            disk_max: None,
+            disk_limit: None,
             closed: false,
             shared: None,
         };
@@ -334,7 +334,7 @@ mod tests {
         let unlimited = published(&disk_usage)["user ada"];
         assert!(unlimited < 900, "{unlimited}: there was no limit");
         let mut meta = storage.read_meta(attempt_dir.attempt).unwrap().unwrap();
-        meta.disk_max = Some(900_000 * KIB);
+        meta.disk_limit = Some(900_000 * KIB);
         storage.write_meta(attempt_dir.attempt, &meta).unwrap();
         disk_usage.measure_again(&attempt_dir);
         disk_usage.report();

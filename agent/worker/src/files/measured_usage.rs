@@ -28,8 +28,8 @@ impl MeasuredUsage {
     }
 
     /// An incomplete result counts as the whole limit, so that nobody can evade the limit that way.
-    pub(super) fn at_least(&self, disk_max: Option<u64>) -> u64 {
-        match disk_max {
+    pub(super) fn at_least(&self, disk_limit: Option<u64>) -> u64 {
+        match disk_limit {
             Some(limit) if self.more => self.bytes.max(limit),
             Some(_) | None => self.bytes,
         }

@@ -123,7 +123,7 @@ impl AttemptDirs {
     /// limit, and without using the minimum that must stay free.
     pub fn space_for(&self, meta: &AttemptMeta) -> u64 {
         let free = free_bytes(self.new_dirs()).unwrap_or(u64::MAX);
-        let limit = meta.disk_max.unwrap_or(u64::MAX);
+        let limit = meta.disk_limit.unwrap_or(u64::MAX);
         let remaining = limit.saturating_sub(meta.bytes.unwrap_or(0));
         remaining.min(free.saturating_sub(self.min_free))
     }

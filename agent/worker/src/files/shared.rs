@@ -103,12 +103,12 @@ impl SharedStorage {
         let cluster =
             read(&path).map_err(|error| self.unavailable(&format!("{LABEL}: {error}")))?;
         if cluster != self.cluster.to_string() {
-            let why = format!(
+            let reason = format!(
                 "the storage belongs to cluster {cluster}, but this node to {}: use a separate \
                  directory for each cluster",
                 self.cluster
             );
-            return Err(self.unavailable(&why));
+            return Err(self.unavailable(&reason));
         }
         Ok(())
     }
@@ -172,9 +172,9 @@ impl SharedStorage {
     }
 
     /// Creates the error for unavailable storage.
-    pub(super) fn unavailable(&self, why: &str) -> RuntimeError {
-        let why = format!("files.shared: {}: {why}", self.root.display());
-        RuntimeError::Storage { why }
+    pub(super) fn unavailable(&self, reason: &str) -> RuntimeError {
+        let reason = format!("files.shared: {}: {reason}", self.root.display());
+        RuntimeError::Storage { reason }
     }
 
     fn check_owner(&self, metadata: &Metadata) -> Result<(), RuntimeError> {
@@ -183,12 +183,12 @@ impl SharedStorage {
         if private {
             return Ok(());
         }
-        let why = format!(
+        let reason = format!(
             "the directory or {LABEL} is writable by other users: run `chown` with user {} and \
              `chmod go-w` on both",
             geteuid()
         );
-        Err(self.unavailable(&why))
+        Err(self.unavailable(&reason))
     }
 }
 
@@ -211,9 +211,9 @@ pub fn init_shared(root: &Path, cluster: ClusterId) -> Result<bool, RuntimeError
         let name = entry.map_err(unavailable)?.file_name();
         let name = name.to_string_lossy();
         if !name.starts_with('.') && name != LOST_AND_FOUND {
-            let why =
+            let reason =
                 format!("the directory is not empty, it contains `{name}`: choose another one");
-            return Err(shared.unavailable(&why));
+            return Err(shared.unavailable(&reason));
         }
     }
     let label = StorageLabel {

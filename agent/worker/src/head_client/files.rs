@@ -21,7 +21,7 @@ use safepath::{Entry, InvalidPath, Kind, PathError, escape};
 use transport::message::{
     FileEntry, FileError, FileKind, FileOperation, FilesRequest, FilesResponse,
 };
-use transport::{NetError, Stream};
+use transport::{Stream, TransportError};
 
 use super::client::HeadClient;
 use super::limit::ConcurrencyLimit;
@@ -36,7 +36,7 @@ pub(super) async fn serve(
     client: &HeadClient,
     request: FilesRequest,
     stream: &mut Stream,
-) -> Result<(), NetError> {
+) -> Result<(), TransportError> {
     let _permit = match concurrency_limit(client, &request.operation).acquire(&request.owner) {
         Ok(permit) => permit,
         Err(message) => {
@@ -118,7 +118,7 @@ fn list(
 ) -> Result<FilesResponse, FileErrorResponse> {
     let invalid = || PathError::Name {
         path: String::new(),
-        why: InvalidPath::Nul,
+        reason: InvalidPath::Nul,
     };
     let after = match after {
         Some(after) => Some(parse_path(&after).ok_or_else(invalid)?),

@@ -53,8 +53,8 @@ impl FreeSpace {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         let rest = remaining.unwrap_or(0).checked_sub(bytes).ok_or_else(|| {
-            let why = "the job directory is full, including other uploads in progress";
-            io::Error::new(ErrorKind::StorageFull, why)
+            let reason = "the job directory is full, including other uploads in progress";
+            io::Error::new(ErrorKind::StorageFull, reason)
         })?;
         *remaining = Some(rest);
         Ok(())

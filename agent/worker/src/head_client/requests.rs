@@ -14,7 +14,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use transport::message::{
     OutputRequest, OutputResponse, OutputStart, StreamRequest, UsageResponse,
 };
-use transport::{FrameSender, NetError, Stream};
+use transport::{FrameSender, Stream, TransportError};
 
 use super::client::HeadClient;
 use crate::files;
@@ -39,7 +39,7 @@ async fn try_handle(
     client: &HeadClient,
     mut stream: Stream,
     permit: OwnedSemaphorePermit,
-) -> Result<(), NetError> {
+) -> Result<(), TransportError> {
     let request = stream.receiver.receive_authorized::<StreamRequest>();
     let request = tokio::time::timeout(REQUEST_TIMEOUT, request).await;
     let Ok(request) = request else {
@@ -96,7 +96,7 @@ async fn send_output(
     client: &HeadClient,
     call: &OutputRequest,
     sender: &mut FrameSender,
-) -> Result<(), NetError> {
+) -> Result<(), TransportError> {
     // The path does not depend on the fencing token.
     let attempt_ref = AttemptRef {
         attempt: call.attempt,
@@ -148,7 +148,7 @@ async fn send_file(
     offset: u64,
     follow: impl Fn() -> bool,
     sender: &mut FrameSender,
-) -> Result<(), NetError> {
+) -> Result<(), TransportError> {
     file.seek(SeekFrom::Start(offset))
         .await
         .map_err(read_error)?;
@@ -173,6 +173,6 @@ async fn send_file(
     clippy::needless_pass_by_value,
     reason = "signature required by `map_err`"
 )]
-fn read_error(error: std::io::Error) -> NetError {
-    NetError::Closed(error.to_string())
+fn read_error(error: std::io::Error) -> TransportError {
+    TransportError::Closed(error.to_string())
 }

@@ -11,11 +11,14 @@ use model::unit::Millis;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use transport::message::{HeartbeatAck, Hello, StreamRequest, ToHead, ToWorker, WorkerCommand};
-use transport::{Connection, FrameReceiver, FrameSender, NetError, Protocol};
+use transport::{Connection, FrameReceiver, FrameSender, Protocol, TransportError};
 
 use super::client::HeadClient;
 use super::requests;
 use crate::state_db::StateDbError;
+
+/// Lower limit of the heartbeat interval that a head requests.
+const HEARTBEAT_INTERVAL_MIN: Millis = Millis(10);
 
 /// Status updates per message: few, so that a heartbeat is not delayed for long on a slow link.
 const UPDATES_PER_MESSAGE: usize = 128;
@@ -25,13 +28,13 @@ const RESEND_INTERVAL: Duration = Duration::from_secs(5);
 /// Why a session ended.
 pub(super) enum SessionError {
     /// The connection failed, or the head sent an invalid message.
-    Net(NetError),
+    Net(TransportError),
     /// The state database failed: the process must exit.
     StateDb(StateDbError),
 }
 
-impl From<NetError> for SessionError {
-    fn from(error: NetError) -> Self {
+impl From<TransportError> for SessionError {
+    fn from(error: TransportError) -> Self {
         SessionError::Net(error)
     }
 }
@@ -57,7 +60,7 @@ pub(super) async fn run(
 ) -> Result<(), SessionError> {
     let connection = client
         .endpoint
-        .connect(addr, Some(node), Protocol::Agent)
+        .connect(addr, Some(node), Protocol::Worker)
         .await?;
     let stream = connection.open().await?;
     let (mut sender, mut receiver) = (stream.sender, stream.receiver);
@@ -134,7 +137,7 @@ impl Session<'_> {
 
     async fn send_heartbeat(&mut self) -> Result<(), SessionError> {
         let Some(number) = self.state.next_heartbeat(clock::boottime()) else {
-            return Err(SessionError::Net(NetError::Closed(
+            return Err(SessionError::Net(TransportError::Closed(
                 "heartbeats are not acknowledged".into(),
             )));
         };
@@ -146,15 +149,12 @@ impl Session<'_> {
     async fn handle_message(&mut self, message: ToWorker) -> Result<(), SessionError> {
         match message {
             ToWorker::HeartbeatAck(ack) => self.on_heartbeat_ack(ack).await,
-            ToWorker::Command {
-                term,
-                command: order,
-            } => {
+            ToWorker::Command { term, command } => {
                 if !self.client.check_term(term).await? {
                     tracing::warn!(term, "rejected a command of a stale leader");
                     return Ok(());
                 }
-                self.handle_command(order).await
+                self.handle_command(command).await
             }
         }
     }
@@ -162,7 +162,7 @@ impl Session<'_> {
     async fn on_heartbeat_ack(&mut self, ack: HeartbeatAck) -> Result<(), SessionError> {
         let sent_at = self.state.heartbeat_acked(ack.number);
         self.client.heartbeat.send_if_modified(|interval| {
-            let new = Millis(ack.heartbeat_ms.max(10));
+            let new = Millis(ack.heartbeat_ms).max(HEARTBEAT_INTERVAL_MIN);
             std::mem::replace(interval, new) != new
         });
         self.client.update_heads(&ack.heads);
@@ -181,11 +181,11 @@ impl Session<'_> {
                 .await?;
         }
         if self.state.on_leader(leader.term) {
-            let held = self.client.runner.attempts();
+            let attempts = self.client.runner.attempts();
             self.sender
                 .send(&ToHead::Attempts {
                     term: leader.term,
-                    attempts: held,
+                    attempts,
                 })
                 .await?;
             self.send_updates().await?;
@@ -228,7 +228,7 @@ impl Session<'_> {
 }
 
 fn ticker(every: Duration) -> tokio::time::Interval {
-    let mut ticker = interval(every.max(Duration::from_millis(10)));
+    let mut ticker = interval(every.max(Duration::from_millis(HEARTBEAT_INTERVAL_MIN.0)));
     ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticker
 }

@@ -16,7 +16,8 @@ use agent_core::backoff::Backoff;
 use agent_core::clock;
 use agent_core::container::ContainerState;
 use agent_core::next_action::{
-    Action, StartRetries, next_action, or_container_missing, or_start_failed, or_wait,
+    Action, StartRetries, fail_if_container_missing, fail_if_retries_exhausted, next_action,
+    wait_if_previous_remain,
 };
 use agent_core::outcome::terminal_error;
 use agent_core::progress::{AttemptProgress, PersistedAttempt, Running, StopCondition};
@@ -134,7 +135,7 @@ impl AttemptRunner {
         loop {
             let stop = self.apply_stop_request().await?;
             let state = match &self.persisted.progress {
-                AttemptProgress::Ended(_) => None,
+                AttemptProgress::Finished(_) => None,
                 AttemptProgress::Accepted | AttemptProgress::Running(_) => self.inspect().await,
             };
             let may_have_started = matches!(self.persisted.progress, AttemptProgress::Running(_))
@@ -142,9 +143,9 @@ impl AttemptRunner {
             self.container_missing = may_have_started && state.is_none();
             let cause = stop.map(|condition| condition.cause);
             let next = next_action(&self.persisted.progress, state.as_ref(), cause);
-            let next = or_container_missing(next, self.start_requested, cause);
-            let next = or_wait(next, any_remaining(&self.previous_attempts));
-            match or_start_failed(next, &self.tries) {
+            let next = fail_if_container_missing(next, self.start_requested, cause);
+            let next = wait_if_previous_remain(next, any_remaining(&self.previous_attempts));
+            match fail_if_retries_exhausted(next, &self.tries) {
                 Action::Create => self.create().await?,
                 Action::Start => self.start().await?,
                 Action::WaitForPrevious => self.wait_for_previous().await,
@@ -179,7 +180,7 @@ impl AttemptRunner {
         loop {
             match self.shared.runtime.inspect(&self.attempt_dir).await {
                 Ok(status) => return status.map(|status| status.state),
-                Err(error) => self.pause("inspect", &error).await,
+                Err(error) => self.wait_before_retry("inspect", &error).await,
             }
         }
     }
@@ -188,7 +189,7 @@ impl AttemptRunner {
         matches!(self.inspect().await, Some(ContainerState::Running(_)))
     }
 
-    async fn pause(&mut self, what: &str, error: &RuntimeError) {
+    async fn wait_before_retry(&mut self, what: &str, error: &RuntimeError) {
         self.failures = self.failures.saturating_add(1);
         let attempt = self.attempt_ref.attempt;
         tracing::warn!(%attempt, %error, failures = self.failures, "{what} failed");
@@ -220,8 +221,8 @@ impl AttemptRunner {
         let (attempt_dir, assignment) = (self.attempt_dir.clone(), self.assignment.clone());
         let result = tokio::select! {
             result = async {
-                if let Some(why) = assignment.invalid_reason() {
-                    return Err(RuntimeError::InvalidRequest { why });
+                if let Some(reason) = assignment.invalid_reason() {
+                    return Err(RuntimeError::InvalidRequest { reason });
                 }
                 if !shared.runtime.needs_directory() {
                     return shared.runtime.create(&assignment, &attempt_dir).await;
@@ -295,9 +296,9 @@ impl AttemptRunner {
         }
         self.tries = StartRetries {
             count: self.tries.count.saturating_add(1),
-            why: error.to_string(),
+            reason: error.to_string(),
         };
-        self.pause(what, &error).await;
+        self.wait_before_retry(what, &error).await;
         Ok(())
     }
 

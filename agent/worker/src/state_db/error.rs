@@ -10,12 +10,12 @@ const HINT: &str = "do not run this node with it: remove the node \
 #[derive(Debug, thiserror::Error)]
 pub enum StateDbError {
     /// The file cannot be opened or written.
-    #[error("state database {path}: {why}; if it is damaged, {HINT}")]
+    #[error("state database {path}: {reason}; if it is damaged, {HINT}")]
     Database {
         /// The file.
         path: PathBuf,
         /// redb's message.
-        why: String,
+        reason: String,
     },
     /// A record is damaged, or was written by a later release.
     #[error("state database {path}: record `{record}` is damaged; {HINT}")]
@@ -44,6 +44,6 @@ pub enum StateDbError {
 pub(super) fn database_error(path: &Path, error: &dyn std::fmt::Display) -> StateDbError {
     StateDbError::Database {
         path: path.to_path_buf(),
-        why: error.to_string(),
+        reason: error.to_string(),
     }
 }

@@ -46,14 +46,14 @@ fn records_match_the_golden_file() {
     let progress = [
         AttemptProgress::Accepted,
         AttemptProgress::Running(running.clone()),
-        AttemptProgress::Ended(fixtures::exit_report()),
+        AttemptProgress::Finished(fixtures::exit_report()),
     ];
     let all = variants!(AttemptProgress: Accepted, Running, Ended);
     samples.put_all(all, &progress, &value_codec());
     let persisted = PersistedAttempt {
         progress: AttemptProgress::Running(running),
         stop: Some(StopCondition {
-            cause: StopCause::LeaseLost,
+            cause: StopCause::LeaseExpired,
             grace: Millis(500),
         }),
     };

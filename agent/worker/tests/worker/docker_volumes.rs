@@ -144,8 +144,8 @@ async fn inaccessible_and_invalid_sub_paths_are_rejected() {
     ] {
         let assignment = fixture.job("true", &[(sub, "/v", false)]);
         match fixture.mount(&assignment) {
-            Err(RuntimeError::InvalidRequest { why }) => {
-                assert!(why.contains(expected), "{why}")
+            Err(RuntimeError::InvalidRequest { reason }) => {
+                assert!(reason.contains(expected), "{reason}")
             }
             other => panic!("{sub}: {other:?}"),
         }

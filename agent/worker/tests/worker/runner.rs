@@ -314,7 +314,7 @@ async fn lease_expiry_stops_job_when_disk_is_full() {
     }
     assert_eq!(runner.stop_on_lease_expiry(), 1);
     wait_trace(dir.path(), "begin 7_0#1 10\nend 7_0#1 10\n").await;
-    runner.wait_requeued_removed().await;
+    runner.wait_requeueable_removed().await;
 }
 
 /// An engine that hangs in one call must not keep a job running beyond its time limit.

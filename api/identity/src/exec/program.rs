@@ -82,8 +82,8 @@ pub(crate) async fn run(
     })
 }
 
-/// Waits for the exit and for the end of the pipes. After the exit, the pipes get [`PIPES_MAX`]: a
-/// process that left the group may keep them open for ever.
+/// Waits for the exit and for the end of the pipes. After the exit, the pipes get
+/// [`PIPE_CLOSE_TIMEOUT`]: a process that left the group may keep them open for ever.
 async fn wait_exit_and_pipes<E, P>(
     exit: impl Future<Output = E>,
     pipes: impl Future<Output = P>,

@@ -65,7 +65,7 @@ impl ApplyContext<'_> {
 
     /// True if an account may act with a role: it has the role, and the caller's credential has the
     /// scope for it.
-    pub(super) fn acts_as(&self, user: &User, role: Role) -> bool {
+    pub(super) fn has_role(&self, user: &User, role: Role) -> bool {
         user.role >= role && (role == Role::User || self.has_scope(Scope::Admin))
     }
 

@@ -29,7 +29,7 @@ impl ApplyContext<'_> {
             return Ok(replayed);
         }
         if submit.specs.is_empty() {
-            return Err(invalid("jobs", "at least one"));
+            return Err(invalid("jobs", "must not be empty"));
         }
         if submit.specs.len() > limits::SUBMIT_BATCH_MAX {
             return Err(limit_exceeded(
@@ -56,12 +56,12 @@ impl ApplyContext<'_> {
     fn check_active_jobs_limit(&self, by: &UserName, count: usize) -> Result<(), Rejection> {
         let owned = self.state.active_jobs_of(by);
         let others = self.state.active_jobs() - owned;
-        let max = limits::threshold(limits::ACTIVE_JOBS_MAX, others);
+        let max = limits::per_user_limit(limits::ACTIVE_JOBS_MAX, others);
         if owned + count <= max {
             return Ok(());
         }
         Err(Rejection::LimitExceeded {
-            name: format!("unfinished jobs of {by}, half of what other users leave"),
+            name: format!("unfinished jobs of {by} (half of the capacity that others do not use)"),
             limit: max as u64,
         })
     }
@@ -71,13 +71,13 @@ impl ApplyContext<'_> {
         let owned = self.state.spec_bytes_of(by);
         let others = self.state.spec_bytes - owned;
         let added: usize = specs.iter().map(JobSpec::heap_bytes).sum();
-        let max = limits::threshold(limits::ACTIVE_SPEC_BYTES_MAX, others);
+        let max = limits::per_user_limit(limits::ACTIVE_SPEC_BYTES_MAX, others);
         if owned + added <= max {
             return Ok(());
         }
         let what = "bytes of script, argv and env in unfinished jobs";
         Err(Rejection::LimitExceeded {
-            name: format!("{what} of {by}, half of what other users leave"),
+            name: format!("{what} of {by} (half of the capacity that others do not use)"),
             limit: max as u64,
         })
     }
@@ -190,7 +190,7 @@ impl ApplyContext<'_> {
             return Err(limit_exceeded("jobs in one cancel", limits::CANCEL_MAX));
         }
         let user = self.user(&cancel.by)?;
-        let is_operator = self.acts_as(user, Role::Operator);
+        let is_operator = self.has_role(user, Role::Operator);
         let results = cancel
             .jobs
             .iter()

@@ -29,14 +29,14 @@ impl ApplyContext<'_> {
         for id in &plan.over_quota {
             self.fail_over_quota(*id);
         }
-        let (mut accepted, mut refused) = (0, Vec::new());
+        let (mut accepted, mut rejected) = (0, Vec::new());
         for placement in &plan.placements {
             match self.place(placement) {
                 Ok(()) => accepted += 1,
-                Err(error) => refused.push((placement.task, error)),
+                Err(error) => rejected.push((placement.task, error)),
             }
         }
-        Ok(Reply::Planned { accepted, refused })
+        Ok(Reply::Planned { accepted, rejected })
     }
 
     fn place(&mut self, placement: &Placement) -> Result<(), PlacementError> {

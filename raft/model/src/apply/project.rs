@@ -101,7 +101,7 @@ impl ApplyContext<'_> {
 
     pub(super) fn put_member(&mut self, put: &PutMember) -> Result<Reply, Rejection> {
         let by = self.user(&put.by)?;
-        let is_admin = self.acts_as(by, Role::Admin);
+        let is_admin = self.has_role(by, Role::Admin);
         let current = self.state.project(&put.project);
         // Hides the existence of the project from non-members.
         let visible = current.filter(|project| is_admin || project.can_submit(&put.by));

@@ -100,7 +100,7 @@ impl ApplyContext<'_> {
     /// Users may change their own secrets, and those of projects that they manage. Administrators
     /// may change the secrets of all projects, but not those of other users.
     fn check_access(&self, owner: &QuotaSubject, by: &UserName) -> Result<(), Rejection> {
-        let is_admin = self.acts_as(self.user(by)?, Role::Admin);
+        let is_admin = self.has_role(self.user(by)?, Role::Admin);
         match owner {
             QuotaSubject::User(name) if name == by => Ok(()),
             QuotaSubject::User(name) => Err(not_found("user", name)),

@@ -22,12 +22,12 @@ pub enum Reply {
     },
     /// The result for each job to cancel, in the order of the request.
     Cancelled(Vec<(JobId, CancelResult)>),
-    /// The result of a plan. Placements may be refused because the scheduler's view was stale.
+    /// The result of a plan. Placements may be rejected because the scheduler's view was stale.
     Planned {
         /// Number of placements accepted.
         accepted: u32,
-        /// Placements refused, each with its reason.
-        refused: Vec<(TaskId, PlacementError)>,
+        /// Placements rejected, each with its reason.
+        rejected: Vec<(TaskId, PlacementError)>,
     },
     /// The id of the new node.
     Joined(NodeId),
@@ -50,7 +50,7 @@ pub enum CancelResult {
     NotFound,
 }
 
-/// Why a placement was refused.
+/// Why a placement was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum PlacementError {
     /// The task is no longer pending.

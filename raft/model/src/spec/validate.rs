@@ -65,10 +65,10 @@ impl JobSpec {
             ));
         }
         if !self.image.is_empty()
-            && let Err(why) = Reference::parse(&self.image)
+            && let Err(reason) = Reference::parse(&self.image)
         {
             let message = format!(
-                "`{}` is not an image reference: {why}",
+                "`{}` is not an image reference: {reason}",
                 excerpt(&self.image)
             );
             errors.push(field_error(

@@ -26,6 +26,13 @@ impl State {
 
     /// Returns why a pending job may not start because of its spec.
     pub fn spec_denial(&self, owner: &UserName, spec: &JobSpec) -> Option<String> {
+        let queue = self.queue(&spec.queue);
+        if queue.is_some_and(|queue| !queue.access.allows(owner, &spec.project)) {
+            return Some(format!(
+                "{owner} no longer has access to queue {}",
+                spec.queue
+            ));
+        }
         let result = self.check_container(owner, spec);
         let result = result.and_then(|()| self.check_volumes(owner, spec));
         match result.err()? {

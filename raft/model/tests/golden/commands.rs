@@ -240,7 +240,7 @@ fn nodes() -> Vec<Command> {
         Command::ClearPreviousLeases(ClearPreviousLeases {
             timeouts: timeouts(),
             previous_leases: PreviousLeases {
-                lost_after: Millis(75_000),
+                down_after: Millis(75_000),
                 until: Timestamp(1_700_000_075_000),
             },
         }),
@@ -283,7 +283,7 @@ pub(crate) fn replies(samples: &mut Samples) {
         Reply::Cancelled(vec![(JobId(300), CancelResult::Stopping)]),
         Reply::Planned {
             accepted: 3,
-            refused: vec![(JobId(300).task(), PlacementError::InsufficientResources)],
+            rejected: vec![(JobId(300).task(), PlacementError::InsufficientResources)],
         },
         Reply::Joined(NodeId(17)),
         Reply::Expired(5),

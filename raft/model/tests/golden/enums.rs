@@ -68,11 +68,12 @@ fn job_enums(samples: &mut Samples) {
     let all = variants!(PullPolicy: Missing, Always, Never);
     let policies = [PullPolicy::Missing, PullPolicy::Always, PullPolicy::Never];
     samples.put_all(all, &policies, &part());
-    let all = variants!(StopCause: Cancel, TimeLimit, LeaseLost, Orphaned, OutputLimit, DiskLimit);
+    let all =
+        variants!(StopCause: Cancel, TimeLimit, LeaseExpired, Orphaned, OutputLimit, DiskLimit);
     let causes = [
         StopCause::Cancel,
         StopCause::TimeLimit,
-        StopCause::LeaseLost,
+        StopCause::LeaseExpired,
         StopCause::Orphaned,
         StopCause::OutputLimit,
         StopCause::DiskLimit,

@@ -159,7 +159,7 @@ fn policy(samples: &mut Samples, name: &str) {
     let policy = Policy {
         timeouts: timeouts(),
         previous_leases: Some(PreviousLeases {
-            lost_after: Millis(75_000),
+            down_after: Millis(75_000),
             until: Timestamp(1_700_000_075_000),
         }),
         jobs: job_policy(),

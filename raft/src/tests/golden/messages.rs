@@ -50,7 +50,7 @@ fn message_encoding_matches_golden_files() {
 fn requests(samples: &mut Samples) {
     let hello = PeerHello {
         node: 17,
-        instance: [7; 16],
+        incarnation: [7; 16],
         known: Some([8; 16]),
     };
     let meta = SnapshotMeta {
@@ -93,7 +93,7 @@ fn requests(samples: &mut Samples) {
 fn responses(samples: &mut Samples) {
     let acks = [
         PeerHelloAck::Accepted {
-            instance: [7; 16],
+            incarnation: [7; 16],
             version: 2,
         },
         PeerHelloAck::IdentityConflict,

@@ -5,7 +5,7 @@ use std::sync::{Mutex, mpsc};
 use model::store::{ReplicatedStore, StoreError};
 use model::{Command, NodeId, Rejection, Reply};
 use tokio::task::JoinSet;
-use transport::{Connection, Endpoint, NetError, Protocol};
+use transport::{Connection, Endpoint, Protocol, TransportError};
 
 use super::{Heads, with_timeout};
 use crate::error::RaftError;
@@ -26,7 +26,7 @@ async fn connect(heads: &Heads) -> (Endpoint, Connection) {
 async fn send_request<T: serde::de::DeserializeOwned>(
     connection: &Connection,
     request: &Request,
-) -> Result<Option<T>, NetError> {
+) -> Result<Option<T>, TransportError> {
     let mut stream = with_timeout(connection.open()).await?;
     stream.sender.send(request).await?;
     stream.sender.finish()?;
@@ -39,7 +39,7 @@ async fn connection_without_valid_hello_is_rejected() {
     heads.start(2).await.unwrap();
     let hello = |node| PeerHello {
         node,
-        instance: [1; 16],
+        incarnation: [1; 16],
         known: None,
     };
     let (_endpoint, without_hello) = connect(&heads).await;
@@ -56,10 +56,10 @@ async fn connection_without_valid_hello_is_rejected() {
         matches!(response, Some(PeerHelloAck::Accepted { .. })),
         "{response:?}"
     );
-    // The store instance of the first connection is the only valid one.
+    // The store incarnation of the first connection is the only valid one.
     let (_endpoint, other) = connect(&heads).await;
     let wiped = PeerHello {
-        instance: [2; 16],
+        incarnation: [2; 16],
         ..hello(2)
     };
     let response = send_request::<PeerHelloAck>(&other, &Request::Hello(wiped))

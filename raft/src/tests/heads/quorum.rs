@@ -251,7 +251,7 @@ async fn entries_of_an_old_term_are_rejected() {
     let mut stream = connection.open().await.unwrap();
     let hello = PeerHello {
         node: sender,
-        instance: heads.handle(sender).log().owner().instance,
+        incarnation: heads.handle(sender).log().owner().incarnation,
         known: None,
     };
     stream.sender.send(&Request::Hello(hello)).await.unwrap();

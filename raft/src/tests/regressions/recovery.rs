@@ -38,7 +38,7 @@ async fn create_log(dir: &Path) {
     log.save_vote(&vote(1)).await.unwrap();
     append(&log, entries(1, 0, 20)).await.unwrap();
     log.purge(log_id(1, 4)).await.unwrap();
-    assert!(log.is_known_instance(2, [2; 16]).await.unwrap());
+    assert!(log.is_known_incarnation(2, [2; 16]).await.unwrap());
     log.save_committed(Some(log_id(1, 19))).await.unwrap();
     close_log(log).await;
 }
@@ -268,7 +268,7 @@ async fn log_with_a_gap_is_rejected() {
     }
 }
 
-/// A log without an owner must not be assigned a new store instance.
+/// A log without an owner must not be assigned a new store incarnation.
 #[tokio::test]
 async fn log_without_owner_is_rejected() {
     let dir = tempfile::tempdir().unwrap();

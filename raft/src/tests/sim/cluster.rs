@@ -79,7 +79,7 @@ pub(super) fn run_with(
             digest: trace.digest(),
             summary,
         }),
-        Err(why) => Err(format!("{}\n{why}\n{summary}", trace.end())),
+        Err(reason) => Err(format!("{}\n{reason}\n{summary}", trace.end())),
     }
 }
 

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::connection::{self, Connection, FORBIDDEN, WeakConnection};
 use super::handshakes::{self, Handshakes};
-use crate::error::NetError;
+use crate::error::TransportError;
 use crate::protocol::Protocol;
 use crate::tls::Peer;
 use crate::{limits, tls};
@@ -78,7 +78,7 @@ impl Acceptor {
     }
 
     /// Registers a connection, or closes it if its node was removed.
-    pub(super) fn register(&self, connection: &Connection) -> Result<(), NetError> {
+    pub(super) fn register(&self, connection: &Connection) -> Result<(), TransportError> {
         let mut connections = self
             .connections
             .lock()
@@ -89,7 +89,7 @@ impl Acceptor {
         };
         if connections.removed.contains(&peer.node) {
             connection.forbid(NODE_REMOVED);
-            return Err(NetError::Forbidden(NODE_REMOVED.into()));
+            return Err(TransportError::Forbidden(NODE_REMOVED.into()));
         }
         connections.sweep();
         connections.open.push(connection.downgrade());
@@ -145,8 +145,8 @@ impl Acceptor {
     }
 
     /// Returns the negotiated protocol and the client's identity, or why the client is rejected.
-    fn check(&self, quic: &quinn::Connection) -> Result<(Protocol, Option<Peer>), NetError> {
-        let forbidden = |why: &str| Err(NetError::Forbidden(why.into()));
+    fn check(&self, quic: &quinn::Connection) -> Result<(Protocol, Option<Peer>), TransportError> {
+        let forbidden = |reason: &str| Err(TransportError::Forbidden(reason.into()));
         let Some(protocol) = negotiated_protocol(quic) else {
             return forbidden("no ALPN protocol was negotiated");
         };
@@ -161,9 +161,11 @@ impl Acceptor {
             (Protocol::Raft, Some(NodeRole::Worker)) => {
                 forbidden("a worker certificate is not allowed for Raft")
             }
-            (Protocol::Raft | Protocol::Agent, None) => forbidden("a node certificate is required"),
+            (Protocol::Raft | Protocol::Worker, None) => {
+                forbidden("a node certificate is required")
+            }
             (Protocol::Raft, Some(NodeRole::Head))
-            | (Protocol::Agent, Some(NodeRole::Head | NodeRole::Worker)) => Ok((protocol, peer)),
+            | (Protocol::Worker, Some(NodeRole::Head | NodeRole::Worker)) => Ok((protocol, peer)),
             // A node joins without its certificate, even if it had one before.
             (Protocol::Join, None) => Ok((protocol, None)),
             (Protocol::Join, Some(NodeRole::Head | NodeRole::Worker)) => {
@@ -202,9 +204,9 @@ fn negotiated_protocol(quic: &quinn::Connection) -> Option<Protocol> {
     Protocol::from_alpn(data.protocol.as_deref()?)
 }
 
-fn close_reason(error: &NetError) -> String {
+fn close_reason(error: &TransportError) -> String {
     match error {
-        NetError::Forbidden(why) => why.clone(),
+        TransportError::Forbidden(reason) => reason.clone(),
         other => other.to_string(),
     }
 }

@@ -10,7 +10,7 @@ use rustls::pki_types::CertificateDer;
 pub use stream::{FrameReceiver, FrameSender, Stream};
 
 use crate::authz::PeerRole;
-use crate::error::NetError;
+use crate::error::TransportError;
 use crate::limits;
 use crate::protocol::Protocol;
 use crate::tls::Peer;
@@ -85,7 +85,7 @@ impl Connection {
     ///
     /// # Errors
     /// As [`Connection::closed`].
-    pub async fn open(&self) -> Result<Stream, NetError> {
+    pub async fn open(&self) -> Result<Stream, TransportError> {
         let opened = self.0.quic.open_bi().await;
         let (send, receive) = opened.map_err(|error| self.close_error(error))?;
         Ok(Stream::new(self, send, receive))
@@ -95,19 +95,19 @@ impl Connection {
     ///
     /// # Errors
     /// As [`Connection::closed`].
-    pub async fn accept(&self) -> Result<Stream, NetError> {
+    pub async fn accept(&self) -> Result<Stream, TransportError> {
         let accepted = self.0.quic.accept_bi().await;
         let (send, receive) = accepted.map_err(|error| self.close_error(error))?;
         Ok(Stream::new(self, send, receive))
     }
 
     /// Closes the connection and sends the reason to the peer.
-    pub fn close(&self, why: &str) {
-        self.0.quic.close(CLOSED.into(), why.as_bytes());
+    pub fn close(&self, reason: &str) {
+        self.0.quic.close(CLOSED.into(), reason.as_bytes());
     }
 
-    pub(super) fn forbid(&self, why: &str) {
-        self.0.quic.close(FORBIDDEN.into(), why.as_bytes());
+    pub(super) fn forbid(&self, reason: &str) {
+        self.0.quic.close(FORBIDDEN.into(), reason.as_bytes());
     }
 
     /// True if the connection is not closed.
@@ -120,27 +120,28 @@ impl Connection {
         self.0.quic.stats().udp_rx.datagrams
     }
 
-    /// Waits until the connection is closed. Returns [`NetError::Closed`], or why the peer rejected
-    /// this node: [`NetError::Forbidden`], [`NetError::Untrusted`], [`NetError::OwnExpired`].
-    pub async fn closed(&self) -> NetError {
+    /// Waits until the connection is closed. Returns [`TransportError::Closed`], or why the peer
+    /// rejected this node: [`TransportError::Forbidden`], [`TransportError::Untrusted`],
+    /// [`TransportError::OwnExpired`].
+    pub async fn closed(&self) -> TransportError {
         let error = self.0.quic.closed().await;
         self.close_error(error)
     }
 
     /// Converts the close reason of QUIC.
-    fn close_error(&self, error: ConnectionError) -> NetError {
+    fn close_error(&self, error: ConnectionError) -> TransportError {
         let addr = self.remote_addr().to_string();
         match error {
             ConnectionError::ApplicationClosed(close) => {
-                let why = String::from_utf8_lossy(&close.reason).into_owned();
+                let reason = String::from_utf8_lossy(&close.reason).into_owned();
                 if close.error_code == FORBIDDEN.into() {
-                    NetError::Forbidden(why)
+                    TransportError::Forbidden(reason)
                 } else {
-                    NetError::Closed(why)
+                    TransportError::Closed(reason)
                 }
             }
             other => rejected_by_tls(&other, &addr)
-                .unwrap_or_else(|| NetError::Closed(other.to_string())),
+                .unwrap_or_else(|| TransportError::Closed(other.to_string())),
         }
     }
 
@@ -179,7 +180,7 @@ pub(super) fn certificate(quic: &quinn::Connection) -> Option<CertificateDer<'st
 }
 
 /// Returns the matching error if TLS closed the connection.
-pub(super) fn rejected_by_tls(error: &ConnectionError, addr: &str) -> Option<NetError> {
+pub(super) fn rejected_by_tls(error: &ConnectionError, addr: &str) -> Option<TransportError> {
     let (code, detected_here) = match error {
         ConnectionError::TransportError(error) => (u64::from(error.code), true),
         ConnectionError::ConnectionClosed(close) => (u64::from(close.error_code), false),
@@ -190,12 +191,12 @@ pub(super) fn rejected_by_tls(error: &ConnectionError, addr: &str) -> Option<Net
         | ConnectionError::LocallyClosed
         | ConnectionError::CidsExhausted => return None,
     };
-    let (addr, why) = (addr.to_owned(), error.to_string());
+    let (addr, reason) = (addr.to_owned(), error.to_string());
     match (code, detected_here) {
-        (CERTIFICATE_EXPIRED, true) => Some(NetError::PeerExpired { addr }),
-        (CERTIFICATE_EXPIRED, false) => Some(NetError::OwnExpired { addr }),
-        (NO_APPLICATION_PROTOCOL, _) => Some(NetError::Unreachable { addr, why }),
-        (code, _) if TLS_ALERTS.contains(&code) => Some(NetError::Untrusted { addr, why }),
+        (CERTIFICATE_EXPIRED, true) => Some(TransportError::PeerExpired { addr }),
+        (CERTIFICATE_EXPIRED, false) => Some(TransportError::OwnExpired { addr }),
+        (NO_APPLICATION_PROTOCOL, _) => Some(TransportError::Unreachable { addr, reason }),
+        (code, _) if TLS_ALERTS.contains(&code) => Some(TransportError::Untrusted { addr, reason }),
         (_, _) => None,
     }
 }

@@ -8,13 +8,13 @@ use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{ConnectionError, TransportConfig};
 
 use super::connection::{self, Connection};
-use crate::error::NetError;
+use crate::error::TransportError;
 use crate::limits;
 use crate::protocol::Protocol;
 use crate::tls::{self, Identity, VerifiedClientConfig};
 
 /// Binds a client socket to any free port: dual-stack if the system has IPv6, otherwise IPv4.
-pub(crate) fn client_endpoint() -> Result<quinn::Endpoint, NetError> {
+pub(crate) fn client_endpoint() -> Result<quinn::Endpoint, TransportError> {
     let dual_stack = SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0));
     let ipv4 = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
     let bound = quinn::Endpoint::client(dual_stack).or_else(|_| quinn::Endpoint::client(ipv4));
@@ -27,13 +27,13 @@ pub(crate) async fn dial(
     addr: &str,
     verified: VerifiedClientConfig,
     protocol: Protocol,
-) -> Result<Connection, NetError> {
-    let unreachable = |why: String| NetError::Unreachable {
+) -> Result<Connection, TransportError> {
+    let unreachable = |reason: String| TransportError::Unreachable {
         addr: addr.into(),
-        why,
+        reason,
     };
     let crypto = QuicClientConfig::try_from(verified.config)
-        .map_err(|error| NetError::Certificate(error.to_string()))?;
+        .map_err(|error| TransportError::Certificate(error.to_string()))?;
     let mut config = quinn::ClientConfig::new(Arc::new(crypto));
     config.transport_config(transport(limits::STREAMS_MAX, limits::CONNECTION_WINDOW));
     let connected = async {
@@ -43,7 +43,7 @@ pub(crate) async fn dial(
         for target in targets {
             match handshake(quic, config.clone(), target, timeout).await {
                 Ok(connection) => return Ok(connection),
-                Err(DialError::NoResponse(why)) => last_error = unreachable(why),
+                Err(DialError::NoResponse(reason)) => last_error = unreachable(reason),
                 Err(DialError::Rejected(error)) => {
                     return Err(verified.rejection.take(addr).unwrap_or_else(|| {
                         connection::rejected_by_tls(&error, addr)
@@ -111,9 +111,9 @@ async fn resolve(quic: &quinn::Endpoint, addr: &str) -> Result<Vec<SocketAddr>, 
 
 /// Server configuration. Clients start with the limits of joining nodes, until
 /// [`connection::raise_limits`].
-pub(super) fn server_config(identity: &Identity) -> Result<quinn::ServerConfig, NetError> {
+pub(super) fn server_config(identity: &Identity) -> Result<quinn::ServerConfig, TransportError> {
     let crypto = QuicServerConfig::try_from(tls::server_config(identity)?)
-        .map_err(|error| NetError::Certificate(error.to_string()))?;
+        .map_err(|error| TransportError::Certificate(error.to_string()))?;
     let mut config = quinn::ServerConfig::with_crypto(Arc::new(crypto));
     config.transport_config(transport(limits::JOIN_STREAMS_MAX, limits::JOIN_WINDOW));
     Ok(config)

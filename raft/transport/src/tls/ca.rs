@@ -15,7 +15,7 @@ use rustls::pki_types::{CertificateDer, DnsName, PrivateKeyDer};
 use sha2::{Digest, Sha256};
 
 use super::{DOMAIN, SecretCipher, cert_error, node_name};
-use crate::error::NetError;
+use crate::error::TransportError;
 use crate::limits;
 
 /// Validity of the CA certificate, and upper limit for the certificates it signs.
@@ -37,8 +37,8 @@ impl Ca {
     /// Creates a CA with a new key.
     ///
     /// # Errors
-    /// [`NetError::Certificate`] if key generation fails.
-    pub fn create(cluster: ClusterId) -> Result<Ca, NetError> {
+    /// [`TransportError::Certificate`] if key generation fails.
+    pub fn create(cluster: ClusterId) -> Result<Ca, TransportError> {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -52,8 +52,8 @@ impl Ca {
     /// Loads a CA from its certificate and private key.
     ///
     /// # Errors
-    /// [`NetError::Certificate`] if they are not the CA of a GO-Docker cluster.
-    pub fn from_pem(cert_pem: &str, key_pem: &str) -> Result<Ca, NetError> {
+    /// [`TransportError::Certificate`] if they are not the CA of a GO-Docker cluster.
+    pub fn from_pem(cert_pem: &str, key_pem: &str) -> Result<Ca, TransportError> {
         let key = KeyPair::from_pem(key_pem).map_err(cert_error)?;
         let der = CertificateDer::from_pem_slice(cert_pem.as_bytes()).map_err(cert_error)?;
         let cluster = cluster_id(&der)?;
@@ -95,8 +95,8 @@ impl Ca {
     /// REST API; they are ignored for workers, whose certificates are not valid for servers.
     ///
     /// # Errors
-    /// [`NetError::Certificate`] if the request is malformed, a name is invalid or below the domain
-    /// of node names, or there are too many names.
+    /// [`TransportError::Certificate`] if the request is malformed, a name is invalid or below the
+    /// domain of node names, or there are too many names.
     pub fn sign(
         &self,
         request_pem: &str,
@@ -104,7 +104,7 @@ impl Ca {
         role: NodeRole,
         names: &[String],
         days: u32,
-    ) -> Result<String, NetError> {
+    ) -> Result<String, TransportError> {
         let mut request =
             CertificateSigningRequestParams::from_pem(request_pem).map_err(cert_error)?;
         let mut params = CertificateParams::default();
@@ -129,7 +129,7 @@ impl Ca {
     }
 }
 
-fn api_subject_names(names: &[String]) -> Result<Vec<SanType>, NetError> {
+fn api_subject_names(names: &[String]) -> Result<Vec<SanType>, TransportError> {
     if names.len() > limits::NAMES_MAX {
         return Err(cert_error(format!("too many names: {}", names.len())));
     }
@@ -154,7 +154,7 @@ fn api_subject_names(names: &[String]) -> Result<Vec<SanType>, NetError> {
     names.iter().map(subject_name).collect()
 }
 
-fn random_serial() -> Result<Vec<u8>, NetError> {
+fn random_serial() -> Result<Vec<u8>, TransportError> {
     let mut bytes = vec![0; 16];
     getrandom::fill(&mut bytes).map_err(cert_error)?;
     // X.509 requires a positive number. The fixed length keeps simulations reproducible.
@@ -174,7 +174,7 @@ fn set_validity(params: &mut CertificateParams, days: u32) {
     params.not_after = (now + DAY * days.min(CA_DAYS)).into();
 }
 
-fn cluster_id(ca: &CertificateDer<'_>) -> Result<ClusterId, NetError> {
+fn cluster_id(ca: &CertificateDer<'_>) -> Result<ClusterId, TransportError> {
     let (_, parsed) = x509_parser::parse_x509_certificate(ca).map_err(cert_error)?;
     let name = parsed
         .subject()
@@ -194,8 +194,8 @@ impl NodeKey {
     /// Generates a key.
     ///
     /// # Errors
-    /// [`NetError::Certificate`] if key generation fails.
-    pub fn generate() -> Result<NodeKey, NetError> {
+    /// [`TransportError::Certificate`] if key generation fails.
+    pub fn generate() -> Result<NodeKey, TransportError> {
         KeyPair::generate_for(&PKCS_ED25519)
             .map(NodeKey)
             .map_err(cert_error)
@@ -204,8 +204,8 @@ impl NodeKey {
     /// Loads a key from PEM.
     ///
     /// # Errors
-    /// [`NetError::Certificate`] if the text is not a private key.
-    pub fn from_pem(pem: &str) -> Result<NodeKey, NetError> {
+    /// [`TransportError::Certificate`] if the text is not a private key.
+    pub fn from_pem(pem: &str) -> Result<NodeKey, TransportError> {
         KeyPair::from_pem(pem).map(NodeKey).map_err(cert_error)
     }
 
@@ -217,8 +217,8 @@ impl NodeKey {
     /// Creates a certificate signing request for this key, PEM.
     ///
     /// # Errors
-    /// [`NetError::Certificate`] if signing fails.
-    pub fn csr_pem(&self) -> Result<String, NetError> {
+    /// [`TransportError::Certificate`] if signing fails.
+    pub fn csr_pem(&self) -> Result<String, TransportError> {
         let params = CertificateParams::default();
         let request = params.serialize_request(&self.0).map_err(cert_error)?;
         request.pem().map_err(cert_error)
@@ -233,8 +233,8 @@ impl NodeKey {
 /// SHA-256 of the public key in a certificate signing request (subject public key info, DER).
 ///
 /// # Errors
-/// [`NetError::Certificate`] if the request is malformed or its signature is invalid.
-pub fn request_key_hash(request_pem: &str) -> Result<[u8; 32], NetError> {
+/// [`TransportError::Certificate`] if the request is malformed or its signature is invalid.
+pub fn request_key_hash(request_pem: &str) -> Result<[u8; 32], TransportError> {
     let request = CertificateSigningRequestParams::from_pem(request_pem).map_err(cert_error)?;
     Ok(Sha256::digest(request.public_key.subject_public_key_info()).into())
 }

@@ -11,7 +11,7 @@ use rustls::version::TLS13;
 
 use super::verify::{ExpectedPeer, HeadVerifier, Rejection, TrustAnchor};
 use super::{Identity, cert_error};
-use crate::error::NetError;
+use crate::error::TransportError;
 use crate::protocol::Protocol;
 
 fn provider() -> Arc<CryptoProvider> {
@@ -31,7 +31,7 @@ struct Parsed {
 }
 
 /// The chain includes the CA certificate, so that a joining node can check its fingerprint.
-fn parse(identity: &Identity) -> Result<Parsed, NetError> {
+fn parse(identity: &Identity) -> Result<Parsed, TransportError> {
     let own = CertificateDer::from_pem_slice(identity.cert_pem.as_bytes()).map_err(cert_error)?;
     let ca = CertificateDer::from_pem_slice(identity.ca_pem.as_bytes()).map_err(cert_error)?;
     let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes()).map_err(cert_error)?;
@@ -45,7 +45,7 @@ fn parse(identity: &Identity) -> Result<Parsed, NetError> {
 }
 
 /// Server side of every QUIC protocol. Clients without a certificate can only join.
-pub(crate) fn server_config(identity: &Identity) -> Result<rustls::ServerConfig, NetError> {
+pub(crate) fn server_config(identity: &Identity) -> Result<rustls::ServerConfig, TransportError> {
     let parsed = parse(identity)?;
     let verifier = WebPkiClientVerifier::builder_with_provider(parsed.roots, provider())
         .allow_unauthenticated()
@@ -72,7 +72,7 @@ pub(crate) fn client_config(
     identity: &Identity,
     expect: ExpectedPeer,
     protocol: Protocol,
-) -> Result<VerifiedClientConfig, NetError> {
+) -> Result<VerifiedClientConfig, TransportError> {
     let parsed = parse(identity)?;
     let (provider, roots) = (provider(), TrustAnchor::Certificate(parsed.roots));
     let verifier = HeadVerifier::new(roots, Some(identity.cluster), expect, &provider);
@@ -89,7 +89,7 @@ pub(crate) fn client_config(
 }
 
 /// Client side for a joining node, which knows only the SHA-256 of the CA certificate.
-pub(crate) fn join_config(ca: [u8; 32]) -> Result<VerifiedClientConfig, NetError> {
+pub(crate) fn join_config(ca: [u8; 32]) -> Result<VerifiedClientConfig, TransportError> {
     let provider = provider();
     let verifier = HeadVerifier::new(
         TrustAnchor::Fingerprint(ca),
@@ -111,8 +111,8 @@ pub(crate) fn join_config(ca: [u8; 32]) -> Result<VerifiedClientConfig, NetError
 /// Server side of the REST API. Clients have no certificates.
 ///
 /// # Errors
-/// [`NetError::Certificate`] if a certificate or key of the identity is malformed.
-pub fn https_config(identity: &Identity) -> Result<rustls::ServerConfig, NetError> {
+/// [`TransportError::Certificate`] if a certificate or key of the identity is malformed.
+pub fn https_config(identity: &Identity) -> Result<rustls::ServerConfig, TransportError> {
     let parsed = parse(identity)?;
     let mut config = rustls::ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])

@@ -15,7 +15,7 @@ use subtle::ConstantTimeEq;
 use x509_parser::extensions::GeneralName;
 
 use super::{DOMAIN, Peer, node_name, role_name};
-use crate::error::NetError;
+use crate::error::TransportError;
 
 /// The node that a client expects to reach.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,12 +50,12 @@ enum RejectReason {
 
 impl Rejection {
     /// Returns the reason, if the verifier has rejected the server.
-    pub(crate) fn take(&self, addr: &str) -> Option<NetError> {
+    pub(crate) fn take(&self, addr: &str) -> Option<TransportError> {
         let addr = addr.to_owned();
         Some(match self.0.get()?.clone() {
-            RejectReason::Untrusted(why) => NetError::Untrusted { addr, why },
-            RejectReason::Expired => NetError::PeerExpired { addr },
-            RejectReason::WrongNode { expected, found } => NetError::WrongNode {
+            RejectReason::Untrusted(reason) => TransportError::Untrusted { addr, reason },
+            RejectReason::Expired => TransportError::PeerExpired { addr },
+            RejectReason::WrongNode { expected, found } => TransportError::WrongNode {
                 addr,
                 expected,
                 found,
@@ -112,7 +112,7 @@ impl HeadVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), RejectReason> {
-        let untrusted = |why: &str| Err(RejectReason::Untrusted(why.into()));
+        let untrusted = |reason: &str| Err(RejectReason::Untrusted(reason.into()));
         let roots = self.roots(intermediates)?;
         let parsed = ParsedCertificate::try_from(end_entity).map_err(reject_reason)?;
         let algorithms = self.algorithms.all;
@@ -159,14 +159,14 @@ impl ServerCertVerifier for HeadVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let verified = self.verify(end_entity, intermediates, now);
-        verified.map_err(|why| {
-            let alert = match &why {
+        verified.map_err(|reason| {
+            let alert = match &reason {
                 RejectReason::Expired => CertificateError::Expired,
                 RejectReason::Untrusted(_) => CertificateError::UnknownIssuer,
                 RejectReason::WrongNode { .. } => CertificateError::NotValidForName,
             };
             // A verifier serves one connection attempt. If it runs twice, the first reason counts.
-            let _ = self.rejection.0.set(why);
+            let _ = self.rejection.0.set(reason);
             Error::from(alert)
         })?;
         Ok(ServerCertVerified::assertion())

@@ -14,7 +14,7 @@ use transport::message::{
     FileOperation, FilesRequest, HeartbeatAck, Hello, JoinRequest, OutputRequest, OutputStart,
     OutputStream, SecretRequest, SecretRequestKind, StreamRequest, ToHead, ToWorker, WorkerCommand,
 };
-use transport::{Endpoint, FrameReceiver, Identity, NetError, Protocol};
+use transport::{Endpoint, FrameReceiver, Identity, Protocol, TransportError};
 
 use crate::fixture::{Cluster, connect_raw, listen, timeout};
 
@@ -164,7 +164,7 @@ impl Message {
         };
         match accepted {
             Ok(accepted) => accepted,
-            Err(NetError::Forbidden(_)) => false,
+            Err(TransportError::Forbidden(_)) => false,
             Err(error) => panic!("{}: {error}", self.name()),
         }
     }
@@ -182,7 +182,7 @@ fn node_info() -> NodeInfo {
 
 const PROTOCOLS: [(Protocol, &str, &[u8]); 3] = [
     (Protocol::Raft, "raft", b"godocker-raft/1"),
-    (Protocol::Agent, "agent", b"godocker-agent/1"),
+    (Protocol::Worker, "agent", b"godocker-worker/1"),
     (Protocol::Join, "join", b"godocker-join/1"),
 ];
 
@@ -211,8 +211,8 @@ async fn accepted_by_head(
             if timeout(message.is_accepted(&mut stream.receiver)).await {
                 accepted.insert(format!("{} on {name}", message.name()));
             } else {
-                let why = timeout(dialer.closed()).await.to_string();
-                assert!(why.contains("not allowed"), "{why}");
+                let reason = timeout(dialer.closed()).await.to_string();
+                assert!(reason.contains("not allowed"), "{reason}");
             }
         }
     }
@@ -270,7 +270,7 @@ async fn node_accepts_only_messages_head_messages() {
             let (head, addr) = listen(&cluster.head(1));
             let dialer = match protocol {
                 Protocol::Raft => cluster.head(2),
-                Protocol::Agent => cluster.worker(5),
+                Protocol::Worker => cluster.worker(5),
                 // Only `transport::join` connects with it, and it receives no requests.
                 Protocol::Join => continue,
             };

@@ -7,11 +7,11 @@ use model::node::NodeRole;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use transport::tls::{Ca, NodeKey, https_config, request_key_hash};
-use transport::{Identity, NetError, Peer, Protocol};
+use transport::{Identity, Peer, Protocol, TransportError};
 
 use crate::fixture::{Cluster, pair};
 
-fn sign(cluster: &Cluster, role: NodeRole, names: &[&str]) -> Result<String, NetError> {
+fn sign(cluster: &Cluster, role: NodeRole, names: &[&str]) -> Result<String, TransportError> {
     let request = NodeKey::generate()?.csr_pem()?;
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
     cluster.ca.sign(&request, NodeId(2), role, &names, 30)
@@ -28,7 +28,7 @@ async fn requested_subject_name_is_ignored() {
         .sign(&request, NodeId(7), NodeRole::Worker, &[], 30)
         .unwrap();
     let dialer = cluster.identity(7, NodeRole::Worker, signed, key.serialize_pem());
-    let pair = pair(&cluster.head(1), &dialer, Protocol::Agent).await;
+    let pair = pair(&cluster.head(1), &dialer, Protocol::Worker).await;
     let (node, role) = (NodeId(7), NodeRole::Worker);
     assert_eq!(pair.server.peer(), Some(Peer { node, role }));
 }
@@ -45,7 +45,7 @@ fn node_names_are_rejected_as_host_names() {
     ] {
         let signed = sign(&cluster, NodeRole::Head, &[&name]);
         assert!(
-            matches!(signed, Err(NetError::Certificate(_))),
+            matches!(signed, Err(TransportError::Certificate(_))),
             "{name}: {signed:?}"
         );
     }

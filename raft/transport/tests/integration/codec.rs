@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
-use transport::NetError;
+use transport::TransportError;
 use transport::codec::{Decoder, VERSION, decode, encode, frame};
 use transport::message::{StreamRequest, ToHead, ToWorker};
 
 const LIMIT: usize = 512;
 
-fn drain(decoder: &mut Decoder) -> Result<Vec<Bytes>, NetError> {
+fn drain(decoder: &mut Decoder) -> Result<Vec<Bytes>, TransportError> {
     std::iter::from_fn(|| decoder.next_frame().transpose()).collect()
 }
 
@@ -85,7 +85,8 @@ proptest! {
         prop_assert_eq!(decode::<ToHead>(&body), Ok(ToHead::Heartbeat(number)));
         body.resize(body.len() + more, 0);
         let rejected = decode::<ToHead>(&body);
-        prop_assert_eq!(rejected, Err(NetError::Malformed("trailing bytes after the message")));
+        let expected = TransportError::Malformed("trailing bytes after the message");
+        prop_assert_eq!(rejected, Err(expected));
     }
 
     #[test]
@@ -94,7 +95,7 @@ proptest! {
         decoder.push(&u32::try_from(bytes).unwrap().to_le_bytes());
         decoder.push(&[VERSION]);
         let rejected = decoder.next_frame();
-        prop_assert_eq!(rejected, Err(NetError::TooLarge { bytes, limit: LIMIT }));
+        prop_assert_eq!(rejected, Err(TransportError::TooLarge { bytes, limit: LIMIT }));
     }
 
     #[test]
@@ -102,7 +103,7 @@ proptest! {
         prop_assume!(version != VERSION);
         let mut decoder = Decoder::new(LIMIT);
         decoder.push(&[1, 0, 0, 0, version, 9]);
-        prop_assert_eq!(decoder.next_frame(), Err(NetError::Malformed("unknown version")));
+        prop_assert_eq!(decoder.next_frame(), Err(TransportError::Malformed("unknown version")));
     }
 }
 
@@ -115,7 +116,7 @@ fn version_1_frame_layout() {
 #[test]
 fn frame_limit_is_inclusive() {
     assert!(frame(&[0; LIMIT], LIMIT).is_ok());
-    let rejected = NetError::TooLarge {
+    let rejected = TransportError::TooLarge {
         bytes: LIMIT + 1,
         limit: LIMIT,
     };

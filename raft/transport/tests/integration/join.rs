@@ -1,12 +1,12 @@
 //! Joining: a head is verified by the fingerprint of its CA only.
 
 use model::NodeId;
-use transport::{Identity, NetError, Protocol, join, limits};
+use transport::{Identity, Protocol, TransportError, join, limits};
 
 use crate::fixture::{Cluster, is_pending, listen, timeout};
 
 /// The error of a client with the genuine fingerprint when it connects to this impostor.
-async fn join_error(genuine: &Cluster, impostor: &Identity) -> NetError {
+async fn join_error(genuine: &Cluster, impostor: &Identity) -> TransportError {
     let (endpoint, addr) = listen(impostor);
     let error = timeout(join::dial(&addr, genuine.ca.fingerprint()))
         .await
@@ -42,7 +42,10 @@ async fn wrong_fingerprint_is_rejected() {
     let mut fingerprint = cluster.ca.fingerprint();
     fingerprint[31] ^= 1;
     let error = timeout(join::dial(&addr, fingerprint)).await.unwrap_err();
-    assert!(matches!(error, NetError::Untrusted { .. }), "{error:?}");
+    assert!(
+        matches!(error, TransportError::Untrusted { .. }),
+        "{error:?}"
+    );
     assert!(is_pending(head.accept()).await);
 }
 
@@ -50,7 +53,10 @@ async fn wrong_fingerprint_is_rejected() {
 async fn head_of_another_ca_is_rejected() {
     let (genuine, attacker) = (Cluster::new(1), Cluster::new(1));
     let error = join_error(&genuine, &attacker.head(1)).await;
-    assert!(matches!(error, NetError::Untrusted { .. }), "{error:?}");
+    assert!(
+        matches!(error, TransportError::Untrusted { .. }),
+        "{error:?}"
+    );
 }
 
 #[tokio::test]
@@ -59,21 +65,30 @@ async fn genuine_ca_in_the_chain_does_not_help_an_impostor() {
     let mut impostor = attacker.head(1);
     impostor.ca_pem = genuine.ca.cert_pem();
     let error = join_error(&genuine, &impostor).await;
-    assert!(matches!(error, NetError::Untrusted { .. }), "{error:?}");
+    assert!(
+        matches!(error, TransportError::Untrusted { .. }),
+        "{error:?}"
+    );
 }
 
 #[tokio::test]
 async fn worker_cannot_accept_joins() {
     let cluster = Cluster::new(1);
     let error = join_error(&cluster, &cluster.worker(3)).await;
-    assert!(matches!(error, NetError::Untrusted { .. }), "{error:?}");
+    assert!(
+        matches!(error, TransportError::Untrusted { .. }),
+        "{error:?}"
+    );
 }
 
 #[tokio::test]
 async fn expired_head_cannot_accept_joins() {
     let cluster = Cluster::new(1);
     let error = join_error(&cluster, &cluster.expired_head(3)).await;
-    assert!(matches!(error, NetError::PeerExpired { .. }), "{error:?}");
+    assert!(
+        matches!(error, TransportError::PeerExpired { .. }),
+        "{error:?}"
+    );
 }
 
 #[tokio::test]
@@ -98,7 +113,10 @@ async fn joining_node_has_low_limits() {
             .send_bytes(&vec![0; limits::JOIN_FRAME_MAX + 1]),
     )
     .await;
-    assert!(matches!(error, Err(NetError::TooLarge { .. })), "{error:?}");
+    assert!(
+        matches!(error, Err(TransportError::TooLarge { .. })),
+        "{error:?}"
+    );
     drop(open);
     timeout(client.open()).await.unwrap();
 }
@@ -115,8 +133,8 @@ async fn oldest_idle_join_is_closed_for_a_new_one() {
     }
     let newest = timeout(join::dial(&addr, fingerprint)).await.unwrap();
     let server = timeout(head.accept()).await.unwrap();
-    let why = NetError::Closed("too many concurrent joins".into());
-    assert_eq!(timeout(open[0].0.closed()).await, why);
+    let reason = TransportError::Closed("too many concurrent joins".into());
+    assert_eq!(timeout(open[0].0.closed()).await, reason);
     // The other connections stay open, and the new one is usable.
     assert!(open[1..].iter().all(|(client, _)| client.is_open()));
     let mut stream = timeout(newest.open()).await.unwrap();

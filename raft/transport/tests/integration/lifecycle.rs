@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::io::ReadBuf;
 use tokio::net::UdpSocket;
-use transport::{Datagrams, Endpoint, NetError, Protocol, limits};
+use transport::{Datagrams, Endpoint, Protocol, TransportError, limits};
 
 use crate::fixture::{Cluster, listen, loopback, pair, timeout};
 
@@ -58,18 +58,18 @@ async fn silent_peer_times_out_and_idle_peer_does_not() {
     let lossy = LossySocket::new().await;
     let dialer = Endpoint::with_socket(lossy.clone(), Some([1; 32]), &cluster.worker(2)).unwrap();
     let idle = Endpoint::dialer(&cluster.worker(3)).unwrap();
-    let _client = timeout(dialer.connect(&addr, None, Protocol::Agent))
+    let _client = timeout(dialer.connect(&addr, None, Protocol::Worker))
         .await
         .unwrap();
     let server = timeout(head.accept()).await.unwrap();
-    let idle_client = timeout(idle.connect(&addr, None, Protocol::Agent))
+    let idle_client = timeout(idle.connect(&addr, None, Protocol::Worker))
         .await
         .unwrap();
     let idle_server = timeout(head.accept()).await.unwrap();
 
     lossy.drop_sent.store(true, Ordering::SeqCst);
     let error = timeout(server.closed()).await;
-    assert_eq!(error, NetError::Closed("timed out".into()));
+    assert_eq!(error, TransportError::Closed("timed out".into()));
     assert!(idle_client.is_open() && idle_server.is_open());
 }
 
@@ -91,28 +91,34 @@ async fn endpoint_accepts_on_a_custom_socket() {
 #[tokio::test]
 async fn close_reason_reaches_the_peer() {
     let cluster = Cluster::new(1);
-    let pair = pair(&cluster.head(1), &cluster.worker(2), Protocol::Agent).await;
+    let pair = pair(&cluster.head(1), &cluster.worker(2), Protocol::Worker).await;
     let mut stream = timeout(pair.client.open()).await.unwrap();
     pair.server.close("the head restarts");
-    let why = NetError::Closed("the head restarts".into());
-    assert_eq!(timeout(pair.client.closed()).await, why);
+    let reason = TransportError::Closed("the head restarts".into());
+    assert_eq!(timeout(pair.client.closed()).await, reason);
     assert_eq!(
         timeout(stream.receiver.receive::<u8>()).await,
-        Err(why.clone())
+        Err(reason.clone())
     );
-    assert_eq!(timeout(stream.sender.send(&1_u8)).await, Err(why.clone()));
-    assert_eq!(timeout(pair.client.open()).await.err(), Some(why.clone()));
-    assert_eq!(timeout(pair.client.accept()).await.err(), Some(why));
+    assert_eq!(
+        timeout(stream.sender.send(&1_u8)).await,
+        Err(reason.clone())
+    );
+    assert_eq!(
+        timeout(pair.client.open()).await.err(),
+        Some(reason.clone())
+    );
+    assert_eq!(timeout(pair.client.accept()).await.err(), Some(reason));
 }
 
 #[tokio::test]
 async fn dropped_connection_is_closed() {
     let cluster = Cluster::new(1);
-    let pair = pair(&cluster.head(1), &cluster.worker(2), Protocol::Agent).await;
+    let pair = pair(&cluster.head(1), &cluster.worker(2), Protocol::Worker).await;
     drop(pair.server);
     assert_eq!(
         timeout(pair.client.closed()).await,
-        NetError::Closed(String::new())
+        TransportError::Closed(String::new())
     );
 }
 
@@ -128,7 +134,7 @@ async fn closed_endpoint_notifies_peers_and_frees_the_port() {
     head.close();
     assert_eq!(
         timeout(client.closed()).await,
-        NetError::Closed("node is shutting down".into())
+        TransportError::Closed("node is shutting down".into())
     );
     assert!(timeout(head.accept()).await.is_none());
     timeout(head.wait_idle()).await;
@@ -153,7 +159,7 @@ fn restarted_peer_resets_old_connections() {
     let identity = cluster.head(1);
     let (head, addr) = peer_runtime.block_on(async { listen(&identity) });
     let dialer = runtime.block_on(async { Endpoint::dialer(&cluster.worker(2)).unwrap() });
-    let client = runtime.block_on(timeout(dialer.connect(&addr, None, Protocol::Agent)));
+    let client = runtime.block_on(timeout(dialer.connect(&addr, None, Protocol::Worker)));
     let client = client.unwrap();
     // One message in each direction, so that the handshake is complete on both sides.
     let mut stream = runtime.block_on(timeout(client.open())).unwrap();
@@ -173,7 +179,7 @@ fn restarted_peer_resets_old_connections() {
     drop((head, peer_state));
     runtime.block_on(async {
         let _restarted = Endpoint::bind(addr.parse().unwrap(), &identity).unwrap();
-        let reset = NetError::Closed("reset by peer".into());
+        let reset = TransportError::Closed("reset by peer".into());
         // The reset may already have arrived, as the response to a late acknowledgement.
         if let Err(error) = timeout(stream.sender.send(&1_u8)).await {
             assert_eq!(error, reset);
@@ -203,7 +209,10 @@ async fn unresponsive_address_is_unreachable() {
     let error = timeout(dialer.connect(&addr, None, Protocol::Raft))
         .await
         .unwrap_err();
-    assert!(matches!(error, NetError::Unreachable { .. }), "{error:?}");
+    assert!(
+        matches!(error, TransportError::Unreachable { .. }),
+        "{error:?}"
+    );
     for invalid in [
         "",
         "no-port",
@@ -215,7 +224,7 @@ async fn unresponsive_address_is_unreachable() {
             .await
             .unwrap_err();
         assert!(
-            matches!(error, NetError::Unreachable { .. }),
+            matches!(error, TransportError::Unreachable { .. }),
             "{invalid}: {error:?}"
         );
     }

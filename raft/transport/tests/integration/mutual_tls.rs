@@ -5,13 +5,13 @@ use std::time::{Duration, SystemTime};
 
 use model::NodeId;
 use model::node::NodeRole;
-use transport::{Endpoint, Identity, NetError, Peer, Protocol};
+use transport::{Endpoint, Identity, Peer, Protocol, TransportError};
 
 use crate::fixture::{Cluster, connect_raw, is_pending, listen, pair, timeout};
 
 /// The error that a rejected client gets. Also checks that the head never handed the connection
 /// out.
-async fn rejection(head: &Identity, dialer: &Identity, protocol: Protocol) -> NetError {
+async fn rejection(head: &Identity, dialer: &Identity, protocol: Protocol) -> TransportError {
     let (endpoint, addr) = listen(head);
     let dialer = Endpoint::dialer(dialer).unwrap();
     let error = match timeout(dialer.connect(&addr, None, protocol)).await {
@@ -47,7 +47,7 @@ async fn workers_and_heads_connect_as_agents() {
         (cluster.worker(5), NodeRole::Worker),
         (cluster.head(5), NodeRole::Head),
     ] {
-        let pair = pair(&cluster.head(1), &dialer, Protocol::Agent).await;
+        let pair = pair(&cluster.head(1), &dialer, Protocol::Worker).await;
         let peer = pair.server.peer().unwrap();
         assert_eq!((peer.node, peer.role), (NodeId(5), role));
     }
@@ -57,15 +57,15 @@ async fn workers_and_heads_connect_as_agents() {
 async fn worker_is_rejected_for_raft() {
     let cluster = Cluster::new(1);
     let error = rejection(&cluster.head(1), &cluster.worker(5), Protocol::Raft).await;
-    let why = "a worker certificate is not allowed for Raft";
-    assert_eq!(error, NetError::Forbidden(why.into()));
+    let reason = "a worker certificate is not allowed for Raft";
+    assert_eq!(error, TransportError::Forbidden(reason.into()));
 }
 
 #[tokio::test]
 async fn node_certificate_is_rejected_for_join() {
     let cluster = Cluster::new(1);
     let error = rejection(&cluster.head(1), &cluster.head(2), Protocol::Join).await;
-    assert!(matches!(error, NetError::Forbidden(_)), "{error:?}");
+    assert!(matches!(error, TransportError::Forbidden(_)), "{error:?}");
 }
 
 #[tokio::test]
@@ -76,18 +76,24 @@ async fn head_of_another_ca_is_untrusted() {
         Protocol::Raft,
     )
     .await;
-    assert!(matches!(error, NetError::Untrusted { .. }), "{error:?}");
+    assert!(
+        matches!(error, TransportError::Untrusted { .. }),
+        "{error:?}"
+    );
 }
 
 #[tokio::test]
 async fn client_of_another_ca_is_untrusted() {
     // The client trusts our CA and its names are valid, but its own certificate is from another CA.
     let (own_cluster, foreign_cluster) = (Cluster::new(1), Cluster::new(1));
-    for protocol in [Protocol::Raft, Protocol::Agent] {
+    for protocol in [Protocol::Raft, Protocol::Worker] {
         let mut dialer = foreign_cluster.head(2);
         dialer.ca_pem = own_cluster.ca.cert_pem();
         let error = rejection(&own_cluster.head(1), &dialer, protocol).await;
-        assert!(matches!(error, NetError::Untrusted { .. }), "{error:?}");
+        assert!(
+            matches!(error, TransportError::Untrusted { .. }),
+            "{error:?}"
+        );
     }
 }
 
@@ -97,9 +103,12 @@ async fn node_name_of_another_cluster_is_rejected() {
     let later = SystemTime::now() + Duration::from_secs(3_600);
     let foreign_name = cluster.forged(&[other.head_name(1)], later);
     let error = rejection(&foreign_name, &cluster.head(2), Protocol::Raft).await;
-    assert!(matches!(error, NetError::Untrusted { .. }), "{error:?}");
+    assert!(
+        matches!(error, TransportError::Untrusted { .. }),
+        "{error:?}"
+    );
     let error = rejection(&cluster.head(1), &foreign_name, Protocol::Raft).await;
-    assert!(matches!(error, NetError::Forbidden(_)), "{error:?}");
+    assert!(matches!(error, TransportError::Forbidden(_)), "{error:?}");
 }
 
 #[tokio::test]
@@ -108,10 +117,10 @@ async fn certificate_needs_exactly_one_node_name() {
     let later = SystemTime::now() + Duration::from_secs(3_600);
     let two_names = cluster.forged(&[cluster.head_name(2), cluster.head_name(3)], later);
     let error = rejection(&cluster.head(1), &two_names, Protocol::Raft).await;
-    assert!(matches!(error, NetError::Forbidden(_)), "{error:?}");
+    assert!(matches!(error, TransportError::Forbidden(_)), "{error:?}");
     let no_name = cluster.forged(&["head.example".into()], later);
-    let error = rejection(&cluster.head(1), &no_name, Protocol::Agent).await;
-    assert!(matches!(error, NetError::Forbidden(_)), "{error:?}");
+    let error = rejection(&cluster.head(1), &no_name, Protocol::Worker).await;
+    assert!(matches!(error, TransportError::Forbidden(_)), "{error:?}");
 }
 
 #[tokio::test]
@@ -125,7 +134,7 @@ async fn unexpected_head_is_reported_as_wrong_node() {
     let (expected, found) = (NodeId(1), NodeId(3));
     assert_eq!(
         error,
-        NetError::WrongNode {
+        TransportError::WrongNode {
             addr: addr.clone(),
             expected,
             found
@@ -138,24 +147,33 @@ async fn unexpected_head_is_reported_as_wrong_node() {
 #[tokio::test]
 async fn worker_is_not_accepted_as_head() {
     let cluster = Cluster::new(1);
-    let error = rejection(&cluster.worker(1), &cluster.worker(2), Protocol::Agent).await;
-    assert!(matches!(error, NetError::Untrusted { .. }), "{error:?}");
+    let error = rejection(&cluster.worker(1), &cluster.worker(2), Protocol::Worker).await;
+    assert!(
+        matches!(error, TransportError::Untrusted { .. }),
+        "{error:?}"
+    );
 }
 
 #[tokio::test]
 async fn error_names_the_expired_certificate() {
     let cluster = Cluster::new(1);
     let error = rejection(&cluster.expired_head(1), &cluster.head(2), Protocol::Raft).await;
-    assert!(matches!(error, NetError::PeerExpired { .. }), "{error:?}");
+    assert!(
+        matches!(error, TransportError::PeerExpired { .. }),
+        "{error:?}"
+    );
     let error = rejection(&cluster.head(1), &cluster.expired_head(2), Protocol::Raft).await;
-    assert!(matches!(error, NetError::OwnExpired { .. }), "{error:?}");
+    assert!(
+        matches!(error, TransportError::OwnExpired { .. }),
+        "{error:?}"
+    );
 }
 
 #[tokio::test]
 async fn client_without_certificate_can_only_join() {
     let cluster = Cluster::new(1);
     let (head, addr) = listen(&cluster.head(1));
-    for protocol in ["godocker-raft/1", "godocker-agent/1"] {
+    for protocol in ["godocker-raft/1", "godocker-worker/1"] {
         let client = connect_raw(&cluster, &addr, protocol.as_bytes(), None)
             .await
             .unwrap();
@@ -196,27 +214,27 @@ async fn removed_node_is_disconnected_and_rejected() {
     let (head, addr) = listen(&cluster.head(1));
     let removed = Endpoint::dialer(&cluster.worker(5)).unwrap();
     let stays = Endpoint::dialer(&cluster.worker(6)).unwrap();
-    let removed_client = timeout(removed.connect(&addr, None, Protocol::Agent))
+    let removed_client = timeout(removed.connect(&addr, None, Protocol::Worker))
         .await
         .unwrap();
     let server = timeout(head.accept()).await.unwrap();
-    let stays_client = timeout(stays.connect(&addr, None, Protocol::Agent))
+    let stays_client = timeout(stays.connect(&addr, None, Protocol::Worker))
         .await
         .unwrap();
     let stays_server = timeout(head.accept()).await.unwrap();
 
     head.revoke(HashSet::from([NodeId(5)]));
-    let why = NetError::Forbidden("this node was removed from the cluster".into());
-    assert_eq!(timeout(removed_client.closed()).await, why);
+    let reason = TransportError::Forbidden("this node was removed from the cluster".into());
+    assert_eq!(timeout(removed_client.closed()).await, reason);
     assert!(!server.is_open());
-    let retry = timeout(removed.connect(&addr, None, Protocol::Agent))
+    let retry = timeout(removed.connect(&addr, None, Protocol::Worker))
         .await
         .unwrap();
-    assert_eq!(timeout(retry.closed()).await, why);
+    assert_eq!(timeout(retry.closed()).await, reason);
     assert!(stays_client.is_open() && stays_server.is_open());
 
     head.revoke(HashSet::new());
-    let readmitted = timeout(removed.connect(&addr, None, Protocol::Agent))
+    let readmitted = timeout(removed.connect(&addr, None, Protocol::Worker))
         .await
         .unwrap();
     let readmitted_server = timeout(head.accept()).await.unwrap();
@@ -237,5 +255,5 @@ async fn removed_head_is_not_dialed() {
     let error = timeout(dialer.connect(&addr, None, Protocol::Raft))
         .await
         .unwrap_err();
-    assert!(matches!(error, NetError::Forbidden(_)), "{error:?}");
+    assert!(matches!(error, TransportError::Forbidden(_)), "{error:?}");
 }

@@ -2,7 +2,7 @@
 
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use transport::{NetError, Protocol, Stream, limits};
+use transport::{Protocol, Stream, TransportError, limits};
 
 use crate::fixture::{Cluster, connect_raw, is_pending, listen, pair, timeout};
 
@@ -17,7 +17,7 @@ async fn stream(pair: &crate::fixture::Pair) -> (Stream, Stream) {
 
 async fn worker_and_head() -> crate::fixture::Pair {
     let cluster = Cluster::new(1);
-    pair(&cluster.head(1), &cluster.worker(2), Protocol::Agent).await
+    pair(&cluster.head(1), &cluster.worker(2), Protocol::Worker).await
 }
 
 #[tokio::test]
@@ -178,7 +178,7 @@ async fn dropped_sender_resets_the_stream() {
     let received = timeout(server.receiver.receive::<u8>()).await;
     assert_eq!(
         received,
-        Err(NetError::Closed("the peer reset the stream".into()))
+        Err(TransportError::Closed("the peer reset the stream".into()))
     );
     assert!(pair.server.is_open());
 }
@@ -192,7 +192,7 @@ async fn dropped_receiver_stops_the_sender() {
     let sent = timeout(client.sender.send(&1_u8)).await;
     assert_eq!(
         sent,
-        Err(NetError::Closed("the peer stopped reading".into()))
+        Err(TransportError::Closed("the peer stopped reading".into()))
     );
 }
 
@@ -214,11 +214,11 @@ async fn silent_streams_count_toward_the_limit() {
 }
 
 /// What a head receives from these bytes on a stream that then ends.
-async fn receive_raw(wire: &[u8]) -> Result<Option<u64>, NetError> {
+async fn receive_raw(wire: &[u8]) -> Result<Option<u64>, TransportError> {
     let cluster = Cluster::new(1);
     let (head, addr) = listen(&cluster.head(1));
     let identity = cluster.worker(2);
-    let dialer = connect_raw(&cluster, &addr, b"godocker-agent/1", Some(&identity))
+    let dialer = connect_raw(&cluster, &addr, b"godocker-worker/1", Some(&identity))
         .await
         .unwrap();
     let server = timeout(head.accept()).await.unwrap();
@@ -232,7 +232,7 @@ async fn receive_raw(wire: &[u8]) -> Result<Option<u64>, NetError> {
 #[tokio::test]
 async fn malformed_frames_are_errors() {
     assert_eq!(receive_raw(&[1, 0, 0, 0, 1, 42]).await, Ok(Some(42)));
-    let malformed = |why| Err(NetError::Malformed(why));
+    let malformed = |reason| Err(TransportError::Malformed(reason));
     assert_eq!(
         receive_raw(&[9, 0, 0, 0, 1, 42]).await,
         malformed("stream ended inside a frame")
@@ -255,7 +255,7 @@ async fn malformed_frames_are_errors() {
     );
     let huge = receive_raw(&[0xFF, 0xFF, 0xFF, 0xFF, 1, 42]).await;
     let (bytes, limit) = (u32::MAX as usize, limits::FRAME_MAX);
-    assert_eq!(huge, Err(NetError::TooLarge { bytes, limit }));
+    assert_eq!(huge, Err(TransportError::TooLarge { bytes, limit }));
 }
 
 #[tokio::test]

@@ -169,9 +169,9 @@ impl CommandGenerator {
         if self.rng.chance(20) {
             timeouts.lease = Millis::seconds(61);
         }
-        let lost_after = timeouts.lost_after();
+        let down_after = timeouts.down_after();
         let no_leases = PreviousLeases {
-            lost_after,
+            down_after,
             until: state.now(),
         };
         let previous = state.policy().previous_leases.unwrap_or(no_leases);

@@ -130,7 +130,7 @@ impl Agent {
     pub(super) fn has_finished(&self, attempt: AttemptId) -> bool {
         let is_finished = |(_, state): &(Assignment, PersistedAttempt)| match state.progress {
             AttemptProgress::Accepted | AttemptProgress::Running(_) => false,
-            AttemptProgress::Ended(_) => true,
+            AttemptProgress::Finished(_) => true,
         };
         self.disk.attempts.get(&attempt).is_none_or(is_finished) && !self.engine.has(attempt)
     }
@@ -147,7 +147,7 @@ impl Agent {
         let start_known = |attempt: &AttemptId| match self.disk.attempts.get(attempt) {
             Some((_, state)) => match state.progress {
                 AttemptProgress::Accepted => is_start_requested(attempt),
-                AttemptProgress::Running(_) | AttemptProgress::Ended(_) => true,
+                AttemptProgress::Running(_) | AttemptProgress::Finished(_) => true,
             },
             None => false,
         };

@@ -294,6 +294,6 @@ impl Engine {
 fn start_error() -> RuntimeError {
     RuntimeError::Unavailable {
         call: "start",
-        why: "no space left".into(),
+        reason: "no space left".into(),
     }
 }

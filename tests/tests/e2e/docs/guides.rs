@@ -92,7 +92,11 @@ fn visible_reply(prompt: &str, text: &str) -> PromptReply {
 }
 
 /// Returns the session of a user who has not logged in yet.
-fn session(cluster: &Cluster, dir: &Path, one_time_password: &str) -> anyhow::Result<ConsoleSession> {
+fn session(
+    cluster: &Cluster,
+    dir: &Path,
+    one_time_password: &str,
+) -> anyhow::Result<ConsoleSession> {
     let context = cluster.goctl_json(&["context", "list"])?;
     let text =
         |value: &serde_json::Value| value.as_str().map(str::to_owned).context("not a string");
@@ -116,7 +120,7 @@ fn session(cluster: &Cluster, dir: &Path, one_time_password: &str) -> anyhow::Re
             secret: true,
             ..visible_reply(prompt, text)
         }));
-Ok(session)
+    Ok(session)
 }
 
 #[test]
@@ -143,8 +147,14 @@ fn admin_guide_examples_work_as_shown() -> anyhow::Result<()> {
     let password = cluster.goctl(&["admin", "user", "create", "eve", "--role", "admin"])?;
     let mut session = session(&cluster, dir.path(), password.trim())?;
     session.replies.push(visible_reply("[y/N] ", "y"));
-    let names = [("-u admin", "-u eve"), ("head3", "head-3"), ("node7", "worker-2")];
-    session.names.extend(names.map(|(documented, actual)| (documented.into(), actual.into())));
+    let names = [
+        ("-u admin", "-u eve"),
+        ("head3", "head-3"),
+        ("node7", "worker-2"),
+    ];
+    session
+        .names
+        .extend(names.map(|(documented, actual)| (documented.into(), actual.into())));
     let mut blocks = blocks(&guide("admin/")?);
     blocks.retain(|block| !needs_root(block));
     run_all(&mut session, &blocks)
@@ -159,6 +169,15 @@ fn needs_root(block: &[Step]) -> bool {
 
 fn run_all(session: &mut ConsoleSession, blocks: &[Vec<Step>]) -> anyhow::Result<()> {
     ensure!(blocks.len() > 5, "{} examples were found", blocks.len());
-    let mut steps = blocks.iter().flatten();
-    steps.try_for_each(|step| session.run_step(step))
+    for step in blocks.iter().flatten() {
+        session.run_step(step)?;
+        // The first login replaces the one-time password.
+        if step.command.starts_with("goctl login") {
+            let replies = session.replies.iter_mut();
+            for reply in replies.filter(|reply| reply.prompt == "Password: ") {
+                reply.text = PASSWORD.into();
+            }
+        }
+    }
+    Ok(())
 }

@@ -80,7 +80,7 @@ pub(super) async fn send_request(
     peer: &str,
     ca: &[u8; 32],
     request: &JoinRequest,
-) -> Result<Option<JoinResponse>, transport::NetError> {
+) -> Result<Option<JoinResponse>, transport::TransportError> {
     let connection = transport::join::dial(peer, *ca).await?;
     let mut stream = connection.open().await?;
     stream.sender.send(request).await?;

@@ -290,9 +290,11 @@ impl UserTask {
             tries += 1;
             match tried {
                 CallResult::Done(response) => break Ok(response),
-                CallResult::Retry(why) if began.elapsed() > OPERATION_TIMEOUT => break Err(why),
+                CallResult::Retry(reason) if began.elapsed() > OPERATION_TIMEOUT => {
+                    break Err(reason);
+                }
                 CallResult::Retry(_) => {}
-                CallResult::Rejected(why) => break Err(why),
+                CallResult::Rejected(reason) => break Err(reason),
             }
             if tries % self.heads == 0 {
                 tokio::time::sleep(RETRY_PAUSE).await;
@@ -304,7 +306,7 @@ impl UserTask {
         });
         match outcome {
             Ok(response) => Ok(response),
-            Err(why) => bail!("{operation} failed after {tries} tries: {why}"),
+            Err(reason) => bail!("{operation} failed after {tries} tries: {reason}"),
         }
     }
 }

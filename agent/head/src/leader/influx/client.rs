@@ -98,14 +98,14 @@ impl Client {
         }
         let mut message = response.text().await.unwrap_or_default();
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
-        let why = format!("{status}: {}", message.trim_end());
+        let reason = format!("{status}: {}", message.trim_end());
         Err(match status {
             // Some points have a wrong field type or are older than the retention period; the
             // server has stored the others.
             StatusCode::BAD_REQUEST
             | StatusCode::PAYLOAD_TOO_LARGE
-            | StatusCode::UNPROCESSABLE_ENTITY => PushError::Rejected(why),
-            _ => PushError::Retryable(why),
+            | StatusCode::UNPROCESSABLE_ENTITY => PushError::Rejected(reason),
+            _ => PushError::Retryable(reason),
         })
     }
 }

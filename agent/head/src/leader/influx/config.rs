@@ -61,26 +61,26 @@ impl InfluxConfig {
         let rest = self.url.split_once("://");
         let plain = |rest: &str| !rest.is_empty() && !rest.contains(['@', '?', '#']);
         if !rest.is_some_and(|(scheme, rest)| matches!(scheme, "http" | "https") && plain(rest)) {
-            let why = "use `http://host:8086` or `https://…`, without user, password or query";
-            return Some(("influxdb.url", why.into()));
+            let reason = "use `http://host:8086` or `https://…`, without user, password or query";
+            return Some(("influxdb.url", reason.into()));
         }
         let bucket = !self.org.is_empty() && !self.bucket.is_empty();
         let any_bucket = !self.org.is_empty() || !self.bucket.is_empty();
         if self.database.is_empty() != bucket || any_bucket != bucket {
-            let why = "set it for InfluxDB 1, or `org` and `bucket` for InfluxDB 2";
-            return Some(("influxdb.database", why.into()));
+            let reason = "set it for InfluxDB 1, or `org` and `bucket` for InfluxDB 2";
+            return Some(("influxdb.database", reason.into()));
         }
         if self.user.is_empty() != is_empty(&self.password_file) {
-            let why = "set both `user` and `password_file`, or neither";
-            return Some(("influxdb.password_file", why.into()));
+            let reason = "set both `user` and `password_file`, or neither";
+            return Some(("influxdb.password_file", reason.into()));
         }
         if !self.user.is_empty() && !is_empty(&self.token_file) {
-            let why = "set a token or a user, not both";
-            return Some(("influxdb.token_file", why.into()));
+            let reason = "set a token or a user, not both";
+            return Some(("influxdb.token_file", reason.into()));
         }
         if !(1..=INTERVAL_SECONDS_MAX).contains(&self.interval_seconds) {
-            let why = format!("must be 1 to {INTERVAL_SECONDS_MAX}");
-            return Some(("influxdb.interval_seconds", why));
+            let reason = format!("must be 1 to {INTERVAL_SECONDS_MAX}");
+            return Some(("influxdb.interval_seconds", reason));
         }
         None
     }

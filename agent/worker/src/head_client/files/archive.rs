@@ -6,7 +6,7 @@ use bytes::Bytes;
 use safepath::{Format, PathError};
 use tokio::sync::mpsc;
 use transport::message::{ArchiveKind, FilesResponse};
-use transport::{NetError, Stream};
+use transport::{Stream, TransportError};
 
 use super::download::CreditSender;
 use super::error::FileErrorResponse;
@@ -37,7 +37,7 @@ pub(super) async fn send(
     target: FileTarget,
     kind: ArchiveKind,
     stream: &mut Stream,
-) -> Result<(), NetError> {
+) -> Result<(), TransportError> {
     // Checked before archiver: after the first frame an error can only abort the stream.
     let checked = blocking(move || check(&target).map(|()| target)).await;
     let target = match checked {
@@ -53,8 +53,8 @@ pub(super) async fn send(
     }
     match archiver.await {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(error)) => Err(NetError::Closed(error.to_string())),
-        Err(panic) => Err(NetError::Closed(panic.to_string())),
+        Ok(Err(error)) => Err(TransportError::Closed(error.to_string())),
+        Err(panic) => Err(TransportError::Closed(panic.to_string())),
     }
 }
 

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 use transport::limits::{FILE_FRAME_MAX, FILE_WINDOW_FRAMES};
 use transport::message::{ByteRange, FileError, FilesResponse, WindowUpdate};
-use transport::{NetError, Stream};
+use transport::{Stream, TransportError};
 
 use super::error::FileErrorResponse;
 use super::target::{FileTarget, blocking};
@@ -29,11 +29,15 @@ impl<'a> CreditSender<'a> {
     }
 
     /// Sends a frame once the receiver's window allows it.
-    pub(super) async fn send(&mut self, frame: &[u8]) -> Result<(), NetError> {
+    pub(super) async fn send(&mut self, frame: &[u8]) -> Result<(), TransportError> {
         while self.in_flight >= FILE_WINDOW_FRAMES {
             match self.stream.receiver.receive::<WindowUpdate>().await? {
                 Some(WindowUpdate(count)) => self.in_flight = self.in_flight.saturating_sub(count),
-                None => return Err(NetError::Closed("the receiver closed the stream".into())),
+                None => {
+                    return Err(TransportError::Closed(
+                        "the receiver closed the stream".into(),
+                    ));
+                }
             }
         }
         self.stream.sender.send_bytes(frame).await?;
@@ -42,7 +46,7 @@ impl<'a> CreditSender<'a> {
     }
 }
 
-pub(super) async fn send(target: FileTarget, stream: &mut Stream) -> Result<(), NetError> {
+pub(super) async fn send(target: FileTarget, stream: &mut Stream) -> Result<(), TransportError> {
     let opened = blocking(move || {
         let opened = target.root.open_file(&target.path);
         let opened = opened.map_err(|error| target.read_error(error))?;
@@ -67,9 +71,13 @@ pub(super) async fn send(target: FileTarget, stream: &mut Stream) -> Result<(), 
     send_range(file, range, stream).await
 }
 
-async fn send_range(file: File, range: ByteRange, stream: &mut Stream) -> Result<(), NetError> {
+async fn send_range(
+    file: File,
+    range: ByteRange,
+    stream: &mut Stream,
+) -> Result<(), TransportError> {
     let mut file = tokio::fs::File::from_std(file);
-    let closed = |error: std::io::Error| NetError::Closed(error.to_string());
+    let closed = |error: std::io::Error| TransportError::Closed(error.to_string());
     file.seek(SeekFrom::Start(range.offset))
         .await
         .map_err(closed)?;
@@ -81,7 +89,7 @@ async fn send_range(file: File, range: ByteRange, stream: &mut Stream) -> Result
             usize::try_from(remaining).map_or(FILE_FRAME_MAX, |length| length.min(FILE_FRAME_MAX));
         let count = file.read(&mut buffer[..max]).await.map_err(closed)?;
         if count == 0 {
-            return Err(NetError::Closed(
+            return Err(TransportError::Closed(
                 "the file was truncated while it was read".into(),
             ));
         }

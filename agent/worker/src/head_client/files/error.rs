@@ -40,7 +40,7 @@ impl From<PathError> for FileErrorResponse {
                 ErrorKind::StorageFull | ErrorKind::QuotaExceeded => FileError::NoSpace,
                 _ => FileError::Failed,
             },
-            PathError::Ids { .. }
+            PathError::InvalidCredentials { .. }
             | PathError::Identity { .. }
             | PathError::UnsuitableDirectory { .. }
             | PathError::MountName(_)

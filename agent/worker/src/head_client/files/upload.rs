@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use tokio::sync::mpsc;
 use transport::message::FilesResponse;
-use transport::{NetError, Stream};
+use transport::{Stream, TransportError};
 
 use super::error::FileErrorResponse;
 use super::target::{FileTarget, blocking};
@@ -57,7 +57,7 @@ pub(super) async fn receive(
     limit: u64,
     free_space: Arc<FreeSpace>,
     stream: &mut Stream,
-) -> Result<(), NetError> {
+) -> Result<(), TransportError> {
     stream.sender.send(&FilesResponse::Ready).await?;
     let (chunks, queue) = mpsc::channel(QUEUE_MAX);
     let reader = ChannelReader {
@@ -75,13 +75,13 @@ pub(super) async fn receive(
     forward(chunks, stream).await?;
     let response = match writing.await {
         Ok(result) => result.unwrap_or_else(FileErrorResponse::into_response),
-        Err(panic) => return Err(NetError::Closed(panic.to_string())),
+        Err(panic) => return Err(TransportError::Closed(panic.to_string())),
     };
     stream.sender.send(&response).await
 }
 
 /// Forwards chunks until the end of the upload, or until the writing thread has failed.
-async fn forward(chunks: mpsc::Sender<Chunk>, stream: &mut Stream) -> Result<(), NetError> {
+async fn forward(chunks: mpsc::Sender<Chunk>, stream: &mut Stream) -> Result<(), TransportError> {
     loop {
         let Some(bytes) = stream.receiver.receive_bytes().await? else {
             // If the thread has already stopped, its result contains the error.

@@ -31,8 +31,8 @@ impl AttemptRunner {
         if let Some(limit) = exceeded_limit(result.outcome, spec, self.disk_excess) {
             result.message += &format!(": {limit}");
         }
-        if let Some(why) = self.chown_job_dir().await {
-            let note = format!("the job directory is only accessible to root: {why}");
+        if let Some(reason) = self.chown_job_dir().await {
+            let note = format!("the job directory is only accessible to root: {reason}");
             let separator = if result.message.is_empty() { "" } else { "; " };
             result.message += &format!("{separator}{note}");
         }
@@ -41,7 +41,7 @@ impl AttemptRunner {
             let ids = self.shared.options.default_ids;
             files::summary::write_summary(&self.attempt_dir, &self.assignment, &report, ids).await;
         }
-        self.persisted.progress = AttemptProgress::Ended(report.clone());
+        self.persisted.progress = AttemptProgress::Finished(report.clone());
         self.save().await?;
         self.shared
             .set_report(self.attempt_ref, AttemptEvent::Exited(report));
@@ -58,26 +58,26 @@ impl AttemptRunner {
         if self.container_missing || self.is_running().await {
             return Some("the container may still be running".into());
         }
-        let mut why = String::new();
+        let mut reason = String::new();
         for _ in 0..CHOWN_TRIES {
             let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());
             let chowned = blocking("chown", move || {
                 let result = shared.options.storage.chown_to_user(&attempt_dir);
                 result.map_err(|error| RuntimeError::Unavailable {
                     call: "change the owner of the job directory",
-                    why: error.to_string(),
+                    reason: error.to_string(),
                 })
             });
             match chowned.await {
                 Ok(()) => return None,
                 Err(error) => {
-                    self.pause("change of the job directory's owner", &error)
+                    self.wait_before_retry("change of the job directory's owner", &error)
                         .await;
-                    why = error.to_string();
+                    reason = error.to_string();
                 }
             }
         }
-        Some(why)
+        Some(reason)
     }
 
     /// Removes the container before its start. If it has started or is missing, the next inspect
@@ -95,7 +95,7 @@ impl AttemptRunner {
             Ok(true) => self.finalize(result).await,
             Ok(false) => Ok(()),
             Err(error) => {
-                self.pause("remove", &error).await;
+                self.wait_before_retry("remove", &error).await;
                 Ok(())
             }
         }
@@ -108,16 +108,16 @@ impl AttemptRunner {
             Err(RuntimeError::NotFound) => None,
             Err(error) => Some(error.to_string()),
         };
-        if let Some(why) = missing {
+        if let Some(reason) = missing {
             let message = &mut result.message;
-            message.push_str(&format!(" (the logs may be incomplete: {why})"));
+            message.push_str(&format!(" (the logs may be incomplete: {reason})"));
         }
         if !self.shared.runtime.needs_directory() {
             return result;
         }
         let (attempt_dir, limit) = (self.attempt_dir.clone(), self.assignment.spec.output_limit);
         let truncated = blocking("truncate output", move || {
-            files::truncate_output(&attempt_dir, limit).map_err(|source| RuntimeError::Disk {
+            files::truncate_output(&attempt_dir, limit).map_err(|source| RuntimeError::Io {
                 path: attempt_dir.dir.clone(),
                 source,
             })
@@ -167,7 +167,7 @@ impl AttemptRunner {
 
     pub(super) async fn clean_up(&mut self) -> Result<(), StateDbError> {
         while let Err(error) = self.shared.runtime.remove(&self.attempt_dir).await {
-            self.pause("remove", &error).await;
+            self.wait_before_retry("remove", &error).await;
         }
         let has_directory = self.shared.runtime.needs_directory();
         if has_directory {

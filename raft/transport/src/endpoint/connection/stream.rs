@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use super::Connection;
 use crate::authz::Authorize;
 use crate::codec::{self, Decoder};
-use crate::error::NetError;
+use crate::error::TransportError;
 
 /// Stream error code of a sender that was dropped before it finished.
 const RESET: u32 = 1;
@@ -71,8 +71,8 @@ impl FrameSender {
     /// is dropped, part of the frame may be sent, and the sender is unusable.
     ///
     /// # Errors
-    /// [`NetError::TooLarge`] if nothing was sent; otherwise as [`Connection::closed`].
-    pub async fn send<T: Serialize>(&mut self, message: &T) -> Result<(), NetError> {
+    /// [`TransportError::TooLarge`] if nothing was sent; otherwise as [`Connection::closed`].
+    pub async fn send<T: Serialize>(&mut self, message: &T) -> Result<(), TransportError> {
         self.send_bytes(&codec::encode(message)?).await
     }
 
@@ -80,14 +80,16 @@ impl FrameSender {
     ///
     /// # Errors
     /// As [`FrameSender::send`].
-    pub async fn send_bytes(&mut self, body: &[u8]) -> Result<(), NetError> {
+    pub async fn send_bytes(&mut self, body: &[u8]) -> Result<(), TransportError> {
         let frame = codec::frame(body, self.limit)?;
         let written = self.quic.write_chunk(frame).await;
         written.map_err(|error| match error {
             quinn::WriteError::ConnectionLost(error) => self.connection.close_error(error),
-            quinn::WriteError::Stopped(_) => NetError::Closed("the peer stopped reading".into()),
+            quinn::WriteError::Stopped(_) => {
+                TransportError::Closed("the peer stopped reading".into())
+            }
             quinn::WriteError::ClosedStream | quinn::WriteError::ZeroRttRejected => {
-                NetError::Closed("the stream is already finished".into())
+                TransportError::Closed("the stream is already finished".into())
             }
         })
     }
@@ -95,11 +97,11 @@ impl FrameSender {
     /// Ends the stream after the frames sent so far.
     ///
     /// # Errors
-    /// [`NetError::Closed`] if the peer stopped reading or the stream is already finished.
-    pub fn finish(&mut self) -> Result<(), NetError> {
+    /// [`TransportError::Closed`] if the peer stopped reading or the stream is already finished.
+    pub fn finish(&mut self) -> Result<(), TransportError> {
         self.finished = true;
         let finished = self.quic.finish();
-        finished.map_err(|error| NetError::Closed(error.to_string()))
+        finished.map_err(|error| TransportError::Closed(error.to_string()))
     }
 
     /// Waits until the peer stops reading, has received everything after [`FrameSender::finish`],
@@ -112,10 +114,10 @@ impl FrameSender {
     /// Sets the priority. Streams with a higher number are sent first; the default is 0.
     ///
     /// # Errors
-    /// [`NetError::Closed`] if the stream is closed.
-    pub fn set_priority(&mut self, priority: i32) -> Result<(), NetError> {
+    /// [`TransportError::Closed`] if the stream is closed.
+    pub fn set_priority(&mut self, priority: i32) -> Result<(), TransportError> {
         let set = self.quic.set_priority(priority);
-        set.map_err(|error| NetError::Closed(error.to_string()))
+        set.map_err(|error| TransportError::Closed(error.to_string()))
     }
 }
 
@@ -133,17 +135,17 @@ impl FrameReceiver {
     /// finished. Otherwise as [`FrameReceiver::receive`].
     ///
     /// # Errors
-    /// [`NetError::Forbidden`] if the peer's role may not send the message ([`crate::authz`]): the
-    /// connection is closed. Otherwise as [`FrameReceiver::receive`].
+    /// [`TransportError::Forbidden`] if the peer's role may not send the message
+    /// ([`crate::authz`]): the connection is closed. Otherwise as [`FrameReceiver::receive`].
     pub async fn receive_authorized<T: DeserializeOwned + Authorize>(
         &mut self,
-    ) -> Result<Option<T>, NetError> {
+    ) -> Result<Option<T>, TransportError> {
         let message = self.receive::<T>().await?;
         let peer = (self.connection.protocol(), self.connection.peer_role());
         let allowed = |message: &T| (T::PROTOCOL, message.sender()) == peer;
         if !message.as_ref().is_none_or(allowed) {
             self.connection.forbid(PERMISSION_DENIED);
-            return Err(NetError::Forbidden(PERMISSION_DENIED.into()));
+            return Err(TransportError::Forbidden(PERMISSION_DENIED.into()));
         }
         Ok(message)
     }
@@ -152,9 +154,10 @@ impl FrameReceiver {
     /// follows an authorized one. `None` when the peer has finished. Cancel safe.
     ///
     /// # Errors
-    /// [`NetError::Malformed`], [`NetError::TooLarge`]: the stream is unusable.
-    /// [`NetError::Closed`] if the peer reset the stream. Otherwise as [`Connection::closed`].
-    pub async fn receive<T: DeserializeOwned>(&mut self) -> Result<Option<T>, NetError> {
+    /// [`TransportError::Malformed`], [`TransportError::TooLarge`]: the stream is unusable.
+    /// [`TransportError::Closed`] if the peer reset the stream. Otherwise as
+    /// [`Connection::closed`].
+    pub async fn receive<T: DeserializeOwned>(&mut self) -> Result<Option<T>, TransportError> {
         match self.receive_bytes().await? {
             Some(body) => codec::decode(&body).map(Some),
             None => Ok(None),
@@ -165,7 +168,7 @@ impl FrameReceiver {
     ///
     /// # Errors
     /// As [`FrameReceiver::receive`].
-    pub async fn receive_bytes(&mut self) -> Result<Option<Bytes>, NetError> {
+    pub async fn receive_bytes(&mut self) -> Result<Option<Bytes>, TransportError> {
         loop {
             if let Some(frame) = self.decoder.next_frame()? {
                 return Ok(Some(frame));
@@ -178,13 +181,15 @@ impl FrameReceiver {
         }
     }
 
-    fn read_error(&self, error: quinn::ReadError) -> NetError {
+    fn read_error(&self, error: quinn::ReadError) -> TransportError {
         match error {
             quinn::ReadError::ConnectionLost(error) => self.connection.close_error(error),
-            quinn::ReadError::Reset(_) => NetError::Closed("the peer reset the stream".into()),
+            quinn::ReadError::Reset(_) => {
+                TransportError::Closed("the peer reset the stream".into())
+            }
             quinn::ReadError::ClosedStream
             | quinn::ReadError::IllegalOrderedRead
-            | quinn::ReadError::ZeroRttRejected => NetError::Closed(error.to_string()),
+            | quinn::ReadError::ZeroRttRejected => TransportError::Closed(error.to_string()),
         }
     }
 }

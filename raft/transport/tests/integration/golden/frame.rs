@@ -18,9 +18,9 @@ pub(crate) fn framed<T: Serialize + DeserializeOwned>() -> Codec<T> {
         decode: |bytes| {
             let mut decoder = Decoder::new(FRAME_MAX);
             decoder.push(bytes);
-            let body = decoder.next_frame().map_err(|why| why.to_string())?;
+            let body = decoder.next_frame().map_err(|reason| reason.to_string())?;
             let body = body.ok_or("incomplete frame")?;
-            codec::decode(&body).map_err(|why| why.to_string())
+            codec::decode(&body).map_err(|reason| reason.to_string())
         },
     }
 }

@@ -5,7 +5,8 @@
 use agent_core::attempt_table::any_remaining;
 use agent_core::container::Signal;
 use agent_core::next_action::{
-    Action, StartRetries, next_action, or_container_missing, or_start_failed, or_wait,
+    Action, StartRetries, fail_if_container_missing, fail_if_retries_exhausted, next_action,
+    wait_if_previous_remain,
 };
 use agent_core::outcome::{AttemptOutcome, exit_report, terminal_error};
 use agent_core::progress::{AttemptProgress, Running, StopCondition};
@@ -38,7 +39,7 @@ impl World {
         let stop = self.record_stop_request(agent, attempt);
         let progress = self.progress(agent, attempt);
         let seen = match progress {
-            AttemptProgress::Ended(_) => None,
+            AttemptProgress::Finished(_) => None,
             AttemptProgress::Accepted | AttemptProgress::Running(_) => {
                 let (now, fault) = (self.now, self.next_fault(agent));
                 match self.agents[agent].engine.inspect(now, fault, attempt) {
@@ -52,9 +53,9 @@ impl World {
         };
         let next = next_action(&progress, seen.as_ref(), stop.map(|request| request.cause));
         let next =
-            or_container_missing(next, run.start_requested, stop.map(|request| request.cause));
-        let next = or_wait(next, any_remaining(&run.handle.previous_attempts));
-        match or_start_failed(next, &run.retries) {
+            fail_if_container_missing(next, run.start_requested, stop.map(|request| request.cause));
+        let next = wait_if_previous_remain(next, any_remaining(&run.handle.previous_attempts));
+        match fail_if_retries_exhausted(next, &run.retries) {
             Action::Create => self.prepare(agent, attempt),
             Action::Start => self.start(agent, attempt),
             Action::WaitForPrevious => {
@@ -217,7 +218,7 @@ impl World {
         }
         if let Some(run) = self.run(agent, attempt) {
             run.retries.count += 1;
-            run.retries.why = error.to_string();
+            run.retries.reason = error.to_string();
         }
         self.back_off(agent, attempt)
     }
@@ -332,7 +333,7 @@ impl World {
         let before = self.progress(agent, attempt);
         let report = exit_report(outcome, &before, at, Usage::default());
         if let Some(run) = self.run(agent, attempt) {
-            run.handle.state.progress = AttemptProgress::Ended(report.clone());
+            run.handle.state.progress = AttemptProgress::Finished(report.clone());
         }
         self.save(agent, attempt);
         self.publish(agent, attempt, AttemptEvent::Exited(report));

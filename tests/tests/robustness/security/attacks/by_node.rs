@@ -18,7 +18,7 @@ use transport::message::{
     Hello, SecretRequest, SecretRequestKind, SecretResponse, StreamRequest, ToHead, ToWorker,
     WorkerCommand,
 };
-use transport::{Connection, Endpoint, NetError, Protocol, Stream, codec, limits};
+use transport::{Connection, Endpoint, Protocol, Stream, TransportError, codec, limits};
 
 use super::{Attacker, repeat};
 use crate::security::users::USERS;
@@ -174,7 +174,7 @@ pub(super) async fn secrets_of_others(attacker: Attacker) -> anyhow::Result<()> 
 async fn request_secret(
     connection: &Connection,
     request: SecretRequest,
-) -> Result<Option<SecretResponse>, NetError> {
+) -> Result<Option<SecretResponse>, TransportError> {
     let mut stream = connection.open().await?;
     stream.sender.send(&StreamRequest::Secrets(request)).await?;
     stream.sender.finish()?;
@@ -264,7 +264,7 @@ async fn keep_session(
     info: NodeInfo,
     pause: Duration,
     messages: Messages,
-) -> Result<(), NetError> {
+) -> Result<(), TransportError> {
     let (_connection, mut session) = open(attacker, head, info).await?;
     let (mut assigned, mut term) = (Vec::new(), 0);
     for number in 0.. {
@@ -308,14 +308,14 @@ async fn open(
     attacker: &Attacker,
     head: usize,
     info: NodeInfo,
-) -> Result<(Connection, Stream), NetError> {
+) -> Result<(Connection, Stream), TransportError> {
     let node = attacker
         .node
         .as_ref()
-        .ok_or(NetError::Closed("not a node".into()))?;
+        .ok_or(TransportError::Closed("not a node".into()))?;
     let endpoint = Endpoint::dialer(node)?;
     let connection = endpoint
-        .connect(&attacker.peers[head], None, Protocol::Agent)
+        .connect(&attacker.peers[head], None, Protocol::Worker)
         .await?;
     let mut session = connection.open().await?;
     session

@@ -97,7 +97,7 @@ pub(super) async fn half_open_handshakes(attacker: Attacker) -> anyhow::Result<(
         let endpoint = endpoint.clone();
         async move {
             let peer = &attacker.peers[number % attacker.heads()];
-            let _ = endpoint.connect(peer, None, Protocol::Agent).await;
+            let _ = endpoint.connect(peer, None, Protocol::Worker).await;
             Ok(())
         }
     })
