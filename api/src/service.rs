@@ -139,7 +139,7 @@ impl Service {
 
     /// Number of open streams and long polls, including file transfers.
     pub(crate) fn open_streams(&self) -> usize {
-        self.concurrency.streams.held()
+        self.concurrency.streams.in_use()
     }
 
     fn log(&self) -> Arc<dyn ReplicatedStore> {

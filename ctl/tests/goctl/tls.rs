@@ -31,8 +31,8 @@ fn login(home: &Home, head: &FakeHead, extra: &[&str]) -> Output {
 }
 
 /// True if a password or a token was sent.
-fn assert_exit(request: &[ReceivedRequest]) -> bool {
-    request
+fn contains_password(requests: &[ReceivedRequest]) -> bool {
+    requests
         .iter()
         .any(|request| !request.body.is_empty() || request.header("Authorization").is_some())
 }
@@ -70,7 +70,11 @@ fn wrong_fingerprint_prevents_sending_the_password() {
         (1, &json!("--ca-sha256")),
         "{output:?}"
     );
-    assert!(!message(&head.requests()), "{:?}", head.requests());
+    assert!(
+        !contains_password(&head.requests()),
+        "{:?}",
+        head.requests()
+    );
 }
 
 #[test]
@@ -85,7 +89,11 @@ fn head_must_have_a_certificate_of_its_reported_ca() {
             .contains("not a valid certificate of this cluster"),
         "{output:?}"
     );
-    assert!(!message(&head.requests()), "{:?}", head.requests());
+    assert!(
+        !contains_password(&head.requests()),
+        "{:?}",
+        head.requests()
+    );
 }
 
 #[test]
@@ -94,7 +102,11 @@ fn unknown_certificate_needs_confirmation() {
     let output = login(&home, &head, &[]);
     assert_eq!(output.code, 2, "{output:?}");
     assert!(output.stderr.contains("--ca-sha256"), "{output:?}");
-    assert!(!message(&head.requests()), "{:?}", head.requests());
+    assert!(
+        !contains_password(&head.requests()),
+        "{:?}",
+        head.requests()
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Memory usage of a head with many pending jobs.
+//! Memory usage of an idle worker, and of a head with many pending jobs.
 
 use std::time::Duration;
 
@@ -35,8 +35,7 @@ pub(crate) fn measure(bench: &mut Bench) -> anyhow::Result<()> {
     std::thread::sleep(SETTLE);
     let mut largest = 0.0_f64;
     for head in cluster.heads() {
-        let bytes = resident(cluster.node(&head)?.pid.cast_unsigned())?;
-        let mib = f64::from(u32::try_from(bytes >> 10)?) / 1024.0;
+        let mib = resident_mib(&cluster, &head)?;
         print_line(&format!(
             "{head}: {mib:.0} MiB resident with {PENDING} jobs pending"
         ));
@@ -44,5 +43,12 @@ pub(crate) fn measure(bench: &mut Bench) -> anyhow::Result<()> {
     }
     let metric = "head_rss_mb_100k_pending";
     bench.report.add(metric, largest, "MB", Better::Lower);
+    let (metric, mib) = ("worker_rss_mb_idle", resident_mib(&cluster, "worker-1")?);
+    bench.report.add(metric, mib, "MB", Better::Lower);
     Ok(())
+}
+
+fn resident_mib(cluster: &Cluster, node: &str) -> anyhow::Result<f64> {
+    let bytes = resident(cluster.node(node)?.pid.cast_unsigned())?;
+    Ok(f64::from(u32::try_from(bytes >> 10)?) / 1024.0)
 }

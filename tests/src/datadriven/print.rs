@@ -60,10 +60,7 @@ pub(super) fn reply(reply: &Reply) -> String {
             let item = |(job, result): &(_, CancelResult)| format!("{job} {}", cancel(*result));
             format!("cancel: {}", list(results.iter().map(item)))
         }
-        Reply::Planned {
-            accepted,
-            rejected: rejected,
-        } => {
+        Reply::Planned { accepted, rejected } => {
             let item =
                 |(task, error): &(_, PlacementError)| format!("{task} {}", placement_error(*error));
             let rejected = list(rejected.iter().map(item));

@@ -169,7 +169,7 @@ impl<C> RobustnessEnv<C> {
             &self.execution_log,
             tolerance,
         )
-        .map(print_report)
+        .map(|report| print_line(&format!("{report:?}")))
     }
 
     /// Stops the load. The returned validator checks the cluster later.
@@ -228,12 +228,8 @@ impl Validator {
             &self.execution_log,
             tolerance,
         )
-        .map(print_report)
+        .map(|report| print_line(&format!("{report:?}")))
     }
-}
-
-fn print_report(report: validate::Report) {
-    print_line(&format!("{report:?}"));
 }
 
 /// Prints a summary of durations.

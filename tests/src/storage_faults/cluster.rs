@@ -15,7 +15,7 @@ use super::disk::{self, Disk};
 use super::stale_runs;
 use crate::client::Client;
 use crate::cluster::{Cluster, Layout};
-use crate::robustness::site::RobustnessEnv;
+use crate::robustness::env::RobustnessEnv;
 
 /// Frequent snapshots and log purges, so that power losses also hit those.
 const ENV: [(&str, &str); 2] = [

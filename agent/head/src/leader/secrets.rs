@@ -24,9 +24,7 @@ pub(super) fn handle(
     }
     let response = match request.kind {
         SecretRequestKind::Files => files(state, cipher, job).map(SecretResponse::Files),
-        SecretRequestKind::RegistryCredentials => {
-            credentials(state, cipher, job).map(SecretResponse::RegistryCredentials)
-        }
+        SecretRequestKind::Login => credentials(state, cipher, job).map(SecretResponse::Login),
     };
     response.unwrap_or_else(SecretResponse::Rejected)
 }

@@ -48,7 +48,7 @@ fn records_match_the_golden_file() {
         AttemptProgress::Running(running.clone()),
         AttemptProgress::Finished(fixtures::exit_report()),
     ];
-    let all = variants!(AttemptProgress: Accepted, Running, Ended);
+    let all = variants!(AttemptProgress: Accepted, Running, Finished);
     samples.put_all(all, &progress, &value_codec());
     let persisted = PersistedAttempt {
         progress: AttemptProgress::Running(running),

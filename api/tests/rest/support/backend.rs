@@ -80,7 +80,7 @@ impl MockBackend {
 }
 
 impl Backend for MockBackend {
-    fn store(&self) -> Arc<dyn ReplicatedStore> {
+    fn log(&self) -> Arc<dyn ReplicatedStore> {
         self.store.clone()
     }
 

@@ -102,8 +102,7 @@ pub(crate) fn listen(identity: &Identity) -> (Arc<Endpoint>, String) {
 
 /// Both ends of a connection from `dialer` to `head`, and the endpoints that keep it open.
 pub(crate) struct Pair {
-    pub(crate) head: Arc<Endpoint>,
-    pub(crate) dialer: Endpoint,
+    _endpoints: (Arc<Endpoint>, Endpoint),
     pub(crate) client: Connection,
     pub(crate) server: Connection,
 }
@@ -116,8 +115,7 @@ pub(crate) async fn pair(head: &Identity, dialer: &Identity, protocol: Protocol)
         .unwrap();
     let server = timeout(head.accept()).await.unwrap();
     Pair {
-        head,
-        dialer,
+        _endpoints: (head, dialer),
         client,
         server,
     }

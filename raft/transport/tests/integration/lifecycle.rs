@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::io::ReadBuf;
 use tokio::net::UdpSocket;
-use transport::{Datagrams, Endpoint, Protocol, TransportError, limits};
+use transport::{Datagrams, Endpoint, Protocol, TransportError};
 
 use crate::fixture::{Cluster, listen, loopback, pair, timeout};
 

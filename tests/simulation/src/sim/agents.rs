@@ -428,13 +428,13 @@ impl World {
         }
     }
 
-    pub(super) fn tick(&mut self, agent: usize, process: u64) -> anyhow::Result<()> {
+    pub(super) fn tick(&mut self, agent: usize, generation: u64) -> anyhow::Result<()> {
         let now = self.now;
         let ticked = &mut self.agents[agent];
         let Some(process) = ticked
             .process
             .as_mut()
-            .filter(|_| ticked.generation == process)
+            .filter(|_| ticked.generation == generation)
         else {
             return Ok(());
         };
