@@ -23,8 +23,8 @@ use crate::cluster::Cluster;
 
 /// Timeout of a request. A stopped head never responds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout of a submission to an overloaded cluster.
-const SUBMIT_TIMEOUT: Duration = Duration::from_secs(20);
+/// Timeout of a write that must not be repeated, or to an overloaded cluster.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout of a large read.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Page size of lists.
@@ -198,7 +198,7 @@ impl Client {
         let request = request.header(IDEMPOTENCY_KEY, key);
         let sent = request
             .bearer_auth(&self.token)
-            .timeout(SUBMIT_TIMEOUT)
+            .timeout(WRITE_TIMEOUT)
             .send();
         let response = match sent.await {
             Ok(response) => response,
@@ -396,7 +396,7 @@ impl Client {
         body: &Value,
     ) -> anyhow::Result<T> {
         let request = self.http.post(self.url(head, path)).json(body);
-        match self.send(request).await {
+        match self.send_within(request, WRITE_TIMEOUT).await {
             CallResult::Done(response) => Ok(response),
             CallResult::Retry(reason) | CallResult::Rejected(reason) => bail!("{path}: {reason}"),
         }
@@ -413,7 +413,7 @@ impl Client {
         body: &Value,
     ) -> anyhow::Result<T> {
         let request = self.http.put(self.url(head, path)).json(body);
-        match self.send(request).await {
+        match self.send_within(request, WRITE_TIMEOUT).await {
             CallResult::Done(response) => Ok(response),
             CallResult::Retry(reason) | CallResult::Rejected(reason) => bail!("{path}: {reason}"),
         }
@@ -425,7 +425,15 @@ impl Client {
     }
 
     async fn send<T: DeserializeOwned>(&self, request: reqwest::RequestBuilder) -> CallResult<T> {
-        let request = request.bearer_auth(&self.token).timeout(REQUEST_TIMEOUT);
+        self.send_within(request, REQUEST_TIMEOUT).await
+    }
+
+    async fn send_within<T: DeserializeOwned>(
+        &self,
+        request: reqwest::RequestBuilder,
+        timeout: Duration,
+    ) -> CallResult<T> {
+        let request = request.bearer_auth(&self.token).timeout(timeout);
         match request.send().await {
             Ok(response) => read(response).await,
             Err(error) => CallResult::Retry(format!("{error:#}")),

@@ -124,7 +124,7 @@ pub struct JobOptions {
     /// Set an environment variable; without a value, copy the current one. Repeatable
     #[arg(short, long, value_name = "NAME[=VALUE]", value_parser = parse::assignment)]
     pub env: Vec<(String, Option<String>)>,
-    /// Mount a volume or a directory in it. Repeatable
+    /// Mount a volume or a directory in it. Repeatable, once for each volume
     #[arg(short, long = "volume", value_name = "NAME[/SUB/PATH][:ro]")]
     #[arg(value_parser = parse::volume)]
     pub volumes: Vec<VolumeMount>,
@@ -163,7 +163,7 @@ pub struct JobOptions {
     /// Stop the job when its directory exceeds this size, for example 10G
     #[arg(long = "disk-limit", value_name = "SIZE", value_parser = parse::size)]
     pub disk_limit_bytes: Option<u64>,
-    /// Lower the priority of the job by this number, so that other jobs start first [default: 0]
+    /// Lower the priority of the job by 0 to 10000, so that other jobs start first [default: 0]
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     pub nice: Option<i64>,
 }
@@ -234,12 +234,18 @@ impl JobOptions {
         request.disk_limit_bytes = self.disk_limit_bytes.or(request.disk_limit_bytes);
         request.nice = self.nice.or(request.nice);
         for volume in self.volumes {
-            request.volumes.retain(|known| known.name != volume.name);
+            // Two directories of one volume would have the same mount point: the server rejects
+            // them.
+            request
+                .volumes
+                .retain(|known| (&known.name, &known.sub_path) != (&volume.name, &volume.sub_path));
             request.volumes.push(volume);
         }
         for secret in self.secrets {
             let file = file_name(&secret);
-            request.secrets.retain(|known| file_name(known) != file);
+            request
+                .secrets
+                .retain(|known| known.name != secret.name || file_name(known) != file);
             request.secrets.push(secret);
         }
         append_missing(&mut request.ports, self.ports);

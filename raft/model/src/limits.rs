@@ -88,6 +88,8 @@ pub const TIME_LIMIT_MAX: Millis = Millis::seconds(366 * 24 * 3600);
 pub const TIMEOUT_MAX: Millis = Millis::seconds(24 * 3600);
 /// Maximum grace period between SIGTERM and SIGKILL.
 pub const GRACE_PERIOD_MAX: Millis = Millis::seconds(3600);
+/// A queue with a maximum time limit allows a tenth of it as grace period, but at least this.
+pub const QUEUE_GRACE_PERIOD_MIN: Millis = Millis::seconds(30);
 
 /// Projects.
 pub const PROJECTS_MAX: usize = 10_000;

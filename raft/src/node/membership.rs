@@ -186,6 +186,8 @@ pub(crate) fn is_settled(metrics: &RaftMetrics) -> bool {
 
 /// The current members.
 struct Members {
+    /// Joint consensus: a quorum needs a majority of the old voters and one of the new voters.
+    joint: bool,
     voters: BTreeSet<u64>,
     all: BTreeMap<u64, String>,
 }
@@ -193,6 +195,7 @@ struct Members {
 fn current(metrics: &openraft::RaftMetrics<TypeConfig>) -> Members {
     let members = &metrics.membership_config;
     Members {
+        joint: members.get_joint_config().len() > 1,
         voters: members.voter_ids().collect(),
         all: members
             .nodes()
@@ -203,6 +206,14 @@ fn current(metrics: &openraft::RaftMetrics<TypeConfig>) -> Members {
 
 /// Plans addresses and new learners first, then new voters one by one, then removals one by one.
 fn next_step(me: u64, now: &Members, voters: &BTreeSet<u64>, all: &BTreeMap<u64, String>) -> Step {
+    // An interrupted change leaves the joint configuration, which tolerates fewer failures. An
+    // empty change completes it.
+    if now.joint {
+        return Step::Change {
+            change: ChangeMembers::AddVoterIds(BTreeSet::new()),
+            retain: true,
+        };
+    }
     let node = |addr: &String| BasicNode { addr: addr.clone() };
     let changed = all
         .iter()
@@ -256,6 +267,7 @@ mod tests {
 
     fn members(voters: &[u64], all: &[u64]) -> Members {
         Members {
+            joint: false,
             voters: voters.iter().copied().collect(),
             all: named(all),
         }

@@ -1,6 +1,6 @@
 //! Status and metrics of one head's replicated log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::histogram::Histogram;
@@ -88,7 +88,8 @@ pub(super) fn since_quorum_ack(metrics: &RaftMetrics) -> Option<Duration> {
 
 fn to_status(metrics: &RaftMetrics) -> RaftStatus {
     let index = |at: Option<u64>| LogIndex(at.unwrap_or(0));
-    let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
+    // During joint consensus, the old voters: a new one adds no fault tolerance yet.
+    let voters = metrics.membership_config.get_joint_config().first();
     let matched = |node: u64| {
         let replication = metrics.replication.as_ref()?;
         replication.get(&node)?.as_ref().map(|at| at.index)
@@ -98,7 +99,7 @@ fn to_status(metrics: &RaftMetrics) -> RaftStatus {
         Member {
             node: NodeId(*node),
             addr: at.addr.clone(),
-            voter: voters.contains(node),
+            voter: voters.is_some_and(|voters| voters.contains(node)),
             matched,
             lag: matched.map(|at| metrics.last_log_index.unwrap_or(0).saturating_sub(at)),
         }

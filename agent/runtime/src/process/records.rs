@@ -75,9 +75,9 @@ pub(crate) struct ProcessSpec {
     pub(crate) mounts: Vec<Mount>,
     /// The agent's data directory or the shared storage, whichever contains the job directory.
     /// Hidden from the job, except for the job directory.
-    pub(crate) masked_path: PathBuf,
+    pub(crate) job_root: PathBuf,
     /// The other of the two, hidden completely.
-    pub(crate) masked: Option<PathBuf>,
+    pub(crate) other_root: Option<PathBuf>,
     /// Shares the host's network. Otherwise the job has only a loopback interface.
     pub(crate) host_network: bool,
 }
@@ -336,8 +336,8 @@ mod tests {
             groups: Vec::new(),
             ids: (1, 1),
             mounts: Vec::new(),
-            masked_path: PathBuf::new(),
-            masked: None,
+            job_root: PathBuf::new(),
+            other_root: None,
             host_network: false,
         }
     }

@@ -146,7 +146,7 @@ fn process_spec(
     let data_dir = config.masked_paths.canonicalize()?;
     let shared = config.shared.as_ref();
     let shared = shared.and_then(|root| root.canonicalize().ok());
-    let (masked_path, masked) = match shared {
+    let (job_root, other_root) = match shared {
         Some(root) if dir.starts_with(&root) => (root, Some(data_dir)),
         other => (data_dir, other),
     };
@@ -169,8 +169,8 @@ fn process_spec(
         ids: (ids.uid, ids.gid),
         groups: ids.groups.clone(),
         mounts: assignment.mounts.clone(),
-        masked_path,
-        masked,
+        job_root,
+        other_root,
         host_network: config.host_network && assignment.spec.network == Some(Network::Bridge),
     })
 }

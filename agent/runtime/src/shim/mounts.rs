@@ -91,14 +91,14 @@ fn mount_point(target: &Path) -> io::Result<&Path> {
 /// Masks the data directory, the shared storage, and every parent of the job directory that is
 /// closed to other users, with an empty directory. The job directory is then mounted below it.
 fn mask(spec: &ProcessSpec) -> io::Result<()> {
-    let masked = spec.masked.as_deref();
+    let other_root = spec.other_root.as_deref();
     let tops = [
         first_inaccessible(&spec.work),
-        if_parent(&spec.work, &spec.masked_path),
-        masked.and_then(|masked| if_parent(&spec.work, masked)),
+        if_parent(&spec.work, &spec.job_root),
+        other_root.and_then(|other_root| if_parent(&spec.work, other_root)),
     ];
-    if let Some(masked) = masked.filter(|masked| !spec.work.starts_with(masked)) {
-        mask_with_empty(masked)?;
+    if let Some(other_root) = other_root.filter(|other_root| !spec.work.starts_with(other_root)) {
+        mask_with_empty(other_root)?;
     }
     let Some(top) = tops
         .into_iter()

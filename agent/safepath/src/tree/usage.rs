@@ -1,8 +1,10 @@
 //! Disk usage of a tree.
 
+use rustix::fs::{FileType, Stat};
+
 use super::Root;
 use crate::error::PathError;
-use crate::kind::Kind;
+use crate::exclusive_walk;
 use crate::walk::{WalkEvent, walk};
 
 /// Unit of `st_blocks`.
@@ -24,6 +26,22 @@ pub struct Usage {
     pub modified: bool,
 }
 
+impl Usage {
+    fn add(&mut self, stat: &Stat) {
+        let blocks = u64::try_from(stat.st_blocks).unwrap_or(0);
+        let mut bytes = blocks.saturating_mul(BLOCK_BYTES);
+        if FileType::from_raw_mode(stat.st_mode) == FileType::Directory {
+            self.directories += 1;
+        } else {
+            self.files += 1;
+            #[allow(clippy::useless_conversion, reason = "narrower on ARM")]
+            let links = u64::from(stat.st_nlink).max(1);
+            bytes /= links;
+        }
+        self.bytes = self.bytes.saturating_add(bytes);
+    }
+}
+
 impl Root {
     /// Measures the tree with the daemon's permissions. Other file systems are not included.
     ///
@@ -37,26 +55,26 @@ impl Root {
         let modified = walk(self.entries()?, &mut |event| {
             match event {
                 WalkEvent::Skipped(..) => usage.complete = false,
-                WalkEvent::Entry(found) => {
-                    let blocks = u64::try_from(found.stat.st_blocks).unwrap_or(0);
-                    let bytes = blocks.saturating_mul(BLOCK_BYTES);
-                    match found.kind() {
-                        Kind::Directory => {
-                            usage.directories += 1;
-                            usage.bytes = usage.bytes.saturating_add(bytes);
-                        }
-                        Kind::File | Kind::Link | Kind::Other => {
-                            usage.files += 1;
-                            #[allow(clippy::useless_conversion, reason = "narrower on ARM")]
-                            let links = u64::from(found.stat.st_nlink).max(1);
-                            let share = bytes / links;
-                            usage.bytes = usage.bytes.saturating_add(share);
-                        }
-                    }
-                }
+                WalkEvent::Entry(found) => usage.add(&found.stat),
             }
             Ok(())
         })?;
         Ok(Usage { modified, ..usage })
+    }
+
+    /// Measures a tree that nobody changes meanwhile, however deep it is.
+    ///
+    /// # Errors
+    /// As [`Root::usage`], and if the tree is changed or contains another file system.
+    pub fn usage_at_any_depth(&self) -> Result<Usage, PathError> {
+        let mut usage = Usage {
+            complete: true,
+            ..Usage::default()
+        };
+        exclusive_walk::visit(self.entries()?, &mut |_, stat| {
+            usage.add(stat);
+            Ok(())
+        })?;
+        Ok(usage)
     }
 }

@@ -322,7 +322,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let attempt_dir = attempt(dir.path(), 1, "ada", "lab", 4 * KIB);
         let deep = "d/".repeat(safepath::limits::WALK_DEPTH_MAX + 1);
-        fs::create_dir_all(attempt_dir.work().join(deep)).unwrap();
+        let deep = attempt_dir.work().join(deep);
+        fs::create_dir_all(&deep).unwrap();
+        fs::write(deep.join("file"), vec![1; 2_000 << 10]).unwrap();
         let storage = storage(dir.path());
         let limit = Some(Bytes(900_000 * KIB));
         let runtime = runtime(dir.path());
@@ -332,7 +334,7 @@ mod tests {
         let disk_usage = DiskUsageTable::new(storage.clone());
         disk_usage.read(&BTreeSet::new());
         let unlimited = published(&disk_usage)["user ada"];
-        assert!(unlimited < 900, "{unlimited}: there was no limit");
+        assert!((2_000..2_900).contains(&unlimited), "{unlimited} KiB");
         let mut meta = storage.read_meta(attempt_dir.attempt).unwrap().unwrap();
         meta.disk_limit = Some(900_000 * KIB);
         storage.write_meta(attempt_dir.attempt, &meta).unwrap();

@@ -2,7 +2,7 @@
 
 use agent_core::attempt_dir::AttemptDir;
 use runtime::attempt_meta::AttemptMeta;
-use safepath::{PathError, Root};
+use safepath::{PathError, Root, Usage};
 
 /// Minimum size counted per file, one block: a file system also has a limited number of inodes.
 const FILE_BYTES_MIN: u64 = 4 << 10;
@@ -46,7 +46,15 @@ pub(super) fn measured(
 
 /// Measures a directory tree.
 pub(super) fn measured_usage(root: &Root) -> Result<MeasuredUsage, PathError> {
-    match root.usage() {
+    // Files below the depth limit count too, unless the tree is changed meanwhile.
+    let with_deep_files = |usage: Usage| match usage.complete {
+        true => usage,
+        false => root.usage_at_any_depth().map_or(usage, |all| Usage {
+            complete: false,
+            ..all
+        }),
+    };
+    match root.usage().map(with_deep_files) {
         Ok(usage) => {
             let min = (usage.files + usage.directories).saturating_mul(FILE_BYTES_MIN);
             Ok(MeasuredUsage {
@@ -56,7 +64,8 @@ pub(super) fn measured_usage(root: &Root) -> Result<MeasuredUsage, PathError> {
                 written: 0,
             })
         }
-        Err(PathError::TooMany { .. }) => Ok(MeasuredUsage {
+        Err(PathError::TooMany { limit, .. }) => Ok(MeasuredUsage {
+            bytes: limit.saturating_mul(FILE_BYTES_MIN),
             more: true,
             ..MeasuredUsage::default()
         }),

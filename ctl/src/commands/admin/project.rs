@@ -21,6 +21,7 @@ pub async fn run(session: &Session, args: Project) -> Result<(), CliError> {
     match args {
         Project::Set { name, changes } => {
             let current = optional(project::get(client, &name).await)?;
+            note_if_new(session, "project", &name, current.is_none());
             let body = changed(changes, current);
             let path = format!("/projects/{}", percent_encode(&name));
             let request = Request::new(Method::PUT, path).body(&body)?;
@@ -46,6 +47,16 @@ pub async fn run(session: &Session, args: Project) -> Result<(), CliError> {
                 "core and GiB hours used by project {name} reset\n"
             ))
         }
+    }
+}
+
+/// Says that `set` creates an object, so that a mistyped name is noticed.
+fn note_if_new(session: &Session, kind: &str, name: &str, is_new: bool) {
+    if is_new {
+        let name = cells::sanitize(name);
+        session
+            .output
+            .status(&format!("creating a new {kind}: {name}"));
     }
 }
 
@@ -83,6 +94,7 @@ pub async fn run_queue(session: &Session, args: Queue) -> Result<(), CliError> {
     match args {
         Queue::Set { name, changes } => {
             let current = optional(queue::get(client, &name).await)?;
+            note_if_new(session, "queue", &name, current.is_none());
             let body = changed_queue(*changes, current.map(|current| current.rules));
             let path = format!("/queues/{}", percent_encode(&name));
             let request = Request::new(Method::PUT, path).body(&body)?;

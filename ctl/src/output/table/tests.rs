@@ -133,3 +133,12 @@ fn empty_columns_are_hidden_on_a_terminal() {
     assert!(table(None, &rows).contains("KIND"));
     assert!(table(Some(40), &[]).contains("KIND"));
 }
+
+#[test]
+fn csv_contains_no_formulas() {
+    let cells = ["=1+1", "@a,b", "-1+1", "-1.5", "-"].map(str::to_owned);
+    assert_eq!(
+        csv_line(cells.into_iter()),
+        "'=1+1,\"'@a,b\",'-1+1,-1.5,-\n"
+    );
+}

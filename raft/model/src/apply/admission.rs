@@ -9,10 +9,12 @@ use super::{ApplyContext, forbidden, not_found};
 use crate::account::UserName;
 use crate::command::Rejection;
 use crate::image;
+use crate::limits::QUEUE_GRACE_PERIOD_MIN;
 use crate::project::{DEFAULT, Queue};
 use crate::secret::SecretKind;
 use crate::spec::JobSpec;
 use crate::unit::Bytes;
+use crate::unit::Millis;
 
 /// Number of jobs in one submission, in total and by project and queue.
 #[derive(Default)]
@@ -165,11 +167,18 @@ fn check_queue_limits(queue: &Queue, spec: &JobSpec) -> Result<(), Rejection> {
             message: format!("{requested} exceeds the limit of queue {name}: at most {max}"),
         })
     };
+    let seconds = |length: Millis| format!("{} s", length.0.div_ceil(1000));
     if let Some((requested, max)) = spec.time_limit.zip(queue.time_limit_max)
         && requested > max
     {
-        let seconds = |length: crate::Millis| format!("{} s", length.0.div_ceil(1000));
         return exceeded("time_limit", seconds(requested), seconds(max));
+    }
+    // A job that ignores SIGTERM runs for its grace period too.
+    let grace_max = queue
+        .time_limit_max
+        .map(|max| Millis(max.0 / 10).max(QUEUE_GRACE_PERIOD_MIN));
+    if let Some(max) = grace_max.filter(|max| spec.grace_period > *max) {
+        return exceeded("grace_period", seconds(spec.grace_period), seconds(max));
     }
     let requested = spec.resources;
     if let Some(max) = queue.cpu_max.filter(|max| requested.cpu > *max) {

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::FutureExt;
 use model::store::ReplicatedStore;
-use model::{LogIndex, NodeId};
+use model::{Command, LogIndex, NodeId};
+use openraft::ChangeMembers;
 
 use super::load::assert_jobs;
 use super::{Heads, Load, with_timeout};
@@ -144,4 +146,35 @@ async fn missing_snapshot_is_rebuilt_on_start() {
     heads.leader().await;
     assert!(heads.handle(only).status().snapshot > Some(LogIndex(100)));
     assert_jobs(heads.handle(only), &acknowledged);
+}
+
+/// In the joint configuration of two and three voters, the first two would both be required.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn interrupted_promotion_is_completed() {
+    let mut heads = Heads::new().start_all(2).await;
+    heads.start(3).await.unwrap();
+    members(&heads, &[1, 2], &[3]).await;
+    with_timeout(async {
+        loop {
+            let leader = heads.handle(heads.leader().await);
+            if leader.metrics().membership_config.get_joint_config().len() > 1 {
+                break;
+            }
+            // Polled once, it proposes only the first of its two log entries.
+            let promote = ChangeMembers::AddVoterIds([3].into());
+            drop(
+                leader
+                    .raft()
+                    .change_membership(promote, true)
+                    .now_or_never(),
+            );
+            // Queued behind the change. If it fails, the next round finds the new leader.
+            let _ = leader.propose(Command::Expire).await;
+        }
+    })
+    .await;
+    members(&heads, &[1, 2, 3], &[]).await;
+    heads.kill(1).await;
+    assert_eq!(voters(&heads, heads.leader().await), [1, 2, 3]);
+    members(&heads, &[2, 3], &[]).await;
 }

@@ -108,3 +108,27 @@ fn docker_disk_limits_and_quotas_are_enforced() -> anyhow::Result<()> {
 fn process_disk_limits_and_quotas_are_enforced() -> anyhow::Result<()> {
     check_disk_limit(&LiveCluster::process()?)
 }
+
+#[test]
+fn grace_period_of_a_cancellation_lifts_no_limit() -> anyhow::Result<()> {
+    let live = LiveCluster::process()?;
+    let program = Program::Script(
+        "trap 'fallocate -l 8M big; yes | head -c 99999' TERM; echo up; while :; do sleep 1; done",
+    );
+    let mut jobs = Vec::new();
+    for limit in ["--time=8s", "--disk-limit=1M", "--output-limit=8K"] {
+        let args = &[limit, "--grace=1s"];
+        let id = live.submit(&TestJob { args, program })?;
+        eventually("the job handles SIGTERM", || {
+            Ok(live.logs(id, &[])?.starts_with(b"up").then_some(()))
+        })?;
+        // On a slow host, the job has reached its time limit already.
+        let cancelled = live
+            .cluster
+            .goctl(&["cancel", &id.to_string(), "--grace=1h"]);
+        ensure!(cancelled.is_ok() || live.show(id)?["state"] == "timed_out");
+        jobs.push(id);
+    }
+    jobs.into_iter()
+        .try_for_each(|id| live.wait_finished(id).map(drop))
+}

@@ -130,21 +130,21 @@ fn containerd_hangs(engine: &Dockerd, live: &mut LiveCluster) -> anyhow::Result<
     live.wait_running(killed)?;
     wait_file(live, WORKER, killed, "up")?;
     engine.signal_containerd(Signal::SIGSTOP)?;
+    let new = submit(live, &[], START_SCRIPT)?;
+    let name = format!("-{new}-0-1");
+    eventually("the new job waits for its start", || {
+        let containers = engine.docker(&["ps", "--all", "--format", "{{.Names}} {{.Status}}"])?;
+        let is_created = |line: &str| line.contains(&name) && line.ends_with("Created");
+        ensure!(containers.lines().any(is_created), "{containers}");
+        Ok(Some(()))
+    })?;
     let log = live.cluster.log_of(WORKER).len();
     live.cluster
         .goctl(&["cancel", &killed.to_string(), "--grace", "0s"])?;
-    let new = submit(live, &[], START_SCRIPT)?;
     eventually("a kill timed out", || {
         let log_text = live.cluster.log_of(WORKER);
         Ok(log_text[log..].contains("KILL failed").then_some(()))
     })?;
-    let name = format!("-{new}-0-1");
-    let containers = engine.docker(&["ps", "--all", "--format", "{{.Names}} {{.Status}}"])?;
-    let containers = containers.lines().find(|line| line.contains(&name));
-    ensure!(
-        containers.is_some_and(|line| line.ends_with("Created")),
-        "job {new} is not waiting for its start: {containers:?}"
-    );
     wait_fault_duration()?;
     wait_not_ready(live)?;
     for job in [killed, new] {

@@ -49,7 +49,7 @@ fn bit_flip_is_detected_and_the_head_can_be_replaced() -> anyhow::Result<()> {
     replace(&mut cluster, &head)?;
     let log = cluster.nodes.log_of(&leader);
     ensure!(
-        log.contains("a snapshot is damaged") && log.contains(&flip.name()),
+        log.contains("snapshot is damaged") && log.contains(&flip.name()),
         "the leader sent a damaged {}: {}",
         flip.name(),
         cluster.log_tail(&leader)

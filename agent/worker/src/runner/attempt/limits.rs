@@ -7,17 +7,19 @@ use agent_core::progress::{AttemptProgress, StopCondition};
 use model::assignment::StopCause;
 use model::job::Outcome;
 use model::spec::JobSpec;
+use model::unit::Millis;
 use tokio::time::Instant;
 
 use super::AttemptRunner;
 use crate::files::disk_limit::{DiskLimitExcess, wait_disk_limit};
 
 impl AttemptRunner {
-    pub(super) fn time_limit_deadline(&self) -> Option<Instant> {
+    /// When the attempt has run for its time limit and `extra`.
+    pub(super) fn time_limit_deadline(&self, extra: Millis) -> Option<Instant> {
         let AttemptProgress::Running(running) = &self.persisted.progress else {
             return None;
         };
-        let limit = self.assignment.spec.time_limit?;
+        let limit = self.assignment.spec.time_limit?.plus(extra);
         let elapsed = clock::boottime().0.saturating_sub(running.boot_ms);
         Some(Instant::now() + Duration::from_millis(limit.0.saturating_sub(elapsed)))
     }
@@ -38,11 +40,8 @@ impl AttemptRunner {
         }
     }
 
-    pub(super) fn stop_for(&self, cause: StopCause) {
-        let condition = StopCondition {
-            cause,
-            grace: self.assignment.spec.grace_period,
-        };
+    pub(super) fn stop_for(&self, cause: StopCause, grace: Millis) {
+        let condition = StopCondition { cause, grace };
         self.shared
             .table()
             .request_stop(self.attempt_ref, condition);

@@ -22,7 +22,13 @@ impl AttemptRunner {
     /// awaits anything in its handler, so that exit, limits and SIGKILL are always polled.
     pub(super) async fn watch(&mut self) {
         let attempt_dir = self.attempt_dir.clone();
-        let deadline = self.time_limit_deadline();
+        let deadline = self.time_limit_deadline(Millis(0));
+        // Limits on space also hold during a grace period, and grant none: the job could go on
+        // writing.
+        let is_killed = self
+            .persisted
+            .stop
+            .is_some_and(|stop| stop.grace == Millis(0));
         let spec = self.assignment.spec.clone();
         let mut log_limit = std::pin::pin!(files::wait_log_limit(&attempt_dir, spec.output_limit));
         let mut disk_limit = std::pin::pin!(self.wait_disk_limit());
@@ -35,17 +41,17 @@ impl AttemptRunner {
                 () = &mut exit => return,
                 () = &mut kill => return,
                 _ = self.stops.changed() => return,
-                () = &mut log_limit, if self.persisted.stop.is_none() => {
-                    self.stop_for(StopCause::OutputLimit);
+                () = &mut log_limit, if !is_killed => {
+                    self.stop_for(StopCause::OutputLimit, Millis(0));
                     return;
                 }
-                excess = &mut disk_limit, if self.persisted.stop.is_none() => {
+                excess = &mut disk_limit, if !is_killed => {
                     self.disk_excess = excess;
-                    self.stop_for(StopCause::DiskLimit);
+                    self.stop_for(StopCause::DiskLimit, Millis(0));
                     return;
                 }
                 () = until(deadline), if self.persisted.stop.is_none() => {
-                    self.stop_for(StopCause::TimeLimit);
+                    self.stop_for(StopCause::TimeLimit, spec.grace_period);
                     return;
                 }
                 ports = &mut ports, if !self.ports_reported => self.report_ports(ports),
@@ -127,6 +133,8 @@ impl AttemptRunner {
         let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());
         let stop = self.persisted.stop;
         let since = stop.map(|_| *self.stopping_since.get_or_insert_with(Instant::now));
+        // Neither a longer grace period of a cancellation nor a restart extends the time limit.
+        let deadline = self.time_limit_deadline(self.assignment.spec.grace_period);
         async move {
             let Some((stop, since)) = stop.zip(since) else {
                 return std::future::pending().await;
@@ -137,7 +145,8 @@ impl AttemptRunner {
                     tracing::warn!(attempt = %attempt_dir.attempt, %error, "SIGTERM failed");
                     shared.health.report_failure();
                 }
-                sleep_until(since + Duration::from_millis(stop.grace.0)).await;
+                let grace_end = since + Duration::from_millis(stop.grace.0);
+                sleep_until(deadline.map_or(grace_end, |deadline| deadline.min(grace_end))).await;
             }
             loop {
                 let sent = shared.runtime.signal(&attempt_dir, Signal::Kill).await;
