@@ -70,6 +70,7 @@ docs: ## build the documentation as a book, outside the clone
 	echo "documentation: $$GODOCKER_CACHE/docs/index.html"
 
 reference: build ## generate the reference pages of the documentation
+	@$(ENV); GOLDEN=write cargo test --locked --workspace --test rest served_document
 	@$(ENV); cargo xtask reference
 
 lint: ## check format, clippy and code structure; changes nothing

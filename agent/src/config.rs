@@ -469,7 +469,7 @@ mod tests {
             ),
             ("[node]\ndata_dir = \"x\"\n", &[], "node.data_dir"),
             (
-                "[runtime]\ndocker_ports = \"9-1\"\n",
+                "[runtime]\ndocker_port_range = \"9-1\"\n",
                 &[],
                 "runtime.docker_port_range",
             ),

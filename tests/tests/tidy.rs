@@ -327,7 +327,10 @@ fn every_file_has_a_description_and_a_specific_name() {
         if is_vague(&stem) || is_vague(&parent.to_string_lossy()) {
             violations.push(format!("{path}: name it after its content"));
         }
-        if let Some(line) = file.code.lines().position(|line| line.contains("#[ignore")) {
+        // `make test-robustness` also runs the ignored tests of its directory.
+        if !file.path.starts_with("tests/tests/robustness/")
+            && let Some(line) = file.code.lines().position(|line| line.contains("#[ignore"))
+        {
             violations.push(format!(
                 "{path}:{}: run or remove the test, #[ignore] is not allowed",
                 line + 1

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::support::{TestHead, request};
 
-const REGENERATE: &str = "cargo run -q -p api --example openapi > docs/openapi.json";
+const REGENERATE: &str = "make reference";
 /// Paths that need no token. All others must reject requests without one.
 const PUBLIC: [&str; 5] = ["/cluster", "/livez", "/login", "/openapi.json", "/readyz"];
 
@@ -42,6 +42,9 @@ async fn served_document_matches_the_checked_in_file() {
         .await;
     assert_eq!(served.header("content-type"), Some("application/json"));
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi.json");
+    if std::env::var("GOLDEN").is_ok_and(|mode| mode == "write") {
+        std::fs::write(path, &served.body).unwrap();
+    }
     let checked_in = std::fs::read(path).unwrap_or_default();
     assert!(
         served.body == checked_in,

@@ -243,9 +243,7 @@ impl JobOptions {
         }
         for secret in self.secrets {
             let file = file_name(&secret);
-            request
-                .secrets
-                .retain(|known| known.name != secret.name || file_name(known) != file);
+            request.secrets.retain(|known| file_name(known) != file);
             request.secrets.push(secret);
         }
         append_missing(&mut request.ports, self.ports);

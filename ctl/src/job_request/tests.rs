@@ -256,3 +256,9 @@ fn fields_in_errors_are_replaced_with_options() {
         assert_eq!(option_of(field), expected);
     }
 }
+
+#[test]
+fn second_directory_of_a_volume_does_not_replace_the_first() {
+    let request = build(script("#GO -v data/a -v data/b\n"), JobOptions::default());
+    assert_eq!(request.volumes.len(), 2);
+}

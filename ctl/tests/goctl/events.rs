@@ -60,8 +60,8 @@ fn interrupted_stream_resumes_without_duplicates() {
         }
     });
     let home = Home::with_heads(&[&head.url()]);
-    let output = home.run(&["events", "-f", "--columns", "index,what", "-o", "csv"]);
-    let expected = "index,what\n5,50 succeeded\n6,60 succeeded\n\
+    let output = home.run(&["events", "-f", "--columns", "index,message", "-o", "csv"]);
+    let expected = "index,message\n5,50 succeeded\n6,60 succeeded\n\
         6,61 succeeded\n6,62 succeeded\n";
     assert_eq!(
         (output.code, output.stdout.as_str()),

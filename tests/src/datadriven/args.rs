@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn unused_word_is_an_error() {
-        let mut args = Args::parse(r#"a key="two args" flag b"#).unwrap();
+        let mut args = Args::parse(r#"a key="two words" flag b"#).unwrap();
         assert_eq!(args.next("one").unwrap(), "a");
         assert!(args.flag("flag") && !args.flag("flag"));
         assert_eq!(args.option("key").unwrap(), "two words");

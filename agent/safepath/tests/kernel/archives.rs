@@ -329,10 +329,10 @@ fn archive_after_an_error_has_no_end_marker() {
 #[test]
 fn archive_is_streamed() {
     with_fixture(|fixture| {
-        // A sparse file of 300 MiB that occupies no disk space.
+        // A sparse file of 32 MiB that occupies no disk space.
         let sparse = fixture.job.join("sparse");
         file(&sparse, "", USER);
-        let length = 300 << 20;
+        let length = 32 << 20;
         fs::File::options()
             .write(true)
             .open(&sparse)

@@ -275,14 +275,14 @@ fn unmounted_or_foreign_storage_is_not_written() {
         ),
         (
             |fixture| fs::remove_dir_all(fixture.root()).unwrap(),
-            "mount it",
+            "mount the storage",
         ),
         (
             |fixture| {
                 fs::remove_file(fixture.root().join(".godocker-storage")).unwrap();
                 init_shared(fixture.root(), ClusterId([2; 16])).unwrap();
             },
-            "of its own",
+            "use a separate directory",
         ),
         (
             |fixture| {

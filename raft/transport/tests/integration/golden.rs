@@ -159,6 +159,10 @@ fn files(samples: &mut Samples) {
         &framed(),
     );
     file_errors(samples);
+    file_responses(samples);
+}
+
+fn file_responses(samples: &mut Samples) {
     let entry = FileEntry {
         name: "out.sam".into(),
         kind: FileKind::Link,
