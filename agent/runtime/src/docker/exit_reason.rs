@@ -1,7 +1,7 @@
 //! Attributes exits and failed starts to the job or to the engine.
 //!
 //! Conservative: an exit is the engine's fault only if its time and code match a restart of the
-//! engine, otherwise the job's.
+//! engine or of the host, otherwise the job's.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -64,6 +64,12 @@ pub(super) fn killed_by_daemon(container: &ContainerExit, engine_start: Timestam
         Some(137 | 143) => !container.live_restore && (killed_after || killed_before),
         Some(_) | None => false,
     }
+}
+
+/// True if the shutdown before the boot at `boot` ended this container, however long the host was
+/// down. `goagent` stops first, and has recorded all earlier exits.
+pub(super) fn killed_by_shutdown(container: &ContainerExit, boot: Timestamp) -> bool {
+    container.ended < boot && matches!(container.exit.code, Some(137 | 143))
 }
 
 /// True if the engine may have caused this exit, whenever it started.
@@ -325,5 +331,31 @@ mod tests {
             .as_millis();
         let age_ms = u64::try_from(now).unwrap() - started.0;
         assert!(age_ms < 3_600_000, "{age_ms}");
+    }
+
+    #[test]
+    fn shutdown_is_recognised_after_any_downtime() {
+        let boot = Timestamp(86_400_000);
+        for (ended, code, expected) in [
+            (2, 143, true),
+            (2, 137, true),
+            (2, 1, false),
+            (boot.0 + 1, 143, false),
+        ] {
+            let container = ContainerExit {
+                started: Timestamp(1),
+                ended: Timestamp(ended),
+                exit: ExitStatus {
+                    code: Some(code),
+                    ..ExitStatus::default()
+                },
+                live_restore: true,
+            };
+            assert_eq!(
+                killed_by_shutdown(&container, boot),
+                expected,
+                "{container:?}"
+            );
+        }
     }
 }

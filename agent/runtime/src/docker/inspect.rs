@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 
 use agent_core::attempt_dir::AttemptDir;
+use agent_core::clock;
 use agent_core::container::{ContainerState, ContainerStatus};
 use agent_core::runtime_error::RuntimeError;
 use bollard::models::{
@@ -198,8 +199,8 @@ impl DockerRuntime {
         }))
     }
 
-    /// True if a restart of the engine killed the container. Fails if the engine must be asked and
-    /// does not answer.
+    /// True if a restart of the engine or the host killed the container. Fails if the engine must
+    /// be asked and does not answer.
     async fn is_daemon_kill(
         &self,
         name: &str,
@@ -218,6 +219,10 @@ impl DockerRuntime {
         };
         if !exit_reason::maybe_daemon_kill(&container_exit) {
             return Ok(false);
+        }
+        let boot = Timestamp(clock::now().0.saturating_sub(clock::boottime().0));
+        if exit_reason::killed_by_shutdown(&container_exit, boot) {
+            return Ok(true);
         }
         let daemon_start = exit_reason::daemon_start_time(&self.config.socket).await?;
         let Some(daemon_start) =
