@@ -93,12 +93,13 @@ boot() {
         -monitor "unix:$RUN/monitor,server,nowait"
 }
 
+# Keep-alive messages end a connection that a reset of the VM has interrupted.
 run_ssh() {
     local port
     port=$(cat "$RUN/port") || fail "the VM is not running: run packaging/vm/machine.sh start"
     ssh -q -i "$RUN/key" -p "$port" -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null \
         -o ConnectTimeout=60 -o ControlMaster=auto -o ControlPath="$RUN/ssh" \
-        -o ControlPersist=600 root@127.0.0.1 "$@"
+        -o ServerAliveInterval=20 -o ControlPersist=600 root@127.0.0.1 "$@"
 }
 
 disconnect() { ssh -q -o ControlPath="$RUN/ssh" -O exit vm 2>/dev/null || true; }
