@@ -181,8 +181,9 @@ pub const HASHES_MAX: usize = 2;
 pub const PASSWORDS_MAX: usize = 512;
 /// Maximum number of requests with a password per user, or per address without a token.
 pub const PASSWORDS_PER_CLIENT_MAX: usize = 64;
-/// Maximum number of one client's requests with a password that are processed concurrently.
-pub const PASSWORDS_ACTIVE_PER_CLIENT_MAX: usize = 4;
+/// Maximum number of one client's requests with a password that are processed concurrently. Less
+/// than [`HASHES_MAX`], so that other clients do not wait for it.
+pub const PASSWORDS_ACTIVE_PER_CLIENT_MAX: usize = 1;
 /// Number of password checks that one client may request in a burst.
 pub const PASSWORD_CHECKS_BURST: u32 = 20;
 /// After the burst, a client may request one password check per interval. A check takes about 20 ms
