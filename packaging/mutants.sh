@@ -16,6 +16,12 @@ cd "$(dirname "$0")/.."
 source packaging/env.sh
 export CARGO_TARGET_DIR=${MUTANTS_TARGET_DIR:-$GODOCKER_CACHE/target-mutants}
 export CARGO_INCREMENTAL=1
+# These packages are rebuilt for most mutants, which takes minutes if they are optimised.
+PROFILE=()
+for package in raft tests; do
+    PROFILE+=(--config "profile.dev.package.$package.opt-level=0"
+        --config "profile.dev.package.$package.codegen-units=256")
+done
 # Time limit for the tests of one mutant.
 TEST_SECONDS=${MUTANTS_LAYER_SECONDS:-120}
 
@@ -67,12 +73,12 @@ test_mutant() {
         # Some bugs of the log store need more seeds than `make test` simulates.
         local -x SEEDS=50
     fi
-    if ! cargo test --quiet --locked "${kind[@]}" --no-run >"$log" 2>&1; then
+    if ! cargo test --quiet --locked "${PROFILE[@]}" "${kind[@]}" --no-run >"$log" 2>&1; then
         print_row "$name" "$package $target" - "DOES NOT COMPILE: $(grep -m 1 '^error' "$log")"
         return 1
     fi
     begin=$SECONDS
-    if timeout --kill-after 5 "$TEST_SECONDS" cargo test --quiet --locked \
+    if timeout --kill-after 5 "$TEST_SECONDS" cargo test --quiet --locked "${PROFILE[@]}" \
         "${kind[@]}" -- ${filter:+"$filter"} >"$log" 2>&1; then
         print_row "$name" "$package $target $filter" - "MISSED: the tests pass"
         return 1
