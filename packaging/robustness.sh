@@ -56,7 +56,15 @@ part_overload() {
     run_module overload OVERLOAD_SECONDS="${OVERLOAD_SECONDS:-60}"
 }
 part_security() {
-    run_module security EACH="${EACH:-1}" ATTACK_SECONDS="${ATTACK_SECONDS:-20}"
+    # Latencies are measured on optimised programs, as users run them.
+    (
+        export GODOCKER_PROFILE=release
+        packaging/setup.sh build
+        source packaging/env.sh
+        cargo build --locked --release --workspace --bins
+    )
+    run_module security GODOCKER_BIN_DIR="$CARGO_TARGET_DIR/release" \
+        EACH="${EACH:-1}" ATTACK_SECONDS="${ATTACK_SECONDS:-20}"
 }
 part_engine() {
     local engine

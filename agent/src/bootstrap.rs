@@ -360,7 +360,7 @@ pub fn rejection_message(reason: &Rejection) -> String {
         Rejection::InvalidToken => {
             "the join token is invalid, expired, already used, or of another cluster".into()
         }
-        Rejection::NotFound { what } => format!("{what} not found"),
+        Rejection::NotFound { kind, name } => format!("{kind} {name} not found"),
         Rejection::Conflict { what }
         | Rejection::Changed { what }
         | Rejection::FailedPrecondition { what } => what.clone(),

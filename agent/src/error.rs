@@ -19,7 +19,7 @@ pub enum AgentError {
     Identity(#[from] crate::identity::IdentityError),
     /// Network or TLS error.
     #[error("network")]
-    Net(#[from] transport::TransportError),
+    Transport(#[from] transport::TransportError),
     /// Raft error.
     #[error("raft")]
     Raft(#[from] raft::RaftError),
@@ -89,7 +89,7 @@ impl AgentError {
             AgentError::Raft(_) | AgentError::StateDb(_) | AgentError::Io { .. } => true,
             AgentError::Config(_)
             | AgentError::Identity(_)
-            | AgentError::Net(_)
+            | AgentError::Transport(_)
             | AgentError::Log(_)
             | AgentError::Runtime { .. }
             | AgentError::Api(_)

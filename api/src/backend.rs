@@ -22,8 +22,8 @@ use model::{AttemptId, LogIndex, NodeId, Timestamp};
 
 /// A head, as used by its REST API.
 pub trait Backend: Send + Sync {
-    /// The replicated log.
-    fn log(&self) -> Arc<dyn ReplicatedStore>;
+    /// The replicated store.
+    fn store(&self) -> Arc<dyn ReplicatedStore>;
 
     /// Current wall-clock time.
     fn now(&self) -> Timestamp;
@@ -91,7 +91,7 @@ pub trait Backend: Send + Sync {
 
 /// An output stream of a job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum OutputStream {
+pub enum LogStream {
     /// Standard output.
     Stdout,
     /// Standard error.
@@ -100,7 +100,7 @@ pub enum OutputStream {
 
 /// Position at which to start reading an output stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum OutputStart {
+pub enum LogStart {
     /// Offset in bytes from the start.
     Offset(u64),
     /// Number of bytes before the current end, or the start if the stream is shorter.
@@ -117,9 +117,9 @@ pub struct LogRequest {
     /// The owner of the job.
     pub owner: UserName,
     /// The output stream.
-    pub stream: OutputStream,
+    pub stream: LogStream,
     /// Where to start.
-    pub position: OutputStart,
+    pub position: LogStart,
     /// Keep the response open until the attempt has ended.
     pub follow: bool,
 }
@@ -243,7 +243,7 @@ pub enum BackendError {
     /// An internal error of this head. The text is only for its log.
     Failed(String),
     /// The replicated log returned an error.
-    Log(StoreError),
+    Store(StoreError),
 }
 
 impl fmt::Display for BackendError {
@@ -257,7 +257,7 @@ impl fmt::Display for BackendError {
             }
             BackendError::NotLeading(None) => write!(f, "there is no leader"),
             BackendError::Rejected(reason) | BackendError::Failed(reason) => write!(f, "{reason}"),
-            BackendError::Log(error) => write!(f, "{error}"),
+            BackendError::Store(error) => write!(f, "{error}"),
         }
     }
 }
@@ -266,6 +266,6 @@ impl std::error::Error for BackendError {}
 
 impl From<StoreError> for BackendError {
     fn from(error: StoreError) -> Self {
-        BackendError::Log(error)
+        BackendError::Store(error)
     }
 }

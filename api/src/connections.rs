@@ -61,10 +61,10 @@ struct Unauthenticated {
 
 /// An open connection. Requests have it as an extension.
 #[derive(Clone, Debug)]
-pub(crate) struct Connection(Arc<Open>);
+pub(crate) struct Connection(Arc<ConnectionState>);
 
 #[derive(Debug)]
-struct Open {
+struct ConnectionState {
     id: u64,
     connections: Arc<Connections>,
     close: CancellationToken,
@@ -115,7 +115,7 @@ impl Connections {
         };
         anonymous.open.insert(id, opened);
         drop(anonymous);
-        Some(Connection(Arc::new(Open {
+        Some(Connection(Arc::new(ConnectionState {
             id,
             connections: self.clone(),
             close,
@@ -199,7 +199,7 @@ pub(crate) async fn count_user(request: Request, next: Next) -> Response {
     next.run(request).await
 }
 
-impl Drop for Open {
+impl Drop for ConnectionState {
     fn drop(&mut self) {
         self.connections.lock().open.remove(&self.id);
     }

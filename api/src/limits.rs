@@ -47,7 +47,7 @@ pub const CONNECTION_WINDOW_BYTES: u32 = 512 << 10;
 /// Maximum size of all headers of a request together.
 pub const HEADERS_BYTES_MAX: usize = 16 << 10;
 /// Size of the buffer for the request line and headers.
-pub const HEAD_BUFFER_BYTES: usize = 64 << 10;
+pub const HEADER_BUFFER_BYTES: usize = 64 << 10;
 /// Maximum length of path and query.
 pub const URI_BYTES_MAX: usize = 8 << 10;
 /// Maximum length of a path in logs and errors, in characters.
@@ -70,7 +70,7 @@ pub const RESPONSE_KIB_MAX: usize = 256 << 10;
 /// Maximum size of one user's responses that were not read yet, in KiB.
 pub const RESPONSE_KIB_PER_USER_MAX: usize = 32 << 10;
 /// Responses smaller than this are not counted, in KiB.
-pub const RESPONSE_KIB_FREE: usize = 4;
+pub const COUNTED_RESPONSE_KIB_MIN: usize = 4;
 /// Timeout for receiving a body, extended by [`BODY_BYTES_PER_SECOND_MIN`].
 pub const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout grows by one second for each of these bytes received.
@@ -178,19 +178,19 @@ pub const CURSOR_BYTES_MAX: usize = 256;
 /// Maximum number of passwords that are hashed concurrently. Each of them takes 19 MiB.
 pub const HASHES_MAX: usize = 2;
 /// Maximum number of requests with a password, waiting or in progress.
-pub const PASSWORDS_MAX: usize = 512;
+pub const PASSWORD_REQUESTS_MAX: usize = 512;
 /// Maximum number of requests with a password per user, or per address without a token.
-pub const PASSWORDS_PER_CLIENT_MAX: usize = 64;
+pub const PASSWORD_REQUESTS_PER_CLIENT_MAX: usize = 64;
 /// Maximum number of one client's requests with a password that are processed concurrently. Less
 /// than [`HASHES_MAX`], so that other clients do not wait for it.
-pub const PASSWORDS_ACTIVE_PER_CLIENT_MAX: usize = 1;
+pub const PASSWORD_REQUESTS_ACTIVE_PER_CLIENT_MAX: usize = 1;
 /// Number of password checks that one client may request in a burst.
 pub const PASSWORD_CHECKS_BURST: u32 = 20;
 /// After the burst, a client may request one password check per interval. A check takes about 20 ms
 /// of CPU time, so one address cannot use more than a tenth of a core.
 pub const PASSWORD_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Number of failed logins of a user from one address before the backoff begins.
-pub const LOGIN_FAILURES_FREE: u32 = 5;
+pub const LOGIN_BACKOFF_THRESHOLD: u32 = 5;
 /// First backoff after failed logins. Doubles with each further failure.
 pub const FAILURE_BACKOFF_MIN: Duration = Duration::from_secs(2);
 /// Maximum backoff after failed logins.

@@ -82,7 +82,7 @@ impl RequestLimits {
     ) -> Result<Response, Error> {
         let bytes = response.body().size_hint().exact().unwrap_or(0);
         let kib = usize::try_from(bytes / 1024).unwrap_or(usize::MAX);
-        if kib < limits::RESPONSE_KIB_FREE {
+        if kib < limits::COUNTED_RESPONSE_KIB_MIN {
             return Ok(response);
         }
         let permit = match self.response_kib.acquire(client, kib) {

@@ -16,7 +16,7 @@ use crate::connections::ConnectionLimit;
 use crate::denied_requests::log_unauthenticated;
 use crate::error::ServeError;
 use crate::limits::{
-    CONNECTION_WINDOW_BYTES, FIRST_REQUEST_TIMEOUT, HANDSHAKE_TIMEOUT, HEAD_BUFFER_BYTES,
+    CONNECTION_WINDOW_BYTES, FIRST_REQUEST_TIMEOUT, HANDSHAKE_TIMEOUT, HEADER_BUFFER_BYTES,
     PING_INTERVAL, PING_TIMEOUT, REQUEST_HEADER_TIMEOUT, SHUTDOWN_TIMEOUT, STREAM_WINDOW_BYTES,
     STREAMS_MAX,
 };
@@ -52,13 +52,13 @@ pub async fn serve(
     builder
         .http1()
         .header_read_timeout(REQUEST_HEADER_TIMEOUT)
-        .max_buf_size(HEAD_BUFFER_BYTES);
+        .max_buf_size(HEADER_BUFFER_BYTES);
     builder
         .http2()
         .max_concurrent_streams(STREAMS_MAX)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_header_list_size(u32::try_from(HEAD_BUFFER_BYTES).unwrap_or(u32::MAX))
+        .max_header_list_size(u32::try_from(HEADER_BUFFER_BYTES).unwrap_or(u32::MAX))
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT);
     let mut serving = pin!(server.serve(routes));

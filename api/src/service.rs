@@ -142,8 +142,8 @@ impl Service {
         self.concurrency.streams.in_use()
     }
 
-    fn log(&self) -> Arc<dyn ReplicatedStore> {
-        self.backend.log()
+    fn store(&self) -> Arc<dyn ReplicatedStore> {
+        self.backend.store()
     }
 
     fn now(&self) -> Timestamp {
@@ -152,16 +152,16 @@ impl Service {
 
     /// The local state of this head, which may be stale.
     fn state(&self) -> Arc<State> {
-        self.log().read()
+        self.store().read()
     }
 
     /// The local state of this head, and its log index.
     fn local_snapshot(&self) -> Snapshot {
-        let log = self.log();
+        let store = self.store();
         // Read the index first: the state may then include later entries, but never lacks one.
-        let index = log.applied();
+        let index = store.applied();
         Snapshot {
-            data: log.read(),
+            data: store.read(),
             index,
             stale: true,
         }
@@ -188,10 +188,10 @@ impl Service {
         snapshot: &Snapshot,
         deadline: Instant,
     ) -> Result<Snapshot, Error> {
-        let log = self.log();
+        let store = self.store();
         tokio::select! {
             () = self.stopping.cancelled() => return Err(StoreError::Stopped.into()),
-            _ = timeout_at(deadline, log.wait_applied(snapshot.index)) => {}
+            _ = timeout_at(deadline, store.wait_applied(snapshot.index)) => {}
         }
         Ok(Snapshot {
             stale: snapshot.stale,
@@ -200,8 +200,8 @@ impl Service {
     }
 
     async fn barrier(&self, within: Duration) -> Result<LogIndex, StoreError> {
-        let log = self.log();
-        timeout(within, log.barrier())
+        let store = self.store();
+        timeout(within, store.barrier())
             .await
             .unwrap_or(Err(StoreError::NoLeader))
     }
@@ -229,8 +229,8 @@ impl Service {
 
     /// Proposes a command of this head, which has no caller.
     async fn propose_internal(&self, command: Command) -> Result<CommitResult, Error> {
-        let log = self.log();
-        let applied = timeout(PROPOSE_TIMEOUT, log.propose(command)).await;
+        let store = self.store();
+        let applied = timeout(PROPOSE_TIMEOUT, store.propose(command)).await;
         applied
             .unwrap_or(Err(StoreError::OutcomeUnknown))
             .map_err(Error::from)
@@ -260,10 +260,10 @@ impl Service {
 
     /// Waits for a limited time until this head has applied an entry. Returns false on timeout.
     async fn wait_applied(&self, index: LogIndex) -> bool {
-        let (log, before) = (self.log(), LogIndex(index.0.saturating_sub(1)));
-        let reached = log.applied() >= index;
+        let (store, before) = (self.store(), LogIndex(index.0.saturating_sub(1)));
+        let reached = store.applied() >= index;
         reached
-            || timeout(APPLY_TIMEOUT, log.wait_applied(before))
+            || timeout(APPLY_TIMEOUT, store.wait_applied(before))
                 .await
                 .is_ok()
     }

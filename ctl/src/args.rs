@@ -136,12 +136,12 @@ impl Global {
     pub fn apply_environment(&mut self, environment: &Environment) -> Result<(), CliError> {
         let context = || environment.get("GOCTL_CONTEXT").map(str::to_owned);
         self.context = self.context.take().or_else(context);
-        if let (None, Some(word)) = (self.output, environment.get("GOCTL_OUTPUT")) {
-            let format = Format::from_str(word, false).map_err(|_| {
+        if let (None, Some(value)) = (self.output, environment.get("GOCTL_OUTPUT")) {
+            let format = Format::from_str(value, false).map_err(|_| {
                 let known = Format::value_variants().iter();
                 let known = known
                     .filter_map(|format| Some(format.to_possible_value()?.get_name().to_owned()));
-                CliError::usage(format!("GOCTL_OUTPUT: `{word}` is not an output format"))
+                CliError::usage(format!("GOCTL_OUTPUT: `{value}` is not an output format"))
                     .field("GOCTL_OUTPUT")
                     .hint(format!(
                         "use one of {}",
@@ -310,26 +310,22 @@ pub fn command() -> clap::Command {
 ///
 /// # Errors
 /// Returns clap's error, also for `--help` and `--version`.
-pub fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
+pub fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     let mut command = command();
-    let matches = command.try_get_matches_from_mut(words)?;
+    let matches = command.try_get_matches_from_mut(args)?;
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
-    if let Command::Submit(job::Submit { work, .. }) | Command::Run(job::Run { work }) =
+    if let Command::Submit(job::Submit { job, .. }) | Command::Run(job::Run { job }) =
         &mut cli.command
     {
-        work.set_raw_flags(words);
+        job.set_raw_flags(args);
     }
     Ok(cli)
 }
 
 /// Prints a command-line error and returns the exit code.
-pub fn report_usage_error(
-    error: &clap::Error,
-    words: &[OsString],
-    environment: &Environment,
-) -> u8 {
+pub fn report_usage_error(error: &clap::Error, args: &[OsString], environment: &Environment) -> u8 {
     let default_format = environment.get("GOCTL_OUTPUT");
-    let json = wants_json(words) || matches!(default_format, Some("json" | "jsonl"));
+    let json = wants_json(args) || matches!(default_format, Some("json" | "jsonl"));
     let explained = explain(error);
     if error.use_stderr() && json {
         output::print_error(&explained, Format::Json, ErrorKind::Usage.exit_code());
@@ -347,13 +343,13 @@ pub fn report_usage_error(
 }
 
 /// True if an invalid command line requests JSON output.
-fn wants_json(words: &[OsString]) -> bool {
-    let words: Vec<&str> = words.iter().filter_map(|word| word.to_str()).collect();
+fn wants_json(args: &[OsString]) -> bool {
+    let args: Vec<&str> = args.iter().filter_map(|arg| arg.to_str()).collect();
     let json = |format: &str| matches!(format, "json" | "jsonl");
     let pair = |two: &[&str]| matches!(two[0], "-o" | "--output") && json(two[1]);
-    words.windows(2).any(pair)
-        || words.iter().any(|word| {
-            let format = word.strip_prefix("--output=").or(word.strip_prefix("-o"));
+    args.windows(2).any(pair)
+        || args.iter().any(|arg| {
+            let format = arg.strip_prefix("--output=").or(arg.strip_prefix("-o"));
             format.is_some_and(|format| json(format.trim_start_matches('=')))
         })
 }
@@ -381,8 +377,8 @@ pub fn explain(error: &clap::Error) -> CliError {
     let mut cli_error = CliError::usage(message);
     cli_error.hint = hint;
     let plain = |name: &String| {
-        let word = name.split([' ', '=', '|']).next().unwrap_or_default();
-        word.trim_matches(['<', '>', '[', ']', '.']).to_owned()
+        let arg = name.split([' ', '=', '|']).next().unwrap_or_default();
+        arg.trim_matches(['<', '>', '[', ']', '.']).to_owned()
     };
     cli_error.field = match error.get(ContextKind::InvalidArg) {
         Some(ContextValue::String(name)) => Some(plain(name)),
@@ -436,26 +432,26 @@ mod tests {
 
     #[test]
     fn later_values_replace_earlier_ones_and_lists_append() {
-        let words = "goctl submit --cpu 2 --cpu 3 -e A=1 -e B=2 --tag x -- true";
-        let words: Vec<OsString> = words.split(' ').map(OsString::from).collect();
-        let Command::Submit(submit) = parse(&words).unwrap().command else {
+        let args = "goctl submit --cpu 2 --cpu 3 -e A=1 -e B=2 --tag x -- true";
+        let args: Vec<OsString> = args.split(' ').map(OsString::from).collect();
+        let Command::Submit(submit) = parse(&args).unwrap().command else {
             panic!("unexpected command");
         };
-        assert_eq!(submit.work.options.cpu, Some(3.0));
-        assert_eq!(submit.work.options.env.len(), 2);
-        assert_eq!(submit.work.words, ["true"]);
-        assert!(submit.work.is_command);
+        assert_eq!(submit.job.options.cpu, Some(3.0));
+        assert_eq!(submit.job.options.env.len(), 2);
+        assert_eq!(submit.job.argv, ["true"]);
+        assert!(submit.job.is_command);
     }
 
     /// Parses a `submit` or `run` command line.
     fn job_args(line: &str) -> job::JobArgs {
-        let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        let (Command::Submit(job::Submit { work, .. }) | Command::Run(job::Run { work })) =
-            parse(&words).unwrap().command
+        let args: Vec<OsString> = line.split(' ').map(OsString::from).collect();
+        let (Command::Submit(job::Submit { job, .. }) | Command::Run(job::Run { job })) =
+            parse(&args).unwrap().command
         else {
             panic!("unexpected command: {line}");
         };
-        work
+        job
     }
 
     #[test]
@@ -468,11 +464,11 @@ mod tests {
             ("goctl run -i a -- sh -- -x", "sh|--|-x", true),
             ("goctl run -i a", "", false),
         ];
-        for (line, words, is_command) in cases {
-            let work = job_args(line);
-            assert_eq!(work.words.join("|"), words, "{line}");
-            assert_eq!(work.is_command, is_command, "{line}");
-            assert!(!work.tty, "{line}");
+        for (line, args, is_command) in cases {
+            let job = job_args(line);
+            assert_eq!(job.argv.join("|"), args, "{line}");
+            assert_eq!(job.is_command, is_command, "{line}");
+            assert!(!job.tty, "{line}");
         }
     }
 

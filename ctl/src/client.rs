@@ -107,13 +107,13 @@ impl Client {
     /// Returns the error of the future, or `TimedOut`.
     pub async fn with_timeout<T>(
         &self,
-        work: impl Future<Output = Result<T, CliError>>,
+        future: impl Future<Output = Result<T, CliError>>,
     ) -> Result<T, CliError> {
         match self.time_left() {
-            Some(left) => tokio::time::timeout(left, work)
+            Some(left) => tokio::time::timeout(left, future)
                 .await
                 .unwrap_or_else(|_elapsed| Err(timed_out())),
-            None => work.await,
+            None => future.await,
         }
     }
 
@@ -349,7 +349,7 @@ impl Client {
                 ))
             }
         })?;
-        self.versions.note(request, &response);
+        self.versions.record_etag(request, &response);
         let status = response.status();
         if status.is_success()
             || (request.accepts_unavailable && status == StatusCode::SERVICE_UNAVAILABLE)

@@ -47,18 +47,18 @@ pub enum Program {
 /// # Errors
 /// Returns a usage error if no program is given, or a file cannot be read.
 pub fn load_program(
-    work: &JobArgs,
+    job: &JobArgs,
     stdin: &mut dyn Read,
     warnings: &mut Vec<String>,
 ) -> Result<Program, CliError> {
-    if work.tty {
+    if job.tty {
         return Err(
             CliError::usage("-t is not supported: jobs have no terminal and no input")
                 .field("--tty")
                 .hint("omit -it: `goctl run` streams the output (for a time limit use --time)"),
         );
     }
-    if let Some(line) = &work.wrap {
+    if let Some(line) = &job.wrap {
         if line.trim().is_empty() {
             return Err(CliError::usage("--wrap is empty")
                 .field("--wrap")
@@ -73,17 +73,17 @@ pub fn load_program(
             args: Vec::new(),
         });
     }
-    if let Some(path) = job_file(work)? {
+    if let Some(path) = job_file(job)? {
         let text = text::read_limited(path, JOB_FILE_BYTES_MAX, INPUT_HINT, stdin)
             .map_err(|error| error.field("--file"))?;
         let mut request = description(path, &text)?;
         request.script = request.script.map(|script| text::unix_lines(script).0);
         return Ok(Program::Description(Box::new(request)));
     }
-    match &work.words[..] {
-        [path, args @ ..] if !work.is_command => {
+    match &job.argv[..] {
+        [path, args @ ..] if !job.is_command => {
             let (text, origin) = script(path, args, stdin, warnings)?;
-            if !work.no_directives {
+            if !job.no_directives {
                 let ignored = directive::ignored_directives(&text).into_iter();
                 warnings.extend(ignored.map(|(line, what)| format!("{origin}:{line}: {what}")));
             }
@@ -96,7 +96,7 @@ pub fn load_program(
                 args: args.to_vec(),
             })
         }
-        [] if work.options.image.is_none() => {
+        [] if job.options.image.is_none() => {
             let hint = "use a script, a command after --, --wrap LINE or --file FILE";
             Err(CliError::usage("nothing to run").field("SCRIPT").hint(hint))
         }
@@ -109,10 +109,10 @@ pub fn load_program(
 ///
 /// # Errors
 /// Returns a usage error if arguments follow the job file.
-pub fn job_file(work: &JobArgs) -> Result<Option<&Path>, CliError> {
-    let (path, args) = match (&work.file, &work.words[..]) {
+pub fn job_file(job: &JobArgs) -> Result<Option<&Path>, CliError> {
+    let (path, args) = match (&job.file, &job.argv[..]) {
         (Some(path), _) => return Ok(Some(path)),
-        (None, [path, args @ ..]) if !work.is_command => (Path::new(path), args),
+        (None, [path, args @ ..]) if !job.is_command => (Path::new(path), args),
         (None, _) => return Ok(None),
     };
     let suffix = path.extension().and_then(|suffix| suffix.to_str());

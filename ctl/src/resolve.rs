@@ -296,8 +296,8 @@ fn finished_states() -> String {
     let finished = JobState::ALL
         .into_iter()
         .filter(|state| state.is_finished());
-    let words: Vec<&str> = finished.map(JobState::as_str).collect();
-    words.join(",")
+    let names: Vec<&str> = finished.map(JobState::as_str).collect();
+    names.join(",")
 }
 
 /// Returns the user's newest job IDs, from the active and the most recently finished jobs.

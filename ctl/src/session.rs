@@ -22,7 +22,7 @@ use crate::parse;
 const NO_TOKEN_FOR_SERVER: &str = "set GOCTL_TOKEN as well: the token of a context is only sent to \
     its own cluster, and GOCTL_SERVER is not known to belong to it";
 /// Hint if the server rejects `GOCTL_TOKEN`.
-const TOKEN_OF_VARIABLE: &str = "the token in GOCTL_TOKEN has expired or was revoked: create a new \
+const ENV_TOKEN_HINT: &str = "the token in GOCTL_TOKEN has expired or was revoked: create a new \
     one with goctl token create, or unset GOCTL_TOKEN to use your login";
 
 /// State shared by all commands.
@@ -35,11 +35,11 @@ pub struct Session {
     timeout: Option<Duration>,
     verbose: bool,
     no_input: bool,
-    open: OnceCell<Open>,
+    open: OnceCell<ConnectedCluster>,
 }
 
 /// The connected cluster.
-struct Open {
+struct ConnectedCluster {
     /// Name of its context, if any.
     context: Option<String>,
     client: Client,
@@ -169,7 +169,7 @@ impl Session {
         Err(error.field("context").hint(hint))
     }
 
-    fn connect(&self) -> Result<Open, CliError> {
+    fn connect(&self) -> Result<ConnectedCluster, CliError> {
         let files = self.files()?;
         let config = files.read_config()?;
         let name = self.context_name(&config)?;
@@ -192,7 +192,7 @@ impl Session {
         name: Option<&str>,
         context: Option<&Context>,
         server: Option<&str>,
-    ) -> Result<Open, CliError> {
+    ) -> Result<ConnectedCluster, CliError> {
         let known = context.map(|context| &context.heads[..]);
         let known = known.unwrap_or_default();
         let mut heads = match server {
@@ -224,13 +224,13 @@ impl Session {
         };
         let login_hint = match (&token, self.environment.get("GOCTL_TOKEN")) {
             (None, _) if !own_heads => Some(NO_TOKEN_FOR_SERVER),
-            (_, Some(_)) => Some(TOKEN_OF_VARIABLE),
+            (_, Some(_)) => Some(ENV_TOKEN_HINT),
             (_, None) => None,
         };
         let mut client = self.client_for(heads, trust, token)?;
         client.login_hint = login_hint;
         let context = name.filter(|_| server.is_none()).map(str::to_owned);
-        Ok(Open { context, client })
+        Ok(ConnectedCluster { context, client })
     }
 
     /// Returns the CA certificate (PEM), after checking the fingerprint if the context has one.
@@ -255,7 +255,7 @@ impl Session {
 
     /// Saves which head responded, so that the next command tries it first.
     pub fn close(&self) {
-        if let Some(Open {
+        if let Some(ConnectedCluster {
             context: Some(context),
             client,
         }) = self.open.get()

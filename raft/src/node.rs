@@ -382,7 +382,8 @@ pub(crate) fn open(
     if let Some(purged) = purged
         && available < Some(purged)
     {
-        let what = format!("the state up to entry {purged}, only {available:?} is there");
+        let found = available.unwrap_or(0);
+        let what = format!("the state up to index {purged} (found up to {found})");
         return Err(RaftError::DataLoss {
             path: config.dir.join("state"),
             what,

@@ -23,6 +23,8 @@ use crate::cluster::Cluster;
 
 /// Timeout of a request. A stopped head never responds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const STREAM_RETRIES_MAX: usize = 10;
+const STREAM_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout of a write that must not be repeated, or to an overloaded cluster.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout of a large read.
@@ -221,14 +223,28 @@ impl Client {
         }
     }
 
-    /// Starts reading a response body. The caller reads the rest.
+    /// Starts reading a response body. The caller reads the rest. Like `goctl`, repeats the request
+    /// if the head cannot be reached or responds with `Retry-After`.
     ///
     /// # Errors
     /// If there is no response, or an error status.
     pub async fn open_stream(&self, head: usize, path: &str) -> anyhow::Result<reqwest::Response> {
-        let request = self.http.get(self.url(head, path));
-        let response = request.bearer_auth(&self.token).send().await?;
-        Ok(response.error_for_status()?)
+        let mut retries = 0..STREAM_RETRIES_MAX;
+        loop {
+            let request = self.http.get(self.url(head, path));
+            let error = match request.bearer_auth(&self.token).send().await {
+                Ok(response) if response.status().is_success() => return Ok(response),
+                Ok(response) => {
+                    let is_temporary = response.headers().contains_key("retry-after");
+                    let problem = response.text().await?;
+                    anyhow::ensure!(is_temporary, "GET {path}: {problem}");
+                    problem
+                }
+                Err(error) => format!("{error:?}"),
+            };
+            anyhow::ensure!(retries.next().is_some(), "GET {path}: {error}");
+            tokio::time::sleep(STREAM_RETRY_INTERVAL).await;
+        }
     }
 
     /// Sends a GET with these headers, and returns the response with any status.

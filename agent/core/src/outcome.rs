@@ -172,7 +172,7 @@ fn stop_message(cause: StopCause) -> &'static str {
     match cause {
         StopCause::Cancel => "cancelled",
         StopCause::TimeLimit => "stopped: time limit reached",
-        StopCause::LeaseExpired => "stopped: the node lost contact to the leader",
+        StopCause::LeaseExpired => "stopped: the node lost contact with the leader",
         StopCause::Orphaned => "stopped: no longer assigned to this node",
         StopCause::OutputLimit => "stopped: output limit exceeded",
         StopCause::DiskLimit => "stopped: disk limit exceeded",

@@ -3,8 +3,9 @@
 //! Requests use the session that every worker has with every head, so that heads never forward them
 //! to each other.
 
-mod agent_client;
+mod download;
 mod files;
+mod worker_client;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,7 +33,7 @@ pub struct ApiBackend {
     raft: raft::RaftNode,
     sessions: Arc<Sessions>,
     scheduler_metrics: Arc<SchedulerMetrics>,
-    files: files::AgentFiles,
+    files: files::WorkerFiles,
     ca: ClusterCa,
     cipher: Option<transport::tls::SecretCipher>,
     identity_programs: PathBuf,
@@ -53,7 +54,7 @@ impl ApiBackend {
         };
         ApiBackend {
             raft,
-            files: files::AgentFiles(sessions.clone()),
+            files: files::WorkerFiles(sessions.clone()),
             sessions,
             scheduler_metrics: leader.scheduler_metrics(),
             ca: cluster_ca,
@@ -69,14 +70,14 @@ impl ApiBackend {
         owner: UserName,
     ) -> Result<Option<Usage>, BackendError> {
         let request = StreamRequest::Usage { owner, attempt };
-        let call = agent_client::call::<UsageResponse>(&self.sessions, node, request);
+        let call = worker_client::call::<UsageResponse>(&self.sessions, node, request);
         let (response, _) = call.await?;
         Ok(response.0)
     }
 }
 
 impl Backend for ApiBackend {
-    fn log(&self) -> Arc<dyn ReplicatedStore> {
+    fn store(&self) -> Arc<dyn ReplicatedStore> {
         Arc::new(self.raft.clone())
     }
 
@@ -85,7 +86,7 @@ impl Backend for ApiBackend {
     }
 
     fn open_log(&self, request: LogRequest) -> BoxFuture<'_, Result<LogResponse, BackendError>> {
-        Box::pin(agent_client::open(self.sessions.clone(), request))
+        Box::pin(worker_client::open_log(&self.sessions, request))
     }
 
     fn files(&self) -> &dyn FileBackend {
@@ -181,7 +182,7 @@ impl Backend for ApiBackend {
 
 fn transfer_error(error: RaftError) -> BackendError {
     match error {
-        RaftError::TimedOut(_) => BackendError::Log(StoreError::OutcomeUnknown),
+        RaftError::TimedOut(_) => BackendError::Store(StoreError::OutcomeUnknown),
         other => BackendError::Rejected(other.to_string()),
     }
 }

@@ -14,6 +14,7 @@ mod scheduler_loop;
 pub(crate) mod scheduler_metrics;
 mod secrets;
 mod status_updates;
+mod supervisor;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,6 +30,7 @@ use crate::sessions::{LeaderStatus, Sessions};
 use context::{LeaderContext, RETRY_INTERVAL};
 use influx::config::InfluxConfig;
 use scheduler_metrics::SchedulerMetrics;
+use supervisor::supervise;
 
 pub use membership::addresses as head_addresses;
 
@@ -99,22 +101,27 @@ impl LeaderLoop {
             term,
         };
         let mut loops = JoinSet::new();
-        loops.spawn(scheduler_loop::run(ctx.clone()));
-        loops.spawn(dispatch::run(ctx.clone()));
-        loops.spawn(node_lifecycle::run(ctx.clone()));
-        loops.spawn(node_lifecycle::expire(ctx.clone()));
-        loops.spawn(membership::run(ctx.clone()));
-        // Separate, because its failure does not end the leadership.
-        let mut exporters = JoinSet::new();
+        loops.spawn(supervise("scheduler", ctx.clone(), scheduler_loop::run));
+        loops.spawn(supervise("dispatch", ctx.clone(), dispatch::run));
+        loops.spawn(supervise(
+            "status updates",
+            ctx.clone(),
+            status_updates::run,
+        ));
+        loops.spawn(supervise("expiry", ctx.clone(), node_lifecycle::expire));
+        loops.spawn(supervise("membership", ctx.clone(), membership::run));
         if self.influx.is_enabled() {
-            exporters.spawn(influx::run(ctx.clone(), self.influx.clone()));
+            let config = self.influx.clone();
+            let export = move |ctx| influx::run(ctx, config.clone());
+            loops.spawn(supervise("InfluxDB export", ctx.clone(), export));
         }
+        // If this loop fails, all loops restart: resuming suspended leases requires a barrier.
+        loops.spawn(node_lifecycle::run(ctx));
         tokio::select! {
-            () = status_updates::run(&ctx) => {}
             () = self.leadership_lost(term) => {}
             Some(result) = loops.join_next() => {
                 if let Err(error) = result {
-                    tracing::error!(%error, "leader loop failed");
+                    tracing::error!(%error, "the node lifecycle loop failed");
                 }
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }

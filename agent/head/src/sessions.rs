@@ -19,6 +19,7 @@ use model::text::truncated;
 use model::{NodeId, State, unit::Millis};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
+use transport::limits::SESSION_PRIORITY;
 use transport::message::{
     HeadAddr, HeartbeatAck, Hello, LeaderLease, SecretRequest, SecretResponse, StreamRequest,
     ToHead, ToWorker, WorkerCommand,
@@ -138,7 +139,8 @@ impl Sessions {
             result = serve_secrets(&session, status) => result,
         };
         if let Err(error) = result {
-            tracing::debug!(node = %session.node, %error, "session ended");
+            let reason = truncated(error.to_string());
+            tracing::info!(node = %session.node, reason, "session ended");
         }
         self.remove(&session);
         connection.close("session ended");
@@ -363,6 +365,7 @@ async fn open(
     connection: &Connection,
 ) -> Result<(Hello, FrameSender, FrameReceiver), TransportError> {
     let mut stream = connection.accept().await?;
+    stream.sender.set_priority(SESSION_PRIORITY)?;
     match stream
         .receiver
         .receive_authorized::<StreamRequest>()
@@ -372,7 +375,7 @@ async fn open(
         Some(
             StreamRequest::Secrets(_)
             | StreamRequest::Files(_)
-            | StreamRequest::Output { .. }
+            | StreamRequest::Log { .. }
             | StreamRequest::Usage { .. },
         )
         | None => Err(TransportError::Closed("expected a session request".into())),
@@ -412,7 +415,7 @@ async fn serve_secret(
         Some(
             StreamRequest::Session(_)
             | StreamRequest::Files(_)
-            | StreamRequest::Output { .. }
+            | StreamRequest::Log { .. }
             | StreamRequest::Usage { .. },
         )
         | None => {}

@@ -23,16 +23,13 @@ use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
 use model::Bytes;
-use transport::message::OutputStream;
+use transport::message::LogStream;
 
 /// Mode of an attempt's directory: set-group-ID, so that the job's group can read new files.
 const DIRECTORY_MODE: u32 = 0o2750;
 
 /// Mode of the job's `work` directory.
 const WORK_MODE: u32 = 0o750;
-
-/// Bytes per read of a log file.
-pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 
 fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
@@ -94,10 +91,10 @@ pub(crate) fn truncate_output(attempt_dir: &AttemptDir, limit: Option<Bytes>) ->
 }
 
 /// Returns the path of one of the attempt's two logs.
-pub(crate) fn log_path(attempt_dir: &AttemptDir, stream: OutputStream) -> PathBuf {
+pub(crate) fn log_path(attempt_dir: &AttemptDir, stream: LogStream) -> PathBuf {
     match stream {
-        OutputStream::Stdout => attempt_dir.stdout(),
-        OutputStream::Stderr => attempt_dir.stderr(),
+        LogStream::Stdout => attempt_dir.stdout(),
+        LogStream::Stderr => attempt_dir.stderr(),
     }
 }
 

@@ -2,6 +2,7 @@
 //! output and files; the leader's session also carries commands and status updates.
 
 mod client;
+mod credit_sender;
 mod files;
 mod free_space;
 mod limit;
@@ -69,7 +70,7 @@ impl HeadClient {
                     let _ = self.failed.try_send(error);
                     return;
                 }
-                Err(session::SessionError::Net(error)) => {
+                Err(session::SessionError::Transport(error)) => {
                     let reason = error.to_string();
                     if reason != last_error && reason.contains(NODE_REMOVED) {
                         let hint = "join again with an empty data directory";

@@ -115,13 +115,13 @@ impl CredentialProvider for SecretsClient {
         &self,
         attempt: AttemptRef,
     ) -> BoxFuture<'_, Result<Option<RegistryCredentials>, RuntimeError>> {
-        let kind = SecretRequestKind::Login;
+        let kind = SecretRequestKind::Registry;
         Box::pin(async move {
             let response = self
                 .request(SecretRequest { attempt, kind }, "registry credentials")
                 .await?;
             match response {
-                SecretResponse::Login(credentials) => Ok(credentials),
+                SecretResponse::Registry(credentials) => Ok(credentials),
                 other => Err(to_error(other)),
             }
         })
@@ -143,7 +143,7 @@ async fn request_from(
 fn to_error(response: SecretResponse) -> RuntimeError {
     let reason = match response {
         SecretResponse::Rejected(reason) => reason,
-        SecretResponse::Files(_) | SecretResponse::Login(_) | SecretResponse::UnknownAttempt => {
+        SecretResponse::Files(_) | SecretResponse::Registry(_) | SecretResponse::UnknownAttempt => {
             "unexpected response from a head".into()
         }
     };

@@ -20,7 +20,7 @@ const OTHER_QUEUES: &str = "(others)";
 /// Computes all metrics. Reads every job that is assigned to a node.
 pub(crate) fn gather(service: &Service, requests: &RequestMetrics) -> Vec<Family> {
     let backend = service.backend();
-    let state = backend.log().read();
+    let state = backend.store().read();
     let (raft, counters) = (backend.raft_status(), backend.counters());
     let version = vec![("version", env!("CARGO_PKG_VERSION").to_owned())];
     let help = "1, with the version of this head as label.";
@@ -104,7 +104,7 @@ fn nodes(state: &State) -> [Family; 9] {
         }
     }
     let statuses = statuses.iter();
-    let statuses = statuses.map(|(status, count)| (label("state", status), *count as f64));
+    let statuses = statuses.map(|(status, count)| (label("status", status), *count as f64));
     let nodes_help = "Nodes, by status.";
     let cpu_help = "CPU cores of all nodes that run jobs.";
     let available_cpu_help = "CPU cores of schedulable nodes.";

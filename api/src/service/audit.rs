@@ -58,7 +58,7 @@ impl Caller {
             before: query.cursor.as_deref().map(position).transpose()?,
             limit: pagination::limit(query.limit, AUDIT_PAGE_DEFAULT)?,
         };
-        let page = self.service.log().audit(audit_query).await?;
+        let page = self.service.store().audit(audit_query).await?;
         let events = page.events.iter();
         Ok(AuditPage {
             items: events

@@ -10,8 +10,8 @@ use crate::credentials::hex;
 impl Service {
     /// Returns the name, the heads and the CA certificate of the cluster. Needs no token.
     pub(crate) fn show_cluster(&self) -> ClusterInfo {
-        let (log, ca) = (self.log(), self.backend().cluster_ca());
-        let (state, leader) = (log.read(), log.leader());
+        let (store, ca) = (self.store(), self.backend().cluster_ca());
+        let (state, leader) = (store.read(), store.leader());
         let is_member = |node: &&model::node::Node| {
             node.role == NodeRole::Head
                 && node.raft_role != DesiredRaftRole::None

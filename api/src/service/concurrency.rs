@@ -48,9 +48,9 @@ impl Default for ConcurrencyLimits {
             nodes: Mutex::default(),
             passwords: pool(
                 "pending password checks",
-                limits::PASSWORDS_MAX,
-                limits::PASSWORDS_PER_CLIENT_MAX,
-                limits::PASSWORDS_ACTIVE_PER_CLIENT_MAX,
+                limits::PASSWORD_REQUESTS_MAX,
+                limits::PASSWORD_REQUESTS_PER_CLIENT_MAX,
+                limits::PASSWORD_REQUESTS_ACTIVE_PER_CLIENT_MAX,
             ),
             password_rate: RateLimit::new(
                 limits::PASSWORD_CHECKS_BURST,

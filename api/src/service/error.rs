@@ -299,7 +299,7 @@ pub(crate) fn public_text(error: &StoreError) -> String {
 impl From<Rejection> for Error {
     fn from(rejection: Rejection) -> Error {
         match rejection {
-            Rejection::NotFound { what } => Error::not_found(what),
+            Rejection::NotFound { kind, name } => Error::not_found(format!("{kind} {name}")),
             Rejection::Conflict { what } => {
                 Error::conflict(what, "read the object again, then retry")
             }
@@ -349,7 +349,7 @@ impl From<BackendError> for Error {
                 tracing::error!(what, "request failed");
                 Error::internal("this head failed to process the request")
             }
-            BackendError::Log(error) => Error::from(error),
+            BackendError::Store(error) => Error::from(error),
         }
     }
 }

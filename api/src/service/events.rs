@@ -134,7 +134,7 @@ impl Caller {
     ) -> Result<impl Stream<Item = EventItem> + use<>, Error> {
         self.require(Scope::Read, Role::User)?;
         let permit = self.stream_permit()?;
-        let now = self.service.log().applied();
+        let now = self.service.store().applied();
         let follow = query.follow.unwrap_or(true);
         let history = if follow { 0 } else { EVENTS_HISTORY };
         let start = LogIndex(now.0.saturating_sub(history));
@@ -177,7 +177,7 @@ impl Service {
     /// Rejects an index after the end of the log. This head may lag, so ask the quorum for the end.
     async fn check_index(&self, after: LogIndex) -> Result<(), Error> {
         let last = self.barrier(BARRIER_TIMEOUT).await?;
-        if after <= last.max(self.log().applied()) {
+        if after <= last.max(self.store().applied()) {
             return Ok(());
         }
         let message = format!("must not be after the end of the log, {}", last.0);
@@ -203,8 +203,8 @@ impl EventStream {
                 return None;
             }
             let service = &self.caller.service;
-            let log = service.log();
-            if !self.caller.is_valid(&log.read(), service.now()) {
+            let store = service.store();
+            if !self.caller.is_valid(&store.read(), service.now()) {
                 return None;
             }
             if self.recheck <= Instant::now() {
@@ -213,8 +213,8 @@ impl EventStream {
                     return None;
                 }
             }
-            if log.applied() <= self.after {
-                let applied = timeout(STREAM_KEEP_ALIVE_INTERVAL, log.wait_applied(self.after));
+            if store.applied() <= self.after {
+                let applied = timeout(STREAM_KEEP_ALIVE_INTERVAL, store.wait_applied(self.after));
                 tokio::select! {
                     () = service.stopping.cancelled() => return None,
                     _ = applied => {}
@@ -235,14 +235,14 @@ impl EventStream {
 
     /// Reads the next log entries. Returns `false` if some of them have been deleted.
     async fn read_batch(&mut self) -> Result<bool, Error> {
-        let log = self.caller.service.log();
+        let store = self.caller.service.store();
         let _active = self.permit.active().await;
         // Read `applied` first: all entries up to it are then included in the events.
-        let applied = log.applied();
-        let Some(entries) = log.events(self.after, EVENT_BATCH).await? else {
+        let applied = store.applied();
+        let Some(entries) = store.events(self.after, EVENT_BATCH).await? else {
             return Ok(false);
         };
-        let state = log.read();
+        let state = store.read();
         let before = self.after;
         for entry in &entries {
             if !self.enqueue(&state, entry) {

@@ -208,7 +208,7 @@ impl Caller {
 /// What helps if the node denies access to a file.
 fn denied_hint(access: Access, path: &str, is_root_active: bool) -> &'static str {
     if is_root_active {
-        "wait until the job has ended: its files then belong to its owner"
+        "wait until the job has finished: its files then belong to its owner"
     } else if access == Access::Write && !path.starts_with("work/") {
         "only files below `work` can be changed"
     } else {

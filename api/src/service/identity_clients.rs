@@ -16,10 +16,10 @@ const RETRY_SECONDS: u64 = 5;
 
 /// Open clients by provider name, with the configuration that they were created from.
 #[derive(Default)]
-pub(super) struct IdentityClients(Mutex<HashMap<String, Open>>);
+pub(super) struct IdentityClients(Mutex<HashMap<String, ConfiguredClient>>);
 
 /// An open client and its configuration.
-type Open = (account::IdentityProvider, Arc<dyn IdentityProvider>);
+type ConfiguredClient = (account::IdentityProvider, Arc<dyn IdentityProvider>);
 
 impl IdentityClients {
     pub(super) fn open(

@@ -27,8 +27,14 @@ impl Caller {
         let limit = pagination::job_limit(query.limit)?;
         let start = pagination::position(&query, &self.name().0)?;
         let search = job_query(&snapshot, self, &query)?;
-        let page =
-            pagination::page(&*self.service.log(), &snapshot.data, &search, start, limit).await?;
+        let page = pagination::page(
+            &*self.service.store(),
+            &snapshot.data,
+            &search,
+            start,
+            limit,
+        )
+        .await?;
         let (now, mut explained_count) = (self.service.now(), 0);
         let items = page.rows.iter().map(|row| match row {
             Row::Active(job) => {

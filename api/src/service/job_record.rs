@@ -21,7 +21,7 @@ pub(super) struct AttemptInfo {
     pub(super) number: u32,
     pub(super) node: NodeId,
     pub(super) started: bool,
-    pub(super) ended: bool,
+    pub(super) finished: bool,
 }
 
 impl Caller {
@@ -41,7 +41,7 @@ impl Caller {
         if !state.was_issued(id) {
             return Err(not_found());
         }
-        match self.service.log().finished_job(id).await? {
+        match self.service.store().finished_job(id).await? {
             Some(job) if self.can_view_finished(state, &job) => {
                 Ok(JobRecord::Finished(Box::new(job)))
             }
@@ -76,13 +76,13 @@ impl JobRecord {
             number: result.number,
             node: result.node,
             started: result.started.is_some(),
-            ended: true,
+            finished: true,
         });
         let current = current.map(|attempt| AttemptInfo {
             number: attempt.number,
             node: attempt.node,
             started: attempt.started().is_some(),
-            ended: false,
+            finished: false,
         });
         let mut attempts = past.chain(current);
         let Some(number) = number else {

@@ -42,7 +42,7 @@ impl Caller {
         Ok(snapshot.with(record.to_api(&snapshot.data, self.service.now())))
     }
 
-    /// Waits until a job has ended.
+    /// Waits until a job has finished.
     pub(crate) async fn wait_job(
         &self,
         id: JobId,
@@ -173,7 +173,7 @@ impl Caller {
                     CancelResult::AlreadyFinished
                 }
                 command::CancelResult::AlreadyFinished => {
-                    match self.service.log().finished_job(id).await? {
+                    match self.service.store().finished_job(id).await? {
                         Some(job) if is_applied && self.can_view_finished(&state, &job) => {
                             CancelResult::AlreadyFinished
                         }

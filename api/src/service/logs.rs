@@ -11,7 +11,7 @@ use super::caller::Caller;
 use super::error::Error;
 use super::job_record::JobRecord;
 use super::job_stream::JobStream;
-use crate::backend::{BackendError, LogRequest, LogResponse, OutputStart, OutputStream};
+use crate::backend::{BackendError, LogRequest, LogResponse, LogStart, LogStream};
 use crate::limits::{NODE_TIMEOUT, WAIT_SECONDS_MAX};
 
 /// The output of a job.
@@ -28,7 +28,7 @@ pub(crate) struct JobLog {
 /// The attempt whose output is requested.
 struct LogTarget {
     attempt: AttemptId,
-    /// Node and owner of the attempt. `None` if the attempt ended before it started.
+    /// Node and owner of the attempt. `None` if the attempt finished before it started.
     location: Option<(NodeId, UserName)>,
 }
 
@@ -39,8 +39,8 @@ impl Caller {
         self.require(Scope::Read, Role::User)?;
         let stream = parse_stream(query.stream.as_deref())?;
         let position = match query.offset.unwrap_or(0) {
-            offset @ ..0 => OutputStart::BeforeEnd(offset.unsigned_abs()),
-            offset @ 0.. => OutputStart::Offset(offset.unsigned_abs()),
+            offset @ ..0 => LogStart::BeforeEnd(offset.unsigned_abs()),
+            offset @ 0.. => LogStart::Offset(offset.unsigned_abs()),
         };
         let follow = query.follow.unwrap_or(false);
         let permit = self.stream_permit()?;
@@ -85,7 +85,7 @@ impl Caller {
         loop {
             let record = self.find_job(&snapshot, id).await?;
             let attempt = record.attempt(number)?;
-            if let Some(info) = attempt.filter(|info| info.started || info.ended) {
+            if let Some(info) = attempt.filter(|info| info.started || info.finished) {
                 return Ok(Some(LogTarget {
                     attempt: id.task().attempt(info.number),
                     location: info.started.then(|| (info.node, record.owner().clone())),
@@ -100,10 +100,10 @@ impl Caller {
     }
 }
 
-fn parse_stream(text: Option<&str>) -> Result<OutputStream, Error> {
+fn parse_stream(text: Option<&str>) -> Result<LogStream, Error> {
     match text {
-        None | Some("stdout") => Ok(OutputStream::Stdout),
-        Some("stderr") => Ok(OutputStream::Stderr),
+        None | Some("stdout") => Ok(LogStream::Stdout),
+        Some("stderr") => Ok(LogStream::Stderr),
         Some(_) => {
             let message = "must be `stdout` or `stderr`";
             let hint = "send one request per stream";

@@ -17,7 +17,7 @@ impl Caller {
             stale: false,
             ..self.service.local_snapshot()
         };
-        let leader = self.service.log().leader();
+        let leader = self.service.store().leader();
         let nodes = snapshot
             .data
             .nodes()
@@ -75,7 +75,7 @@ impl Service {
         let node = state
             .node(id)
             .ok_or_else(|| Error::not_found(format!("node {id}")))?;
-        Ok(convert::node::node(state, node, self.log().leader()))
+        Ok(convert::node::node(state, node, self.store().leader()))
     }
 }
 

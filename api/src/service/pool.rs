@@ -137,7 +137,7 @@ impl Pool {
             ))
         } else {
             let detail = format!(
-                "too many {what}: {client} has {own}, at most {per_client}, fewer under load"
+                "too many {what}: {client} has {own}, at most {per_client} (reduced under load)"
             );
             Error::slow_down(detail, 1)
         })

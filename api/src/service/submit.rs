@@ -1,8 +1,10 @@
 //! Submits one job or a batch of jobs.
 
+use std::collections::HashMap;
+
 use api_types::header::IDEMPOTENCY_KEY;
 use api_types::job_request::{BatchSubmitRequest, BatchSubmitResponse, JobRequest, SubmitResponse};
-use model::command::{Command, IdempotencyKey, Rejection, Reply, SubmitJobs};
+use model::command::{Command, IdempotencyKey, ObjectKind, Rejection, Reply, SubmitJobs};
 use model::limits::{NAME_BYTES_MAX, SUBMIT_BATCH_MAX};
 use model::spec::JobSpec;
 use serde::Serialize;
@@ -56,7 +58,7 @@ impl Caller {
         specs: Vec<JobSpec>,
         prefix: fn(usize) -> String,
     ) -> Result<BatchSubmitResponse, Error> {
-        let references = referenced_names(&specs, prefix);
+        let references = references(&specs, prefix);
         let command = SubmitJobs {
             by: self.name().clone(),
             key,
@@ -139,53 +141,46 @@ fn check_sizes(specs: &[JobSpec], prefix: fn(usize) -> String) -> Result<(), Err
     Ok(())
 }
 
-/// Every field that references a volume or secret, with the name that a rejection uses for it.
-fn referenced_names(specs: &[JobSpec], prefix: fn(usize) -> String) -> Vec<(String, String)> {
-    let jobs = specs.iter().enumerate();
-    let fields = jobs.flat_map(|(index, spec)| {
-        let volumes = spec.volumes.iter().enumerate();
-        let volumes = volumes.map(move |(position, volume)| {
-            let field = format!("{}volumes[{position}].name", prefix(index));
-            (format!("volume {}", volume.name), field)
-        });
-        let secrets = spec.secrets.iter().enumerate();
-        let secrets = secrets.map(move |(position, secret)| {
-            let field = format!("{}secrets[{position}].name", prefix(index));
-            (format!("secret {}", secret.name), field)
-        });
-        volumes.chain(secrets)
-    });
-    fields.collect()
+/// The first field of a request that refers to each volume and secret.
+type References = HashMap<(ObjectKind, String), String>;
+
+fn references(specs: &[JobSpec], prefix: fn(usize) -> String) -> References {
+    let mut fields = References::new();
+    for (index, spec) in specs.iter().enumerate() {
+        let mut add = |kind, position, name: &String| {
+            let field = || format!("{}{kind}s[{position}].name", prefix(index));
+            fields.entry((kind, name.clone())).or_insert_with(field);
+        };
+        for (position, volume) in spec.volumes.iter().enumerate() {
+            add(ObjectKind::Volume, position, &volume.name);
+        }
+        for (position, secret) in spec.secrets.iter().enumerate() {
+            add(ObjectKind::Secret, position, &secret.name);
+        }
+    }
+    fields
 }
 
 /// A field refers to an object that does not exist or is not accessible.
-fn reference_not_found(field: &str, message: String, hint: impl Into<String>) -> Error {
+fn reference_not_found(kind: ObjectKind, name: String, references: &References) -> Error {
+    let message = format!("{kind} {name} does not exist or is not accessible");
+    let hint = if kind == ObjectKind::Secret {
+        "see GET /api/v1/secrets (`goctl secret ls`); `goctl secret set` creates one".into()
+    } else {
+        format!("see GET /api/v1/{kind}s (`goctl {kind}s`), or ask an administrator")
+    };
+    let field = references.get(&(kind, name)).cloned();
+    let field = field.unwrap_or_else(|| kind.to_string());
     Error::invalid(field, message, hint).with_code(Code::ReferenceNotFound)
 }
 
-fn rejected(rejection: Rejection, references: &[(String, String)]) -> Error {
+fn rejected(rejection: Rejection, references: &References) -> Error {
     match rejection {
-        Rejection::NotFound { what } => match references.iter().find(|(name, _)| *name == what) {
-            Some((_, field)) => {
-                let message = format!("{what} does not exist");
-                let hint = if what.starts_with("secret ") {
-                    "see GET /api/v1/secrets (`goctl secret ls`); `goctl secret set` creates one"
-                } else {
-                    "see GET /api/v1/volumes (`goctl volumes`), or ask an administrator"
-                };
-                reference_not_found(field, message, hint)
-            }
-            None => match what.split_once(' ') {
-                Some((field @ ("project" | "queue"), _)) => {
-                    let message = format!("{what} does not exist or is not accessible");
-                    let hint = format!(
-                        "see GET /api/v1/{field}s (`goctl {field}s`), or ask an administrator"
-                    );
-                    reference_not_found(field, message, hint)
-                }
-                Some(_) | None => Error::unauthenticated("the account was disabled or removed"),
-            },
-        },
+        Rejection::NotFound {
+            kind: ObjectKind::User,
+            ..
+        } => Error::unauthenticated("the account was disabled or removed"),
+        Rejection::NotFound { kind, name } => reference_not_found(kind, name, references),
         Rejection::Invalid { field, message } => {
             let field = convert::request::api_field(&field);
             Error::invalid(field, message, "correct the field")

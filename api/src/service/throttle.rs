@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use super::pool::Client;
 use crate::limits::{
-    FAILURE_BACKOFF_MAX, FAILURE_BACKOFF_MIN, LOGIN_FAILURES_CAPACITY, LOGIN_FAILURES_FREE,
+    FAILURE_BACKOFF_MAX, FAILURE_BACKOFF_MIN, LOGIN_BACKOFF_THRESHOLD, LOGIN_FAILURES_CAPACITY,
 };
 
 /// The user name in the request, and the client.
@@ -56,7 +56,7 @@ struct Failures {
 impl Failures {
     /// Earliest time of the next attempt.
     fn next(&self) -> Instant {
-        let beyond = self.count.saturating_sub(LOGIN_FAILURES_FREE);
+        let beyond = self.count.saturating_sub(LOGIN_BACKOFF_THRESHOLD);
         let wait = match beyond.checked_sub(1) {
             None => Duration::ZERO,
             Some(doublings) => FAILURE_BACKOFF_MIN * 2_u32.saturating_pow(doublings.min(16)),
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn backoff_grows_and_success_resets_it() {
         let (mut throttle, mut now) = (LoginThrottle::default(), Instant::now());
-        for _ in 0..=LOGIN_FAILURES_FREE {
+        for _ in 0..=LOGIN_BACKOFF_THRESHOLD {
             assert_eq!(throttle.begin(key("a"), now), Ok(()));
         }
         assert_eq!(throttle.begin(key("a"), now), Err(FAILURE_BACKOFF_MIN));
@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn withdrawn_attempts_are_not_failures() {
         let (mut throttle, now) = (LoginThrottle::default(), Instant::now());
-        for _ in 0..LOGIN_FAILURES_FREE * 4 {
+        for _ in 0..LOGIN_BACKOFF_THRESHOLD * 4 {
             assert_eq!(throttle.begin(key("a"), now), Ok(()));
             throttle.withdraw(&key("a"));
         }

@@ -88,7 +88,7 @@ impl Caller {
                 ..query.clone()
             };
             let _scan_permit = limits.scans.acquire().await;
-            UsageTotals::merge(&mut sums, self.service.log().usage(piece).await?);
+            UsageTotals::merge(&mut sums, self.service.store().usage(piece).await?);
             from = end;
         }
         Ok(sums)
@@ -143,17 +143,17 @@ fn row(by: api::UsageBy, key: &str, sum: &UsageTotals) -> UsageRow {
     let (core_hours, gib_hours) = convert::quota::resource_time(&sum.charged);
     let hours = convert::quota::hours;
     UsageRow {
-        key,
+        group: key,
         attempts: sum.attempts,
         failed: sum.failed,
         core_hours,
         memory_gib_hours: gib_hours,
-        cpu_hours_used: std::time::Duration::from_micros(sum.cpu_micros).as_secs_f64() / 3600.0,
+        core_hours_used: std::time::Duration::from_micros(sum.cpu_micros).as_secs_f64() / 3600.0,
         memory_peak_bytes: sum.memory_peak.0,
         io_read_bytes: sum.io_read.0,
         io_written_bytes: sum.io_written.0,
-        wait_hours: hours(sum.waited.0),
-        elapsed_hours: hours(sum.ran.0),
+        wait_hours: hours(sum.wait_time.0),
+        elapsed_hours: hours(sum.elapsed.0),
     }
 }
 

@@ -177,7 +177,8 @@ pub(crate) async fn write_problems(request: Request, next: Next) -> Response {
         None => return response,
     };
     if error.status.is_server_error() {
-        tracing::warn!(code = error.code, request_id = id, "request failed");
+        let detail = &error.error.detail;
+        tracing::warn!(code = error.code, detail, request_id = id, "request failed");
     }
     let (mut parts, _) = response.into_parts();
     parts.status = error.status;

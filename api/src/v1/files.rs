@@ -38,7 +38,7 @@ pub(crate) async fn list_files(
 /// Upload a file to the directory of a job.
 ///
 /// The file is written with the permissions of the job's user, below `work`, while the job runs or
-/// after it has ended. It replaces an existing file atomically; missing directories are created.
+/// after it has finished. It replaces an existing file atomically; missing directories are created.
 /// Later attempts of the job have their own directory, without the file. Files count against the
 /// disk quotas of the user and the project.
 #[utoipa::path(

@@ -110,9 +110,9 @@ pub(crate) async fn show_job(
     caller.show_job(id, query).await
 }
 
-/// Wait until a job has ended.
+/// Wait until a job has finished.
 ///
-/// Responds when the job has ended, or after `timeout` seconds with its current state.
+/// Responds when the job has finished, or after `timeout` seconds with its current state.
 #[utoipa::path(
     get, path = "/jobs/{id}/wait", tag = "jobs",
     params(("id" = u64, Path, description = "Job ID"), WaitQuery),
@@ -141,7 +141,7 @@ pub(crate) async fn job_usage(
 
 /// Cancel a job.
 ///
-/// Cancelling a job that has already ended is not an error, and changes nothing.
+/// Cancelling a job that has already finished is not an error, and changes nothing.
 #[utoipa::path(
     post, path = "/jobs/{id}/cancel", tag = "jobs",
     params(("id" = u64, Path, description = "Job ID")),

@@ -237,7 +237,7 @@ async fn authenticating_a_token_proposes_nothing() {
 async fn unavailable_provider_does_not_count_as_a_failed_login() {
     let fixture = Fixture::new().await;
     fixture.set_mode("broken");
-    for _ in 0..3 * api::limits::LOGIN_FAILURES_FREE {
+    for _ in 0..3 * api::limits::LOGIN_BACKOFF_THRESHOLD {
         fixture
             .login("ada", "enigma")
             .await

@@ -1,8 +1,8 @@
 //! Tests of logins, passwords and tokens.
 
 use api::limits::{
-    LOGIN_FAILURES_FREE, LOGIN_TOKEN_SECONDS, PASSWORD_CHECK_INTERVAL, PASSWORD_CHECKS_BURST,
-    PASSWORDS_PER_CLIENT_MAX,
+    LOGIN_BACKOFF_THRESHOLD, LOGIN_TOKEN_SECONDS, PASSWORD_CHECK_INTERVAL, PASSWORD_CHECKS_BURST,
+    PASSWORD_REQUESTS_PER_CLIENT_MAX,
 };
 use api_types::problem::Problem;
 use axum::body::Body;
@@ -162,7 +162,7 @@ async fn valid_token_can_change_the_password_during_a_guessing_attack() {
 #[tokio::test]
 async fn failed_logins_are_throttled_per_user() {
     let head = TestHead::new().await;
-    for _ in 0..LOGIN_FAILURES_FREE {
+    for _ in 0..LOGIN_BACKOFF_THRESHOLD {
         login(&head, "alice", "guess")
             .await
             .problem(401, "BAD_CREDENTIALS");
@@ -198,7 +198,7 @@ async fn concurrent_guesses_are_throttled_too() {
         .iter()
         .filter(|response| response.status == 401)
         .count();
-    let limit = usize::try_from(LOGIN_FAILURES_FREE).unwrap() + 1;
+    let limit = usize::try_from(LOGIN_BACKOFF_THRESHOLD).unwrap() + 1;
     assert!(
         (limit..limit + 5).contains(&checked),
         "{checked} guesses were checked"
@@ -240,7 +240,7 @@ async fn too_many_concurrent_logins_are_rejected() {
         .iter()
         .filter(|response| response.status == 429)
         .collect();
-    assert_eq!(rejected.len(), 100 - PASSWORDS_PER_CLIENT_MAX);
+    assert_eq!(rejected.len(), 100 - PASSWORD_REQUESTS_PER_CLIENT_MAX);
     for response in rejected {
         response.problem(429, "OVERLOADED");
         assert_eq!(response.header("retry-after"), Some("1"));

@@ -1,6 +1,6 @@
 //! Tests of job logs over the API, with a mock backend.
 
-use api::backend::{BackendError, OutputStart, OutputStream};
+use api::backend::{BackendError, LogStart, LogStream};
 use bytes::Bytes;
 use model::JobId;
 use model::account::TokenId;
@@ -36,7 +36,7 @@ async fn log_is_returned_byte_for_byte() {
     let log_request = head.backend.requested.lock().unwrap().pop().unwrap();
     assert_eq!(
         (log_request.node, log_request.stream),
-        (head.node, OutputStream::Stdout)
+        (head.node, LogStream::Stdout)
     );
     assert_eq!(
         (log_request.attempt.to_string(), log_request.follow),
@@ -55,23 +55,23 @@ async fn log_is_returned_byte_for_byte() {
 async fn log_starts_at_the_requested_offset() {
     let head = with_output(b"0123456789").await;
     let cases = [
-        ("offset=0", "0", "0123456789", OutputStart::Offset(0)),
-        ("offset=4", "4", "456789", OutputStart::Offset(4)),
-        ("offset=10", "10", "", OutputStart::Offset(10)),
-        ("offset=99", "10", "", OutputStart::Offset(99)),
-        ("offset=-3", "7", "789", OutputStart::BeforeEnd(3)),
-        ("offset=-99", "0", "0123456789", OutputStart::BeforeEnd(99)),
+        ("offset=0", "0", "0123456789", LogStart::Offset(0)),
+        ("offset=4", "4", "456789", LogStart::Offset(4)),
+        ("offset=10", "10", "", LogStart::Offset(10)),
+        ("offset=99", "10", "", LogStart::Offset(99)),
+        ("offset=-3", "7", "789", LogStart::BeforeEnd(3)),
+        ("offset=-99", "0", "0123456789", LogStart::BeforeEnd(99)),
         (
             "offset=9223372036854775807",
             "10",
             "",
-            OutputStart::Offset(i64::MAX.unsigned_abs()),
+            LogStart::Offset(i64::MAX.unsigned_abs()),
         ),
         (
             "offset=-9223372036854775808",
             "0",
             "0123456789",
-            OutputStart::BeforeEnd(1 << 63),
+            LogStart::BeforeEnd(1 << 63),
         ),
     ];
     for (query, offset, text, start) in cases {
@@ -103,7 +103,7 @@ async fn log_starts_at_the_requested_offset() {
     let log_request = head.backend.requested.lock().unwrap().pop().unwrap();
     assert_eq!(
         (log_request.stream, log_request.follow),
-        (OutputStream::Stderr, true)
+        (LogStream::Stderr, true)
     );
 }
 

@@ -170,7 +170,7 @@ async fn metrics_match_the_other_routes() {
         .iter()
         .filter(|node| node["status"] == "ready")
         .count();
-    check("godocker_nodes{state=\"ready\"}", ready as f64);
+    check("godocker_nodes{status=\"ready\"}", ready as f64);
 }
 
 /// Clients must not be able to create new time series.

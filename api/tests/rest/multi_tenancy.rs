@@ -388,7 +388,7 @@ async fn usage_report_includes_only_visible_jobs() {
         let rows = report["items"].as_array().unwrap().iter();
         let pair = |row: &Value| {
             (
-                row["key"].as_str().unwrap().into(),
+                row["group"].as_str().unwrap().into(),
                 row["attempts"].as_u64().unwrap(),
             )
         };

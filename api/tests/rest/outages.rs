@@ -253,7 +253,7 @@ async fn failed_leadership_transfer_is_reported() {
             "learner",
         ),
         (
-            BackendError::Log(StoreError::Overloaded),
+            BackendError::Store(StoreError::Overloaded),
             503,
             "OVERLOADED",
             "in flight",

@@ -40,7 +40,7 @@ pub struct Job {
     /// Start time of the current or last attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<String>,
-    /// Time at which the job ended.
+    /// Time at which the job finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<String>,
     /// Node of the current or last attempt.
@@ -64,13 +64,13 @@ pub struct Job {
     /// Why the job is pending, as a code for programs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<ReasonCode>,
-    /// Details of how the job ended, beyond the exit code.
+    /// Details of how the job finished, beyond the exit code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
     /// Cancellation request. Absent if there was none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cancel: Option<Cancel>,
-    /// Resources that the last attempt used. Absent until it has ended.
+    /// Resources that the last attempt used. Absent until it has finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
     /// All attempts, oldest first.
@@ -252,10 +252,10 @@ pub struct Attempt {
     /// True if the kernel's OOM killer killed one of its processes.
     #[serde(default)]
     pub oom_killed: bool,
-    /// Resources that the attempt used. Absent until it has ended.
+    /// Resources that the attempt used. Absent until it has finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
-    /// Details of how the attempt ended, beyond the exit code.
+    /// Details of how the attempt finished, beyond the exit code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }

@@ -38,10 +38,10 @@ pub struct JobQuery {
     /// Only active jobs on this node, given by name or ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// Only active jobs submitted, and finished jobs ended, at or after this time.
+    /// Only jobs submitted (if active) or finished at or after this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
-    /// Only active jobs submitted, and finished jobs ended, before this time.
+    /// Only jobs submitted (if active) or finished before this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
     /// Maximum number of jobs, from 1 to 1,000. Default: 50.

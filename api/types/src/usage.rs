@@ -20,7 +20,7 @@ pub enum UsageBy {
     Node,
     /// By final state of the attempt.
     State,
-    /// By the day (UTC) on which the attempt ended.
+    /// By the day (UTC) on which the attempt finished.
     Day,
 }
 
@@ -32,10 +32,11 @@ pub struct UsageQuery {
     /// Grouping. Default: `user`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<UsageBy>,
-    /// Only attempts that ended at or after this time (RFC 3339). Default: 30 days before `until`.
+    /// Only attempts that finished at or after this time (RFC 3339). Default: 30 days before
+    /// `until`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
-    /// Only attempts that ended before this time (RFC 3339). Default: now.
+    /// Only attempts that finished before this time (RFC 3339). Default: now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
     /// Only attempts of this user. Operators can query all users, managers those in their projects,
@@ -66,8 +67,8 @@ pub struct UsageReport {
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct UsageRow {
     /// Name of the group, for example the user. `total` for the totals over all groups.
-    pub key: String,
-    /// Number of attempts that ended.
+    pub group: String,
+    /// Number of attempts that finished.
     pub attempts: u64,
     /// Number of attempts that failed. Cancelled ones do not count.
     pub failed: u64,
@@ -76,7 +77,7 @@ pub struct UsageRow {
     /// GiB-hours: requested memory in GiB times hours of run time.
     pub memory_gib_hours: f64,
     /// CPU time used, in hours.
-    pub cpu_hours_used: f64,
+    pub core_hours_used: f64,
     /// Peak memory of the largest attempt, in bytes.
     pub memory_peak_bytes: u64,
     /// Bytes read from block devices.

@@ -31,7 +31,7 @@ pub struct Submit {
     pub dry_run: bool,
     /// Program to run and job options.
     #[command(flatten)]
-    pub work: JobArgs,
+    pub job: JobArgs,
 }
 
 /// `goctl run`.
@@ -45,17 +45,17 @@ pub struct Submit {
 pub struct Run {
     /// Program to run and job options.
     #[command(flatten)]
-    pub work: JobArgs,
+    pub job: JobArgs,
 }
 
 /// Program to run and job options.
 #[derive(Args, Clone, Debug, Default)]
 pub struct JobArgs {
     /// Run this command line with /bin/sh instead of a script
-    #[arg(long, value_name = "LINE", conflicts_with_all = ["words", "file"])]
+    #[arg(long, value_name = "LINE", conflicts_with_all = ["argv", "file"])]
     pub wrap: Option<String>,
     /// Job file in TOML, YAML or JSON, as printed by `goctl show --spec`; - for standard input
-    #[arg(short, long, conflicts_with = "words")]
+    #[arg(short, long, conflicts_with = "argv")]
     pub file: Option<PathBuf>,
     /// Ignore #GO lines
     #[arg(long)]
@@ -66,7 +66,7 @@ pub struct JobArgs {
     /// Script to run and its arguments; - for standard input. After --: a program and its
     /// arguments, run without a shell
     #[arg(value_name = "SCRIPT", trailing_var_arg = true)]
-    pub words: Vec<String>,
+    pub argv: Vec<String>,
     /// True if the words follow `--`.
     #[arg(skip)]
     pub is_command: bool,
@@ -85,7 +85,7 @@ impl JobArgs {
     /// Sets what clap does not report: whether `--` precedes the words, and whether `-it` was meant
     /// as in `docker run`, not as `--image t`.
     pub(super) fn set_raw_flags(&mut self, line: &[OsString]) {
-        let (options, _) = line.split_at(line.len().saturating_sub(self.words.len()));
+        let (options, _) = line.split_at(line.len().saturating_sub(self.argv.len()));
         self.is_command = options.last().is_some_and(|word| word == "--");
         self.tty |= options.iter().any(|word| word == "-it");
     }

@@ -109,10 +109,10 @@ pub struct Report {
     /// Group by: user, project, queue, image, node, state, day
     #[arg(long, value_name = "FIELD", hide_possible_values = true, value_parser = usage_by())]
     pub by: Option<UsageBy>,
-    /// Include attempts that ended since: -7d, 2026-11-01, 2026-11-01T12:00 [default: -30d]
+    /// Include attempts that finished since: -7d, 2026-11-01, 2026-11-01T12:00 [default: -30d]
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     pub since: Option<String>,
-    /// Include attempts that ended before: -7d, 2026-11-01, 2026-11-01T12:00 [default: now]
+    /// Include attempts that finished before: -7d, 2026-11-01, 2026-11-01T12:00 [default: now]
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     pub until: Option<String>,
     /// Filter by user

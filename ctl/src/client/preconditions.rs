@@ -17,7 +17,7 @@ pub(super) struct Preconditions(RefCell<HashMap<String, Condition>>);
 
 impl Preconditions {
     /// Stores the entity tag of a read object. A successful write clears all of them.
-    pub(super) fn note(&self, request: &Request, response: &Response) {
+    pub(super) fn record_etag(&self, request: &Request, response: &Response) {
         let mut known = self.0.borrow_mut();
         let status = response.status();
         if request.method != Method::GET {

@@ -131,7 +131,7 @@ fn print(session: &Session, items: &[CancelledJob]) -> Result<(), CliError> {
             item.id.to_string()
         }),
         Column::left("result", ColumnPriority::Always, |item, _| {
-            word(item.result).into()
+            result_name(item.result).into()
         }),
     ];
     if session.output.format != Format::Table {
@@ -157,7 +157,7 @@ fn print(session: &Session, items: &[CancelledJob]) -> Result<(), CliError> {
         .stdout(&items.iter().map(line).collect::<String>())
 }
 
-fn word(result: CancelResult) -> &'static str {
+fn result_name(result: CancelResult) -> &'static str {
     match result {
         CancelResult::Cancelled => "cancelled",
         CancelResult::Stopping => "stopping",

@@ -136,14 +136,14 @@ fn list(session: &Session, config: &Config) -> Result<(), CliError> {
         Column::left("context", ColumnPriority::Always, |row: &Row<'_>, _| {
             cells::sanitize(row.name)
         }),
-        Column::left("current", ColumnPriority::Useful, |row, _| {
+        Column::left("current", ColumnPriority::Normal, |row, _| {
             if row.current {
                 "*".into()
             } else {
                 String::new()
             }
         }),
-        Column::left("user", ColumnPriority::Useful, |row, _| {
+        Column::left("user", ColumnPriority::Normal, |row, _| {
             row.user.map_or_else(|| "-".into(), cells::sanitize)
         }),
         Column::left("ca", ColumnPriority::Wide, |row, _| {

@@ -26,14 +26,14 @@ struct Efficiency {
     job: u64,
     name: String,
     state: JobState,
-    wall_seconds: f64,
+    elapsed_seconds: f64,
     cpu: f64,
     /// Used share of the requested CPU time; can slightly exceed 1.
-    cpu_share: f64,
+    cpu_used_ratio: f64,
     memory_bytes: u64,
     /// Peak memory usage as a share of the requested memory.
-    memory_share: f64,
-    advice: Vec<String>,
+    memory_peak_ratio: f64,
+    suggested: Vec<String>,
 }
 
 /// `goctl eff`.
@@ -81,8 +81,8 @@ fn efficiency_of(job: &Job) -> Option<Efficiency> {
         timestamp(&attempt.started_at)?,
         timestamp(&attempt.finished_at)?,
     );
-    let wall_seconds = to.duration_since(from).as_secs_f64();
-    let requested = job.cpu * wall_seconds;
+    let elapsed_seconds = to.duration_since(from).as_secs_f64();
+    let requested = job.cpu * elapsed_seconds;
     let share = |used: f64, requested: f64| {
         if requested > 0.0 {
             used / requested
@@ -94,36 +94,36 @@ fn efficiency_of(job: &Job) -> Option<Efficiency> {
         job: job.id,
         name: job.name.clone(),
         state: job.state,
-        wall_seconds,
+        elapsed_seconds,
         cpu: job.cpu,
-        cpu_share: share(usage.cpu_seconds, requested),
+        cpu_used_ratio: share(usage.cpu_seconds, requested),
         memory_bytes: job.memory_bytes,
-        memory_share: share(number(usage.memory_peak_bytes), number(job.memory_bytes)),
-        advice: Vec::new(),
+        memory_peak_ratio: share(number(usage.memory_peak_bytes), number(job.memory_bytes)),
+        suggested: Vec::new(),
     };
-    row.advice = advice(job, &row);
+    row.suggested = suggested(job, &row);
     Some(row)
 }
 
-fn advice(job: &Job, row: &Efficiency) -> Vec<String> {
-    let mut advice = Vec::new();
-    if row.wall_seconds >= SECONDS_MIN && row.cpu > 1.0 && row.cpu_share < LOW_USAGE {
-        let cpus = (row.cpu * row.cpu_share * HEADROOM).ceil().max(1.0);
-        advice.push(format!("--cpu {cpus}"));
+fn suggested(job: &Job, row: &Efficiency) -> Vec<String> {
+    let mut suggested = Vec::new();
+    if row.elapsed_seconds >= SECONDS_MIN && row.cpu > 1.0 && row.cpu_used_ratio < LOW_USAGE {
+        let cpus = (row.cpu * row.cpu_used_ratio * HEADROOM).ceil().max(1.0);
+        suggested.push(format!("--cpu {cpus}"));
     }
     if job.oom_killed {
-        advice.push(format!("--mem {}", memory(number(job.memory_bytes) * 2.0)));
-    } else if row.memory_share < LOW_USAGE && number(job.memory_bytes) > MEMORY_STEP * 2.0 {
-        let peak = row.memory_share * number(job.memory_bytes);
-        advice.push(format!("--mem {}", memory(peak * HEADROOM)));
+        suggested.push(format!("--mem {}", memory(number(job.memory_bytes) * 2.0)));
+    } else if row.memory_peak_ratio < LOW_USAGE && number(job.memory_bytes) > MEMORY_STEP * 2.0 {
+        let peak = row.memory_peak_ratio * number(job.memory_bytes);
+        suggested.push(format!("--mem {}", memory(peak * HEADROOM)));
     }
     match job.time_limit_seconds {
         Some(limit) if job.state == JobState::TimedOut => {
-            advice.push(format!("--time {}s", limit.saturating_mul(2)));
+            suggested.push(format!("--time {}s", limit.saturating_mul(2)));
         }
         Some(_) | None => {}
     }
-    advice
+    suggested
 }
 
 /// Formats memory for `--mem`, rounded up.
@@ -143,37 +143,37 @@ fn number(bytes: u64) -> f64 {
 fn columns() -> [Column<Efficiency>; 8] {
     [
         Column::right("job", ColumnPriority::Always, |row, _| row.job.to_string()),
-        Column::left("name", ColumnPriority::Useful, |row, _| {
+        Column::left("name", ColumnPriority::Normal, |row, _| {
             cells::sanitize(&row.name)
         }),
-        Column::left("state", ColumnPriority::Useful, |row: &Efficiency, view| {
+        Column::left("state", ColumnPriority::Normal, |row: &Efficiency, view| {
             cells::state(row.state, "", view)
         })
         .csv("state", |row, _| row.state.as_str().into()),
-        Column::right("cpu", ColumnPriority::Useful, |row, _| cells::cpus(row.cpu)),
+        Column::right("cpu", ColumnPriority::Normal, |row, _| cells::cpus(row.cpu)),
         Column::right("used", ColumnPriority::Always, |row: &Efficiency, _| {
-            percent(row.cpu_share)
+            percent(row.cpu_used_ratio)
         })
-        .csv("wall_seconds", |row, _| cells::number(row.wall_seconds))
-        .csv("cpu_used_percent", |row, _| {
-            cells::number(row.cpu_share * 100.0)
-        }),
-        Column::right("mem", ColumnPriority::Useful, |row: &Efficiency, _| {
+        .csv("elapsed_seconds", |row, _| {
+            cells::number(row.elapsed_seconds)
+        })
+        .csv("cpu_used_ratio", |row, _| cells::number(row.cpu_used_ratio)),
+        Column::right("mem", ColumnPriority::Normal, |row: &Efficiency, _| {
             cells::size(row.memory_bytes)
         })
-        .csv("mem_bytes", |row, _| row.memory_bytes.to_string()),
+        .csv("memory_bytes", |row, _| row.memory_bytes.to_string()),
         Column::right("peak", ColumnPriority::Always, |row: &Efficiency, _| {
-            percent(row.memory_share)
+            percent(row.memory_peak_ratio)
         })
-        .csv("mem_peak_percent", |row, _| {
-            cells::number(row.memory_share * 100.0)
+        .csv("memory_peak_ratio", |row, _| {
+            cells::number(row.memory_peak_ratio)
         }),
         Column::left(
             "suggested",
             ColumnPriority::Always,
-            |row: &Efficiency, _| row.advice.join(" "),
+            |row: &Efficiency, _| row.suggested.join(" "),
         )
-        .csv("suggested", |row, _| row.advice.join(" ")),
+        .csv("suggested", |row, _| row.suggested.join(" ")),
     ]
 }
 
@@ -204,7 +204,7 @@ mod tests {
     }
 
     fn suggestions(job: &Job) -> Vec<String> {
-        efficiency_of(job).unwrap().advice
+        efficiency_of(job).unwrap().suggested
     }
 
     #[test]

@@ -139,9 +139,9 @@ fn columns(padded: bool) -> Vec<Column<Event>> {
     };
     vec![
         Column::right("index", ColumnPriority::Always, index),
-        Column::left("time", ColumnPriority::Useful, at),
+        Column::left("time", ColumnPriority::Normal, at),
         Column::left("type", ColumnPriority::Always, kind),
-        Column::left("user", ColumnPriority::Nice, user),
+        Column::left("user", ColumnPriority::Low, user),
         Column::left("message", ColumnPriority::Always, |event, _| {
             description(event)
         }),
@@ -159,40 +159,40 @@ fn user(event: &Event) -> String {
 
 /// Describes the event in words.
 fn description(event: &Event) -> String {
-    let mut words = Vec::new();
+    let mut parts = Vec::new();
     match (&event.attempt, event.job, event.count) {
-        (Some(attempt), ..) => words.push(attempt.clone()),
+        (Some(attempt), ..) => parts.push(attempt.clone()),
         (None, Some(job), Some(count)) if count > 1 => {
-            words.push(format!("{job}-{}", job + u64::from(count) - 1));
+            parts.push(format!("{job}-{}", job + u64::from(count) - 1));
         }
-        (None, Some(job), _) => words.push(job.to_string()),
+        (None, Some(job), _) => parts.push(job.to_string()),
         (None, None, _) => {}
     }
     if let Some(node) = &event.node {
-        words.push(if event.job.is_some() {
+        parts.push(if event.job.is_some() {
             format!("on {node}")
         } else {
             node.clone()
         });
     }
-    words.extend(event.state.map(|state| state.as_str().to_owned()));
-    words.extend(
+    parts.extend(event.state.map(|state| state.as_str().to_owned()));
+    parts.extend(
         event
             .exit_code
             .filter(|code| *code != 0)
             .map(|code| format!("exit {code}")),
     );
-    words.extend(
+    parts.extend(
         event
             .requeued
             .filter(|again| *again)
             .map(|_| "requeued".to_owned()),
     );
-    words.extend(event.status.clone());
+    parts.extend(event.status.clone());
     match &event.reason {
-        Some(reason) => words.push(format!("drained: {reason}")),
-        None if event.kind == kind::NODE_DRAIN => words.push("undrained".into()),
+        Some(reason) => parts.push(format!("drained: {reason}")),
+        None if event.kind == kind::NODE_DRAIN => parts.push("undrained".into()),
         None => {}
     }
-    cells::sanitize(&words.join(" "))
+    cells::sanitize(&parts.join(" "))
 }

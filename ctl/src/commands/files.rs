@@ -121,10 +121,10 @@ fn columns() -> [Column<File>; 4] {
             },
         )
         .csv("size_bytes", |file, _| file.size.to_string()),
-        Column::left("modified", ColumnPriority::Useful, |file, view| {
+        Column::left("modified", ColumnPriority::Normal, |file, view| {
             cells::format_time(&file.modified_at, view)
         }),
-        Column::left("mode", ColumnPriority::Nice, |file, _| file.mode.clone()),
+        Column::left("mode", ColumnPriority::Low, |file, _| file.mode.clone()),
     ]
 }
 

@@ -114,13 +114,13 @@ fn columns() -> [Column<SshKey>; 4] {
         Column::left("key", ColumnPriority::Always, |key, _| {
             cells::sanitize(&key.fingerprint)
         }),
-        Column::left("kind", ColumnPriority::Useful, |key, _| {
+        Column::left("kind", ColumnPriority::Normal, |key, _| {
             cells::sanitize(key.key.split(' ').next().unwrap_or_default())
         }),
-        Column::left("added", ColumnPriority::Nice, |key, view| {
+        Column::left("added", ColumnPriority::Low, |key, view| {
             cells::format_time(&key.created_at, view)
         }),
-        Column::left("label", ColumnPriority::Useful, |key, _| {
+        Column::left("label", ColumnPriority::Normal, |key, _| {
             cells::sanitize(&key.label)
         }),
     ]

@@ -71,7 +71,7 @@ pub async fn logs(session: &Session, args: &Logs) -> Result<(), CliError> {
     let mut has_output = false;
     if args.follow {
         let follow = async |stream: Stream| reader(stream).await?.follow().await;
-        let work = async {
+        let future = async {
             match streams {
                 [only] => follow(*only).await,
                 _ => futures_util::future::try_join(follow(Stream::Out), follow(Stream::Err))
@@ -79,7 +79,7 @@ pub async fn logs(session: &Session, args: &Logs) -> Result<(), CliError> {
                     .map(|(out, err)| out || err),
             }
         };
-        has_output = Box::pin(wait::or_interrupt(work, || wait::detached(job))).await?;
+        has_output = Box::pin(wait::or_interrupt(future, || wait::detached(job))).await?;
     } else {
         for stream in streams {
             has_output |= reader(*stream).await?.print_existing().await?;

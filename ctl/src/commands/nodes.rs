@@ -47,28 +47,27 @@ fn columns() -> Vec<Column<Node>> {
             cells::sanitize(&node.name)
         }),
         Column::right("id", ColumnPriority::Wide, |node, _| node.id.to_string()),
-        Column::left("state", ColumnPriority::Always, state),
-        Column::left("role", ColumnPriority::Useful, |node, _| role(node)),
-        Column::right("cpu", ColumnPriority::Useful, |node: &Node, _| {
+        Column::left("status", ColumnPriority::Always, status)
+            .csv("status", |node, _| status_name(node.status).into()),
+        Column::left("role", ColumnPriority::Normal, |node, _| role(node)),
+        Column::right("cpu", ColumnPriority::Normal, |node: &Node, _| {
             used(node, |amount| cells::cpus(amount.cpu))
         })
         .csv("cpu_allocated", |node, _| cells::cpus(node.allocated.cpu))
         .csv("cpu", |node, _| {
             cells::or_empty(node.capacity.as_ref().map(|amount| cells::cpus(amount.cpu)))
         }),
-        Column::right("mem", ColumnPriority::Useful, |node: &Node, _| {
+        Column::right("mem", ColumnPriority::Normal, |node: &Node, _| {
             used(node, |amount| cells::size(amount.memory_bytes))
         })
-        .csv("mem_allocated_bytes", |node, _| {
+        .csv("memory_allocated_bytes", |node, _| {
             node.allocated.memory_bytes.to_string()
         })
-        .csv("mem_bytes", |node, _| {
+        .csv("memory_bytes", |node, _| {
             cells::or_empty(node.capacity.as_ref().map(|amount| amount.memory_bytes))
         }),
-        Column::right("jobs", ColumnPriority::Nice, |node, _| {
-            node.jobs.to_string()
-        }),
-        Column::left("runtime", ColumnPriority::Nice, |node, _| {
+        Column::right("jobs", ColumnPriority::Low, |node, _| node.jobs.to_string()),
+        Column::left("runtime", ColumnPriority::Low, |node, _| {
             if node.capacity.is_some() {
                 cells::sanitize(&node.runtime)
             } else {
@@ -87,12 +86,12 @@ fn columns() -> Vec<Column<Node>> {
         Column::left("since", ColumnPriority::Wide, |node, view| {
             cells::format_time(&node.status_since, view)
         }),
-        Column::left("reason", ColumnPriority::Nice, |node, _| {
+        Column::left("reason", ColumnPriority::Low, |node, _| {
             node.status_reason
                 .as_deref()
                 .map_or_else(String::new, cells::sanitize)
         }),
-        Column::left("drained", ColumnPriority::Nice, |node, _| {
+        Column::left("drained", ColumnPriority::Low, |node, _| {
             node.drain_reason
                 .as_deref()
                 .map_or_else(String::new, cells::sanitize)
@@ -108,24 +107,30 @@ fn used(node: &Node, part: fn(&Amount) -> String) -> String {
     }
 }
 
-fn state(node: &Node, view: &View) -> String {
-    let word = match (node.status, &node.drain_reason) {
-        (NodeStatus::Ready, Some(_)) => "DRAINED",
-        (NodeStatus::Ready, None) => "READY",
-        (NodeStatus::Initializing, _) => "INITIALIZING",
-        (NodeStatus::Suspect, _) => "SUSPECT",
-        (NodeStatus::Down, _) => "DOWN",
-        (NodeStatus::NotReady, _) => "NOT_READY",
+fn status_name(status: NodeStatus) -> &'static str {
+    match status {
+        NodeStatus::Initializing => "initializing",
+        NodeStatus::Ready => "ready",
+        NodeStatus::NotReady => "not_ready",
+        NodeStatus::Suspect => "suspect",
+        NodeStatus::Down => "down",
+    }
+}
+
+fn status(node: &Node, view: &View) -> String {
+    let text = match (node.status, &node.drain_reason) {
+        (NodeStatus::Ready, Some(_)) => "DRAINED".into(),
+        (status, _) => status_name(status).to_uppercase(),
     };
     if !view.color {
-        return word.into();
+        return text;
     }
     let code = match (node.status, &node.drain_reason) {
         (NodeStatus::Ready, None) => "32",
         (NodeStatus::Ready | NodeStatus::Initializing | NodeStatus::Suspect, _) => "33",
         (NodeStatus::Down | NodeStatus::NotReady, _) => "31",
     };
-    format!("\u{1b}[{code}m{word}\u{1b}[0m")
+    format!("\u{1b}[{code}m{text}\u{1b}[0m")
 }
 
 /// Formats the role of a node; the leader has an asterisk.
@@ -154,9 +159,9 @@ fn page(node: &Node, view: &View) -> String {
         format!("{cpu} cpu, {memory} memory; to use all of it, run goctl admin node undrain {name}")
     });
     let some = |text: &str| (!text.is_empty()).then(|| cells::sanitize(text));
-    let state = format!(
+    let status = format!(
         "{}, {}",
-        state(node, view),
+        status(node, view),
         cells::format_time(&node.status_since, view)
     );
     fields::format_fields(&[
@@ -164,7 +169,7 @@ fn page(node: &Node, view: &View) -> String {
             "node",
             Some(format!("{}  {}", node.id, cells::sanitize(&node.name))),
         ),
-        ("state", Some(state)),
+        ("status", Some(status)),
         ("reason", node.status_reason.as_deref().map(cells::sanitize)),
         ("drained", node.drain_reason.as_deref().map(cells::sanitize)),
         ("role", Some(role(node))),

@@ -32,22 +32,22 @@ pub fn describe_exit(
     signal: Option<u8>,
     oom: bool,
 ) -> Option<String> {
-    let mut words = Vec::new();
+    let mut parts = Vec::new();
     match (signal, code) {
-        (Some(signal), _) => words.push(format!("signal {signal}")),
+        (Some(signal), _) => parts.push(format!("signal {signal}")),
         (None, Some(code)) if code != 0 || state != JobState::Succeeded => {
-            words.push(format!("exit code {code}"));
+            parts.push(format!("exit code {code}"));
         }
         (None, Some(_) | None) => {}
     }
     match (oom, state) {
         (true, JobState::Succeeded) => {
-            words.push("a process was killed by the OOM killer (see --mem)".into());
+            parts.push("a process was killed by the OOM killer (see --mem)".into());
         }
-        (true, _) => words.push("out of memory".into()),
+        (true, _) => parts.push("out of memory".into()),
         (false, _) => {}
     }
-    (!words.is_empty()).then(|| words.join(", "))
+    (!parts.is_empty()).then(|| parts.join(", "))
 }
 
 /// Describes a finished job in a line: `job 12 "align" failed after 03:10 on node-3: exit code 3`.
@@ -56,7 +56,7 @@ pub fn describe(job: &Job) -> String {
         "job {} \"{}\" {}",
         job.id,
         cells::sanitize(&job.name),
-        words(job.state)
+        describe_state(job.state)
     );
     let started = job.started_at.as_deref().or(last_attempt_start(job));
     let now = jiff::Timestamp::UNIX_EPOCH;
@@ -85,7 +85,7 @@ pub fn last_attempt_start(job: &Job) -> Option<&str> {
 }
 
 /// The state as a verb phrase.
-fn words(state: JobState) -> &'static str {
+fn describe_state(state: JobState) -> &'static str {
     match state {
         JobState::Pending => "is pending",
         JobState::Starting => "is starting",

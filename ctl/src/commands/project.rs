@@ -133,31 +133,31 @@ fn columns() -> [Column<ProjectUsage>; 6] {
         Column::left("project", ColumnPriority::Always, |row, _| {
             cells::sanitize(&row.project.name)
         }),
-        Column::left("description", ColumnPriority::Nice, |row, _| {
+        Column::left("description", ColumnPriority::Low, |row, _| {
             cells::sanitize(&row.project.description)
         }),
-        Column::right("members", ColumnPriority::Useful, |row, _| {
+        Column::right("members", ColumnPriority::Normal, |row, _| {
             members(&row.project)
         }),
         Column::right(
             "running",
-            ColumnPriority::Useful,
+            ColumnPriority::Normal,
             |row: &ProjectUsage, _| {
                 let running = row.used.as_ref().map(|used| used.running_jobs.to_string());
                 running.unwrap_or_else(|| "-".into())
             },
         )
-        .csv("running", |row, _| {
+        .csv("running_jobs", |row, _| {
             cells::or_empty(row.used.as_ref().map(|used| used.running_jobs))
         }),
-        Column::left("new jobs", ColumnPriority::Wide, |row, _| {
-            new_jobs(&row.project).into()
+        Column::left("state", ColumnPriority::Wide, |row, _| {
+            state(&row.project).into()
         }),
-        Column::left("quota", ColumnPriority::Useful, |row: &ProjectUsage, _| {
+        Column::left("quota", ColumnPriority::Normal, |row: &ProjectUsage, _| {
             quota::format_short(&row.project.quota, row.used.as_ref())
         })
         .csv("cpu_quota", |row, _| cells::or_empty(row.project.quota.cpu))
-        .csv("mem_quota_bytes", |row, _| {
+        .csv("memory_quota_bytes", |row, _| {
             cells::or_empty(row.project.quota.memory_bytes)
         })
         .csv("running_quota", |row, _| {
@@ -186,12 +186,8 @@ fn members(project: &Project) -> String {
     (project.members.len() + project.managers.len()).to_string()
 }
 
-fn new_jobs(project: &Project) -> &'static str {
-    if project.closed {
-        "rejected"
-    } else {
-        "accepted"
-    }
+fn state(project: &Project) -> &'static str {
+    if project.closed { "closed" } else { "open" }
 }
 
 fn page(row: &ProjectUsage) -> String {
@@ -216,7 +212,7 @@ fn page(row: &ProjectUsage) -> String {
         ("managers", text(&project.managers.join(", "))),
         ("members", text(&project.members.join(", "))),
         ("jobs", Some(visibility.into())),
-        ("new jobs", Some(new_jobs(project).into())),
+        ("state", Some(state(project).into())),
         ("priority", Some(project.priority.to_string())),
         (
             "running",

@@ -56,9 +56,9 @@ fn query(session: &Session, args: &Ps) -> Result<JobQuery, CliError> {
     } else {
         args.state.clone()
     };
-    let words: Vec<&str> = states.iter().map(|state| state.as_str()).collect();
+    let names: Vec<&str> = states.iter().map(|state| state.as_str()).collect();
     Ok(JobQuery {
-        state: (!words.is_empty()).then(|| words.join(",")),
+        state: (!names.is_empty()).then(|| names.join(",")),
         user: args.user.clone(),
         all_users: args.all_users.then_some(true),
         include_finished: args.all.then_some(true),
@@ -89,13 +89,13 @@ fn footer(session: &Session, listed: &JobList, only_active: bool) {
 
 fn columns(with_owner: bool) -> Vec<Column<Job>> {
     let owner = if with_owner {
-        ColumnPriority::Useful
+        ColumnPriority::Normal
     } else {
         ColumnPriority::Wide
     };
     vec![
         Column::right("job", ColumnPriority::Always, |job, _| job.id.to_string()),
-        Column::left("name", ColumnPriority::Useful, |job, _| {
+        Column::left("name", ColumnPriority::Normal, |job, _| {
             cells::sanitize(&job.name)
         }),
         Column::left("state", ColumnPriority::Always, state)
@@ -103,12 +103,12 @@ fn columns(with_owner: bool) -> Vec<Column<Job>> {
             .csv("exit_code", |job, _| cells::or_empty(job.exit_code))
             .csv("oom_killed", |job, _| job.oom_killed.to_string()),
         Column::left("owner", owner, |job, _| cells::sanitize(&job.owner)),
-        Column::right("cpu", ColumnPriority::Nice, |job, _| cells::cpus(job.cpu)),
-        Column::right("mem", ColumnPriority::Nice, |job: &Job, _| {
+        Column::right("cpu", ColumnPriority::Low, |job, _| cells::cpus(job.cpu)),
+        Column::right("mem", ColumnPriority::Low, |job: &Job, _| {
             cells::size(job.memory_bytes)
         })
-        .csv("mem_bytes", |job, _| job.memory_bytes.to_string()),
-        Column::right("time", ColumnPriority::Useful, |job: &Job, view| {
+        .csv("memory_bytes", |job, _| job.memory_bytes.to_string()),
+        Column::right("time", ColumnPriority::Normal, |job: &Job, view| {
             seconds(job, view).map_or_else(|| "-".into(), cells::duration)
         })
         .csv("time_seconds", |job, view| {
@@ -134,7 +134,7 @@ fn columns(with_owner: bool) -> Vec<Column<Job>> {
                 .as_deref()
                 .map_or_else(String::new, |at| cells::format_time(at, view))
         }),
-        Column::left("node", ColumnPriority::Useful, node_or_reason)
+        Column::left("node", ColumnPriority::Normal, node_or_reason)
             .csv("node", |job, _| {
                 job.node
                     .as_deref()

@@ -57,32 +57,32 @@ fn columns() -> [Column<Queue>; 10] {
         Column::left("state", ColumnPriority::Always, |queue, _| {
             state(&queue.rules).into()
         }),
-        Column::right("jobs", ColumnPriority::Useful, |queue, _| {
+        Column::right("jobs", ColumnPriority::Normal, |queue, _| {
             queue.jobs.to_string()
         }),
-        Column::right("time", ColumnPriority::Useful, |queue: &Queue, _| {
+        Column::right("time-max", ColumnPriority::Normal, |queue: &Queue, _| {
             or_dash(queue.rules.time_limit_max_seconds.map(cells::duration))
         })
-        .csv("time_max_seconds", |queue, _| {
+        .csv("time_limit_max_seconds", |queue, _| {
             cells::or_empty(queue.rules.time_limit_max_seconds)
         }),
-        Column::right("cpu", ColumnPriority::Useful, |queue: &Queue, _| {
+        Column::right("cpu-max", ColumnPriority::Normal, |queue: &Queue, _| {
             or_dash(queue.rules.cpu_max.map(cells::cpus))
         })
         .csv("cpu_max", |queue, _| cells::or_empty(queue.rules.cpu_max)),
-        Column::right("mem", ColumnPriority::Useful, |queue: &Queue, _| {
+        Column::right("mem-max", ColumnPriority::Normal, |queue: &Queue, _| {
             or_dash(queue.rules.memory_max_bytes.map(cells::size))
         })
-        .csv("mem_max_bytes", |queue, _| {
+        .csv("memory_max_bytes", |queue, _| {
             cells::or_empty(queue.rules.memory_max_bytes)
         }),
-        Column::right("running", ColumnPriority::Nice, |queue: &Queue, _| {
+        Column::right("running/user", ColumnPriority::Low, |queue: &Queue, _| {
             or_dash(queue.rules.running_per_user.map(|max| max.to_string()))
         })
         .csv("running_per_user", |queue, _| {
             cells::or_empty(queue.rules.running_per_user)
         }),
-        Column::right("pending", ColumnPriority::Nice, |queue: &Queue, _| {
+        Column::right("pending/user", ColumnPriority::Low, |queue: &Queue, _| {
             or_dash(queue.rules.pending_per_user.map(|max| max.to_string()))
         })
         .csv("pending_per_user", |queue, _| {
@@ -91,7 +91,7 @@ fn columns() -> [Column<Queue>; 10] {
         Column::left("access", ColumnPriority::Wide, |queue, _| {
             or_dash(queue.rules.access.as_ref().map(access_list::format_access))
         }),
-        Column::left("description", ColumnPriority::Nice, |queue, _| {
+        Column::left("description", ColumnPriority::Low, |queue, _| {
             cells::sanitize(&queue.rules.description)
         }),
     ]

@@ -162,7 +162,7 @@ fn columns() -> [Column<Line>; 7] {
             line.used.text()
         })
         .csv("used", |line, _| line.used.number()),
-        Column::right("reserved", ColumnPriority::Useful, |line: &Line, _| {
+        Column::right("reserved", ColumnPriority::Normal, |line: &Line, _| {
             text(line.reserved)
         })
         .csv("reserved", |line, _| number(line.reserved)),
@@ -170,12 +170,12 @@ fn columns() -> [Column<Line>; 7] {
             text(line.available())
         })
         .csv("available", |line, _| number(line.available())),
-        Column::left("window", ColumnPriority::Nice, |line: &Line, _| {
+        Column::left("window", ColumnPriority::Low, |line: &Line, _| {
             line.days
                 .map_or_else(|| "-".into(), |days| format!("{days} days"))
         })
         .csv("window_days", |line, _| cells::or_empty(line.days)),
-        Column::left("source", ColumnPriority::Nice, |line: &Line, _| {
+        Column::left("source", ColumnPriority::Low, |line: &Line, _| {
             source(line).into()
         })
         .csv("source", |line, _| source(line).into()),
@@ -201,10 +201,10 @@ fn lines(view: &QuotaStatus) -> Vec<Line> {
         days: None,
         is_default: view.is_default,
     };
-    let hours = |resource, limit: Option<f64>, spent, reserved| Line {
+    let hours = |resource, limit: Option<f64>, consumed, reserved| Line {
         reserved: Some(Amount::Hours(reserved)),
         days: Some(view.usage_window_days),
-        ..line(resource, limit.map(Amount::Hours), Amount::Hours(spent))
+        ..line(resource, limit.map(Amount::Hours), Amount::Hours(consumed))
     };
     let (cpu, memory) = (Amount::Cpus(used.cpu), Amount::Bytes(used.memory_bytes));
     let (running, pending) = (

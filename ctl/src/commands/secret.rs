@@ -127,20 +127,20 @@ fn columns() -> [Column<Secret>; 5] {
         Column::left("secret", ColumnPriority::Always, |secret, _| {
             cells::sanitize(&secret.name)
         }),
-        Column::left("project", ColumnPriority::Useful, |secret, _| {
+        Column::left("project", ColumnPriority::Normal, |secret, _| {
             cells::sanitize(secret.project.as_deref().unwrap_or_default())
         }),
-        Column::left("registry", ColumnPriority::Useful, |secret, _| {
+        Column::left("registry", ColumnPriority::Normal, |secret, _| {
             let host = secret.registry.as_deref().unwrap_or_default();
             match &secret.login {
                 Some(login) => cells::sanitize(&format!("{login}@{host}")),
                 None => cells::sanitize(host),
             }
         }),
-        Column::left("changed", ColumnPriority::Useful, |secret, view| {
+        Column::left("changed", ColumnPriority::Normal, |secret, view| {
             cells::format_time(&secret.changed_at, view)
         }),
-        Column::left("by", ColumnPriority::Nice, |secret, _| {
+        Column::left("by", ColumnPriority::Low, |secret, _| {
             cells::sanitize(&secret.changed_by)
         }),
     ]

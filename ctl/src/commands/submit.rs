@@ -21,12 +21,12 @@ use crate::session::Session;
 /// # Errors
 /// Returns an error if the arguments are invalid or the job is rejected.
 pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
-    let request = build_request(session, &args.work)?;
+    let request = build_request(session, &args.job)?;
     if args.dry_run {
         return print_request(session, &request).map(|()| 0);
     }
     let client = session.client()?;
-    let submitted = send(client, &args.work, &request).await?;
+    let submitted = send(client, &args.job, &request).await?;
     print_submitted(session, &submitted, args.wait)?;
     let id = submitted.id;
     if !args.wait {
@@ -51,9 +51,9 @@ pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
 /// # Errors
 /// Returns an error if the arguments are invalid, the job is rejected, or following it fails.
 pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
-    let request = build_request(session, &args.work)?;
+    let request = build_request(session, &args.job)?;
     let client = session.client()?;
-    let submitted = send(client, &args.work, &request).await?;
+    let submitted = send(client, &args.job, &request).await?;
     let (id, name) = (submitted.id, cells::sanitize(&submitted.name));
     session
         .output
@@ -94,20 +94,20 @@ async fn interrupts(client: &Client, id: u64) -> CliError {
     }
 }
 
-fn build_request(session: &Session, work: &JobArgs) -> Result<JobRequest, CliError> {
-    let from_stdin = work.words.first().is_some_and(|word| word == "-") && !work.is_command;
+fn build_request(session: &Session, job: &JobArgs) -> Result<JobRequest, CliError> {
+    let from_stdin = job.argv.first().is_some_and(|word| word == "-") && !job.is_command;
     if from_stdin && session.environment.stdin_tty {
         session.output.status("enter the script, then press Ctrl-D");
     }
     let mut warnings = Vec::new();
-    let program = job_request::load_program(work, &mut std::io::stdin().lock(), &mut warnings)?;
+    let program = job_request::load_program(job, &mut std::io::stdin().lock(), &mut warnings)?;
     for warning in warnings {
         crate::output::print_stderr(&format!("warning: {warning}"));
     }
-    let directives = !work.no_directives;
+    let directives = !job.no_directives;
     job_request::build_request(
         program,
-        work.options.clone(),
+        job.options.clone(),
         directives,
         &session.environment,
     )
@@ -116,17 +116,17 @@ fn build_request(session: &Session, work: &JobArgs) -> Result<JobRequest, CliErr
 /// Submits the job, with retries under the same idempotency key.
 async fn send(
     client: &Client,
-    work: &JobArgs,
+    job: &JobArgs,
     request: &JobRequest,
 ) -> Result<SubmitResponse, CliError> {
-    let key = work
+    let key = job
         .idempotency_key
         .clone()
         .map_or_else(new_idempotency_key, Ok)?;
     let submit = Request::new(Method::POST, "/jobs")
         .body(request)?
         .idempotency_key(&key);
-    let from_file = job_request::job_file(work)?.is_some();
+    let from_file = job_request::job_file(job)?.is_some();
     client
         .request_json(&submit)
         .await

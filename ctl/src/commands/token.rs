@@ -135,8 +135,8 @@ fn save_token(session: &Session, context: String, token: String) -> Result<(), C
 
 /// Formats scopes, comma-separated.
 pub fn scopes(scopes: &[Scope]) -> String {
-    let words: Vec<&str> = scopes.iter().map(|scope| scope.as_str()).collect();
-    words.join(",")
+    let names: Vec<&str> = scopes.iter().map(|scope| scope.as_str()).collect();
+    names.join(",")
 }
 
 /// Columns for a list of tokens.
@@ -145,19 +145,19 @@ pub fn columns() -> [Column<ApiToken>; 6] {
         Column::left("token", ColumnPriority::Always, |token, _| {
             cells::sanitize(&token.id)
         }),
-        Column::left("label", ColumnPriority::Useful, |token, _| {
+        Column::left("label", ColumnPriority::Normal, |token, _| {
             cells::sanitize(&token.label)
         }),
-        Column::left("scopes", ColumnPriority::Useful, |token, _| {
+        Column::left("scopes", ColumnPriority::Normal, |token, _| {
             scopes(&token.scopes)
         }),
-        Column::left("created", ColumnPriority::Nice, |token, view| {
+        Column::left("created", ColumnPriority::Low, |token, view| {
             cells::format_time(&token.created_at, view)
         }),
-        Column::left("expires", ColumnPriority::Useful, |token, view| {
+        Column::left("expires", ColumnPriority::Normal, |token, view| {
             cells::format_time(&token.expires_at, view)
         }),
-        Column::left("current", ColumnPriority::Nice, |token, _| {
+        Column::left("current", ColumnPriority::Low, |token, _| {
             if token.current {
                 "this one".into()
             } else {

@@ -44,7 +44,7 @@ async fn report(session: &Session, args: Report) -> Result<(), CliError> {
         );
         session
             .output
-            .status(&format!("attempts that ended from {from} to {to}"));
+            .status(&format!("attempts that finished from {from} to {to}"));
     }
     Ok(())
 }
@@ -52,40 +52,42 @@ async fn report(session: &Session, args: Report) -> Result<(), CliError> {
 fn columns() -> [Column<UsageRow>; 10] {
     [
         Column::left("group", ColumnPriority::Always, |row, _| {
-            cells::sanitize(&row.key)
+            cells::sanitize(&row.group)
         }),
         Column::right("attempts", ColumnPriority::Always, |row, _| {
             row.attempts.to_string()
         }),
-        Column::right("failed", ColumnPriority::Useful, |row, _| {
+        Column::right("failed", ColumnPriority::Normal, |row, _| {
             row.failed.to_string()
         }),
         Column::right("core-hours", ColumnPriority::Always, |row: &UsageRow, _| {
             hours(row.core_hours)
         })
         .csv("core_hours", |row, _| cells::number(row.core_hours)),
-        Column::right("cpu used", ColumnPriority::Useful, |row: &UsageRow, _| {
-            share(row.cpu_hours_used, row.core_hours)
+        Column::right("cpu used", ColumnPriority::Normal, |row: &UsageRow, _| {
+            share(row.core_hours_used, row.core_hours)
         })
         .csv("core_hours_used", |row, _| {
-            cells::number(row.cpu_hours_used)
+            cells::number(row.core_hours_used)
         }),
-        Column::right("gib-hours", ColumnPriority::Useful, |row: &UsageRow, _| {
+        Column::right("gib-hours", ColumnPriority::Normal, |row: &UsageRow, _| {
             hours(row.memory_gib_hours)
         })
         .csv("memory_gib_hours", |row, _| {
             cells::number(row.memory_gib_hours)
         }),
-        Column::right("mem peak", ColumnPriority::Nice, |row: &UsageRow, _| {
+        Column::right("mem peak", ColumnPriority::Low, |row: &UsageRow, _| {
             cells::size(row.memory_peak_bytes)
         })
-        .csv("mem_peak_bytes", |row, _| row.memory_peak_bytes.to_string()),
-        Column::right("wait", ColumnPriority::Nice, |row: &UsageRow, _| {
-            hours(row.wait_hours)
+        .csv("memory_peak_bytes", |row, _| {
+            row.memory_peak_bytes.to_string()
+        }),
+        Column::right("wait", ColumnPriority::Low, |row: &UsageRow, _| {
+            format!("{}h", hours(row.wait_hours))
         })
         .csv("wait_hours", |row, _| cells::number(row.wait_hours)),
-        Column::right("elapsed", ColumnPriority::Nice, |row: &UsageRow, _| {
-            hours(row.elapsed_hours)
+        Column::right("elapsed", ColumnPriority::Low, |row: &UsageRow, _| {
+            format!("{}h", hours(row.elapsed_hours))
         })
         .csv("elapsed_hours", |row, _| cells::number(row.elapsed_hours)),
         Column::right("io", ColumnPriority::Wide, |row: &UsageRow, _| {

@@ -22,23 +22,20 @@ pub async fn list(session: &Session) -> Result<(), CliError> {
         Column::left("volume", ColumnPriority::Always, |volume: &Volume, _| {
             cells::sanitize(&volume.name)
         }),
-        Column::left("mode", ColumnPriority::Useful, |volume, _| {
-            if volume.writable {
-                "rw".into()
-            } else {
-                "ro".into()
-            }
-        }),
+        Column::left("writable", ColumnPriority::Normal, |volume: &Volume, _| {
+            if volume.writable { "yes" } else { "no" }.into()
+        })
+        .csv("writable", |volume, _| volume.writable.to_string()),
         Column::left("mount", ColumnPriority::Always, |volume, _| {
             cells::sanitize(&volume.mount_path)
         }),
-        Column::left("path", ColumnPriority::Useful, |volume, _| {
+        Column::left("path", ColumnPriority::Normal, |volume, _| {
             volume
                 .host_path
                 .as_deref()
                 .map_or_else(String::new, cells::sanitize)
         }),
-        Column::left("access", ColumnPriority::Nice, |volume, _| {
+        Column::left("access", ColumnPriority::Low, |volume, _| {
             volume
                 .access
                 .as_ref()

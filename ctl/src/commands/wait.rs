@@ -35,7 +35,7 @@ pub async fn wait(session: &Session, args: &Wait) -> Result<u8, CliError> {
             "stopped waiting; the jobs keep running",
         )
     };
-    let work = async {
+    let future = async {
         let mut finished = FinishedJobs {
             session,
             only_first: args.any,
@@ -51,7 +51,7 @@ pub async fn wait(session: &Session, args: &Wait) -> Result<u8, CliError> {
             .await?;
         Ok(finished.jobs)
     };
-    let finished = Box::pin(or_interrupt(work, interrupted)).await?;
+    let finished = Box::pin(or_interrupt(future, interrupted)).await?;
     let is_single = match &args.jobs[..] {
         [only] => only.single_id().is_some() || *only == Selector::Last(1),
         _ => false,
@@ -231,11 +231,11 @@ pub async fn poll_job(client: &Client, id: u64, seconds: u32) -> Result<Job, Cli
 /// # Errors
 /// Returns the error of the future, or that of `interrupted`.
 pub async fn or_interrupt<T>(
-    work: impl Future<Output = Result<T, CliError>>,
+    future: impl Future<Output = Result<T, CliError>>,
     interrupted: impl FnOnce() -> CliError,
 ) -> Result<T, CliError> {
     tokio::select! {
-        done = work => done,
+        done = future => done,
         signal = tokio::signal::ctrl_c() => {
             signal?;
             Err(interrupted())

@@ -149,12 +149,12 @@ fn job_files_in_toml_yaml_and_json_are_equivalent() {
     for (name, text) in forms {
         let path = dir.path().join(name);
         std::fs::write(&path, text).unwrap();
-        let work = JobArgs {
+        let job = JobArgs {
             file: Some(path),
             ..JobArgs::default()
         };
         let Program::Description(request) =
-            load_program(&work, &mut std::io::empty(), &mut Vec::new()).unwrap()
+            load_program(&job, &mut std::io::empty(), &mut Vec::new()).unwrap()
         else {
             panic!("{name} is not read as a job file");
         };
@@ -168,11 +168,11 @@ fn job_files_in_toml_yaml_and_json_are_equivalent() {
 
 #[test]
 fn script_from_stdin_has_no_name_and_accepts_arguments() {
-    let work = JobArgs {
-        words: ["-", "x", "--y"].map(String::from).into(),
+    let job = JobArgs {
+        argv: ["-", "x", "--y"].map(String::from).into(),
         ..JobArgs::default()
     };
-    let program = load_program(&work, &mut "echo $1\n".as_bytes(), &mut Vec::new()).unwrap();
+    let program = load_program(&job, &mut "echo $1\n".as_bytes(), &mut Vec::new()).unwrap();
     let expected = Program::Script {
         origin: "standard input".into(),
         name: None,
@@ -184,12 +184,12 @@ fn script_from_stdin_has_no_name_and_accepts_arguments() {
 
 #[test]
 fn wrap_creates_a_shell_script() {
-    let work = JobArgs {
+    let job = JobArgs {
         wrap: Some("echo a | wc".into()),
         ..JobArgs::default()
     };
     let Program::Script { text, name, .. } =
-        load_program(&work, &mut std::io::empty(), &mut Vec::new()).unwrap()
+        load_program(&job, &mut std::io::empty(), &mut Vec::new()).unwrap()
     else {
         panic!("not a script");
     };

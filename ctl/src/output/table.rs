@@ -33,10 +33,10 @@ pub type CsvField<T> = (&'static str, fn(&T, &View) -> String);
 pub enum ColumnPriority {
     /// Never dropped.
     Always,
-    /// Dropped on a narrow terminal after the `Nice` columns.
-    Useful,
+    /// Dropped on a narrow terminal after the `Low` columns.
+    Normal,
     /// Dropped first.
-    Nice,
+    Low,
     /// Shown only with `-o wide`, `-o csv` or `--columns`.
     Wide,
 }
@@ -75,7 +75,7 @@ impl<T> Column<T> {
 
 impl<T> Column<T> {
     /// Adds a CSV field that replaces the cell: a plain number with its unit in the name
-    /// (`mem_bytes`), or one of several values in the cell.
+    /// (`memory_bytes`), or one of several values in the cell.
     pub fn csv(mut self, name: &'static str, field: fn(&T, &View) -> String) -> Self {
         self.csv.push((name, field));
         self

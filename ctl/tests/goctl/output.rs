@@ -70,7 +70,7 @@ fn csv_has_plain_numbers_with_units_in_the_header() {
     let lines: Vec<&str> = csv.success().lines().collect();
     assert_eq!(
         lines[0],
-        "job,state,exit_code,oom_killed,cpu,mem_bytes,time_seconds,node,reason"
+        "job,state,exit_code,oom_killed,cpu,memory_bytes,time_seconds,node,reason"
     );
     assert_eq!(lines[3], "10,failed,3,false,0.5,2147483648,190,node-3,");
 }
@@ -255,7 +255,7 @@ fn nodes_are_listed_with_allocated_and_total_resources() {
     let head = FakeHead::new(move |_, _| Response::json(200, &json!({ "items": items })));
     let home = Home::with_heads(&[&head.url()]);
     let expected = "\
-NODE    STATE      ROLE              CPU    MEM  JOBS  RUNTIME  REASON   DRAINED
+NODE    STATUS     ROLE              CPU    MEM  JOBS  RUNTIME  REASON   DRAINED
 head-1  READY      head*               -      -     1  -
 head-2  SUSPECT    head (learner)  0.5/4  1G/8G     1  docker
 node-3  DRAINED    worker          0.5/4  1G/8G     1  docker            new fans

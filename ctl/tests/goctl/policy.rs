@@ -241,7 +241,7 @@ fn volumes_have_no_empty_columns_for_users() {
         Response::json(200, &json!({ "items": [volume] }))
     });
     let home = Home::with_heads(&[&head.url()]);
-    let expected = "VOLUME  MODE  MOUNT\ndata    ro    /data\n";
+    let expected = "VOLUME  WRITABLE  MOUNT\ndata    no        /data\n";
     assert_eq!(home.run(&["volumes"]).success(), expected);
 }
 

@@ -80,7 +80,7 @@ open to      its members
 managers     eve
 members      ada, bob
 jobs         visible to all members
-new jobs     accepted
+state        open
 priority     60
 running      2
 pending      5
@@ -169,8 +169,8 @@ fn queues_are_listed_with_their_limits() {
     let head = FakeHead::new(cluster);
     let home = Home::with_heads(&[&head.url()]);
     let expected = "\
-QUEUE  STATE    JOBS     TIME  CPU  MEM  RUNNING  PENDING  DESCRIPTION
-short  stopped     3  1:00:00    8  16G        4        -  an hour
+QUEUE  STATE    JOBS  TIME-MAX  CPU-MAX  MEM-MAX  RUNNING/USER  PENDING/USER  DESCRIPTION
+short  stopped     3   1:00:00        8      16G             4             -  an hour
 ";
     assert_eq!(home.run(&["queues"]).success(), expected);
     let page = "\
@@ -210,7 +210,7 @@ fn omitted_project_options_stay_unchanged() {
     let changed = json!({"description": "dry", "open_to_all": true, "jobs_shared": false,
         "closed": true, "priority": 7,
         "quota": {"memory_bytes": 1_073_741_824, "core_hours": 0.5}});
-    let line = "admin project set lab --description dry --everyone --shared=no --closed \
+    let line = "admin project set lab --description dry --everyone --shared=no --close \
         --priority 7 --cpu none --mem 1G --core-hours 0.5";
     assert_eq!(put(line), changed);
     let new = json!({"open_to_all": false, "jobs_shared": false, "closed": false, "quota": {}});

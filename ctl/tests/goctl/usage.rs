@@ -6,8 +6,8 @@ use crate::fake_head::{FakeHead, ReceivedRequest, Response};
 use crate::support::Home;
 
 fn row(key: &str, attempts: u64, core_hours: f64, used: f64) -> Value {
-    json!({"key": key, "attempts": attempts, "failed": 1, "core_hours": core_hours,
-        "memory_gib_hours": 2.5, "cpu_hours_used": used, "memory_peak_bytes": 1_u64 << 30,
+    json!({"group": key, "attempts": attempts, "failed": 1, "core_hours": core_hours,
+        "memory_gib_hours": 2.5, "core_hours_used": used, "memory_peak_bytes": 1_u64 << 30,
         "io_read_bytes": 0, "io_written_bytes": 1024, "wait_hours": 0.25, "elapsed_hours": 3.0})
 }
 
@@ -62,7 +62,7 @@ fn report_total_is_omitted_in_csv() {
         .success()
         .to_owned();
     let expected = "group,attempts,failed,core_hours,core_hours_used,memory_gib_hours,\
-        mem_peak_bytes,wait_hours,elapsed_hours,io_read_bytes,io_written_bytes\n\
+        memory_peak_bytes,wait_hours,elapsed_hours,io_read_bytes,io_written_bytes\n\
         lab,3,1,10,5,2.5,1073741824,0.25,3,0,1024\n\
         default,1,1,0,0,2.5,1073741824,0.25,3,0,1024\n";
     assert_eq!(csv, expected);

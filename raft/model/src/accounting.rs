@@ -150,9 +150,9 @@ pub struct UsageTotals {
     /// Bytes written to block devices.
     pub io_written: Bytes,
     /// Total time from pending to start, or to the end for attempts that never started.
-    pub waited: Millis,
+    pub wait_time: Millis,
     /// Total runtime.
-    pub ran: Millis,
+    pub elapsed: Millis,
 }
 
 impl UsageQuery {
@@ -205,10 +205,11 @@ impl UsageTotals {
     fn add(&mut self, record: &UsageRecord) {
         let (result, usage) = (&record.result, &record.result.usage);
         let started_at = result.started.as_ref().map(|started| started.at);
-        let waited = started_at
+        let wait_time = started_at
             .unwrap_or(result.finished_at)
             .since(record.eligible_at);
-        let ran = started_at.map_or(Millis(0), |started_at| result.finished_at.since(started_at));
+        let elapsed =
+            started_at.map_or(Millis(0), |started_at| result.finished_at.since(started_at));
         self.attempts += 1;
         let is_failure = !matches!(result.outcome, Outcome::Succeeded | Outcome::Cancelled);
         self.failed += u64::from(is_failure);
@@ -217,8 +218,8 @@ impl UsageTotals {
         self.memory_peak = self.memory_peak.max(usage.memory_peak);
         self.io_read = Bytes(self.io_read.0.saturating_add(usage.io_read.0));
         self.io_written = Bytes(self.io_written.0.saturating_add(usage.io_written.0));
-        self.waited = self.waited.plus(waited);
-        self.ran = self.ran.plus(ran);
+        self.wait_time = self.wait_time.plus(wait_time);
+        self.elapsed = self.elapsed.plus(elapsed);
     }
 
     /// The sum of both rows.
@@ -231,8 +232,8 @@ impl UsageTotals {
             memory_peak: self.memory_peak.max(other.memory_peak),
             io_read: Bytes(self.io_read.0.saturating_add(other.io_read.0)),
             io_written: Bytes(self.io_written.0.saturating_add(other.io_written.0)),
-            waited: self.waited.plus(other.waited),
-            ran: self.ran.plus(other.ran),
+            wait_time: self.wait_time.plus(other.wait_time),
+            elapsed: self.elapsed.plus(other.elapsed),
         }
     }
 }

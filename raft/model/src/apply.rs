@@ -19,12 +19,12 @@ mod project;
 mod secret;
 
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 
 use crate::account::{Role, User, UserName};
 use crate::caller::Caller;
 use crate::change::{ChangeSet, Event};
-use crate::command::{Command, Rejection, Reply};
+use crate::command::{Command, ObjectKind, Rejection, Reply};
 use crate::id::{EntryMeta, JobId, NodeId};
 use crate::job::Job;
 use crate::limits;
@@ -169,7 +169,7 @@ impl ApplyContext<'_> {
     /// Returns an enabled user account.
     fn user(&self, name: &UserName) -> Result<&User, Rejection> {
         let user = self.state.users.get(name).filter(|user| !user.disabled);
-        user.ok_or_else(|| not_found("user", name))
+        user.ok_or_else(|| not_found(ObjectKind::User, name))
     }
 
     /// Checks that an account is enabled and has a role.
@@ -186,13 +186,14 @@ impl ApplyContext<'_> {
             .nodes
             .get(&id)
             .cloned()
-            .ok_or_else(|| not_found("node", id))
+            .ok_or_else(|| not_found(ObjectKind::Node, id))
     }
 }
 
-fn not_found(kind: &str, name: impl core::fmt::Display) -> Rejection {
+fn not_found(kind: ObjectKind, name: impl core::fmt::Display) -> Rejection {
     Rejection::NotFound {
-        what: format!("{kind} {name}"),
+        kind,
+        name: name.to_string(),
     }
 }
 

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 pub use audit::{AuditedAction, AuditedCommand, Precondition};
-pub use reply::{CancelResult, PlacementError, Rejection, Reply};
+pub use reply::{CancelResult, ObjectKind, PlacementError, Rejection, Reply};
 
 use crate::account::{IdentityProvider, Role, SshKey, Token, TokenId, UnixIds, User, UserName};
 use crate::assignment::StatusUpdate;

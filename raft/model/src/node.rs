@@ -101,7 +101,7 @@ pub struct Node {
     pub key_hash: [u8; 32],
     /// The most that jobs may use: what the node offered when it joined or was last resumed by an
     /// operator. A node cannot attract more jobs by reporting a larger capacity.
-    pub accepted: Option<Resources>,
+    pub approved_capacity: Option<Resources>,
 }
 
 /// A single-use token with which a node joins the cluster, without its secret.
@@ -164,7 +164,7 @@ impl Node {
     /// it runs no jobs.
     pub fn capacity(&self) -> Resources {
         let offered = self.info.capacity.unwrap_or_default();
-        offered.min(&self.accepted.unwrap_or(offered))
+        offered.min(&self.approved_capacity.unwrap_or(offered))
     }
 
     /// True if the node offers more than was accepted. An operator accepts it by resuming the node.

@@ -85,7 +85,7 @@ pub fn max_cost(spec: &JobSpec) -> Option<ResourceTime> {
 }
 
 /// The cost of an attempt: requested resources multiplied by runtime, at most what was reserved.
-pub fn cost(spec: &JobSpec, ran: Millis) -> ResourceTime {
-    let uncapped = ResourceTime::of(&spec.resources, ran);
+pub fn cost(spec: &JobSpec, elapsed: Millis) -> ResourceTime {
+    let uncapped = ResourceTime::of(&spec.resources, elapsed);
     max_cost(spec).map_or(uncapped, |max| uncapped.min(&max))
 }

@@ -8,7 +8,7 @@ use model::spec::JobSpec;
 use model::unit::{Bytes, MilliCpus};
 use model::{NodeId, Resources, State, limits};
 
-/// A node with less than this has no room for any job.
+/// A node with less than this cannot fit any job.
 const MIN_RESOURCES: Resources = Resources {
     cpu: limits::CPU_MIN,
     memory: limits::MEMORY_MIN,
@@ -51,7 +51,7 @@ impl<'a> Capacity<'a> {
         }
     }
 
-    /// True if no node has room for any job.
+    /// True if no node can fit any job.
     pub(crate) fn is_full(&self) -> bool {
         self.nodes.is_empty()
     }

@@ -25,7 +25,7 @@ pub fn plan(state: &State, in_backoff: &BTreeSet<JobId>, now: Timestamp) -> Comm
         return plan;
     }
     let mut quotas = QuotaTracker::of(state, now);
-    // Jobs over quota fail as soon as any node has room, even if it is too little for them.
+    // Jobs over quota fail as soon as any node has free capacity, even if too little for them.
     let fail_over_quota = state.policy().jobs.on_quota_exceeded == QuotaExceededAction::Fail;
     let mut queue = PriorityQueue::new(state, |class| {
         fail_over_quota || capacity.may_fit(&class.spec)

@@ -192,12 +192,9 @@ impl Peers {
                 match known {
                     Ok(true) => Ok(connection),
                     Ok(false) => {
-                        tracing::error!(
-                            node,
-                            "peer has another data directory than before, ignoring it"
-                        );
+                        tracing::error!(node, "peer has a replaced data directory, ignoring it");
                         Err(TransportError::Forbidden(format!(
-                            "node {node} has another data directory than before"
+                            "node {node} has a replaced data directory"
                         )))
                     }
                     Err(error) => Err(TransportError::Closed(error.to_string())),
@@ -210,7 +207,7 @@ impl Peers {
                 tracing::error!(%error, "rejected by node {node}");
                 error.report(&self.failed);
                 Err(TransportError::Forbidden(
-                    "this head has another data directory than before".into(),
+                    "this head has a replaced data directory".into(),
                 ))
             }
             None => Err(TransportError::Closed("no response to hello".into())),

@@ -87,10 +87,7 @@ async fn handshake(head: &RaftNode, connection: &Connection) -> Result<bool, Tra
             version: head.supported_version(),
         }
     } else {
-        tracing::error!(
-            node,
-            "rejected a head with another data directory than before"
-        );
+        tracing::error!(node, "rejected a head with a replaced data directory");
         PeerHelloAck::IdentityConflict
     };
     stream.sender.send(&ack).await?;

@@ -68,9 +68,9 @@ impl Authorize for StreamRequest {
     fn sender(&self) -> PeerRole {
         match self {
             StreamRequest::Session(_) | StreamRequest::Secrets(_) => PeerRole::Worker,
-            StreamRequest::Files(_)
-            | StreamRequest::Output { .. }
-            | StreamRequest::Usage { .. } => PeerRole::Head,
+            StreamRequest::Files(_) | StreamRequest::Log { .. } | StreamRequest::Usage { .. } => {
+                PeerRole::Head
+            }
         }
     }
 }

@@ -48,6 +48,13 @@ impl Endpoint {
         let server = dial::server_config(identity)?;
         let bind_error = |error| listen_error(addr.to_string(), &error);
         let socket = std::net::UdpSocket::bind(addr).map_err(bind_error)?;
+        let options = socket2::SockRef::from(&socket);
+        options
+            .set_recv_buffer_size(limits::SOCKET_BUFFER_BYTES)
+            .map_err(bind_error)?;
+        options
+            .set_send_buffer_size(limits::SOCKET_BUFFER_BYTES)
+            .map_err(bind_error)?;
         let (config, runtime) = (
             stateless_reset::config(identity),
             Arc::new(quinn::TokioRuntime),

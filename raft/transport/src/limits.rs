@@ -47,12 +47,18 @@ pub const ACCEPTED_MAX: usize = 64;
 pub const STREAM_WINDOW: u32 = 8 << 20;
 /// Flow control window of a connection, in bytes, in each direction.
 pub const CONNECTION_WINDOW: u32 = 32 << 20;
+/// Size requested for the kernel's buffers of a head's UDP socket, in bytes. With the default of
+/// 208 KiB, a download from a worker causes the loss of heartbeats. The kernel grants at most
+/// `net.core.rmem_max` and `net.core.wmem_max`.
+pub const SOCKET_BUFFER_BYTES: usize = 4 << 20;
+/// Priority of a session's stream: heartbeats and commands are sent before logs and files.
+pub const SESSION_PRIORITY: i32 = 1;
 /// Flow control window of a join connection, in bytes.
 pub const JOIN_WINDOW: u32 = 256 << 10;
 /// DNS names and IP addresses of the REST API in a head's certificate.
 pub const NAMES_MAX: usize = 64;
-/// File transfers use credit-based flow control: at most this many frames may be sent that the
+/// Logs and files use credit-based flow control: at most this many frames may be sent that the
 /// receiver has not yet acknowledged. This bounds the memory that a slow reader occupies.
-pub const FILE_WINDOW_FRAMES: u32 = 4;
+pub const DATA_WINDOW_FRAMES: u32 = 4;
 /// Maximum bytes of a frame with file content.
-pub const FILE_FRAME_MAX: usize = 256 << 10;
+pub const DATA_FRAME_MAX: usize = 256 << 10;

@@ -34,17 +34,17 @@ pub enum StreamRequest {
     Secrets(SecretRequest),
     /// Head to worker: accesses the job directory of an attempt. A [`FilesResponse`] follows.
     Files(FilesRequest),
-    /// Head to worker: reads the output of an attempt. An [`OutputResponse`] and raw frames follow.
-    Output {
+    /// Head to worker: reads the output of an attempt. An [`LogResponse`] and raw frames follow.
+    Log {
         /// The job's owner. The worker compares it with its own record before it responds.
         owner: UserName,
         /// The output to read.
-        request: OutputRequest,
+        request: LogRequest,
     },
     /// Head to worker: requests the current resource usage of an attempt. The response is one
     /// [`UsageResponse`].
     Usage {
-        /// The job's owner, as for [`StreamRequest::Output`].
+        /// The job's owner, as for [`StreamRequest::Log`].
         owner: UserName,
         /// The attempt.
         attempt: AttemptId,
@@ -143,20 +143,20 @@ pub struct HeadAddr {
 
 /// Request to read the output of an attempt.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct OutputRequest {
+pub struct LogRequest {
     /// The attempt.
     pub attempt: AttemptId,
     /// Standard output or standard error.
-    pub stream: OutputStream,
+    pub stream: LogStream,
     /// The first byte to send.
-    pub start: OutputStart,
+    pub start: LogStart,
     /// Keep sending new output until the attempt has ended.
     pub follow: bool,
 }
 
 /// Start position in an output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum OutputStart {
+pub enum LogStart {
     /// Bytes from the beginning.
     Offset(u64),
     /// Bytes before the current end, or the beginning if the output is shorter.
@@ -165,17 +165,17 @@ pub enum OutputStart {
 
 /// The output streams of a program.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum OutputStream {
+pub enum LogStream {
     /// Standard output.
     Stdout,
     /// Standard error.
     Stderr,
 }
 
-/// The first frame of the response to [`StreamRequest::Output`]. After `Found`, raw frames with the
-/// output follow until the stream ends.
+/// The first frame of the response to [`StreamRequest::Log`]. After `Found`, raw frames with the
+/// output follow until the stream ends. The head acknowledges them with [`WindowUpdate`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum OutputResponse {
+pub enum LogResponse {
     /// The output follows.
     Found {
         /// Offset of the first byte that is sent.

@@ -79,7 +79,7 @@ pub(super) fn reply(reply: &Reply) -> String {
 
 fn rejection(error: &Rejection) -> String {
     match error {
-        Rejection::NotFound { what } => format!("not found: {what}"),
+        Rejection::NotFound { kind, name } => format!("not found: {kind} {name}"),
         Rejection::Conflict { what } => format!("conflict: {what}"),
         Rejection::Changed { what } => format!("changed: {what}"),
         Rejection::LimitExceeded { name, limit } => format!("limit: {name}, at most {limit}"),

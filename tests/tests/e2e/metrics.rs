@@ -107,7 +107,7 @@ fn check_metrics(cluster: &Cluster, runtime: &Runtime) -> anyhow::Result<()> {
         )?;
         check("godocker_jobs_submitted_total", 3.0)?;
         check("godocker_jobs_finished_total{state=\"failed\"}", 1.0)?;
-        check("godocker_nodes{state=\"ready\"}", nodes.len() as f64)?;
+        check("godocker_nodes{status=\"ready\"}", nodes.len() as f64)?;
         check("godocker_cpu_cores", cores)?;
         check("godocker_cpu_allocated_cores", 0.1)?;
         check("godocker_raft_voters", 3.0)?;

@@ -1,8 +1,4 @@
 //! File requests of the REST API, sent to the nodes that have the attempts' files.
-//!
-//! Content uses credit-based flow control (see [`transport::message`]): data that a slow reader has
-//! not read waits in a bounded buffer of this head, never on the connection that all streams of a
-//! node share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,30 +7,27 @@ use api::backend::BackendError;
 use api::backend::files::{
     ArchiveKind, Content, FileBackend, FileEntry, FileError, FileKind, FileList, FileRef, OpenFile,
 };
-use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
 use model::Timestamp;
 use model::store::BoxFuture;
-use tokio::sync::mpsc;
 use tokio::time::timeout;
-use transport::limits::{FILE_FRAME_MAX, FILE_WINDOW_FRAMES};
+use transport::Stream;
+use transport::limits::{DATA_FRAME_MAX, DATA_WINDOW_FRAMES};
 use transport::message::{
-    self, ByteRange, FileOperation, FilesRequest, FilesResponse, StreamRequest, WindowUpdate,
+    self, ByteRange, FileOperation, FilesRequest, FilesResponse, StreamRequest,
 };
-use transport::{Stream, TransportError};
 
-use super::agent_client;
+use super::download::content;
+use super::worker_client;
 use crate::sessions::Sessions;
 
 /// Timeout for the node to finish an upload after the last frame.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(60);
-/// Maximum number of buffered frames: a whole window, so that none waits on the connection.
-const READY_CHUNKS_MAX: usize = FILE_WINDOW_FRAMES as usize;
 
 /// Sends file requests over the workers' sessions.
-pub(super) struct AgentFiles(pub(super) Arc<Sessions>);
+pub(super) struct WorkerFiles(pub(super) Arc<Sessions>);
 
-impl AgentFiles {
+impl WorkerFiles {
     async fn request(
         &self,
         file: FileRef,
@@ -47,7 +40,7 @@ impl AgentFiles {
             operation,
         };
         let call =
-            agent_client::call::<FilesResponse>(&self.0, file.node, StreamRequest::Files(request));
+            worker_client::call::<FilesResponse>(&self.0, file.node, StreamRequest::Files(request));
         match call.await? {
             (FilesResponse::Error { code, message }, _) => Err(file_error(code, message)),
             response => Ok(response),
@@ -55,7 +48,7 @@ impl AgentFiles {
     }
 }
 
-impl FileBackend for AgentFiles {
+impl FileBackend for WorkerFiles {
     fn list(
         &self,
         file: FileRef,
@@ -133,110 +126,13 @@ impl FileBackend for AgentFiles {
     }
 }
 
-/// Item of the buffer between the connection and the reader.
-enum Chunk {
-    Bytes(Bytes),
-    /// End of the content. A closed channel without it means that the stream was aborted.
-    End,
-}
-
-/// Reader of the buffer.
-struct Reader {
-    chunks: mpsc::Receiver<Result<Chunk, BackendError>>,
-    /// Reports each chunk that was read.
-    credits: mpsc::Sender<()>,
-    failed: bool,
-}
-
-/// Returns a byte range of a file, or a whole archive, as a stream.
-fn content(stream: Stream, range: Option<ByteRange>) -> Content {
-    let (sender, chunks) = mpsc::channel(READY_CHUNKS_MAX + 1);
-    let (credits, credits_read) = mpsc::channel(READY_CHUNKS_MAX + 1);
-    tokio::spawn(async move {
-        let result = forward(stream, range, &sender, credits_read).await;
-        let last = match result {
-            Ok(()) => Ok(Chunk::End),
-            Err(error) => Err(BackendError::Unreachable(error.to_string())),
-        };
-        // Fails if the reader has gone.
-        let _ = sender.send(last).await;
-    });
-    let reader = Reader {
-        chunks,
-        credits,
-        failed: false,
-    };
-    Box::pin(stream::unfold(reader, async |mut reader| {
-        if reader.failed {
-            return None;
-        }
-        let chunk = match reader.chunks.recv().await {
-            Some(Ok(Chunk::Bytes(bytes))) => {
-                // The channel holds a whole window; an error means that the forwarder has ended.
-                let _ = reader.credits.try_send(());
-                Ok(bytes)
-            }
-            Some(Ok(Chunk::End)) => return None,
-            Some(Err(error)) => Err(error),
-            None => Err(BackendError::Unreachable(
-                "the node aborted the transfer".into(),
-            )),
-        };
-        reader.failed = chunk.is_err();
-        Some((chunk, reader))
-    }))
-}
-
-/// Reads frames from the connection and grants new credit as the reader consumes them, until the
-/// end of the content or until the reader has gone.
-async fn forward(
-    mut stream: Stream,
-    range: Option<ByteRange>,
-    sender: &mpsc::Sender<Result<Chunk, BackendError>>,
-    mut credits: mpsc::Receiver<()>,
-) -> Result<(), TransportError> {
-    let mut remaining = range.map(|range| range.length);
-    if let Some(range) = range {
-        stream.sender.send(&range).await?;
-    }
-    loop {
-        tokio::select! {
-            frame = stream.receiver.receive_bytes() => {
-                let Some(bytes) = frame? else { break };
-                if let Some(remaining) = &mut remaining {
-                    let left = remaining.checked_sub(bytes.len() as u64);
-                    let excess =
-                        || TransportError::Closed("the node sent more than requested".into());
-                    *remaining = left.ok_or_else(excess)?;
-                }
-                if sender.try_send(Ok(Chunk::Bytes(bytes))).is_err() {
-                    let reason = "the node exceeded the flow control window";
-                    return Err(TransportError::Closed(reason.into()));
-                }
-            }
-            Some(()) = credits.recv() => {
-                // Fails once the node has sent everything; `remaining` detects a truncated
-                // transfer.
-                let _ = stream.sender.send(&WindowUpdate(1)).await;
-            }
-            () = sender.closed() => return Ok(()),
-        }
-    }
-    match remaining {
-        None | Some(0) => Ok(()),
-        Some(bytes) => Err(TransportError::Closed(format!(
-            "transfer truncated: {bytes} bytes are missing"
-        ))),
-    }
-}
-
 async fn upload(mut stream: Stream, mut content: Content) -> Result<u64, BackendError> {
     let mut in_flight = 0;
     while let Some(chunk) = content.next().await {
         // An error drops the stream: the node then discards the upload.
         let chunk = chunk?;
-        for frame in chunk.chunks(FILE_FRAME_MAX) {
-            while in_flight >= FILE_WINDOW_FRAMES {
+        for frame in chunk.chunks(DATA_FRAME_MAX) {
+            while in_flight >= DATA_WINDOW_FRAMES {
                 match receive(&mut stream).await? {
                     FilesResponse::WindowUpdate(count) => {
                         in_flight = in_flight.saturating_sub(count)

@@ -123,8 +123,8 @@ async fn sync_nodes(ctx: &LeaderContext, state: &State, updates: &mut Updates) {
         }
         let capacity = session.info.capacity.unwrap_or_default();
         if node
-            .accepted
-            .is_some_and(|accepted| !accepted.fits(&capacity))
+            .approved_capacity
+            .is_some_and(|approved| !approved.fits(&capacity))
         {
             let name = &node.name;
             tracing::warn!(

@@ -24,7 +24,9 @@ pub(super) fn handle(
     }
     let response = match request.kind {
         SecretRequestKind::Files => files(state, cipher, job).map(SecretResponse::Files),
-        SecretRequestKind::Login => credentials(state, cipher, job).map(SecretResponse::Login),
+        SecretRequestKind::Registry => {
+            credentials(state, cipher, job).map(SecretResponse::Registry)
+        }
     };
     response.unwrap_or_else(SecretResponse::Rejected)
 }

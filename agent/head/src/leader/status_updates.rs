@@ -19,7 +19,7 @@ const NODE_UPDATES_MAX: usize = 512;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// Runs until aborted.
-pub(super) async fn run(ctx: &LeaderContext) {
+pub(super) async fn run(ctx: LeaderContext) {
     // Last node in the previous batch: round robin.
     let mut last = NodeId(0);
     loop {
@@ -29,7 +29,7 @@ pub(super) async fn run(ctx: &LeaderContext) {
             continue;
         }
         let (new, stale) = split(&ctx.raft.read(), updates);
-        acknowledge(ctx, acks_by_node(&stale));
+        acknowledge(&ctx, acks_by_node(&stale));
         if new.is_empty() {
             continue;
         }
@@ -37,7 +37,7 @@ pub(super) async fn run(ctx: &LeaderContext) {
         let command = Command::UpdateAttempts(UpdateAttempts { updates: new });
         // If the outcome is unknown, the workers resend.
         if ctx.propose(command).await == Some(Reply::Done) {
-            acknowledge(ctx, acks);
+            acknowledge(&ctx, acks);
         }
     }
 }

@@ -27,7 +27,7 @@ use super::responses::{EngineInfo, Image};
 pub(super) const BRIDGE_OPTION: &str = "com.docker.network.bridge.name";
 
 /// Timeout of the HTTP client, above all timeouts used here so that it never fires.
-const CLIENT_SECONDS: u64 = 24 * 3600;
+const CLIENT_TIMEOUT_SECONDS: u64 = 24 * 3600;
 
 /// Bit of a symbolic link in the engine's file modes, those of Go.
 const MODE_LINK: u32 = 1 << 27;
@@ -82,7 +82,7 @@ impl Engine {
     pub(super) async fn connect(socket: &str, timeouts: Timeouts) -> Result<Engine, RuntimeError> {
         let call = "connect";
         let docker =
-            Docker::connect_with_unix(socket, CLIENT_SECONDS, bollard::API_DEFAULT_VERSION)
+            Docker::connect_with_unix(socket, CLIENT_TIMEOUT_SECONDS, bollard::API_DEFAULT_VERSION)
                 .map_err(|error| api_error(call, &error).into_runtime_error(call))?;
         let docker = with_timeout(call, timeouts.call, docker.negotiate_version())
             .await

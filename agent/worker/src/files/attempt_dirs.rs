@@ -67,7 +67,7 @@ impl AttemptDirs {
     /// Stores new attempts on the shared storage with this root.
     #[must_use]
     pub fn with_shared(mut self, root: Option<PathBuf>) -> AttemptDirs {
-        self.shared = root.map(|root| self.shared_at(root));
+        self.shared = root.map(|root| self.shared_storage_at(root));
         self
     }
 
@@ -85,7 +85,7 @@ impl AttemptDirs {
 
     /// Returns the directory of an attempt, whether it exists or not.
     pub fn attempt_dir(&self, attempt: AttemptId, fencing_token: FencingToken) -> AttemptDir {
-        let dir = match self.shared_of(attempt) {
+        let dir = match self.shared_storage_of(attempt) {
             Some(shared) => shared.dir(attempt),
             None => self.local_dir(attempt),
         };
@@ -203,7 +203,7 @@ impl AttemptDirs {
         ids: (u32, u32),
     ) -> Result<(), RuntimeError> {
         let mut meta = AttemptMeta::of(assignment, ids);
-        let Some(shared) = self.shared_of(attempt_dir.attempt) else {
+        let Some(shared) = self.shared_storage_of(attempt_dir.attempt) else {
             let created = make_private(&attempt_dir.work());
             let created = created
                 .and_then(|()| link_original_names(&attempt_dir.dir))
@@ -273,15 +273,15 @@ impl AttemptDirs {
             self.write_meta(attempt_dir.attempt, &meta)?;
         }
         match meta.shared {
-            Some(root) => Ok(self.shared_at(root).open(attempt_dir.attempt)?),
+            Some(root) => Ok(self.shared_storage_at(root).open(attempt_dir.attempt)?),
             None => Ok(()),
         }
     }
 
     /// Returns the shared storage of an attempt; for a new one, that of the configuration.
-    fn shared_of(&self, attempt: AttemptId) -> Option<SharedStorage> {
+    fn shared_storage_of(&self, attempt: AttemptId) -> Option<SharedStorage> {
         match self.read_meta(attempt) {
-            Ok(Some(meta)) => meta.shared.map(|root| self.shared_at(root)),
+            Ok(Some(meta)) => meta.shared.map(|root| self.shared_storage_at(root)),
             // Created by an older release without metadata.
             Ok(None) if self.local_dir(attempt).exists() => None,
             Ok(None) | Err(_) => self.shared.clone(),
@@ -292,7 +292,7 @@ impl AttemptDirs {
         self.attempts.join(name(attempt))
     }
 
-    pub(super) fn shared_at(&self, root: PathBuf) -> SharedStorage {
+    pub(super) fn shared_storage_at(&self, root: PathBuf) -> SharedStorage {
         SharedStorage {
             root,
             cluster: self.cluster,

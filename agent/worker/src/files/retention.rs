@@ -61,7 +61,7 @@ impl AttemptDirs {
         let Some((root, attempt)) = shared else {
             return remove_meta(meta_path).map(|()| false);
         };
-        let shared = self.shared_at(root);
+        let shared = self.shared_storage_at(root);
         if let Err(error) = shared.verify() {
             tracing::debug!(
                 %attempt,
@@ -138,7 +138,7 @@ impl AttemptDirs {
         let meta_path = attempt_meta::meta_path(&self.local_dir(attempt));
         match self.read_meta(attempt)?.and_then(|meta| meta.shared) {
             Some(root) => {
-                let shared = self.shared_at(root);
+                let shared = self.shared_storage_at(root);
                 shared.verify().map_err(io::Error::other)?;
                 shared.remove_dir(&dir)?;
             }

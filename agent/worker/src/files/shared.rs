@@ -7,7 +7,7 @@
 //! others can write to is rejected.
 //!
 //! Layout: a pairtree of the job id with two digits per level, so that no directory has many
-//! entries. Attempt `12345_0#1` is in `12/34/5/job/0/1/files`. The parent of `files` is the gate:
+//! entries. Attempt `12345_0#1` is in `12/34/5/job/0/1/files`. The parent of `files` is its root:
 //! it has mode 0700 while a container's root writes there, and until those files belong to the
 //! user.
 
@@ -32,11 +32,11 @@ const LABEL_MODE: u32 = 0o644;
 /// Separates the digits of the job id from the task index: not a number, so it cannot be mistaken
 /// for more digits of another id.
 const SEPARATOR: &str = "job";
-/// Name of an attempt's directory, inside its gate.
+/// Name of an attempt's directory, inside its root.
 const FILES: &str = "files";
 /// Mode of the parent directories: others may traverse but not list them.
 const TRAVERSE_MODE: u32 = 0o711;
-/// Mode of a closed gate.
+/// Mode of a closed attempt root.
 const CLOSED_MODE: u32 = 0o700;
 /// Mode bits with which others could replace entries.
 const WRITABLE_BY_OTHERS: u32 = 0o022;
@@ -63,10 +63,10 @@ struct StorageLabel {
 impl SharedStorage {
     /// Returns the directory of an attempt.
     pub fn dir(&self, attempt: AttemptId) -> PathBuf {
-        self.gate(attempt).join(FILES)
+        self.attempt_root(attempt).join(FILES)
     }
 
-    fn gate(&self, attempt: AttemptId) -> PathBuf {
+    fn attempt_root(&self, attempt: AttemptId) -> PathBuf {
         let job = attempt.task.job.0.to_string();
         let mut dir = self.root.clone();
         for component in job.as_bytes().chunks(2) {
@@ -133,28 +133,30 @@ impl SharedStorage {
         })
     }
 
-    /// Creates the parents of an attempt's directory and its gate. A closed gate is opened by
+    /// Creates the parents of an attempt's directory and its root. A closed root is opened by
     /// [`SharedStorage::open`]. The root itself is never created.
     pub(super) fn create_root(&self, attempt: AttemptId, closed: bool) -> io::Result<()> {
-        let gate = self.gate(attempt);
-        let parents = gate.strip_prefix(&self.root).map_err(io::Error::other)?;
+        let attempt_root = self.attempt_root(attempt);
+        let parents = attempt_root
+            .strip_prefix(&self.root)
+            .map_err(io::Error::other)?;
         let mut at = self.root.clone();
         for component in parents.components() {
             at.push(component);
             match DirBuilder::new().mode(CLOSED_MODE).create(&at) {
-                Ok(()) if at != gate => set_mode(&at, TRAVERSE_MODE)?,
+                Ok(()) if at != attempt_root => set_mode(&at, TRAVERSE_MODE)?,
                 Ok(()) => {}
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
                 Err(error) => return Err(error),
             }
         }
         let mode = if closed { CLOSED_MODE } else { TRAVERSE_MODE };
-        set_mode(&gate, mode)
+        set_mode(&attempt_root, mode)
     }
 
-    /// Opens the gate of an attempt for its user.
+    /// Opens the root of an attempt for its user.
     pub(super) fn open(&self, attempt: AttemptId) -> io::Result<()> {
-        set_mode(&self.gate(attempt), TRAVERSE_MODE)
+        set_mode(&self.attempt_root(attempt), TRAVERSE_MODE)
     }
 
     /// Removes a directory with its contents, and its parents if they are then empty.

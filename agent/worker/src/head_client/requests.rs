@@ -11,12 +11,12 @@ use model::{AttemptId, FencingToken};
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 use tokio::sync::OwnedSemaphorePermit;
-use transport::message::{
-    OutputRequest, OutputResponse, OutputStart, StreamRequest, UsageResponse,
-};
+use transport::limits::DATA_FRAME_MAX;
+use transport::message::{LogRequest, LogResponse, LogStart, StreamRequest, UsageResponse};
 use transport::{FrameSender, Stream, TransportError};
 
 use super::client::HeadClient;
+use super::credit_sender::CreditSender;
 use crate::files;
 
 /// Interval at which a followed log file is polled.
@@ -46,20 +46,17 @@ async fn try_handle(
         return Ok(());
     };
     match request? {
-        Some(StreamRequest::Output {
-            owner,
-            request: call,
-        }) => {
-            if is_owned_by(client, call.attempt, &owner).await {
+        Some(StreamRequest::Log { owner, request }) => {
+            if is_owned_by(client, request.attempt, &owner).await {
                 match client.logs.acquire(&owner) {
                     Ok(_log_permit) => {
                         drop(permit);
-                        send_output(client, &call, &mut stream.sender).await?;
+                        send_log(client, &request, &mut stream).await?;
                     }
-                    Err(reason) => stream.sender.send(&OutputResponse::Busy(reason)).await?,
+                    Err(reason) => stream.sender.send(&LogResponse::Busy(reason)).await?,
                 }
             } else {
-                stream.sender.send(&OutputResponse::Missing).await?;
+                stream.sender.send(&LogResponse::Missing).await?;
             }
         }
         Some(StreamRequest::Usage { owner, attempt }) => {
@@ -70,9 +67,9 @@ async fn try_handle(
             };
             stream.sender.send(&UsageResponse(usage)).await?;
         }
-        Some(StreamRequest::Files(call)) => {
+        Some(StreamRequest::Files(request)) => {
             drop(permit);
-            super::files::serve(client, call, &mut stream).await?;
+            super::files::serve(client, request, &mut stream).await?;
         }
         Some(StreamRequest::Session(_) | StreamRequest::Secrets(_)) | None => {}
     }
@@ -92,51 +89,65 @@ async fn is_owned_by(client: &HeadClient, attempt: AttemptId, owner: &UserName) 
     owned
 }
 
-async fn send_output(
+async fn send_log(
     client: &HeadClient,
-    call: &OutputRequest,
-    sender: &mut FrameSender,
+    request: &LogRequest,
+    stream: &mut Stream,
 ) -> Result<(), TransportError> {
+    let sender = &mut stream.sender;
     // The path does not depend on the fencing token.
     let attempt_ref = AttemptRef {
-        attempt: call.attempt,
+        attempt: request.attempt,
         fencing_token: FencingToken(0),
     };
-    let path = files::log_path(&client.runner.attempt_dir(attempt_ref), call.stream);
-    let running = || client.runner.is_running(call.attempt);
+    let path = files::log_path(&client.runner.attempt_dir(attempt_ref), request.stream);
+    let running = || client.runner.is_running(request.attempt);
     let log_file = match File::open(&path).await {
         Ok(file) => Some(file),
         Err(_) if running() => None,
-        Err(_) => return sender.send(&OutputResponse::Missing).await,
+        Err(_) => return sender.send(&LogResponse::Missing).await,
     };
-    let offset = match (&log_file, call.start) {
-        (_, OutputStart::Offset(offset)) => offset,
-        (None, OutputStart::BeforeEnd(_)) => 0,
-        (Some(file), OutputStart::BeforeEnd(count)) => {
+    let offset = match (&log_file, request.start) {
+        (_, LogStart::Offset(offset)) => offset,
+        (None, LogStart::BeforeEnd(_)) => 0,
+        (Some(file), LogStart::BeforeEnd(count)) => {
             let length = file.metadata().await.map_err(read_error)?.len();
             length.saturating_sub(count)
         }
     };
-    sender.send(&OutputResponse::Found { offset }).await?;
+    sender.send(&LogResponse::Found { offset }).await?;
     let file = match log_file {
         Some(file) => file,
-        None if call.follow => match wait_for_file(&path, running).await {
+        None if request.follow => match wait_for_file(&path, running, sender).await {
             Some(file) => file,
             None => return Ok(()),
         },
         None => return Ok(()),
     };
-    send_file(file, offset, || call.follow && running(), sender).await
+    send_file(
+        file,
+        offset,
+        || request.follow && running(),
+        CreditSender::new(stream),
+    )
+    .await
 }
 
-/// Waits until a running attempt creates the file; `None` if it exits without doing so.
-async fn wait_for_file(path: &Path, running: impl Fn() -> bool) -> Option<File> {
+/// Waits until a running attempt creates the file; `None` if it exits or the reader leaves.
+async fn wait_for_file(
+    path: &Path,
+    running: impl Fn() -> bool,
+    sender: &mut FrameSender,
+) -> Option<File> {
     loop {
         // Checked before opening: a file created before the exit is then always found.
         let was_running = running();
         match File::open(path).await {
             Ok(file) => return Some(file),
-            Err(_) if was_running => tokio::time::sleep(FOLLOW_INTERVAL).await,
+            Err(_) if was_running => tokio::select! {
+                () = tokio::time::sleep(FOLLOW_INTERVAL) => {}
+                () = sender.stopped() => return None,
+            },
             Err(_) => return None,
         }
     }
@@ -147,12 +158,12 @@ async fn send_file(
     mut file: File,
     offset: u64,
     follow: impl Fn() -> bool,
-    sender: &mut FrameSender,
+    mut sender: CreditSender<'_>,
 ) -> Result<(), TransportError> {
     file.seek(SeekFrom::Start(offset))
         .await
         .map_err(read_error)?;
-    let mut buffer = vec![0; files::CHUNK_BYTES];
+    let mut buffer = vec![0; DATA_FRAME_MAX];
     loop {
         // Checked before reading: everything written before the exit is then sent.
         let may_grow = follow();
@@ -164,7 +175,7 @@ async fn send_file(
                 }
             }
             0 => return Ok(()),
-            count => sender.send_bytes(&buffer[..count]).await?,
+            count => sender.send(&buffer[..count]).await?,
         }
     }
 }

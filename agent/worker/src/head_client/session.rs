@@ -10,6 +10,7 @@ use model::assignment::Assignment;
 use model::unit::Millis;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
+use transport::limits::SESSION_PRIORITY;
 use transport::message::{HeartbeatAck, Hello, StreamRequest, ToHead, ToWorker, WorkerCommand};
 use transport::{Connection, FrameReceiver, FrameSender, Protocol, TransportError};
 
@@ -28,14 +29,14 @@ const RESEND_INTERVAL: Duration = Duration::from_secs(5);
 /// Why a session ended.
 pub(super) enum SessionError {
     /// The connection failed, or the head sent an invalid message.
-    Net(TransportError),
+    Transport(TransportError),
     /// The state database failed: the process must exit.
     StateDb(StateDbError),
 }
 
 impl From<TransportError> for SessionError {
     fn from(error: TransportError) -> Self {
-        SessionError::Net(error)
+        SessionError::Transport(error)
     }
 }
 
@@ -64,6 +65,7 @@ pub(super) async fn run(
         .await?;
     let stream = connection.open().await?;
     let (mut sender, mut receiver) = (stream.sender, stream.receiver);
+    sender.set_priority(SESSION_PRIORITY)?;
     sender
         .send(&StreamRequest::Session(Hello {
             info: client.info.clone(),
@@ -77,7 +79,12 @@ pub(super) async fn run(
         state: SessionState::default(),
         last_heartbeat: Instant::now(),
     };
-    session.run(&connection, &mut receiver).await
+    let result = session.run(&connection, &mut receiver).await;
+    if let Err(SessionError::Transport(error)) = &result {
+        // The head logs the reason.
+        connection.close(&error.to_string());
+    }
+    result
 }
 
 impl Session<'_> {
@@ -137,7 +144,7 @@ impl Session<'_> {
 
     async fn send_heartbeat(&mut self) -> Result<(), SessionError> {
         let Some(number) = self.state.next_heartbeat(clock::boottime()) else {
-            return Err(SessionError::Net(TransportError::Closed(
+            return Err(SessionError::Transport(TransportError::Closed(
                 "heartbeats are not acknowledged".into(),
             )));
         };

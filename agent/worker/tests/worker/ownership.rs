@@ -17,8 +17,8 @@ use runtime::mock::MockRuntime;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 use transport::message::{
-    ArchiveKind, FileError, FileOperation, FilesRequest, FilesResponse, HeadAddr, OutputRequest,
-    OutputResponse, OutputStart, OutputStream, StreamRequest, UsageResponse,
+    ArchiveKind, FileError, FileOperation, FilesRequest, FilesResponse, HeadAddr, LogRequest,
+    LogResponse, LogStart, LogStream, StreamRequest, UsageResponse,
 };
 use transport::tls::{Ca, NodeKey};
 use transport::{Connection, Endpoint, Identity};
@@ -105,9 +105,9 @@ impl Fixture {
 
     async fn output(&self, request: StreamRequest) -> Option<Vec<u8>> {
         match self.request(request, true).await {
-            (OutputResponse::Found { .. }, bytes) => Some(bytes),
-            (OutputResponse::Missing, _) => None,
-            (OutputResponse::Busy(message), _) => panic!("{message}"),
+            (LogResponse::Found { .. }, bytes) => Some(bytes),
+            (LogResponse::Missing, _) => None,
+            (LogResponse::Busy(message), _) => panic!("{message}"),
         }
     }
 
@@ -165,18 +165,18 @@ fn alices_job(job: u64, script: &str) -> Assignment {
     script_assignment(JobId(job).task().attempt(1), FencingToken(job), script)
 }
 
-fn output_request(assignment: &Assignment, follow: bool) -> OutputRequest {
-    OutputRequest {
+fn output_request(assignment: &Assignment, follow: bool) -> LogRequest {
+    LogRequest {
         attempt: assignment.attempt,
-        stream: OutputStream::Stdout,
-        start: OutputStart::Offset(0),
+        stream: LogStream::Stdout,
+        start: LogStart::Offset(0),
         follow,
     }
 }
 
-fn output_of(user: &str, call: OutputRequest) -> StreamRequest {
+fn output_of(user: &str, call: LogRequest) -> StreamRequest {
     let owner = user.into();
-    StreamRequest::Output {
+    StreamRequest::Log {
         owner,
         request: call,
     }
@@ -280,10 +280,10 @@ async fn one_users_streams_do_not_block_others() {
         let mut stream = fixture.head.open().await.unwrap();
         let request = output_of("alice", output_request(&alice_job, true));
         stream.sender.send(&request).await.unwrap();
-        let response = stream.receiver.receive::<OutputResponse>();
+        let response = stream.receiver.receive::<LogResponse>();
         match tokio::time::timeout(TEST_TIMEOUT, response).await.unwrap() {
-            Ok(Some(OutputResponse::Found { .. })) => open.push(stream),
-            Ok(Some(OutputResponse::Busy(message))) => {
+            Ok(Some(LogResponse::Found { .. })) => open.push(stream),
+            Ok(Some(LogResponse::Busy(message))) => {
                 assert!(message.contains("alice"), "{message}");
                 rejected += 1;
             }

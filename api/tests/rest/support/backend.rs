@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use api::Backend;
 use api::backend::files::FileBackend;
 use api::backend::{
-    BackendError, ClusterCa, Counters, LogRequest, LogResponse, OutputStart, RaftMember, RaftRole,
+    BackendError, ClusterCa, Counters, LogRequest, LogResponse, LogStart, RaftMember, RaftRole,
     RaftStatus,
 };
 use bytes::Bytes;
@@ -80,7 +80,7 @@ impl MockBackend {
 }
 
 impl Backend for MockBackend {
-    fn log(&self) -> Arc<dyn ReplicatedStore> {
+    fn store(&self) -> Arc<dyn ReplicatedStore> {
         self.store.clone()
     }
 
@@ -103,8 +103,8 @@ impl Backend for MockBackend {
             let bytes = self.output.lock().unwrap().clone()?;
             let length = bytes.len() as u64;
             let offset = match request.position {
-                OutputStart::Offset(offset) => offset.min(length),
-                OutputStart::BeforeEnd(count) => length.saturating_sub(count),
+                LogStart::Offset(offset) => offset.min(length),
+                LogStart::BeforeEnd(count) => length.saturating_sub(count),
             };
             let rest = bytes[usize::try_from(offset).unwrap()..].to_vec();
             let chunks: Vec<_> = rest

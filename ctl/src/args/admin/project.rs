@@ -50,8 +50,8 @@ pub struct ProjectSet {
     #[arg(default_missing_value = "yes", value_parser = parse::yes_no)]
     pub shared: Option<bool>,
     /// Reject new jobs
-    #[arg(long, alias = "close", conflicts_with = "open")]
-    pub closed: bool,
+    #[arg(long, conflicts_with = "open")]
+    pub close: bool,
     /// Accept new jobs
     #[arg(long)]
     pub open: bool,
@@ -95,7 +95,7 @@ pub struct QueueSet {
     #[command(flatten)]
     pub access: AccessArgs,
     /// Reject new jobs
-    #[arg(long, alias = "closed", conflicts_with = "open")]
+    #[arg(long, conflicts_with = "open")]
     pub close: bool,
     /// Accept new jobs
     #[arg(long)]

@@ -38,7 +38,7 @@ fn columns() -> [Column<AuditEvent>; 9] {
         Column::right("entry", ColumnPriority::Always, |line, _| {
             line.index.to_string()
         }),
-        Column::left("time", ColumnPriority::Useful, |line, view| {
+        Column::left("time", ColumnPriority::Normal, |line, view| {
             cells::format_time(&line.time, view)
         }),
         Column::left("user", ColumnPriority::Always, |line, _| {
@@ -47,13 +47,13 @@ fn columns() -> [Column<AuditEvent>; 9] {
         Column::left("token", ColumnPriority::Wide, |line, _| {
             or_dash(&line.token)
         }),
-        Column::left("source", ColumnPriority::Useful, |line, _| {
+        Column::left("source", ColumnPriority::Normal, |line, _| {
             or_dash(&line.source_ip)
         }),
         Column::left("result", ColumnPriority::Always, |line, _| {
             cells::sanitize(&line.result)
         }),
-        Column::right("count", ColumnPriority::Nice, |line: &AuditEvent, _| {
+        Column::right("count", ColumnPriority::Low, |line: &AuditEvent, _| {
             line.count
                 .map_or_else(|| "-".into(), |count| count.to_string())
         })
@@ -61,7 +61,7 @@ fn columns() -> [Column<AuditEvent>; 9] {
         Column::left("request", ColumnPriority::Always, |line, _| {
             cells::sanitize(&line.request)
         }),
-        Column::left("reason", ColumnPriority::Useful, |line, _| {
+        Column::left("reason", ColumnPriority::Normal, |line, _| {
             line.reason
                 .as_deref()
                 .map_or_else(String::new, cells::sanitize)

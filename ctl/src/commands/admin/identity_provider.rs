@@ -130,13 +130,13 @@ fn columns() -> [Column<ApiProvider>; 4] {
         }),
         Column::left(
             "cache ttl",
-            ColumnPriority::Useful,
+            ColumnPriority::Normal,
             |provider: &ApiProvider, _| cells::duration(provider.cache_ttl_seconds),
         )
         .csv("cache_ttl_seconds", |provider, _| {
             provider.cache_ttl_seconds.to_string()
         }),
-        Column::left("password", ColumnPriority::Useful, |provider, _| {
+        Column::left("password", ColumnPriority::Normal, |provider, _| {
             if provider.has_secret { "set" } else { "none" }.into()
         }),
     ]

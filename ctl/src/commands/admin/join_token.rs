@@ -66,13 +66,13 @@ fn columns() -> [Column<ApiJoinToken>; 5] {
         Column::left("role", ColumnPriority::Always, |token, _| {
             role_name(token.role).into()
         }),
-        Column::left("by", ColumnPriority::Useful, |token, _| {
+        Column::left("by", ColumnPriority::Normal, |token, _| {
             cells::sanitize(&token.created_by)
         }),
-        Column::left("expires", ColumnPriority::Useful, |token, view| {
+        Column::left("expires", ColumnPriority::Normal, |token, view| {
             cells::format_time(&token.expires_at, view)
         }),
-        Column::left("used", ColumnPriority::Useful, |token, _| {
+        Column::left("used", ColumnPriority::Normal, |token, _| {
             token
                 .used_by
                 .map_or_else(|| "-".into(), |node| format!("by node {node}"))

@@ -79,7 +79,7 @@ fn changed(changes: ProjectSet, current: Option<ApiProject>) -> ProjectRequest {
         members: None,
         managers: None,
         jobs_shared: changes.shared.unwrap_or(current.jobs_shared),
-        closed: changes.closed || (current.closed && !changes.open),
+        closed: changes.close || (current.closed && !changes.open),
         priority: changes.priority.or(priority),
         quota: quota::apply_args(&changes.limits, &current.quota),
     }

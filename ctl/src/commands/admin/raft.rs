@@ -162,15 +162,15 @@ fn columns() -> [Column<Row>; 7] {
     let lag: fn(&Row, &View) -> String = |row, _| number(row.lag);
     [
         Column::left("head", ColumnPriority::Always, |row, _| row.name.clone()),
-        Column::right("id", ColumnPriority::Useful, |row, _| row.id.to_string()),
+        Column::right("id", ColumnPriority::Normal, |row, _| row.id.to_string()),
         Column::left("role", ColumnPriority::Always, |row, _| row.role.into()),
-        Column::left("desired", ColumnPriority::Nice, |row, _| row.desired.into()),
-        Column::right("match", ColumnPriority::Useful, |row: &Row, _| {
+        Column::left("desired", ColumnPriority::Low, |row, _| row.desired.into()),
+        Column::right("match", ColumnPriority::Normal, |row: &Row, _| {
             number(row.matched)
         })
         .csv("match", |row, _| cells::or_empty(row.matched)),
         Column::right("lag", ColumnPriority::Always, lag)
             .csv("lag", |row, _| cells::or_empty(row.lag)),
-        Column::left("address", ColumnPriority::Nice, |row, _| row.addr.clone()),
+        Column::left("address", ColumnPriority::Low, |row, _| row.addr.clone()),
     ]
 }

@@ -212,10 +212,10 @@ fn columns() -> [Column<Account>; 6] {
         Column::left("role", ColumnPriority::Always, |user, _| {
             role_name(user.role).into()
         }),
-        Column::left("runs as", ColumnPriority::Useful, |user, _| {
+        Column::left("runs as", ColumnPriority::Normal, |user, _| {
             runs_as(user).unwrap_or_else(|| "-".into())
         }),
-        Column::left("login", ColumnPriority::Useful, |user, _| {
+        Column::left("login", ColumnPriority::Normal, |user, _| {
             login(user).into()
         }),
         Column::left("created", ColumnPriority::Wide, |user, view| {

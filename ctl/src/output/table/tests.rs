@@ -8,9 +8,9 @@ type Row = (u32, &'static str, &'static str);
 fn columns() -> [Column<Row>; 4] {
     [
         Column::right("id", ColumnPriority::Always, |row, _| row.0.to_string()),
-        Column::left("kind", ColumnPriority::Nice, |row, _| row.1.into()),
+        Column::left("kind", ColumnPriority::Low, |row, _| row.1.into()),
         Column::left("more", ColumnPriority::Wide, |_, _| "wide".into()),
-        Column::left("text", ColumnPriority::Useful, |row, _| row.2.into()),
+        Column::left("text", ColumnPriority::Normal, |row, _| row.2.into()),
     ]
 }
 const ROWS: [Row; 2] = [
@@ -117,9 +117,9 @@ fn wide_characters_count_as_two_columns() {
 #[test]
 fn csv_has_plain_values_with_the_unit_in_the_name() {
     let size = Column::right("mem", ColumnPriority::Always, |_: &Row, _| "1.5K".into());
-    let columns = [size.csv("mem_bytes", |_, _| "1536".into())];
+    let columns = [size.csv("memory_bytes", |_, _| "1536".into())];
     let csv = layout(None, &[]).csv(&ROWS, &columns).unwrap();
-    assert_eq!(csv, "mem_bytes\n1536\n1536\n");
+    assert_eq!(csv, "memory_bytes\n1536\n1536\n");
     let names = ["mem".to_owned()];
     let selected = layout(None, &names).csv(&ROWS, &columns).unwrap();
     assert_eq!(selected, csv);

@@ -110,7 +110,7 @@ pub(super) const ARGUMENTS: [InvalidInput; 38] = [
         &["`maybe`", "use yes or no"],
     ),
     (
-        &["admin", "project", "set", "lab", "--open", "--closed"],
+        &["admin", "project", "set", "lab", "--open", "--close"],
         "--open",
         &["cannot be used with"],
     ),

@@ -11,7 +11,7 @@ use super::{ApplyContext, check_name, forbidden, invalid, limit_exceeded, not_fo
 use crate::account::{Role, Scope, SshKey, Token, TokenId, UnixIds, User, UserName};
 use crate::caller::Credential;
 use crate::command::{
-    PutUser, Rejection, RemoveSshKey, Reply, RevokeToken, RotateToken, SetPassword,
+    ObjectKind, PutUser, Rejection, RemoveSshKey, Reply, RevokeToken, RotateToken, SetPassword,
 };
 use crate::limits;
 use crate::node::JoinToken;
@@ -69,7 +69,7 @@ impl ApplyContext<'_> {
     /// have leaked. The token that the caller uses remains valid.
     pub(super) fn set_password(&mut self, set: SetPassword) -> Result<Reply, Rejection> {
         let Some(mut user) = self.state.users.get(&set.user).cloned() else {
-            return Err(not_found("user", &set.user));
+            return Err(not_found(ObjectKind::User, &set.user));
         };
         if set.replaces.is_some_and(|old| old != user.password) {
             let what = "the password was changed concurrently".to_string();
@@ -85,7 +85,7 @@ impl ApplyContext<'_> {
 
     pub(super) fn revoke_tokens(&mut self, user: &UserName) -> Result<Reply, Rejection> {
         if !self.state.users.contains_key(user) {
-            return Err(not_found("user", user));
+            return Err(not_found(ObjectKind::User, user));
         }
         let except = self.caller_token().map(|token| token.id.clone());
         self.revoke_credentials(user, except.as_ref());
@@ -149,7 +149,7 @@ impl ApplyContext<'_> {
             .get(&token.user)
             .is_none_or(|user| user.disabled)
         {
-            return Err(not_found("user", &token.user));
+            return Err(not_found(ObjectKind::User, &token.user));
         }
         if self.state.tokens.contains_key(&token.id) {
             return Err(Rejection::Conflict {
@@ -176,7 +176,7 @@ impl ApplyContext<'_> {
         let token = self.state.tokens.get(&revoke.id);
         let is_owned = |token: &&Token| revoke.user.as_ref().is_none_or(|user| *user == token.user);
         if token.filter(is_owned).is_none() {
-            return Err(not_found("token", &revoke.id.0));
+            return Err(not_found(ObjectKind::Token, &revoke.id.0));
         }
         self.state.remove_token(&revoke.id);
         self.mark_dirty(RecordKey::Token(revoke.id.clone()));
@@ -187,7 +187,7 @@ impl ApplyContext<'_> {
     pub(super) fn rotate_token(&mut self, rotate: &RotateToken) -> Result<Reply, Rejection> {
         let is_owned = |token: &&Token| token.user == rotate.user;
         let Some(old) = self.state.tokens.get(&rotate.old).filter(is_owned).cloned() else {
-            return Err(not_found("token", &rotate.old.0));
+            return Err(not_found(ObjectKind::Token, &rotate.old.0));
         };
         if self.state.tokens.contains_key(&rotate.id) {
             return Err(Rejection::Conflict {
@@ -247,7 +247,7 @@ impl ApplyContext<'_> {
     pub(super) fn remove_ssh_key(&mut self, remove: RemoveSshKey) -> Result<Reply, Rejection> {
         let key = (remove.user, remove.fingerprint);
         if !self.state.ssh_keys.remove_mut(&key) {
-            return Err(not_found("key", &key.1));
+            return Err(not_found(ObjectKind::SshKey, &key.1));
         }
         self.mark_dirty(RecordKey::SshKey(key.0, key.1));
         Ok(Reply::Done)

@@ -7,7 +7,7 @@ use alloc::string::String;
 
 use super::{ApplyContext, forbidden, not_found};
 use crate::account::UserName;
-use crate::command::Rejection;
+use crate::command::{ObjectKind, Rejection};
 use crate::image;
 use crate::limits::QUEUE_GRACE_PERIOD_MIN;
 use crate::project::{DEFAULT, Queue};
@@ -57,7 +57,7 @@ impl ApplyContext<'_> {
 
     fn check_project(&self, by: &UserName, spec: &JobSpec) -> Result<(), Rejection> {
         let project = self.state.member_project(by, &spec.project);
-        let project = project.ok_or_else(|| not_found("project", &spec.project))?;
+        let project = project.ok_or_else(|| not_found(ObjectKind::Project, &spec.project))?;
         if project.closed {
             return Err(forbidden(format!("project {} is closed", project.name)));
         }
@@ -67,7 +67,7 @@ impl ApplyContext<'_> {
     fn check_queue(&self, by: &UserName, spec: &mut JobSpec) -> Result<(), Rejection> {
         let queue = self.state.queue(&spec.queue);
         let queue = queue.filter(|queue| queue.access.allows(by, &spec.project));
-        let queue = queue.ok_or_else(|| not_found("queue", &spec.queue))?;
+        let queue = queue.ok_or_else(|| not_found(ObjectKind::Queue, &spec.queue))?;
         if !queue.enabled {
             return Err(forbidden(format!(
                 "queue {} accepts no new jobs",
@@ -94,7 +94,7 @@ impl ApplyContext<'_> {
         } = spec;
         for secret_ref in secrets {
             let secret = self.state.resolve_secret(by, project, &secret_ref.name);
-            let secret = secret.ok_or_else(|| not_found("secret", &secret_ref.name))?;
+            let secret = secret.ok_or_else(|| not_found(ObjectKind::Secret, &secret_ref.name))?;
             if secret.kind != SecretKind::File {
                 let what = format!(
                     "secret {} is a registry credential and not available to jobs",

@@ -93,7 +93,7 @@ impl ApplyContext<'_> {
 /// Formats a rejection for the audit log.
 fn rejection_message(reason: &Rejection) -> String {
     match reason {
-        Rejection::NotFound { what } => format!("not found: {what}"),
+        Rejection::NotFound { kind, name } => format!("not found: {kind} {name}"),
         Rejection::Conflict { what } => format!("conflict: {what}"),
         Rejection::Changed { what } => format!("changed: {what}"),
         Rejection::LimitExceeded { name, limit } => format!("limit: {name}, {limit}"),

@@ -11,7 +11,9 @@ use super::{ApplyContext, invalid, limit_exceeded, not_found};
 use crate::account::{Role, UserName};
 use crate::blocked::BlockedReason;
 use crate::change::Event;
-use crate::command::{CancelJobs, CancelResult, MarkJobLost, Rejection, Reply, SubmitJobs};
+use crate::command::{
+    CancelJobs, CancelResult, MarkJobLost, ObjectKind, Rejection, Reply, SubmitJobs,
+};
 use crate::id::JobId;
 use crate::job::{Cancel, FinishedJob, Job, Outcome, TaskState};
 use crate::limits;
@@ -249,10 +251,10 @@ impl ApplyContext<'_> {
         self.require_role(&mark.by, Role::Operator, "mark a job as lost")?;
         let job = self
             .job(mark.job)
-            .ok_or_else(|| not_found("job", mark.job))?;
+            .ok_or_else(|| not_found(ObjectKind::Job, mark.job))?;
         let attempt = job
             .attempt()
-            .ok_or_else(|| not_found("attempt of job", mark.job))?;
+            .ok_or_else(|| not_found(ObjectKind::Attempt, mark.job))?;
         let node = self.node(attempt.node)?;
         if node.status != NodeStatus::Down {
             let what = format!(

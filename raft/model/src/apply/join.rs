@@ -6,7 +6,7 @@ use alloc::string::ToString;
 use super::node::check_node_info;
 use super::{ApplyContext, check_name, limit_exceeded, not_found};
 use crate::account::{Role, TokenId};
-use crate::command::{CreateJoinToken, RedeemJoinToken, Rejection, Reply};
+use crate::command::{CreateJoinToken, ObjectKind, RedeemJoinToken, Rejection, Reply};
 use crate::id::NodeId;
 use crate::limits;
 use crate::node::JoinToken;
@@ -81,7 +81,7 @@ impl ApplyContext<'_> {
 
     pub(super) fn revoke_join_token(&mut self, id: TokenId) -> Result<Reply, Rejection> {
         if !self.state.join_tokens.contains_key(&id) {
-            return Err(not_found("join token", id.0));
+            return Err(not_found(ObjectKind::JoinToken, id.0));
         }
         self.state.remove_join_token(&id);
         self.mark_dirty(RecordKey::JoinToken(id));

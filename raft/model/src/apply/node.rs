@@ -113,7 +113,7 @@ impl ApplyContext<'_> {
             drain_reason: None,
             raft_role,
             key_hash,
-            accepted: None,
+            approved_capacity: None,
         });
         id
     }
@@ -132,7 +132,7 @@ impl ApplyContext<'_> {
             self.set_status(&mut node, NodeStatus::Ready);
         }
         node.info = register.info;
-        node.accepted = node.accepted.or(node.info.capacity);
+        node.approved_capacity = node.approved_capacity.or(node.info.capacity);
         self.put_node(node);
         Ok(Reply::Done)
     }
@@ -178,7 +178,7 @@ impl ApplyContext<'_> {
         let mut node = self.node(drain.node)?;
         node.drain_reason = drain.reason.map(truncated);
         if node.drain_reason.is_none() {
-            node.accepted = node.info.capacity;
+            node.approved_capacity = node.info.capacity;
         }
         let (id, reason) = (node.id, node.drain_reason.clone());
         self.put_node(node);
@@ -237,7 +237,7 @@ impl ApplyContext<'_> {
         let node = self.node(remove.node)?;
         if node.raft_role != DesiredRaftRole::None {
             let what = format!(
-                "{} is a member of the quorum: remove it from the quorum first",
+                "{} is a Raft member: remove it from the Raft cluster first",
                 node.name
             );
             return Err(Rejection::Conflict { what });

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 
 use super::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
 use crate::account::{ExternalIdentity, IdentityProvider, User};
-use crate::command::{Rejection, Reply, SyncUser};
+use crate::command::{ObjectKind, Rejection, Reply, SyncUser};
 use crate::limits;
 use crate::mount;
 use crate::policy::{JobPolicy, Policy, Volume};
@@ -62,7 +62,7 @@ impl ApplyContext<'_> {
     /// Does not take over local accounts or those of another identity provider.
     pub(super) fn sync_user(&mut self, sync: SyncUser) -> Result<Reply, Rejection> {
         if !self.state.identity_providers.contains_key(&sync.provider) {
-            return Err(not_found("identity provider", &sync.provider));
+            return Err(not_found(ObjectKind::IdentityProvider, &sync.provider));
         }
         check_name(&sync.name.0)?;
         check_unix_account(&sync.ids, &sync.home, &sync.mail)?;
@@ -137,7 +137,7 @@ impl ApplyContext<'_> {
 
     pub(super) fn remove_identity_provider(&mut self, name: &str) -> Result<Reply, Rejection> {
         if !self.state.identity_providers.remove_mut(name) {
-            return Err(not_found("identity provider", name));
+            return Err(not_found(ObjectKind::IdentityProvider, name));
         }
         self.mark_dirty(RecordKey::IdentityProvider(name.into()));
         Ok(Reply::Done)
@@ -169,7 +169,7 @@ impl ApplyContext<'_> {
 
     pub(super) fn remove_volume(&mut self, name: &str) -> Result<Reply, Rejection> {
         if !self.state.volumes.contains_key(name) {
-            return Err(not_found("volume", name));
+            return Err(not_found(ObjectKind::Volume, name));
         }
         // Otherwise the job would silently run without the volume.
         let jobs = self.state.volume_jobs.get(name);

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
 use crate::account::{Role, UserName};
-use crate::command::{ProjectRole, PutMember, Rejection, Reply, SetQuota};
+use crate::command::{ObjectKind, ProjectRole, PutMember, Rejection, Reply, SetQuota};
 use crate::limits;
 use crate::project::{AccessList, DEFAULT, Project, Queue};
 use crate::quota::QuotaSubject;
@@ -22,7 +22,7 @@ impl ApplyContext<'_> {
         }
         let users = project.members.iter().chain(&project.managers);
         if let Some(unknown) = users.clone().find(|user| !self.user_exists(user)) {
-            return Err(not_found("user", unknown));
+            return Err(not_found(ObjectKind::User, unknown));
         }
         if users.count() > limits::MEMBERS_MAX {
             return Err(limit_exceeded("members of a project", limits::MEMBERS_MAX));
@@ -50,7 +50,7 @@ impl ApplyContext<'_> {
 
     pub(super) fn remove_project(&mut self, name: &str) -> Result<Reply, Rejection> {
         if !self.state.projects.contains_key(name) {
-            return Err(not_found("project", name));
+            return Err(not_found(ObjectKind::Project, name));
         }
         if self.state.project_usages.contains_key(name) {
             let what = format!("project {name} has unfinished jobs");
@@ -105,13 +105,13 @@ impl ApplyContext<'_> {
         let current = self.state.project(&put.project);
         // Hides the existence of the project from non-members.
         let visible = current.filter(|project| is_admin || project.can_submit(&put.by));
-        let project = visible.ok_or_else(|| not_found("project", &put.project))?;
+        let project = visible.ok_or_else(|| not_found(ObjectKind::Project, &put.project))?;
         if !is_admin && !project.managers.contains(&put.by) {
             let what = format!("{} does not manage project {}", put.by, put.project);
             return Err(Rejection::Forbidden { what });
         }
         if !self.user_exists(&put.user) {
-            return Err(not_found("user", &put.user));
+            return Err(not_found(ObjectKind::User, &put.user));
         }
         let mut project = project.clone();
         project.members.remove(&put.user);
@@ -167,7 +167,7 @@ impl ApplyContext<'_> {
 
     pub(super) fn remove_queue(&mut self, name: &str) -> Result<Reply, Rejection> {
         if !self.state.queues.contains_key(name) {
-            return Err(not_found("queue", name));
+            return Err(not_found(ObjectKind::Queue, name));
         }
         // Removing the default queue resets it.
         if name != DEFAULT && self.state.jobs_in(name) > 0 {
@@ -181,7 +181,7 @@ impl ApplyContext<'_> {
 
     pub(super) fn set_quota(&mut self, set: &SetQuota) -> Result<Reply, Rejection> {
         let Some(mut user) = self.state.users.get(&set.user).cloned() else {
-            return Err(not_found("user", &set.user));
+            return Err(not_found(ObjectKind::User, &set.user));
         };
         user.quota = set.quota;
         self.state.users.insert_mut(set.user.clone(), user);
@@ -190,14 +190,14 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn reset_usage(&mut self, subject: QuotaSubject) -> Result<Reply, Rejection> {
-        let exists = match &subject {
-            QuotaSubject::User(name) => self.user_exists(name),
-            QuotaSubject::Project(name) => self.state.project(name).is_some(),
-        };
-        if !exists {
-            return Err(Rejection::NotFound {
-                what: format!("{subject}"),
-            });
+        match &subject {
+            QuotaSubject::User(name) if !self.user_exists(name) => {
+                return Err(not_found(ObjectKind::User, name));
+            }
+            QuotaSubject::Project(name) if self.state.project(name).is_none() => {
+                return Err(not_found(ObjectKind::Project, name));
+            }
+            QuotaSubject::User(_) | QuotaSubject::Project(_) => {}
         }
         self.remove_usage(subject);
         Ok(Reply::Done)
@@ -222,11 +222,11 @@ impl ApplyContext<'_> {
             ));
         }
         if let Some(unknown) = access.users.iter().find(|user| !self.user_exists(user)) {
-            return Err(not_found("user", unknown));
+            return Err(not_found(ObjectKind::User, unknown));
         }
         let mut projects = access.projects.iter();
         match projects.find(|name| self.state.project(name).is_none()) {
-            Some(unknown) => Err(not_found("project", unknown)),
+            Some(unknown) => Err(not_found(ObjectKind::Project, unknown)),
             None => Ok(()),
         }
     }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
 use crate::account::{Role, UserName};
-use crate::command::{Rejection, RemoveSecret, Reply};
+use crate::command::{ObjectKind, Rejection, RemoveSecret, Reply};
 use crate::image::normalize_domain;
 use crate::limits;
 use crate::name::is_printable_name;
@@ -74,7 +74,7 @@ impl ApplyContext<'_> {
     pub(super) fn remove_secret(&mut self, remove: &RemoveSecret) -> Result<Reply, Rejection> {
         self.check_access(&remove.owner, &remove.by)?;
         if self.state.secret(&remove.owner, &remove.name).is_none() {
-            return Err(not_found("secret", &remove.name));
+            return Err(not_found(ObjectKind::Secret, &remove.name));
         }
         self.delete_secret(remove.owner.clone(), remove.name.clone());
         Ok(Reply::Done)
@@ -103,11 +103,11 @@ impl ApplyContext<'_> {
         let is_admin = self.has_role(self.user(by)?, Role::Admin);
         match owner {
             QuotaSubject::User(name) if name == by => Ok(()),
-            QuotaSubject::User(name) => Err(not_found("user", name)),
+            QuotaSubject::User(name) => Err(not_found(ObjectKind::User, name)),
             QuotaSubject::Project(name) => {
                 let current = self.state.project(name);
                 let visible = current.filter(|project| is_admin || project.can_submit(by));
-                let project = visible.ok_or_else(|| not_found("project", name))?;
+                let project = visible.ok_or_else(|| not_found(ObjectKind::Project, name))?;
                 if is_admin || project.managers.contains(by) {
                     return Ok(());
                 }

@@ -2,6 +2,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{JobId, NodeId, TaskId};
@@ -71,8 +72,10 @@ pub enum PlacementError {
 pub enum Rejection {
     /// The object does not exist, or the caller may not see it.
     NotFound {
-        /// The object, for example `node 12`.
-        what: String,
+        /// The kind of object.
+        kind: ObjectKind,
+        /// Its name or id.
+        name: String,
     },
     /// The object already exists or is in use.
     Conflict {
@@ -117,4 +120,52 @@ pub enum Rejection {
         /// The request and the limit.
         message: String,
     },
+}
+
+/// The kinds of objects that commands refer to.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub enum ObjectKind {
+    /// The current attempt of a job.
+    Attempt,
+    /// An identity provider.
+    IdentityProvider,
+    /// A job.
+    Job,
+    /// A join token.
+    JoinToken,
+    /// An SSH public key.
+    SshKey,
+    /// A node.
+    Node,
+    /// A project.
+    Project,
+    /// A queue.
+    Queue,
+    /// A secret.
+    Secret,
+    /// An API token.
+    Token,
+    /// A user.
+    User,
+    /// A volume.
+    Volume,
+}
+
+impl fmt::Display for ObjectKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            ObjectKind::Attempt => "attempt of job",
+            ObjectKind::IdentityProvider => "identity provider",
+            ObjectKind::Job => "job",
+            ObjectKind::JoinToken => "join token",
+            ObjectKind::SshKey => "key",
+            ObjectKind::Node => "node",
+            ObjectKind::Project => "project",
+            ObjectKind::Queue => "queue",
+            ObjectKind::Secret => "secret",
+            ObjectKind::Token => "token",
+            ObjectKind::User => "user",
+            ObjectKind::Volume => "volume",
+        })
+    }
 }

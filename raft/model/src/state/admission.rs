@@ -7,7 +7,7 @@ use alloc::string::String;
 
 use super::State;
 use crate::account::{User, UserName};
-use crate::command::Rejection;
+use crate::command::{ObjectKind, Rejection};
 use crate::image;
 use crate::policy::{JobPolicy, Network, RootVolumes};
 use crate::project::Project;
@@ -36,7 +36,9 @@ impl State {
         let result = self.check_container(owner, spec);
         let result = result.and_then(|()| self.check_volumes(owner, spec));
         match result.err()? {
-            Rejection::NotFound { what } => Some(format!("{owner} no longer has access to {what}")),
+            Rejection::NotFound { kind, name } => {
+                Some(format!("{owner} no longer has access to {kind} {name}"))
+            }
             Rejection::Forbidden { what } => Some(what),
             other => Some(format!("{other:?}")),
         }
@@ -91,7 +93,8 @@ impl State {
             let volume = self.volume(&mount.name);
             let volume = volume.filter(|volume| volume.access.allows(by, &spec.project));
             let volume = volume.ok_or_else(|| Rejection::NotFound {
-                what: format!("volume {}", mount.name),
+                kind: ObjectKind::Volume,
+                name: mount.name.clone(),
             })?;
             if !mount_paths.insert(&volume.mount_path) {
                 let what = format!("volume {}: its mount path is already in use", volume.name);

@@ -207,16 +207,16 @@ fn entry<'a, K: Ord + Clone, V: Clone + Default>(map: &'a mut Map<K, V>, key: &K
 
 /// Adds a job's usage to that of its owner and project, or subtracts it.
 fn update_usage(
-    owners: &mut Map<UserName, UserIndex>,
-    charged: &mut Map<String, QuotaUsage>,
+    by_user: &mut Map<UserName, UserIndex>,
+    project_usage: &mut Map<String, QuotaUsage>,
     job: &Job,
     combine: fn(&QuotaUsage, &QuotaUsage) -> QuotaUsage,
 ) {
     let usage = QuotaUsage::of(job);
-    let index = entry(owners, &job.owner);
+    let index = entry(by_user, &job.owner);
     index.usage = combine(&index.usage, &usage);
     update_in(&mut index.queues, &job.spec.queue, &usage, combine);
-    update_in(charged, &job.spec.project, &usage, combine);
+    update_in(project_usage, &job.spec.project, &usage, combine);
 }
 
 /// Updates one usage of a map and removes it if it is zero.

@@ -5,11 +5,11 @@ use model::accounting::AuditResult;
 use model::assignment::AttemptEvent;
 use model::command::{
     AuditedAction, AuditedCommand, CancelJobs, CancelResult, ClearPreviousLeases, Command,
-    CommitPlan, CreateJoinToken, DrainNode, IdempotencyKey, InitCluster, MarkJobLost, Placement,
-    PlacementError, Precondition, ProjectRole, PutMember, PutUser, RedeemJoinToken, RegisterNode,
-    Rejection, RemoveNode, RemoveSecret, RemoveSshKey, Reply, ReportDiskUsage, ReportNodeCondition,
-    RevokeToken, RotateToken, SetPassword, SetQuota, SetRaftRole, SubmitJobs, SyncUser,
-    UpdateAttempts, UpdateNodeStatus,
+    CommitPlan, CreateJoinToken, DrainNode, IdempotencyKey, InitCluster, MarkJobLost, ObjectKind,
+    Placement, PlacementError, Precondition, ProjectRole, PutMember, PutUser, RedeemJoinToken,
+    RegisterNode, Rejection, RemoveNode, RemoveSecret, RemoveSshKey, Reply, ReportDiskUsage,
+    ReportNodeCondition, RevokeToken, RotateToken, SetPassword, SetQuota, SetRaftRole, SubmitJobs,
+    SyncUser, UpdateAttempts, UpdateNodeStatus,
 };
 use model::node::{DesiredRaftRole, NodeRole, NodeStatus};
 use model::policy::PreviousLeases;
@@ -271,7 +271,28 @@ fn accounts() -> Vec<Command> {
     ]
 }
 
+fn object_kinds(samples: &mut Samples) {
+    let all = variants!(ObjectKind: Attempt, IdentityProvider, Job, JoinToken, SshKey, Node,
+        Project, Queue, Secret, Token, User, Volume);
+    let kinds = [
+        ObjectKind::Attempt,
+        ObjectKind::IdentityProvider,
+        ObjectKind::Job,
+        ObjectKind::JoinToken,
+        ObjectKind::SshKey,
+        ObjectKind::Node,
+        ObjectKind::Project,
+        ObjectKind::Queue,
+        ObjectKind::Secret,
+        ObjectKind::Token,
+        ObjectKind::User,
+        ObjectKind::Volume,
+    ];
+    samples.put_all(all, &kinds, &part());
+}
+
 pub(crate) fn replies(samples: &mut Samples) {
+    object_kinds(samples);
     let all = variants!(Reply: Done, Submitted, Cancelled, Planned, Joined, Expired, Rejected);
     let replies = [
         Reply::Done,
@@ -294,7 +315,10 @@ pub(crate) fn replies(samples: &mut Samples) {
         InvalidToken, Invalid, FailedPrecondition, QuotaExceeded);
     let what = || "node 12".to_owned();
     let rejections = [
-        Rejection::NotFound { what: what() },
+        Rejection::NotFound {
+            kind: ObjectKind::Volume,
+            name: what(),
+        },
         Rejection::Conflict { what: what() },
         Rejection::Changed { what: what() },
         Rejection::LimitExceeded {

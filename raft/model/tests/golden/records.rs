@@ -49,7 +49,7 @@ fn node() -> Node {
         drain_reason: Some("new fans".into()),
         raft_role: DesiredRaftRole::Voter,
         key_hash: [7; 32],
-        accepted: node_info().capacity,
+        approved_capacity: node_info().capacity,
     }
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn records(samples: &mut Samples) {
         attempts: vec![attempt_result()],
         message: "quota of user alice".into(),
     };
-    samples.put("ended_job", &finished_job, &form());
+    samples.put("finished_job", &finished_job, &form());
     let record = UsageRecord {
         attempt: attempt_id(),
         owner: "alice".into(),

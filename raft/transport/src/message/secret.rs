@@ -23,7 +23,7 @@ pub enum SecretRequestKind {
     /// Secrets that are mounted as files.
     Files,
     /// Credentials for the registry of the image.
-    Login,
+    Registry,
 }
 
 /// Response to a [`SecretRequest`].
@@ -32,7 +32,7 @@ pub enum SecretResponse {
     /// Every secret file of the job.
     Files(Vec<SecretFile>),
     /// The credentials, if the job's owner or project has some for the registry.
-    Login(Option<RegistryCredentials>),
+    Registry(Option<RegistryCredentials>),
     /// The attempt may not have the secrets (any more), for this reason.
     Rejected(String),
     /// The head does not know the attempt (yet).

@@ -11,7 +11,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 /// First byte of a ciphertext: not bound to a context.
 const VERSION: u8 = 1;
 /// First byte of a ciphertext that is bound to a context.
-const VERSION_BOUND: u8 = 2;
+const VERSION_WITH_AAD: u8 = 2;
 /// HKDF salt. It separates these keys from other uses of the CA key.
 const SALT: &[u8] = b"GO-Docker: secrets in the log";
 
@@ -59,7 +59,7 @@ impl SecretCipher {
     /// Encrypts a secret and binds it to `context`, which is not secret. `None` if the system has
     /// no random numbers.
     pub fn encrypt_for(&self, context: &str, secret: &[u8]) -> Option<Vec<u8>> {
-        self.encrypt_with(VERSION_BOUND, context, secret)
+        self.encrypt_with(VERSION_WITH_AAD, context, secret)
     }
 
     fn encrypt_with(&self, version: u8, context: &str, secret: &[u8]) -> Option<Vec<u8>> {
@@ -84,7 +84,7 @@ impl SecretCipher {
 
     /// Decrypts a secret that was bound to `context`. `None` if any of it does not match.
     pub fn decrypt_for(&self, context: &str, ciphertext: &[u8]) -> Option<Vec<u8>> {
-        self.decrypt_with(VERSION_BOUND, context, ciphertext)
+        self.decrypt_with(VERSION_WITH_AAD, context, ciphertext)
     }
 
     fn decrypt_with(&self, version: u8, context: &str, ciphertext: &[u8]) -> Option<Vec<u8>> {

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use transport::authz::{Authorize, PeerRole};
 use transport::codec;
 use transport::message::{
-    FileOperation, FilesRequest, HeartbeatAck, Hello, JoinRequest, OutputRequest, OutputStart,
-    OutputStream, SecretRequest, SecretRequestKind, StreamRequest, ToHead, ToWorker, WorkerCommand,
+    FileOperation, FilesRequest, HeartbeatAck, Hello, JoinRequest, LogRequest, LogStart, LogStream,
+    SecretRequest, SecretRequestKind, StreamRequest, ToHead, ToWorker, WorkerCommand,
 };
 use transport::{Endpoint, FrameReceiver, Identity, Protocol, TransportError};
 
@@ -42,10 +42,10 @@ enum Message {
 impl Message {
     fn all() -> Vec<Message> {
         let attempt = JobId(1).task().attempt(1);
-        let output = OutputRequest {
+        let output = LogRequest {
             attempt,
-            stream: OutputStream::Stdout,
-            start: OutputStart::Offset(0),
+            stream: LogStream::Stdout,
+            start: LogStart::Offset(0),
             follow: false,
         };
         let files = FilesRequest {
@@ -84,7 +84,7 @@ impl Message {
             Message::Stream(StreamRequest::Session(Hello { info: node_info() })),
             Message::Stream(StreamRequest::Secrets(secrets)),
             Message::Stream(StreamRequest::Files(files)),
-            Message::Stream(StreamRequest::Output {
+            Message::Stream(StreamRequest::Log {
                 owner: "alice".into(),
                 request: output,
             }),
@@ -114,7 +114,7 @@ impl Message {
             Message::Stream(StreamRequest::Session(_)) => "session",
             Message::Stream(StreamRequest::Secrets(_)) => "secrets",
             Message::Stream(StreamRequest::Files(_)) => "files",
-            Message::Stream(StreamRequest::Output { .. }) => "output",
+            Message::Stream(StreamRequest::Log { .. }) => "log",
             Message::Stream(StreamRequest::Usage { .. }) => "usage",
             Message::ToHead(ToHead::Heartbeat(_)) => "heartbeat",
             Message::ToHead(ToHead::Attempts { .. }) => "attempts",
@@ -294,7 +294,7 @@ async fn node_accepts_only_messages_head_messages() {
         "files on agent",
         "raft on raft",
         "command on agent",
-        "output on agent",
+        "log on agent",
         "usage on agent",
     ];
     assert_eq!(accepted, set(&expected));

@@ -20,9 +20,9 @@ use transport::codec::VERSION;
 use transport::message::{
     ArchiveKind, ByteRange, FileEntry, FileError, FileKind, FileOperation, FilesRequest,
     FilesResponse, HeadAddr, HeartbeatAck, Hello, JoinAccepted, JoinRequest, JoinResponse,
-    LeaderLease, OutputRequest, OutputResponse, OutputStart, OutputStream, RegistryCredentials,
-    SecretBytes, SecretFile, SecretRequest, SecretRequestKind, SecretResponse, StreamRequest,
-    ToHead, ToWorker, UsageResponse, WindowUpdate, WorkerCommand,
+    LeaderLease, LogRequest, LogResponse, LogStart, LogStream, RegistryCredentials, SecretBytes,
+    SecretFile, SecretRequest, SecretRequestKind, SecretResponse, StreamRequest, ToHead, ToWorker,
+    UsageResponse, WindowUpdate, WorkerCommand,
 };
 
 #[test]
@@ -37,8 +37,8 @@ fn message_encoding_matches_the_golden_file() {
     samples.check(&golden, "messages", VERSION);
 }
 
-fn request(stream: OutputStream, start: OutputStart) -> OutputRequest {
-    OutputRequest {
+fn request(stream: LogStream, start: LogStart) -> LogRequest {
+    LogRequest {
         attempt: fixtures::attempt_id(),
         stream,
         start,
@@ -47,14 +47,10 @@ fn request(stream: OutputStream, start: OutputStart) -> OutputRequest {
 }
 
 fn stream_requests(samples: &mut Samples) {
-    let starts = [OutputStart::Offset(70_000), OutputStart::BeforeEnd(5)];
-    samples.put_all(
-        variants!(OutputStart: Offset, BeforeEnd),
-        &starts,
-        &framed(),
-    );
-    let streams = [OutputStream::Stdout, OutputStream::Stderr];
-    samples.put_all(variants!(OutputStream: Stdout, Stderr), &streams, &framed());
+    let starts = [LogStart::Offset(70_000), LogStart::BeforeEnd(5)];
+    samples.put_all(variants!(LogStart: Offset, BeforeEnd), &starts, &framed());
+    let streams = [LogStream::Stdout, LogStream::Stderr];
+    samples.put_all(variants!(LogStream: Stdout, Stderr), &streams, &framed());
     let hello = Hello {
         info: fixtures::node_info(),
     };
@@ -62,7 +58,7 @@ fn stream_requests(samples: &mut Samples) {
         StreamRequest::Session(hello),
         StreamRequest::Secrets(SecretRequest {
             attempt: fixtures::attempt_ref(),
-            kind: SecretRequestKind::Login,
+            kind: SecretRequestKind::Registry,
         }),
         StreamRequest::Files(FilesRequest {
             attempt: fixtures::attempt_id(),
@@ -70,9 +66,9 @@ fn stream_requests(samples: &mut Samples) {
             path: "work/out.sam".into(),
             operation: FileOperation::Read,
         }),
-        StreamRequest::Output {
+        StreamRequest::Log {
             owner: "alice".into(),
-            request: request(OutputStream::Stdout, starts[1]),
+            request: request(LogStream::Stdout, starts[1]),
         },
         StreamRequest::Usage {
             owner: "alice".into(),
@@ -80,17 +76,17 @@ fn stream_requests(samples: &mut Samples) {
         },
     ];
     samples.put_all(
-        variants!(StreamRequest: Session, Secrets, Files, Output, Usage),
+        variants!(StreamRequest: Session, Secrets, Files, Log, Usage),
         &stream_requests,
         &framed(),
     );
     let responses = [
-        OutputResponse::Found { offset: 70_000 },
-        OutputResponse::Missing,
-        OutputResponse::Busy("busy".into()),
+        LogResponse::Found { offset: 70_000 },
+        LogResponse::Missing,
+        LogResponse::Busy("busy".into()),
     ];
     samples.put_all(
-        variants!(OutputResponse: Found, Missing, Busy),
+        variants!(LogResponse: Found, Missing, Busy),
         &responses,
         &framed(),
     );
@@ -99,9 +95,9 @@ fn stream_requests(samples: &mut Samples) {
 }
 
 fn secrets(samples: &mut Samples) {
-    let secret_kinds = [SecretRequestKind::Files, SecretRequestKind::Login];
+    let secret_kinds = [SecretRequestKind::Files, SecretRequestKind::Registry];
     samples.put_all(
-        variants!(SecretRequestKind: Files, Login),
+        variants!(SecretRequestKind: Files, Registry),
         &secret_kinds,
         &framed(),
     );
@@ -117,11 +113,11 @@ fn secrets(samples: &mut Samples) {
     };
     let responses = [
         SecretResponse::Files(vec![file]),
-        SecretResponse::Login(Some(login)),
+        SecretResponse::Registry(Some(login)),
         SecretResponse::Rejected("there is no secret db".into()),
         SecretResponse::UnknownAttempt,
     ];
-    let all = variants!(SecretResponse: Files, Login, Rejected, UnknownAttempt);
+    let all = variants!(SecretResponse: Files, Registry, Rejected, UnknownAttempt);
     samples.put_all(all, &responses, &framed());
 }
 

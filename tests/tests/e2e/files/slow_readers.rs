@@ -17,10 +17,12 @@ const READERS: usize = 10;
 const ARCHIVES: usize = 2;
 /// Size of the sparse file, far larger than the memory that all readers may use.
 const FILE_BYTES: u64 = 1 << 30;
+/// Size of the log, larger than all buffers of one reader.
+const LOG_BYTES: usize = 32 << 20;
 /// Memory per reader in a head or an agent: the flow control window (`transport::limits`), and as
 /// much again for TLS, HTTP and the current frame.
 const READER_BYTES: u64 =
-    2 * transport::limits::FILE_WINDOW_FRAMES as u64 * transport::limits::FILE_FRAME_MAX as u64;
+    2 * transport::limits::DATA_WINDOW_FRAMES as u64 * transport::limits::DATA_FRAME_MAX as u64;
 /// Growth of a process for other reasons.
 const OTHER_BYTES: u64 = 24 << 20;
 /// Most bytes per reader in the kernel's socket buffers.
@@ -141,5 +143,28 @@ fn stalled_readers_use_little_memory_and_delay_no_one() -> anyhow::Result<()> {
         growth < limit,
         "{growth} bytes, at most {limit} are allowed"
     );
+    Ok(())
+}
+
+#[test]
+fn stalled_log_readers_use_little_memory() -> anyhow::Result<()> {
+    let cluster = Cluster::start(&one_node())?;
+    let job = run(&cluster, &format!("head -c {LOG_BYTES} /dev/zero"))?;
+    let downloader = Downloader::new(&cluster)?;
+    let (head, worker) = (cluster.node("head-1")?.pid, cluster.node("worker-1")?.pid);
+    let memory = MemorySampler::watch(&[head, worker].map(i32::cast_unsigned))?;
+
+    let mut readers = Vec::new();
+    for _ in 0..READERS {
+        readers.push(downloader.start(&format!("/jobs/{job}/logs"), &[], 200)?);
+    }
+    wait_stalled(worker, "stdout.log", READERS)?;
+    let (growth, limit) = (memory.growth(), READERS as u64 * READER_BYTES + OTHER_BYTES);
+    ensure!(
+        growth < limit,
+        "{growth} bytes, at most {limit} are allowed"
+    );
+    downloader.read(&mut readers[0], LOG_BYTES)?;
+    ensure!(readers[0].read.len() == LOG_BYTES);
     Ok(())
 }

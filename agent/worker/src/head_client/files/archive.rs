@@ -8,9 +8,9 @@ use tokio::sync::mpsc;
 use transport::message::{ArchiveKind, FilesResponse};
 use transport::{Stream, TransportError};
 
-use super::download::CreditSender;
 use super::error::FileErrorResponse;
 use super::target::{FileTarget, blocking};
+use crate::head_client::credit_sender::CreditSender;
 
 /// Bytes buffered before they are sent: small, so that the archive starts arriving early.
 const BUFFER_BYTES: usize = 64 << 10;

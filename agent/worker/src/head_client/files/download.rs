@@ -6,45 +6,13 @@ use std::os::unix::fs::MetadataExt;
 
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
-use transport::limits::{FILE_FRAME_MAX, FILE_WINDOW_FRAMES};
-use transport::message::{ByteRange, FileError, FilesResponse, WindowUpdate};
+use transport::limits::DATA_FRAME_MAX;
+use transport::message::{ByteRange, FileError, FilesResponse};
 use transport::{Stream, TransportError};
 
 use super::error::FileErrorResponse;
 use super::target::{FileTarget, blocking};
-
-/// Sends frames with credit-based flow control.
-pub(super) struct CreditSender<'a> {
-    stream: &'a mut Stream,
-    /// Frames sent and not yet acknowledged.
-    in_flight: u32,
-}
-
-impl<'a> CreditSender<'a> {
-    pub(super) fn new(stream: &'a mut Stream) -> CreditSender<'a> {
-        CreditSender {
-            stream,
-            in_flight: 0,
-        }
-    }
-
-    /// Sends a frame once the receiver's window allows it.
-    pub(super) async fn send(&mut self, frame: &[u8]) -> Result<(), TransportError> {
-        while self.in_flight >= FILE_WINDOW_FRAMES {
-            match self.stream.receiver.receive::<WindowUpdate>().await? {
-                Some(WindowUpdate(count)) => self.in_flight = self.in_flight.saturating_sub(count),
-                None => {
-                    return Err(TransportError::Closed(
-                        "the receiver closed the stream".into(),
-                    ));
-                }
-            }
-        }
-        self.stream.sender.send_bytes(frame).await?;
-        self.in_flight += 1;
-        Ok(())
-    }
-}
+use crate::head_client::credit_sender::CreditSender;
 
 pub(super) async fn send(target: FileTarget, stream: &mut Stream) -> Result<(), TransportError> {
     let opened = blocking(move || {
@@ -82,11 +50,11 @@ async fn send_range(
         .await
         .map_err(closed)?;
     let mut sender = CreditSender::new(stream);
-    let mut buffer = vec![0; FILE_FRAME_MAX];
+    let mut buffer = vec![0; DATA_FRAME_MAX];
     let mut remaining = range.length;
     while remaining > 0 {
         let max =
-            usize::try_from(remaining).map_or(FILE_FRAME_MAX, |length| length.min(FILE_FRAME_MAX));
+            usize::try_from(remaining).map_or(DATA_FRAME_MAX, |length| length.min(DATA_FRAME_MAX));
         let count = file.read(&mut buffer[..max]).await.map_err(closed)?;
         if count == 0 {
             return Err(TransportError::Closed(

@@ -28,7 +28,7 @@ impl FileTarget {
         let mut response = FileErrorResponse::from(error);
         if is_private {
             response.message +=
-                ": the job runs as root and keeps it private; read it once the job has ended";
+                ": the job runs as root and keeps it private; read it once the job has finished";
         }
         response
     }
@@ -69,7 +69,7 @@ pub(super) fn open(
     if owner.closed && is_write(&request.operation) {
         return Err(FileErrorResponse {
             code: FileError::PermissionDenied,
-            message: "the job runs as root: its files can be changed only after it has ended"
+            message: "the job runs as root: its files can be changed only after it has finished"
                 .into(),
         });
     }

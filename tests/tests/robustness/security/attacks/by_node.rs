@@ -146,7 +146,7 @@ pub(super) async fn secrets_of_others(attacker: Attacker) -> anyhow::Result<()> 
             };
             for number in 0.. {
                 for held in guessed(&attacker, number) {
-                    for kind in [SecretRequestKind::Files, SecretRequestKind::Login] {
+                    for kind in [SecretRequestKind::Files, SecretRequestKind::Registry] {
                         match request_secret(
                             &connection,
                             SecretRequest {
@@ -156,7 +156,9 @@ pub(super) async fn secrets_of_others(attacker: Attacker) -> anyhow::Result<()> 
                         )
                         .await
                         {
-                            Ok(Some(SecretResponse::Files(_) | SecretResponse::Login(Some(_)))) => {
+                            Ok(Some(
+                                SecretResponse::Files(_) | SecretResponse::Registry(Some(_)),
+                            )) => {
                                 bail!("another node received the secrets of {held:?}");
                             }
                             Ok(_) => attacker.count(),

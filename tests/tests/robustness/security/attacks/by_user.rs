@@ -145,6 +145,8 @@ async fn fill_queue(attacker: &Attacker, job: impl Fn(usize) -> Value) -> anyhow
         let request = request(attacker, batch, Method::POST, "/jobs:batch");
         attacker.count();
         drain(request.json(&json!({"jobs": jobs}))).await;
+        // Otherwise all batches would be applied before the measurement begins.
+        tokio::time::sleep(SECOND).await;
     }
     std::future::pending().await
 }

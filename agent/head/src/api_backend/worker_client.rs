@@ -1,0 +1,79 @@
+//! RPC client for workers.
+
+use std::time::Duration;
+
+use api::backend::files::FileError;
+use api::backend::{BackendError, LogRequest, LogResponse, LogStart, LogStream};
+use model::NodeId;
+use tokio::time::timeout;
+use transport::message::{self, StreamRequest};
+use transport::{Stream, TransportError};
+
+use super::download;
+use crate::sessions::Sessions;
+
+/// Timeout for the first frame of a response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Sends a request to a node and waits for the first frame of the response.
+pub(super) async fn call<T: serde::de::DeserializeOwned>(
+    sessions: &Sessions,
+    node: NodeId,
+    request: StreamRequest,
+) -> Result<(T, Stream), BackendError> {
+    let session = sessions.get(node);
+    let session = session.ok_or_else(|| {
+        BackendError::Unreachable(format!("node {node} is not connected to this head"))
+    })?;
+    let exchange = async {
+        let mut stream = session.connection.open().await?;
+        stream.sender.send(&request).await?;
+        let response = stream.receiver.receive::<T>().await?;
+        let response =
+            response.ok_or_else(|| TransportError::Closed("the node closed the stream".into()))?;
+        Ok::<_, TransportError>((response, stream))
+    };
+    match timeout(RESPONSE_TIMEOUT, exchange).await {
+        Ok(Ok(response)) => Ok(response),
+        Ok(Err(error)) => Err(BackendError::Unreachable(error.to_string())),
+        Err(_) => {
+            let seconds = RESPONSE_TIMEOUT.as_secs();
+            Err(BackendError::Unreachable(format!(
+                "no response from node {node} within {seconds} s"
+            )))
+        }
+    }
+}
+
+/// Opens the stdout or stderr of an attempt.
+pub(super) async fn open_log(
+    sessions: &Sessions,
+    request: LogRequest,
+) -> Result<LogResponse, BackendError> {
+    let log = message::LogRequest {
+        attempt: request.attempt,
+        stream: match request.stream {
+            LogStream::Stdout => message::LogStream::Stdout,
+            LogStream::Stderr => message::LogStream::Stderr,
+        },
+        start: match request.position {
+            LogStart::Offset(offset) => message::LogStart::Offset(offset),
+            LogStart::BeforeEnd(count) => message::LogStart::BeforeEnd(count),
+        },
+        follow: request.follow,
+    };
+    let request_message = StreamRequest::Log {
+        owner: request.owner,
+        request: log,
+    };
+    match call::<message::LogResponse>(sessions, request.node, request_message).await? {
+        (message::LogResponse::Missing, _) => Err(BackendError::Missing),
+        (message::LogResponse::Busy(reason), _) => {
+            Err(BackendError::File(FileError::Retry, reason))
+        }
+        (message::LogResponse::Found { offset }, stream) => Ok(LogResponse {
+            offset,
+            chunks: download::content(stream, None),
+        }),
+    }
+}
