@@ -52,11 +52,11 @@ bench dist: export GODOCKER_PROFILE := release
 
 bench: ## measure throughput, failover and memory; writes target/bench/report.json
 	@packaging/setup.sh
-	@$(ENV); cargo build --locked --profile $(PROFILE) --workspace --bins; \
+	@$(ENV); cargo build --locked --profile $(PROFILE) --workspace --bins --features tests/bench; \
 	engine=$$(packaging/docker.sh start); eval "$$engine"; \
 	export DOCKER_HOST GODOCKER_TEST_DOCKER=$$DOCKER_HOST; packaging/images.sh godocker/busybox:1; \
 	export GODOCKER_BIN_DIR=$$CARGO_TARGET_DIR/$(PROFILE:dev=debug) TMPDIR=$$GODOCKER_CACHE; \
-	IDLE_HOST=1 cargo bench --locked --profile $(PROFILE) --package tests --bench end_to_end
+	IDLE_HOST=1 $$GODOCKER_BIN_DIR/end_to_end
 
 dist: ## build optimised binaries and stage a package's files in dist/ (slow)
 	@packaging/setup.sh build
@@ -76,7 +76,7 @@ reference: build ## generate the reference pages of the documentation
 lint: ## check format, clippy and code structure; changes nothing
 	@packaging/setup.sh build
 	@$(ENV); cargo fmt --all --check
-	@$(ENV); cargo clippy --locked --workspace --all-targets -- --deny warnings
+	@$(ENV); cargo clippy --locked --workspace --all-targets --all-features -- --deny warnings
 	@$(ENV); RUSTDOCFLAGS='--deny rustdoc::broken_intra_doc_links' \
 	    cargo doc --locked --workspace --no-deps --document-private-items
 	@$(ENV); cargo test --locked --package tests --test tidy

@@ -110,6 +110,8 @@ pub enum LogStart {
 /// A request to read the output of an attempt.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogRequest {
+    /// The user who made the request. It counts against this user's limits on the node.
+    pub requester: UserName,
     /// The attempt.
     pub attempt: AttemptId,
     /// The node that ran it.

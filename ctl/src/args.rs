@@ -184,7 +184,7 @@ pub enum Command {
     Volumes,
     /// Print or follow cluster events
     Events(jobs::Events),
-    /// List projects that you can charge jobs to
+    /// List your projects; operators see all
     Projects,
     /// Show a project and manage its members
     #[command(subcommand)]

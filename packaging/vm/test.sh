@@ -58,10 +58,12 @@ check install
 for runtime in docker process; do
     check jobs "$runtime"
 done
-check prereboot docker
-log "reboot"
-"$machine" reboot
-check postreboot
+for runtime in docker process; do
+    check prereboot "$runtime"
+    log "reboot"
+    "$machine" reboot
+    check postreboot
+done
 check prereboot process
 log "power failure"
 "$machine" reset

@@ -26,6 +26,7 @@ mod private_images;
 mod probe;
 mod probe_deadline;
 mod pull;
+mod pull_error;
 mod responses;
 mod stats;
 mod writable_layer;

@@ -63,6 +63,8 @@ pub trait FileBackend: Send + Sync {
 /// A path in the directory of an attempt.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FileRef {
+    /// The user who made the request. It counts against this user's limits on the node.
+    pub requester: UserName,
     /// The attempt.
     pub attempt: AttemptId,
     /// The node that ran it.

@@ -190,6 +190,7 @@ impl Caller {
         let node = snapshot.data.node(requested.node);
         Ok(FileTarget {
             file: FileRef {
+                requester: self.name().clone(),
                 attempt: id.task().attempt(requested.number),
                 node: requested.node,
                 owner,
@@ -210,7 +211,7 @@ fn denied_hint(access: Access, path: &str, is_root_active: bool) -> &'static str
     if is_root_active {
         "wait until the job has finished: its files then belong to its owner"
     } else if access == Access::Write && !path.starts_with("work/") {
-        "only files below `work` can be changed"
+        "only files below `work` can be changed; logs can be removed once the job has finished"
     } else {
         "the job's user lacks the permission: `goctl files ls` shows the mode"
     }
@@ -254,7 +255,7 @@ fn entry_to_api(entry: files::FileEntry) -> File {
             files::FileKind::Link => FileKind::Link,
             files::FileKind::Other => FileKind::Other,
         },
-        size: entry.size,
+        size_bytes: entry.size,
         modified_at: time(entry.modified),
         mode: format!("{:04o}", entry.mode),
         target: entry.target,

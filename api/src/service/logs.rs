@@ -56,6 +56,7 @@ impl Caller {
         };
         let permits = (permit, self.node_permit(node)?);
         let request = LogRequest {
+            requester: self.name().clone(),
             attempt,
             node,
             owner,

@@ -42,7 +42,7 @@ async fn directory_listing_is_paginated() {
         .await
         .expect(200);
     assert_eq!(page["items"][1]["name"], "b");
-    assert_eq!(page["items"][1]["size"], 2);
+    assert_eq!(page["items"][1]["size_bytes"], 2);
     assert_eq!(page["items"][1]["mode"], "0640");
     assert_eq!(
         (&page["attempt"], &page["next_cursor"]),

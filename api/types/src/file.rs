@@ -28,7 +28,7 @@ pub struct File {
     /// File type.
     pub kind: FileKind,
     /// Size in bytes.
-    pub size: u64,
+    pub size_bytes: u64,
     /// Time of the last modification of the content.
     pub modified_at: String,
     /// Permission bits in octal, for example `0640`.

@@ -116,14 +116,15 @@ fn columns() -> [Column<File>; 4] {
             "size",
             ColumnPriority::Always,
             |file: &File, _| match file.kind {
-                FileKind::File => cells::size(file.size),
+                FileKind::File => cells::size(file.size_bytes),
                 FileKind::Directory | FileKind::Link | FileKind::Other => String::new(),
             },
         )
-        .csv("size_bytes", |file, _| file.size.to_string()),
-        Column::left("modified", ColumnPriority::Normal, |file, view| {
+        .csv("size_bytes", |file, _| file.size_bytes.to_string()),
+        Column::left("modified", ColumnPriority::Normal, |file: &File, view| {
             cells::format_time(&file.modified_at, view)
-        }),
+        })
+        .csv_name("modified_at"),
         Column::left("mode", ColumnPriority::Low, |file, _| file.mode.clone()),
     ]
 }
@@ -185,9 +186,16 @@ fn interrupted(hint: &str) -> CliError {
     CliError::new(ErrorKind::Interrupted, "download interrupted").hint(hint)
 }
 
+fn size_with_unit(bytes: u64) -> String {
+    match bytes {
+        ..1024 => format!("{bytes} bytes"),
+        1024.. => cells::size(bytes),
+    }
+}
+
 fn print_size(session: &Session, target: &Target, bytes: u64) {
     if let Target::File(to) = target {
-        let size = cells::size(bytes);
+        let size = size_with_unit(bytes);
         session.output.status(&format!("{}: {size}", to.display()));
     }
 }
@@ -218,7 +226,7 @@ async fn put(session: &Session, args: Put) -> Result<(), CliError> {
     let request = Request::new(Method::PUT, format!("/jobs/{job}/files/content"));
     let request = request.query(&query)?.upload(&args.file);
     let written: FileWriteResponse = client.request_json(&request).await?;
-    let size = cells::size(written.bytes);
+    let size = size_with_unit(written.bytes);
     session
         .output
         .status(&format!("{}: {size}", cells::sanitize(&written.path)));

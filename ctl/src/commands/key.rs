@@ -117,9 +117,10 @@ fn columns() -> [Column<SshKey>; 4] {
         Column::left("kind", ColumnPriority::Normal, |key, _| {
             cells::sanitize(key.key.split(' ').next().unwrap_or_default())
         }),
-        Column::left("added", ColumnPriority::Low, |key, view| {
+        Column::left("added", ColumnPriority::Low, |key: &SshKey, view| {
             cells::format_time(&key.created_at, view)
-        }),
+        })
+        .csv_name("created_at"),
         Column::left("label", ColumnPriority::Normal, |key, _| {
             cells::sanitize(&key.label)
         }),

@@ -49,7 +49,9 @@ fn columns() -> Vec<Column<Node>> {
         Column::right("id", ColumnPriority::Wide, |node, _| node.id.to_string()),
         Column::left("status", ColumnPriority::Always, status)
             .csv("status", |node, _| status_name(node.status).into()),
-        Column::left("role", ColumnPriority::Normal, |node, _| role(node)),
+        Column::left("role", ColumnPriority::Normal, |node: &Node, _| role(node))
+            .csv("role", |node, _| role_name(node.role).into())
+            .csv("leader", |node, _| node.leader.to_string()),
         Column::right("cpu", ColumnPriority::Normal, |node: &Node, _| {
             used(node, |amount| cells::cpus(amount.cpu))
         })
@@ -77,25 +79,30 @@ fn columns() -> Vec<Column<Node>> {
         Column::left("version", ColumnPriority::Wide, |node, _| {
             cells::sanitize(&node.version)
         }),
-        Column::left("address", ColumnPriority::Wide, |node, _| {
+        Column::left("address", ColumnPriority::Wide, |node: &Node, _| {
             cells::sanitize(&node.peer_addr)
-        }),
-        Column::left("api", ColumnPriority::Wide, |node, _| {
+        })
+        .csv_name("peer_addr"),
+        Column::left("api", ColumnPriority::Wide, |node: &Node, _| {
             cells::sanitize(&node.api_addr)
-        }),
-        Column::left("since", ColumnPriority::Wide, |node, view| {
+        })
+        .csv_name("api_addr"),
+        Column::left("since", ColumnPriority::Wide, |node: &Node, view| {
             cells::format_time(&node.status_since, view)
-        }),
-        Column::left("reason", ColumnPriority::Low, |node, _| {
+        })
+        .csv_name("status_since"),
+        Column::left("reason", ColumnPriority::Low, |node: &Node, _| {
             node.status_reason
                 .as_deref()
                 .map_or_else(String::new, cells::sanitize)
-        }),
-        Column::left("drained", ColumnPriority::Low, |node, _| {
+        })
+        .csv_name("status_reason"),
+        Column::left("drained", ColumnPriority::Low, |node: &Node, _| {
             node.drain_reason
                 .as_deref()
                 .map_or_else(String::new, cells::sanitize)
-        }),
+        })
+        .csv_name("drain_reason"),
     ]
 }
 
@@ -134,6 +141,13 @@ fn status(node: &Node, view: &View) -> String {
 }
 
 /// Formats the role of a node; the leader has an asterisk.
+fn role_name(role: NodeRole) -> &'static str {
+    match role {
+        NodeRole::Head => "head",
+        NodeRole::Worker => "worker",
+    }
+}
+
 fn role(node: &Node) -> String {
     let role = match (node.role, node.raft_role) {
         (NodeRole::Worker, _) => "worker",

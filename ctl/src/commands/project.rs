@@ -128,7 +128,7 @@ pub async fn print(session: &Session, project: Project) -> Result<(), CliError> 
     session.output.print_one(&row, |_| page(&row))
 }
 
-fn columns() -> [Column<ProjectUsage>; 6] {
+fn columns() -> [Column<ProjectUsage>; 7] {
     [
         Column::left("project", ColumnPriority::Always, |row, _| {
             cells::sanitize(&row.project.name)
@@ -153,6 +153,9 @@ fn columns() -> [Column<ProjectUsage>; 6] {
         Column::left("state", ColumnPriority::Wide, |row, _| {
             state(&row.project).into()
         }),
+        Column::right("priority", ColumnPriority::Wide, |row, _| {
+            row.project.priority.to_string()
+        }),
         Column::left("quota", ColumnPriority::Normal, |row: &ProjectUsage, _| {
             quota::format_short(&row.project.quota, row.used.as_ref())
         })
@@ -169,7 +172,7 @@ fn columns() -> [Column<ProjectUsage>; 6] {
         .csv("core_hours_quota", |row, _| {
             cells::or_empty(row.project.quota.core_hours)
         })
-        .csv("gib_hours_quota", |row, _| {
+        .csv("memory_gib_hours_quota", |row, _| {
             cells::or_empty(row.project.quota.memory_gib_hours)
         })
         .csv("disk_quota_bytes", |row, _| {

@@ -126,14 +126,16 @@ fn columns(with_owner: bool) -> Vec<Column<Job>> {
         Column::left("queue", ColumnPriority::Wide, |job, _| {
             cells::sanitize(&job.queue)
         }),
-        Column::left("submitted", ColumnPriority::Wide, |job, view| {
+        Column::left("submitted", ColumnPriority::Wide, |job: &Job, view| {
             cells::format_time(&job.submitted_at, view)
-        }),
-        Column::left("finished", ColumnPriority::Wide, |job, view| {
+        })
+        .csv_name("submitted_at"),
+        Column::left("finished", ColumnPriority::Wide, |job: &Job, view| {
             job.finished_at
                 .as_deref()
                 .map_or_else(String::new, |at| cells::format_time(at, view))
-        }),
+        })
+        .csv_name("finished_at"),
         Column::left("node", ColumnPriority::Normal, node_or_reason)
             .csv("node", |job, _| {
                 job.node

@@ -49,7 +49,7 @@ pub fn print(session: &Session, queue: &Queue) -> Result<(), CliError> {
     session.output.print_one(queue, |_| page(queue))
 }
 
-fn columns() -> [Column<Queue>; 10] {
+fn columns() -> [Column<Queue>; 11] {
     [
         Column::left("queue", ColumnPriority::Always, |queue, _| {
             cells::sanitize(&queue.name)
@@ -65,6 +65,12 @@ fn columns() -> [Column<Queue>; 10] {
         })
         .csv("time_limit_max_seconds", |queue, _| {
             cells::or_empty(queue.rules.time_limit_max_seconds)
+        }),
+        Column::right("time-default", ColumnPriority::Wide, |queue: &Queue, _| {
+            or_dash(queue.rules.time_limit_default_seconds.map(cells::duration))
+        })
+        .csv("time_limit_default_seconds", |queue, _| {
+            cells::or_empty(queue.rules.time_limit_default_seconds)
         }),
         Column::right("cpu-max", ColumnPriority::Normal, |queue: &Queue, _| {
             or_dash(queue.rules.cpu_max.map(cells::cpus))

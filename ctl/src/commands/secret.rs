@@ -137,11 +137,15 @@ fn columns() -> [Column<Secret>; 5] {
                 None => cells::sanitize(host),
             }
         }),
-        Column::left("changed", ColumnPriority::Normal, |secret, view| {
-            cells::format_time(&secret.changed_at, view)
-        }),
-        Column::left("by", ColumnPriority::Low, |secret, _| {
+        Column::left(
+            "changed",
+            ColumnPriority::Normal,
+            |secret: &Secret, view| cells::format_time(&secret.changed_at, view),
+        )
+        .csv_name("changed_at"),
+        Column::left("by", ColumnPriority::Low, |secret: &Secret, _| {
             cells::sanitize(&secret.changed_by)
-        }),
+        })
+        .csv_name("changed_by"),
     ]
 }

@@ -151,12 +151,16 @@ pub fn columns() -> [Column<ApiToken>; 6] {
         Column::left("scopes", ColumnPriority::Normal, |token, _| {
             scopes(&token.scopes)
         }),
-        Column::left("created", ColumnPriority::Low, |token, view| {
+        Column::left("created", ColumnPriority::Low, |token: &ApiToken, view| {
             cells::format_time(&token.created_at, view)
-        }),
-        Column::left("expires", ColumnPriority::Normal, |token, view| {
-            cells::format_time(&token.expires_at, view)
-        }),
+        })
+        .csv_name("created_at"),
+        Column::left(
+            "expires",
+            ColumnPriority::Normal,
+            |token: &ApiToken, view| cells::format_time(&token.expires_at, view),
+        )
+        .csv_name("expires_at"),
         Column::left("current", ColumnPriority::Low, |token, _| {
             if token.current {
                 "this one".into()

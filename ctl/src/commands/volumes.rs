@@ -26,15 +26,17 @@ pub async fn list(session: &Session) -> Result<(), CliError> {
             if volume.writable { "yes" } else { "no" }.into()
         })
         .csv("writable", |volume, _| volume.writable.to_string()),
-        Column::left("mount", ColumnPriority::Always, |volume, _| {
+        Column::left("mount", ColumnPriority::Always, |volume: &Volume, _| {
             cells::sanitize(&volume.mount_path)
-        }),
-        Column::left("path", ColumnPriority::Normal, |volume, _| {
+        })
+        .csv_name("mount_path"),
+        Column::left("path", ColumnPriority::Normal, |volume: &Volume, _| {
             volume
                 .host_path
                 .as_deref()
                 .map_or_else(String::new, cells::sanitize)
-        }),
+        })
+        .csv_name("host_path"),
         Column::left("access", ColumnPriority::Low, |volume, _| {
             volume
                 .access

@@ -81,6 +81,17 @@ impl<T> Column<T> {
         self
     }
 
+    /// Names the CSV field as in JSON, where that differs from the header.
+    pub fn csv_name(self, name: &'static str) -> Self {
+        let render = self.render;
+        self.csv(name, render)
+    }
+
+    /// True if this is the name of the column or of one of its CSV fields.
+    fn has_name(&self, name: &str) -> bool {
+        self.name == name || self.csv.iter().any(|(field, _)| *field == name)
+    }
+
     /// Returns the CSV fields.
     fn fields(&self) -> Vec<CsvField<T>> {
         match self.csv[..] {
@@ -190,12 +201,12 @@ impl Layout<'_> {
         }
         for name in self.names {
             let name = name.strip_prefix('+').unwrap_or(name);
-            let Some(column) = columns.iter().find(|column| column.name == name) else {
+            let Some(column) = columns.iter().find(|column| column.has_name(name)) else {
                 let known: Vec<&str> = columns.iter().map(|column| column.name).collect();
                 return Err(CliError::usage(format!("unknown column `{name}`"))
                     .hint(format!("columns: {}", known.join(","))));
             };
-            if !selected.iter().any(|other| other.name == name) {
+            if !selected.iter().any(|other| other.name == column.name) {
                 selected.push(column);
             }
         }

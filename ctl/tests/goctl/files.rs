@@ -8,7 +8,7 @@ use crate::fake_head::{FakeHead, ReceivedRequest, Response};
 use crate::support::{Home, Output};
 
 fn file(name: &str, kind: &str, size: u64) -> Value {
-    json!({"name": name, "kind": kind, "size": size, "mode": "0640",
+    json!({"name": name, "kind": kind, "size_bytes": size, "mode": "0640",
         "modified_at": "2026-11-01T10:00:00Z"})
 }
 
@@ -97,7 +97,7 @@ fn download_does_not_overwrite_files() {
     let output = home.run(&["files", "get", "7", "work/out.txt"]);
     assert_eq!(
         (output.success(), output.stderr.as_str()),
-        ("", "out.txt: 5\n")
+        ("", "out.txt: 5 bytes\n")
     );
     assert_eq!(home.read("out.txt"), "text\n");
     assert_eq!(
@@ -239,7 +239,7 @@ fn archive_is_complete_or_absent() {
     let output = home.run(&["files", "archive", "7"]);
     assert_eq!(
         (output.success(), output.stderr.as_str()),
-        ("", "job-7.tar.gz: 6\n")
+        ("", "job-7.tar.gz: 6 bytes\n")
     );
     for (to, format) in [("a.tar", "tar"), ("a.TGZ", "tar.gz"), ("a.zip", "zip")] {
         home.run(&["files", "archive", "7", "work/", "--to", to])
@@ -323,7 +323,7 @@ fn upload_defaults_to_the_work_directory() {
     let output = home.run(&["files", "put", "7", "more.txt"]);
     assert_eq!(
         (output.success(), output.stderr.as_str()),
-        ("", "work/more.txt: 9\n")
+        ("", "work/more.txt: 9 bytes\n")
     );
     let deep = home.run(&[
         "files",

@@ -65,7 +65,12 @@ fn ps_prints_csv_json_and_yaml() {
 fn csv_has_plain_numbers_with_units_in_the_header() {
     let head = jobs();
     let home = Home::with_heads(&[&head.url()]);
-    let columns = ["--columns", "job,state,cpu,mem,time,node", "-o", "csv"];
+    let columns = [
+        "--columns",
+        "job,state,cpu,memory_bytes,time,node",
+        "-o",
+        "csv",
+    ];
     let csv = home.run(&[&["ps", "--color", "always"], &columns[..]].concat());
     let lines: Vec<&str> = csv.success().lines().collect();
     assert_eq!(

@@ -218,6 +218,21 @@ fn omitted_project_options_stay_unchanged() {
 }
 
 #[test]
+fn stopping_or_closing_creates_nothing() {
+    let head = FakeHead::new(cluster);
+    let home = Home::with_heads(&[&head.url()]);
+    for (kind, option) in [("queue", "--stop"), ("project", "--close")] {
+        let output = home.run(&["admin", kind, "set", "new", option]);
+        assert_eq!(output.code, 3, "{output:?}");
+    }
+    assert!(
+        head.requests()
+            .iter()
+            .all(|request| request.method == "GET")
+    );
+}
+
+#[test]
 fn omitted_queue_options_stay_unchanged() {
     assert_eq!(put("admin queue set short"), queue()["rules"]);
     let line = "admin queue set short --start --close --users bob,eve --time-max none \

@@ -144,6 +144,8 @@ pub struct HeadAddr {
 /// Request to read the output of an attempt.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LogRequest {
+    /// The user who made the request. It counts against this user's limits on the node.
+    pub requester: UserName,
     /// The attempt.
     pub attempt: AttemptId,
     /// Standard output or standard error.
@@ -183,7 +185,7 @@ pub enum LogResponse {
     },
     /// The node does not have this output (any more), or the job belongs to another user.
     Missing,
-    /// Too many readers on the node, or for the jobs of this user; with a message for people.
+    /// Too many readers on the node, or of this user; with a message for people.
     Busy(String),
 }
 

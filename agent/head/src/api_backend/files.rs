@@ -34,6 +34,7 @@ impl WorkerFiles {
         operation: FileOperation,
     ) -> Result<(FilesResponse, Stream), BackendError> {
         let request = FilesRequest {
+            requester: file.requester,
             attempt: file.attempt,
             owner: file.owner,
             path: file.path,

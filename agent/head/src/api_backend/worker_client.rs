@@ -51,6 +51,7 @@ pub(super) async fn open_log(
     request: LogRequest,
 ) -> Result<LogResponse, BackendError> {
     let log = message::LogRequest {
+        requester: request.requester,
         attempt: request.attempt,
         stream: match request.stream {
             LogStream::Stdout => message::LogStream::Stdout,

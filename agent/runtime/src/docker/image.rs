@@ -12,7 +12,8 @@ use transport::message::RegistryCredentials;
 use super::DockerRuntime;
 use super::engine::ApiError;
 use super::private_images::{AccessCheck, repository};
-use super::pull::{PullRequest, PullResult, pull, registry_error};
+use super::pull::{PullRequest, PullResult, pull};
+use super::pull_error;
 use super::responses::Image;
 
 /// Registries that serve only content that was pushed to them. Any other registry could claim to
@@ -191,7 +192,10 @@ impl DockerRuntime {
     ) -> Result<Result<(), String>, RuntimeError> {
         match self.engine.check_registry(reference, credentials).await {
             Ok(()) => Ok(Ok(())),
-            Err(ApiError::Status { reason, .. }) => Ok(Err(registry_error(&reason))),
+            Err(ApiError::Status { reason, .. }) => {
+                let (_, message) = pull_error::classify(reference, &reason);
+                Ok(Err(message.into()))
+            }
             Err(ApiError::Transport(RuntimeError::TimedOut { seconds, .. })) => {
                 Ok(Err(format!("registry sent no data for {seconds} s")))
             }

@@ -15,6 +15,7 @@ use transport::message::RegistryCredentials;
 
 use super::config::Timeouts;
 use super::engine::{ApiError, Engine, PullProgress};
+use super::pull_error::{self, PullErrorKind};
 
 /// Maximum number of concurrent pulls per user.
 const PER_USER_MAX: usize = 2;
@@ -27,12 +28,6 @@ const RETRY_BACKOFF: Backoff = Backoff {
     min: Duration::from_secs(1),
     max: Duration::from_secs(2),
 };
-
-/// Engines quote a response body that they cannot parse after one of these markers.
-const QUOTED_BODY_MARKERS: [&str; 2] = [" response body: ", ": malformed "];
-
-/// The engine's message when its disk is full, which is not the image's fault.
-const NO_SPACE: &str = "no space left on device";
 
 /// The result of a pull, for every attempt that waited for it.
 #[derive(Clone, Debug)]
@@ -225,14 +220,14 @@ async fn try_to_pull(
                 return PullResult::EngineError(error.to_string());
             }
             Err(ApiError::Status { status, reason }) => {
-                if reason.contains(NO_SPACE) {
-                    return PullResult::EngineError(reason);
+                let (kind, message) = pull_error::classify(reference, &reason);
+                match kind {
+                    PullErrorKind::Node => return PullResult::EngineError(message.into()),
+                    PullErrorKind::Transient if status >= 500 => message.to_owned(),
+                    PullErrorKind::Transient | PullErrorKind::Permanent => {
+                        return PullResult::Unavailable(message.into());
+                    }
                 }
-                let reason = registry_error(&reason);
-                if status < 500 || is_permanent(&reason) {
-                    return PullResult::Unavailable(reason);
-                }
-                reason
             }
         };
         if attempt_no == PULL_TRIES {
@@ -269,33 +264,6 @@ async fn pull_once(
             }
         }
     }
-}
-
-/// Removes quoted response bodies from an engine's error, before a user sees it. A reference can
-/// name any host, so the body may come from a service that only the node can reach.
-pub(super) fn registry_error(reason: &str) -> String {
-    let body_start = QUOTED_BODY_MARKERS
-        .iter()
-        .filter_map(|marker| reason.find(marker))
-        .min();
-    match body_start {
-        Some(at) => format!("{}: invalid response from registry", &reason[..at]),
-        None => reason.to_owned(),
-    }
-}
-
-/// True if a retry would get the same answer from the registry.
-fn is_permanent(reason: &str) -> bool {
-    [
-        "manifest unknown",
-        "not found",
-        "denied",
-        "unauthorized",
-        "invalid reference",
-        "no basic auth credentials",
-    ]
-    .iter()
-    .any(|marker| reason.contains(marker))
 }
 
 #[cfg(test)]
@@ -409,21 +377,5 @@ mod tests {
         assert!(!record("b", "Downloading"));
         assert!(record("b", "Download complete"));
         assert!(!record("a", "Downloading"));
-    }
-
-    #[test]
-    fn body_of_other_services_is_not_quoted() {
-        for error in [
-            "error parsing HTTP 404 response body: invalid character 's': \"secret of the node\"",
-            "Get \"http://127.0.0.1:22/v2/\": malformed HTTP response \"secret of the node\"",
-        ] {
-            let message = registry_error(error);
-            assert!(
-                !message.contains("secret") && message.contains("invalid response"),
-                "{message}"
-            );
-        }
-        let denied = "denied: requested access to the resource is denied";
-        assert_eq!(registry_error(denied), denied);
     }
 }

@@ -89,7 +89,7 @@ fn start_registry(status: &'static str, body: String) -> String {
 }
 
 #[tokio::test]
-async fn registry_errors_are_truncated_and_other_responses_hidden() {
+async fn responses_of_registries_are_hidden() {
     let fixture = Fixture::new().await;
     let long_message = "x".repeat(6 << 20);
     let errors =
@@ -98,8 +98,8 @@ async fn registry_errors_are_truncated_and_other_responses_hidden() {
     let reason = create_error(&fixture, 1, &image, PullPolicy::Missing)
         .await
         .unwrap();
-    assert!(reason.contains("denied: no xxx"), "{}", &reason[..100]);
-    assert!(reason.len() < 2_000, "{} bytes", reason.len());
+    assert!(reason.contains("access denied"), "{reason:.100}");
+    assert!(!reason.contains("xxx"), "{reason:.100}");
 
     let html = "<html>the node's own secret</html>".to_owned();
     let image = format!("{}/a:1", start_registry("404 Not Found", html));

@@ -22,13 +22,13 @@ const HEARTBEAT_INITIAL: Millis = Millis(1_000);
 const REQUESTS_MAX: usize = 256;
 /// Maximum number of concurrent log streams, each with its own buffer.
 const LOGS_MAX: usize = 256;
-/// Maximum number of concurrent log streams of one user's jobs.
+/// Maximum number of concurrent log streams of one user.
 const LOGS_PER_USER_MAX: usize = 32;
 /// Maximum number of concurrent file requests, each with a thread and a few frames of memory.
 const FILES_MAX: usize = 64;
-/// Maximum number of concurrent file requests for one user's jobs.
+/// Maximum number of concurrent file requests for one user.
 const FILES_PER_USER_MAX: usize = 16;
-/// Maximum number of archives of one user's jobs that are packed concurrently. Each can use a CPU.
+/// Maximum number of archives of one user that are packed concurrently. Each can use a CPU.
 const ARCHIVES_PER_USER_MAX: usize = 2;
 
 /// Persists the heads' addresses.

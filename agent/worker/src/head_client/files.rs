@@ -11,10 +11,13 @@ mod error;
 mod target;
 mod upload;
 
+use std::fs::File;
 use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use agent_core::attempt_dir::AttemptDir;
 use model::FencingToken;
 use model::assignment::AttemptRef;
 use safepath::{Entry, InvalidPath, Kind, PathError, escape};
@@ -37,7 +40,7 @@ pub(super) async fn serve(
     request: FilesRequest,
     stream: &mut Stream,
 ) -> Result<(), TransportError> {
-    let _permit = match concurrency_limit(client, &request.operation).acquire(&request.owner) {
+    let _permit = match concurrency_limit(client, &request.operation).acquire(&request.requester) {
         Ok(permit) => permit,
         Err(message) => {
             let code = FileError::Retry;
@@ -88,7 +91,9 @@ pub(super) async fn serve(
                 return written;
             }
             FileOperation::Remove => {
-                let removed = blocking(move || remove(&target)).await;
+                let (dir, is_running) =
+                    (changed_dir.clone(), runner.is_running(changed_dir.attempt));
+                let removed = blocking(move || remove(&target, &dir, is_running)).await;
                 let measure = move || free_space.measure(|| runner.remeasure(&changed_dir));
                 tokio::task::spawn_blocking(measure);
                 removed
@@ -161,7 +166,23 @@ fn to_file_entry(entry: &Entry) -> FileEntry {
     }
 }
 
-fn remove(target: &FileTarget) -> Result<FilesResponse, FileErrorResponse> {
-    target.root.remove(&target.path)?;
+/// Removes a file or directory of the user. Logs belong to root but count against the user's disk
+/// quota, so they are emptied instead, once the attempt has finished.
+fn remove(
+    target: &FileTarget,
+    dir: &AttemptDir,
+    is_running: bool,
+) -> Result<FilesResponse, FileErrorResponse> {
+    let is_target = |log: &PathBuf| log.file_name() == Some(target.path.as_os_str());
+    match [dir.stdout(), dir.stderr()].into_iter().find(is_target) {
+        Some(log) if !is_running => {
+            let emptied = File::options().write(true).truncate(true).open(log);
+            emptied.map_err(|error| FileErrorResponse {
+                code: FileError::Failed,
+                message: format!("cannot empty the log: {error}"),
+            })?;
+        }
+        Some(_) | None => target.root.remove(&target.path)?,
+    }
     Ok(FilesResponse::Done { bytes: 0 })
 }

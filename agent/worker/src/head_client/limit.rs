@@ -24,7 +24,7 @@ pub(super) struct Permit {
 }
 
 impl ConcurrencyLimit {
-    /// Allows `max` concurrent requests, at most `per_user_max` of them for one user's jobs.
+    /// Allows `max` concurrent requests, at most `per_user_max` of them for one user.
     pub(super) fn new(what: &'static str, max: usize, per_user_max: usize) -> ConcurrencyLimit {
         ConcurrencyLimit {
             what,
@@ -34,7 +34,7 @@ impl ConcurrencyLimit {
         }
     }
 
-    /// Returns a permit for a request about this user's jobs, or the reason why there is none.
+    /// Returns a permit for a request of this user, or the reason why there is none.
     pub(super) fn acquire(&self, user: &UserName) -> Result<Permit, String> {
         let what = self.what;
         let mut users = self.users.lock().unwrap_or_else(PoisonError::into_inner);
@@ -49,7 +49,7 @@ impl ConcurrencyLimit {
         if *count >= max {
             let hint = "close some, or try again later";
             return Err(format!(
-                "the node already serves {max} {what} of {user}'s jobs: {hint}"
+                "the node already serves {max} {what} of {user}: {hint}"
             ));
         }
         *count += 1;

@@ -48,7 +48,7 @@ async fn try_handle(
     match request? {
         Some(StreamRequest::Log { owner, request }) => {
             if is_owned_by(client, request.attempt, &owner).await {
-                match client.logs.acquire(&owner) {
+                match client.logs.acquire(&request.requester) {
                     Ok(_log_permit) => {
                         drop(permit);
                         send_log(client, &request, &mut stream).await?;

@@ -1,5 +1,5 @@
 //! Tests that a node returns output, files and usage of an attempt only for its owner, even to a
-//! faulty or compromised head that guesses job ids, and that owners cannot block each other.
+//! faulty or compromised head that guesses job ids, and that readers cannot block each other.
 
 use std::fs::{self, File, Permissions};
 use std::net::Ipv4Addr;
@@ -167,6 +167,7 @@ fn alices_job(job: u64, script: &str) -> Assignment {
 
 fn output_request(assignment: &Assignment, follow: bool) -> LogRequest {
     LogRequest {
+        requester: assignment.owner.clone(),
         attempt: assignment.attempt,
         stream: LogStream::Stdout,
         start: LogStart::Offset(0),
@@ -249,6 +250,7 @@ async fn removed_attempt_is_readable_by_its_owner_only() {
     let request = output_of("bob", output_request(&job, true));
     assert_eq!(fixture.output(request).await, None);
     let request = StreamRequest::Files(FilesRequest {
+        requester: "bob".into(),
         attempt: job.attempt,
         owner: "bob".into(),
         path: String::new(),
@@ -269,16 +271,18 @@ async fn removed_attempt_is_readable_by_its_owner_only() {
 #[tokio::test]
 async fn one_users_streams_do_not_block_others() {
     let fixture = Fixture::new().await;
-    let alice_job = alices_job(9, "echo hidden\nsleep 600");
     let mut bob_job = alices_job(10, "echo seen\nsleep 600");
     bob_job.owner = "bob".into();
-    let jobs = vec![alice_job.clone(), bob_job.clone()];
+    let jobs = vec![bob_job.clone()];
     fixture.runner.assign(jobs, || true).await.unwrap();
 
     let (mut open, mut rejected) = (Vec::new(), 0);
     for _ in 0..300 {
         let mut stream = fixture.head.open().await.unwrap();
-        let request = output_of("alice", output_request(&alice_job, true));
+        // Alice follows a job that Bob shares with her.
+        let mut request = output_request(&bob_job, true);
+        request.requester = "alice".into();
+        let request = output_of("bob", request);
         stream.sender.send(&request).await.unwrap();
         let response = stream.receiver.receive::<LogResponse>();
         match tokio::time::timeout(TEST_TIMEOUT, response).await.unwrap() {
@@ -309,6 +313,7 @@ async fn one_users_streams_do_not_block_others() {
 
 fn files_request(assignment: &Assignment, path: &str, operation: FileOperation) -> StreamRequest {
     StreamRequest::Files(FilesRequest {
+        requester: assignment.owner.clone(),
         attempt: assignment.attempt,
         owner: assignment.owner.clone(),
         path: path.into(),

@@ -66,12 +66,16 @@ fn columns() -> [Column<ApiJoinToken>; 5] {
         Column::left("role", ColumnPriority::Always, |token, _| {
             role_name(token.role).into()
         }),
-        Column::left("by", ColumnPriority::Normal, |token, _| {
+        Column::left("by", ColumnPriority::Normal, |token: &ApiJoinToken, _| {
             cells::sanitize(&token.created_by)
-        }),
-        Column::left("expires", ColumnPriority::Normal, |token, view| {
-            cells::format_time(&token.expires_at, view)
-        }),
+        })
+        .csv_name("created_by"),
+        Column::left(
+            "expires",
+            ColumnPriority::Normal,
+            |token: &ApiJoinToken, view| cells::format_time(&token.expires_at, view),
+        )
+        .csv_name("expires_at"),
         Column::left("used", ColumnPriority::Normal, |token, _| {
             token
                 .used_by

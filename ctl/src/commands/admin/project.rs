@@ -20,7 +20,13 @@ pub async fn run(session: &Session, args: Project) -> Result<(), CliError> {
     let client = session.client()?;
     match args {
         Project::Set { name, changes } => {
-            let current = optional(project::get(client, &name).await)?;
+            let current = project::get(client, &name).await;
+            let must_exist = changes.close || changes.open;
+            let current = if must_exist {
+                Some(current?)
+            } else {
+                optional(current)?
+            };
             note_if_new(session, "project", &name, current.is_none());
             let body = changed(changes, current);
             let path = format!("/projects/{}", percent_encode(&name));
@@ -93,7 +99,14 @@ pub async fn run_queue(session: &Session, args: Queue) -> Result<(), CliError> {
     let client = session.client()?;
     match args {
         Queue::Set { name, changes } => {
-            let current = optional(queue::get(client, &name).await)?;
+            let current = queue::get(client, &name).await;
+            // With a mistyped name, the intended queue would keep running.
+            let must_exist = changes.stop || changes.start || changes.close || changes.open;
+            let current = if must_exist {
+                Some(current?)
+            } else {
+                optional(current)?
+            };
             note_if_new(session, "queue", &name, current.is_none());
             let body = changed_queue(*changes, current.map(|current| current.rules));
             let path = format!("/queues/{}", percent_encode(&name));

@@ -218,9 +218,10 @@ fn columns() -> [Column<Account>; 6] {
         Column::left("login", ColumnPriority::Normal, |user, _| {
             login(user).into()
         }),
-        Column::left("created", ColumnPriority::Wide, |user, view| {
+        Column::left("created", ColumnPriority::Wide, |user: &Account, view| {
             cells::format_time(&user.created_at, view)
-        }),
+        })
+        .csv_name("created_at"),
         Column::left("disabled", ColumnPriority::Wide, |user, _| {
             user.disabled.to_string()
         }),

@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 /// Request for one path in the job directory of an attempt.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FilesRequest {
+    /// The user who made the request. It counts against this user's limits on the node.
+    pub requester: UserName,
     /// The attempt.
     pub attempt: AttemptId,
     /// The job's owner. The worker compares it with its own record before it responds.

@@ -43,12 +43,14 @@ impl Message {
     fn all() -> Vec<Message> {
         let attempt = JobId(1).task().attempt(1);
         let output = LogRequest {
+            requester: "bob".into(),
             attempt,
             stream: LogStream::Stdout,
             start: LogStart::Offset(0),
             follow: false,
         };
         let files = FilesRequest {
+            requester: "bob".into(),
             attempt,
             owner: "alice".into(),
             path: String::new(),

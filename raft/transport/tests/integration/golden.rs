@@ -39,6 +39,7 @@ fn message_encoding_matches_the_golden_file() {
 
 fn request(stream: LogStream, start: LogStart) -> LogRequest {
     LogRequest {
+        requester: "bob".into(),
         attempt: fixtures::attempt_id(),
         stream,
         start,
@@ -61,6 +62,7 @@ fn stream_requests(samples: &mut Samples) {
             kind: SecretRequestKind::Registry,
         }),
         StreamRequest::Files(FilesRequest {
+            requester: "bob".into(),
             attempt: fixtures::attempt_id(),
             owner: "alice".into(),
             path: "work/out.sam".into(),

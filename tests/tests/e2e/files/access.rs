@@ -159,10 +159,20 @@ fn uploads_reach_only_the_work_directory(cluster: &Cluster) -> anyhow::Result<()
         let result = cluster.goctl_output(&["files", "put", &id, file, path])?;
         ensure!(!result.status.success(), "{path} was written");
     }
+    let removed = cluster.goctl_output(&["files", "rm", &id, "stdout.log"])?;
+    ensure!(
+        !removed.status.success(),
+        "the log of a running job was removed"
+    );
     cluster.goctl(&["files", "put", &id, file])?;
     cluster.goctl(&["wait", &id])?;
     let output = cluster.goctl(&["files", "get", &id, "stdout.log", "-"])?;
     ensure!(output == "gone\n", "{output}");
+    cluster.goctl(&["files", "rm", &id, "stdout.log"])?;
+    ensure!(
+        cluster.goctl(&["logs", &id])?.is_empty(),
+        "the log was not emptied"
+    );
     let large = dir.path().join("large");
     let bytes: Vec<u8> = (0..3 << 20).map(|at: u32| at.to_le_bytes()[1]).collect();
     fs::write(&large, &bytes)?;

@@ -1,0 +1,78 @@
+//! Classifies the engine's errors about registries, and replaces their text.
+//!
+//! The engine quotes the registry's response. An image reference can name any host, so that may
+//! come from a service that only the node can reach (server-side request forgery).
+
+use PullErrorKind::{Node, Permanent, Transient};
+
+/// Whether a failed pull is retried.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum PullErrorKind {
+    /// A retry would get the same response.
+    Permanent,
+    /// A retry may succeed.
+    Transient,
+    /// The node has failed, not the image.
+    Node,
+}
+
+const DENIED: &str = "access denied: the repository does not exist, or requires a login";
+const NOT_FOUND: &str = "not found in the registry: check the name and the tag";
+const INVALID_RESPONSE: &str = "invalid response from the registry";
+const TIMED_OUT: &str = "the registry sent no data in time";
+const OTHER: &str = "the pull failed: an administrator finds the cause in the node's log";
+
+/// Part of the engine's error, its kind, and the message for users. The first match applies.
+const ERRORS: [(&str, PullErrorKind, &str); 17] = [
+    (" response body: ", Transient, INVALID_RESPONSE),
+    (": malformed ", Transient, INVALID_RESPONSE),
+    ("denied", Permanent, DENIED),
+    ("unauthorized", Permanent, DENIED),
+    ("no basic auth credentials", Permanent, DENIED),
+    ("no matching manifest", Permanent, "not built for this CPU"),
+    ("manifest unknown", Permanent, NOT_FOUND),
+    ("not found", Permanent, NOT_FOUND),
+    ("invalid reference", Permanent, "invalid image reference"),
+    ("toomanyrequests", Transient, "registry rate limit reached"),
+    ("x509: ", Transient, "untrusted registry certificate"),
+    ("no such host", Transient, "registry host not found"),
+    ("connection refused", Transient, "connection refused"),
+    ("sent no data", Transient, TIMED_OUT),
+    ("i/o timeout", Transient, TIMED_OUT),
+    ("Timeout exceeded", Transient, TIMED_OUT),
+    ("no space left on device", Node, "no space left on device"),
+];
+
+/// Logs an error of the engine. Returns its kind and the message for users.
+pub(super) fn classify(reference: &str, error: &str) -> (PullErrorKind, &'static str) {
+    let text = model::text::truncated(error.to_owned());
+    tracing::info!(reference, error = text, "registry request failed");
+    let known = ERRORS.iter().find(|(part, ..)| error.contains(part));
+    known.map_or((Transient, OTHER), |(_, kind, message)| (*kind, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn responses_are_classified_and_never_quoted() {
+        for (error, expected) in [
+            (
+                "HTTP 404 response body: secret no space left on device",
+                (Transient, INVALID_RESPONSE),
+            ),
+            ("denied: secret", (Permanent, DENIED)),
+            (
+                "received unexpected HTTP status: 500 secret",
+                (Transient, OTHER),
+            ),
+            (
+                "write /layer: no space left on device",
+                (Node, "no space left on device"),
+            ),
+        ] {
+            assert_eq!(classify("a:1", error), expected, "{error}");
+        }
+    }
+}
