@@ -118,7 +118,16 @@ impl Fixture {
         let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
         let dir = self.dir.path().to_string_lossy().into_owned();
         assert!(!mounts.contains(&dir), "leaked mount: {mounts}");
-        assert_eq!(self.shims(attempt_dir), Vec::<String>::new());
+        self.wait_shims_exited(attempt_dir).await;
+    }
+
+    /// A shim is outside of the attempt's cgroup, and releases its lock before it exits.
+    pub async fn wait_shims_exited(&self, attempt_dir: &AttemptDir) {
+        let started = std::time::Instant::now();
+        while let Some(shim) = self.shims(attempt_dir).pop() {
+            assert!(started.elapsed() < TEST_TIMEOUT, "leaked shim: {shim}");
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
     }
 
     /// The attempt's cgroups that exist.

@@ -197,7 +197,12 @@ async fn cpu_limit_is_enforced() {
     let started_at = Instant::now();
     let first = fixture.runtime.usage(&attempt_dir).await.unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
-    let second = fixture.runtime.usage(&attempt_dir).await.unwrap();
+    let mut second = fixture.runtime.usage(&attempt_dir).await.unwrap();
+    // A busy machine may not have run the job at all.
+    while second.cpu_micros == first.cpu_micros && started_at.elapsed() < fixture::TEST_TIMEOUT {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        second = fixture.runtime.usage(&attempt_dir).await.unwrap();
+    }
     let elapsed = u64::try_from(started_at.elapsed().as_micros()).unwrap();
     let cpu_used = second.cpu_micros - first.cpu_micros;
     assert!(

@@ -27,5 +27,5 @@ async fn orphaned_shims_are_killed_with_their_jobs() {
         }
     };
     tokio::time::timeout(TEST_TIMEOUT, killed).await.unwrap();
-    assert_eq!(fixture.shims(&attempt_dir), none);
+    fixture.wait_shims_exited(&attempt_dir).await;
 }

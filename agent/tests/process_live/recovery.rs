@@ -32,7 +32,7 @@ async fn restarted_agent_recovers_all_attempts() {
     );
     let ContainerState::Exited {
         exit,
-        engine_failed: false,
+        killed_by_engine: false,
         ..
     } = &after[1].state
     else {
@@ -73,7 +73,7 @@ async fn crashed_shim_is_an_engine_failure_and_kills_the_job() {
         matches!(
             state,
             Some(ContainerState::Exited {
-                engine_failed: true,
+                killed_by_engine: true,
                 ..
             })
         ),

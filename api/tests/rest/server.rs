@@ -14,8 +14,10 @@ use model::store::{AuditQuery, ReplicatedStore};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::json;
+use tokio::io::AsyncReadExt;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
 use crate::support::TestHead;
 use crate::support::store::MemoryStore;
@@ -234,8 +236,19 @@ async fn is_closed(half: impl FnOnce() -> Client + Send + 'static) -> bool {
 #[tokio::test]
 async fn missing_tls_handshake_times_out() {
     let server = TestServer::new().await;
-    let addr = server.addr;
-    assert!(is_closed(move || Client::without_handshake(addr)).await);
+    let mut socket = tokio::net::TcpStream::connect(server.addr).await.unwrap();
+    tokio::time::pause();
+    let mut seconds = 0;
+    // In steps, because the clock would jump to a single deadline before the server accepts.
+    while timeout(Duration::from_secs(1), socket.read_u8())
+        .await
+        .is_err()
+    {
+        seconds += 1;
+        assert!(seconds < 1_000, "the connection stays open");
+    }
+    assert!(seconds >= 1, "closed before the timeout");
+    tokio::time::resume();
     server.stop().await;
 }
 

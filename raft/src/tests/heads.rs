@@ -88,6 +88,13 @@ impl Heads {
         self
     }
 
+    /// Election timeouts that outlast a stall of the host, for tests in which no leader fails.
+    pub(super) fn with_stable_leader(mut self) -> Heads {
+        self.config.election_timeout_min = Duration::from_secs(4);
+        self.config.election_timeout_max = Duration::from_secs(5);
+        self
+    }
+
     pub(super) fn with_failpoints(mut self, node: u64, failpoints: Failpoints) -> Heads {
         self.failpoints.insert(node, failpoints);
         self
@@ -100,11 +107,13 @@ impl Heads {
         }
         let first = self.handle(1).clone();
         first.initialize(self.addr(1)).await.unwrap();
+        // Bypasses the adaptive limit, which one slow commit would lower for the whole test.
+        let init = stores::init();
+        first.propose_as_leader(first.term(), &init).await.unwrap();
         first
             .reconcile_members(self.all(1..=count), BTreeMap::new())
             .await
             .unwrap();
-        self.propose(1, stores::init()).await.unwrap();
         self.wait_converged().await;
         self
     }

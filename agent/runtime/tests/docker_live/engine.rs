@@ -51,9 +51,10 @@ impl TestEngine {
     }
 
     /// Kills the engine and starts it again, with the containers that it left behind.
-    fn crash_and_restart(&mut self) {
+    fn crash_and_restart(&mut self, while_down: impl FnOnce()) {
         self.signal(Signal::SIGKILL);
         self.process.wait().unwrap();
+        while_down();
         self.wait_containerd_exited();
         let _ = std::fs::remove_file(self.dir.path().join("dockerd.pid"));
         self.process = launch(self.dir.path(), &self.socket);
@@ -151,9 +152,17 @@ async fn engine_crash_and_hang_are_not_job_failures() {
         .unwrap();
     let exits = {
         let (runtime, killed, exiting) = (&fixture.runtime, killed.clone(), exiting.clone());
-        let crash = async {
+        let finish_job = || {
+            let cgroup = runtime.cgroup(&exiting).unwrap();
             std::fs::write(exiting.work().join("go"), "").unwrap();
-            tokio::task::block_in_place(|| engine.crash_and_restart());
+            let deadline = Instant::now() + TEST_TIMEOUT;
+            while !cgroup.pids().is_empty() {
+                assert!(Instant::now() < deadline, "the job does not exit");
+                std::thread::sleep(Duration::from_millis(5));
+            }
+        };
+        let crash = async {
+            tokio::task::block_in_place(|| engine.crash_and_restart(finish_job));
         };
         let exits = async { tokio::join!(runtime.wait(&killed), runtime.wait(&exiting)) };
         timeout(TEST_TIMEOUT, async { tokio::join!(exits, crash).0 })
@@ -168,7 +177,9 @@ async fn engine_crash_and_hang_are_not_job_failures() {
     assert_eq!(exits.1.unwrap().code, Some(5), "the job exited on its own");
     fixture.restart().await;
     let is_engine_failure = |state: Option<ContainerState>| match state {
-        Some(ContainerState::Exited { engine_failed, .. }) => engine_failed,
+        Some(ContainerState::Exited {
+            killed_by_engine, ..
+        }) => killed_by_engine,
         other => panic!("not exited: {other:?}"),
     };
     assert!(is_engine_failure(fixture.state(&killed).await));

@@ -43,13 +43,13 @@ async fn every_exit_code_is_reported() {
         );
         let Some(ContainerState::Exited {
             exit,
-            engine_failed,
+            killed_by_engine,
             ..
         }) = fixture.state(&attempt_dir).await
         else {
             panic!("the attempt has not exited");
         };
-        assert_eq!((exit, engine_failed), (code(expected), false));
+        assert_eq!((exit, killed_by_engine), (code(expected), false));
     }
 }
 

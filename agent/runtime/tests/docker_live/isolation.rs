@@ -1,7 +1,10 @@
 //! Tests of a job's isolation and limits, as the job itself sees them.
 
 use std::collections::HashMap;
+use std::io::ErrorKind;
+use std::net::TcpStream;
 use std::os::unix::fs::MetadataExt;
+use std::time::{Duration, Instant};
 
 use agent_core::runtime_error::RuntimeError;
 use model::account::UnixIds;
@@ -173,7 +176,10 @@ async fn peak_memory_excludes_page_cache() {
     let fixture = Fixture::new().await;
     let attempt_dir = fixture.attempt_dir(1, 10);
     let command = "dd if=/dev/zero of=file bs=1M count=50 2>/dev/null";
+    chown_to(&attempt_dir.work(), 65534, 65534);
     fixture.run(&attempt_dir, script(command)).await;
+    let file = attempt_dir.work().join("file");
+    assert_eq!(file.metadata().unwrap().len(), 50 << 20);
     let usage = fixture.runtime.usage(&attempt_dir).await.unwrap();
     if has_attempt_cgroup(&fixture) {
         assert!(usage.memory_peak.0 > 100_000, "{usage:?}");
@@ -265,13 +271,27 @@ async fn jobs_cannot_reach_each_other_over_the_network() {
     let client = fixture.attempt_dir(2, 10);
     // The host can reach the port, so the server works.
     let mut response = String::new();
-    let mut stream = std::net::TcpStream::connect((address, 8080)).unwrap();
+    let mut stream = connect_when_listening(address, 8080).await;
     std::io::Read::read_to_string(&mut stream, &mut response).unwrap();
     assert_eq!(response, "secret\n");
     let text = format!("nc -w 3 {address} 8080 </dev/null; echo $?");
     fixture.run(&client, with_network(&text)).await;
     let report = crate::fixture::read_text(&client.stdout());
     assert!(!report.contains("secret") && report != "0\n", "{report}");
+}
+
+/// A job that has started may not listen yet.
+async fn connect_when_listening(address: &str, port: u16) -> TcpStream {
+    let started = Instant::now();
+    loop {
+        match TcpStream::connect((address, port)) {
+            Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
+                assert!(started.elapsed() < TEST_TIMEOUT, "{error}");
+            }
+            result => return result.unwrap(),
+        }
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
 }
 
 fn find_cgroups(root: &str, name: &str) -> Vec<std::path::PathBuf> {

@@ -105,11 +105,11 @@ async fn exit_is_not_delayed_by_large_output() {
     let fixture = Fixture::new().await;
     let attempt_dir = fixture.attempt_dir(1, 10);
     let exit = fixture
-        .run(&attempt_dir, script("timeout 3 yes; exit 4"))
+        .run(&attempt_dir, script("yes | head -c 33554432; exit 4"))
         .await;
     assert_eq!(exit.code, Some(4));
     let written = std::fs::metadata(attempt_dir.stdout()).unwrap().len();
-    assert!(written > 8 << 20, "{written} bytes");
+    assert_eq!(written, 32 << 20);
 }
 
 #[tokio::test]

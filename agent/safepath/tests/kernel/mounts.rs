@@ -40,15 +40,20 @@ fn mountinfo_line(point: &Path) -> Option<String> {
     found.map(str::to_owned)
 }
 
-fn mount_count() -> usize {
+/// Counts only the mounts in the fixture. Those inherited from the host disappear from this
+/// namespace too when another process removes their mount points.
+fn mount_count(fixture: &Fixture) -> usize {
     let all = fs::read_to_string("/proc/thread-self/mountinfo").unwrap();
-    all.lines().count()
+    let points = all.lines().filter_map(|line| line.split(' ').nth(4));
+    points
+        .filter(|point| Path::new(point).starts_with(&fixture.top))
+        .count()
 }
 
 #[test]
 fn mount_disables_set_id_bits_devices_and_writes() {
     with_fixture(|fixture| {
-        let (bind_mounts, before) = (bind_mounts(fixture), mount_count());
+        let (bind_mounts, before) = (bind_mounts(fixture), mount_count(fixture));
         file(&fixture.home.join("file"), "mine", USER);
         let device = fixture.home.join("zero");
         let bits = Mode::from_raw_mode(0o666);
@@ -80,7 +85,7 @@ fn mount_disables_set_id_bits_devices_and_writes() {
         }
         assert_eq!(bind_mounts.list().unwrap(), [""; 0]);
         assert_eq!(fs::read_dir(fixture.top.join("mounts")).unwrap().count(), 0);
-        assert_eq!(mount_count(), before);
+        assert_eq!(mount_count(fixture), before);
         assert_eq!(fs::read(fixture.home.join("file")).unwrap(), b"mine");
     });
 }
@@ -151,7 +156,7 @@ fn mount_names_are_unique_and_validated() {
 fn stale_mounts_are_removed() {
     with_fixture(|fixture| {
         file(&fixture.home.join("file"), "mine", USER);
-        let before = mount_count();
+        let before = mount_count(fixture);
         {
             let crashed = bind_mounts(fixture);
             let found = resolve(&fixture.volume, "home", &user()).unwrap();
@@ -172,13 +177,13 @@ fn stale_mounts_are_removed() {
         removed.sort();
         assert_eq!(removed, [".invalid-name", "never_mounted", "one", "two"]);
         assert_eq!(restarted.list().unwrap(), ["kept"]);
-        assert_eq!(mount_count(), before + 1);
+        assert_eq!(mount_count(fixture), before + 1);
         assert_eq!(
             fs::read(fixture.top.join("mounts/kept/file")).unwrap(),
             b"mine"
         );
         assert_eq!(restarted.remove_stale(&BTreeSet::new()).unwrap(), ["kept"]);
-        assert_eq!(mount_count(), before);
+        assert_eq!(mount_count(fixture), before);
         assert_eq!(fs::read(fixture.home.join("file")).unwrap(), b"mine");
     });
 }
@@ -292,7 +297,7 @@ impl Drop for Sleeper {
 #[test]
 fn mounts_propagate_to_slave_namespaces() {
     with_fixture(|fixture| {
-        let (bind_mounts, before) = (bind_mounts(fixture), mount_count());
+        let (bind_mounts, before) = (bind_mounts(fixture), mount_count(fixture));
         let private = Sleeper::new("private");
         // As systemd does: the root is shared, and the namespace of a service is a slave of it.
         let none = None::<&str>;
@@ -309,8 +314,18 @@ fn mounts_propagate_to_slave_namespaces() {
             !is_visible(slave.0.id()),
             "unmounting is not propagated to the other namespace"
         );
-        assert_eq!(mount_count(), before);
+        assert_eq!(mount_count(fixture), before);
     });
+}
+
+/// Major and minor version of Linux.
+fn kernel_version() -> Vec<u32> {
+    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
+    release
+        .split('.')
+        .take(2)
+        .map(|number| number.parse().unwrap())
+        .collect()
 }
 
 #[test]
@@ -326,7 +341,9 @@ fn mapped_root_has_only_the_users_permissions() {
             ..READ
         };
         let mounted = match bind_mounts(fixture).mount(&found, "as_root", options) {
-            Err(PathError::System { source, .. }) if source.raw_os_error() == Some(22) => {
+            Err(PathError::System { source, .. })
+                if source.raw_os_error() == Some(22) && kernel_version() < vec![6, 3] =>
+            {
                 println!("skipped: this kernel does not support idmapped tmpfs mounts");
                 return;
             }

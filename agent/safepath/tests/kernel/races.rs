@@ -4,6 +4,7 @@
 use std::fs;
 use std::io::Read;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 use safepath::{BindMounts, Format, MountOptions, PathError, resolve};
@@ -13,11 +14,11 @@ use crate::fixture::{
     with_fixture,
 };
 
-/// Directories that are resolved, mounted, read and unmounted.
+/// Minimum number of directories that are resolved, mounted, read and unmounted.
 const MOUNTS: usize = 2_000;
-/// Maximum attempts for that. Attempts that meet the link are rejected.
-const MOUNT_ATTEMPTS_MAX: usize = 100_000;
-/// Rounds of the other tests.
+/// Time after which an inconclusive test gives up. The exchanging thread may stall for seconds.
+const TIMEOUT: Duration = Duration::from_secs(300);
+/// Minimum number of rounds.
 const ROUNDS: usize = 1_000;
 /// Minimum number of rounds in each state.
 const ROUNDS_PER_STATE_MIN: usize = 20;
@@ -31,13 +32,37 @@ fn create_swap_paths(dir: &Path, outside: &Path) {
     link(&dir.join("link"), outside);
 }
 
-#[derive(Default)]
 struct Counts {
+    started: Instant,
+    rounds: usize,
+    inside_min: usize,
     inside: usize,
     rejected: usize,
 }
 
 impl Counts {
+    fn new() -> Counts {
+        Counts {
+            started: Instant::now(),
+            rounds: 0,
+            inside_min: ROUNDS_PER_STATE_MIN,
+            inside: 0,
+            rejected: 0,
+        }
+    }
+
+    fn is_conclusive(&self) -> bool {
+        self.inside >= self.inside_min && self.rejected >= ROUNDS_PER_STATE_MIN
+    }
+
+    /// Continues beyond [`ROUNDS`] until both states were met often enough.
+    fn next_round(&mut self) -> Option<usize> {
+        let round = self.rounds;
+        self.rounds += 1;
+        let needs_more = !self.is_conclusive() && self.started.elapsed() < TIMEOUT;
+        (round < ROUNDS || needs_more).then_some(round)
+    }
+
     fn reject(&mut self, error: &PathError) {
         assert!(
             matches!(error, PathError::Link(_) | PathError::NotDirectory(_)),
@@ -52,7 +77,7 @@ impl Counts {
             self.inside, self.rejected
         );
         assert!(
-            self.inside >= ROUNDS_PER_STATE_MIN && self.rejected >= ROUNDS_PER_STATE_MIN,
+            self.is_conclusive(),
             "inconclusive: {} inside, {} rejected, {swaps} swaps",
             self.inside,
             self.rejected
@@ -64,7 +89,7 @@ impl Counts {
 fn race(fixture: &Fixture, dir: &Path, work: impl FnOnce(&mut Counts)) {
     create_swap_paths(dir, &fixture.outside);
     let before = snapshot(&fixture.outside);
-    let mut counts = Counts::default();
+    let mut counts = Counts::new();
     let ((), swaps) = while_swapping(&dir.join("swap"), &dir.join("link"), || work(&mut counts));
     counts.check(swaps);
     assert_eq!(snapshot(&fixture.outside), before);
@@ -75,10 +100,8 @@ fn raced_mounts_stay_inside() {
     with_fixture(|fixture| {
         let bind_mounts = BindMounts::new(&fixture.top.join("mounts")).unwrap();
         race(fixture, &fixture.home, |counts| {
-            for round in 0..MOUNT_ATTEMPTS_MAX {
-                if counts.inside == MOUNTS {
-                    break;
-                }
+            counts.inside_min = MOUNTS;
+            while let Some(round) = counts.next_round() {
                 let deep = round % 2 == 1;
                 let sub = if deep { "home/swap/deep" } else { "home/swap" };
                 let found = match resolve(&fixture.volume, sub, &user()) {
@@ -97,7 +120,6 @@ fn raced_mounts_stay_inside() {
                 bind_mounts.unmount("raced").unwrap();
                 counts.inside += 1;
             }
-            assert_eq!(counts.inside, MOUNTS);
         });
         assert_eq!(bind_mounts.list().unwrap(), [""; 0]);
     });
@@ -108,7 +130,7 @@ fn raced_listing_stays_inside() {
     with_fixture(|fixture| {
         let tree = fixture.tree();
         race(fixture, &fixture.job, |counts| {
-            for _ in 0..ROUNDS {
+            while counts.next_round().is_some() {
                 match tree.list(Path::new("swap"), None, 100) {
                     Ok(page) => {
                         assert!(page.entries.iter().all(|entry| entry.name != "canary"));
@@ -126,7 +148,7 @@ fn raced_reads_stay_inside() {
     with_fixture(|fixture| {
         let tree = fixture.tree();
         race(fixture, &fixture.job, |counts| {
-            for _ in 0..ROUNDS {
+            while counts.next_round().is_some() {
                 match tree.open_file(Path::new("swap/mark")) {
                     Ok(mut opened) => {
                         let mut content = Vec::new();
@@ -146,7 +168,7 @@ fn raced_writes_and_removals_stay_inside() {
     with_fixture(|fixture| {
         let tree = fixture.tree();
         race(fixture, &fixture.job, |counts| {
-            for round in 0..ROUNDS {
+            while let Some(round) = counts.next_round() {
                 let path = ["swap/mark", "swap/deep/mark", "swap/new"][round % 3];
                 match tree.write(Path::new(path), &b"inside"[..], 100) {
                     Ok(_) => counts.inside += 1,
@@ -166,7 +188,7 @@ fn raced_archives_stay_inside() {
     with_fixture(|fixture| {
         let tree = fixture.tree();
         race(fixture, &fixture.job, |counts| {
-            for round in 0..ROUNDS {
+            while let Some(round) = counts.next_round() {
                 let format = [Format::Tar, Format::Zip][round % 2];
                 // The whole tree, where the link is archived as a link, or the exchanged directory.
                 let path = ["", "swap"][round / 2 % 2];
@@ -186,9 +208,9 @@ fn race_file(fixture: &Fixture, other: &Path) {
     let (tree, before) = (fixture.tree(), snapshot(&fixture.outside));
     let file_path = fixture.job.join("file");
     file(&file_path, "inside", USER);
-    let mut counts = Counts::default();
+    let mut counts = Counts::new();
     let ((), swaps) = while_swapping(&file_path, other, || {
-        for round in 0..ROUNDS {
+        while let Some(round) = counts.next_round() {
             match tree.open_file(Path::new("file")) {
                 Ok(mut opened) => {
                     let mut content = Vec::new();

@@ -89,6 +89,8 @@ async fn flipped_bit_is_rejected_or_harmless() {
             }
             Err(_) => panic!("byte {byte} of {} panics", intact.len()),
         }
+        // The writer thread may still lock the old file, and writes to it when it closes it.
+        std::fs::remove_file(&crashed).unwrap();
         copy_files(&path, &crashed);
     }
     assert!(rejected > 20, "{rejected}");

@@ -75,11 +75,6 @@ impl Client {
         Client::handshake(addr, name, config(roots))
     }
 
-    /// Connects over TCP and sends nothing.
-    pub fn without_handshake(addr: SocketAddr) -> Client {
-        Client::open(addr, "head1.lab", config(&[]))
-    }
-
     fn open(addr: SocketAddr, name: &str, config: ClientConfig) -> Client {
         let name = ServerName::try_from(name.to_owned()).unwrap();
         let tls = ClientConnection::new(Arc::new(config), name).unwrap();

@@ -55,6 +55,7 @@ async fn leader_fails_at(point: Failpoint, kind: io::ErrorKind) {
     );
     heads.kill(1).await;
     heads.start(1).await.unwrap();
+    heads.wait_converged().await;
     assert_eq!(
         heads.propose(1, user("user-5")).await.unwrap().reply,
         Reply::Done

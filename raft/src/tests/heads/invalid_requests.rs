@@ -154,5 +154,6 @@ async fn head_rejects_the_directory_of_another() {
     std::fs::rename(heads.dir(2), heads.dir(1)).unwrap();
     heads.start(1).await.unwrap();
     heads.leader().await;
+    heads.wait_converged().await;
     assert_eq!(users(&heads.handle(1).read()), [1]);
 }

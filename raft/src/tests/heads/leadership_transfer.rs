@@ -4,10 +4,11 @@ use model::NodeId;
 
 use super::load::assert_jobs;
 use super::{Heads, Load, with_timeout};
+use crate::error::RaftError;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shutdown_transfers_leadership() {
-    let mut heads = Heads::new().start_all(3).await;
+    let mut heads = Heads::new().with_stable_leader().start_all(3).await;
     let load = Load::start(&heads, 4, 200);
     load.wait_acknowledged(50).await;
     let old = heads.leader().await;
@@ -25,12 +26,20 @@ async fn shutdown_transfers_leadership() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_is_transferred_to_the_requested_head() {
-    let heads = Heads::new().start_all(3).await;
+    let heads = Heads::new().with_stable_leader().start_all(3).await;
     for to in [2, 3, 1] {
         let leader = heads.leader().await;
-        with_timeout(heads.handle(leader).transfer_leadership(Some(NodeId(to))))
-            .await
-            .unwrap();
+        // The successor must know this leader and have its entries.
+        heads.wait_converged().await;
+        let transfer = heads.handle(leader).transfer_leadership(Some(NodeId(to)));
+        match with_timeout(transfer).await {
+            // On a slow disk, the election may end after the call has stopped waiting.
+            Err(RaftError::TimedOut(_)) => {
+                let elected = |heads: &Heads| heads.handle(to).is_leading();
+                heads.wait_until("the successor", elected).await;
+            }
+            result => result.unwrap(),
+        }
         assert_eq!(heads.leader().await, to);
     }
     let leader = heads.handle(1);

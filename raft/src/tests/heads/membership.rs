@@ -20,6 +20,7 @@ async fn members(heads: &Heads, voters: &[u64], learners: &[u64]) {
         match with_timeout(change).await {
             Ok(()) => return,
             Err(RaftError::NotLeader { .. } | RaftError::Membership { .. }) => {}
+            Err(RaftError::TimedOut("leadership transfer")) => {}
             Err(error) => panic!("{error}"),
         }
     }
@@ -70,7 +71,7 @@ async fn members_change_under_load() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follower_cannot_change_the_members() {
-    let heads = Heads::new().start_all(3).await;
+    let heads = Heads::new().with_stable_leader().start_all(3).await;
     let leader = heads.leader().await;
     let follower = heads.other_than(leader);
     let change = heads
@@ -144,6 +145,7 @@ async fn missing_snapshot_is_rebuilt_on_start() {
 
     heads.start(only).await.unwrap();
     heads.leader().await;
+    heads.wait_converged().await;
     assert!(heads.handle(only).status().snapshot > Some(LogIndex(100)));
     assert_jobs(heads.handle(only), &acknowledged);
 }

@@ -20,7 +20,7 @@ use crate::types::{TypeConfig, Vote};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_heads_apply_every_command() {
-    let heads = Heads::new().start_all(3).await;
+    let heads = Heads::new().with_stable_leader().start_all(3).await;
     let leader = heads.leader().await;
     let mut last = heads.handle(leader).applied();
     for round in 0..5 {
@@ -62,7 +62,7 @@ async fn three_heads_apply_every_command() {
 /// Such an entry could never be replicated and would block all entries after it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn command_larger_than_a_frame_is_rejected() {
-    let heads = Heads::new().start_all(2).await;
+    let heads = Heads::new().with_stable_leader().start_all(2).await;
     let leader = heads.leader().await;
     let (handle, node) = (heads.handle(leader), NodeId(1));
     let condition = Some("x".repeat(transport::limits::RAFT_FRAME_MAX));
@@ -78,7 +78,7 @@ async fn command_larger_than_a_frame_is_rejected() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn command_is_forwarded_at_most_once() {
-    let heads = Heads::new().start_all(3).await;
+    let heads = Heads::new().with_stable_leader().start_all(3).await;
     let leader = heads.leader().await;
     let follower = heads.other_than(leader);
     let follower = heads.handle(follower);
@@ -113,6 +113,7 @@ async fn barrier_waits_until_acknowledged_commands_are_applied() {
         Ok(())
     });
     let heads = Heads::new()
+        .with_stable_leader()
         .with_failpoints(2, failpoints)
         .start_all(3)
         .await;
@@ -231,7 +232,7 @@ async fn idle_single_head_stays_leader() {
 /// A follower rejects entries of an old term, whoever sends them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn entries_of_an_old_term_are_rejected() {
-    let heads = Heads::new().start_all(3).await;
+    let heads = Heads::new().with_stable_leader().start_all(3).await;
     let leader = heads.leader().await;
     let sender = heads.other_than(leader);
     let receiver = heads

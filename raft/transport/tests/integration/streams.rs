@@ -260,10 +260,11 @@ async fn malformed_frames_are_errors() {
 
 #[tokio::test]
 async fn largest_raft_frame_is_delivered() {
+    // Before connecting: this blocks the thread that sends the keep-alive packets.
+    let body = chunk(5, limits::RAFT_FRAME_MAX);
     let cluster = Cluster::new(1);
     let pair = pair(&cluster.head(1), &cluster.head(2), Protocol::Raft).await;
     let (mut client, mut server) = stream(&pair).await;
-    let body = chunk(5, limits::RAFT_FRAME_MAX);
     let sending = client.sender.send_bytes(&body);
     let (sent, received) =
         timeout(async { tokio::join!(sending, server.receiver.receive_bytes()) }).await;

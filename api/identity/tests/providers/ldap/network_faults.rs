@@ -157,14 +157,8 @@ async fn data_injected_after_the_start_tls_response_is_not_trusted() {
 
 #[tokio::test]
 async fn unreachable_server_is_unavailable() {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    drop(listener);
     let test_ca = TestCa::new("site");
-    for server in [
-        format!("ldaps://localhost:{port}"),
-        "ldaps://no.such.invalid".into(),
-    ] {
+    for server in ["ldaps://localhost:1", "ldaps://no.such.invalid"] {
         let settings = settings(&format!("\"{server}\""), &test_ca.pem);
         let provider = open(&(settings + "network_timeout_ms = 1000\n"));
         let error = unavailable(provider.authenticate("ada", "ada's secret").await);
