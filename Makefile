@@ -30,7 +30,7 @@ build: ## compile goagent and goctl (dev profile)
 demo: ## run a cluster with Docker, align DNA reads on it, kill the leader meanwhile
 	@packaging/demo/run.sh $(ARGS)
 
-test: ## install dependencies, check format and lints, run all tests; CI runs this
+test: ## install dependencies, check format and lints, run the tests; CI runs this
 	@packaging/test.sh $(ARGS)
 
 test-vm: ## test the systemd service on Debian 12 in a VM; not part of make test

@@ -46,6 +46,8 @@ GODOCKER_CACHE=$(_godocker_cache)
 export GODOCKER_CACHE
 # Tools that packaging/setup.sh installs.
 [[ :$PATH: == *":$GODOCKER_CACHE/bin:"* ]] || export PATH=$PATH:$GODOCKER_CACHE/bin
+# Huge pages for rustc's allocator: page faults are slow in virtual machines.
+export MALLOC_CONF=${MALLOC_CONF:-thp:always}
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$GODOCKER_CACHE/target}
 if [ -f "$(_godocker_rocksdb_dir)/librocksdb.a" ]; then
     ROCKSDB_LIB_DIR=$(_godocker_rocksdb_dir)

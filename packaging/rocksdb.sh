@@ -13,6 +13,8 @@ shopt -s inherit_errexit
 source "$(dirname "$0")/env.sh"
 
 UNITS=8
+# Huge pages for the compiler: page faults are slow in virtual machines.
+export GLIBC_TUNABLES=${GLIBC_TUNABLES:-glibc.malloc.hugetlb=1}
 
 log() { printf 'rocksdb: %s\n' "$*"; }
 fail() { printf 'rocksdb: %s\n' "$*" >&2; exit 1; }

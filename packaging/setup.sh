@@ -76,6 +76,8 @@ has_command unzip          | unzip
 has_command slapd          | slapd
 has_command ldapwhoami     | ldap-utils
 has_command sslscan        | sslscan
+has_command curl           | curl
+has_command jq             | jq
 '
 
 FUZZ='

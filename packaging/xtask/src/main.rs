@@ -15,7 +15,7 @@ use std::process::{Command, ExitCode, Stdio};
 use anyhow::{Context, ensure};
 
 const USAGE: &str = "usage: cargo xtask dist DIR [PROFILE]
-  stages in DIR the files that a package installs; PROFILE is a cargo profile (default `dist`)
+  stages in DIR the files that a package installs; PROFILE is a cargo profile (default `release`)
 usage: cargo xtask reference
   generates docs/src/reference from the built programs and their sources";
 
@@ -50,7 +50,7 @@ fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let result = match args.as_slice() {
-        ["dist", dir] => dist(Path::new(dir), "dist"),
+        ["dist", dir] => dist(Path::new(dir), "release"),
         ["dist", dir, profile] => dist(Path::new(dir), profile),
         ["reference"] => reference::write(&root()),
         _ => {
