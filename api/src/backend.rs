@@ -223,7 +223,7 @@ pub struct Counters {
     pub placements: u64,
     /// Time of the last scheduling run.
     pub planned_at: Option<Timestamp>,
-    /// Agents connected to this head.
+    /// Workers connected to this head.
     pub sessions: usize,
     /// True if the state violated an invariant when it was loaded.
     pub is_inconsistent: bool,

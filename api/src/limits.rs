@@ -111,6 +111,10 @@ pub const READS_ACTIVE_PER_USER_MAX: usize = 8;
 /// Maximum number of one user's changes that are processed concurrently; further ones wait. Over
 /// all heads together, this is less than the number of commands that a slow leader accepts.
 pub const CHANGES_ACTIVE_PER_USER_MAX: usize = 64;
+/// Maximum number of jobs in one user's batches that are proposed and not yet committed; further
+/// batches wait, and a larger one is proposed alone. Commands of other users wait until heads have
+/// applied these, at about 100 jobs per millisecond.
+pub const PROPOSED_JOBS_PER_USER_MAX: usize = 4_096;
 /// Maximum number of open streams and long polls.
 pub const LONG_RUNNING_MAX: usize = 2_048;
 /// Maximum number of open streams and long polls per user.

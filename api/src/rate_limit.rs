@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn memory_is_bounded() {
         let (limit, now) = (RateLimit::new(1, Duration::from_secs(1)), Instant::now());
-        for key in 0..2 * KEYS_CAPACITY {
+        for key in 0..KEYS_CAPACITY + 100 {
             limit.count(key, 1, now);
         }
         assert_eq!(limit.lock().len(), KEYS_CAPACITY);

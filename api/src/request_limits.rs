@@ -12,12 +12,11 @@ use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::limits;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
-use crate::service::pool::{Client, Permit, Pool, PoolSize};
+use crate::service::pool::{ActivePermit, Client, Permit, Pool, PoolSize, run_to_completion};
 
 /// The limits of one server.
 #[derive(Debug)]
@@ -119,22 +118,12 @@ impl AsRef<[u8]> for Unsent {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BodyPermit(Arc<Mutex<Option<ActivePermit>>>);
 
-/// A permit whose request is being processed.
-#[derive(Debug)]
-pub(crate) struct ActivePermit {
-    _permit: Permit,
-    _active: Option<OwnedSemaphorePermit>,
-}
-
 impl BodyPermit {
     /// Stores the permit of a body. Waits if the user has too many large bodies in progress.
     pub(crate) async fn keep(&self, permit: Permit, large: bool) {
-        let active_permit = ActivePermit {
-            _active: if large { permit.active().await } else { None },
-            _permit: permit,
-        };
+        let active = if large { permit.active().await } else { None };
         let mut slot = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        *slot = Some(active_permit);
+        *slot = Some(permit.with_active(active));
     }
 }
 
@@ -152,11 +141,10 @@ pub(crate) async fn short(
         &limits.short_changes
     };
     let permit = caller.permit(pool)?;
-    let _active = permit.active().await;
+    let active = permit.active().await;
     let body = BodyPermit::default();
     request.extensions_mut().insert(body.clone());
-    let response = next.run(request).await;
-    drop(body);
+    let response = run_to_completion((permit, active, body), next.run(request)).await?;
     let client = Client::User(caller.name().clone());
     limits.until_sent(&client, is_read, response).await
 }

@@ -23,6 +23,8 @@ use crate::cluster::Cluster;
 
 /// Timeout of a request. A stopped head never responds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout of a TLS handshake, also for requests that are never repeated.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const STREAM_RETRIES_MAX: usize = 10;
 const STREAM_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout of a write that must not be repeated, or to an overloaded cluster.
@@ -460,7 +462,7 @@ impl Client {
 fn builder(ca_pem: &[u8]) -> anyhow::Result<reqwest::ClientBuilder> {
     let ca = reqwest::Certificate::from_pem(ca_pem)?;
     let builder = reqwest::Client::builder().tls_certs_only([ca]);
-    Ok(builder.no_proxy().connect_timeout(REQUEST_TIMEOUT))
+    Ok(builder.no_proxy().connect_timeout(CONNECT_TIMEOUT))
 }
 
 /// Classifies a response by whether the request may be retried.

@@ -264,19 +264,21 @@ impl ConsoleSession {
                 answered_up_to = text.len();
                 terminal.write_all(format!("{}\n", answer.text).as_bytes())?;
             }
-            let printed =
-                |printed: &&[String]| lines(&text).len() >= printed.len() && text.ends_with('\n');
-            if interrupt.is_some_and(|lines| printed(&lines)) {
+            let is_relevant = |line: &&String| !is_progress(line) || expected.contains(line);
+            let printed = lines(&text).iter().filter(is_relevant).count();
+            if interrupt.is_some_and(|above| printed >= above.len()) && text.ends_with('\n') {
                 interrupt = None;
                 terminal.write_all(b"\x03")?;
             }
+            // Checked before the poll, which then sees everything that the command has written.
+            let has_exited = child.try_wait()?.is_some();
             let mut ready = [PollFd::new(terminal.as_fd(), PollFlags::POLLIN)];
             if poll(&mut ready, PollTimeout::from(POLL_INTERVAL_MS))? == 0 {
                 if began.elapsed() > TIMEOUT {
                     bail!("still running after {TIMEOUT:?}, with the output\n{text}");
                 }
                 // A background process may keep the terminal open after the command has exited.
-                if child.try_wait()?.is_some() {
+                if has_exited {
                     return Ok(text);
                 }
                 continue;

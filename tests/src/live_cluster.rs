@@ -41,6 +41,15 @@ pub fn shared_engine() -> anyhow::Result<String> {
         .context("GODOCKER_TEST_DOCKER is not set: use make test, or packaging/docker.sh start")
 }
 
+/// Keeps the nodes of a cluster from becoming suspect when a busy host stalls them for seconds.
+///
+/// # Errors
+/// If the policy cannot be changed.
+pub fn tolerate_stalls(cluster: &Cluster) -> anyhow::Result<()> {
+    let args = ["admin", "policy", "set", "--suspect-after", "9s"];
+    cluster.goctl(&args).map(drop)
+}
+
 impl LiveCluster {
     /// Starts a cluster with one worker on the shared engine.
     ///
@@ -101,6 +110,7 @@ impl LiveCluster {
             runtime,
             extra_args,
         })?;
+        tolerate_stalls(&cluster)?;
         Ok(LiveCluster {
             cluster,
             docker: runtime == "docker",

@@ -70,6 +70,12 @@ impl Times {
         self.0.sort();
     }
 
+    /// Adds all durations of another list.
+    pub fn extend(&mut self, other: &Times) {
+        self.0.extend(&other.0);
+        self.0.sort();
+    }
+
     /// Returns a percentile by the nearest-rank method, zero if the list is empty.
     pub fn percentile(&self, percent: usize) -> Duration {
         let rank = (self.0.len() * percent).div_ceil(100).max(1);

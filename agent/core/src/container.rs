@@ -37,6 +37,6 @@ pub enum ContainerState {
         /// The exit status that the engine reports.
         exit: ExitStatus,
         /// True if the engine itself failed, so that the exit code is not the job's.
-        engine_failed: bool,
+        killed_by_engine: bool,
     },
 }

@@ -49,9 +49,9 @@ pub fn next_action(
             Some(ContainerState::Exited {
                 start_info: started,
                 exit,
-                engine_failed,
+                killed_by_engine,
             }),
-        ) => Action::Finalize(exited(started, *exit, *engine_failed, stop)),
+        ) => Action::Finalize(exited(started, *exit, *killed_by_engine, stop)),
         (AttemptProgress::Accepted, None) => match stop {
             Some(cause) => Action::Finalize(never_started(cause)),
             None => Action::Create,
@@ -141,7 +141,7 @@ mod tests {
         ContainerState::Exited {
             start_info: StartInfo::default(),
             exit,
-            engine_failed: false,
+            killed_by_engine: false,
         }
     }
 

@@ -101,18 +101,18 @@ pub fn exit_report(
 pub(crate) fn exited(
     started: &StartInfo,
     exit: ExitStatus,
-    engine_failed: bool,
+    killed_by_engine: bool,
     stop: Option<StopCause>,
 ) -> AttemptOutcome {
     let failed = exit.code != Some(0);
     let outcome = match stop {
         Some(cause) => outcome_of(cause),
-        None if engine_failed => Outcome::SystemError,
+        None if killed_by_engine => Outcome::SystemError,
         None if failed && exit.oom_killed => Outcome::OutOfMemory,
         None if failed => Outcome::Failed,
         None => Outcome::Succeeded,
     };
-    let message = match (stop, engine_failed) {
+    let message = match (stop, killed_by_engine) {
         (Some(cause), _) => stop_message(cause).into(),
         (None, true) => "the container engine failed and stopped the container".into(),
         (None, false) => String::new(),

@@ -19,7 +19,7 @@ impl Runtime for DisabledRuntime {
         RuntimeKind::default()
     }
 
-    fn needs_directory(&self) -> bool {
+    fn uses_workdir(&self) -> bool {
         false
     }
 

@@ -56,7 +56,7 @@ pub trait Runtime: Send + Sync {
 
     /// True if an attempt's directory must exist before [`Runtime::create`]. If not, its files are
     /// on the node's own disk.
-    fn needs_directory(&self) -> bool {
+    fn uses_workdir(&self) -> bool {
         true
     }
 

@@ -269,7 +269,7 @@ impl Runtime for MockRuntime {
     }
 
     /// Most mock attempts write nothing, and benchmarks should not measure the file system.
-    fn needs_directory(&self) -> bool {
+    fn uses_workdir(&self) -> bool {
         false
     }
 

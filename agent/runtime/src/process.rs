@@ -128,7 +128,7 @@ impl ProcessRuntime {
             ShimState::Exited(record, end) => ContainerState::Exited {
                 start_info: started(record),
                 exit: end.exit,
-                engine_failed: end.engine_failed,
+                killed_by_engine: end.killed_by_engine,
             },
             ShimState::Crashed(record) => {
                 let end = cleanup::reap_crashed(state).await?;
@@ -136,7 +136,7 @@ impl ProcessRuntime {
                 ContainerState::Exited {
                     start_info: started,
                     exit: end.exit,
-                    engine_failed: end.engine_failed,
+                    killed_by_engine: end.killed_by_engine,
                 }
             }
         };

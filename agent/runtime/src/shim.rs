@@ -286,7 +286,7 @@ fn exit_record(end: Option<&Message>, group: &Group, output_lost: Option<String>
     let used = paths.as_ref().and_then(|paths| paths.read().ok());
     let oom_kills = paths.and_then(|paths| paths.oom_kills().ok());
     let oom_killed = oom_kills.is_some_and(|kills| kills > 0);
-    let (exit, engine_failed) = match end {
+    let (exit, killed_by_engine) = match end {
         Some(Message::Ended { code, signal }) => (
             ExitStatus {
                 code: Some(*code),
@@ -306,7 +306,7 @@ fn exit_record(end: Option<&Message>, group: &Group, output_lost: Option<String>
     ExitRecord {
         exit,
         used: used.unwrap_or_default(),
-        engine_failed,
+        killed_by_engine,
         output_lost,
     }
 }

@@ -71,7 +71,7 @@ pub(super) async fn start(
     };
     let (term, lease) = (restored.term, restored.lease);
     let runtime = runtime.unwrap_or_else(|| Arc::new(DisabledRuntime));
-    let storage = match runtime.needs_directory() {
+    let storage = match runtime.uses_workdir() {
         true => storage,
         false => storage.with_shared(None).with_min_free(0),
     };

@@ -19,7 +19,6 @@ pub use settings::ExecSettings;
 
 use crate::limits::{CONCURRENT_REQUESTS_MAX, STDERR_BYTES_MAX};
 use crate::sanitize::sanitize;
-use crate::settings::millis;
 use crate::{Account, BoxFuture, IdentityError, IdentityProvider};
 use program::ProgramOutput;
 use protocol::ResponseStatus;
@@ -44,7 +43,7 @@ impl Exec {
         login: &str,
         password: Option<&str>,
     ) -> Result<ResponseStatus, IdentityError> {
-        let limit = millis(self.settings.timeout_ms);
+        let limit = Duration::from_millis(self.settings.timeout_ms);
         let started = Instant::now();
         let timed_out =
             |elapsed| IdentityError::unavailable_from("too many concurrent requests", elapsed);

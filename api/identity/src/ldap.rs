@@ -23,7 +23,6 @@ use tracing::warn;
 pub use settings::{Attributes, GroupSettings, LdapSettings};
 
 use crate::limits::{CONCURRENT_REQUESTS_MAX, GROUPS_MAX};
-use crate::settings::millis;
 use crate::{Account, BoxFuture, IdentityError, IdentityProvider, ProviderEntry, Secret};
 use address::Address;
 use filter::{Filter, FilterArgs};
@@ -86,7 +85,7 @@ impl Ldap {
     }
 
     fn network_timeout(&self) -> Duration {
-        millis(self.settings.network_timeout_ms)
+        Duration::from_millis(self.settings.network_timeout_ms)
     }
 
     /// Queries the servers in order until one responds. Checks the password if there is one.
@@ -113,7 +112,7 @@ impl Ldap {
             }
             Err(last_error)
         };
-        let limit = millis(self.settings.timeout_ms);
+        let limit = Duration::from_millis(self.settings.timeout_ms);
         let timed_out =
             |elapsed| IdentityError::unavailable_from("no LDAP server responded in time", elapsed);
         timeout(limit, result).await.map_err(timed_out)?

@@ -12,6 +12,7 @@ pub mod limits;
 pub mod pam;
 pub mod secret;
 pub mod settings;
+mod validate;
 
 mod blocking;
 mod sanitize;

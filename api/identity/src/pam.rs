@@ -15,7 +15,6 @@ use zeroize::Zeroizing;
 pub use settings::PamSettings;
 
 use crate::blocking::BlockingPool;
-use crate::settings::millis;
 use crate::{Account, BoxFuture, IdRange, IdentityError, IdentityProvider, ProviderEntry};
 use libpam::Pam;
 
@@ -46,7 +45,7 @@ impl PamProvider {
     }
 
     fn limit(&self) -> Duration {
-        millis(self.settings.timeout_ms)
+        Duration::from_millis(self.settings.timeout_ms)
     }
 }
 

@@ -1,7 +1,5 @@
 //! Configuration of an identity provider. It contains no password, and validating it reads no file.
 
-use std::time::Duration;
-
 use serde::Deserialize;
 
 pub use crate::account::IdRange;
@@ -10,7 +8,7 @@ pub use crate::ldap::{Attributes, GroupSettings, LdapSettings};
 pub use crate::pam::PamSettings;
 
 use crate::IdentityError;
-use crate::limits::{CACHE_TTL_MS_MAX, SETTING_BYTES_MAX, TIMEOUT_MS_MAX};
+use crate::validate::{check_cache_ttl, check_timeout};
 
 /// Configuration of one identity provider.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
@@ -53,36 +51,6 @@ impl ProviderConfig {
             ProviderConfig::Exec(exec) => exec.cache_ttl_ms,
         }
     }
-}
-
-pub(crate) fn check_timeout(field: &'static str, ms: u64) -> Result<(), IdentityError> {
-    if (1..=TIMEOUT_MS_MAX).contains(&ms) {
-        return Ok(());
-    }
-    let reason = format!("{ms} is not between 1 and {TIMEOUT_MS_MAX}: use 10000 for most sites");
-    Err(IdentityError::misconfigured(field, reason))
-}
-
-fn check_cache_ttl(ms: u64) -> Result<(), IdentityError> {
-    if ms <= CACHE_TTL_MS_MAX {
-        return Ok(());
-    }
-    let reason = format!("{ms} is more than {CACHE_TTL_MS_MAX}: deleted accounts would stay valid");
-    Err(IdentityError::misconfigured("cache_ttl_ms", reason))
-}
-
-/// Checks that a setting is one non-empty line of at most [`SETTING_BYTES_MAX`] bytes.
-pub(crate) fn check_text(field: &'static str, text: &str) -> Result<(), IdentityError> {
-    if (1..=SETTING_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control) {
-        return Ok(());
-    }
-    let reason = format!("must be one line of 1 to {SETTING_BYTES_MAX} bytes");
-    Err(IdentityError::misconfigured(field, reason))
-}
-
-/// Converts a validated time-out.
-pub(crate) fn millis(ms: u64) -> Duration {
-    Duration::from_millis(ms)
 }
 
 #[cfg(test)]

@@ -175,8 +175,8 @@ fn log(state: &State, raft: &RaftStatus, counters: &Counters) -> Vec<Family> {
             counters.in_flight as f64,
         ),
         gauge(
-            "agent_sessions",
-            "Agents connected to this head.",
+            "worker_sessions",
+            "Workers connected to this head.",
             None,
             counters.sessions as f64,
         ),

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use model::account::{Role, Scope, User, UserName};
-use model::command::{AuditedCommand, Command, Precondition};
+use model::command::{AuditedCommand, Command, Precondition, Reply};
 use model::job::FinishedJob;
 use model::project::AccessList;
 use model::store::CommitResult;
@@ -13,7 +13,7 @@ use model::{Credential, JobId, NodeId, State, Timestamp};
 use tokio::time::Instant;
 
 use super::command_rate::{Kind, size_cost};
-use super::error::Error;
+use super::error::{Code, Error};
 use super::pool::{Permit, Pool};
 use super::{Service, convert};
 
@@ -78,6 +78,8 @@ impl Caller {
     /// Proposes a command, whose permissions are checked when it is applied. A rejection by the
     /// state machine is returned as a reply, not as an error.
     pub(super) async fn propose(&self, command: Command) -> Result<CommitResult, Error> {
+        let limits = &self.service.concurrency;
+        let _permit = limits.bulk_command(self.name(), &command).await?;
         let (user, kind) = (&self.name().0, Kind::of(&command));
         let rate = &self.service.command_rate;
         rate.check(user, kind, Instant::now())?;
@@ -92,12 +94,17 @@ impl Caller {
             precondition: self.precondition.clone(),
             command: Box::new(command),
         });
-        let committed = self.service.propose_internal(command).await?;
-        if self.user.role < Role::Admin {
-            let now = Instant::now();
-            rate.count(user.clone(), kind, (&committed.reply, size), now);
+        let result = self.service.propose_internal(command).await;
+        let reply = match &result {
+            Ok(committed) => Some(&committed.reply),
+            // The command may still be committed.
+            Err(error) if error.code == Code::OutcomeUnknown => Some(&Reply::Done),
+            Err(_) => None,
+        };
+        if let Some(reply) = reply.filter(|_| self.user.role < Role::Admin) {
+            rate.count(user.clone(), kind, (reply, size), Instant::now());
         }
-        Ok(committed)
+        result
     }
 
     /// Proposes a command. Waits for a limited time until this head has applied it.

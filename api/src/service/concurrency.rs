@@ -5,11 +5,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use model::NodeId;
+use model::account::UserName;
+use model::command::Command;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use super::error::Error;
-use super::pool::{Client, Permit, Pool, PoolSize};
+use super::pool::{ActivePermit, Client, Permit, Pool, PoolSize};
 use crate::limits;
 use crate::rate_limit::RateLimit;
 
@@ -19,6 +21,7 @@ pub(super) struct ConcurrencyLimits {
     /// Streams and long polls, including file transfers.
     pub(super) streams: Pool,
     nodes: Mutex<HashMap<NodeId, Pool>>,
+    bulk_commands: Pool,
     passwords: Pool,
     password_rate: RateLimit<Client>,
     hashes: Arc<Semaphore>,
@@ -46,6 +49,13 @@ impl Default for ConcurrencyLimits {
                 limits::EVENT_READS_ACTIVE_PER_USER_MAX,
             ),
             nodes: Mutex::default(),
+            // The leader limits the total.
+            bulk_commands: pool(
+                "batches in progress",
+                usize::MAX,
+                limits::SHORT_REQUESTS_PER_USER_MAX,
+                limits::PROPOSED_JOBS_PER_USER_MAX,
+            ),
             passwords: pool(
                 "pending password checks",
                 limits::PASSWORD_REQUESTS_MAX,
@@ -74,13 +84,6 @@ impl Default for ConcurrencyLimits {
     }
 }
 
-/// Permit of a password check.
-#[derive(Debug)]
-pub(super) struct PasswordPermit {
-    _permit: Permit,
-    _active: Option<OwnedSemaphorePermit>,
-}
-
 impl ConcurrencyLimits {
     /// The pool for requests to a node.
     pub(super) fn node(&self, node: NodeId) -> Pool {
@@ -96,11 +99,33 @@ impl ConcurrencyLimits {
         pool.clone()
     }
 
+    /// Waits until the user may propose a command with many jobs. Other commands need no permit.
+    ///
+    /// # Errors
+    /// See [`Pool::acquire`].
+    pub(super) async fn bulk_command(
+        &self,
+        user: &UserName,
+        command: &Command,
+    ) -> Result<Option<ActivePermit>, Error> {
+        let jobs = match command {
+            Command::SubmitJobs(submit) => submit.specs.len(),
+            Command::CancelJobs(cancel) => cancel.jobs.len(),
+            _ => 0,
+        };
+        if jobs * limits::CHANGES_ACTIVE_PER_USER_MAX <= limits::PROPOSED_JOBS_PER_USER_MAX {
+            return Ok(None);
+        }
+        let permit = self.bulk_commands.acquire(&Client::User(user.clone()), 1)?;
+        let active = permit.active_many(jobs).await;
+        Ok(Some(permit.with_active(active)))
+    }
+
     /// Waits until the client may have another password checked.
     ///
     /// # Errors
     /// See [`Pool::acquire`].
-    pub(super) async fn password(&self, client: &Client) -> Result<PasswordPermit, Error> {
+    pub(super) async fn password(&self, client: &Client) -> Result<ActivePermit, Error> {
         let permit = self.passwords.acquire(client, 1)?;
         let active = permit.active().await;
         loop {
@@ -111,10 +136,7 @@ impl ConcurrencyLimits {
             tokio::time::sleep(wait).await;
         }
         self.password_rate.count(client.clone(), 1, Instant::now());
-        Ok(PasswordPermit {
-            _active: active,
-            _permit: permit,
-        })
+        Ok(permit.with_active(active))
     }
 
     /// Waits for permission to hash a password.

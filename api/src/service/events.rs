@@ -6,6 +6,7 @@
 //! back.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use api_types::event::{Event as ApiEvent, EventQuery, kind};
 use futures_util::Stream;
@@ -17,7 +18,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::caller::Caller;
 use super::error::{Code, Error};
-use super::pool::Permit;
+use super::pool::{Permit, run_to_completion};
 use super::{Service, convert};
 use crate::limits::{
     BARRIER_TIMEOUT, EVENT_BATCH, EVENTS_CAPACITY, EVENTS_DEBOUNCE, EVENTS_HISTORY,
@@ -123,7 +124,7 @@ struct EventStream {
     /// Time of the next check that the identity provider still knows the user.
     recheck: Instant,
     ended: bool,
-    permit: Permit,
+    permit: Arc<Permit>,
 }
 
 impl Caller {
@@ -133,7 +134,7 @@ impl Caller {
         query: EventQuery,
     ) -> Result<impl Stream<Item = EventItem> + use<>, Error> {
         self.require(Scope::Read, Role::User)?;
-        let permit = self.stream_permit()?;
+        let permit = Arc::new(self.stream_permit()?);
         let now = self.service.store().applied();
         let follow = query.follow.unwrap_or(true);
         let history = if follow { 0 } else { EVENTS_HISTORY };
@@ -236,14 +237,15 @@ impl EventStream {
     /// Reads the next log entries. Returns `false` if some of them have been deleted.
     async fn read_batch(&mut self) -> Result<bool, Error> {
         let store = self.caller.service.store();
-        let _active = self.permit.active().await;
+        let permits = (self.permit.clone(), self.permit.active().await);
         // Read `applied` first: all entries up to it are then included in the events.
         let applied = store.applied();
-        let Some(entries) = store.events(self.after, EVENT_BATCH).await? else {
+        let (reader, before) = (store.clone(), self.after);
+        let read = async move { reader.events(before, EVENT_BATCH).await };
+        let Some(entries) = run_to_completion(permits, read).await?? else {
             return Ok(false);
         };
         let state = store.read();
-        let before = self.after;
         for entry in &entries {
             if !self.enqueue(&state, entry) {
                 return Ok(true);

@@ -93,6 +93,13 @@ pub(crate) struct Permit {
     active: Arc<Semaphore>,
 }
 
+/// A permit whose request is being processed.
+#[derive(Debug)]
+pub(crate) struct ActivePermit {
+    _permit: Permit,
+    _active: Option<OwnedSemaphorePermit>,
+}
+
 impl Pool {
     pub(crate) fn new(size: PoolSize) -> Pool {
         let in_use = Mutex::default();
@@ -203,6 +210,14 @@ impl Permit {
         Ok(())
     }
 
+    /// Keeps the result of [`Permit::active`] for as long as this permit.
+    pub(crate) fn with_active(self, active: Option<OwnedSemaphorePermit>) -> ActivePermit {
+        ActivePermit {
+            _permit: self,
+            _active: active,
+        }
+    }
+
     /// Number of permits.
     pub(crate) fn count(&self) -> usize {
         self.count
@@ -211,8 +226,15 @@ impl Permit {
     /// Waits until the client has fewer than [`PoolSize::active`] active permits, so that only a
     /// few of its concurrent requests compete with those of other clients.
     pub(crate) async fn active(&self) -> Option<OwnedSemaphorePermit> {
+        self.active_many(1).await
+    }
+
+    /// Like [`Permit::active`], for a request that counts `weight` times. One that exceeds the
+    /// limit by itself waits until no other is active.
+    pub(crate) async fn active_many(&self, weight: usize) -> Option<OwnedSemaphorePermit> {
+        let weight = u32::try_from(weight.min(self.pool.0.size.active)).ok()?;
         // The semaphore is never closed.
-        self.active.clone().acquire_owned().await.ok()
+        self.active.clone().acquire_many_owned(weight).await.ok()
     }
 }
 
@@ -227,6 +249,27 @@ impl Drop for Permit {
             }
         }
     }
+}
+
+/// Runs `work` in its own task, and holds `permits` until it ends.
+///
+/// The future of a request is dropped when its client disconnects, but proposals and work on
+/// blocking threads continue. Releasing their permits then would let clients evade all limits.
+///
+/// # Errors
+/// If the runtime shuts down.
+pub(crate) async fn run_to_completion<T: Send + 'static>(
+    permits: impl Send + 'static,
+    work: impl Future<Output = T> + Send + 'static,
+) -> Result<T, Error> {
+    let task = tokio::spawn(async move {
+        let _permits = permits;
+        work.await
+    });
+    task.await.map_err(|error| match error.try_into_panic() {
+        Ok(panic) => std::panic::resume_unwind(panic),
+        Err(error) => Error::internal(error.to_string()),
+    })
 }
 
 #[cfg(test)]

@@ -18,6 +18,9 @@ use crate::limits::SCAN_DAYS;
 const DEFAULT_DAYS: u64 = 30;
 /// Milliseconds per day.
 const DAY: u64 = 86_400_000;
+/// 1 January 2025. Only a wrong clock gives older records, so one scan covers all earlier time,
+/// instead of hundreds of empty ones since 1970.
+const FIRST_RECORDS: Timestamp = Timestamp(1_735_689_600_000);
 
 impl Caller {
     /// Reports the resource usage of finished attempts.
@@ -65,8 +68,7 @@ impl Caller {
         })
     }
 
-    /// Reads the accounting records in pieces, so that concurrent reports take turns, and an
-    /// abandoned report stops after its current piece.
+    /// Reads the accounting records in pieces, so that concurrent reports take turns.
     async fn usage_sums(&self, query: UsageQuery) -> Result<BTreeMap<String, UsageTotals>, Error> {
         // Reports of one user run one after the other, those of different users take turns.
         let limits = &self.service.concurrency;
@@ -81,7 +83,10 @@ impl Caller {
         let until = query.until.min(newest);
         let (mut from, mut sums) = (query.since, BTreeMap::new());
         while from < until {
-            let end = from.plus(Millis(SCAN_DAYS * DAY)).min(until);
+            let end = from
+                .max(FIRST_RECORDS)
+                .plus(Millis(SCAN_DAYS * DAY))
+                .min(until);
             let piece = UsageQuery {
                 since: from,
                 until: end,

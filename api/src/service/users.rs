@@ -99,9 +99,12 @@ impl Caller {
             let detail = format!("identity provider {} manages the password", source.provider);
             return Err(Error::forbidden(detail, "change the password there"));
         }
-        if request.must_change && !is_admin {
-            let error = Error::forbidden("must_change requires the role administrator", "omit it");
-            return Err(error.with_field("must_change"));
+        if request.must_change_password && !is_admin {
+            let error = Error::forbidden(
+                "must_change_password requires the role administrator",
+                "omit it",
+            );
+            return Err(error.with_field("must_change_password"));
         }
         let replaces = match (is_own, &request.current) {
             (true, Some(current)) => {
@@ -123,7 +126,7 @@ impl Caller {
         let set = SetPassword {
             user: UserName(name),
             password,
-            must_change: request.must_change,
+            must_change: request.must_change_password,
             replaces,
         };
         self.apply(Command::SetPassword(set)).await

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use api::limits::{
-    BATCH_BYTES_MAX, COMMAND_COSTS_MAX, NODE_REQUESTS_PER_USER_MAX, REJECTED_COMMAND_COST,
-    RESPONSE_KIB_PER_USER_MAX, SCAN_DAYS,
+    BATCH_BYTES_MAX, CHANGES_ACTIVE_PER_USER_MAX, COMMAND_COSTS_MAX, NODE_REQUESTS_PER_USER_MAX,
+    PROPOSED_JOBS_PER_USER_MAX, REJECTED_COMMAND_COST, RESPONSE_KIB_PER_USER_MAX, SCAN_DAYS,
 };
 use axum::body::Body;
 use axum::extract::ConnectInfo;
@@ -248,7 +248,8 @@ async fn unread_responses_count_against_the_user() {
     head.request("mallory", "GET", &path, "").await.expect(200);
 }
 
-#[tokio::test]
+/// The clock is paused: a refill of the rate limit could let the last request pass.
+#[tokio::test(start_paused = true)]
 async fn rejected_commands_are_rate_limited() {
     let head = head_with_mallory().await;
     let wrong = r#"{"argv":["true"],"image":"debian:12","project":"nowhere"}"#;
@@ -259,7 +260,6 @@ async fn rejected_commands_are_rate_limited() {
         responses.push(head.request("mallory", "POST", "/jobs", wrong).await);
     }
     assert!(responses.last().unwrap().status == 429);
-    // The rate limit refills while the test runs, so slightly more than the burst may pass.
     let entries = usize::try_from(head.store.proposals() - before).unwrap();
     assert!(entries < burst + 100, "{entries} entries");
     // Cancelling jobs and logging out is not limited.
@@ -279,7 +279,38 @@ async fn usage_report_is_read_in_limited_ranges() {
     let report = report.await.expect(200);
     assert_eq!(report["total"]["attempts"], 1);
     let longest = Millis(SCAN_DAYS * 86_400_000);
-    assert!(head.store.longest_scan() <= longest);
+    // The first range has the decades without records.
+    let scans = head.store.scans();
+    assert!((2..20).contains(&scans.len()), "{} scans", scans.len());
+    assert!(scans[1..].iter().all(|scan| *scan <= longest));
+}
+
+/// Sends a request and disconnects after a moment.
+async fn abandon(head: &TestHead, user: &str, path: &str, body: &str) {
+    let request = head.request(user, "POST", path, body);
+    let response = tokio::time::timeout(Duration::from_millis(10), request).await;
+    assert!(response.is_err(), "the request was answered");
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_in_uncommitted_commands_are_limited_even_if_the_client_disconnects() {
+    let batch = format!(r#"{{"jobs":[{}]}}"#, [JOB; 1_000].join(","));
+    let cancel = format!(r#"{{"ids":{:?}}}"#, Vec::from_iter(1..=1_000));
+    for (path, body, limit) in [
+        ("/jobs:batch", &*batch, PROPOSED_JOBS_PER_USER_MAX / 1_000),
+        ("/jobs:cancel", &*cancel, PROPOSED_JOBS_PER_USER_MAX / 1_000),
+        ("/jobs", JOB, CHANGES_ACTIVE_PER_USER_MAX),
+    ] {
+        let head = head_with_mallory().await;
+        let before = head.store.proposals();
+        head.store.hang();
+        for _ in 0..limit + 3 {
+            abandon(&head, "mallory", path, body).await;
+        }
+        assert_eq!(head.store.proposals() - before, limit as u64, "{path}");
+        abandon(&head, "alice", path, body).await;
+        assert_eq!(head.store.proposals() - before, limit as u64 + 1, "{path}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

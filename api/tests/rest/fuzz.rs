@@ -105,7 +105,7 @@ fn valid_bodies() -> Vec<(&'static str, &'static str, Value)> {
         (
             "PUT",
             "/users/bob/password",
-            json!({"password": "p", "current": "q", "must_change": true}),
+            json!({"password": "p", "current": "q", "must_change_password": true}),
         ),
     ]
 }

@@ -372,7 +372,7 @@ async fn changing_a_password_needs_the_current_one() {
         .await
         .problem(401, "BAD_CREDENTIALS");
     login(&head, "alice", "a new pass word").await.expect(200);
-    let body = json!({"password": "only for today", "must_change": true}).to_string();
+    let body = json!({"password": "only for today", "must_change_password": true}).to_string();
     head.request("admin", "PUT", "/users/bob/password", &body)
         .await
         .expect(204);

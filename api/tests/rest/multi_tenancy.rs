@@ -135,7 +135,7 @@ async fn queue_enforces_its_access_list_and_limits() {
         .await
         .expect(200);
     assert_eq!(
-        (&seen["rules"]["access"], &seen["jobs"]),
+        (&seen["spec"]["access"], &seen["jobs"]),
         (&Value::Null, &json!(2))
     );
     head.request("bob", "GET", "/queues/night", "")

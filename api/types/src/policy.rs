@@ -94,11 +94,11 @@ pub struct ImageRule {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Timeouts {
-    /// Interval between heartbeats of an agent, in milliseconds.
+    /// Interval between heartbeats of a worker, in milliseconds.
     pub heartbeat_ms: u64,
     /// Time without a heartbeat after which a node becomes `suspect`, in milliseconds.
     pub suspect_after_ms: u64,
-    /// Lease of an agent, in milliseconds. When it expires, the agent stops jobs that can be
+    /// Lease of a worker, in milliseconds. When it expires, the worker stops jobs that can be
     /// requeued.
     pub lease_ms: u64,
     /// Time that the leader waits after a lease has expired before it marks the node as `down`, in

@@ -166,7 +166,7 @@ pub struct Queue {
     pub name: String,
     /// Configuration of the queue.
     #[serde(default)]
-    pub rules: QueueRequest,
+    pub spec: QueueRequest,
     /// Number of active jobs in the queue.
     #[serde(default)]
     pub jobs: u64,

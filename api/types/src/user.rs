@@ -105,5 +105,5 @@ pub struct PasswordRequest {
     pub current: Option<String>,
     /// Require the user to change the password at the next login. For administrators.
     #[serde(default)]
-    pub must_change: bool,
+    pub must_change_password: bool,
 }

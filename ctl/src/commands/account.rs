@@ -135,7 +135,7 @@ pub async fn passwd(session: &Session, args: &Passwd) -> Result<(), CliError> {
     let body = PasswordRequest {
         password,
         current: Some(current),
-        must_change: false,
+        must_change_password: false,
     };
     let path = format!("/users/{}/password", percent_encode(&me.user.name));
     client

@@ -140,7 +140,6 @@ fn status(node: &Node, view: &View) -> String {
     format!("\u{1b}[{code}m{text}\u{1b}[0m")
 }
 
-/// Formats the role of a node; the leader has an asterisk.
 fn role_name(role: NodeRole) -> &'static str {
     match role {
         NodeRole::Head => "head",
@@ -148,6 +147,7 @@ fn role_name(role: NodeRole) -> &'static str {
     }
 }
 
+/// Formats the role of a node; the leader has an asterisk.
 fn role(node: &Node) -> String {
     let role = match (node.role, node.raft_role) {
         (NodeRole::Worker, _) => "worker",

@@ -55,50 +55,50 @@ fn columns() -> [Column<Queue>; 11] {
             cells::sanitize(&queue.name)
         }),
         Column::left("state", ColumnPriority::Always, |queue, _| {
-            state(&queue.rules).into()
+            state(&queue.spec).into()
         }),
         Column::right("jobs", ColumnPriority::Normal, |queue, _| {
             queue.jobs.to_string()
         }),
         Column::right("time-max", ColumnPriority::Normal, |queue: &Queue, _| {
-            or_dash(queue.rules.time_limit_max_seconds.map(cells::duration))
+            or_dash(queue.spec.time_limit_max_seconds.map(cells::duration))
         })
         .csv("time_limit_max_seconds", |queue, _| {
-            cells::or_empty(queue.rules.time_limit_max_seconds)
+            cells::or_empty(queue.spec.time_limit_max_seconds)
         }),
         Column::right("time-default", ColumnPriority::Wide, |queue: &Queue, _| {
-            or_dash(queue.rules.time_limit_default_seconds.map(cells::duration))
+            or_dash(queue.spec.time_limit_default_seconds.map(cells::duration))
         })
         .csv("time_limit_default_seconds", |queue, _| {
-            cells::or_empty(queue.rules.time_limit_default_seconds)
+            cells::or_empty(queue.spec.time_limit_default_seconds)
         }),
         Column::right("cpu-max", ColumnPriority::Normal, |queue: &Queue, _| {
-            or_dash(queue.rules.cpu_max.map(cells::cpus))
+            or_dash(queue.spec.cpu_max.map(cells::cpus))
         })
-        .csv("cpu_max", |queue, _| cells::or_empty(queue.rules.cpu_max)),
+        .csv("cpu_max", |queue, _| cells::or_empty(queue.spec.cpu_max)),
         Column::right("mem-max", ColumnPriority::Normal, |queue: &Queue, _| {
-            or_dash(queue.rules.memory_max_bytes.map(cells::size))
+            or_dash(queue.spec.memory_max_bytes.map(cells::size))
         })
         .csv("memory_max_bytes", |queue, _| {
-            cells::or_empty(queue.rules.memory_max_bytes)
+            cells::or_empty(queue.spec.memory_max_bytes)
         }),
         Column::right("running/user", ColumnPriority::Low, |queue: &Queue, _| {
-            or_dash(queue.rules.running_per_user.map(|max| max.to_string()))
+            or_dash(queue.spec.running_per_user.map(|max| max.to_string()))
         })
         .csv("running_per_user", |queue, _| {
-            cells::or_empty(queue.rules.running_per_user)
+            cells::or_empty(queue.spec.running_per_user)
         }),
         Column::right("pending/user", ColumnPriority::Low, |queue: &Queue, _| {
-            or_dash(queue.rules.pending_per_user.map(|max| max.to_string()))
+            or_dash(queue.spec.pending_per_user.map(|max| max.to_string()))
         })
         .csv("pending_per_user", |queue, _| {
-            cells::or_empty(queue.rules.pending_per_user)
+            cells::or_empty(queue.spec.pending_per_user)
         }),
         Column::left("access", ColumnPriority::Wide, |queue, _| {
-            or_dash(queue.rules.access.as_ref().map(access_list::format_access))
+            or_dash(queue.spec.access.as_ref().map(access_list::format_access))
         }),
         Column::left("description", ColumnPriority::Low, |queue, _| {
-            cells::sanitize(&queue.rules.description)
+            cells::sanitize(&queue.spec.description)
         }),
     ]
 }
@@ -108,8 +108,8 @@ fn or_dash(text: Option<String>) -> String {
 }
 
 /// The state in a word.
-fn state(rules: &QueueRequest) -> &'static str {
-    match (rules.closed, rules.stopped) {
+fn state(spec: &QueueRequest) -> &'static str {
+    match (spec.closed, spec.stopped) {
         (false, false) => "open",
         (true, false) => "closed",
         (false, true) => "stopped",
@@ -118,8 +118,8 @@ fn state(rules: &QueueRequest) -> &'static str {
 }
 
 /// The state in a sentence.
-fn state_sentence(rules: &QueueRequest) -> &'static str {
-    match (rules.closed, rules.stopped) {
+fn state_sentence(spec: &QueueRequest) -> &'static str {
+    match (spec.closed, spec.stopped) {
         (false, false) => "open: accepts and starts jobs",
         (true, false) => "closed: rejects new jobs, starts pending ones",
         (false, true) => "stopped: accepts new jobs, starts none",
@@ -128,11 +128,11 @@ fn state_sentence(rules: &QueueRequest) -> &'static str {
 }
 
 /// Maximum and default time limit.
-fn time(rules: &QueueRequest) -> Option<String> {
-    let max = rules.time_limit_max_seconds.map(cells::duration);
-    let default = rules
+fn time(spec: &QueueRequest) -> Option<String> {
+    let max = spec.time_limit_max_seconds.map(cells::duration);
+    let default = spec
         .time_limit_default_seconds
-        .or(rules.time_limit_max_seconds)?;
+        .or(spec.time_limit_max_seconds)?;
     let default = format!("default {}", cells::duration(default));
     Some(match max {
         Some(max) => format!("at most {max} per job, {default}"),
@@ -141,25 +141,25 @@ fn time(rules: &QueueRequest) -> Option<String> {
 }
 
 fn page(queue: &Queue) -> String {
-    let rules = &queue.rules;
+    let spec = &queue.spec;
     let count = |max: Option<u32>| max.map(|max| format!("at most {max} per user"));
     let max = |text: String| format!("at most {text} per job");
     fields::format_fields(&[
         ("queue", Some(cells::sanitize(&queue.name))),
         (
             "description",
-            (!rules.description.is_empty()).then(|| cells::sanitize(&rules.description)),
+            (!spec.description.is_empty()).then(|| cells::sanitize(&spec.description)),
         ),
-        ("state", Some(state_sentence(rules).into())),
+        ("state", Some(state_sentence(spec).into())),
         ("jobs", Some(queue.jobs.to_string())),
         (
             "open to",
-            rules.access.as_ref().map(access_list::format_access),
+            spec.access.as_ref().map(access_list::format_access),
         ),
-        ("time", time(rules)),
-        ("cpu", rules.cpu_max.map(cells::cpus).map(max)),
-        ("mem", rules.memory_max_bytes.map(cells::size).map(max)),
-        ("running", count(rules.running_per_user)),
-        ("pending", count(rules.pending_per_user)),
+        ("time", time(spec)),
+        ("cpu", spec.cpu_max.map(cells::cpus).map(max)),
+        ("mem", spec.memory_max_bytes.map(cells::size).map(max)),
+        ("running", count(spec.running_per_user)),
+        ("pending", count(spec.pending_per_user)),
     ])
 }

@@ -289,10 +289,10 @@ pub fn apply_args(changes: &QuotaLimits, current: &Quota) -> Quota {
     Quota {
         cpu: Update::apply(changes.cpu, current.cpu),
         memory_bytes: Update::apply(changes.mem, current.memory_bytes),
-        running_jobs: Update::apply(changes.running, current.running_jobs),
-        pending_jobs: Update::apply(changes.pending, current.pending_jobs),
+        running_jobs: Update::apply(changes.running_jobs, current.running_jobs),
+        pending_jobs: Update::apply(changes.pending_jobs, current.pending_jobs),
         core_hours: Update::apply(changes.core_hours, current.core_hours),
-        memory_gib_hours: Update::apply(changes.gib_hours, current.memory_gib_hours),
+        memory_gib_hours: Update::apply(changes.memory_gib_hours, current.memory_gib_hours),
         disk_bytes: Update::apply(changes.disk, current.disk_bytes),
     }
 }

@@ -142,7 +142,7 @@ fn idempotent_request_is_retried() {
 
 #[test]
 fn unreachable_heads_are_listed() {
-    let (one, two) = (FakeHead::unreachable_url(), FakeHead::unreachable_url());
+    let (one, two) = (FakeHead::unreachable_url(), "http://127.0.0.1:2".to_owned());
     let output = Home::with_heads(&[&one, &two]).run(&["ps"]);
     assert_eq!(output.code, 7, "{output:?}");
     assert!(

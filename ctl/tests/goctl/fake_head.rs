@@ -189,10 +189,9 @@ impl FakeHead {
         }
     }
 
-    /// Returns the URL of a port without a listener.
+    /// Returns the URL of a port without a listener. It is not ephemeral, so no test can get it.
     pub(crate) fn unreachable_url() -> String {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        format!("http://{}", listener.local_addr().unwrap())
+        "http://127.0.0.1:1".to_owned()
     }
 
     pub(crate) fn url(&self) -> String {

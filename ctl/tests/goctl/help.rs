@@ -121,8 +121,9 @@ fn every_command_has_a_man_page() {
 fn closed_stdout_prints_no_error() {
     let home = Home::new();
     let mut goctl = home.command(&["completions", "bash"]);
-    let mut child = goctl.spawn().unwrap();
-    drop(child.stdout.take());
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let child = goctl.stdout(writer).spawn().unwrap();
     let output = child.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(141));
     assert_eq!(String::from_utf8(output.stderr).unwrap(), "");

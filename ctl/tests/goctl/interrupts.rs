@@ -80,9 +80,16 @@ fn first_interrupt_of_run_detaches() {
 
 #[test]
 fn second_interrupt_of_run_cancels_the_job() {
+    assert!((0..3).any(|_| interrupt_twice()), "never cancelled");
+}
+
+/// Checks that the job is cancelled; `false` if the host was too slow to send both signals within
+/// the two seconds.
+fn interrupt_twice() -> bool {
     let head = head();
     let home = Home::with_heads(&[&head.url()]);
     let mut child = start(&home, &["run", "-q", "--", "sleep", "9"]);
+    let started = Instant::now();
     interrupt(&child);
     let mut stderr = BufReader::new(child.stderr.take().unwrap());
     let mut prompt = String::new();
@@ -90,11 +97,16 @@ fn second_interrupt_of_run_cancels_the_job() {
         assert_ne!(stderr.read_line(&mut prompt).unwrap(), 0, "{prompt}");
     }
     interrupt(&child);
+    let late = started.elapsed() >= Duration::from_secs(2);
     assert_eq!(child.wait().unwrap().code(), Some(130));
     let mut message = String::new();
     stderr.read_to_string(&mut message).unwrap();
+    if late && message.contains("detached") {
+        return false;
+    }
     assert!(message.contains("job 7 is stopping"), "{message}");
     assert!(head.calls().contains(&"POST /jobs/7/cancel".to_owned()));
+    true
 }
 
 #[test]

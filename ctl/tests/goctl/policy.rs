@@ -59,8 +59,8 @@ lease-margin       15s
 fn omitted_policy_options_stay_unchanged() {
     let head = FakeHead::new(cluster);
     let home = Home::with_heads(&[&head.url()]);
-    let line = "admin policy set --user-running none --user-mem 64G --window-days 7 \
-        --on-quota-exceeded fail --network bridge --bridge-projects none --root-users ada \
+    let line = "admin policy set --user-running-jobs none --user-mem 64G --usage-window-days 7 \
+        --on-quota-exceeded fail --default-network bridge --bridge-projects none --root-users ada \
         --root-volumes denied --output-limit none --disk-limit 1G --publish-users ada \
         --user-disk 5G";
     let args: Vec<&str> = line.split_whitespace().collect();
@@ -259,7 +259,7 @@ fn audit_log_is_paginated() {
     });
     let home = Home::with_heads(&[&head.url()]);
     let expected = "\
-ENTRY  TIME                  USER  SOURCE    RESULT  COUNT  REQUEST         REASON
+INDEX  TIME                  USER  SOURCE    RESULT  COUNT  REQUEST         REASON
     9  2026-11-01T10:00:00Z  ada   10.0.0.1  done        -  PUT /users/bob
     8  2026-11-01T09:00:00Z  -     10.0.0.2  denied      3  POST /login     wrong password
 ";

@@ -22,11 +22,11 @@ fn view(subject: &str, is_default: bool) -> Value {
 }
 
 fn queue() -> Value {
-    let rules = json!({"description": "an hour", "closed": false, "stopped": true,
+    let spec = json!({"description": "an hour", "closed": false, "stopped": true,
         "access": {"everyone": false, "users": ["ada"], "projects": ["lab"]},
         "time_limit_max_seconds": 3_600, "time_limit_default_seconds": 600, "cpu_max": 8.0,
         "memory_max_bytes": 17_179_869_184_u64, "running_per_user": 4});
-    json!({"name": "short", "rules": rules, "jobs": 3})
+    json!({"name": "short", "spec": spec, "jobs": 3})
 }
 
 /// A cluster with a project, a queue and quotas. Writes return the existing object.
@@ -210,7 +210,7 @@ fn omitted_project_options_stay_unchanged() {
     let changed = json!({"description": "dry", "open_to_all": true, "jobs_shared": false,
         "closed": true, "priority": 7,
         "quota": {"memory_bytes": 1_073_741_824, "core_hours": 0.5}});
-    let line = "admin project set lab --description dry --everyone --shared=no --close \
+    let line = "admin project set lab --description dry --open-to-all --jobs-shared=no --close \
         --priority 7 --cpu none --mem 1G --core-hours 0.5";
     assert_eq!(put(line), changed);
     let new = json!({"open_to_all": false, "jobs_shared": false, "closed": false, "quota": {}});
@@ -234,7 +234,7 @@ fn stopping_or_closing_creates_nothing() {
 
 #[test]
 fn omitted_queue_options_stay_unchanged() {
-    assert_eq!(put("admin queue set short"), queue()["rules"]);
+    assert_eq!(put("admin queue set short"), queue()["spec"]);
     let line = "admin queue set short --start --close --users bob,eve --time-max none \
         --time-default 5m --cpu-max 2 --mem-max none --running-per-user none --pending-per-user 9";
     let changed = json!({"description": "an hour", "closed": true, "stopped": false,
@@ -252,7 +252,8 @@ fn omitted_queue_options_stay_unchanged() {
 fn user_quota_can_be_set_reset_and_cleared() {
     let set = json!({"cpu": 16.0, "memory_bytes": 68_719_476_736_u64, "running_jobs": 0,
         "memory_gib_hours": 7.0});
-    let line = "admin quota set ada --running 0 --core-hours none --gib-hours 7 --disk none";
+    let line =
+        "admin quota set ada --running-jobs 0 --core-hours none --memory-gib-hours 7 --disk none";
     assert_eq!(put(line), set);
     let head = FakeHead::new(cluster);
     let home = Home::with_heads(&[&head.url()]);

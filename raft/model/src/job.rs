@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::account::UserName;
 use crate::id::{AttemptId, FencingToken, JobId, NodeId, TaskId};
 use crate::limits;
+use crate::resource::Resources;
 use crate::spec::JobSpec;
 use crate::text::truncated_to;
 use crate::unit::{Bytes, Millis, Timestamp};
@@ -183,6 +184,28 @@ pub struct Usage {
     pub io_read: Bytes,
     /// Bytes written to block devices.
     pub io_written: Bytes,
+}
+
+impl Usage {
+    /// Limits what a node reports to what an attempt with these resources can use in this time, so
+    /// that one false report cannot dominate the totals of a user.
+    pub(crate) fn clamped(self, requested: Resources, elapsed: Millis) -> Usage {
+        let millis = elapsed.plus(limits::USAGE_TIME_MARGIN).0;
+        let with_margin = |value: u64| value.saturating_mul(limits::USAGE_FACTOR_MAX);
+        // A millicpu uses one microsecond per millisecond.
+        let cpu_micros = with_margin(requested.cpu.0).saturating_mul(millis);
+        let memory = Bytes(with_margin(requested.memory.0));
+        let io = Bytes(limits::IO_PER_SECOND_MAX.0.saturating_mul(millis / 1_000));
+        Usage {
+            cpu_micros: self.cpu_micros.min(cpu_micros),
+            memory: self.memory.min(memory),
+            memory_peak: self.memory_peak.min(memory),
+            processes: self.processes.min(limits::PROCESSES_MAX),
+            processes_peak: self.processes_peak.min(limits::PROCESSES_MAX),
+            io_read: self.io_read.min(io),
+            io_written: self.io_written.min(io),
+        }
+    }
 }
 
 /// A finished attempt.

@@ -82,6 +82,15 @@ pub const CPU_MAX: MilliCpus = MilliCpus(1_000_000);
 pub const MEMORY_MIN: Bytes = Bytes::mebi(6);
 /// Maximum memory of a job.
 pub const MEMORY_MAX: Bytes = Bytes(1 << 50);
+/// Maximum recorded CPU and memory usage of an attempt, as a multiple of its request. The kernel
+/// lets a cgroup exceed its limits briefly.
+pub const USAGE_FACTOR_MAX: u64 = 2;
+/// Added to the elapsed time of an attempt when its usage is limited, to allow for clock skew.
+pub const USAGE_TIME_MARGIN: Millis = Millis::seconds(60);
+/// Maximum recorded block I/O of an attempt per second, in each direction.
+pub const IO_PER_SECOND_MAX: Bytes = Bytes(100 << 30);
+/// Maximum recorded number of processes of an attempt: `PID_MAX_LIMIT` of Linux.
+pub const PROCESSES_MAX: u64 = 1 << 22;
 /// Maximum time limit of a job.
 pub const TIME_LIMIT_MAX: Millis = Millis::seconds(366 * 24 * 3600);
 /// Maximum suspect timeout, lease and lease margin.

@@ -13,11 +13,11 @@ use crate::unit::{Bytes, Millis, Timestamp};
 /// Timeouts of the failure detector, measured on monotonic clocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Timeouts {
-    /// Heartbeat interval of agents.
+    /// Heartbeat interval of workers.
     pub heartbeat: Millis,
     /// Nothing new is placed on a node after this long without a heartbeat.
     pub suspect_after: Millis,
-    /// How long after its last renewal an agent may run attempts that can be requeued. It stops
+    /// How long after its last renewal a worker may run attempts that can be requeued. It stops
     /// them when the lease expires.
     pub lease: Millis,
     /// How long the leader waits after the lease before it declares a node down. Covers stopping
@@ -211,13 +211,13 @@ pub struct ImageRule {
 pub struct Policy {
     /// The timeouts of the failure detector.
     pub timeouts: Timeouts,
-    /// Longer leases that agents may still hold from before the timeouts were changed.
+    /// Longer leases that workers may still hold from before the timeouts were changed.
     pub previous_leases: Option<PreviousLeases>,
     /// The policy for jobs.
     pub jobs: JobPolicy,
 }
 
-/// Leases granted before the timeouts were shortened. An agent that has been disconnected since
+/// Leases granted before the timeouts were shortened. A worker that has been disconnected since
 /// then does not know the new timeouts and runs its attempts until the old lease expires. The
 /// leader clears the record after waiting that long on its own clock
 /// ([`crate::Command::ClearPreviousLeases`]).

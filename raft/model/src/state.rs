@@ -34,7 +34,7 @@ use crate::secret::Secret;
 use crate::spec::JobSpec;
 use crate::unit::{Bytes, Timestamp};
 
-pub use job_set::JobSet;
+pub use job_set::JobIdBitmap;
 
 /// The state of the cluster after applying some log entry.
 #[derive(Clone, Default)]
@@ -65,9 +65,9 @@ pub struct State {
     pub(crate) loaded_specs: Map<JobId, Arc<JobSpec>>,
 
     /// Pending jobs by equivalence class. No set is empty.
-    pub(crate) pending: Map<JobClass, JobSet>,
+    pub(crate) pending: Map<JobClass, JobIdBitmap>,
     /// Pending jobs with a finished attempt.
-    pub(crate) requeued_jobs: JobSet,
+    pub(crate) requeued_jobs: JobIdBitmap,
     pub(crate) allocations: Map<NodeId, NodeAllocation>,
     pub(crate) user_indexes: Map<UserName, UserIndex>,
     /// Total [`JobSpec::heap_bytes`] of the unfinished jobs.
@@ -76,7 +76,7 @@ pub struct State {
     pub(crate) disk_usage_totals: Map<QuotaSubject, Bytes>,
     pub(crate) queue_sizes: Map<String, usize>,
     /// Unfinished jobs by volume name. No set is empty.
-    pub(crate) volume_jobs: Map<String, JobSet>,
+    pub(crate) volume_jobs: Map<String, JobIdBitmap>,
     /// The built-in project and queue, used until an administrator changes them.
     pub(crate) defaults: Arc<Defaults>,
     pub(crate) node_names: Map<String, NodeId>,
@@ -86,7 +86,7 @@ pub struct State {
     /// Idempotency keys by the first job that they created, which orders them by age.
     pub(crate) idempotency_keys_by_age: Map<JobId, (UserName, String)>,
     /// The first jobs of each user's idempotency keys. No set is empty.
-    pub(crate) idempotency_keys_by_user: Map<UserName, JobSet>,
+    pub(crate) idempotency_keys_by_user: Map<UserName, JobIdBitmap>,
 }
 
 /// Cluster id, counters and cluster time. A single record.
@@ -123,7 +123,7 @@ pub struct IdempotencyRecord {
 #[derive(Clone, Default)]
 pub struct UserIndex {
     /// The jobs.
-    pub jobs: JobSet,
+    pub jobs: JobIdBitmap,
     /// Their total [`JobSpec::heap_bytes`].
     pub spec_bytes: usize,
     /// Their total usage.
@@ -154,7 +154,7 @@ pub struct NodeAllocation {
     /// The sum of the resources of its attempts.
     pub allocated: Resources,
     /// The jobs of its attempts.
-    pub jobs: JobSet,
+    pub jobs: JobIdBitmap,
 }
 
 /// Read access.
@@ -218,7 +218,7 @@ impl State {
     }
 
     /// Equivalence classes of pending jobs, with their jobs.
-    pub fn pending_classes(&self) -> impl Iterator<Item = (&JobClass, &JobSet)> {
+    pub fn pending_classes(&self) -> impl Iterator<Item = (&JobClass, &JobIdBitmap)> {
         self.pending.iter()
     }
 

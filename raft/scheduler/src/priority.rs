@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use model::class::JobClass;
-use model::state::JobSet;
+use model::state::JobIdBitmap;
 use model::{JobId, State};
 
 /// A priority queue with the next job of each class.
@@ -19,7 +19,7 @@ pub(crate) struct PriorityQueue<'a>(BinaryHeap<Candidate<'a>>);
 pub(crate) struct Candidate<'a> {
     priority: i32,
     pub(crate) job: JobId,
-    class: &'a JobSet,
+    class: &'a JobIdBitmap,
 }
 
 impl<'a> PriorityQueue<'a> {

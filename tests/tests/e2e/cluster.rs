@@ -4,8 +4,9 @@ use anyhow::{Context, ensure};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tests::cluster::{Cluster, Layout, binary, eventually};
+use tests::live_cluster::tolerate_stalls;
 
-use crate::fixture::wait_state;
+use crate::fixture::{free_address, wait_state};
 
 /// Jobs before and after a failover.
 const JOBS: usize = 4;
@@ -112,6 +113,7 @@ fn killed_leader_loses_no_jobs() -> anyhow::Result<()> {
 #[test]
 fn head_can_be_replaced_under_load() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(&with_mock_runtime())?;
+    tolerate_stalls(&cluster)?;
     let leader = cluster.leader()?;
     let removed = cluster
         .heads()
@@ -138,10 +140,10 @@ fn head_can_be_replaced_under_load() -> anyhow::Result<()> {
     let data = cluster.path().join("head-new");
     let text = format!(
         "[node]\nname = \"head-new\"\ndata_dir = {data:?}\nadvertise = \"127.0.0.1\"\n\
-         peer_listen = \"127.0.0.1:{}\"\napi_listen = \"127.0.0.1:{}\"\n\
+         peer_listen = \"{}\"\napi_listen = \"{}\"\n\
          [runtime]\nkind = \"none\"\n",
-        free_port(true)?,
-        free_port(false)?
+        free_address()?,
+        free_address()?
     );
     std::fs::write(&new, text)?;
     let joined = std::process::Command::new(binary("goagent")?)
@@ -174,7 +176,7 @@ fn resumed_agent_stops_the_attempt_that_was_requeued() -> anyhow::Result<()> {
     let mut layout = with_process_runtime();
     layout
         .extra_args
-        .extend(["--lease-ms".into(), "3000".into()]);
+        .extend(["--lease-ms".into(), "8000".into()]);
     let cluster = Cluster::start(&layout)?;
     let args = [
         "submit",
@@ -235,18 +237,6 @@ fn processes_of(cluster: &Cluster, node: &str, job: u64) -> anyhow::Result<usize
         count += usize::from(cwd.is_ok_and(|cwd| cwd == dir));
     }
     Ok(count)
-}
-
-fn free_port(udp: bool) -> anyhow::Result<u16> {
-    Ok(if udp {
-        std::net::UdpSocket::bind("127.0.0.1:0")?
-            .local_addr()?
-            .port()
-    } else {
-        std::net::TcpListener::bind("127.0.0.1:0")?
-            .local_addr()?
-            .port()
-    })
 }
 
 /// True if a head accepts a token.

@@ -1,13 +1,14 @@
 //! A data directory with one node's configuration, for running `goagent` on it.
 
 use std::fs::File;
-use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, ensure};
 use tempfile::TempDir;
 use tests::cluster::{Permanent, binary, eventually};
+
+use crate::fixture::free_address;
 
 /// The result of a `goagent` command.
 #[derive(Debug)]
@@ -49,16 +50,12 @@ impl LocalNode {
 
     /// Writes a configuration with free ports, followed by `more`.
     pub(crate) fn configure(&self, more: &str) -> anyhow::Result<()> {
-        let (udp, tcp) = (
-            UdpSocket::bind("127.0.0.1:0")?,
-            TcpListener::bind("127.0.0.1:0")?,
-        );
         let text = format!(
             "[node]\nname = \"local\"\ndata_dir = {:?}\nadvertise = \"127.0.0.1\"\n\
              peer_listen = \"{}\"\napi_listen = \"{}\"\n{more}",
             self.data(),
-            udp.local_addr()?,
-            tcp.local_addr()?
+            free_address()?,
+            free_address()?
         );
         std::fs::write(self.config(), text)?;
         Ok(())

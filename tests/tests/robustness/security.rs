@@ -2,9 +2,10 @@
 //! operation of the ordinary users must succeed, and none of their data may be read or changed.
 //! With `IDLE_HOST=1`, their latency is limited too.
 //!
-//! By default, some attacks run at the same time. `EACH=1` runs every attack, first alone and then
-//! all together, and `ONLY=name` those whose name contains `name`. `ATTACK_SECONDS` is the length
-//! of each measurement.
+//! By default, some attacks run at the same time. With `EACH=1`, a user, an anonymous client and a
+//! node attack at the same time, each with one attack after the other; then all run at once.
+//! `ONLY=name` runs those whose name contains `name` alone. `ATTACK_SECONDS` is the length of each
+//! measurement.
 
 mod attacks;
 mod join;
@@ -18,7 +19,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use tests::robustness::env_or;
 
-use self::attacks::{ATTACKS, Attack};
+use self::attacks::{ATTACKS, Attack, AttackerKind};
 use self::testbed::Testbed;
 
 const ATTACK_SECONDS: u64 = 4;
@@ -45,30 +46,52 @@ const SMALL_PROJECT: &str = "small";
 #[test]
 fn attacks_neither_block_users_nor_leak_data() -> anyhow::Result<()> {
     let length = Duration::from_secs(env_or("ATTACK_SECONDS", ATTACK_SECONDS)?);
-
-    let (only, each) = (std::env::var("ONLY").ok(), env_or("EACH", 0)? > 0);
-    let run_alone = only.is_some() || each;
-    let selected = |attack: &&Attack| match &only {
-        Some(name) => attack.name.contains(name.as_str()),
-        None => each || SHORT_RUN.contains(&attack.name),
-    };
-    let selected: Vec<&Attack> = ATTACKS.iter().filter(selected).collect();
-    ensure!(!selected.is_empty(), "no attack is named {only:?}");
     let mut testbed = Testbed::open(length)?;
     let mut effects = Vec::new();
-    if run_alone {
-        for attack in &selected {
-            effects.extend(testbed.run_attacks(attack.name, &[attack], length)?);
+    if let Ok(name) = std::env::var("ONLY") {
+        let selected = select(|attack| attack.name.contains(&name));
+        ensure!(!selected.is_empty(), "no attack is named {name}");
+        for attack in selected {
+            effects.extend(testbed.run_attacks(&[attack], length)?);
         }
-    }
-    if only.is_none() {
-        effects.extend(testbed.run_attacks("all together", &selected, length)?);
+        effects.extend(testbed.check_latencies());
+    } else if env_or("EACH", 0)? > 0 {
+        for round in rounds() {
+            effects.extend(testbed.run_attacks(&round, length)?);
+        }
+        effects.extend(testbed.check_latencies());
+        // These saturate the host that the heads share with them, so latency is only printed.
+        effects.extend(testbed.run_attacks(&select(|_| true), length)?);
+    } else {
+        let selected = select(|attack| SHORT_RUN.contains(&attack.name));
+        effects.extend(testbed.run_attacks(&selected, length)?);
+        effects.extend(testbed.check_latencies());
     }
     testbed.close()?;
     ensure!(
         effects.is_empty(),
-        "attacks had an effect (EACH=1 runs them one by one):\n{}",
+        "attacks had an effect (ONLY=name runs one alone):\n{}",
         effects.join("\n")
     );
     Ok(())
+}
+
+fn select(is_selected: impl Fn(&&Attack) -> bool) -> Vec<&'static Attack> {
+    ATTACKS.iter().filter(is_selected).collect()
+}
+
+/// Returns one attack of each kind of attacker at a time, until every attack has occurred.
+fn rounds() -> impl Iterator<Item = [&'static Attack; 3]> {
+    let kinds = [
+        AttackerKind::User,
+        AttackerKind::Anonymous,
+        AttackerKind::Node,
+    ];
+    let by_kind = kinds.map(|kind| select(|attack| attack.kind == kind));
+    let count = by_kind.iter().map(Vec::len).max().unwrap_or(0);
+    (0..count).map(move |round| {
+        by_kind
+            .each_ref()
+            .map(|attacks| attacks[round % attacks.len()])
+    })
 }

@@ -184,11 +184,11 @@ impl DockerRuntime {
             ContainerPhase::Created => ContainerState::Created,
             ContainerPhase::Running { .. } => ContainerState::Running(info.started),
             ContainerPhase::Exited { exit, at } => {
-                let engine_failed = self.is_daemon_kill(name, &info.started, exit, at).await?;
+                let killed_by_engine = self.is_daemon_kill(name, &info.started, exit, at).await?;
                 ContainerState::Exited {
                     start_info: info.started,
                     exit,
-                    engine_failed,
+                    killed_by_engine,
                 }
             }
         };

@@ -20,16 +20,18 @@ const DENIED: &str = "access denied: the repository does not exist, or requires 
 const NOT_FOUND: &str = "not found in the registry: check the name and the tag";
 const INVALID_RESPONSE: &str = "invalid response from the registry";
 const TIMED_OUT: &str = "the registry sent no data in time";
-const OTHER: &str = "the pull failed: an administrator finds the cause in the node's log";
+const OTHER: &str = "the pull failed: an administrator can find the cause in the node's log";
 
 /// Part of the engine's error, its kind, and the message for users. The first match applies.
-const ERRORS: [(&str, PullErrorKind, &str); 17] = [
+const ERRORS: [(&str, PullErrorKind, &str); 20] = [
     (" response body: ", Transient, INVALID_RESPONSE),
     (": malformed ", Transient, INVALID_RESPONSE),
+    ("unexpected HTTP status", Transient, INVALID_RESPONSE),
+    (": permission denied", Transient, OTHER),
     ("denied", Permanent, DENIED),
     ("unauthorized", Permanent, DENIED),
     ("no basic auth credentials", Permanent, DENIED),
-    ("no matching manifest", Permanent, "not built for this CPU"),
+    ("no matching manifest", Permanent, "no matching platform"),
     ("manifest unknown", Permanent, NOT_FOUND),
     ("not found", Permanent, NOT_FOUND),
     ("invalid reference", Permanent, "invalid image reference"),
@@ -40,6 +42,8 @@ const ERRORS: [(&str, PullErrorKind, &str); 17] = [
     ("sent no data", Transient, TIMED_OUT),
     ("i/o timeout", Transient, TIMED_OUT),
     ("Timeout exceeded", Transient, TIMED_OUT),
+    // The engine's prefix for a registry error without a known code.
+    ("unknown: ", Transient, OTHER),
     ("no space left on device", Node, "no space left on device"),
 ];
 
@@ -64,8 +68,8 @@ mod tests {
             ),
             ("denied: secret", (Permanent, DENIED)),
             (
-                "received unexpected HTTP status: 500 secret",
-                (Transient, OTHER),
+                "received unexpected HTTP status: 500 no space left on device",
+                (Transient, INVALID_RESPONSE),
             ),
             (
                 "write /layer: no space left on device",

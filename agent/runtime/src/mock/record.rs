@@ -158,7 +158,7 @@ impl MockRecord {
                 start_info: self.start_info(),
                 exit,
                 // The host rebooted, which killed everything on it.
-                engine_failed: start.boot_id != boot_id,
+                killed_by_engine: start.boot_id != boot_id,
             },
         };
         ContainerStatus {

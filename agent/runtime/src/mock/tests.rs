@@ -147,7 +147,7 @@ async fn trace_has_each_start_and_exit_once_despite_restarts() {
         matches!(
             status.state,
             ContainerState::Exited {
-                engine_failed: false,
+                killed_by_engine: false,
                 ..
             }
         ),

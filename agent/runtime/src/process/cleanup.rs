@@ -70,7 +70,7 @@ pub(super) async fn reap_crashed(state: &StateDir) -> Result<ExitRecord, Runtime
                 ..ExitStatus::default()
             },
             used: used.unwrap_or_default(),
-            engine_failed: true,
+            killed_by_engine: true,
             output_lost: None,
         };
         state.write_exit(&record).map_err(io_error)?;

@@ -118,7 +118,7 @@ pub(crate) struct ExitRecord {
     /// The resources it used.
     pub(crate) used: UsageSample,
     /// The shim, or process 1, died before the program did.
-    pub(crate) engine_failed: bool,
+    pub(crate) killed_by_engine: bool,
     /// Why output is missing; `None` if it is complete.
     pub(crate) output_lost: Option<String>,
 }
@@ -373,7 +373,7 @@ mod tests {
                 ..ExitStatus::default()
             },
             used: UsageSample::default(),
-            engine_failed: false,
+            killed_by_engine: false,
             output_lost: None,
         };
         state.write_exit(&exit).unwrap();

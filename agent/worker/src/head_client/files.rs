@@ -13,6 +13,7 @@ mod upload;
 
 use std::fs::File;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -20,6 +21,7 @@ use std::time::UNIX_EPOCH;
 use agent_core::attempt_dir::AttemptDir;
 use model::FencingToken;
 use model::assignment::AttemptRef;
+use nix::fcntl::OFlag;
 use safepath::{Entry, InvalidPath, Kind, PathError, escape};
 use transport::message::{
     FileEntry, FileError, FileKind, FileOperation, FilesRequest, FilesResponse,
@@ -40,7 +42,7 @@ pub(super) async fn serve(
     request: FilesRequest,
     stream: &mut Stream,
 ) -> Result<(), TransportError> {
-    let _permit = match concurrency_limit(client, &request.operation).acquire(&request.requester) {
+    let permit = match concurrency_limit(client, &request.operation).acquire(&request.requester) {
         Ok(permit) => permit,
         Err(message) => {
             let code = FileError::Retry;
@@ -76,8 +78,13 @@ pub(super) async fn serve(
             remaining,
         )
     });
-    let opened = opened.await;
-    let result = match opened {
+    let (dir, space) = (changed_dir.clone(), free_space.clone());
+    // Runs after the response. It keeps the permit, so that a user cannot queue up measurements.
+    let remeasure = move || {
+        space.measure(|| runner.remeasure(&changed_dir));
+        drop(permit);
+    };
+    let result = match opened.await {
         Ok(mut target) => match std::mem::replace(&mut target.operation, FileOperation::Read) {
             FileOperation::List { after, limit } => {
                 blocking(move || list(&target, after, limit)).await
@@ -85,17 +92,14 @@ pub(super) async fn serve(
             FileOperation::Read => return download::send(target, stream).await,
             FileOperation::Archive(kind) => return archive::send(target, kind, stream).await,
             FileOperation::Write { limit } => {
-                let written = upload::receive(target, limit, free_space.clone(), stream).await;
-                let measure = move || free_space.measure(|| runner.remeasure(&changed_dir));
-                tokio::task::spawn_blocking(measure);
+                let written = upload::receive(target, limit, free_space, stream).await;
+                tokio::task::spawn_blocking(remeasure);
                 return written;
             }
             FileOperation::Remove => {
-                let (dir, is_running) =
-                    (changed_dir.clone(), runner.is_running(changed_dir.attempt));
+                let is_running = client.runner.is_running(dir.attempt);
                 let removed = blocking(move || remove(&target, &dir, is_running)).await;
-                let measure = move || free_space.measure(|| runner.remeasure(&changed_dir));
-                tokio::task::spawn_blocking(measure);
+                tokio::task::spawn_blocking(remeasure);
                 removed
             }
         },
@@ -166,8 +170,8 @@ fn to_file_entry(entry: &Entry) -> FileEntry {
     }
 }
 
-/// Removes a file or directory of the user. Logs belong to root but count against the user's disk
-/// quota, so they are emptied instead, once the attempt has finished.
+/// Removes a file or directory of the user. Logs are in a directory of root but count against the
+/// user's disk quota, so they are emptied instead, once the attempt has finished.
 fn remove(
     target: &FileTarget,
     dir: &AttemptDir,
@@ -176,7 +180,11 @@ fn remove(
     let is_target = |log: &PathBuf| log.file_name() == Some(target.path.as_os_str());
     match [dir.stdout(), dir.stderr()].into_iter().find(is_target) {
         Some(log) if !is_running => {
-            let emptied = File::options().write(true).truncate(true).open(log);
+            let emptied = File::options()
+                .write(true)
+                .truncate(true)
+                .custom_flags(OFlag::O_NOFOLLOW.bits())
+                .open(log);
             emptied.map_err(|error| FileErrorResponse {
                 code: FileError::Failed,
                 message: format!("cannot empty the log: {error}"),

@@ -84,7 +84,7 @@ impl AttemptRunner {
             fencing_token: assignment.fencing_token,
         };
         let storage = &shared.options.storage;
-        let attempt_dir = if shared.runtime.needs_directory() {
+        let attempt_dir = if shared.runtime.uses_workdir() {
             storage.attempt_dir(attempt_ref.attempt, attempt_ref.fencing_token)
         } else {
             storage.without_directory(attempt_ref.attempt, attempt_ref.fencing_token)
@@ -224,7 +224,7 @@ impl AttemptRunner {
                 if let Some(reason) = assignment.invalid_reason() {
                     return Err(RuntimeError::InvalidRequest { reason });
                 }
-                if !shared.runtime.needs_directory() {
+                if !shared.runtime.uses_workdir() {
                     return shared.runtime.create(&assignment, &attempt_dir).await;
                 }
                 let dir = || attempt_dir.clone();
@@ -264,7 +264,7 @@ impl AttemptRunner {
 
     /// Mounts volumes and secrets at the paths that the container was created with.
     async fn mount_all(&mut self) -> Result<(), RuntimeError> {
-        if !self.shared.runtime.needs_directory() {
+        if !self.shared.runtime.uses_workdir() {
             return Ok(());
         }
         let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());

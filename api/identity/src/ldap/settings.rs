@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::address::Address;
 use super::filter::{Filter, Segment, is_attribute};
 use crate::limits::{CACHE_TTL_MS, NETWORK_TIMEOUT_MS, SERVERS_MAX, TIMEOUT_MS};
-use crate::settings::{check_text, check_timeout};
+use crate::validate::{check_text, check_timeout};
 use crate::{IdRange, IdentityError};
 
 /// Configuration with `kind = "ldap"`.

@@ -63,7 +63,7 @@ pub(crate) fn queue(state: &State, queue: &Queue, show_access: bool) -> api::Que
     let seconds = |duration: Millis| duration.0.div_ceil(1000);
     api::Queue {
         name: queue.name.clone(),
-        rules: api::QueueRequest {
+        spec: api::QueueRequest {
             description: queue.description.clone(),
             access: show_access.then(|| access_list(&queue.access)),
             closed: !queue.enabled,

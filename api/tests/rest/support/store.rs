@@ -43,7 +43,7 @@ struct Inner {
     proposals: u64,
     barriers: u64,
     /// The longest time range of a single usage query.
-    longest_scan: Millis,
+    scans: Vec<Millis>,
     /// The number of event batches read by all readers.
     events_read: usize,
     /// Milliseconds added to the time of the next entry. If not 0, it grows with every entry.
@@ -138,9 +138,9 @@ impl MemoryStore {
         self.inner.lock().unwrap().barriers
     }
 
-    /// Returns the longest time range of a single usage query.
-    pub fn longest_scan(&self) -> Millis {
-        self.inner.lock().unwrap().longest_scan
+    /// Returns the length of the time range of each usage query.
+    pub fn scans(&self) -> Vec<Millis> {
+        self.inner.lock().unwrap().scans.clone()
     }
 
     /// Stamps later entries `millis` later.
@@ -157,9 +157,9 @@ impl MemoryStore {
 impl ReplicatedStore for MemoryStore {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommitResult, StoreError>> {
         Box::pin(async move {
+            self.inner.lock().unwrap().proposals += 1;
             self.maybe_hang().await;
             let mut inner = self.inner.lock().unwrap();
-            inner.proposals += 1;
             if let Some(error) = &inner.propose_fails {
                 return Err(error.clone());
             }
@@ -295,7 +295,7 @@ impl ReplicatedStore for MemoryStore {
         let mut sums = BTreeMap::new();
         let mut inner = self.inner.lock().unwrap();
         let span = search.until.since(search.since);
-        inner.longest_scan = inner.longest_scan.max(span);
+        inner.scans.push(span);
         for (at, record) in &inner.usage_records {
             if (search.since..search.until).contains(at) {
                 search.add(&mut sums, record);

@@ -80,14 +80,14 @@ pub struct JobPolicySet {
     pub user: UserQuotaLimits,
     /// Number of days over which core and GiB hours are summed, including today [initially: 30]
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=366))]
-    pub window_days: Option<u32>,
+    pub usage_window_days: Option<u32>,
     /// Action if starting a pending job would exceed a limit: wait, fail
     #[arg(long, value_name = "ACTION", hide_possible_values = true)]
     #[arg(value_parser = quota_exceeded_action())]
     pub on_quota_exceeded: Option<QuotaExceededAction>,
     /// Default network of jobs: none, bridge
     #[arg(long, value_name = "MODE", hide_possible_values = true, value_parser = network())]
-    pub network: Option<Network>,
+    pub default_network: Option<Network>,
     /// Who may use the bridge network.
     #[command(flatten)]
     pub bridge: Bridge,
@@ -119,16 +119,16 @@ pub struct UserQuotaLimits {
     pub user_mem: Option<Update<u64>>,
     /// Number of running jobs per user, or none
     #[arg(long, value_name = "COUNT", value_parser = or_none(count))]
-    pub user_running: Option<Update<u32>>,
+    pub user_running_jobs: Option<Update<u32>>,
     /// Number of pending jobs per user, or none
     #[arg(long, value_name = "COUNT", value_parser = or_none(count))]
-    pub user_pending: Option<Update<u32>>,
+    pub user_pending_jobs: Option<Update<u32>>,
     /// Allocated core hours per user, or none
     #[arg(long, value_name = "HOURS", value_parser = or_none(hours))]
     pub user_core_hours: Option<Update<f64>>,
     /// Allocated GiB hours of memory per user, or none
     #[arg(long, value_name = "HOURS", value_parser = or_none(hours))]
-    pub user_gib_hours: Option<Update<f64>>,
+    pub user_memory_gib_hours: Option<Update<f64>>,
     /// Total size of a user's job directories, for example 500G, or none
     #[arg(long, value_name = "SIZE", value_parser = or_none(parse::size))]
     pub user_disk: Option<Update<u64>>,
@@ -139,10 +139,10 @@ impl From<UserQuotaLimits> for QuotaLimits {
         QuotaLimits {
             cpu: user.user_cpu,
             mem: user.user_mem,
-            running: user.user_running,
-            pending: user.user_pending,
+            running_jobs: user.user_running_jobs,
+            pending_jobs: user.user_pending_jobs,
             core_hours: user.user_core_hours,
-            gib_hours: user.user_gib_hours,
+            memory_gib_hours: user.user_memory_gib_hours,
             disk: user.user_disk,
         }
     }
@@ -231,6 +231,6 @@ pub struct Audit {
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub limit: Option<u32>,
     /// Show entries before this one, by the number in the first column
-    #[arg(long, value_name = "ENTRY")]
+    #[arg(long, value_name = "INDEX")]
     pub before: Option<u64>,
 }

@@ -44,11 +44,11 @@ pub struct ProjectSet {
     /// Allow all users to charge jobs to the project; =no: only members
     #[arg(long, value_name = "yes|no", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "yes", value_parser = parse::yes_no)]
-    pub everyone: Option<bool>,
+    pub open_to_all: Option<bool>,
     /// Allow members to see each other's jobs; =no: only their own
     #[arg(long, value_name = "yes|no", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "yes", value_parser = parse::yes_no)]
-    pub shared: Option<bool>,
+    pub jobs_shared: Option<bool>,
     /// Reject new jobs
     #[arg(long, conflicts_with = "open")]
     pub close: bool,
@@ -164,16 +164,16 @@ pub struct QuotaLimits {
     pub mem: Option<Update<u64>>,
     /// Number of running jobs
     #[arg(long, value_name = "COUNT", value_parser = or_none(count))]
-    pub running: Option<Update<u32>>,
+    pub running_jobs: Option<Update<u32>>,
     /// Number of pending jobs; further submissions are rejected
     #[arg(long, value_name = "COUNT", value_parser = or_none(count))]
-    pub pending: Option<Update<u32>>,
+    pub pending_jobs: Option<Update<u32>>,
     /// Allocated core hours within the time window set by `goctl admin policy`
     #[arg(long, value_name = "HOURS", value_parser = or_none(hours))]
     pub core_hours: Option<Update<f64>>,
     /// Allocated GiB hours of memory within the same time window
     #[arg(long, value_name = "HOURS", value_parser = or_none(hours))]
-    pub gib_hours: Option<Update<f64>>,
+    pub memory_gib_hours: Option<Update<f64>>,
     /// Total size of job directories, including the disk limits of running jobs; for example 500G
     #[arg(long, value_name = "SIZE", value_parser = or_none(parse::size))]
     pub disk: Option<Update<u64>>,

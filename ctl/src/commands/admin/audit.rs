@@ -35,7 +35,7 @@ pub async fn audit(session: &Session, args: Audit) -> Result<(), CliError> {
 
 fn columns() -> [Column<AuditEvent>; 9] {
     [
-        Column::right("entry", ColumnPriority::Always, |line, _| {
+        Column::right("index", ColumnPriority::Always, |line, _| {
             line.index.to_string()
         }),
         Column::left("time", ColumnPriority::Normal, |line, view| {

@@ -29,7 +29,7 @@ pub async fn run(session: &Session, action: Option<PolicyAction>) -> Result<(), 
             if *args == PolicySet::default() {
                 return Err(CliError::usage("no option given")
                     .field("--user-cpu")
-                    .hint("for example --user-running 10; see goctl help admin policy set"));
+                    .hint("for example --user-running-jobs 10; see goctl help admin policy set"));
             }
             let changes = changes(*args, get(client).await?)?;
             print(session, &put(client, &changes).await?)
@@ -112,9 +112,9 @@ fn changed_jobs(changes: JobPolicySet, current: JobPolicy) -> JobPolicy {
     let on_quota_exceeded = changes.on_quota_exceeded;
     JobPolicy {
         user_quota: quota::apply_args(&changes.user.into(), &current.user_quota),
-        usage_window_days: changes.window_days.or(current.usage_window_days),
+        usage_window_days: changes.usage_window_days.or(current.usage_window_days),
         on_quota_exceeded: on_quota_exceeded.unwrap_or(current.on_quota_exceeded),
-        default_network: changes.network.unwrap_or(current.default_network),
+        default_network: changes.default_network.unwrap_or(current.default_network),
         bridge_access: access_list::apply_args(changes.bridge.into(), current.bridge_access),
         root_access: access_list::apply_args(changes.root.into(), current.root_access),
         root_volumes: changes.root_volumes.unwrap_or(current.root_volumes),

@@ -81,10 +81,10 @@ fn changed(changes: ProjectSet, current: Option<ApiProject>) -> ProjectRequest {
     let current = current.unwrap_or_default();
     ProjectRequest {
         description: changes.description.unwrap_or(current.description),
-        open_to_all: changes.everyone.unwrap_or(current.open_to_all),
+        open_to_all: changes.open_to_all.unwrap_or(current.open_to_all),
         members: None,
         managers: None,
-        jobs_shared: changes.shared.unwrap_or(current.jobs_shared),
+        jobs_shared: changes.jobs_shared.unwrap_or(current.jobs_shared),
         closed: changes.close || (current.closed && !changes.open),
         priority: changes.priority.or(priority),
         quota: quota::apply_args(&changes.limits, &current.quota),
@@ -108,7 +108,7 @@ pub async fn run_queue(session: &Session, args: Queue) -> Result<(), CliError> {
                 optional(current)?
             };
             note_if_new(session, "queue", &name, current.is_none());
-            let body = changed_queue(*changes, current.map(|current| current.rules));
+            let body = changed_queue(*changes, current.map(|current| current.spec));
             let path = format!("/queues/{}", percent_encode(&name));
             let request = Request::new(Method::PUT, path).body(&body)?;
             let set: ApiQueue = client.request_json(&request).await?;

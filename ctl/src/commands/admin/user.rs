@@ -165,13 +165,13 @@ async fn set_password(
     client: &Client,
     name: &str,
     given: Option<String>,
-    must_change: bool,
+    must_change_password: bool,
 ) -> Result<String, CliError> {
     let password = given.map_or_else(new_idempotency_key, Ok)?;
     let body = PasswordRequest {
         password: password.clone(),
         current: None,
-        must_change,
+        must_change_password,
     };
     let request = Request::new(
         Method::PUT,

@@ -105,8 +105,8 @@ pub(super) const ARGUMENTS: [InvalidInput; 38] = [
         &["101", "0..=100"],
     ),
     (
-        &["admin", "project", "set", "lab", "--shared=maybe"],
-        "--shared",
+        &["admin", "project", "set", "lab", "--jobs-shared=maybe"],
+        "--jobs-shared",
         &["`maybe`", "use yes or no"],
     ),
     (
@@ -147,11 +147,11 @@ pub(super) const ARGUMENTS: [InvalidInput; 38] = [
     (
         &["admin", "policy", "set"],
         "--user-cpu",
-        &["no option given", "--user-running 10"],
+        &["no option given", "--user-running-jobs 10"],
     ),
     (
-        &["admin", "policy", "set", "--window-days", "0"],
-        "--window-days",
+        &["admin", "policy", "set", "--usage-window-days", "0"],
+        "--usage-window-days",
         &["1..=366"],
     ),
     (

@@ -133,6 +133,7 @@ impl ApplyContext<'_> {
         }
         let mut started = report.start_info.or(current);
         let finished_at = self.correct_times(attempt, started.as_mut(), report.exited_at);
+        let elapsed = finished_at.since(attempt.placed_at);
         let result = AttemptResult {
             number: attempt.number,
             node: attempt.node,
@@ -143,7 +144,7 @@ impl ApplyContext<'_> {
             finished_at,
             outcome: report.outcome,
             exit: report.status,
-            usage: report.usage,
+            usage: report.usage.clamped(job.spec.resources, elapsed),
             message: truncated(report.message),
         };
         self.finish_attempt(job, result);

@@ -8,7 +8,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{JobSet, State};
+use super::{JobIdBitmap, State};
 use crate::account::{Role, TokenId, User, UserName};
 use crate::class::JobClass;
 use crate::id::{JobId, NodeId};
@@ -386,7 +386,7 @@ impl State {
         let indexed_count: usize = self
             .idempotency_keys_by_user
             .values()
-            .map(JobSet::len)
+            .map(JobIdBitmap::len)
             .sum();
         if [self.idempotency_keys_by_age.size(), indexed_count] != [self.idempotency_keys.size(); 2]
         {

@@ -14,7 +14,7 @@ const WORD_BITS: u64 = u64::BITS as u64;
 
 /// A persistent, ordered set of job ids.
 #[derive(Clone, Default)]
-pub struct JobSet {
+pub struct JobIdBitmap {
     /// Bitmaps of the 64 ids from `64 * key`. No word is zero.
     words: Map<u64, u64>,
     len: usize,
@@ -27,7 +27,7 @@ struct WordIter {
     remaining: u64,
 }
 
-impl JobSet {
+impl JobIdBitmap {
     /// Number of ids.
     pub fn len(&self) -> usize {
         self.len
@@ -142,8 +142,8 @@ mod tests {
             .map(JobId)
     }
 
-    fn set_and_model() -> (JobSet, BTreeSet<JobId>) {
-        let (mut set, mut model) = (JobSet::default(), BTreeSet::new());
+    fn set_and_model() -> (JobIdBitmap, BTreeSet<JobId>) {
+        let (mut set, mut model) = (JobIdBitmap::default(), BTreeSet::new());
         for job in numbers() {
             set.insert(job);
             set.insert(job);

@@ -213,10 +213,10 @@ impl Engine {
             ContainerStage::Running(execution) => {
                 ContainerState::Running(execution.started.clone())
             }
-            ContainerStage::Exited(execution, exit, engine_failed) => ContainerState::Exited {
+            ContainerStage::Exited(execution, exit, killed_by_engine) => ContainerState::Exited {
                 start_info: execution.started.clone(),
                 exit: *exit,
-                engine_failed: *engine_failed,
+                killed_by_engine: *killed_by_engine,
             },
         })
     }

@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 use tests::cluster::{Cluster, Layout};
 use tests::console::{ConsoleSession, PromptReply, Step, blocks};
-use tests::live_cluster::{IMAGE, shared_engine};
+use tests::live_cluster::{IMAGE, shared_engine, tolerate_stalls};
 
 use super::page;
 use crate::slapd::{READER_PASSWORD, Slapd};
@@ -36,12 +36,14 @@ fn start(
 ) -> anyhow::Result<Cluster> {
     let resources = ["--cpus", "8", "--memory-mib", "16384"];
     let extra_args = resources.iter().chain(more).map(|word| (*word).to_owned());
-    Cluster::start(&Layout {
+    let cluster = Cluster::start(&Layout {
         heads,
         workers,
         runtime,
         extra_args: extra_args.collect(),
-    })
+    })?;
+    tolerate_stalls(&cluster)?;
+    Ok(cluster)
 }
 
 /// Prepares the cluster for the user guide, as an administrator would.
@@ -131,7 +133,8 @@ fn user_guide_examples_work_as_shown() -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
     let password = prepare(&cluster, dir.path())?;
     let mut session = session(&cluster, dir.path(), &password)?;
-    run_all(&mut session, &blocks(&guide("user/")?))
+    let pages = guide("user/")? + &page("docs/src/reference/rest-api.md")?;
+    run_all(&mut session, &blocks(&pages))
 }
 
 #[test]

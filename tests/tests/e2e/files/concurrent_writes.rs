@@ -53,7 +53,6 @@ fn download_of_a_changing_file_is_complete_or_aborted() -> anyhow::Result<()> {
     let job = submit(&cluster, &change_script())?.to_string();
     wait_file(&cluster, &job, "ready")?;
     let downloader = Downloader::new(&cluster)?;
-    let before = downloader.streams()?;
     let names = ["grows", "replaced", "shrinks"];
     let mut downloads = Vec::new();
     for name in names {
@@ -90,7 +89,7 @@ fn download_of_a_changing_file_is_complete_or_aborted() -> anyhow::Result<()> {
     let files: Vec<_> = std::fs::read_dir(target_dir.path())?.collect::<Result<_, _>>()?;
     ensure!(files.len() == 1, "{files:?}");
     ensure!(std::fs::read(target_dir.path().join("taken"))? == b"new\n");
-    downloader.wait_streams(before)?;
+    downloader.wait_streams(0)?;
     cluster.goctl(&["cancel", &job, "--grace", "0s"])?;
     Ok(())
 }

@@ -92,7 +92,7 @@ impl Downloader {
     }
 
     /// Returns the head's metric of open streams.
-    pub(crate) fn streams(&self) -> anyhow::Result<u64> {
+    fn streams(&self) -> anyhow::Result<u64> {
         let response = self.client.get_response(0, "/metrics", &[]);
         let text = self
             .runtime

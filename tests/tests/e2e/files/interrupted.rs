@@ -79,7 +79,6 @@ impl FinishedJob {
 fn download_from_a_killed_node_is_aborted_and_resumable() -> anyhow::Result<()> {
     let mut job_files = FinishedJob::new()?;
     let downloader = Downloader::new(&job_files.cluster)?;
-    let before = downloader.streams()?;
     let path = content(&job_files.job, "work/large");
     let archive = format!("/jobs/{}/files/archive?format=tar", job_files.job);
     let mut files: Vec<Download> = Vec::new();
@@ -91,7 +90,7 @@ fn download_from_a_killed_node_is_aborted_and_resumable() -> anyhow::Result<()> 
     for download in files.iter_mut().chain(&mut archives) {
         downloader.read(download, READ_BEFORE)?;
     }
-    downloader.wait_streams(before + 4)?;
+    downloader.wait_streams(4)?;
 
     job_files.cluster.kill(&job_files.node)?;
     for download in &mut files {
@@ -108,7 +107,7 @@ fn download_from_a_killed_node_is_aborted_and_resumable() -> anyhow::Result<()> 
             "the archive is complete"
         );
     }
-    downloader.wait_streams(before)?;
+    downloader.wait_streams(0)?;
     let mut unavailable = downloader.start(&path, &[], 502)?;
     downloader.read_to_end(&mut unavailable)?;
     let stderr = String::from_utf8(unavailable.read)?;
@@ -131,7 +130,7 @@ fn download_from_a_killed_node_is_aborted_and_resumable() -> anyhow::Result<()> 
         part.read.append(&mut rest.read);
         ensure!(part.read == job_files.numbers, "wrong content");
     }
-    downloader.wait_streams(before)
+    downloader.wait_streams(0)
 }
 
 /// A `goctl` process in its own directory, which connects through a stalling proxy.

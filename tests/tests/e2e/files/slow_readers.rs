@@ -86,7 +86,6 @@ fn stalled_readers_use_little_memory_and_delay_no_one() -> anyhow::Result<()> {
     let pid = cluster.node(agent)?.pid;
     // Allocate one-time memory before the measurement.
     cluster.goctl(&["files", "get", &job, "work/small", "-"])?;
-    let before = downloader.streams()?;
     let pids = [cluster.node(&head)?.pid, pid].map(i32::cast_unsigned);
     let memory = MemorySampler::watch(&pids)?;
 
@@ -110,7 +109,7 @@ fn stalled_readers_use_little_memory_and_delay_no_one() -> anyhow::Result<()> {
             .all(|positions_read| *positions_read < ahead),
         "{positions_read:?}"
     );
-    downloader.wait_streams(before + readers.len() as u64)?;
+    downloader.wait_streams(readers.len() as u64)?;
 
     // Other transfers work at the same head and node.
     let small = cluster.goctl(&["files", "get", &job, "work/small", "-"])?;
@@ -134,7 +133,7 @@ fn stalled_readers_use_little_memory_and_delay_no_one() -> anyhow::Result<()> {
 
     drop(first);
     drop(readers);
-    downloader.wait_streams(before)?;
+    downloader.wait_streams(0)?;
     eventually("the agent has closed the file", || {
         Ok(positions(pid, "large")?.is_empty().then_some(()))
     })?;

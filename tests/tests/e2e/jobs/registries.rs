@@ -34,7 +34,7 @@ fn private_image_requires_the_owners_credentials() -> anyhow::Result<()> {
     ensure!(registry.pulls() == 0);
 
     live.cluster
-        .goctl(&["admin", "project", "set", "lab", "--everyone"])?;
+        .goctl(&["admin", "project", "set", "lab", "--open-to-all"])?;
     let host = registry.host();
     let lab = ["lab", "--project", "lab", "--login", "ada", "--registry"];
     let login: Vec<&str> = lab.into_iter().chain([host.as_str()]).collect();

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use super::users::{Latencies, Operation};
 
-/// During an attack, an operation may take this many times its baseline, plus an allowance. Heads,
-/// nodes, users and attackers share one host in this test, so operations also compete with the
-/// attackers for CPU time, which they would not in production.
+/// Under attack, an operation may take this many times its baseline.
 const FACTOR: u32 = 2;
-const ALLOWANCE: Duration = Duration::from_millis(150);
-/// The percentiles that are checked.
-const PERCENTILES: [usize; 2] = [50, 95];
+/// The percentiles that are checked, each with an additional allowance. Heads, nodes, users and
+/// attackers share one host in this test, so the slowest operations have waited for a CPU.
+const PERCENTILES: [(usize, Duration); 2] =
+    [(50, Duration::ZERO), (95, Duration::from_millis(150))];
 
 /// Returns the operations that exceed their limit. Operations without samples are skipped: they
 /// waited for an earlier one, which is reported.
@@ -21,9 +20,9 @@ pub(super) fn too_slow(baseline: &Latencies, now: &Latencies) -> Vec<String> {
         let Some(now) = now.get(operation) else {
             continue;
         };
-        for percent in PERCENTILES {
+        for (percent, allowance) in PERCENTILES {
             let (duration, before) = (now.percentile(percent), before.percentile(percent));
-            let limit = before * FACTOR + ALLOWANCE;
+            let limit = before * FACTOR + allowance;
             if duration > limit {
                 let (duration, limit) = (duration.as_millis(), limit.as_millis());
                 violations.push(format!(
@@ -37,22 +36,22 @@ pub(super) fn too_slow(baseline: &Latencies, now: &Latencies) -> Vec<String> {
 
 /// Returns the header of the table.
 pub(super) fn header() -> String {
-    let mut line = format!("{:<26}", "p50/p95 in ms");
+    let mut line = String::new();
     for operation in Operation::ALL {
         let _ = write!(line, "{operation:>11}");
     }
-    line + "   actions"
+    line + "  p50/p95 in ms"
 }
 
 /// Returns the row of one attack, with the latencies meanwhile.
-pub(super) fn row(name: &str, latencies: &Latencies, actions: usize, result: &str) -> String {
-    let mut line = format!("{name:<26}");
+pub(super) fn row(name: &str, latencies: &Latencies) -> String {
+    let mut line = String::new();
     for operation in Operation::ALL {
         let cell = latencies.get(&operation).map_or("-".into(), |times| {
-            let [p50, p95] = PERCENTILES.map(|percent| times.percentile(percent).as_millis());
+            let [p50, p95] = PERCENTILES.map(|(percent, _)| times.percentile(percent).as_millis());
             format!("{p50}/{p95}")
         });
         let _ = write!(line, "{cell:>11}");
     }
-    format!("{line}{actions:>10}  {result}")
+    format!("{line}  {name}")
 }

@@ -9,6 +9,7 @@ use api_types::job_request::{JobRequest, SecretRef, SubmitResponse};
 use api_types::login::LoginResponse;
 use api_types::project::QuotaStatus;
 use api_types::token::TokenResponse;
+use api_types::usage::UsageReport;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tests::client::Client;
@@ -59,10 +60,10 @@ impl PrivateData {
         send(&owner, Method::POST, "/tokens", &token).await?;
         let mut jobs = Vec::new();
         for _ in 0..nodes {
-            jobs.push(submit(&owner, JOB_CPUS).await?);
+            jobs.push(submit(&owner, JOB_CPUS, 8 << 20).await?);
         }
         // Stays pending unless a malicious node offers enough CPUs.
-        submit(&owner, LARGE_JOB_CPUS).await?;
+        submit(&owner, LARGE_JOB_CPUS, model::limits::MEMORY_MIN.0).await?;
         let mut data = PrivateData {
             jobs,
             admin,
@@ -130,6 +131,10 @@ impl PrivateData {
             }
             *core_hours = usage.core_hours;
         }
+        let total = self.owner.get::<UsageReport>(0, "/usage").await?.total;
+        if total.core_hours_used > CORE_HOURS_MAX {
+            violations.push(format!("{OWNER} has the usage report {total:?}"));
+        }
         Ok((self, violations))
     }
 }
@@ -167,13 +172,13 @@ pub(super) async fn log_in(client: &Client, name: &str) -> anyhow::Result<Client
     client.with_token(&created.token).with_own_connections()
 }
 
-async fn submit(client: &Client, cpu: f64) -> anyhow::Result<u64> {
+async fn submit(client: &Client, cpu: f64, memory_bytes: u64) -> anyhow::Result<u64> {
     let job = JobRequest {
         name: Some(MARKER.into()),
         image: Some("none:1".into()),
         script: Some(format!("echo {MARKER}\nsleep 36000\n")),
         cpu: Some(cpu),
-        memory_bytes: Some(8 << 20),
+        memory_bytes: Some(memory_bytes),
         secrets: vec![SecretRef {
             name: "key".into(),
             ..SecretRef::default()

@@ -41,6 +41,8 @@ pub(super) struct Testbed {
     users: Users,
     private_data: PrivateData,
     baseline: Latencies,
+    /// Latencies during all attacks so far.
+    under_attack: Latencies,
     admin: Client,
     hostile: Client,
     /// The heads' peer addresses.
@@ -82,6 +84,7 @@ impl Testbed {
             users,
             private_data,
             baseline: Latencies::new(),
+            under_attack: Latencies::new(),
             admin,
             hostile,
             peers,
@@ -101,7 +104,7 @@ impl Testbed {
             failures.join("; ")
         );
         print_line(&header());
-        print_line(&row("no attack", &testbed.baseline, 0, ""));
+        print_line(&row("no attack", &testbed.baseline));
         Ok(testbed)
     }
 
@@ -115,11 +118,14 @@ impl Testbed {
     /// Runs these attacks at the same time, and returns their effects.
     pub(super) fn run_attacks(
         &mut self,
-        name: &str,
         attacks: &[&Attack],
         length: Duration,
     ) -> anyhow::Result<Vec<String>> {
         self.clean_up()?;
+        let name = match attacks.len() {
+            ..=3 => Vec::from_iter(attacks.iter().map(|attack| attack.name)).join(", "),
+            count => format!("{count} attacks"),
+        };
         let pids = HEADS.map(|head| self.cluster.pid(head));
         let pids: Vec<u32> = pids.into_iter().collect::<anyhow::Result<_>>()?;
         let memory = MemorySampler::watch(&pids)?;
@@ -133,12 +139,13 @@ impl Testbed {
             })?;
         }
         let latencies = self.measure(length)?;
-        let actions = running.iter().map(|one| one.attacker.actions()).sum();
         let mut effects = self.users.failures();
-        if is_idle_host() {
-            effects.extend(too_slow(&self.baseline, &latencies));
+        for (operation, times) in &latencies {
+            self.under_attack
+                .entry(*operation)
+                .or_default()
+                .extend(times);
         }
-
         let (now, changed) = eventually("all private data can be read", || {
             block_on(&self.runtime, self.private_data.clone().check()).map(Some)
         })?;
@@ -152,8 +159,7 @@ impl Testbed {
         if memory.growth() > GROWTH_MAX {
             effects.push(format!("a head grew by {} MiB", memory.growth() >> 20));
         }
-        let result = if effects.is_empty() { "ok" } else { "FAILED" };
-        print_line(&row(name, &latencies, actions, result));
+        print_line(&row(&name, &latencies));
         effects
             .iter()
             .for_each(|what| print_line(&format!("    {what}")));
@@ -161,6 +167,15 @@ impl Testbed {
             .iter()
             .map(|what| format!("{name}: {what}"))
             .collect())
+    }
+
+    /// Returns the operations that were too slow during the attacks so far, if the host is idle.
+    pub(super) fn check_latencies(&self) -> Vec<String> {
+        print_line(&row("total under attack", &self.under_attack));
+        if !is_idle_host() {
+            return Vec::new();
+        }
+        too_slow(&self.baseline, &self.under_attack)
     }
 
     /// Creates an attacker, with a malicious node if the attack needs one.

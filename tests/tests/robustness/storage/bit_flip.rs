@@ -9,6 +9,7 @@ use anyhow::{Context, ensure};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use tests::cluster::{binary, eventually};
+use tests::live_cluster::tolerate_stalls;
 use tests::robustness::env::{RobustnessEnv, Validator, print_line};
 use tests::robustness::validate::Tolerance;
 use tests::storage_faults::bit_flip::{BitFlip, files, find};
@@ -18,12 +19,14 @@ use worker::{RestoredState, StateDb};
 /// Every error must contain this remedy.
 const REMEDY: [&str; 2] = ["goctl admin node remove", "join it again"];
 
-/// A snapshot with at most this many newer entries stays the latest for a while.
-const RECENT: u64 = 60;
+/// A snapshot with at most this many newer entries stays the latest for a while. More than half of
+/// the snapshot threshold, so that two heads can have one at the same time.
+const RECENT: u64 = 120;
 
 #[test]
 fn bit_flip_is_detected_and_the_head_can_be_replaced() -> anyhow::Result<()> {
     let mut env = open(Sizes::default())?;
+    tolerate_stalls(&env.cluster.nodes)?;
     env.wait_for_traffic()?;
     env.wait_events(200)?;
     let head = follower(&env)?;
@@ -39,22 +42,26 @@ fn bit_flip_is_detected_and_the_head_can_be_replaced() -> anyhow::Result<()> {
         env.cluster.nodes.restart(&head)?;
         env.wait_caught_up(&head)?;
     }
-    check_agent_database(&mut env)?;
+    let missing_starts = check_agent_database(&mut env)?;
     env.cluster.nodes.kill(&head)?;
     let flip = write_ahead_log(&env.cluster.nodes.node(&head)?.data_dir)?;
     check_refused(&mut env.cluster, &head, &flip)?;
     let (mut cluster, validator) = env.stop_load()?;
-    let leader = fresh_snapshot(&validator)?;
-    let flip = snapshot(&cluster.nodes.node(&leader)?.data_dir)?;
+    // Either of the other heads may be the leader when the new one joins.
+    let mut others = cluster.heads();
+    others.retain(|other| *other != head);
+    wait_recent_snapshots(&validator, &others)?;
+    let mut flips = Vec::new();
+    for other in &others {
+        flips.push(snapshot(&cluster.nodes.node(other)?.data_dir)?);
+    }
     replace(&mut cluster, &head)?;
-    let log = cluster.nodes.log_of(&leader);
-    ensure!(
-        log.contains("snapshot is damaged") && log.contains(&flip.name()),
-        "the leader sent a damaged {}: {}",
-        flip.name(),
-        cluster.log_tail(&leader)
-    );
-    validator.validate(Tolerance { missing_starts: 1 })
+    let is_detected = others.iter().zip(&flips).any(|(other, flip)| {
+        let log = cluster.nodes.log_of(other);
+        log.contains("snapshot is damaged") && log.contains(&flip.name())
+    });
+    ensure!(is_detected, "the leader sent a damaged snapshot: {flips:?}");
+    validator.validate(Tolerance { missing_starts })
 }
 
 fn follower(env: &RobustnessEnv<DiskFaultCluster>) -> anyhow::Result<String> {
@@ -67,22 +74,27 @@ fn follower(env: &RobustnessEnv<DiskFaultCluster>) -> anyhow::Result<String> {
     others.next().context("no follower")
 }
 
-/// Waits until no job is active, and the leader's snapshot is so recent that a new head will
-/// receive it. Returns the leader's name.
-fn fresh_snapshot(validator: &Validator) -> anyhow::Result<String> {
+/// Waits until no job is active, and the snapshots of these heads are so recent that a new head
+/// will receive one of them.
+fn wait_recent_snapshots(validator: &Validator, heads: &[String]) -> anyhow::Result<()> {
     let mut number = 0;
-    eventually("the leader has a recent snapshot", || {
+    eventually("the heads have recent snapshots", || {
         number += 1;
+        let heads = heads.to_vec();
         let (client, path) = (
             validator.client().clone(),
             format!("/users/filler-{number}"),
         );
         validator.block_on(async move {
             let leader = client.leader().await?;
-            let status = client.raft_status(leader).await?;
-            let age = status.last_log - status.snapshot.unwrap_or(0);
-            if client.active_jobs(leader).await? == 0 && age < RECENT {
-                return Ok(Some(client.heads()[leader].name.clone()));
+            let mut is_ready = client.active_jobs(leader).await? == 0;
+            let last_log = client.raft_status(leader).await?.last_log;
+            for head in &heads {
+                let status = client.raft_status(client.head(head)?).await?;
+                is_ready &= status.snapshot.is_some_and(|at| last_log < at + RECENT);
+            }
+            if is_ready {
+                return Ok(Some(()));
             }
             // Append entries until there is a new snapshot.
             client.put::<Value>(leader, &path, &json!({})).await?;
@@ -163,16 +175,19 @@ fn check_refused(cluster: &mut DiskFaultCluster, node: &str, flip: &BitFlip) -> 
     Ok(())
 }
 
-/// An agent with a damaged state database must refuse to start.
-fn check_agent_database(env: &mut RobustnessEnv<DiskFaultCluster>) -> anyhow::Result<()> {
+/// An agent with a damaged state database must refuse to start. Returns how often it was killed.
+fn check_agent_database(env: &mut RobustnessEnv<DiskFaultCluster>) -> anyhow::Result<usize> {
     let agent = "worker-1";
     env.wait_for_traffic()?;
     let data = env.cluster.nodes.node(agent)?.data_dir.clone();
     let file = data.join("state.redb");
+    let mut kills = 0;
     eventually("the agent was killed with every write synced", || {
-        env.wait_events(1)?;
+        // A restarted agent needs time to get new attempts.
+        env.wait_events(1 + 100 * kills)?;
         env.cluster.nodes.stop_node(agent, Signal::SIGKILL)?;
-        if all_writes_synced(&file)? {
+        kills += 1;
+        if all_writes_synced(&file)? && !open_copy(&file)?.attempts.is_empty() {
             return Ok(Some(()));
         }
         env.cluster.nodes.restart(agent)?;
@@ -203,7 +218,7 @@ fn check_agent_database(env: &mut RobustnessEnv<DiskFaultCluster>) -> anyhow::Re
     check_refused(&mut env.cluster, agent, &flip)?;
     std::fs::copy(backup.path(), &file)?;
     env.cluster.nodes.restart(agent)?;
-    Ok(())
+    Ok(kills)
 }
 
 /// True if the last write of a database was acknowledged. Otherwise the database may fall back to

@@ -95,7 +95,9 @@ fn check_low_space_everywhere(env: &RobustnessEnv<DiskFaultCluster>) -> anyhow::
         env.cluster.disk(&head)?.fill(LOW_SPACE)?;
     }
     let filled_at = Instant::now();
-    let message = env.workload.next_retriable_error(filled_at, "507")?;
+    // The number alone could be part of a port or a request id in another error.
+    let status = "507 Insufficient Storage";
+    let message = env.workload.next_retriable_error(filled_at, status)?;
     for word in ["DISK_FULL", "nearly full", "free space"] {
         ensure!(message.contains(word), "no `{word}` in: {message}");
     }

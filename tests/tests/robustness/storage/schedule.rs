@@ -145,8 +145,12 @@ pub(super) fn drive_to(
     eventually("the head reaches its failpoint", || {
         let is_stopped = env.cluster.is_stopped(head)?;
         if !is_stopped && matches!(point, Failpoint::VoteWrite | Failpoint::VoteSynced) {
-            // Becoming leader makes it vote for itself. It may still be starting, or already lead.
-            let _ = transfer_leadership(env, head);
+            // Any new leader makes it write a vote. It may still be starting, or have resumed its
+            // own leadership without an election.
+            let leader = env.leader()?;
+            let mut candidates = std::iter::once(head.to_owned()).chain(env.cluster.heads());
+            let next = candidates.find(|candidate| *candidate != leader);
+            let _ = transfer_leadership(env, &next.context("no follower")?);
         }
         Ok(is_stopped.then_some(()))
     })

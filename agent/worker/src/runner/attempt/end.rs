@@ -37,7 +37,7 @@ impl AttemptRunner {
             result.message += &format!("{separator}{note}");
         }
         let report = exit_report(result, &self.persisted.progress, at, self.usage);
-        if self.shared.runtime.needs_directory() {
+        if self.shared.runtime.uses_workdir() {
             let ids = self.shared.options.default_ids;
             files::summary::write_summary(&self.attempt_dir, &self.assignment, &report, ids).await;
         }
@@ -51,7 +51,7 @@ impl AttemptRunner {
     /// Changes the owner of files that the container's root has written. Returns the reason if that
     /// is impossible.
     async fn chown_job_dir(&mut self) -> Option<String> {
-        if !self.assignment.spec.run_as_root || !self.shared.runtime.needs_directory() {
+        if !self.assignment.spec.run_as_root || !self.shared.runtime.uses_workdir() {
             return None;
         }
         // A root process that is still running could write where the user has access.
@@ -112,7 +112,7 @@ impl AttemptRunner {
             let message = &mut result.message;
             message.push_str(&format!(" (the logs may be incomplete: {reason})"));
         }
-        if !self.shared.runtime.needs_directory() {
+        if !self.shared.runtime.uses_workdir() {
             return result;
         }
         let (attempt_dir, limit) = (self.attempt_dir.clone(), self.assignment.spec.output_limit);
@@ -169,7 +169,7 @@ impl AttemptRunner {
         while let Err(error) = self.shared.runtime.remove(&self.attempt_dir).await {
             self.wait_before_retry("remove", &error).await;
         }
-        let has_directory = self.shared.runtime.needs_directory();
+        let has_directory = self.shared.runtime.uses_workdir();
         if has_directory {
             self.unmount_volumes().await;
         }

@@ -33,7 +33,7 @@ const REPORT_BYTES: usize = 8;
 /// Returns the messages to send with a heartbeat, given its number and the new assignments.
 type Messages = fn(&Attacker, u64, &[Assignment]) -> Vec<Bytes>;
 
-/// Offers more resources than any host has, and reports its attempts with impossible times and the
+/// Offers more CPUs than any host has, and reports its attempts with impossible times and the
 /// highest possible usage.
 pub(super) async fn false_clock_and_usage(attacker: Attacker) -> anyhow::Result<()> {
     run_session(attacker, excessive_resources(), PAUSE, |_, _, assigned| {
@@ -344,12 +344,13 @@ fn guessed(attacker: &Attacker, number: u64) -> impl Iterator<Item = AttemptRef>
     })
 }
 
-/// Returns more resources than any host has.
+/// Returns more CPUs than any host has, and memory for only one job of the private data. A node
+/// controls the jobs that are placed on it, so those whose results are checked must not fit.
 fn excessive_resources() -> NodeInfo {
     NodeInfo {
         capacity: Some(Resources {
             cpu: MilliCpus(900_000),
-            memory: Size(1 << 40),
+            memory: model::limits::MEMORY_MIN,
         }),
         runtime: RuntimeKind::Mock,
         ..NodeInfo::default()

@@ -1,0 +1,29 @@
+//! Checks of settings that all providers share.
+
+use crate::IdentityError;
+use crate::limits::{CACHE_TTL_MS_MAX, SETTING_BYTES_MAX, TIMEOUT_MS_MAX};
+
+pub(crate) fn check_timeout(field: &'static str, ms: u64) -> Result<(), IdentityError> {
+    if (1..=TIMEOUT_MS_MAX).contains(&ms) {
+        return Ok(());
+    }
+    let reason = format!("{ms} is not between 1 and {TIMEOUT_MS_MAX}: use 10000 for most sites");
+    Err(IdentityError::misconfigured(field, reason))
+}
+
+pub(crate) fn check_cache_ttl(ms: u64) -> Result<(), IdentityError> {
+    if ms <= CACHE_TTL_MS_MAX {
+        return Ok(());
+    }
+    let reason = format!("{ms} is more than {CACHE_TTL_MS_MAX}: deleted accounts would stay valid");
+    Err(IdentityError::misconfigured("cache_ttl_ms", reason))
+}
+
+/// Checks that a setting is one non-empty line of at most [`SETTING_BYTES_MAX`] bytes.
+pub(crate) fn check_text(field: &'static str, text: &str) -> Result<(), IdentityError> {
+    if (1..=SETTING_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control) {
+        return Ok(());
+    }
+    let reason = format!("must be one line of 1 to {SETTING_BYTES_MAX} bytes");
+    Err(IdentityError::misconfigured(field, reason))
+}
