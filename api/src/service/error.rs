@@ -157,7 +157,8 @@ impl Error {
     }
 
     pub(crate) fn not_found(what: impl std::fmt::Display) -> Error {
-        let hint = "check the name or ID; you cannot see objects of other users";
+        let hint =
+            "check the name or ID; objects that you may not see are also reported as missing";
         Error::new(Code::NotFound, format!("there is no {what}"), hint)
     }
 
@@ -300,9 +301,10 @@ impl From<Rejection> for Error {
     fn from(rejection: Rejection) -> Error {
         match rejection {
             Rejection::NotFound { kind, name } => Error::not_found(format!("{kind} {name}")),
-            Rejection::Conflict { what } => {
-                Error::conflict(what, "read the object again, then retry")
-            }
+            Rejection::Conflict { what } => Error::conflict(
+                what,
+                "nothing was changed; retry when this no longer applies",
+            ),
             Rejection::LimitExceeded { name, limit } => {
                 let detail = format!("limit reached: {name}, at most {limit}");
                 let hint = "remove some, request fewer at once, or wait until some have finished";

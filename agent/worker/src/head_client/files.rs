@@ -46,10 +46,8 @@ pub(super) async fn serve(
         Ok(permit) => permit,
         Err(message) => {
             let code = FileError::Retry;
-            return stream
-                .sender
-                .send(&FilesResponse::Error { code, message })
-                .await;
+            let response = FilesResponse::Error { code, message };
+            return stream.sender.send(&response).await;
         }
     };
     // The path does not depend on the fencing token.

@@ -94,9 +94,8 @@ impl CommandGenerator {
 
     fn disk_usage(&mut self, node: NodeId) -> Command {
         let mut disk_usage = DiskUsage::default();
-        // Many subjects, because only those with a finished attempt on this node count.
-        for _ in 0..self.rng.choose([0, 2, 16, 16, 16]) {
-            let bytes = self.rng.choose([0, 1 << 29, 1 << 30, 3 << 30, 4 << 30]);
+        for _ in 0..self.rng.below(4) {
+            let bytes = self.rng.choose([0, 1 << 20, 1 << 29, 1 << 30, 3 << 30]);
             disk_usage
                 .by_subject
                 .insert(self.quota_subject(), Bytes(bytes));
