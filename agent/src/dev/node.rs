@@ -3,6 +3,8 @@
 use std::fs::File;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{self, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -31,6 +33,7 @@ pub(super) struct Node {
     pub(super) config: Config,
     pub(super) dir: PathBuf,
     process: Option<Child>,
+    _port_locks: Vec<UnixDatagram>,
 }
 
 impl Node {
@@ -41,8 +44,12 @@ impl Node {
         config.node.data_dir = dir.join(name);
         config.node.advertise = "127.0.0.1".into();
         config.runtime.kind = RuntimeChoice::None;
+        let mut port_locks = Vec::new();
         if head {
-            (config.node.peer_listen, config.node.api_listen) = free_addresses()?;
+            let (quic, quic_lock) = free_address(|address| UdpSocket::bind(address).map(drop))?;
+            let (https, https_lock) = free_address(|address| TcpListener::bind(address).map(drop))?;
+            (config.node.peer_listen, config.node.api_listen) = (quic, https);
+            port_locks = vec![quic_lock, https_lock];
         }
         let dir = dir.to_path_buf();
         Ok(Node {
@@ -51,6 +58,7 @@ impl Node {
             config,
             dir,
             process: None,
+            _port_locks: port_locks,
         })
     }
 
@@ -62,6 +70,7 @@ impl Node {
             config: Config::default(),
             dir: dir.to_path_buf(),
             process: None,
+            _port_locks: Vec::new(),
         };
         node.config = Config::read(&node.config_path(), true, std::iter::empty())?;
         Ok(node)
@@ -158,20 +167,23 @@ impl Node {
     }
 }
 
-/// Returns two free addresses on loopback, for QUIC and HTTPS.
-fn free_addresses() -> anyhow::Result<(SocketAddr, SocketAddr)> {
-    let quic = free_address(|address| UdpSocket::bind(address).map(drop))?;
-    let https = free_address(|address| TcpListener::bind(address).map(drop))?;
-    Ok((quic, https))
+/// Keeps other development clusters from choosing a port while its node is not running. The lock is
+/// an abstract socket, which disappears with this process.
+fn lock_port(port: u16) -> io::Result<UnixDatagram> {
+    let name = net::SocketAddr::from_abstract_name(format!("goagent-dev-port-{port}"))?;
+    UnixDatagram::bind_addr(&name)
 }
 
-fn free_address(bind: impl Fn(SocketAddr) -> io::Result<()>) -> anyhow::Result<SocketAddr> {
+/// Returns a free address on loopback, and the lock of its port.
+fn free_address(
+    bind: impl Fn(SocketAddr) -> io::Result<()>,
+) -> anyhow::Result<(SocketAddr, UnixDatagram)> {
     let mut last_error = None;
     for _ in 0..TRIES {
         let offset = u16::try_from(getrandom::u32()? % u32::from(PORTS))?;
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, FIRST_PORT + offset));
-        match bind(address) {
-            Ok(()) => return Ok(address),
+        match lock_port(address.port()).and_then(|lock| bind(address).map(|()| lock)) {
+            Ok(lock) => return Ok((address, lock)),
             Err(error) => last_error = Some(error),
         }
     }
