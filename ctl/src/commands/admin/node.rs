@@ -87,7 +87,7 @@ pub async fn node(session: &Session, args: NodeArgs) -> Result<(), CliError> {
         .print_one(&node, |_| match (node.drain_reason.is_some(), node.jobs) {
             (true, jobs) if jobs > 0 => {
                 format!(
-                    "{} {result}; jobs still running_jobs: {jobs}\n",
+                    "{} {result}; jobs still running: {jobs}\n",
                     cells::sanitize(&node.name)
                 )
             }
