@@ -35,10 +35,13 @@ _godocker_rocksdb_flags() {
         -e '/^[a-z0-9_]*: /d' -e '/./p' "$_godocker_here/rocksdb.flags"
 }
 
+# Prints the patterns of the sources that are not compiled, one per line.
+_godocker_rocksdb_excluded() { grep '^[^#]' "$_godocker_here/rocksdb.exclude"; }
+
 # Prints the directory of the matching RocksDB library. Its name contains the version and the flags.
 _godocker_rocksdb_dir() {
     local key
-    key=$({ uname -m; _godocker_rocksdb_flags; } | sha256sum | cut -c1-10)
+    key=$({ uname -m; _godocker_rocksdb_flags; _godocker_rocksdb_excluded; } | sha256sum | cut -c1-10)
     echo "$GODOCKER_CACHE/rocksdb-$(_godocker_locked_version librocksdb-sys)-$key"
 }
 

@@ -15,6 +15,10 @@ shift
 # cargo also calls the wrapper to query the compiler's version and target.
 [[ " $* " == *" --crate-name "* && " $* " != *" --print"* ]] || exec "$rustc" "$@"
 
+# Optimising a test program takes longer than it saves. Cargo's profiles cannot tell the tests of a
+# package from its library.
+[[ " $* " != *" --test "* ]] || set -- "$@" -C opt-level=0
+
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 

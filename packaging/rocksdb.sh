@@ -12,7 +12,7 @@ set -euo pipefail
 shopt -s inherit_errexit
 source "$(dirname "$0")/env.sh"
 
-UNITS=8
+UNITS=6
 # Huge pages for the compiler: page faults are slow in virtual machines.
 export GLIBC_TUNABLES=${GLIBC_TUNABLES:-glibc.malloc.hugetlb=1}
 
@@ -32,7 +32,7 @@ crate_dir() {
 write_units() {
     local total unit_size
     grep -v -e '^ *$' -e 'util/build_version.cc' "$source_dir/rocksdb_lib_sources.txt" |
-        tr -d ' \r' >sources
+        tr -d ' \r' | grep -v -E -f <(_godocker_rocksdb_excluded) >sources
     total=$(wc -l <sources)
     unit_size=$(((total + UNITS - 1) / UNITS))
     split --lines="$unit_size" --numeric-suffixes=1 --additional-suffix=.list sources unit-
@@ -98,7 +98,7 @@ main() {
     source_dir=$(crate_dir librocksdb-sys)
     mapfile -t flags < <(_godocker_rocksdb_flags)
     flags+=("-I$source_dir/rocksdb/include" "-I$source_dir/rocksdb" "-I$source_dir")
-    flags+=("-I$(crate_dir lz4-sys)/liblz4/lib" "-I$(crate_dir zstd-sys)/zstd/lib")
+    flags+=("-I$(crate_dir lz4-sys)/liblz4/lib")
 
     building=$(mktemp -d "$GODOCKER_CACHE/.rocksdb-building.XXXXXX")
     trap 'rm -rf "$building"' EXIT
