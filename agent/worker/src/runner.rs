@@ -22,7 +22,7 @@ use agent_core::session_state::SessionState;
 use model::AttemptId;
 use model::account::UserName;
 use model::assignment::{Assignment, AttemptRef, StatusUpdate, StopRequest};
-use model::disk_usage::DiskUsage;
+use model::disk_usage::{DiskUsage, RemainingQuota};
 use model::job::Usage;
 use model::unit::Millis;
 use runtime::Runtime;
@@ -30,7 +30,7 @@ use runtime::attempt_meta::AttemptMeta;
 use runtime::blocking;
 use tokio::sync::{mpsc, watch};
 
-use crate::files::disk_usage::{DiskUsageTable, REPORT_INTERVAL};
+use crate::files::disk_usage::{DiskUsageTable, QuotaReservation, REPORT_INTERVAL};
 use crate::health::Health;
 use crate::state_db::{RestoredState, StateDb, StateDbError};
 use shared::Shared;
@@ -200,6 +200,11 @@ impl Runner {
             tokio::time::sleep(REPORT_INTERVAL).await;
             self.shared.disk_usage.report();
         }
+    }
+
+    /// Creates an empty reservation of disk quotas for an upload.
+    pub(crate) fn quota_reservation(&self, quotas: Vec<RemainingQuota>) -> QuotaReservation {
+        self.shared.disk_usage.reservation(quotas)
     }
 
     /// Measures an attempt's directory again after its files were changed. Blocks.

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use bytes::Bytes;
 use futures_util::Stream;
 use model::account::UserName;
+use model::disk_usage::RemainingQuota;
 use model::store::BoxFuture;
 use model::{AttemptId, NodeId};
 
@@ -50,6 +51,7 @@ pub trait FileBackend: Send + Sync {
         &self,
         at: FileRef,
         limit: u64,
+        quotas: Vec<RemainingQuota>,
         content: Content,
     ) -> BoxFuture<'_, Result<u64, BackendError>>;
 

@@ -10,6 +10,7 @@ use api_types::file::{FileQuery, FileWriteResponse};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use model::JobId;
+use model::disk_usage::RemainingQuota;
 use model::quota::QuotaSubject;
 use tokio::time::{Instant, timeout};
 
@@ -40,7 +41,7 @@ impl Caller {
             .find_file(id, query.attempt, query.path, Access::Write)
             .await?;
         let attempt = target.file.attempt.to_string();
-        let limit = UploadLimit::new(target.disk_quota);
+        let limit = UploadLimit::new(&target.disk_quotas);
         if limit.bytes == 0 || size.is_some_and(|bytes| bytes > limit.bytes) {
             return Err(limit.exceeded().into());
         }
@@ -51,7 +52,7 @@ impl Caller {
         );
         // If this future is dropped, the node aborts the upload and discards the partial file.
         let written = tokio::select! {
-            written = files.write(target.file, bytes_max, content) => written,
+            written = files.write(target.file, bytes_max, target.disk_quotas, content) => written,
             error = self.access_revoked(id) => Err(error),
         };
         let bytes = written.map_err(|error| node_error(error, &target.node))?;
@@ -83,11 +84,11 @@ struct UploadLimit {
 }
 
 impl UploadLimit {
-    fn new(disk_quota: Option<(QuotaSubject, model::Bytes)>) -> UploadLimit {
-        match disk_quota {
-            Some((subject, left)) if left.0 < UPLOAD_BYTES_MAX => UploadLimit {
-                bytes: left.0,
-                quota: Some(subject),
+    fn new(quotas: &[RemainingQuota]) -> UploadLimit {
+        match quotas.iter().min_by_key(|quota| quota.bytes) {
+            Some(quota) if quota.bytes.0 < UPLOAD_BYTES_MAX => UploadLimit {
+                bytes: quota.bytes.0,
+                quota: Some(quota.subject.clone()),
             },
             Some(_) | None => UploadLimit {
                 bytes: UPLOAD_BYTES_MAX,

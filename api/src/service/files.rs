@@ -3,9 +3,9 @@
 
 use api_types::file::{ArchiveQuery, File, FileKind, FileListQuery, FilePage, FileQuery};
 use model::account::{Role, Scope};
-use model::quota::QuotaSubject;
+use model::disk_usage::RemainingQuota;
 use model::store::StoreError;
-use model::{AttemptId, Bytes, JobId, State};
+use model::{AttemptId, JobId, NodeId, State};
 
 use super::caller::Caller;
 use super::convert::time;
@@ -29,8 +29,8 @@ pub(super) struct FileTarget {
     pub(super) file: FileRef,
     pub(super) node: FileNode,
     pub(super) permits: (Permit, Permit),
-    /// The disk quota that limits uploads, and what it leaves.
-    pub(super) disk_quota: Option<(QuotaSubject, Bytes)>,
+    /// The disk quotas that limit uploads.
+    pub(super) disk_quotas: Vec<RemainingQuota>,
 }
 
 /// The node with the files, for errors.
@@ -201,7 +201,7 @@ impl Caller {
                 denied_hint,
             },
             permits,
-            disk_quota: disk_quota(&snapshot.data, &record, requested.number),
+            disk_quotas: disk_quotas(&snapshot.data, &record, requested.number, requested.node),
         })
     }
 }
@@ -217,20 +217,25 @@ fn denied_hint(access: Access, path: &str, is_root_active: bool) -> &'static str
     }
 }
 
-/// The disk quota that leaves the least space for files of an attempt, and how much. `None` for a
-/// running attempt with a disk limit: its quota is reserved, and its node enforces the limit.
-fn disk_quota(state: &State, record: &JobRecord, attempt: u32) -> Option<(QuotaSubject, Bytes)> {
+/// The disk quotas that limit uploads to an attempt. Empty for a running attempt with a disk limit:
+/// its quota is reserved, and its node enforces the limit.
+fn disk_quotas(
+    state: &State,
+    record: &JobRecord,
+    attempt: u32,
+    node: NodeId,
+) -> Vec<RemainingQuota> {
     let spec = match record {
         JobRecord::Active(job) => {
             let current = job.attempt().filter(|current| current.number == attempt);
             if current.is_some() && job.spec.disk_limit.is_some() {
-                return None;
+                return Vec::new();
             }
             &job.spec
         }
         JobRecord::Finished(job) => &job.spec,
     };
-    state.disk_quota_left(record.owner(), &spec.project)
+    state.remaining_disk_quotas(record.owner(), &spec.project, node)
 }
 
 /// Converts a node's error, and adds the name of the node.

@@ -20,6 +20,17 @@ pub struct DiskUsage {
     pub by_subject: BTreeMap<QuotaSubject, Bytes>,
 }
 
+/// What a disk quota leaves for more files on one node.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RemainingQuota {
+    /// The user or project with the quota.
+    pub subject: QuotaSubject,
+    /// The quota minus the usage in the state.
+    pub bytes: Bytes,
+    /// The node's part of that usage. The node subtracts what it has stored since its report.
+    pub reported: Bytes,
+}
+
 impl DiskUsage {
     /// Limits the report: drops empty entries, caps sizes so that sums cannot overflow, and keeps
     /// the largest entries if there are too many.

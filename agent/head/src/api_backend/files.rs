@@ -9,6 +9,7 @@ use api::backend::files::{
 };
 use futures_util::StreamExt;
 use model::Timestamp;
+use model::disk_usage::RemainingQuota;
 use model::store::BoxFuture;
 use tokio::time::timeout;
 use transport::Stream;
@@ -107,10 +108,12 @@ impl FileBackend for WorkerFiles {
         &self,
         file: FileRef,
         limit: u64,
+        quotas: Vec<RemainingQuota>,
         content: Content,
     ) -> BoxFuture<'_, Result<u64, BackendError>> {
         Box::pin(async move {
-            match self.request(file, FileOperation::Write { limit }).await? {
+            let operation = FileOperation::Write { limit, quotas };
+            match self.request(file, operation).await? {
                 (FilesResponse::Ready, stream) => upload(stream, content).await,
                 (other, _) => Err(unexpected_response(&other)),
             }

@@ -4,11 +4,12 @@
 //! result is stored in its metadata, so that a restarted `goagent` need not measure again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
-use model::disk_usage::DiskUsage;
+use model::disk_usage::{DiskUsage, RemainingQuota};
 use model::quota::QuotaSubject;
 use model::{AttemptId, Bytes, FencingToken};
 use runtime::attempt_meta::AttemptMeta;
@@ -25,7 +26,7 @@ pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// Disk usage of the finished attempts on this node.
 pub(crate) struct DiskUsageTable {
     storage: AttemptDirs,
-    table: Mutex<UsageTable>,
+    table: Arc<Mutex<UsageTable>>,
     published: watch::Sender<Option<DiskUsage>>,
 }
 
@@ -33,6 +34,8 @@ pub(crate) struct DiskUsageTable {
 struct UsageTable {
     attempts: BTreeMap<AttemptId, FinishedAttempt>,
     totals: BTreeMap<QuotaSubject, u64>,
+    /// Bytes of uploads that are not in the totals yet.
+    reserved: BTreeMap<QuotaSubject, u64>,
     /// Bytes added and removed since the last report.
     changed_bytes: u64,
 }
@@ -43,12 +46,52 @@ struct FinishedAttempt {
     bytes: u64,
 }
 
+/// The part of the disk quotas that one upload uses. Must be dropped only after the directory has
+/// been measured again.
+pub(crate) struct QuotaReservation {
+    table: Arc<Mutex<UsageTable>>,
+    quotas: Vec<RemainingQuota>,
+    bytes: u64,
+}
+
+impl QuotaReservation {
+    /// Adds bytes that are about to be written.
+    ///
+    /// # Errors
+    /// [`ErrorKind::QuotaExceeded`] if a quota leaves fewer.
+    pub(crate) fn grow(&mut self, bytes: u64) -> io::Result<()> {
+        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(quota) = self
+            .quotas
+            .iter()
+            .find(|quota| table.remaining(quota) < bytes)
+        {
+            let reason = format!("the disk quota of {} is exceeded", quota.subject);
+            return Err(io::Error::new(ErrorKind::QuotaExceeded, reason));
+        }
+        for quota in &self.quotas {
+            *table.reserved.entry(quota.subject.clone()).or_default() += bytes;
+        }
+        self.bytes += bytes;
+        Ok(())
+    }
+}
+
+impl Drop for QuotaReservation {
+    fn drop(&mut self) {
+        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        for quota in &self.quotas {
+            decrease(&mut table.reserved, &quota.subject, self.bytes);
+        }
+    }
+}
+
 impl DiskUsageTable {
     /// Creates an empty table.
     pub(crate) fn new(storage: AttemptDirs) -> DiskUsageTable {
         DiskUsageTable {
             storage,
-            table: Mutex::default(),
+            table: Arc::default(),
             published: watch::Sender::new(None),
         }
     }
@@ -56,6 +99,15 @@ impl DiskUsageTable {
     /// Subscribes to the reported totals; `None` until the metadata has been read.
     pub(crate) fn subscribe(&self) -> watch::Receiver<Option<DiskUsage>> {
         self.published.subscribe()
+    }
+
+    /// Creates an empty reservation for an upload.
+    pub(crate) fn reservation(&self, quotas: Vec<RemainingQuota>) -> QuotaReservation {
+        QuotaReservation {
+            table: self.table.clone(),
+            quotas,
+            bytes: 0,
+        }
     }
 
     /// Reads the metadata of all attempts except the running ones. Measures those that have not
@@ -172,7 +224,26 @@ impl DiskUsageTable {
     }
 }
 
+/// Subtracts bytes from a total, and removes it at zero.
+fn decrease(totals: &mut BTreeMap<QuotaSubject, u64>, subject: &QuotaSubject, bytes: u64) {
+    if let Some(total) = totals.get_mut(subject) {
+        *total = total.saturating_sub(bytes);
+        if *total == 0 {
+            totals.remove(subject);
+        }
+    }
+}
+
 impl UsageTable {
+    /// What a quota leaves after the changes that the head did not know.
+    fn remaining(&self, quota: &RemainingQuota) -> u64 {
+        let allowed = quota.bytes.0.saturating_add(quota.reported.0);
+        let used = [&self.totals, &self.reserved].map(|bytes| bytes.get(&quota.subject).copied());
+        used.into_iter()
+            .flatten()
+            .fold(allowed, u64::saturating_sub)
+    }
+
     fn add(&mut self, finished: &FinishedAttempt) {
         self.changed_bytes = self.changed_bytes.saturating_add(finished.bytes);
         for subject in &finished.subjects {
@@ -184,11 +255,7 @@ impl UsageTable {
     fn subtract(&mut self, finished: &FinishedAttempt) {
         self.changed_bytes = self.changed_bytes.saturating_add(finished.bytes);
         for subject in &finished.subjects {
-            let total = self.totals.entry(subject.clone()).or_default();
-            *total = total.saturating_sub(finished.bytes);
-            if *total == 0 {
-                self.totals.remove(subject);
-            }
+            decrease(&mut self.totals, subject, finished.bytes);
         }
     }
 

@@ -89,10 +89,9 @@ pub(super) async fn serve(
             }
             FileOperation::Read => return download::send(target, stream).await,
             FileOperation::Archive(kind) => return archive::send(target, kind, stream).await,
-            FileOperation::Write { limit } => {
-                let written = upload::receive(target, limit, free_space, stream).await;
-                tokio::task::spawn_blocking(remeasure);
-                return written;
+            FileOperation::Write { limit, quotas } => {
+                let quota = client.runner.quota_reservation(quotas);
+                return upload::receive(target, limit, free_space, quota, remeasure, stream).await;
             }
             FileOperation::Remove => {
                 let is_running = client.runner.is_running(dir.attempt);

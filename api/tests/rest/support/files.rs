@@ -9,6 +9,7 @@ use api::backend::files::{
 };
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use model::disk_usage::RemainingQuota;
 use model::store::BoxFuture;
 
 use super::NOW;
@@ -118,6 +119,7 @@ impl FileBackend for MockFiles {
         &self,
         at: FileRef,
         limit: u64,
+        _quotas: Vec<RemainingQuota>,
         mut content: Content,
     ) -> BoxFuture<'_, Result<u64, BackendError>> {
         let stored = self.stored(&at);

@@ -1,8 +1,10 @@
 //! Disk usage by node, and its totals by user and project.
 
+use alloc::vec::Vec;
+
 use super::State;
 use crate::account::UserName;
-use crate::disk_usage::DiskUsage;
+use crate::disk_usage::{DiskUsage, RemainingQuota};
 use crate::id::NodeId;
 use crate::limits;
 use crate::quota::QuotaSubject;
@@ -44,9 +46,13 @@ impl State {
             .unwrap_or_default()
     }
 
-    /// The disk quota that leaves the least space for more files of a user in a project, and how
-    /// much; `None` if neither has one.
-    pub fn disk_quota_left(&self, user: &UserName, project: &str) -> Option<(QuotaSubject, Bytes)> {
+    /// What the disk quotas of a user and a project leave for more files on a node.
+    pub fn remaining_disk_quotas(
+        &self,
+        user: &UserName,
+        project: &str,
+        node: NodeId,
+    ) -> Vec<RemainingQuota> {
         let of_user = (
             QuotaSubject::User(user.clone()),
             self.quota_of(user).disk,
@@ -58,11 +64,19 @@ impl State {
             self.project_usage(project).disk,
         );
         let quotas = [of_user, of_project].into_iter();
-        let left = quotas.filter_map(|(subject, limit, reserved)| {
+        let on_node = self
+            .disk_usage_on(node)
+            .filter(|_| self.counts_disk_usage(node));
+        let remaining = quotas.filter_map(|(subject, limit, reserved)| {
             let used = self.disk_usage_by(&subject).0.saturating_add(reserved.0);
-            Some((subject, Bytes(limit?.0.saturating_sub(used))))
+            let reported = on_node.and_then(|usage| usage.by_subject.get(&subject));
+            Some(RemainingQuota {
+                bytes: Bytes(limit?.0.saturating_sub(used)),
+                reported: reported.copied().unwrap_or_default(),
+                subject,
+            })
         });
-        left.min_by_key(|(_, left)| *left)
+        remaining.collect()
     }
 
     /// False for a drained node: an operator can thereby exclude a node that reports too much.

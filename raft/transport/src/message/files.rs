@@ -8,6 +8,7 @@
 
 use model::AttemptId;
 use model::account::UserName;
+use model::disk_usage::RemainingQuota;
 use serde::{Deserialize, Serialize};
 
 /// Request for one path in the job directory of an attempt.
@@ -43,6 +44,8 @@ pub enum FileOperation {
     Write {
         /// Maximum size of the file in bytes.
         limit: u64,
+        /// The disk quotas that the file counts against.
+        quotas: Vec<RemainingQuota>,
     },
     /// Remove a file, or a directory and its contents.
     Remove,

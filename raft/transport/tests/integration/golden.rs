@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use frame::framed;
 use harness::{Samples, variants};
 use model::assignment::AttemptEvent;
+use model::quota::QuotaSubject;
 use model::{ClusterId, NodeId};
 use transport::codec::VERSION;
 use transport::message::{
@@ -137,7 +138,14 @@ fn files(samples: &mut Samples) {
         },
         FileOperation::Read,
         FileOperation::Archive(ArchiveKind::Zip),
-        FileOperation::Write { limit: 70_000 },
+        FileOperation::Write {
+            limit: 70_000,
+            quotas: vec![model::disk_usage::RemainingQuota {
+                subject: QuotaSubject::User("ada".into()),
+                bytes: model::Bytes(80_000),
+                reported: model::Bytes(300),
+            }],
+        },
         FileOperation::Remove,
     ];
     samples.put_all(

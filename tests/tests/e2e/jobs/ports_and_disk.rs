@@ -110,6 +110,43 @@ fn process_disk_limits_and_quotas_are_enforced() -> anyhow::Result<()> {
 }
 
 #[test]
+fn uploads_cannot_exceed_a_disk_quota_together() -> anyhow::Result<()> {
+    let live = LiveCluster::process()?;
+    let mut jobs = Vec::new();
+    for _ in 0..6 {
+        let (args, program) = (&[], Program::Script("true"));
+        let id = live.submit(&TestJob { args, program })?;
+        live.wait_finished(id)?;
+        jobs.push(id.to_string());
+    }
+    set_policy(&live, &["--user-disk", "5M"])?;
+    let file = live.cluster.path().join("upload");
+    std::fs::write(&file, vec![1; 2 << 20])?;
+    let file = file.to_str().context("the path is not UTF-8")?;
+    let upload = |job: &String| live.cluster.goctl(&["files", "put", job, file]);
+
+    upload(&jobs[0])?;
+    let errors: Vec<anyhow::Error> = std::thread::scope(|scope| {
+        let threads = jobs[1..].iter().map(|job| scope.spawn(|| upload(job)));
+        let threads: Vec<_> = threads.collect();
+        threads
+            .into_iter()
+            .filter_map(|thread| thread.join().ok()?.err())
+            .collect()
+    });
+    ensure!(errors.len() >= 4, "only {} were rejected", errors.len());
+    for error in errors {
+        ensure!(
+            format!("{error:#}").contains("disk quota of user"),
+            "{error:#}"
+        );
+    }
+    // Rejected uploads have released their reservations.
+    set_policy(&live, &["--user-disk", "7M"])?;
+    eventually("another upload fits", || Ok(upload(&jobs[1]).ok())).map(drop)
+}
+
+#[test]
 fn grace_period_of_a_cancellation_lifts_no_limit() -> anyhow::Result<()> {
     let live = LiveCluster::process()?;
     let program = Program::Script(

@@ -73,7 +73,7 @@ pub(super) fn open(
                 .into(),
         });
     }
-    if let FileOperation::Write { limit } = &mut request.operation {
+    if let FileOperation::Write { limit, .. } = &mut request.operation {
         *limit = remaining().min(*limit);
         if *limit == 0 {
             return Err(FileErrorResponse {

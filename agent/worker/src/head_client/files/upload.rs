@@ -4,12 +4,13 @@ use std::io::{self, ErrorKind, Read};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use transport::message::FilesResponse;
 use transport::{Stream, TransportError};
 
 use super::error::FileErrorResponse;
-use super::target::{FileTarget, blocking};
+use super::target::FileTarget;
+use crate::files::disk_usage::QuotaReservation;
 use crate::head_client::free_space::FreeSpace;
 
 /// Maximum number of chunks queued between the stream and the writing thread.
@@ -23,16 +24,17 @@ enum Chunk {
 }
 
 /// Reader of the writing thread.
-struct ChannelReader {
+struct ChannelReader<'a> {
     chunks: mpsc::Receiver<Chunk>,
     current: Bytes,
     ended: bool,
     /// Remaining bytes of this upload's limit.
     remaining: u64,
     free_space: Arc<FreeSpace>,
+    quota: &'a mut QuotaReservation,
 }
 
-impl Read for ChannelReader {
+impl Read for ChannelReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.current.is_empty() && !self.ended {
             match self.chunks.blocking_recv() {
@@ -45,6 +47,7 @@ impl Read for ChannelReader {
         self.current.copy_to_slice(&mut into[..count]);
         // `Root::write` reports an upload above its own limit.
         if let Some(remaining) = self.remaining.checked_sub(count as u64) {
+            self.quota.grow(count as u64)?;
             self.free_space.reserve(count as u64)?;
             self.remaining = remaining;
         }
@@ -52,30 +55,41 @@ impl Read for ChannelReader {
     }
 }
 
+/// Receives the file. Calls `remeasure` afterwards on a thread that may block, even if this future
+/// is dropped.
 pub(super) async fn receive(
     target: FileTarget,
     limit: u64,
     free_space: Arc<FreeSpace>,
+    mut quota: QuotaReservation,
+    remeasure: impl FnOnce() + Send + 'static,
     stream: &mut Stream,
 ) -> Result<(), TransportError> {
     stream.sender.send(&FilesResponse::Ready).await?;
     let (chunks, queue) = mpsc::channel(QUEUE_MAX);
-    let reader = ChannelReader {
-        chunks: queue,
-        current: Bytes::new(),
-        ended: false,
-        remaining: limit,
-        free_space,
-    };
-    let writing = tokio::spawn(blocking(move || {
+    let (result_tx, result_rx) = oneshot::channel();
+    tokio::task::spawn_blocking(move || {
+        let reader = ChannelReader {
+            chunks: queue,
+            current: Bytes::new(),
+            ended: false,
+            remaining: limit,
+            free_space,
+            quota: &mut quota,
+        };
         let written = target.root.write(&target.path, reader, limit);
-        Ok(FilesResponse::Done { bytes: written? })
-    }));
+        // A failed upload leaves no file, so it releases its reservation at once.
+        let _quota = written.is_ok().then_some(quota);
+        // Fails if the request was aborted.
+        let _ = result_tx.send(written);
+        remeasure();
+    });
     // An error drops the sender, and the writing thread removes the temporary file.
     forward(chunks, stream).await?;
-    let response = match writing.await {
-        Ok(result) => result.unwrap_or_else(FileErrorResponse::into_response),
-        Err(panic) => return Err(TransportError::Closed(panic.to_string())),
+    let response = match result_rx.await {
+        Ok(Ok(bytes)) => FilesResponse::Done { bytes },
+        Ok(Err(error)) => FileErrorResponse::from(error).into_response(),
+        Err(_) => return Err(TransportError::Closed("the upload thread panicked".into())),
     };
     stream.sender.send(&response).await
 }
