@@ -142,11 +142,11 @@ pub fn raft_config(config: &Config, dir: &DataDir, node: NodeId) -> raft::Config
     raft::Config {
         node,
         dir: dir.raft_dir(),
-        heartbeat_interval: Duration::from_millis(config.head.heartbeat_interval_ms),
-        election_timeout_min: Duration::from_millis(config.head.election_timeout_min_ms),
-        election_timeout_max: Duration::from_millis(config.head.election_timeout_max_ms),
-        snapshot_threshold: config.head.snapshot_threshold,
-        trailing_logs: config.head.trailing_logs,
+        heartbeat_interval: Duration::from_millis(config.raft.heartbeat_interval_ms),
+        election_timeout_min: Duration::from_millis(config.raft.election_timeout_min_ms),
+        election_timeout_max: Duration::from_millis(config.raft.election_timeout_max_ms),
+        snapshot_threshold: config.raft.snapshot_threshold,
+        trailing_logs: config.raft.trailing_logs,
         ..raft::Config::default()
     }
 }

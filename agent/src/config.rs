@@ -22,10 +22,10 @@ pub struct Config {
     pub node: NodeConfig,
     /// `[runtime]`: container runtime and capacity.
     pub runtime: RuntimeConfig,
-    /// `[files]`: job directories.
-    pub files: FilesConfig,
-    /// `[head]`: Raft; heads only.
-    pub head: HeadConfig,
+    /// `[storage]`: job directories.
+    pub storage: StorageConfig,
+    /// `[raft]`: elections, snapshots and disk space; heads only.
+    pub raft: RaftConfig,
     /// `[log]`: logging.
     pub log: LogConfig,
     /// `[influxdb]`: metrics export by the leader; heads only.
@@ -48,6 +48,9 @@ pub struct NodeConfig {
     pub advertise: String,
     /// Additional host names and addresses in the node's certificate, besides `advertise`.
     pub tls_names: Vec<String>,
+    /// Directory of the programs and PAM services that identity providers may use. They run as root
+    /// on heads, so only root may add them, not a cluster administrator.
+    pub identity_programs: PathBuf,
 }
 
 /// `[runtime]`: container runtime and capacity.
@@ -76,20 +79,20 @@ pub struct RuntimeConfig {
     pub default_uid: u32,
     /// Group id of jobs whose owner has none.
     pub default_gid: u32,
-    /// Days for which the directories of finished attempts are kept.
-    pub retention_days: u64,
     /// Interval at which the resource usage of a running attempt is sampled, in milliseconds.
     pub usage_interval_ms: u64,
     /// File to which the `mock` runtime appends a line at each start and exit; empty: none.
     pub mock_trace: String,
 }
 
-/// `[files]`: job directories.
+/// `[storage]`: job directories.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct FilesConfig {
+pub struct StorageConfig {
     /// Mount point of storage shared by the nodes; empty: job directories are on the local disk.
-    pub shared: PathBuf,
+    pub shared_dir: PathBuf,
+    /// Days for which the directories of finished attempts are kept.
+    pub retention_days: u64,
     /// Mebibytes to keep free in the file system of the job directories. Below it, directories of
     /// finished attempts are removed, oldest first, and the node gets no new jobs. 0: no limit.
     pub min_free_mib: u64,
@@ -97,21 +100,22 @@ pub struct FilesConfig {
     pub retention_min_hours: u64,
 }
 
-impl Default for FilesConfig {
+impl Default for StorageConfig {
     fn default() -> Self {
-        FilesConfig {
-            shared: PathBuf::new(),
+        StorageConfig {
+            shared_dir: PathBuf::new(),
+            retention_days: 30,
             min_free_mib: 1_024,
             retention_min_hours: 24,
         }
     }
 }
 
-impl FilesConfig {
+impl StorageConfig {
     /// Root of the shared storage, if configured.
-    pub fn shared(&self) -> Option<PathBuf> {
-        let named = !self.shared.as_os_str().is_empty();
-        named.then(|| self.shared.clone())
+    pub fn shared_dir(&self) -> Option<PathBuf> {
+        let named = !self.shared_dir.as_os_str().is_empty();
+        named.then(|| self.shared_dir.clone())
     }
 }
 
@@ -132,10 +136,10 @@ pub enum RuntimeChoice {
     None,
 }
 
-/// `[head]`: Raft; heads only.
+/// `[raft]`: elections, snapshots and disk space; heads only.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct HeadConfig {
+pub struct RaftConfig {
     /// Heartbeat interval of the Raft leader.
     pub heartbeat_interval_ms: u64,
     /// Minimum election timeout.
@@ -149,9 +153,6 @@ pub struct HeadConfig {
     /// Mebibytes to keep free on the disk of the data directory. Below it, this head accepts no new
     /// jobs while it is leader; the rest is reserved for running and finishing accepted ones.
     pub min_free_mib: u64,
-    /// Directory of the programs and PAM services that identity providers may use. They run as root
-    /// on heads, so only root may add them, not a cluster administrator.
-    pub identity_programs: PathBuf,
 }
 
 /// `[log]`: logging on standard error.
@@ -173,6 +174,7 @@ impl Default for NodeConfig {
             api_listen: SocketAddr::from(([0, 0, 0, 0], 8443)),
             advertise: String::new(),
             tls_names: Vec::new(),
+            identity_programs: "/etc/godocker/identity".into(),
         }
     }
 }
@@ -190,23 +192,21 @@ impl Default for RuntimeConfig {
             memory_mib: 0,
             default_uid: 65_534,
             default_gid: 65_534,
-            retention_days: 30,
             usage_interval_ms: 1_000,
             mock_trace: String::new(),
         }
     }
 }
 
-impl Default for HeadConfig {
+impl Default for RaftConfig {
     fn default() -> Self {
-        HeadConfig {
+        RaftConfig {
             heartbeat_interval_ms: 50,
             election_timeout_min_ms: 150,
             election_timeout_max_ms: 300,
             snapshot_threshold: 50_000,
             trailing_logs: 20_000,
             min_free_mib: 512,
-            identity_programs: "/etc/godocker/identity".into(),
         }
     }
 }
@@ -302,21 +302,21 @@ impl Config {
     }
 
     fn validate(&self) -> Result<(), ConfigError> {
-        let head = &self.head;
+        let raft = &self.raft;
         let invalid = |field, reason: String| Err(ConfigError::Invalid { field, reason });
-        if head.election_timeout_min_ms < head.heartbeat_interval_ms.saturating_mul(2) {
+        if raft.election_timeout_min_ms < raft.heartbeat_interval_ms.saturating_mul(2) {
             let reason = format!(
-                "must be at least twice head.heartbeat_interval_ms ({})",
-                head.heartbeat_interval_ms
+                "must be at least twice raft.heartbeat_interval_ms ({})",
+                raft.heartbeat_interval_ms
             );
-            return invalid("head.election_timeout_min_ms", reason);
+            return invalid("raft.election_timeout_min_ms", reason);
         }
-        if head.election_timeout_max_ms <= head.election_timeout_min_ms {
+        if raft.election_timeout_max_ms <= raft.election_timeout_min_ms {
             let reason = format!(
-                "must be more than head.election_timeout_min_ms ({})",
-                head.election_timeout_min_ms
+                "must be more than raft.election_timeout_min_ms ({})",
+                raft.election_timeout_min_ms
             );
-            return invalid("head.election_timeout_max_ms", reason);
+            return invalid("raft.election_timeout_max_ms", reason);
         }
         if !self.runtime.cpus.is_finite() || self.runtime.cpus < 0.0 {
             return invalid(
@@ -351,11 +351,11 @@ impl Config {
         if let Some((field, reason)) = self.influxdb.invalid_field() {
             return invalid(field, reason);
         }
-        if let Some(shared) = self.files.shared()
+        if let Some(shared) = self.storage.shared_dir()
             && (!shared.is_absolute() || shared.parent().is_none())
         {
             let reason = format!("`{}` is not a directory below `/`", shared.display());
-            return invalid("files.shared", reason);
+            return invalid("storage.shared_dir", reason);
         }
         Ok(())
     }
@@ -426,72 +426,4 @@ fn parse_value(value: &str) -> Option<toml::Value> {
 }
 
 #[cfg(test)]
-mod reference_tests;
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
-    use super::*;
-
-    fn read(text: &str, variables: &[(&str, &str)]) -> Result<Config, String> {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), text).unwrap();
-        let variables = variables.iter().map(|(k, v)| ((*k).into(), (*v).into()));
-        Config::read(file.path(), true, variables).map_err(|e| e.to_string())
-    }
-
-    #[test]
-    fn variables_override_the_file() {
-        let text = "[node]\nname = \"a\"\n[runtime]\ncpus = 4.0\n";
-        let variables = [
-            ("GODOCKER_NODE__NAME", "b"),
-            ("GODOCKER_RUNTIME__CPUS", "2"),
-            ("GODOCKER_LOG__JSON", "true"),
-            ("GODOCKER_OTHER", "ignored"),
-        ];
-        let config = read(text, &variables).unwrap();
-        assert_eq!(config.node.name, "b");
-        assert!((config.runtime.cpus - 2.0).abs() < f64::EPSILON);
-        assert!(config.log.json);
-    }
-
-    #[test]
-    fn errors_name_the_key() {
-        type Case<'a> = (&'a str, &'a [(&'a str, &'a str)], &'a str);
-        let cases: [Case<'_>; 10] = [
-            ("[node]\nnmae = \"a\"\n", &[], "unknown field `nmae`"),
-            ("[nodes]\n", &[], "unknown field `nodes`"),
-            ("[runtime]\nkind = \"podman\"\n", &[], "podman"),
-            (
-                "[head]\nelection_timeout_min_ms = 10\n",
-                &[],
-                "head.election_timeout_min_ms",
-            ),
-            ("[node]\ndata_dir = \"x\"\n", &[], "node.data_dir"),
-            (
-                "[runtime]\ndocker_port_range = \"9-1\"\n",
-                &[],
-                "runtime.docker_port_range",
-            ),
-            ("[files]\nshared = \"srv\"\n", &[], "files.shared"),
-            ("", &[("GODOCKER_FILES__SHARED", "/")], "files.shared"),
-            ("", &[("GODOCKER_NODE__NMAE", "x")], "GODOCKER_NODE__NMAE"),
-            (
-                "",
-                &[("GODOCKER_HEAD__HEARTBEAT_INTERVAL_MS", "fast")],
-                "GODOCKER_HEAD__HEARTBEAT_INTERVAL_MS",
-            ),
-        ];
-        for (text, variables, expected) in cases {
-            let error = read(text, variables).unwrap_err();
-            assert!(error.contains(expected), "{text}: {error}");
-        }
-    }
-
-    #[test]
-    fn missing_file_is_an_error_only_if_required() {
-        let path = Path::new("/nonexistent/goagent.toml");
-        assert!(Config::read(path, false, std::iter::empty()).is_ok());
-        assert!(Config::read(path, true, std::iter::empty()).is_err());
-    }
-}
+mod tests;

@@ -54,7 +54,7 @@ impl Head {
             self.sessions.clone(),
             &self.leader,
             &self.ca,
-            config.head.identity_programs.clone(),
+            config.node.identity_programs.clone(),
         )
     }
 }
@@ -140,30 +140,10 @@ impl Node<'_> {
         ready: impl FnOnce(),
         stop: impl Future<Output = ()>,
     ) -> Result<(), AgentError> {
-        let Node {
-            config,
-            dir,
-            file,
-            endpoint,
-        } = self;
+        let config = self.config;
         let mut tasks = JoinSet::new();
         let (api_stop_tx, api_stop_rx) = watch::channel(false);
-        let head = if file.head {
-            let head = Arc::new(start_head(config, dir, file, endpoint.clone()).await?);
-            tasks.spawn(accept(endpoint.clone(), head.clone()));
-            tasks.spawn(head.leader.clone().run());
-            tasks.spawn(disk_pressure::watch(
-                config.head.min_free_mib,
-                dir.raft_dir(),
-                head.raft.clone(),
-            ));
-            let (addr, identity) = (config.node.api_listen, dir.identity(file)?);
-            let backend = head.api_backend(config);
-            tasks.spawn(api_server::serve(addr, &identity, backend, api_stop_rx)?);
-            Some(head)
-        } else {
-            None
-        };
+        let head = self.serve_head(&mut tasks, api_stop_rx).await?;
         let result = {
             // With existing attempts, the worker waits for their engine before the node is ready.
             let serve = async {
@@ -194,8 +174,40 @@ impl Node<'_> {
             close_head(&head.raft, &api_stop_tx, graceful).await?;
         }
         tasks.shutdown().await;
-        endpoint.close();
+        self.endpoint.close();
         result
+    }
+
+    /// Starts the tasks of a head. Returns `None` on a worker, and on a head that cannot read its
+    /// state until it is upgraded: that one continues as a worker.
+    async fn serve_head(
+        &self,
+        tasks: &mut JoinSet<()>,
+        api_stop_rx: watch::Receiver<bool>,
+    ) -> Result<Option<Arc<Head>>, AgentError> {
+        let (config, dir, file) = (self.config, self.dir, self.file);
+        if !file.head {
+            return Ok(None);
+        }
+        let head = match start_head(config, dir, file, self.endpoint.clone()).await {
+            Err(AgentError::Raft(error @ raft::RaftError::Unsupported { .. })) => {
+                tracing::error!(%error, "this head only runs jobs until it is upgraded");
+                tasks.spawn(reject_connections(self.endpoint.clone()));
+                return Ok(None);
+            }
+            started => Arc::new(started?),
+        };
+        tasks.spawn(accept(self.endpoint.clone(), head.clone()));
+        tasks.spawn(head.leader.clone().run());
+        tasks.spawn(disk_pressure::watch(
+            config.raft.min_free_mib,
+            dir.raft_dir(),
+            head.raft.clone(),
+        ));
+        let (addr, identity) = (config.node.api_listen, dir.identity(file)?);
+        let backend = head.api_backend(config);
+        tasks.spawn(api_server::serve(addr, &identity, backend, api_stop_rx)?);
+        Ok(Some(head))
     }
 }
 
@@ -261,6 +273,13 @@ async fn start_head(
         leader,
         ca,
     })
+}
+
+/// Closes all incoming connections, so that other nodes do not wait for responses.
+async fn reject_connections(endpoint: Arc<Endpoint>) {
+    while let Some(connection) = endpoint.accept().await {
+        connection.close("the head must be upgraded");
+    }
 }
 
 /// Dispatches authenticated connections by protocol.

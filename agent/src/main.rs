@@ -65,7 +65,7 @@ enum Command {
     Dev(dev::DevArgs),
     /// Check whether this host meets the requirements, with a hint for each failure
     Check,
-    /// Initialize the directory `files.shared` as this cluster's storage: once, on one node
+    /// Initialize the directory `storage.shared_dir` as this cluster's storage: once, on one node
     InitStorage,
     #[command(hide = true)]
     Shim { dir: PathBuf },
@@ -232,8 +232,8 @@ fn stop_signal() -> anyhow::Result<impl Future<Output = ()>> {
 
 #[allow(clippy::print_stdout, reason = "output of the command")]
 fn init_storage(config: &Config) -> anyhow::Result<ExitCode> {
-    let root = config.files.shared();
-    let root = root.context("files.shared is empty: set the directory in goagent.toml")?;
+    let root = config.storage.shared_dir();
+    let root = root.context("storage.shared_dir is empty: set the directory in goagent.toml")?;
     let cluster = DataDir(config.node.data_dir.clone()).cluster()?;
     let created = worker::init_shared(&root, cluster)?;
     let since = if created { "now" } else { "already" };

@@ -48,7 +48,7 @@ use crate::{connections, request_body, request_limits};
 
 /// The OpenAPI 3.1 document of the API.
 pub fn openapi_text() -> String {
-    let public = login_routes().merge(probe_routes());
+    let public = login_routes().merge(public_routes());
     let private = short_routes().merge(long_running_routes());
     openapi::text(&describe(public, private).1)
 }
@@ -61,11 +61,12 @@ pub(crate) fn routes(app: &AppState) -> Router<AppState> {
     let short = short_routes().route_layer(short_limit.clone());
     let long_running = long_running_routes().route_layer(long_running_limit);
     let private = require_auth(app, short.merge(long_running));
-    let (routes, _) = describe(login.merge(probe_routes()), private);
-    // Prometheus scrapes `/metrics` by default.
+    let (routes, _) = describe(login.merge(public_routes()), private);
+    // Prometheus and load balancers expect metrics and probes at the root.
     let unversioned = OpenApiRouter::default().routes(routes!(metrics::read_metrics));
     let unversioned = unversioned.route_layer(short_limit);
-    routes.merge(Router::from(require_auth(app, unversioned)))
+    let unversioned = require_auth(app, unversioned).merge(probe_routes());
+    routes.merge(Router::from(unversioned))
 }
 
 /// Requires a valid token, and the permission for the route.
@@ -107,12 +108,17 @@ fn login_routes() -> OpenApiRouter<AppState> {
 }
 
 /// Routes that need no token and no concurrency permit.
+fn public_routes() -> OpenApiRouter<AppState> {
+    probe_routes()
+        .routes(routes!(cluster::show_cluster))
+        .routes(routes!(describe_api))
+}
+
+/// Liveness and readiness probes.
 fn probe_routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::default()
-        .routes(routes!(cluster::show_cluster))
         .routes(routes!(cluster::is_ready))
         .routes(routes!(cluster::is_alive))
-        .routes(routes!(describe_api))
 }
 
 /// Routes that respond immediately.

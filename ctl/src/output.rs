@@ -2,9 +2,9 @@
 //!
 //! On a terminal, tables are fitted to its width; otherwise they are complete.
 
-pub mod cells;
 mod csv;
 pub mod fields;
+pub mod format;
 pub mod table;
 
 use std::io::Write;

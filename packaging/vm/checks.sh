@@ -183,7 +183,7 @@ configure() {
     printf '[runtime]\nkind = "%s"\n' "$1" >"$CONFIG"
     if [ "$(systemd-detect-virt)" = qemu ]; then
         # On an emulated CPU: fewer heartbeats, and no bridge network for the engine probes.
-        printf 'docker_network = "host"\n[head]\nheartbeat_interval_ms = 1000\n%s\n%s\n' \
+        printf 'docker_network = "host"\n[raft]\nheartbeat_interval_ms = 1000\n%s\n%s\n' \
             'election_timeout_min_ms = 3000' 'election_timeout_max_ms = 5000' >>"$CONFIG"
     fi
 }

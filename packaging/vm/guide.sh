@@ -56,7 +56,7 @@ check_maintenance_examples() {
 
     mkdir -p /srv/godocker
     echo 'tmpfs /srv/godocker tmpfs mode=755,size=20G' >>/etc/fstab
-    printf '[files]\nshared = "/srv/godocker"\n' >>"$CONFIG"
+    printf '[storage]\nshared_dir = "/srv/godocker"\n' >>"$CONFIG"
     run_example storage.md#job-directories-on-shared-storage
     wait_for_service
     goctl -q wait "$(submit -- echo shared)"
@@ -78,8 +78,8 @@ is_voter() { [[ $(goctl admin raft status) =~ $'\n'$1\ +[0-9]+\ +voter ]]; }
 check_join_examples() {
     local cluster job
     reset_node node7
-    GODOCKER_HEAD__HEARTBEAT_INTERVAL_MS=1000 GODOCKER_HEAD__ELECTION_TIMEOUT_MIN_MS=3000 \
-        GODOCKER_HEAD__ELECTION_TIMEOUT_MAX_MS=5000 \
+    GODOCKER_RAFT__HEARTBEAT_INTERVAL_MS=1000 GODOCKER_RAFT__ELECTION_TIMEOUT_MIN_MS=3000 \
+        GODOCKER_RAFT__ELECTION_TIMEOUT_MAX_MS=5000 \
         goagent dev --heads 2 --runtime process --dir "$HERE/dev" &>"$HERE/dev.log" &
     cluster=$!
     wait_until grep -q '^ready' "$HERE/dev.log"

@@ -33,12 +33,12 @@ pub(super) fn run(data_dir: &Path) -> Vec<CheckResult> {
 pub(super) async fn shared(config: &Config) -> Option<CheckResult> {
     let name = "shared storage";
     let runs_jobs = config.runtime.kind != RuntimeChoice::None;
-    let root = config.files.shared().filter(|_| runs_jobs)?;
+    let root = config.storage.shared_dir().filter(|_| runs_jobs)?;
     let detail = root.display().to_string();
     let dir = DataDir(config.node.data_dir.clone());
     let Ok(cluster) = dir.cluster() else {
         if !root.is_dir() {
-            let detail = format!("files.shared: {detail} does not exist");
+            let detail = format!("storage.shared_dir: {detail} does not exist");
             return Some(CheckResult::fail(name, detail, "mount it"));
         }
         let detail =
@@ -56,8 +56,7 @@ pub(super) async fn shared(config: &Config) -> Option<CheckResult> {
             format!("{detail} belongs to this cluster and is writable"),
         ),
         Err(error) => {
-            let hint =
-                "fix it, or empty files.shared to use the local disk; jobs cannot run until then";
+            let hint = "fix it, or empty storage.shared_dir to use the local disk; jobs cannot run until then";
             CheckResult::fail(name, error.to_string(), hint)
         }
     })

@@ -47,8 +47,8 @@ pub(super) async fn start(
     let credentials: Arc<dyn CredentialProvider> = secrets_client.clone();
     let retention = Retention::of(config);
     let storage = AttemptDirs::new(dir.attempts(), owner.cluster)
-        .with_shared(config.files.shared())
-        .with_min_free(config.files.min_free_mib.saturating_mul(1 << 20));
+        .with_shared(config.storage.shared_dir())
+        .with_min_free(config.storage.min_free_mib.saturating_mul(1 << 20));
     let attempts = &restored.attempts;
     let waiting = without_engine(&storage, owner.cluster, &restored, retention.min_age);
     let runtime = tokio::select! {
@@ -178,8 +178,8 @@ struct Retention {
 impl Retention {
     fn of(config: &Config) -> Retention {
         Retention {
-            max_age: Duration::from_secs(config.runtime.retention_days.saturating_mul(86_400)),
-            min_age: Duration::from_secs(config.files.retention_min_hours.saturating_mul(3_600)),
+            max_age: Duration::from_secs(config.storage.retention_days.saturating_mul(86_400)),
+            min_age: Duration::from_secs(config.storage.retention_min_hours.saturating_mul(3_600)),
         }
     }
 }

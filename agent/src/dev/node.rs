@@ -73,6 +73,12 @@ impl Node {
             _port_locks: Vec::new(),
         };
         node.config = Config::read(&node.config_path(), true, std::iter::empty())?;
+        if head {
+            let addresses = [node.config.node.peer_listen, node.config.node.api_listen];
+            // If another cluster has taken a port meanwhile, the start of the node reports it.
+            let locks = addresses.map(|address| lock_port(address.port()));
+            node._port_locks = locks.into_iter().flatten().collect();
+        }
         Ok(node)
     }
 

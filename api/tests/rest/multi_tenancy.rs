@@ -91,8 +91,8 @@ async fn project_manager_can_see_and_cancel_its_jobs() {
 #[tokio::test]
 async fn queue_enforces_its_access_list_and_limits() {
     let head = TestHead::new().await;
-    let night = json!({"access": {"users": ["alice"]}, "time_limit_max_seconds": 7200,
-        "time_limit_default_seconds": 3600, "cpu_max": 2.0, "pending_per_user": 2});
+    let night = json!({"access": {"users": ["alice"]}, "max_time_limit_seconds": 7200,
+        "default_time_limit_seconds": 3600, "max_cpu": 2.0, "max_pending_per_user": 2});
     put(&head, "/queues/night", &night).await;
     let queued = |extra: Value| {
         let mut body = json!({"queue": "night"});

@@ -275,6 +275,10 @@ async fn cluster_info_and_probes_need_no_token() {
     assert_eq!(ready, json!({"ready": true, "reasons": []}));
     let health = head.send(get("/livez")).await;
     assert_eq!((health.status.as_u16(), &*health.body), (200, &b"ok\n"[..]));
+    for path in ["/livez", "/readyz"] {
+        let at_root = axum::http::Request::get(path).body(Body::empty()).unwrap();
+        assert_eq!(head.send(at_root).await.status, 200, "{path}");
+    }
 }
 
 #[tokio::test]

@@ -197,20 +197,20 @@ pub struct QueueRequest {
     pub stopped: bool,
     /// Maximum time limit of a job, in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub time_limit_max_seconds: Option<u64>,
+    pub max_time_limit_seconds: Option<u64>,
     /// Time limit of jobs that set none, in seconds. Default: the maximum time limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub time_limit_default_seconds: Option<u64>,
+    pub default_time_limit_seconds: Option<u64>,
     /// Maximum number of CPU cores of a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cpu_max: Option<f64>,
+    pub max_cpu: Option<f64>,
     /// Maximum memory of a job, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub memory_max_bytes: Option<u64>,
+    pub max_memory_bytes: Option<u64>,
     /// Maximum number of running jobs per user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub running_per_user: Option<u32>,
+    pub max_running_per_user: Option<u32>,
     /// Maximum number of pending jobs per user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pending_per_user: Option<u32>,
+    pub max_pending_per_user: Option<u32>,
 }

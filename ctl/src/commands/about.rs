@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::args;
 use crate::client::Request;
 use crate::error::CliError;
-use crate::output::{cells, write_stdout};
+use crate::output::{format, write_stdout};
 use crate::session::Session;
 
 /// `goctl completions SHELL`.
@@ -79,7 +79,7 @@ pub async fn version(session: &Session) -> Result<(), CliError> {
     session.output.print_one(&versions, |_| {
         let own = format!("goctl    {} (API {})\n", versions.goctl, versions.api);
         let other = match &versions.cluster {
-            Some(cluster) => cells::sanitize(&format!(
+            Some(cluster) => format::sanitize(&format!(
                 "cluster  {} (API {}), \"{}\"",
                 cluster.goagent, cluster.api, cluster.name
             )),

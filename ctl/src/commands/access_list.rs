@@ -3,7 +3,7 @@
 use api_types::project::AccessList;
 
 use crate::args::admin::project::AccessArgs;
-use crate::output::cells;
+use crate::output::format;
 
 /// Applies options to an access list. A list given as an option replaces the current one, and
 /// revokes access for everyone.
@@ -30,7 +30,7 @@ pub fn format_access(access: &AccessList) -> String {
         return "everyone".into();
     }
     let list = |what: &str, names: &[String]| {
-        (!names.is_empty()).then(|| format!("{what} {}", cells::sanitize(&names.join(", "))))
+        (!names.is_empty()).then(|| format!("{what} {}", format::sanitize(&names.join(", "))))
     };
     let lists = [
         list("users", &access.users),

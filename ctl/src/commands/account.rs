@@ -13,7 +13,7 @@ use crate::args::account::Passwd;
 use crate::client::{Request, percent_encode};
 use crate::error::CliError;
 use crate::limits::PASSWORD_BYTES_MIN;
-use crate::output::{Format, View, cells, fields};
+use crate::output::{Format, View, fields, format};
 use crate::session::Session;
 
 /// Output of `goctl whoami`.
@@ -35,7 +35,7 @@ pub async fn whoami(session: &Session) -> Result<(), CliError> {
     if session.output.format == Format::Name {
         return session
             .output
-            .stdout(&format!("{}\n", cells::sanitize(&me.user.name)));
+            .stdout(&format!("{}\n", format::sanitize(&me.user.name)));
     }
     let all: ProjectList = client.request_json(&Request::get("/projects")).await?;
     // Operators also see projects that they are not a member of.
@@ -54,9 +54,9 @@ pub async fn whoami(session: &Session) -> Result<(), CliError> {
 
 fn page(identity: &Identity, head: String, view: &View) -> String {
     let me = &identity.me;
-    let ends = cells::format_time(&me.expires_at, view);
+    let ends = format::format_time(&me.expires_at, view);
     let mut lines = vec![
-        ("user", Some(cells::sanitize(&me.user.name))),
+        ("user", Some(format::sanitize(&me.user.name))),
         ("role", Some(role_name(me.user.role).into())),
     ];
     lines.extend(account_fields(&me.user, view));
@@ -64,9 +64,9 @@ fn page(identity: &Identity, head: String, view: &View) -> String {
     lines.extend([
         (
             "projects",
-            (!projects.is_empty()).then(|| cells::sanitize(&projects.join(", "))),
+            (!projects.is_empty()).then(|| format::sanitize(&projects.join(", "))),
         ),
-        ("cluster", Some(cells::sanitize(&me.cluster))),
+        ("cluster", Some(format::sanitize(&me.cluster))),
         ("head", Some(head)),
         ("token", Some(format!("{}, expires {ends}", me.token))),
         (
@@ -79,14 +79,14 @@ fn page(identity: &Identity, head: String, view: &View) -> String {
 
 /// Details of a user account as fields.
 pub fn account_fields(user: &User, view: &View) -> [(&'static str, Option<String>); 5] {
-    let text = |text: &str| (!text.is_empty()).then(|| cells::sanitize(text));
+    let text = |text: &str| (!text.is_empty()).then(|| format::sanitize(text));
     let groups: Vec<String> = user.groups.iter().map(u32::to_string).collect();
     let provider = user.identity_provider.as_ref().map(|provider| {
         let confirmed = user.synced_at.as_deref();
-        let confirmed = confirmed.map(|at| format!(", synced {}", cells::format_time(at, view)));
+        let confirmed = confirmed.map(|at| format!(", synced {}", format::format_time(at, view)));
         format!(
             "{}{}",
-            cells::sanitize(provider),
+            format::sanitize(provider),
             confirmed.unwrap_or_default()
         )
     });

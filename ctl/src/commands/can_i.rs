@@ -6,7 +6,7 @@ use api_types::problem::code;
 use crate::args::account::CanI as CanIArgs;
 use crate::client::Request;
 use crate::error::{CliError, ErrorKind};
-use crate::output::cells;
+use crate::output::format;
 use crate::parse::verb;
 use crate::session::Session;
 
@@ -35,7 +35,7 @@ pub async fn can_i(session: &Session, args: &CanIArgs) -> Result<u8, CliError> {
     session.output.print_one(&result, |_| {
         let word = if result.allowed { "yes" } else { "no" };
         match &result.reason {
-            Some(reason) => format!("{word}: {}\n", cells::sanitize(reason)),
+            Some(reason) => format!("{word}: {}\n", format::sanitize(reason)),
             None => format!("{word}\n"),
         }
     })?;

@@ -10,7 +10,7 @@ use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{CANCEL_BATCH_MAX, SELECTED_JOBS_MAX};
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{Format, cells};
+use crate::output::{Format, format};
 use crate::parse::selector::Selector;
 use crate::resolve::{self, ResolvedJob, Scope, Selection};
 use crate::session::Session;
@@ -40,7 +40,7 @@ pub async fn cancel(session: &Session, args: Cancel) -> Result<u8, CliError> {
         let prompt = format!(
             "Cancel {} of {}?",
             jobs(selected.len()),
-            cells::sanitize(user)
+            format::sanitize(user)
         );
         session.confirm(&prompt, args.yes)?;
     } else if args.jobs.iter().any(|selector| selector.is_pattern()) {
@@ -113,7 +113,7 @@ async fn confirm_others(
     let count = owners.len();
     owners.sort_unstable();
     owners.dedup();
-    let names = cells::sanitize(&owners.join(", "));
+    let names = format::sanitize(&owners.join(", "));
     session.confirm(&format!("Cancel {} of {names}?", jobs(count)), false)
 }
 

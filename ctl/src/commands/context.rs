@@ -10,7 +10,7 @@ use crate::config::{Config, Context, read_text};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::CONFIG_BYTES_MAX;
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{Format, cells};
+use crate::output::{Format, format};
 use crate::session::Session;
 
 /// `goctl context …`. Sends no requests.
@@ -134,7 +134,7 @@ fn list(session: &Session, config: &Config) -> Result<(), CliError> {
         .collect();
     let columns = [
         Column::left("context", ColumnPriority::Always, |row: &Row<'_>, _| {
-            cells::sanitize(row.name)
+            format::sanitize(row.name)
         }),
         Column::left("current", ColumnPriority::Normal, |row, _| {
             if row.current {
@@ -144,13 +144,13 @@ fn list(session: &Session, config: &Config) -> Result<(), CliError> {
             }
         }),
         Column::left("user", ColumnPriority::Normal, |row, _| {
-            row.user.map_or_else(|| "-".into(), cells::sanitize)
+            row.user.map_or_else(|| "-".into(), format::sanitize)
         }),
         Column::left("ca", ColumnPriority::Wide, |row, _| {
             row.ca_sha256.unwrap_or("-").to_owned()
         }),
         Column::left("heads", ColumnPriority::Always, |row, _| {
-            cells::sanitize(&row.heads.join(" "))
+            format::sanitize(&row.heads.join(" "))
         }),
     ];
     session.output.list(&rows, &columns)

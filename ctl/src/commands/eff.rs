@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::args::jobs::Eff;
 use crate::error::CliError;
-use crate::output::cells;
+use crate::output::format;
 use crate::output::table::{Column, ColumnPriority};
 use crate::resolve::{self, Scope};
 use crate::session::Session;
@@ -144,29 +144,33 @@ fn columns() -> [Column<Efficiency>; 8] {
     [
         Column::right("job", ColumnPriority::Always, |row, _| row.job.to_string()),
         Column::left("name", ColumnPriority::Normal, |row, _| {
-            cells::sanitize(&row.name)
+            format::sanitize(&row.name)
         }),
         Column::left("state", ColumnPriority::Normal, |row: &Efficiency, view| {
-            cells::state(row.state, "", view)
+            format::state(row.state, "", view)
         })
         .csv("state", |row, _| row.state.as_str().into()),
-        Column::right("cpu", ColumnPriority::Normal, |row, _| cells::cpus(row.cpu)),
+        Column::right("cpu", ColumnPriority::Normal, |row, _| {
+            format::cpus(row.cpu)
+        }),
         Column::right("used", ColumnPriority::Always, |row: &Efficiency, _| {
             percent(row.cpu_used_ratio)
         })
         .csv("elapsed_seconds", |row, _| {
-            cells::number(row.elapsed_seconds)
+            format::number(row.elapsed_seconds)
         })
-        .csv("cpu_used_ratio", |row, _| cells::number(row.cpu_used_ratio)),
+        .csv("cpu_used_ratio", |row, _| {
+            format::number(row.cpu_used_ratio)
+        }),
         Column::right("mem", ColumnPriority::Normal, |row: &Efficiency, _| {
-            cells::size(row.memory_bytes)
+            format::size(row.memory_bytes)
         })
         .csv("memory_bytes", |row, _| row.memory_bytes.to_string()),
         Column::right("peak", ColumnPriority::Always, |row: &Efficiency, _| {
             percent(row.memory_peak_ratio)
         })
         .csv("memory_peak_ratio", |row, _| {
-            cells::number(row.memory_peak_ratio)
+            format::number(row.memory_peak_ratio)
         }),
         Column::left(
             "suggested",

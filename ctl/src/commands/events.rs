@@ -10,7 +10,7 @@ use crate::client::follow::EventStream;
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{EVENTS_DOCUMENT_MAX, EVENTS_HISTORY_DEFAULT};
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{Format, View, cells};
+use crate::output::{Format, View, format};
 use crate::resolve;
 use crate::session::Session;
 
@@ -126,14 +126,14 @@ fn columns(padded: bool) -> Vec<Column<Event>> {
     let (index, at, kind, user): (Cell, Cell, Cell, Cell) = match padded {
         true => (
             |event, _| format!("{:>7}", event.index),
-            |event, view| format!("{:<25}", cells::clock(&event.time, view)),
-            |event, _| format!("{:<20}", cells::sanitize(&event.kind)),
+            |event, view| format!("{:<25}", format::clock(&event.time, view)),
+            |event, _| format!("{:<20}", format::sanitize(&event.kind)),
             |event, _| format!("{:<8}", user(event)),
         ),
         false => (
             |event, _| event.index.to_string(),
-            |event, view| cells::clock(&event.time, view),
-            |event, _| cells::sanitize(&event.kind),
+            |event, view| format::clock(&event.time, view),
+            |event, _| format::sanitize(&event.kind),
             |event, _| user(event),
         ),
     };
@@ -154,7 +154,7 @@ fn user(event: &Event) -> String {
         .by
         .as_ref()
         .or(event.owner.as_ref())
-        .map_or_else(|| "-".into(), |user| cells::sanitize(user))
+        .map_or_else(|| "-".into(), |user| format::sanitize(user))
 }
 
 /// Describes the event in words.
@@ -194,5 +194,5 @@ fn description(event: &Event) -> String {
         None if event.kind == kind::NODE_DRAIN => parts.push("undrained".into()),
         None => {}
     }
-    cells::sanitize(&parts.join(" "))
+    format::sanitize(&parts.join(" "))
 }

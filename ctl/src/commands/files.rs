@@ -15,7 +15,7 @@ use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::FILES_LISTED_MAX;
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{cells, print_stderr};
+use crate::output::{format, print_stderr};
 use crate::resolve;
 use crate::session::Session;
 use target::Target;
@@ -90,14 +90,14 @@ async fn list(session: &Session, args: Ls) -> Result<(), CliError> {
 fn columns() -> [Column<File>; 4] {
     [
         Column::left("name", ColumnPriority::Always, |file: &File, _| {
-            let name = cells::sanitize(&file.name);
+            let name = format::sanitize(&file.name);
             match (file.kind, &file.target) {
                 (FileKind::Directory, _) => format!("{name}/"),
-                (FileKind::Link, Some(target)) => format!("{name} -> {}", cells::sanitize(target)),
+                (FileKind::Link, Some(target)) => format!("{name} -> {}", format::sanitize(target)),
                 (FileKind::Link | FileKind::File | FileKind::Other, _) => name,
             }
         })
-        .csv("name", |file, _| cells::sanitize(&file.name))
+        .csv("name", |file, _| format::sanitize(&file.name))
         .csv("kind", |file, _| {
             let word = match file.kind {
                 FileKind::File => "file",
@@ -110,19 +110,19 @@ fn columns() -> [Column<File>; 4] {
         .csv("target", |file, _| {
             file.target
                 .as_deref()
-                .map_or_else(String::new, cells::sanitize)
+                .map_or_else(String::new, format::sanitize)
         }),
         Column::right(
             "size",
             ColumnPriority::Always,
             |file: &File, _| match file.kind {
-                FileKind::File => cells::size(file.size_bytes),
+                FileKind::File => format::size(file.size_bytes),
                 FileKind::Directory | FileKind::Link | FileKind::Other => String::new(),
             },
         )
         .csv("size_bytes", |file, _| file.size_bytes.to_string()),
         Column::left("modified", ColumnPriority::Normal, |file: &File, view| {
-            cells::format_time(&file.modified_at, view)
+            format::format_time(&file.modified_at, view)
         })
         .csv_name("modified_at"),
         Column::left("mode", ColumnPriority::Low, |file, _| file.mode.clone()),
@@ -189,7 +189,7 @@ fn interrupted(hint: &str) -> CliError {
 fn size_with_unit(bytes: u64) -> String {
     match bytes {
         ..1024 => format!("{bytes} bytes"),
-        1024.. => cells::size(bytes),
+        1024.. => format::size(bytes),
     }
 }
 
@@ -229,7 +229,7 @@ async fn put(session: &Session, args: Put) -> Result<(), CliError> {
     let size = size_with_unit(written.bytes);
     session
         .output
-        .status(&format!("{}: {size}", cells::sanitize(&written.path)));
+        .status(&format!("{}: {size}", format::sanitize(&written.path)));
     Ok(())
 }
 

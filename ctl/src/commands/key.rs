@@ -9,7 +9,7 @@ use crate::args::account::KeyAction;
 use crate::client::{Request, percent_encode};
 use crate::error::CliError;
 use crate::limits::KEY_BYTES_MAX;
-use crate::output::cells;
+use crate::output::format;
 use crate::output::table::{Column, ColumnPriority};
 use crate::session::Session;
 use crate::text;
@@ -40,7 +40,7 @@ pub async fn run(session: &Session, action: Option<KeyAction>) -> Result<(), Cli
                 format!("/keys/{}", percent_encode(&fingerprint)),
             );
             session.client()?.execute(&request).await?;
-            let fingerprint = cells::sanitize(&fingerprint);
+            let fingerprint = format::sanitize(&fingerprint);
             session
                 .output
                 .stdout(&format!("key {fingerprint} removed\n"))
@@ -68,9 +68,9 @@ async fn add(
         let label = if key.label.is_empty() {
             String::new()
         } else {
-            format!(" \"{}\"", cells::sanitize(&key.label))
+            format!(" \"{}\"", format::sanitize(&key.label))
         };
-        format!("key {}{label} added\n", cells::sanitize(&key.fingerprint))
+        format!("key {}{label} added\n", format::sanitize(&key.fingerprint))
     })
 }
 
@@ -112,17 +112,17 @@ fn public_key<'a>(path: &Path, text: &'a str) -> Result<&'a str, CliError> {
 fn columns() -> [Column<SshKey>; 4] {
     [
         Column::left("key", ColumnPriority::Always, |key, _| {
-            cells::sanitize(&key.fingerprint)
+            format::sanitize(&key.fingerprint)
         }),
         Column::left("kind", ColumnPriority::Normal, |key, _| {
-            cells::sanitize(key.key.split(' ').next().unwrap_or_default())
+            format::sanitize(key.key.split(' ').next().unwrap_or_default())
         }),
         Column::left("added", ColumnPriority::Low, |key: &SshKey, view| {
-            cells::format_time(&key.created_at, view)
+            format::format_time(&key.created_at, view)
         })
         .csv_name("created_at"),
         Column::left("label", ColumnPriority::Normal, |key, _| {
-            cells::sanitize(&key.label)
+            format::sanitize(&key.label)
         }),
     ]
 }

@@ -16,7 +16,7 @@ use crate::client::{Client, Request};
 use crate::config::{Context, Credential, read_text};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{CONFIG_BYTES_MAX, PASSWORD_BYTES_MIN};
-use crate::output::cells;
+use crate::output::format;
 use crate::parse::check_url;
 use crate::session::Session;
 
@@ -59,7 +59,7 @@ pub async fn login(session: &Session, args: &Login) -> Result<(), CliError> {
         device: Some(response.device).filter(|device| !device.is_empty()),
     };
     save_context(session, &name, context, credential)?;
-    let until = cells::format_time(&response.expires_at, &session.output.view);
+    let until = format::format_time(&response.expires_at, &session.output.view);
     let heads = if count == 1 {
         "1 head".into()
     } else {
@@ -67,9 +67,9 @@ pub async fn login(session: &Session, args: &Login) -> Result<(), CliError> {
     };
     session.output.status(&format!(
         "logged in as {} to cluster {} ({heads}), expires {until}; saved as context \"{}\"",
-        cells::sanitize(&response.user),
-        cells::sanitize(&info.name),
-        cells::sanitize(&name)
+        format::sanitize(&response.user),
+        format::sanitize(&info.name),
+        format::sanitize(&name)
     ));
     Ok(())
 }
@@ -150,7 +150,7 @@ async fn verified_ca(session: &Session, args: &Login) -> Result<Option<String>, 
     let prompt = format!(
         "Cluster \"{}\" has a certificate with SHA-256\n  {shown}\nIs it the one that you got \
          from your administrator? [y/N] ",
-        cells::sanitize(&info.name)
+        format::sanitize(&info.name)
     );
     let response = session.prompt(&prompt, "--ca-sha256").map_err(|_| {
         CliError::usage(format!(

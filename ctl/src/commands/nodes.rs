@@ -6,7 +6,7 @@ use crate::args::jobs::Nodes;
 use crate::client::{Request, percent_encode};
 use crate::error::CliError;
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{View, cells, fields};
+use crate::output::{View, fields, format};
 use crate::session::Session;
 
 /// `goctl nodes`.
@@ -44,7 +44,7 @@ pub fn print(session: &Session, nodes: &[Node]) -> Result<(), CliError> {
 fn columns() -> Vec<Column<Node>> {
     vec![
         Column::left("node", ColumnPriority::Always, |node, _| {
-            cells::sanitize(&node.name)
+            format::sanitize(&node.name)
         }),
         Column::right("id", ColumnPriority::Wide, |node, _| node.id.to_string()),
         Column::left("status", ColumnPriority::Always, status)
@@ -53,54 +53,58 @@ fn columns() -> Vec<Column<Node>> {
             .csv("role", |node, _| role_name(node.role).into())
             .csv("leader", |node, _| node.leader.to_string()),
         Column::right("cpu", ColumnPriority::Normal, |node: &Node, _| {
-            used(node, |amount| cells::cpus(amount.cpu))
+            used(node, |amount| format::cpus(amount.cpu))
         })
-        .csv("cpu_allocated", |node, _| cells::cpus(node.allocated.cpu))
+        .csv("cpu_allocated", |node, _| format::cpus(node.allocated.cpu))
         .csv("cpu", |node, _| {
-            cells::or_empty(node.capacity.as_ref().map(|amount| cells::cpus(amount.cpu)))
+            format::or_empty(
+                node.capacity
+                    .as_ref()
+                    .map(|amount| format::cpus(amount.cpu)),
+            )
         }),
         Column::right("mem", ColumnPriority::Normal, |node: &Node, _| {
-            used(node, |amount| cells::size(amount.memory_bytes))
+            used(node, |amount| format::size(amount.memory_bytes))
         })
         .csv("memory_allocated_bytes", |node, _| {
             node.allocated.memory_bytes.to_string()
         })
         .csv("memory_bytes", |node, _| {
-            cells::or_empty(node.capacity.as_ref().map(|amount| amount.memory_bytes))
+            format::or_empty(node.capacity.as_ref().map(|amount| amount.memory_bytes))
         }),
         Column::right("jobs", ColumnPriority::Low, |node, _| node.jobs.to_string()),
         Column::left("runtime", ColumnPriority::Low, |node, _| {
             if node.capacity.is_some() {
-                cells::sanitize(&node.runtime)
+                format::sanitize(&node.runtime)
             } else {
                 "-".into()
             }
         }),
         Column::left("version", ColumnPriority::Wide, |node, _| {
-            cells::sanitize(&node.version)
+            format::sanitize(&node.version)
         }),
         Column::left("address", ColumnPriority::Wide, |node: &Node, _| {
-            cells::sanitize(&node.peer_addr)
+            format::sanitize(&node.peer_addr)
         })
         .csv_name("peer_addr"),
         Column::left("api", ColumnPriority::Wide, |node: &Node, _| {
-            cells::sanitize(&node.api_addr)
+            format::sanitize(&node.api_addr)
         })
         .csv_name("api_addr"),
         Column::left("since", ColumnPriority::Wide, |node: &Node, view| {
-            cells::format_time(&node.status_since, view)
+            format::format_time(&node.status_since, view)
         })
         .csv_name("status_since"),
         Column::left("reason", ColumnPriority::Low, |node: &Node, _| {
             node.status_reason
                 .as_deref()
-                .map_or_else(String::new, cells::sanitize)
+                .map_or_else(String::new, format::sanitize)
         })
         .csv_name("status_reason"),
         Column::left("drained", ColumnPriority::Low, |node: &Node, _| {
             node.drain_reason
                 .as_deref()
-                .map_or_else(String::new, cells::sanitize)
+                .map_or_else(String::new, format::sanitize)
         })
         .csv_name("drain_reason"),
     ]
@@ -160,38 +164,47 @@ fn role(node: &Node) -> String {
 
 fn page(node: &Node, view: &View) -> String {
     let capacity = node.capacity.as_ref().map(|_| {
-        let cpu = used(node, |amount| cells::cpus(amount.cpu));
-        let memory = used(node, |amount| cells::size(amount.memory_bytes));
+        let cpu = used(node, |amount| format::cpus(amount.cpu));
+        let memory = used(node, |amount| format::size(amount.memory_bytes));
         format!(
             "{cpu} cpu, {memory} memory allocated, {} jobs, {}",
             node.jobs, node.runtime
         )
     });
     let offered = node.offered.as_ref().map(|offered| {
-        let (cpu, memory) = (cells::cpus(offered.cpu), cells::size(offered.memory_bytes));
-        let name = cells::sanitize(&node.name);
+        let (cpu, memory) = (
+            format::cpus(offered.cpu),
+            format::size(offered.memory_bytes),
+        );
+        let name = format::sanitize(&node.name);
         format!("{cpu} cpu, {memory} memory; to use all of it, run goctl admin node undrain {name}")
     });
-    let some = |text: &str| (!text.is_empty()).then(|| cells::sanitize(text));
+    let some = |text: &str| (!text.is_empty()).then(|| format::sanitize(text));
     let status = format!(
         "{}, {}",
         status(node, view),
-        cells::format_time(&node.status_since, view)
+        format::format_time(&node.status_since, view)
     );
     fields::format_fields(&[
         (
             "node",
-            Some(format!("{}  {}", node.id, cells::sanitize(&node.name))),
+            Some(format!("{}  {}", node.id, format::sanitize(&node.name))),
         ),
         ("status", Some(status)),
-        ("reason", node.status_reason.as_deref().map(cells::sanitize)),
-        ("drained", node.drain_reason.as_deref().map(cells::sanitize)),
+        (
+            "reason",
+            node.status_reason.as_deref().map(format::sanitize),
+        ),
+        (
+            "drained",
+            node.drain_reason.as_deref().map(format::sanitize),
+        ),
         ("role", Some(role(node))),
         ("jobs", capacity.or(Some("runs no jobs".into()))),
         ("offers", offered),
         ("version", some(&node.version)),
         ("address", some(&node.peer_addr)),
         ("api", some(&node.api_addr)),
-        ("joined", Some(cells::format_time(&node.joined_at, view))),
+        ("joined", Some(format::format_time(&node.joined_at, view))),
     ])
 }

@@ -2,7 +2,7 @@
 
 use api_types::job::{Job, JobState};
 
-use crate::output::cells;
+use crate::output::format;
 
 /// The exit code of goctl for a finished job: that of the job itself, if it has a meaningful one;
 /// `cli_error` if the cluster failed, not the job.
@@ -55,21 +55,21 @@ pub fn describe(job: &Job) -> String {
     let mut text = format!(
         "job {} \"{}\" {}",
         job.id,
-        cells::sanitize(&job.name),
+        format::sanitize(&job.name),
         describe_state(job.state)
     );
     let started = job.started_at.as_deref().or(last_attempt_start(job));
     let now = jiff::Timestamp::UNIX_EPOCH;
     if let (Some(from), Some(to)) = (started, job.finished_at.as_deref())
-        && let Some(seconds) = cells::seconds_between(from, Some(to), now)
+        && let Some(seconds) = format::seconds_between(from, Some(to), now)
     {
-        text.push_str(&format!(" after {}", cells::duration(seconds)));
+        text.push_str(&format!(" after {}", format::duration(seconds)));
     }
     if let Some(node) = &job.node {
-        text.push_str(&format!(" on {}", cells::sanitize(node)));
+        text.push_str(&format!(" on {}", format::sanitize(node)));
     }
     let exit = describe_exit(job.state, job.exit_code, job.signal, job.oom_killed);
-    let message = job.message.as_deref().map(cells::sanitize);
+    let message = job.message.as_deref().map(format::sanitize);
     let more: Vec<String> = exit.into_iter().chain(message).collect();
     if !more.is_empty() {
         text.push_str(&format!(": {}", more.join(", ")));

@@ -6,7 +6,7 @@ use reqwest::Method;
 use crate::client::{Client, Request};
 use crate::error::CliError;
 use crate::limits::{PENDING_CHECK_DELAY, PENDING_CHECK_MAX, WARNING_TIMEOUT};
-use crate::output::{cells, print_stderr};
+use crate::output::{format, print_stderr};
 use crate::resolve;
 use crate::session::Session;
 
@@ -39,7 +39,7 @@ pub async fn explain(session: &Session, client: &Client, id: u64) -> CliError {
         if let Some(cause) = cause.filter(|cause| *cause != reported) {
             session
                 .output
-                .status(&cells::sanitize(&format!("job {id} {cause}")));
+                .status(&format::sanitize(&format!("job {id} {cause}")));
             reported = cause;
         }
         pause = (pause * 2).min(PENDING_CHECK_MAX);
@@ -73,7 +73,7 @@ fn unsatisfiable(job: &Job) -> Option<CliError> {
     let message = format!(
         "job {} can never start: {}",
         job.id,
-        cells::sanitize(reason)
+        format::sanitize(reason)
     );
     Some(CliError::failed(message).hint("available resources: goctl nodes, goctl quota"))
 }

@@ -11,7 +11,7 @@ use crate::client::{Client, Request, percent_encode};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{CONCURRENT_REQUESTS_MAX, PROJECT_QUOTAS_MAX};
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{cells, fields};
+use crate::output::{fields, format};
 use crate::session::Session;
 
 /// A project with its current usage.
@@ -87,13 +87,13 @@ pub async fn run(session: &Session, args: ProjectArgs) -> Result<(), CliError> {
             let request = member(Method::PUT, &name, &user).body(&body)?;
             session.client()?.execute(&request).await?;
             let role = if manager { "a manager" } else { "a member" };
-            let message = cells::sanitize(&format!("{user} is now {role} of project {name}"));
+            let message = format::sanitize(&format!("{user} is now {role} of project {name}"));
             session.output.stdout(&format!("{message}\n"))
         }
         ProjectArgs::Members(Members::Remove { name, user }) => {
             let request = member(Method::DELETE, &name, &user);
             session.client()?.execute(&request).await?;
-            let message = cells::sanitize(&format!("{user} removed from project {name}"));
+            let message = format::sanitize(&format!("{user} removed from project {name}"));
             session.output.stdout(&format!("{message}\n"))
         }
     }
@@ -131,10 +131,10 @@ pub async fn print(session: &Session, project: Project) -> Result<(), CliError> 
 fn columns() -> [Column<ProjectUsage>; 7] {
     [
         Column::left("project", ColumnPriority::Always, |row, _| {
-            cells::sanitize(&row.project.name)
+            format::sanitize(&row.project.name)
         }),
         Column::left("description", ColumnPriority::Low, |row, _| {
-            cells::sanitize(&row.project.description)
+            format::sanitize(&row.project.description)
         }),
         Column::right("members", ColumnPriority::Normal, |row, _| {
             members(&row.project)
@@ -148,7 +148,7 @@ fn columns() -> [Column<ProjectUsage>; 7] {
             },
         )
         .csv("running_jobs", |row, _| {
-            cells::or_empty(row.used.as_ref().map(|used| used.running_jobs))
+            format::or_empty(row.used.as_ref().map(|used| used.running_jobs))
         }),
         Column::left("state", ColumnPriority::Wide, |row, _| {
             state(&row.project).into()
@@ -159,24 +159,26 @@ fn columns() -> [Column<ProjectUsage>; 7] {
         Column::left("quota", ColumnPriority::Normal, |row: &ProjectUsage, _| {
             quota::format_short(&row.project.quota, row.used.as_ref())
         })
-        .csv("cpu_quota", |row, _| cells::or_empty(row.project.quota.cpu))
+        .csv("cpu_quota", |row, _| {
+            format::or_empty(row.project.quota.cpu)
+        })
         .csv("memory_quota_bytes", |row, _| {
-            cells::or_empty(row.project.quota.memory_bytes)
+            format::or_empty(row.project.quota.memory_bytes)
         })
         .csv("running_quota", |row, _| {
-            cells::or_empty(row.project.quota.running_jobs)
+            format::or_empty(row.project.quota.running_jobs)
         })
         .csv("pending_quota", |row, _| {
-            cells::or_empty(row.project.quota.pending_jobs)
+            format::or_empty(row.project.quota.pending_jobs)
         })
         .csv("core_hours_quota", |row, _| {
-            cells::or_empty(row.project.quota.core_hours)
+            format::or_empty(row.project.quota.core_hours)
         })
         .csv("memory_gib_hours_quota", |row, _| {
-            cells::or_empty(row.project.quota.memory_gib_hours)
+            format::or_empty(row.project.quota.memory_gib_hours)
         })
         .csv("disk_quota_bytes", |row, _| {
-            cells::or_empty(row.project.quota.disk_bytes)
+            format::or_empty(row.project.quota.disk_bytes)
         }),
     ]
 }
@@ -195,7 +197,7 @@ fn state(project: &Project) -> &'static str {
 
 fn page(row: &ProjectUsage) -> String {
     let project = &row.project;
-    let text = |text: &str| (!text.is_empty()).then(|| cells::sanitize(text));
+    let text = |text: &str| (!text.is_empty()).then(|| format::sanitize(text));
     let open_to = if project.open_to_all {
         "everyone"
     } else {
@@ -209,7 +211,7 @@ fn page(row: &ProjectUsage) -> String {
     let hours = project.quota.core_hours.or(project.quota.memory_gib_hours);
     let days = row.usage_window_days.filter(|_| hours.is_some());
     fields::format_fields(&[
-        ("project", Some(cells::sanitize(&project.name))),
+        ("project", Some(format::sanitize(&project.name))),
         ("description", text(&project.description)),
         ("open to", Some(open_to.into())),
         ("managers", text(&project.managers.join(", "))),

@@ -8,7 +8,7 @@ use crate::args::jobs::Ps;
 use crate::error::CliError;
 use crate::limits::LIST_LIMIT_DEFAULT;
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{View, cells};
+use crate::output::{View, format};
 use crate::resolve::{self, JobList, Scope};
 use crate::session::Session;
 
@@ -96,56 +96,56 @@ fn columns(with_owner: bool) -> Vec<Column<Job>> {
     vec![
         Column::right("job", ColumnPriority::Always, |job, _| job.id.to_string()),
         Column::left("name", ColumnPriority::Normal, |job, _| {
-            cells::sanitize(&job.name)
+            format::sanitize(&job.name)
         }),
         Column::left("state", ColumnPriority::Always, state)
             .csv("state", |job, _| job.state.as_str().into())
-            .csv("exit_code", |job, _| cells::or_empty(job.exit_code))
+            .csv("exit_code", |job, _| format::or_empty(job.exit_code))
             .csv("oom_killed", |job, _| job.oom_killed.to_string()),
-        Column::left("owner", owner, |job, _| cells::sanitize(&job.owner)),
-        Column::right("cpu", ColumnPriority::Low, |job, _| cells::cpus(job.cpu)),
+        Column::left("owner", owner, |job, _| format::sanitize(&job.owner)),
+        Column::right("cpu", ColumnPriority::Low, |job, _| format::cpus(job.cpu)),
         Column::right("mem", ColumnPriority::Low, |job: &Job, _| {
-            cells::size(job.memory_bytes)
+            format::size(job.memory_bytes)
         })
         .csv("memory_bytes", |job, _| job.memory_bytes.to_string()),
         Column::right("time", ColumnPriority::Normal, |job: &Job, view| {
-            seconds(job, view).map_or_else(|| "-".into(), cells::duration)
+            seconds(job, view).map_or_else(|| "-".into(), format::duration)
         })
         .csv("time_seconds", |job, view| {
-            cells::or_empty(seconds(job, view))
+            format::or_empty(seconds(job, view))
         }),
         Column::left("image", ColumnPriority::Wide, |job, _| {
-            cells::sanitize(&job.image)
+            format::sanitize(&job.image)
         }),
         Column::left("tags", ColumnPriority::Wide, |job, _| {
-            cells::sanitize(&job.tags.join(","))
+            format::sanitize(&job.tags.join(","))
         }),
         Column::left("project", ColumnPriority::Wide, |job, _| {
-            cells::sanitize(&job.project)
+            format::sanitize(&job.project)
         }),
         Column::left("queue", ColumnPriority::Wide, |job, _| {
-            cells::sanitize(&job.queue)
+            format::sanitize(&job.queue)
         }),
         Column::left("submitted", ColumnPriority::Wide, |job: &Job, view| {
-            cells::format_time(&job.submitted_at, view)
+            format::format_time(&job.submitted_at, view)
         })
         .csv_name("submitted_at"),
         Column::left("finished", ColumnPriority::Wide, |job: &Job, view| {
             job.finished_at
                 .as_deref()
-                .map_or_else(String::new, |at| cells::format_time(at, view))
+                .map_or_else(String::new, |at| format::format_time(at, view))
         })
         .csv_name("finished_at"),
         Column::left("node", ColumnPriority::Normal, node_or_reason)
             .csv("node", |job, _| {
                 job.node
                     .as_deref()
-                    .map_or_else(String::new, cells::sanitize)
+                    .map_or_else(String::new, format::sanitize)
             })
             .csv("reason", |job, _| {
                 job.reason
                     .as_deref()
-                    .map_or_else(String::new, cells::sanitize)
+                    .map_or_else(String::new, format::sanitize)
             }),
     ]
 }
@@ -162,7 +162,7 @@ fn state(job: &Job, view: &View) -> String {
     if job.oom_killed && job.state != JobState::OutOfMemory {
         more.push_str(" OOM");
     }
-    cells::state(job.state, &more, view)
+    format::state(job.state, &more, view)
 }
 
 /// Returns the run time of a job, or its waiting time if it has not started.
@@ -175,14 +175,14 @@ fn seconds(job: &Job, view: &View) -> Option<u64> {
         JobState::Pending => Some(job.submitted_at.as_str()),
         _ => started,
     };
-    from.and_then(|from| cells::seconds_between(from, job.finished_at.as_deref(), view.now))
+    from.and_then(|from| format::seconds_between(from, job.finished_at.as_deref(), view.now))
 }
 
 /// Formats the node of a job, or the reason why it has none.
 fn node_or_reason(job: &Job, _: &View) -> String {
     match (&job.node, &job.reason) {
-        (Some(node), _) => cells::sanitize(node),
-        (None, Some(reason)) => format!("({})", cells::sanitize(reason)),
+        (Some(node), _) => format::sanitize(node),
+        (None, Some(reason)) => format!("({})", format::sanitize(reason)),
         (None, None) => String::new(),
     }
 }

@@ -7,7 +7,7 @@ use crate::args::project::Queue as QueueArgs;
 use crate::client::{Client, Request, percent_encode};
 use crate::error::CliError;
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{cells, fields};
+use crate::output::{fields, format};
 use crate::session::Session;
 
 /// `goctl queues`.
@@ -52,7 +52,7 @@ pub fn print(session: &Session, queue: &Queue) -> Result<(), CliError> {
 fn columns() -> [Column<Queue>; 11] {
     [
         Column::left("queue", ColumnPriority::Always, |queue, _| {
-            cells::sanitize(&queue.name)
+            format::sanitize(&queue.name)
         }),
         Column::left("state", ColumnPriority::Always, |queue, _| {
             state(&queue.spec).into()
@@ -61,44 +61,44 @@ fn columns() -> [Column<Queue>; 11] {
             queue.jobs.to_string()
         }),
         Column::right("time-max", ColumnPriority::Normal, |queue: &Queue, _| {
-            or_dash(queue.spec.time_limit_max_seconds.map(cells::duration))
+            or_dash(queue.spec.max_time_limit_seconds.map(format::duration))
         })
-        .csv("time_limit_max_seconds", |queue, _| {
-            cells::or_empty(queue.spec.time_limit_max_seconds)
+        .csv("max_time_limit_seconds", |queue, _| {
+            format::or_empty(queue.spec.max_time_limit_seconds)
         }),
         Column::right("time-default", ColumnPriority::Wide, |queue: &Queue, _| {
-            or_dash(queue.spec.time_limit_default_seconds.map(cells::duration))
+            or_dash(queue.spec.default_time_limit_seconds.map(format::duration))
         })
-        .csv("time_limit_default_seconds", |queue, _| {
-            cells::or_empty(queue.spec.time_limit_default_seconds)
+        .csv("default_time_limit_seconds", |queue, _| {
+            format::or_empty(queue.spec.default_time_limit_seconds)
         }),
         Column::right("cpu-max", ColumnPriority::Normal, |queue: &Queue, _| {
-            or_dash(queue.spec.cpu_max.map(cells::cpus))
+            or_dash(queue.spec.max_cpu.map(format::cpus))
         })
-        .csv("cpu_max", |queue, _| cells::or_empty(queue.spec.cpu_max)),
+        .csv("max_cpu", |queue, _| format::or_empty(queue.spec.max_cpu)),
         Column::right("mem-max", ColumnPriority::Normal, |queue: &Queue, _| {
-            or_dash(queue.spec.memory_max_bytes.map(cells::size))
+            or_dash(queue.spec.max_memory_bytes.map(format::size))
         })
-        .csv("memory_max_bytes", |queue, _| {
-            cells::or_empty(queue.spec.memory_max_bytes)
+        .csv("max_memory_bytes", |queue, _| {
+            format::or_empty(queue.spec.max_memory_bytes)
         }),
         Column::right("running/user", ColumnPriority::Low, |queue: &Queue, _| {
-            or_dash(queue.spec.running_per_user.map(|max| max.to_string()))
+            or_dash(queue.spec.max_running_per_user.map(|max| max.to_string()))
         })
-        .csv("running_per_user", |queue, _| {
-            cells::or_empty(queue.spec.running_per_user)
+        .csv("max_running_per_user", |queue, _| {
+            format::or_empty(queue.spec.max_running_per_user)
         }),
         Column::right("pending/user", ColumnPriority::Low, |queue: &Queue, _| {
-            or_dash(queue.spec.pending_per_user.map(|max| max.to_string()))
+            or_dash(queue.spec.max_pending_per_user.map(|max| max.to_string()))
         })
-        .csv("pending_per_user", |queue, _| {
-            cells::or_empty(queue.spec.pending_per_user)
+        .csv("max_pending_per_user", |queue, _| {
+            format::or_empty(queue.spec.max_pending_per_user)
         }),
         Column::left("access", ColumnPriority::Wide, |queue, _| {
             or_dash(queue.spec.access.as_ref().map(access_list::format_access))
         }),
         Column::left("description", ColumnPriority::Low, |queue, _| {
-            cells::sanitize(&queue.spec.description)
+            format::sanitize(&queue.spec.description)
         }),
     ]
 }
@@ -129,11 +129,11 @@ fn state_sentence(spec: &QueueRequest) -> &'static str {
 
 /// Maximum and default time limit.
 fn time(spec: &QueueRequest) -> Option<String> {
-    let max = spec.time_limit_max_seconds.map(cells::duration);
+    let max = spec.max_time_limit_seconds.map(format::duration);
     let default = spec
-        .time_limit_default_seconds
-        .or(spec.time_limit_max_seconds)?;
-    let default = format!("default {}", cells::duration(default));
+        .default_time_limit_seconds
+        .or(spec.max_time_limit_seconds)?;
+    let default = format!("default {}", format::duration(default));
     Some(match max {
         Some(max) => format!("at most {max} per job, {default}"),
         None => default,
@@ -145,10 +145,10 @@ fn page(queue: &Queue) -> String {
     let count = |max: Option<u32>| max.map(|max| format!("at most {max} per user"));
     let max = |text: String| format!("at most {text} per job");
     fields::format_fields(&[
-        ("queue", Some(cells::sanitize(&queue.name))),
+        ("queue", Some(format::sanitize(&queue.name))),
         (
             "description",
-            (!spec.description.is_empty()).then(|| cells::sanitize(&spec.description)),
+            (!spec.description.is_empty()).then(|| format::sanitize(&spec.description)),
         ),
         ("state", Some(state_sentence(spec).into())),
         ("jobs", Some(queue.jobs.to_string())),
@@ -157,9 +157,9 @@ fn page(queue: &Queue) -> String {
             spec.access.as_ref().map(access_list::format_access),
         ),
         ("time", time(spec)),
-        ("cpu", spec.cpu_max.map(cells::cpus).map(max)),
-        ("mem", spec.memory_max_bytes.map(cells::size).map(max)),
-        ("running", count(spec.running_per_user)),
-        ("pending", count(spec.pending_per_user)),
+        ("cpu", spec.max_cpu.map(format::cpus).map(max)),
+        ("mem", spec.max_memory_bytes.map(format::size).map(max)),
+        ("running", count(spec.max_running_per_user)),
+        ("pending", count(spec.max_pending_per_user)),
     ])
 }

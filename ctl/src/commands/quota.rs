@@ -7,7 +7,7 @@ use crate::args::admin::project::QuotaLimits;
 use crate::args::project::Quota as QuotaArgs;
 use crate::client::{Client, Request, percent_encode};
 use crate::error::CliError;
-use crate::output::cells;
+use crate::output::format;
 use crate::output::table::{Column, ColumnPriority};
 use crate::parse::update::Update;
 use crate::session::Session;
@@ -57,7 +57,7 @@ pub fn print(session: &Session, view: &QuotaStatus) -> Result<(), CliError> {
         return output.print_one(view, |_| String::new());
     }
     output.rows(&lines(view), &columns(), !output.no_headers)?;
-    let subject = cells::sanitize(&view.subject);
+    let subject = format::sanitize(&view.subject);
     let source = if view.is_default {
         "default limits"
     } else {
@@ -83,17 +83,17 @@ impl Amount {
     /// Formats the amount for people.
     fn text(self) -> String {
         match self {
-            Amount::Cpus(count) => cells::cpus(count),
-            Amount::Bytes(count) => cells::size(count),
+            Amount::Cpus(count) => format::cpus(count),
+            Amount::Bytes(count) => format::size(count),
             Amount::Jobs(count) => count.to_string(),
-            Amount::Hours(count) => cells::hours(count),
+            Amount::Hours(count) => format::hours(count),
         }
     }
 
     /// Formats the amount for programs, in [`Amount::unit`].
     fn number(self) -> String {
         match self {
-            Amount::Cpus(count) | Amount::Hours(count) => cells::number(count),
+            Amount::Cpus(count) | Amount::Hours(count) => format::number(count),
             Amount::Bytes(count) => count.to_string(),
             Amount::Jobs(count) => count.to_string(),
         }
@@ -174,7 +174,7 @@ fn columns() -> [Column<Line>; 7] {
             line.days
                 .map_or_else(|| "-".into(), |days| format!("{days} days"))
         })
-        .csv("window_days", |line, _| cells::or_empty(line.days)),
+        .csv("window_days", |line, _| format::or_empty(line.days)),
         Column::left("source", ColumnPriority::Low, |line: &Line, _| {
             source(line).into()
         })
@@ -240,19 +240,19 @@ pub fn format_short(quota: &Quota, used: Option<&QuotaUsage>) -> String {
         let used = used.map_or_else(String::new, |used| format!("{used}/"));
         Some(format!("{used}{limit} {unit}"))
     };
-    let core = |used: &QuotaUsage| cells::hours(used.core_hours + used.reserved_core_hours);
-    let disk = |used: &QuotaUsage| cells::size(used.disk_bytes + used.reserved_disk_bytes);
+    let core = |used: &QuotaUsage| format::hours(used.core_hours + used.reserved_core_hours);
+    let disk = |used: &QuotaUsage| format::size(used.disk_bytes + used.reserved_disk_bytes);
     let gib =
-        |used: &QuotaUsage| cells::hours(used.memory_gib_hours + used.reserved_memory_gib_hours);
+        |used: &QuotaUsage| format::hours(used.memory_gib_hours + used.reserved_memory_gib_hours);
     let parts = [
         part(
-            quota.cpu.map(cells::cpus),
-            used.map(|used| cells::cpus(used.cpu)),
+            quota.cpu.map(format::cpus),
+            used.map(|used| format::cpus(used.cpu)),
             "cpu",
         ),
         part(
-            quota.memory_bytes.map(cells::size),
-            used.map(|used| cells::size(used.memory_bytes)),
+            quota.memory_bytes.map(format::size),
+            used.map(|used| format::size(used.memory_bytes)),
             "mem",
         ),
         part(
@@ -266,16 +266,16 @@ pub fn format_short(quota: &Quota, used: Option<&QuotaUsage>) -> String {
             "pending",
         ),
         part(
-            quota.core_hours.map(cells::hours),
+            quota.core_hours.map(format::hours),
             used.map(core),
             "core-hours",
         ),
         part(
-            quota.memory_gib_hours.map(cells::hours),
+            quota.memory_gib_hours.map(format::hours),
             used.map(gib),
             "GiB-hours",
         ),
-        part(quota.disk_bytes.map(cells::size), used.map(disk), "disk"),
+        part(quota.disk_bytes.map(format::size), used.map(disk), "disk"),
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     if parts.is_empty() {

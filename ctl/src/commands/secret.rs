@@ -13,7 +13,7 @@ use crate::args::account::SecretAction;
 use crate::client::{Request, percent_encode};
 use crate::error::CliError;
 use crate::limits::SECRET_BYTES_MAX;
-use crate::output::cells;
+use crate::output::format;
 use crate::output::table::{Column, ColumnPriority};
 use crate::session::Session;
 use crate::text;
@@ -48,13 +48,13 @@ pub async fn run(session: &Session, action: Option<SecretAction>) -> Result<(), 
                 Request::new(Method::PUT, path(&name, project.as_deref())).body(&request)?;
             let secret: Secret = session.client()?.request_json(&request).await?;
             session.output.print_one(&secret, |_| {
-                format!("secret {} saved\n", cells::sanitize(&secret.name))
+                format!("secret {} saved\n", format::sanitize(&secret.name))
             })
         }
         Some(SecretAction::Remove { name, project }) => {
             let request = Request::new(Method::DELETE, path(&name, project.as_deref()));
             session.client()?.execute(&request).await?;
-            let name = cells::sanitize(&name);
+            let name = format::sanitize(&name);
             session.output.stdout(&format!("secret {name} deleted\n"))
         }
     }
@@ -62,7 +62,7 @@ pub async fn run(session: &Session, action: Option<SecretAction>) -> Result<(), 
 
 /// The error for a value on the command line. Does not repeat the value.
 fn value_on_command_line(name: &str) -> CliError {
-    let name = cells::sanitize(name);
+    let name = format::sanitize(name);
     CliError::usage("a value is not allowed on the command line: other users can read it").hint(
         format!("goctl secret set {name} prompts for it; or use --file FILE, - for standard input"),
     )
@@ -81,7 +81,7 @@ fn value(session: &Session, name: &str, file: Option<&Path>) -> Result<SecretReq
     let bytes = match file {
         Some(file) => read_bytes(file)?,
         None if session.environment.stdin_tty => {
-            let prompt = format!("Value of {}: ", cells::sanitize(name));
+            let prompt = format!("Value of {}: ", format::sanitize(name));
             session.prompt_secret(&prompt, "--file")?.into_bytes()
         }
         None => read_bytes(Path::new("-"))?,
@@ -125,26 +125,26 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, CliError> {
 fn columns() -> [Column<Secret>; 5] {
     [
         Column::left("secret", ColumnPriority::Always, |secret, _| {
-            cells::sanitize(&secret.name)
+            format::sanitize(&secret.name)
         }),
         Column::left("project", ColumnPriority::Normal, |secret, _| {
-            cells::sanitize(secret.project.as_deref().unwrap_or_default())
+            format::sanitize(secret.project.as_deref().unwrap_or_default())
         }),
         Column::left("registry", ColumnPriority::Normal, |secret, _| {
             let host = secret.registry.as_deref().unwrap_or_default();
             match &secret.login {
-                Some(login) => cells::sanitize(&format!("{login}@{host}")),
-                None => cells::sanitize(host),
+                Some(login) => format::sanitize(&format!("{login}@{host}")),
+                None => format::sanitize(host),
             }
         }),
         Column::left(
             "changed",
             ColumnPriority::Normal,
-            |secret: &Secret, view| cells::format_time(&secret.changed_at, view),
+            |secret: &Secret, view| format::format_time(&secret.changed_at, view),
         )
         .csv_name("changed_at"),
         Column::left("by", ColumnPriority::Low, |secret: &Secret, _| {
-            cells::sanitize(&secret.changed_by)
+            format::sanitize(&secret.changed_by)
         })
         .csv_name("changed_by"),
     ]

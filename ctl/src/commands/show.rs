@@ -8,7 +8,7 @@ use super::outcome::{describe_exit, last_attempt_start};
 use crate::args::jobs::Show;
 use crate::client::Request;
 use crate::error::CliError;
-use crate::output::{Format, View, cells, fields};
+use crate::output::{Format, View, fields, format};
 use crate::resolve;
 use crate::session::Session;
 
@@ -59,8 +59,8 @@ fn page(job: &Job, usage_error: Option<&str>, view: &View) -> String {
     let spec = job.spec.as_ref();
     let cancel = job.cancel.as_ref().map(|cancel| {
         let reason = if cancel.reason.is_empty() { "" } else { ": " };
-        let at = cells::format_time(&cancel.time, view);
-        cells::sanitize(&format!(
+        let at = format::format_time(&cancel.time, view);
+        format::sanitize(&format!(
             "requested by {}, {at}{reason}{}",
             cancel.by, cancel.reason
         ))
@@ -71,21 +71,21 @@ fn page(job: &Job, usage_error: Option<&str>, view: &View) -> String {
         .map(usage)
         .or(usage_error.map(|reason| format!("unavailable: {reason}")));
     let started = job.started_at.as_deref().or(last_attempt_start(job));
-    let text = |text: &str| (!text.is_empty()).then(|| cells::sanitize(text));
+    let text = |text: &str| (!text.is_empty()).then(|| format::sanitize(text));
     fields::format_fields(&[
         (
             "job",
-            Some(format!("{}  {}", job.id, cells::sanitize(&job.name))),
+            Some(format!("{}  {}", job.id, format::sanitize(&job.name))),
         ),
         ("state", Some(state(job, view))),
-        ("reason", job.reason.as_deref().map(cells::sanitize)),
+        ("reason", job.reason.as_deref().map(format::sanitize)),
         (
             "exit",
             describe_exit(job.state, job.exit_code, job.signal, job.oom_killed),
         ),
-        ("message", job.message.as_deref().map(cells::sanitize)),
+        ("message", job.message.as_deref().map(format::sanitize)),
         ("cancel", cancel),
-        ("owner", Some(cells::sanitize(&job.owner))),
+        ("owner", Some(format::sanitize(&job.owner))),
         ("project", text(&job.project)),
         ("queue", text(&job.queue)),
         ("tags", text(&job.tags.join(", "))),
@@ -98,14 +98,14 @@ fn page(job: &Job, usage_error: Option<&str>, view: &View) -> String {
         ("ports", spec.and_then(|spec| ports(spec, job))),
         (
             "submitted",
-            Some(cells::format_time(&job.submitted_at, view)),
+            Some(format::format_time(&job.submitted_at, view)),
         ),
-        ("started", started.map(|at| cells::format_time(at, view))),
+        ("started", started.map(|at| format::format_time(at, view))),
         (
             "finished",
             job.finished_at
                 .as_deref()
-                .map(|at| cells::format_time(at, view)),
+                .map(|at| format::format_time(at, view)),
         ),
         ("used", usage),
         ("attempts", attempts(&job.attempts)),
@@ -113,15 +113,16 @@ fn page(job: &Job, usage_error: Option<&str>, view: &View) -> String {
 }
 
 fn state(job: &Job, view: &View) -> String {
-    let mut text = cells::state(job.state, "", view);
+    let mut text = format::state(job.state, "", view);
     let started = job.started_at.as_deref().or(last_attempt_start(job));
     let finished = job.finished_at.as_deref();
-    if let Some(seconds) = started.and_then(|from| cells::seconds_between(from, finished, view.now))
+    if let Some(seconds) =
+        started.and_then(|from| format::seconds_between(from, finished, view.now))
     {
-        text.push_str(&format!(", {}", cells::duration(seconds)));
+        text.push_str(&format!(", {}", format::duration(seconds)));
     }
     if let Some(node) = &job.node {
-        text.push_str(&format!(" on {}", cells::sanitize(node)));
+        text.push_str(&format!(" on {}", format::sanitize(node)));
     }
     text
 }
@@ -129,8 +130,8 @@ fn state(job: &Job, view: &View) -> String {
 fn command(spec: &JobRequest) -> String {
     let quoted = |words: &[String]| {
         let words = words.iter().map(|word| match shlex::try_quote(word) {
-            Ok(quoted) => cells::sanitize(&quoted),
-            Err(_) => cells::sanitize(word),
+            Ok(quoted) => format::sanitize(&quoted),
+            Err(_) => format::sanitize(word),
         });
         words.collect::<Vec<_>>().join(" ")
     };
@@ -179,10 +180,10 @@ fn options(spec: &JobRequest) -> Option<String> {
 fn option(field: &str, value: &Value) -> Option<String> {
     let number = value.as_u64().unwrap_or_default();
     let (name, value) = match (value, field.rsplit_once('_')) {
-        (Value::Number(_), Some((name, "bytes"))) => (name, cells::size(number)),
-        (Value::Number(_), Some((name, "seconds"))) => (name, cells::duration(number)),
+        (Value::Number(_), Some((name, "bytes"))) => (name, format::size(number)),
+        (Value::Number(_), Some((name, "seconds"))) => (name, format::duration(number)),
         (Value::Number(number), _) => (field, number.to_string()),
-        (Value::String(word), _) => (field, cells::sanitize(word)),
+        (Value::String(word), _) => (field, format::sanitize(word)),
         (Value::Bool(true), _) => return Some(field.replace('_', " ")),
         (Value::Bool(false) | Value::Null | Value::Array(_) | Value::Object(_), _) => return None,
     };
@@ -199,11 +200,11 @@ fn fields_of(request: &JobRequest) -> Map<String, Value> {
 fn resources(job: &Job) -> String {
     let mut text = format!(
         "{} cpu, {} memory",
-        cells::cpus(job.cpu),
-        cells::size(job.memory_bytes)
+        format::cpus(job.cpu),
+        format::size(job.memory_bytes)
     );
     if let Some(limit) = job.time_limit_seconds {
-        text.push_str(&format!(", time limit {}", cells::duration(limit)));
+        text.push_str(&format!(", time limit {}", format::duration(limit)));
     }
     text
 }
@@ -216,7 +217,7 @@ fn volumes(spec: &JobRequest) -> Option<String> {
         } else {
             format!("/{}", volume.sub_path)
         };
-        cells::sanitize(&format!("{}{below}{mode}", volume.name))
+        format::sanitize(&format!("{}{below}{mode}", volume.name))
     };
     let names: Vec<String> = spec.volumes.iter().map(name).collect();
     (!names.is_empty()).then(|| names.join(", "))
@@ -225,8 +226,8 @@ fn volumes(spec: &JobRequest) -> Option<String> {
 /// Names of the secrets, with the file name if it differs.
 fn secrets(spec: &JobRequest) -> Option<String> {
     let name = |secret: &api_types::job_request::SecretRef| match secret.file.as_str() {
-        "" => cells::sanitize(&secret.name),
-        file => cells::sanitize(&format!("{} as {file}", secret.name)),
+        "" => format::sanitize(&secret.name),
+        file => format::sanitize(&format!("{} as {file}", secret.name)),
     };
     let names: Vec<String> = spec.secrets.iter().map(name).collect();
     (!names.is_empty()).then(|| names.join(", "))
@@ -241,7 +242,7 @@ fn ports(spec: &JobRequest, job: &Job) -> Option<String> {
             let known = known.find(|known| known.container == *port)?;
             Some(format!(
                 " at {}:{}",
-                cells::sanitize(&attempt.node),
+                format::sanitize(&attempt.node),
                 known.host
             ))
         });
@@ -253,10 +254,10 @@ fn ports(spec: &JobRequest, job: &Job) -> Option<String> {
 
 /// Formats the resource usage in one line.
 fn usage(usage: &Usage) -> String {
-    let (cpu, peak) = (usage.cpu_seconds, cells::size(usage.memory_peak_bytes));
+    let (cpu, peak) = (usage.cpu_seconds, format::size(usage.memory_peak_bytes));
     let (read, written) = (
-        cells::size(usage.io_read_bytes),
-        cells::size(usage.io_written_bytes),
+        format::size(usage.io_read_bytes),
+        format::size(usage.io_written_bytes),
     );
     let processes = usage.processes_peak;
     format!(
@@ -276,7 +277,7 @@ fn attempts(attempts: &[Attempt]) -> Option<String> {
         );
         let more: Vec<String> = exit
             .into_iter()
-            .chain(attempt.message.as_deref().map(cells::sanitize))
+            .chain(attempt.message.as_deref().map(format::sanitize))
             .collect();
         let more = if more.is_empty() {
             String::new()
@@ -287,7 +288,7 @@ fn attempts(attempts: &[Attempt]) -> Option<String> {
             "{} {} on {}{more}",
             attempt.id,
             attempt.state.as_str(),
-            cells::sanitize(&attempt.node)
+            format::sanitize(&attempt.node)
         )
     };
     let lines: Vec<String> = attempts.iter().map(line).collect();

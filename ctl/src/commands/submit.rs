@@ -13,7 +13,7 @@ use crate::client::{Client, Request, new_idempotency_key};
 use crate::error::{CliError, ErrorKind};
 use crate::job_request;
 use crate::limits::SECOND_INTERRUPT_WINDOW;
-use crate::output::{Format, cells};
+use crate::output::{Format, format};
 use crate::session::Session;
 
 /// `goctl submit`.
@@ -54,7 +54,7 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
     let request = build_request(session, &args.job)?;
     let client = session.client()?;
     let submitted = send(client, &args.job, &request).await?;
-    let (id, name) = (submitted.id, cells::sanitize(&submitted.name));
+    let (id, name) = (submitted.id, format::sanitize(&submitted.name));
     session
         .output
         .status(&format!("job {id} \"{name}\" submitted"));
@@ -167,7 +167,7 @@ fn print_submitted(
     if (output.quiet || output.format == Format::Name) && !output.is_document() {
         return output.stdout(&format!("{id}\n"));
     }
-    let name = cells::sanitize(&submitted.name);
+    let name = format::sanitize(&submitted.name);
     let what = if submitted.replayed {
         "was already submitted with this key"
     } else {

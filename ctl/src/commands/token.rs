@@ -9,7 +9,7 @@ use reqwest::Method;
 use crate::args::account::Token;
 use crate::client::{Request, percent_encode};
 use crate::error::CliError;
-use crate::output::cells;
+use crate::output::format;
 use crate::output::table::{Column, ColumnPriority};
 use crate::session::Session;
 use crate::text::read_password;
@@ -73,7 +73,7 @@ pub async fn run(session: &Session, args: Token) -> Result<(), CliError> {
             client.execute(&Request::new(Method::DELETE, path)).await?;
             session
                 .output
-                .status(&format!("token {} revoked", cells::sanitize(&id)));
+                .status(&format!("token {} revoked", format::sanitize(&id)));
             Ok(())
         }
     }
@@ -105,7 +105,7 @@ fn print_token(session: &Session, created: &TokenResponse, usage: &str) -> Resul
     session
         .output
         .print_one(created, |_| format!("{}\n", created.token))?;
-    let ends = cells::format_time(&created.expires_at, &session.output.view);
+    let ends = format::format_time(&created.expires_at, &session.output.view);
     session.output.status(&format!(
         "token {} expires {ends}; {usage}it is not shown again",
         created.id
@@ -143,22 +143,22 @@ pub fn scopes(scopes: &[Scope]) -> String {
 pub fn columns() -> [Column<ApiToken>; 6] {
     [
         Column::left("token", ColumnPriority::Always, |token, _| {
-            cells::sanitize(&token.id)
+            format::sanitize(&token.id)
         }),
         Column::left("label", ColumnPriority::Normal, |token, _| {
-            cells::sanitize(&token.label)
+            format::sanitize(&token.label)
         }),
         Column::left("scopes", ColumnPriority::Normal, |token, _| {
             scopes(&token.scopes)
         }),
         Column::left("created", ColumnPriority::Low, |token: &ApiToken, view| {
-            cells::format_time(&token.created_at, view)
+            format::format_time(&token.created_at, view)
         })
         .csv_name("created_at"),
         Column::left(
             "expires",
             ColumnPriority::Normal,
-            |token: &ApiToken, view| cells::format_time(&token.expires_at, view),
+            |token: &ApiToken, view| format::format_time(&token.expires_at, view),
         )
         .csv_name("expires_at"),
         Column::left("current", ColumnPriority::Low, |token, _| {

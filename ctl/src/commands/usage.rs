@@ -6,7 +6,7 @@ use crate::args::jobs::{Report, Usage};
 use crate::client::Request;
 use crate::error::CliError;
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{Format, cells};
+use crate::output::{Format, format};
 use crate::session::Session;
 
 /// `goctl usage …`.
@@ -39,8 +39,8 @@ async fn report(session: &Session, args: Report) -> Result<(), CliError> {
     session.output.list(&rows, &columns())?;
     if is_table {
         let (from, to) = (
-            cells::format_time(&report.since, &view),
-            cells::format_time(&report.until, &view),
+            format::format_time(&report.since, &view),
+            format::format_time(&report.until, &view),
         );
         session
             .output
@@ -52,7 +52,7 @@ async fn report(session: &Session, args: Report) -> Result<(), CliError> {
 fn columns() -> [Column<UsageRow>; 10] {
     [
         Column::left("group", ColumnPriority::Always, |row, _| {
-            cells::sanitize(&row.group)
+            format::sanitize(&row.group)
         }),
         Column::right("attempts", ColumnPriority::Always, |row, _| {
             row.attempts.to_string()
@@ -63,21 +63,21 @@ fn columns() -> [Column<UsageRow>; 10] {
         Column::right("core-hours", ColumnPriority::Always, |row: &UsageRow, _| {
             hours(row.core_hours)
         })
-        .csv("core_hours", |row, _| cells::number(row.core_hours)),
+        .csv("core_hours", |row, _| format::number(row.core_hours)),
         Column::right("cpu used", ColumnPriority::Normal, |row: &UsageRow, _| {
             share(row.core_hours_used, row.core_hours)
         })
         .csv("core_hours_used", |row, _| {
-            cells::number(row.core_hours_used)
+            format::number(row.core_hours_used)
         }),
         Column::right("gib-hours", ColumnPriority::Normal, |row: &UsageRow, _| {
             hours(row.memory_gib_hours)
         })
         .csv("memory_gib_hours", |row, _| {
-            cells::number(row.memory_gib_hours)
+            format::number(row.memory_gib_hours)
         }),
         Column::right("mem peak", ColumnPriority::Low, |row: &UsageRow, _| {
-            cells::size(row.memory_peak_bytes)
+            format::size(row.memory_peak_bytes)
         })
         .csv("memory_peak_bytes", |row, _| {
             row.memory_peak_bytes.to_string()
@@ -85,13 +85,13 @@ fn columns() -> [Column<UsageRow>; 10] {
         Column::right("wait", ColumnPriority::Low, |row: &UsageRow, _| {
             format!("{}h", hours(row.wait_hours))
         })
-        .csv("wait_hours", |row, _| cells::number(row.wait_hours)),
+        .csv("wait_hours", |row, _| format::number(row.wait_hours)),
         Column::right("elapsed", ColumnPriority::Low, |row: &UsageRow, _| {
             format!("{}h", hours(row.elapsed_hours))
         })
-        .csv("elapsed_hours", |row, _| cells::number(row.elapsed_hours)),
+        .csv("elapsed_hours", |row, _| format::number(row.elapsed_hours)),
         Column::right("io", ColumnPriority::Wide, |row: &UsageRow, _| {
-            cells::size(row.io_read_bytes.saturating_add(row.io_written_bytes))
+            format::size(row.io_read_bytes.saturating_add(row.io_written_bytes))
         })
         .csv("io_read_bytes", |row, _| row.io_read_bytes.to_string())
         .csv("io_written_bytes", |row, _| {

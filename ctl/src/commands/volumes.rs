@@ -5,7 +5,7 @@ use api_types::volume::{Volume, VolumeList};
 use super::access_list;
 use crate::client::Request;
 use crate::error::CliError;
-use crate::output::cells;
+use crate::output::format;
 use crate::output::table::{Column, ColumnPriority};
 use crate::session::Session;
 
@@ -20,21 +20,21 @@ pub async fn list(session: &Session) -> Result<(), CliError> {
         .await?;
     let mut columns = [
         Column::left("volume", ColumnPriority::Always, |volume: &Volume, _| {
-            cells::sanitize(&volume.name)
+            format::sanitize(&volume.name)
         }),
         Column::left("writable", ColumnPriority::Normal, |volume: &Volume, _| {
             if volume.writable { "yes" } else { "no" }.into()
         })
         .csv("writable", |volume, _| volume.writable.to_string()),
         Column::left("mount", ColumnPriority::Always, |volume: &Volume, _| {
-            cells::sanitize(&volume.mount_path)
+            format::sanitize(&volume.mount_path)
         })
         .csv_name("mount_path"),
         Column::left("path", ColumnPriority::Normal, |volume: &Volume, _| {
             volume
                 .host_path
                 .as_deref()
-                .map_or_else(String::new, cells::sanitize)
+                .map_or_else(String::new, format::sanitize)
         })
         .csv_name("host_path"),
         Column::left("access", ColumnPriority::Low, |volume, _| {

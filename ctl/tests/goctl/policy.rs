@@ -267,10 +267,10 @@ INDEX  TIME                  USER  SOURCE    RESULT  COUNT  REQUEST         REAS
     assert_eq!(output.success(), expected);
     assert_eq!(
         output.stderr,
-        "older entries: goctl admin audit --before 8\n"
+        "older entries: goctl admin audit --cursor 8\n"
     );
     let args = [
-        "admin", "audit", "--user", "ada", "--limit", "5", "--before", "7", "-o", "jsonl",
+        "admin", "audit", "--user", "ada", "--limit", "5", "--cursor", "7", "-o", "jsonl",
     ];
     assert_eq!(home.run(&args).success().lines().count(), 2);
     assert_eq!(head.requests()[0].path, "/audit");

@@ -24,8 +24,8 @@ fn view(subject: &str, is_default: bool) -> Value {
 fn queue() -> Value {
     let spec = json!({"description": "an hour", "closed": false, "stopped": true,
         "access": {"everyone": false, "users": ["ada"], "projects": ["lab"]},
-        "time_limit_max_seconds": 3_600, "time_limit_default_seconds": 600, "cpu_max": 8.0,
-        "memory_max_bytes": 17_179_869_184_u64, "running_per_user": 4});
+        "max_time_limit_seconds": 3_600, "default_time_limit_seconds": 600, "max_cpu": 8.0,
+        "max_memory_bytes": 17_179_869_184_u64, "max_running_per_user": 4});
     json!({"name": "short", "spec": spec, "jobs": 3})
 }
 
@@ -235,11 +235,11 @@ fn stopping_or_closing_creates_nothing() {
 #[test]
 fn omitted_queue_options_stay_unchanged() {
     assert_eq!(put("admin queue set short"), queue()["spec"]);
-    let line = "admin queue set short --start --close --users bob,eve --time-max none \
-        --time-default 5m --cpu-max 2 --mem-max none --running-per-user none --pending-per-user 9";
+    let line = "admin queue set short --start --close --users bob,eve --max-time none \
+        --default-time 5m --max-cpu 2 --max-mem none --max-running-per-user none --max-pending-per-user 9";
     let changed = json!({"description": "an hour", "closed": true, "stopped": false,
         "access": {"everyone": false, "users": ["bob", "eve"], "projects": ["lab"]},
-        "time_limit_default_seconds": 300, "cpu_max": 2.0, "pending_per_user": 9});
+        "default_time_limit_seconds": 300, "max_cpu": 2.0, "max_pending_per_user": 9});
     assert_eq!(put(line), changed);
     let everyone = json!({"everyone": true});
     let put_access = put("admin queue set short --everyone")["access"].clone();

@@ -92,18 +92,18 @@ pub struct Queue {
     pub enabled: bool,
     /// Starts pending jobs.
     pub started: bool,
-    /// The maximum time limit. A job without one gets [`Queue::time_limit_default`].
-    pub time_limit_max: Option<Millis>,
-    /// The time limit of jobs that set none; `None`: [`Queue::time_limit_max`], if there is one.
-    pub time_limit_default: Option<Millis>,
+    /// The maximum time limit. A job without one gets [`Queue::default_time_limit`].
+    pub max_time_limit: Option<Millis>,
+    /// The time limit of jobs that set none; `None`: [`Queue::max_time_limit`], if there is one.
+    pub default_time_limit: Option<Millis>,
     /// The maximum CPU of one job.
-    pub cpu_max: Option<MilliCpus>,
+    pub max_cpu: Option<MilliCpus>,
     /// The maximum memory of one job.
-    pub memory_max: Option<Bytes>,
+    pub max_memory: Option<Bytes>,
     /// Maximum running attempts per user.
-    pub running_per_user: Option<u32>,
+    pub max_running_per_user: Option<u32>,
     /// Maximum pending jobs per user.
-    pub pending_per_user: Option<u32>,
+    pub max_pending_per_user: Option<u32>,
 }
 
 impl Queue {
@@ -119,7 +119,7 @@ impl Queue {
     }
 
     /// The time limit of a job that sets none.
-    pub fn default_time_limit(&self) -> Option<Millis> {
-        self.time_limit_default.or(self.time_limit_max)
+    pub fn effective_default_time_limit(&self) -> Option<Millis> {
+        self.default_time_limit.or(self.max_time_limit)
     }
 }

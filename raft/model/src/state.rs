@@ -7,7 +7,7 @@ mod admission;
 mod disk_usage;
 mod indexes;
 mod invariants;
-mod job_set;
+mod job_id_bitmap;
 mod quotas;
 mod records;
 mod secrets;
@@ -34,7 +34,7 @@ use crate::secret::Secret;
 use crate::spec::JobSpec;
 use crate::unit::{Bytes, Timestamp};
 
-pub use job_set::JobIdBitmap;
+pub use job_id_bitmap::JobIdBitmap;
 
 /// The state of the cluster after applying some log entry.
 #[derive(Clone, Default)]

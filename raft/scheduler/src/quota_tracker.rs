@@ -75,7 +75,7 @@ fn is_unlimited(state: &State, (owner, project, queue): Scope<'_>) -> bool {
     let queue = state.queue(queue);
     let project = state.project(project);
     denial.is_none()
-        && queue.is_some_and(|queue| queue.started && queue.running_per_user.is_none())
+        && queue.is_some_and(|queue| queue.started && queue.max_running_per_user.is_none())
         && project.is_some_and(|project| !project.quota.applies_at_start())
         && !state.quota_of(owner).applies_at_start()
 }

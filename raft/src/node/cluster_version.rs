@@ -3,7 +3,7 @@
 //! An old release cannot apply entries in a newer format, so every head writes entries in the
 //! format of the cluster version, which follows the oldest member.
 //!
-//! A head whose state machine has a newer cluster version than it supports refuses to start. With
+//! A head whose state machine has a newer cluster version than it supports starts no Raft. With
 //! an older state machine it may still receive newer entries, if it joined with an old release or
 //! was downgraded before it applied the new version. It stores them and votes, but never leads.
 

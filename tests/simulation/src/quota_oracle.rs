@@ -199,7 +199,7 @@ impl QuotaOracle {
         let in_queue = sum(state, |other| {
             same_owner(other) && other.spec.queue == spec.queue
         });
-        let limit = queue.running_per_user.map_or(u64::MAX, u64::from);
+        let limit = queue.max_running_per_user.map_or(u64::MAX, u64::from);
         ensure!(
             in_queue.running <= limit,
             "{} runs {} jobs in queue {}, at most {limit}",
@@ -295,7 +295,7 @@ fn check_pending(state: &State, job: &Job) -> Result<()> {
             of_project,
             project.and_then(|project| project.quota.pending),
         ),
-        (in_queue, queue.and_then(|queue| queue.pending_per_user)),
+        (in_queue, queue.and_then(|queue| queue.max_pending_per_user)),
     ] {
         ensure!(
             pending <= limit.unwrap_or(u32::MAX),

@@ -19,8 +19,8 @@ use crate::robustness::env::RobustnessEnv;
 
 /// Frequent snapshots and log purges, so that power losses also hit those.
 const ENV: [(&str, &str); 2] = [
-    ("GODOCKER_HEAD__SNAPSHOT_THRESHOLD", "200"),
-    ("GODOCKER_HEAD__TRAILING_LOGS", "100"),
+    ("GODOCKER_RAFT__SNAPSHOT_THRESHOLD", "200"),
+    ("GODOCKER_RAFT__TRAILING_LOGS", "100"),
 ];
 
 /// The cluster and its disks.
@@ -97,7 +97,7 @@ impl DiskFaultCluster {
         let reserve = sizes.min_free_mib.to_string();
         let env = [
             &ENV[..],
-            &[("GODOCKER_HEAD__MIN_FREE_MIB", reserve.as_str())],
+            &[("GODOCKER_RAFT__MIN_FREE_MIB", reserve.as_str())],
         ]
         .concat();
         Ok(DiskFaultCluster {

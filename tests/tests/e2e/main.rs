@@ -3,6 +3,7 @@
 
 mod cluster;
 mod docs;
+mod downgrade;
 mod files;
 mod fixture;
 mod influxdb;

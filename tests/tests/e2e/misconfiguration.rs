@@ -41,12 +41,12 @@ const CASES: [Case; 17] = [
         &["memory_mib", "much"],
     ),
     run(
-        "[head]\nelection_timeout_min_ms = 60\n",
-        &["head.election_timeout_min_ms", "twice"],
+        "[raft]\nelection_timeout_min_ms = 60\n",
+        &["raft.election_timeout_min_ms", "twice"],
     ),
     run(
-        "[head]\nelection_timeout_max_ms = 100\n",
-        &["head.election_timeout_max_ms"],
+        "[raft]\nelection_timeout_max_ms = 100\n",
+        &["raft.election_timeout_max_ms"],
     ),
     run("[runtim]\n", &["runtim", "unknown field"]),
     run("[runtime\n", &["goagent.toml"]),

@@ -169,7 +169,7 @@ impl AttemptDirs {
         if free < self.min_free {
             let (free, min) = (free >> 20, self.min_free >> 20);
             return Err(self.unavailable(&format!(
-                "{free} MiB free, but files.min_free_mib is {min}: free some space"
+                "{free} MiB free, but storage.min_free_mib is {min}: free some space"
             )));
         }
         Ok(())

@@ -175,7 +175,7 @@ impl SharedStorage {
 
     /// Creates the error for unavailable storage.
     pub(super) fn unavailable(&self, reason: &str) -> RuntimeError {
-        let reason = format!("files.shared: {}: {reason}", self.root.display());
+        let reason = format!("storage.shared_dir: {}: {reason}", self.root.display());
         RuntimeError::Storage { reason }
     }
 

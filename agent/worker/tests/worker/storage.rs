@@ -253,7 +253,7 @@ fn shared_storage_is_initialized_once_and_only_if_empty() {
     fs::create_dir(used.path().join("12")).unwrap();
     let message = error_of(used.path(), CLUSTER);
     assert!(
-        message.contains("`12`") && message.contains("files.shared"),
+        message.contains("`12`") && message.contains("storage.shared_dir"),
         "{message}"
     );
 
@@ -262,7 +262,7 @@ fn shared_storage_is_initialized_once_and_only_if_empty() {
     let message = error_of(writable_by_all.path(), CLUSTER);
     assert!(message.contains("chmod go-w"), "{message}");
     let message = error_of(&used.path().join("none"), CLUSTER);
-    assert!(message.contains("files.shared"), "{message}");
+    assert!(message.contains("storage.shared_dir"), "{message}");
 }
 
 #[test]
@@ -304,7 +304,7 @@ fn unmounted_or_foreign_storage_is_not_written() {
         let fixture = Fixture::marked();
         break_storage(&fixture);
         let error = create_dir(&fixture.shared(), 12).unwrap_err().to_string();
-        assert!(error.starts_with("files.shared: "), "{error}");
+        assert!(error.starts_with("storage.shared_dir: "), "{error}");
         assert!(error.contains(expected), "{error}");
         assert!(fixture.on_storage().is_empty());
         assert!(names(&fixture.node.path().join("attempts")).is_empty());
@@ -335,7 +335,7 @@ async fn full_disk_fails_the_probe() {
     fixture.local().probe().await.unwrap();
     let error = fixture.local().with_min_free(u64::MAX).probe().await;
     let error = error.unwrap_err().to_string();
-    assert!(error.contains("files.min_free_mib"), "{error}");
+    assert!(error.contains("storage.min_free_mib"), "{error}");
 }
 
 /// An attempt keeps its directory, even if the configuration of the storage changes.
@@ -413,7 +413,7 @@ async fn unmounted_storage_makes_node_unhealthy_and_attempts_fail() {
     let reported = reason.wait_for(|reason| {
         reason
             .as_ref()
-            .is_some_and(|message| message.starts_with("files.shared: "))
+            .is_some_and(|message| message.starts_with("storage.shared_dir: "))
     });
     tokio::time::timeout(TEST_TIMEOUT, reported)
         .await
@@ -424,7 +424,11 @@ async fn unmounted_storage_makes_node_unhealthy_and_attempts_fail() {
     runner.assign(vec![job.clone()], || true).await.unwrap();
     let exit = wait_exit(&runner, job.attempt).await;
     assert_eq!(exit.outcome, Outcome::NotStarted);
-    assert!(exit.message.contains("files.shared: "), "{}", exit.message);
+    assert!(
+        exit.message.contains("storage.shared_dir: "),
+        "{}",
+        exit.message
+    );
     assert!(fixture.on_storage().is_empty());
     assert!(names(&fixture.node.path().join("attempts")).is_empty());
 

@@ -68,23 +68,23 @@ pub(crate) fn queue(state: &State, queue: &Queue, show_access: bool) -> api::Que
             access: show_access.then(|| access_list(&queue.access)),
             closed: !queue.enabled,
             stopped: !queue.started,
-            time_limit_max_seconds: queue.time_limit_max.map(seconds),
-            time_limit_default_seconds: queue.time_limit_default.map(seconds),
-            cpu_max: queue.cpu_max.map(cpu),
-            memory_max_bytes: queue.memory_max.map(|bytes| bytes.0),
-            running_per_user: queue.running_per_user,
-            pending_per_user: queue.pending_per_user,
+            max_time_limit_seconds: queue.max_time_limit.map(seconds),
+            default_time_limit_seconds: queue.default_time_limit.map(seconds),
+            max_cpu: queue.max_cpu.map(cpu),
+            max_memory_bytes: queue.max_memory.map(|bytes| bytes.0),
+            max_running_per_user: queue.max_running_per_user,
+            max_pending_per_user: queue.max_pending_per_user,
         },
         jobs: u64::try_from(state.jobs_in(&queue.name)).unwrap_or(u64::MAX),
     }
 }
 
 pub(crate) fn queue_from_api(name: String, request: api::QueueRequest) -> Result<Queue, Error> {
-    let cpu_max = match request.cpu_max {
+    let max_cpu = match request.max_cpu {
         None => None,
         Some(cores) => Some(milli_cpus(cores).ok_or_else(|| {
             let message = format!("{cores} is not a valid number of CPU cores");
-            Error::invalid("cpu_max", message, "use CPU cores in steps of 0.001")
+            Error::invalid("max_cpu", message, "use CPU cores in steps of 0.001")
         })?),
     };
     Ok(Queue {
@@ -95,11 +95,11 @@ pub(crate) fn queue_from_api(name: String, request: api::QueueRequest) -> Result
             .map_or_else(AccessList::everyone, access_list_from_api),
         enabled: !request.closed,
         started: !request.stopped,
-        time_limit_max: request.time_limit_max_seconds.map(Millis::seconds),
-        time_limit_default: request.time_limit_default_seconds.map(Millis::seconds),
-        cpu_max,
-        memory_max: request.memory_max_bytes.map(Bytes),
-        running_per_user: request.running_per_user,
-        pending_per_user: request.pending_per_user,
+        max_time_limit: request.max_time_limit_seconds.map(Millis::seconds),
+        default_time_limit: request.default_time_limit_seconds.map(Millis::seconds),
+        max_cpu,
+        max_memory: request.max_memory_bytes.map(Bytes),
+        max_running_per_user: request.max_running_per_user,
+        max_pending_per_user: request.max_pending_per_user,
     })
 }

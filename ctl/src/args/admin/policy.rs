@@ -232,5 +232,5 @@ pub struct Audit {
     pub limit: Option<u32>,
     /// Show entries before this one, by the number in the first column
     #[arg(long, value_name = "INDEX")]
-    pub before: Option<u64>,
+    pub cursor: Option<u64>,
 }

@@ -108,22 +108,22 @@ pub struct QueueSet {
     pub start: bool,
     /// Maximum time limit of a job, for example 24h, or none
     #[arg(long, value_name = "TIME", value_parser = or_none(parse::positive_seconds))]
-    pub time_max: Option<Update<u64>>,
+    pub max_time: Option<Update<u64>>,
     /// Default time limit of a job, for example 1h; none: the maximum
     #[arg(long, value_name = "TIME", value_parser = or_none(parse::positive_seconds))]
-    pub time_default: Option<Update<u64>>,
+    pub default_time: Option<Update<u64>>,
     /// Maximum number of CPUs per job, or none
     #[arg(long, value_name = "COUNT", value_parser = or_none(parse::cpus))]
-    pub cpu_max: Option<Update<f64>>,
+    pub max_cpu: Option<Update<f64>>,
     /// Maximum memory per job, for example 64G, or none
     #[arg(long, value_name = "SIZE", value_parser = or_none(parse::size))]
-    pub mem_max: Option<Update<u64>>,
+    pub max_mem: Option<Update<u64>>,
     /// Maximum number of running jobs per user, or none
     #[arg(long, value_name = "COUNT", value_parser = or_none(count))]
-    pub running_per_user: Option<Update<u32>>,
+    pub max_running_per_user: Option<Update<u32>>,
     /// Maximum number of pending jobs per user, or none
     #[arg(long, value_name = "COUNT", value_parser = or_none(count))]
-    pub pending_per_user: Option<Update<u32>>,
+    pub max_pending_per_user: Option<Update<u32>>,
 }
 
 /// `goctl admin quota …`.

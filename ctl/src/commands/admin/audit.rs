@@ -5,7 +5,7 @@ use api_types::audit::{AuditEvent, AuditPage, AuditQuery};
 use crate::args::admin::policy::Audit;
 use crate::client::Request;
 use crate::error::CliError;
-use crate::output::cells;
+use crate::output::format;
 use crate::output::table::{Column, ColumnPriority};
 use crate::session::Session;
 
@@ -17,7 +17,7 @@ pub async fn audit(session: &Session, args: Audit) -> Result<(), CliError> {
     let user = args.user.clone();
     let query = AuditQuery {
         user: args.user,
-        cursor: args.before.map(|entry| entry.to_string()),
+        cursor: args.cursor.map(|entry| entry.to_string()),
         limit: args.limit,
     };
     let request = Request::get("/audit").query(&query)?;
@@ -26,8 +26,8 @@ pub async fn audit(session: &Session, args: Audit) -> Result<(), CliError> {
     if let Some(next) = page.next_cursor.filter(|_| !session.output.is_document()) {
         let user = user.map_or_else(String::new, |user| format!(" --user {user}"));
         session.output.status(&format!(
-            "older entries: goctl admin audit{user} --before {}",
-            cells::sanitize(&next)
+            "older entries: goctl admin audit{user} --cursor {}",
+            format::sanitize(&next)
         ));
     }
     Ok(())
@@ -39,7 +39,7 @@ fn columns() -> [Column<AuditEvent>; 9] {
             line.index.to_string()
         }),
         Column::left("time", ColumnPriority::Normal, |line, view| {
-            cells::format_time(&line.time, view)
+            format::format_time(&line.time, view)
         }),
         Column::left("user", ColumnPriority::Always, |line, _| {
             or_dash(&line.user)
@@ -51,7 +51,7 @@ fn columns() -> [Column<AuditEvent>; 9] {
             or_dash(&line.source_ip)
         }),
         Column::left("result", ColumnPriority::Always, |line, _| {
-            cells::sanitize(&line.result)
+            format::sanitize(&line.result)
         }),
         Column::right("count", ColumnPriority::Low, |line: &AuditEvent, _| {
             line.count
@@ -59,12 +59,12 @@ fn columns() -> [Column<AuditEvent>; 9] {
         })
         .csv("count", |line, _| line.count.unwrap_or(1).to_string()),
         Column::left("request", ColumnPriority::Always, |line, _| {
-            cells::sanitize(&line.request)
+            format::sanitize(&line.request)
         }),
         Column::left("reason", ColumnPriority::Normal, |line, _| {
             line.reason
                 .as_deref()
-                .map_or_else(String::new, cells::sanitize)
+                .map_or_else(String::new, format::sanitize)
         }),
     ]
 }
@@ -73,6 +73,6 @@ fn or_dash(text: &str) -> String {
     if text.is_empty() {
         "-".into()
     } else {
-        cells::sanitize(text)
+        format::sanitize(text)
     }
 }

@@ -15,7 +15,7 @@ use crate::client::{Request, percent_encode};
 use crate::error::CliError;
 use crate::limits::JOB_FILE_BYTES_MAX;
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{cells, fields};
+use crate::output::{fields, format};
 use crate::session::Session;
 use crate::text;
 
@@ -50,8 +50,8 @@ pub async fn run(session: &Session, args: IdentityProvider) -> Result<(), CliErr
             let saved: ApiProvider = client.request_json(&request).await?;
             let message = format!(
                 "identity provider {} saved; to test it: goctl admin idp test {} LOGIN\n",
-                cells::sanitize(&saved.name),
-                cells::sanitize(&saved.name)
+                format::sanitize(&saved.name),
+                format::sanitize(&saved.name)
             );
             session.output.print_one(&saved, |_| message)
         }
@@ -63,12 +63,12 @@ pub async fn run(session: &Session, args: IdentityProvider) -> Result<(), CliErr
             session.output.print_one(&response, |_| page(&response))
         }
         IdentityProvider::Remove { name, yes } => {
-            let shown = cells::sanitize(&name);
+            let shown = format::sanitize(&name);
             let prompt = format!("Delete identity provider {shown} and lock out its users?");
             session.confirm(&prompt, yes)?;
             let request = Request::new(Method::DELETE, path(&name));
             client.execute(&request).await?;
-            let message = format!("identity provider {} deleted\n", cells::sanitize(&name));
+            let message = format!("identity provider {} deleted\n", format::sanitize(&name));
             session.output.stdout(&message)
         }
     }
@@ -115,23 +115,23 @@ fn page(response: &IdentityProviderTestResponse) -> String {
         ("uid", response.uid.map(|uid| uid.to_string())),
         ("gid", response.gid.map(|gid| gid.to_string())),
         ("groups", (!groups.is_empty()).then(|| groups.join(","))),
-        ("home", response.home.as_deref().map(cells::sanitize)),
-        ("mail", response.mail.as_deref().map(cells::sanitize)),
+        ("home", response.home.as_deref().map(format::sanitize)),
+        ("mail", response.mail.as_deref().map(format::sanitize)),
     ])
 }
 
 fn columns() -> [Column<ApiProvider>; 4] {
     [
         Column::left("provider", ColumnPriority::Always, |provider, _| {
-            cells::sanitize(&provider.name)
+            format::sanitize(&provider.name)
         }),
         Column::left("kind", ColumnPriority::Always, |provider, _| {
-            cells::sanitize(provider.settings["kind"].as_str().unwrap_or("?"))
+            format::sanitize(provider.settings["kind"].as_str().unwrap_or("?"))
         }),
         Column::left(
             "cache ttl",
             ColumnPriority::Normal,
-            |provider: &ApiProvider, _| cells::duration(provider.cache_ttl_seconds),
+            |provider: &ApiProvider, _| format::duration(provider.cache_ttl_seconds),
         )
         .csv("cache_ttl_seconds", |provider, _| {
             provider.cache_ttl_seconds.to_string()

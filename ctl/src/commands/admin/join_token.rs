@@ -9,7 +9,7 @@ use reqwest::Method;
 use crate::args::admin::JoinToken;
 use crate::client::{Request, percent_encode};
 use crate::error::CliError;
-use crate::output::cells;
+use crate::output::format;
 use crate::output::table::{Column, ColumnPriority};
 use crate::session::Session;
 
@@ -30,7 +30,7 @@ pub async fn run(session: &Session, args: JoinToken) -> Result<(), CliError> {
             session
                 .output
                 .print_one(&created, |_| format!("{}\n", created.token))?;
-            let ends = cells::format_time(&created.expires_at, &session.output.view);
+            let ends = format::format_time(&created.expires_at, &session.output.view);
             session.output.status(&format!(
                 "  for one {}, expires {ends}; on the new node run: goagent join TOKEN",
                 role_name(created.role)
@@ -46,7 +46,7 @@ pub async fn run(session: &Session, args: JoinToken) -> Result<(), CliError> {
             client.execute(&Request::new(Method::DELETE, path)).await?;
             session
                 .output
-                .stdout(&format!("join token {} revoked\n", cells::sanitize(&id)))
+                .stdout(&format!("join token {} revoked\n", format::sanitize(&id)))
         }
     }
 }
@@ -61,19 +61,19 @@ fn role_name(role: NodeRole) -> &'static str {
 fn columns() -> [Column<ApiJoinToken>; 5] {
     [
         Column::left("token", ColumnPriority::Always, |token, _| {
-            cells::sanitize(&token.id)
+            format::sanitize(&token.id)
         }),
         Column::left("role", ColumnPriority::Always, |token, _| {
             role_name(token.role).into()
         }),
         Column::left("by", ColumnPriority::Normal, |token: &ApiJoinToken, _| {
-            cells::sanitize(&token.created_by)
+            format::sanitize(&token.created_by)
         })
         .csv_name("created_by"),
         Column::left(
             "expires",
             ColumnPriority::Normal,
-            |token: &ApiJoinToken, view| cells::format_time(&token.expires_at, view),
+            |token: &ApiJoinToken, view| format::format_time(&token.expires_at, view),
         )
         .csv_name("expires_at"),
         Column::left("used", ColumnPriority::Normal, |token, _| {

@@ -7,7 +7,7 @@ use crate::args::admin::{Head, Node as NodeArgs};
 use crate::client::{Request, percent_encode};
 use crate::commands::nodes;
 use crate::error::CliError;
-use crate::output::cells;
+use crate::output::format;
 use crate::session::Session;
 
 /// `goctl admin head …`.
@@ -34,7 +34,7 @@ pub async fn head(session: &Session, args: Head) -> Result<(), CliError> {
         ),
         Head::Demote { head } => (head, DesiredRaftRole::Learner, "becomes a learner"),
         Head::Remove { head, yes } => {
-            let name = cells::sanitize(&head);
+            let name = format::sanitize(&head);
             session.confirm(&format!("Remove {name} from the Raft cluster?"), yes)?;
             (head, DesiredRaftRole::None, "leaves the Raft cluster")
         }
@@ -46,7 +46,7 @@ pub async fn head(session: &Session, args: Head) -> Result<(), CliError> {
     let request = request.body(&RaftMemberRequest { raft_role })?;
     let node: Node = session.client()?.request_json(&request).await?;
     session.output.print_one(&node, |_| {
-        format!("{} {result}\n", cells::sanitize(&node.name))
+        format!("{} {result}\n", format::sanitize(&node.name))
     })?;
     if !session.output.is_document() {
         session
@@ -73,7 +73,7 @@ pub async fn node(session: &Session, args: NodeArgs) -> Result<(), CliError> {
         }
         NodeArgs::Undrain { node } => (Request::new(Method::DELETE, drain(&node)), "undrained"),
         NodeArgs::Remove { node, yes } => {
-            let name = cells::sanitize(&node);
+            let name = format::sanitize(&node);
             session.confirm(&format!("Remove node {name} permanently?"), yes)?;
             client
                 .execute(&Request::new(Method::DELETE, path(&node)))
@@ -88,9 +88,9 @@ pub async fn node(session: &Session, args: NodeArgs) -> Result<(), CliError> {
             (true, jobs) if jobs > 0 => {
                 format!(
                     "{} {result}; jobs still running: {jobs}\n",
-                    cells::sanitize(&node.name)
+                    format::sanitize(&node.name)
                 )
             }
-            (true | false, _) => format!("{} {result}\n", cells::sanitize(&node.name)),
+            (true | false, _) => format!("{} {result}\n", format::sanitize(&node.name)),
         })
 }

@@ -11,7 +11,7 @@ use crate::client::{Client, Request};
 use crate::commands::{access_list, quota};
 use crate::error::CliError;
 use crate::limits::IMAGE_RULES_BYTES_MAX;
-use crate::output::{cells, fields};
+use crate::output::{fields, format};
 use crate::parse::images;
 use crate::parse::update::Update;
 use crate::session::Session;
@@ -187,7 +187,7 @@ fn job_fields(jobs: &JobPolicy) -> Vec<(&'static str, Option<String>)> {
         RootVolumes::ReadOnly => "read-only",
         RootVolumes::Denied => "denied",
     };
-    let size = |limit: Option<u64>| Some(limit.map_or_else(|| "-".into(), cells::size));
+    let size = |limit: Option<u64>| Some(limit.map_or_else(|| "-".into(), format::size));
     vec![
         (
             "user limits",

@@ -8,7 +8,7 @@ use crate::args::admin::project::{Project, ProjectSet, Queue, QueueSet};
 use crate::client::{Request, percent_encode};
 use crate::commands::{access_list, project, queue, quota};
 use crate::error::{CliError, ErrorKind};
-use crate::output::cells;
+use crate::output::format;
 use crate::parse::update::Update;
 use crate::session::Session;
 
@@ -34,21 +34,21 @@ pub async fn run(session: &Session, args: Project) -> Result<(), CliError> {
             project::print(session, client.request_json(&request).await?).await
         }
         Project::Remove { name, yes } => {
-            let shown = cells::sanitize(&name);
+            let shown = format::sanitize(&name);
             let lost = "including its members, limits, permissions and secrets";
             session.confirm(&format!("Delete project {shown}, {lost}?"), yes)?;
             let path = format!("/projects/{}", percent_encode(&name));
             client.execute(&Request::new(Method::DELETE, path)).await?;
-            let name = cells::sanitize(&name);
+            let name = format::sanitize(&name);
             session.output.stdout(&format!("project {name} deleted\n"))
         }
         Project::ResetUsage { name, yes } => {
-            let shown = cells::sanitize(&name);
+            let shown = format::sanitize(&name);
             let prompt = format!("Reset the core and GiB hours used by project {shown}?");
             session.confirm(&prompt, yes)?;
             let path = format!("/projects/{}/quota/usage", percent_encode(&name));
             client.execute(&Request::new(Method::DELETE, path)).await?;
-            let name = cells::sanitize(&name);
+            let name = format::sanitize(&name);
             session.output.stdout(&format!(
                 "core and GiB hours used by project {name} reset\n"
             ))
@@ -59,7 +59,7 @@ pub async fn run(session: &Session, args: Project) -> Result<(), CliError> {
 /// Says that `set` creates an object, so that a mistyped name is noticed.
 fn note_if_new(session: &Session, kind: &str, name: &str, is_new: bool) {
     if is_new {
-        let name = cells::sanitize(name);
+        let name = format::sanitize(name);
         session
             .output
             .status(&format!("creating a new {kind}: {name}"));
@@ -115,11 +115,11 @@ pub async fn run_queue(session: &Session, args: Queue) -> Result<(), CliError> {
             queue::print(session, &set)
         }
         Queue::Remove { name, yes } => {
-            let prompt = format!("Delete queue {} and its limits?", cells::sanitize(&name));
+            let prompt = format!("Delete queue {} and its limits?", format::sanitize(&name));
             session.confirm(&prompt, yes)?;
             let path = format!("/queues/{}", percent_encode(&name));
             client.execute(&Request::new(Method::DELETE, path)).await?;
-            let name = cells::sanitize(&name);
+            let name = format::sanitize(&name);
             session.output.stdout(&format!("queue {name} deleted\n"))
         }
     }
@@ -140,14 +140,20 @@ fn changed_queue(changes: QueueSet, current: Option<QueueRequest>) -> QueueReque
         )),
         closed: changes.close || (current.closed && !changes.open),
         stopped: changes.stop || (current.stopped && !changes.start),
-        time_limit_max_seconds: Update::apply(changes.time_max, current.time_limit_max_seconds),
-        time_limit_default_seconds: Update::apply(
-            changes.time_default,
-            current.time_limit_default_seconds,
+        max_time_limit_seconds: Update::apply(changes.max_time, current.max_time_limit_seconds),
+        default_time_limit_seconds: Update::apply(
+            changes.default_time,
+            current.default_time_limit_seconds,
         ),
-        cpu_max: Update::apply(changes.cpu_max, current.cpu_max),
-        memory_max_bytes: Update::apply(changes.mem_max, current.memory_max_bytes),
-        running_per_user: Update::apply(changes.running_per_user, current.running_per_user),
-        pending_per_user: Update::apply(changes.pending_per_user, current.pending_per_user),
+        max_cpu: Update::apply(changes.max_cpu, current.max_cpu),
+        max_memory_bytes: Update::apply(changes.max_mem, current.max_memory_bytes),
+        max_running_per_user: Update::apply(
+            changes.max_running_per_user,
+            current.max_running_per_user,
+        ),
+        max_pending_per_user: Update::apply(
+            changes.max_pending_per_user,
+            current.max_pending_per_user,
+        ),
     }
 }

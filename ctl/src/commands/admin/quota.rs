@@ -7,7 +7,7 @@ use crate::args::admin::project::{Quota, QuotaLimits};
 use crate::client::{Request, percent_encode};
 use crate::commands::quota;
 use crate::error::CliError;
-use crate::output::cells;
+use crate::output::format;
 use crate::session::Session;
 
 /// `goctl admin quota …`.
@@ -31,12 +31,12 @@ pub async fn run(session: &Session, args: Quota) -> Result<(), CliError> {
             quota::print(session, &view)
         }
         Quota::ResetUsage { user, yes } => {
-            let shown = cells::sanitize(&user);
+            let shown = format::sanitize(&user);
             let prompt = format!("Reset the core and GiB hours used by {shown}?");
             session.confirm(&prompt, yes)?;
             let path = format!("/users/{}/quota/usage", percent_encode(&user));
             client.execute(&Request::new(Method::DELETE, path)).await?;
-            let user = cells::sanitize(&user);
+            let user = format::sanitize(&user);
             session
                 .output
                 .stdout(&format!("core and GiB hours used by {user} reset\n"))

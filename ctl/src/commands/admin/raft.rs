@@ -11,7 +11,7 @@ use crate::args::admin::Raft;
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
 use crate::output::table::{Column, ColumnPriority, Layout};
-use crate::output::{View, cells};
+use crate::output::{View, format};
 use crate::session::Session;
 
 /// `goctl admin raft …`.
@@ -76,7 +76,7 @@ fn name_of(status: &RaftStatus, id: u64) -> String {
     let name = member
         .map(|member| member.name.as_str())
         .filter(|name| !name.is_empty());
-    name.map_or_else(|| format!("node {id}"), cells::sanitize)
+    name.map_or_else(|| format!("node {id}"), format::sanitize)
 }
 
 fn print(session: &Session, status: &RaftStatus) -> Result<(), CliError> {
@@ -118,7 +118,7 @@ fn summary(status: &RaftStatus) -> String {
         status.last_log,
         status.committed,
         status.applied,
-        cells::sanitize(&status.name),
+        format::sanitize(&status.name),
     )
 }
 
@@ -136,7 +136,7 @@ struct Row {
 impl Row {
     fn of(member: &Member, status: &RaftStatus) -> Row {
         Row {
-            name: cells::sanitize(&member.name),
+            name: format::sanitize(&member.name),
             id: member.node,
             role: match (status.leader == Some(member.node), member.voter) {
                 (true, _) => "leader",
@@ -150,7 +150,7 @@ impl Row {
             },
             matched: member.matched,
             lag: member.lag,
-            addr: cells::sanitize(&member.addr),
+            addr: format::sanitize(&member.addr),
         }
     }
 }
@@ -168,9 +168,9 @@ fn columns() -> [Column<Row>; 7] {
         Column::right("match", ColumnPriority::Normal, |row: &Row, _| {
             number(row.matched)
         })
-        .csv("match", |row, _| cells::or_empty(row.matched)),
+        .csv("match", |row, _| format::or_empty(row.matched)),
         Column::right("lag", ColumnPriority::Always, lag)
-            .csv("lag", |row, _| cells::or_empty(row.lag)),
+            .csv("lag", |row, _| format::or_empty(row.lag)),
         Column::left("address", ColumnPriority::Low, |row, _| row.addr.clone()),
     ]
 }

@@ -11,7 +11,7 @@ use crate::commands::account::{account_fields, role_name, runs_as};
 use crate::commands::token;
 use crate::error::{CliError, ErrorKind};
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{cells, fields};
+use crate::output::{fields, format};
 use crate::session::Session;
 use crate::text::read_password;
 
@@ -66,7 +66,7 @@ pub async fn run(session: &Session, args: User) -> Result<(), CliError> {
         User::Logout { name } => {
             let path = format!("/users/{}/tokens", percent_encode(&name));
             client.execute(&Request::new(Method::DELETE, path)).await?;
-            let message = format!("all tokens of {} revoked", cells::sanitize(&name));
+            let message = format!("all tokens of {} revoked", format::sanitize(&name));
             session.output.status(&message);
             Ok(())
         }
@@ -81,7 +81,7 @@ pub async fn run(session: &Session, args: User) -> Result<(), CliError> {
             match given {
                 Some(_) => session
                     .output
-                    .stdout(&format!("{}: password set\n", cells::sanitize(&name))),
+                    .stdout(&format!("{}: password set\n", format::sanitize(&name))),
                 None => session.output.stdout(&format!("{password}\n")),
             }
         }
@@ -117,7 +117,7 @@ async fn create(
     session.output.stdout(&format!("{password}\n"))?;
     session.output.status(&format!(
         "  one-time password: {} must change it at the first login",
-        cells::sanitize(name)
+        format::sanitize(name)
     ));
     Ok(())
 }
@@ -131,7 +131,7 @@ async fn set_disabled(session: &Session, name: &str, disabled: bool) -> Result<(
     let user = put(client, name, &desired).await?;
     let message = if disabled { "disabled" } else { "enabled" };
     session.output.print_one(&user, |_| {
-        format!("user {} {message}\n", cells::sanitize(&user.name))
+        format!("user {} {message}\n", format::sanitize(&user.name))
     })
 }
 
@@ -207,7 +207,7 @@ fn request(user: &Account) -> UserRequest {
 fn columns() -> [Column<Account>; 6] {
     [
         Column::left("user", ColumnPriority::Always, |user, _| {
-            cells::sanitize(&user.name)
+            format::sanitize(&user.name)
         }),
         Column::left("role", ColumnPriority::Always, |user, _| {
             role_name(user.role).into()
@@ -219,7 +219,7 @@ fn columns() -> [Column<Account>; 6] {
             login(user).into()
         }),
         Column::left("created", ColumnPriority::Wide, |user: &Account, view| {
-            cells::format_time(&user.created_at, view)
+            format::format_time(&user.created_at, view)
         })
         .csv_name("created_at"),
         Column::left("disabled", ColumnPriority::Wide, |user, _| {
@@ -240,7 +240,7 @@ fn login(user: &Account) -> &'static str {
 
 fn page(user: &Account, view: &crate::output::View) -> String {
     let mut lines = vec![
-        ("user", Some(cells::sanitize(&user.name))),
+        ("user", Some(format::sanitize(&user.name))),
         ("role", Some(role_name(user.role).into())),
     ];
     lines.extend(account_fields(user, view));
@@ -249,7 +249,7 @@ fn page(user: &Account, view: &crate::output::View) -> String {
         .get_or_insert_with(|| "default of the nodes".into());
     lines.extend([
         ("login", Some(login(user).into())),
-        ("created", Some(cells::format_time(&user.created_at, view))),
+        ("created", Some(format::format_time(&user.created_at, view))),
     ]);
     fields::format_fields(&lines)
 }

@@ -10,7 +10,7 @@ use crate::args::admin::{Volume, VolumeSet};
 use crate::client::{Request, percent_encode};
 use crate::commands::{access_list, volumes};
 use crate::error::{CliError, ErrorKind};
-use crate::output::cells;
+use crate::output::format;
 use crate::session::Session;
 
 /// `goctl admin volume …`.
@@ -22,7 +22,7 @@ pub async fn run(session: &Session, args: Volume) -> Result<(), CliError> {
         Volume::List => volumes::list(session).await,
         Volume::Set { name, changes } => set(session, &name, changes).await,
         Volume::Remove { name, yes } => {
-            let prompt = format!("Delete volume {} for new jobs?", cells::sanitize(&name));
+            let prompt = format!("Delete volume {} for new jobs?", format::sanitize(&name));
             session.confirm(&prompt, yes)?;
             let request = Request::new(
                 Method::DELETE,
@@ -31,7 +31,7 @@ pub async fn run(session: &Session, args: Volume) -> Result<(), CliError> {
             session.client()?.execute(&request).await?;
             session
                 .output
-                .stdout(&format!("volume {} deleted\n", cells::sanitize(&name)))
+                .stdout(&format!("volume {} deleted\n", format::sanitize(&name)))
         }
     }
 }
@@ -88,8 +88,8 @@ fn description(volume: &ApiVolume) -> String {
         "read"
     };
     let (name, mount) = (
-        cells::sanitize(&volume.name),
-        cells::sanitize(&volume.mount_path),
+        format::sanitize(&volume.name),
+        format::sanitize(&volume.mount_path),
     );
     let limited = volume.access.as_ref().filter(|access| !access.everyone);
     match limited {

@@ -17,7 +17,7 @@ use crate::error::{CliError, ErrorKind};
 use crate::limits::{
     DOWNLOAD_RESTARTS_MAX, OUTAGE_TIMEOUT, POLL_INTERVAL_MAX, POLL_INTERVAL_MIN, PROGRESS_INTERVAL,
 };
-use crate::output::{cells, write_stdout};
+use crate::output::{format, write_stdout};
 
 /// A partial download.
 struct Part {
@@ -280,11 +280,11 @@ impl Progress {
                 let percent = bytes.saturating_mul(100) / total;
                 format!(
                     "{} of {} ({percent} %)",
-                    cells::size(bytes),
-                    cells::size(total)
+                    format::size(bytes),
+                    format::size(total)
                 )
             }
-            Some(_) | None => cells::size(bytes),
+            Some(_) | None => format::size(bytes),
         };
         // Progress is optional, so errors are ignored.
         let _ = write!(std::io::stderr().lock(), "\r\x1b[K{line}");

@@ -19,8 +19,8 @@ pub(super) const ARGUMENTS: [InvalidInput; 38] = [
         &["64 bytes: use 64M"],
     ),
     (
-        &["admin", "queue", "set", "q", "--mem-max", "4"],
-        "--mem-max",
+        &["admin", "queue", "set", "q", "--max-mem", "4"],
+        "--max-mem",
         &["4 bytes: use 4M"],
     ),
     (
@@ -125,13 +125,20 @@ pub(super) const ARGUMENTS: [InvalidInput; 38] = [
         &["cannot be used with"],
     ),
     (
-        &["admin", "queue", "set", "q", "--time-max", "0"],
-        "--time-max",
+        &["admin", "queue", "set", "q", "--max-time", "0"],
+        "--max-time",
         &["greater than 0", "none removes the limit"],
     ),
     (
-        &["admin", "queue", "set", "q", "--running-per-user", "few"],
-        "--running-per-user",
+        &[
+            "admin",
+            "queue",
+            "set",
+            "q",
+            "--max-running-per-user",
+            "few",
+        ],
+        "--max-running-per-user",
         &["`few`", "use 0, 10"],
     ),
     (

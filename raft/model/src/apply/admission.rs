@@ -74,7 +74,7 @@ impl ApplyContext<'_> {
                 queue.name
             )));
         }
-        spec.time_limit = spec.time_limit.or(queue.default_time_limit());
+        spec.time_limit = spec.time_limit.or(queue.effective_default_time_limit());
         check_queue_limits(queue, spec)
     }
 
@@ -128,7 +128,7 @@ impl ApplyContext<'_> {
         }
         for (name, added) in &counts.queues {
             let pending = self.state.queue_usage(by, name).pending;
-            let max = self.state.queue(name).and_then(|q| q.pending_per_user);
+            let max = self.state.queue(name).and_then(|q| q.max_pending_per_user);
             check_limit(
                 &format!("pending jobs of {by} in queue {name}"),
                 pending,
@@ -168,27 +168,27 @@ fn check_queue_limits(queue: &Queue, spec: &JobSpec) -> Result<(), Rejection> {
         })
     };
     let seconds = |length: Millis| format!("{} s", length.0.div_ceil(1000));
-    if let Some((requested, max)) = spec.time_limit.zip(queue.time_limit_max)
+    if let Some((requested, max)) = spec.time_limit.zip(queue.max_time_limit)
         && requested > max
     {
         return exceeded("time_limit", seconds(requested), seconds(max));
     }
     // A job that ignores SIGTERM runs for its grace period too.
     let grace_max = queue
-        .time_limit_max
+        .max_time_limit
         .map(|max| Millis(max.0 / 10).max(QUEUE_GRACE_PERIOD_MIN));
     if let Some(max) = grace_max.filter(|max| spec.grace_period > *max) {
         return exceeded("grace_period", seconds(spec.grace_period), seconds(max));
     }
     let requested = spec.resources;
-    if let Some(max) = queue.cpu_max.filter(|max| requested.cpu > *max) {
+    if let Some(max) = queue.max_cpu.filter(|max| requested.cpu > *max) {
         return exceeded(
             "resources.cpu",
             format!("{}", requested.cpu),
             format!("{max}"),
         );
     }
-    if let Some(max) = queue.memory_max.filter(|max| requested.memory > *max) {
+    if let Some(max) = queue.max_memory.filter(|max| requested.memory > *max) {
         return exceeded(
             "resources.memory",
             format!("{}", requested.memory),

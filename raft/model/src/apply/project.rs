@@ -135,19 +135,19 @@ impl ApplyContext<'_> {
     pub(super) fn put_queue(&mut self, queue: Queue) -> Result<Reply, Rejection> {
         check_name(&queue.name)?;
         self.check_access_list(&queue.access)?;
-        let time_limits = [queue.time_limit_max, queue.time_limit_default];
+        let time_limits = [queue.max_time_limit, queue.default_time_limit];
         let is_invalid =
             |time_limit: &crate::Millis| time_limit.0 == 0 || *time_limit > limits::TIME_LIMIT_MAX;
         if time_limits.iter().flatten().any(is_invalid) {
             let days = limits::TIME_LIMIT_MAX.0 / 86_400_000;
             let message = format!("more than 0, at most {days} days");
-            return Err(invalid("time_limit_max_seconds", message));
+            return Err(invalid("max_time_limit_seconds", message));
         }
-        let exceeds_max = |default| queue.time_limit_max.is_some_and(|max| default > max);
-        if queue.time_limit_default.is_some_and(exceeds_max) {
+        let exceeds_max = |default| queue.max_time_limit.is_some_and(|max| default > max);
+        if queue.default_time_limit.is_some_and(exceeds_max) {
             return Err(invalid(
-                "time_limit_default_seconds",
-                "at most time_limit_max_seconds",
+                "default_time_limit_seconds",
+                "at most max_time_limit_seconds",
             ));
         }
         let exists = self.state.queues.contains_key(&queue.name);

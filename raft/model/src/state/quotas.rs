@@ -31,7 +31,7 @@ impl State {
             return Some(BlockedReason::QueueStopped(queue.name.clone()));
         }
         let is_full = |limit: &u32| usage.in_queue.running >= *limit;
-        if let Some(limit) = queue.running_per_user.filter(is_full) {
+        if let Some(limit) = queue.max_running_per_user.filter(is_full) {
             let queue = queue.name.clone();
             return Some(BlockedReason::QueueRunning { queue, limit });
         }

@@ -80,12 +80,12 @@ pub(crate) fn queue() -> Queue {
         access: access_list(),
         enabled: true,
         started: true,
-        time_limit_max: Some(Millis(300)),
-        time_limit_default: Some(Millis(301)),
-        cpu_max: Some(MilliCpus(302)),
-        memory_max: Some(Bytes(303)),
-        running_per_user: Some(304),
-        pending_per_user: Some(305),
+        max_time_limit: Some(Millis(300)),
+        default_time_limit: Some(Millis(301)),
+        max_cpu: Some(MilliCpus(302)),
+        max_memory: Some(Bytes(303)),
+        max_running_per_user: Some(304),
+        max_pending_per_user: Some(305),
     }
 }
 

@@ -50,11 +50,11 @@ async fn cluster_rolls_to_version_2_and_back_to_mixed_releases() {
     let all_upgraded = |heads: &Heads| (1..=3).all(|node| version(heads, node) == 2);
     heads.wait_until("cluster version 2", all_upgraded).await;
 
-    downgraded_head_refuses_to_start(&mut heads).await;
+    downgraded_head_starts_no_raft(&mut heads).await;
     old_head_joins_and_votes_but_does_not_apply(&mut heads).await;
 }
 
-async fn downgraded_head_refuses_to_start(heads: &mut Heads) {
+async fn downgraded_head_starts_no_raft(heads: &mut Heads) {
     heads.stop(3).await.unwrap();
     heads.config.cluster_version = 1;
     let rejected = heads.start(3).await.unwrap_err();

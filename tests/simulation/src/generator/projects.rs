@@ -33,9 +33,9 @@ impl CommandGenerator {
                 access: AccessList::everyone(),
                 enabled: self.rng.chance(85),
                 started: self.rng.chance(80),
-                time_limit_default: self.rng.choose([None, Some(Millis(500))]),
-                running_per_user: self.rng.choose([None, None, Some(1)]),
-                pending_per_user: self.rng.choose([None, None, Some(2)]),
+                default_time_limit: self.rng.choose([None, Some(Millis(500))]),
+                max_running_per_user: self.rng.choose([None, None, Some(1)]),
+                max_pending_per_user: self.rng.choose([None, None, Some(2)]),
                 ..Queue::default()
             }),
             6 => Command::RemoveQueue(self.rng.choose(["night", "default"]).into()),

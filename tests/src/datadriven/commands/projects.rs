@@ -119,10 +119,10 @@ fn queue(args: &mut Args) -> Result<Queue> {
         },
         enabled: !args.flag("closed"),
         started: !args.flag("stopped"),
-        time_limit_max: args.length("time_max")?,
-        time_limit_default: args.length("time_default")?,
-        running_per_user: args.number("running_per_user")?,
-        pending_per_user: args.number("pending_per_user")?,
+        max_time_limit: args.length("max_time")?,
+        default_time_limit: args.length("default_time")?,
+        max_running_per_user: args.number("max_running_per_user")?,
+        max_pending_per_user: args.number("max_pending_per_user")?,
         ..Queue::default()
     })
 }

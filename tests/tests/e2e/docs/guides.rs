@@ -60,7 +60,7 @@ fn prepare(cluster: &Cluster, dir: &Path) -> anyhow::Result<String> {
         format!("admin volume set genomes --path {genomes} --mount /data/genomes"),
         "admin project set lab --description wet-lab --cpu 16".into(),
         "project members add lab ada --manager".into(),
-        "admin queue set short --time-max 1h --time-default 10m".into(),
+        "admin queue set short --max-time 1h --default-time 10m".into(),
         "admin policy set --publish-everyone".into(),
     ];
     let create = [

@@ -228,12 +228,12 @@ fn job_directories_move_to_initialized_shared_storage() -> anyhow::Result<()> {
     let storage = tempfile::tempdir()?;
     fs::set_permissions(storage.path(), fs::Permissions::from_mode(0o755))?;
     let root = storage.path().to_str().context("the path is not UTF-8")?;
-    let shared = [("GODOCKER_FILES__SHARED", root)];
+    let shared = [("GODOCKER_STORAGE__SHARED_DIR", root)];
     cluster.stop_node("worker-1", Signal::SIGTERM)?;
     cluster.restart_with("worker-1", &shared)?;
     eventually("the node reports the missing storage", || {
         let (status, condition) = node_status(&cluster, "worker-1")?;
-        Ok((status == "not_ready" && condition.starts_with("files.shared: ")).then_some(()))
+        Ok((status == "not_ready" && condition.starts_with("storage.shared_dir: ")).then_some(()))
     })?;
     let config = cluster.node("worker-1")?.config.clone();
     let goagent = |word: &str| {

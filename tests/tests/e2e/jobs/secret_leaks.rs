@@ -22,8 +22,8 @@ use super::secrets::{canary, set_secret};
 
 /// Few log entries per snapshot, so that a follower that was down for a moment needs a snapshot.
 const ENV: [(&str, &str); 2] = [
-    ("GODOCKER_HEAD__SNAPSHOT_THRESHOLD", "40"),
-    ("GODOCKER_HEAD__TRAILING_LOGS", "10"),
+    ("GODOCKER_RAFT__SNAPSHOT_THRESHOLD", "40"),
+    ("GODOCKER_RAFT__TRAILING_LOGS", "10"),
 ];
 /// Shortest half of a secret. Shorter byte sequences may occur by chance.
 const HALF_BYTES_MIN: usize = 8;
