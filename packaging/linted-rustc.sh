@@ -15,9 +15,9 @@ shift
 # cargo also calls the wrapper to query the compiler's version and target.
 [[ " $* " == *" --crate-name "* && " $* " != *" --print"* ]] || exec "$rustc" "$@"
 
-# Optimising a test program takes longer than it saves. Cargo's profiles cannot tell the tests of a
-# package from its library.
-[[ " $* " != *" --test "* ]] || set -- "$@" -C opt-level=0
+# Optimising a test program takes longer than it saves, except for the simulations of `raft`. Cargo's
+# profiles cannot tell the tests of a package from its library.
+[[ " $* " != *" --test "* || " $* " == *" --crate-name raft "* ]] || set -- "$@" -C opt-level=0
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT

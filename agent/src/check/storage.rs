@@ -56,7 +56,8 @@ pub(super) async fn shared(config: &Config) -> Option<CheckResult> {
             format!("{detail} belongs to this cluster and is writable"),
         ),
         Err(error) => {
-            let hint = "fix it, or empty storage.shared_dir to use the local disk; jobs cannot run until then";
+            let hint = "fix it, or empty storage.shared_dir to use the local disk; jobs cannot \
+                run until then";
             CheckResult::fail(name, error.to_string(), hint)
         }
     })

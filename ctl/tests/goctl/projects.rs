@@ -236,7 +236,8 @@ fn stopping_or_closing_creates_nothing() {
 fn omitted_queue_options_stay_unchanged() {
     assert_eq!(put("admin queue set short"), queue()["spec"]);
     let line = "admin queue set short --start --close --users bob,eve --max-time none \
-        --default-time 5m --max-cpu 2 --max-mem none --max-running-per-user none --max-pending-per-user 9";
+        --default-time 5m --max-cpu 2 --max-mem none --max-running-per-user none \
+        --max-pending-per-user 9";
     let changed = json!({"description": "an hour", "closed": true, "stopped": false,
         "access": {"everyone": false, "users": ["bob", "eve"], "projects": ["lab"]},
         "default_time_limit_seconds": 300, "max_cpu": 2.0, "max_pending_per_user": 9});

@@ -168,7 +168,8 @@ fn removal_of_a_growing_tree_is_bounded() {
             scope.spawn(|| {
                 let mut number = 0_u64;
                 while !stop.load(Ordering::Relaxed) {
-                    number += 1;
+                    // Names repeat: a writer that is faster than the removal would fill the disk.
+                    number = (number + 1) % 200;
                     let _ = fs::write(job.join(format!("file{number}")), "");
                     let _ = fs::create_dir_all(job.join(format!("dir{number}/a/b/c")));
                 }
