@@ -38,6 +38,7 @@ mod keys;
 mod login;
 mod nodes;
 mod pagination;
+mod parents;
 mod policy;
 mod projects;
 mod queues;
@@ -254,7 +255,8 @@ impl Service {
             | Reply::Cancelled(_)
             | Reply::Planned { .. }
             | Reply::Joined(_)
-            | Reply::Expired(_) => Ok(self.wait_applied(committed.index).await),
+            | Reply::Expired(_)
+            | Reply::Updated(_) => Ok(self.wait_applied(committed.index).await),
         }
     }
 

@@ -132,6 +132,7 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(jobs::list_jobs, jobs::submit_job))
         .routes(routes!(jobs::submit_batch))
         .routes(routes!(jobs::cancel_jobs))
+        .routes(routes!(jobs::update_jobs))
         .routes(routes!(jobs::show_job))
         .routes(routes!(jobs::cancel_job))
         .routes(routes!(jobs::mark_job_lost))

@@ -30,7 +30,8 @@ const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Jobs",
         &[
-            "submit", "run", "ps", "show", "logs", "files", "wait", "cancel",
+            "submit", "run", "ps", "show", "logs", "files", "wait", "cancel", "hold", "release",
+            "update", "rerun",
         ],
     ),
     (
@@ -177,6 +178,14 @@ pub enum Command {
     /// Cancel jobs
     #[command(aliases = ["kill", "stop"])]
     Cancel(jobs::Cancel),
+    /// Keep pending jobs from starting
+    Hold(jobs::ActiveJobs),
+    /// Let held jobs start
+    Release(jobs::ActiveJobs),
+    /// Change how many tasks of an array run at once
+    Update(jobs::Update),
+    /// Submit a job, or some of its tasks, again as a new job
+    Rerun(job::Rerun),
     /// List nodes
     #[command(alias = "node")]
     Nodes(jobs::Nodes),
@@ -251,35 +260,8 @@ impl Command {
         match self {
             Command::Run(_) | Command::Wait(_) => true,
             Command::Submit(submit) => submit.wait,
-            Command::Ps(_)
-            | Command::Show(_)
-            | Command::Logs(_)
-            | Command::Files(_)
-            | Command::Cancel(_)
-            | Command::Nodes(_)
-            | Command::Volumes
-            | Command::Events(_)
-            | Command::Projects
-            | Command::Project(_)
-            | Command::Queues
-            | Command::Queue(_)
-            | Command::Quota(_)
-            | Command::Usage(_)
-            | Command::Eff(_)
-            | Command::Admin(_)
-            | Command::Login(_)
-            | Command::Logout
-            | Command::Whoami
-            | Command::CanI(_)
-            | Command::Passwd(_)
-            | Command::Token(_)
-            | Command::Key(_)
-            | Command::Secret(_)
-            | Command::Context(_)
-            | Command::Config(_)
-            | Command::Completions { .. }
-            | Command::Man { .. }
-            | Command::Version => false,
+            Command::Rerun(rerun) => rerun.wait,
+            _ => false,
         }
     }
 }

@@ -9,7 +9,9 @@ pub mod eff;
 pub mod files;
 pub mod logs;
 pub mod ps;
+pub mod rerun;
 pub mod show;
+pub mod update;
 pub mod wait;
 
 pub mod admin;
@@ -48,6 +50,10 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::Wait(args) => return wait::wait(session, &args).await,
         Command::CanI(args) => return can_i::can_i(session, &args).await,
         Command::Cancel(args) => return cancel::cancel(session, args).await,
+        Command::Rerun(args) => return Box::pin(rerun::rerun(session, args)).await,
+        Command::Hold(args) => update::hold(session, &args, true).await,
+        Command::Release(args) => update::hold(session, &args, false).await,
+        Command::Update(args) => update::update(session, &args).await,
         Command::Ps(args) => ps::ps(session, args).await,
         Command::Show(args) => show::show(session, &args).await,
         Command::Logs(args) => {

@@ -18,6 +18,7 @@ pub mod client;
 pub mod config;
 pub mod output;
 
+pub mod entries;
 pub mod environment;
 pub mod error;
 pub mod limits;

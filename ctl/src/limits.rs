@@ -41,6 +41,8 @@ pub const EVENT_BYTES_MAX: usize = 1 << 20;
 pub const SCRIPT_BYTES_MAX: u64 = 1 << 20;
 /// Maximum bytes of a job file, which contains a script and options.
 pub const JOB_FILE_BYTES_MAX: u64 = 4 << 20;
+/// Maximum size of the file with the entries of an array.
+pub const ENTRIES_BYTES_MAX: u64 = 2 << 20;
 /// Maximum bytes of a public key; same as the limit of the server.
 pub const KEY_BYTES_MAX: u64 = 16 << 10;
 /// Maximum bytes of a file with image rules.

@@ -4,6 +4,7 @@
 
 pub(crate) mod enums;
 pub mod images;
+pub mod indices;
 pub mod selector;
 pub mod update;
 pub mod verb;

@@ -3,14 +3,15 @@
 use std::collections::HashSet;
 use std::io::Read;
 
-use api_types::job::{Job, JobPage, JobState};
+use api_types::job::{Job, JobPage, JobRef, JobState};
 use api_types::query::JobQuery;
 use futures_util::{StreamExt, stream};
 
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{CONCURRENT_REQUESTS_MAX, PAGE_SIZE, RECENT_FINISHED_MAX, SELECTED_JOBS_MAX};
-use crate::parse::selector::{Selector, literal, matches};
+use crate::parse::indices;
+use crate::parse::selector::{Selector, literal, matches, parse_reference};
 
 /// Which jobs the selectors name, tag and `all` match. Selecting by ID ignores the scope.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -45,8 +46,8 @@ impl Scope {
 /// A selected job.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ResolvedJob {
-    /// Job ID.
-    pub id: u64,
+    /// ID of the job or task.
+    pub id: JobRef,
     /// Selected by its ID, so it is an error if the job does not exist.
     pub by_number: bool,
     /// The job, if it was returned by a list request.
@@ -55,7 +56,7 @@ pub struct ResolvedJob {
 
 impl ResolvedJob {
     /// Creates an entry for a job selected by its ID.
-    pub fn by_number(id: u64) -> ResolvedJob {
+    pub fn by_number(id: JobRef) -> ResolvedJob {
         ResolvedJob {
             id,
             by_number: true,
@@ -66,7 +67,7 @@ impl ResolvedJob {
     /// Creates an entry for a job from a list.
     fn listed(job: Job) -> ResolvedJob {
         ResolvedJob {
-            id: job.id,
+            id: job.reference(),
             by_number: false,
             job: Some(Box::new(job)),
         }
@@ -124,7 +125,7 @@ pub async fn active_jobs_of(client: &Client, user: &str) -> Result<Vec<ResolvedJ
 ///
 /// # Errors
 /// Returns an error if the selector matches no job or several.
-pub async fn one(client: &Client, selector: &Selector) -> Result<u64, CliError> {
+pub async fn one(client: &Client, selector: &Selector) -> Result<JobRef, CliError> {
     match &find(client, selector, &Scope::all()).await?.0[..] {
         [only] => Ok(only.id),
         [] => {
@@ -144,12 +145,17 @@ async fn find(
     selector: &Selector,
     scope: &Scope,
 ) -> Result<(Vec<ResolvedJob>, Option<u64>), CliError> {
-    let by_number = selector.single_id().is_some() || *selector == Selector::Stdin;
+    let by_number = selector.is_single_id() || *selector == Selector::Stdin;
     let numbers = match selector {
         Selector::Range(first, last) if last - first >= SELECTED_JOBS_MAX as u64 => {
             return Err(too_many());
         }
-        Selector::Range(first, last) => (*first..=*last).collect(),
+        Selector::Range(first, last) => (*first..=*last).map(JobRef::from).collect(),
+        Selector::Task(job, index) => vec![JobRef {
+            job: *job,
+            task: Some(*index),
+        }],
+        Selector::Tasks(job, indices) => tasks(client, *job, indices).await?,
         Selector::Stdin => numbers(&mut std::io::stdin().lock())?,
         Selector::Last(count) => newest(client, *count).await?,
         Selector::Name(_) | Selector::Tag(_) | Selector::All => {
@@ -162,6 +168,55 @@ async fn find(
         job: None,
     });
     Ok((selected.collect(), None))
+}
+
+/// Returns the tasks of an array that are in a list of indices, in ascending order.
+///
+/// # Errors
+/// Returns an error if there are none or too many.
+pub async fn tasks(client: &Client, id: u64, list: &str) -> Result<Vec<JobRef>, CliError> {
+    let array = job(client, id.into()).await?;
+    let mut found: Vec<u32> = task_indices(&array, list, |_| true)
+        .take(SELECTED_JOBS_MAX + 1)
+        .collect();
+    if found.len() > SELECTED_JOBS_MAX {
+        return Err(too_many());
+    }
+    if found.is_empty() {
+        let message = format!("job {id} has none of these tasks");
+        return Err(
+            CliError::new(ErrorKind::NotFound, message).hint(format!("see goctl show {id}"))
+        );
+    }
+    found.sort_unstable();
+    found.dedup();
+    Ok(found
+        .into_iter()
+        .map(|index| JobRef {
+            job: id,
+            task: Some(index),
+        })
+        .collect())
+}
+
+/// The indices of a list that an array has in some states. Unordered, and may repeat.
+pub fn task_indices(
+    job: &Job,
+    list: &str,
+    in_state: impl Fn(JobState) -> bool,
+) -> impl Iterator<Item = u32> {
+    let selected = indices::parse(list).unwrap_or_default();
+    let groups = job.array.iter().flat_map(|array| &array.states);
+    let groups = groups.filter(move |group| in_state(group.state));
+    let ranges = groups
+        .filter_map(|group| indices::parse(group.indices.as_deref()?))
+        .flatten();
+    ranges.flat_map(move |range| {
+        selected
+            .clone()
+            .into_iter()
+            .flat_map(move |other| range.intersection(other))
+    })
 }
 
 /// Resolves a name, a tag or `all` to jobs of the user.
@@ -179,7 +234,7 @@ async fn matching(
             pattern = name;
         }
         Selector::Tag(tag) => query.tag = Some(tag.clone()),
-        Selector::All | Selector::Range(..) | Selector::Last(_) | Selector::Stdin => {}
+        _ => {}
     }
     let finished = JobQuery {
         state: Some(finished_states()),
@@ -279,7 +334,7 @@ fn too_many() -> CliError {
 }
 
 /// Reads job IDs separated by white space.
-fn numbers(from: &mut dyn Read) -> Result<Vec<u64>, CliError> {
+fn numbers(from: &mut dyn Read) -> Result<Vec<JobRef>, CliError> {
     let max = SELECTED_JOBS_MAX as u64 * 24;
     let mut text = String::new();
     from.take(max + 1).read_to_string(&mut text)?;
@@ -287,7 +342,7 @@ fn numbers(from: &mut dyn Read) -> Result<Vec<u64>, CliError> {
     if text.len() as u64 > max {
         return Err(too_many());
     }
-    let number = |word: &str| crate::parse::selector::parse_job_id(word).map_err(CliError::usage);
+    let number = |word: &str| parse_reference(word).map_err(CliError::usage);
     text.split_whitespace().map(number).collect()
 }
 
@@ -301,7 +356,7 @@ fn finished_states() -> String {
 }
 
 /// Returns the user's newest job IDs, from the active and the most recently finished jobs.
-async fn newest(client: &Client, count: usize) -> Result<Vec<u64>, CliError> {
+async fn newest(client: &Client, count: usize) -> Result<Vec<JobRef>, CliError> {
     let mut jobs = list(client, JobQuery::default(), count).await?.jobs;
     let query = JobQuery {
         state: Some(finished_states()),
@@ -309,7 +364,7 @@ async fn newest(client: &Client, count: usize) -> Result<Vec<u64>, CliError> {
     };
     let max_finished = count.max(RECENT_FINISHED_MAX as usize);
     jobs.extend(list(client, query, max_finished).await?.jobs);
-    let mut ids: Vec<u64> = jobs.iter().map(|job| job.id).collect();
+    let mut ids: Vec<JobRef> = jobs.iter().map(Job::reference).collect();
     ids.sort_unstable_by(|a, b| b.cmp(a));
     ids.dedup();
     ids.truncate(count);
@@ -366,7 +421,7 @@ pub async fn list(client: &Client, mut query: JobQuery, max: usize) -> Result<Jo
 ///
 /// # Errors
 /// Returns an error if the job does not exist.
-pub async fn job(client: &Client, id: u64) -> Result<Job, CliError> {
+pub async fn job(client: &Client, id: JobRef) -> Result<Job, CliError> {
     client
         .request_json(&Request::get(format!("/jobs/{id}")))
         .await

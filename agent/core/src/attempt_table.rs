@@ -12,7 +12,7 @@ use model::account::UserName;
 use model::assignment::{
     Assignment, AttemptEvent, AttemptRef, StatusUpdate, StopCause, StopRequest,
 };
-use model::job::Usage;
+use model::attempt::Usage;
 use model::spec::JobSpec;
 use model::unit::Millis;
 use tokio::sync::watch;

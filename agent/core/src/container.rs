@@ -1,6 +1,6 @@
 //! The state of an attempt's container, as its runtime reports it, and the signals to stop it.
 
-use model::job::{ExitStatus, StartInfo};
+use model::attempt::{ExitStatus, StartInfo};
 use model::{AttemptId, FencingToken};
 
 /// How to stop an attempt.

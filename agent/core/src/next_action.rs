@@ -5,7 +5,7 @@
 //! same action.
 
 use model::assignment::StopCause;
-use model::job::StartInfo;
+use model::attempt::StartInfo;
 
 use crate::container::ContainerState;
 use crate::outcome::{AttemptOutcome, container_missing, exited, never_started, not_started};
@@ -119,7 +119,7 @@ pub fn fail_if_retries_exhausted(action: Action, tries: &StartRetries) -> Action
 
 #[cfg(test)]
 mod tests {
-    use model::job::{ExitStatus, Outcome};
+    use model::attempt::{ExitStatus, Outcome};
 
     use super::*;
     use crate::outcome::output_limit_exceeded;

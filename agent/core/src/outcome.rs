@@ -1,7 +1,7 @@
 //! Outcomes of attempts: from exits, stop requests and errors to the report for the leader.
 
 use model::assignment::{ExitReport, StopCause};
-use model::job::{ExitStatus, Outcome, StartInfo, Usage};
+use model::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use model::{Bytes, Timestamp};
 
 use crate::progress::AttemptProgress;
@@ -64,6 +64,7 @@ pub fn output_limit_exceeded(result: AttemptOutcome) -> AttemptOutcome {
         | Outcome::NodeFailed
         | Outcome::NotStarted
         | Outcome::QuotaExceeded
+        | Outcome::DependencyFailed
         | Outcome::OutputLimitExceeded
         | Outcome::DiskLimitExceeded => result,
     }

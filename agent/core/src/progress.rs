@@ -1,7 +1,7 @@
 //! Persisted progress of an attempt and its stop request: all that a restarted worker knows of it.
 
 use model::assignment::{ExitReport, StopCause};
-use model::job::StartInfo;
+use model::attempt::StartInfo;
 use model::unit::Millis;
 use serde::{Deserialize, Serialize};
 

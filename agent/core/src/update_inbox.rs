@@ -75,7 +75,7 @@ pub fn text_bytes(event: &AttemptEvent) -> usize {
 #[cfg(test)]
 mod tests {
     use model::assignment::ExitReport;
-    use model::job::{ExitStatus, Outcome, StartInfo, Usage};
+    use model::attempt::{ExitStatus, Outcome, StartInfo, Usage};
     use model::{FencingToken, JobId, Timestamp};
 
     use super::*;

@@ -152,6 +152,7 @@ mod tests {
             }),
             mounts: Vec::new(),
             stop_on_lease_expiry: false,
+            array: None,
         }
     }
 

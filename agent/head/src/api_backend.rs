@@ -17,7 +17,7 @@ use api::backend::{
     RaftStatus,
 };
 use model::account::{TokenId, UserName};
-use model::job::Usage;
+use model::attempt::Usage;
 use model::node::NodeRole;
 use model::store::{BoxFuture, ReplicatedStore, StoreError};
 use model::{AttemptId, LogIndex, NodeId, Timestamp};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use head::{LeaderStatus, Sessions};
 use model::assignment::{AttemptEvent, ExitReport, StatusUpdate};
-use model::job::{ExitStatus, Outcome, Usage};
+use model::attempt::{ExitStatus, Outcome, Usage};
 use model::limits::TEXT_BYTES_MAX;
 use model::node::{NodeInfo, NodeRole};
 use model::unit::Millis;

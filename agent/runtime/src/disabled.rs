@@ -4,7 +4,7 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerStatus, Signal};
 use agent_core::runtime_error::RuntimeError;
 use model::assignment::Assignment;
-use model::job::{ExitStatus, StartInfo, Usage};
+use model::attempt::{ExitStatus, StartInfo, Usage};
 use model::node::RuntimeKind;
 use model::store::BoxFuture;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::AttemptId;
+use model::array::ArrayTask;
 use model::assignment::Assignment;
 
 /// Mount path of the volume with the user's home directory.
@@ -70,6 +71,27 @@ pub(crate) fn variables(
     set("GO_CPU_LIMIT", &resources.cpu.to_string());
     set("GO_MEMORY", &resources.memory.0.to_string());
     set("GO_JOBDIR", work);
+    if let Some(array) = &assignment.array {
+        vars.extend(array_variables(task.index, array));
+    }
+    vars
+}
+
+/// Variables of a task of an array. The original GO-Docker has spelled its own in two ways.
+fn array_variables(index: u32, array: &ArrayTask) -> Vec<(String, String)> {
+    let mut vars = vec![("GO_TASK_COUNT".into(), array.count.to_string())];
+    vars.extend(array.entry.clone().map(|entry| ("GO_ENTRY".into(), entry)));
+    for (name, original, value) in [
+        ("ID", "ID", index),
+        ("MIN", "FIRST", array.min),
+        ("MAX", "LAST", array.max),
+        ("STEP", "STEP", array.step),
+    ] {
+        let names = [("GO", name), ("GODOCKER", original), ("GOGOCKER", original)];
+        vars.extend(
+            names.map(|(prefix, name)| (format!("{prefix}_TASK_{name}"), value.to_string())),
+        );
+    }
     vars
 }
 
@@ -100,6 +122,7 @@ mod tests {
             }),
             mounts: Vec::new(),
             stop_on_lease_expiry: false,
+            array: None,
         }
     }
 

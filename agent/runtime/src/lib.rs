@@ -30,7 +30,7 @@ use agent_core::container::{ContainerState, ContainerStatus, Signal};
 use agent_core::runtime_error::RuntimeError;
 use model::Bytes;
 use model::assignment::Assignment;
-use model::job::{ExitStatus, StartInfo, Usage};
+use model::attempt::{ExitStatus, StartInfo, Usage};
 use model::node::RuntimeKind;
 use model::port::PortBinding;
 use model::store::BoxFuture;

@@ -18,7 +18,7 @@ use cgroups_rs::fs::hierarchies;
 use cgroups_rs::fs::memory::MemController;
 use cgroups_rs::fs::pid::PidController;
 use model::Bytes;
-use model::job::Usage;
+use model::attempt::Usage;
 
 pub use files::UsageError;
 pub(crate) use samples::UsageSamples;

@@ -94,7 +94,8 @@ impl Joins {
                 | Reply::Submitted { .. }
                 | Reply::Cancelled(_)
                 | Reply::Planned { .. }
-                | Reply::Expired(_) => JoinResponse::Retry("unexpected reply".into()),
+                | Reply::Expired(_)
+                | Reply::Updated(_) => JoinResponse::Retry("unexpected reply".into()),
             },
         }
     }
@@ -188,7 +189,8 @@ mod tests {
         AuditPage, AuditQuery, BoxFuture, CommitResult, FinishedJobPage, FinishedJobQuery,
         StoreError,
     };
-    use model::{ClusterId, EntryMeta, EventBatch, JobId, LogIndex, State, Timestamp};
+    use model::task::FinishedTask;
+    use model::{ClusterId, EntryMeta, EventBatch, JobId, LogIndex, State, TaskId, Timestamp};
     use transport::tls::NodeKey;
 
     use super::*;
@@ -222,6 +224,13 @@ mod tests {
         }
 
         fn finished_job(&self, _: JobId) -> BoxFuture<'_, Result<Option<FinishedJob>, StoreError>> {
+            Box::pin(async { Err(StoreError::Stopped) })
+        }
+
+        fn finished_task(
+            &self,
+            _: TaskId,
+        ) -> BoxFuture<'_, Result<Option<FinishedTask>, StoreError>> {
             Box::pin(async { Err(StoreError::Stopped) })
         }
 

@@ -245,6 +245,7 @@ mod tests {
                 }),
                 mounts: Vec::new(),
                 stop_on_lease_expiry: false,
+                array: None,
             };
             let persisted = PersistedAttempt {
                 progress: AttemptProgress::Accepted,

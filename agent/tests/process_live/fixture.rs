@@ -12,7 +12,7 @@ use agent_core::container::{ContainerState, ContainerStatus};
 use agent_core::runtime_error::RuntimeError;
 use model::account::UserName;
 use model::assignment::Assignment;
-use model::job::ExitStatus;
+use model::attempt::ExitStatus;
 use model::resource::Resources;
 use model::spec::{JobSpec, Program};
 use model::unit::{Bytes, MilliCpus};
@@ -192,6 +192,7 @@ fn program(job: u64, program: Program) -> Assignment {
         }),
         mounts: Vec::new(),
         stop_on_lease_expiry: false,
+        array: None,
     }
 }
 

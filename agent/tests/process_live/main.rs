@@ -16,7 +16,7 @@ use agent_core::runtime_error::RuntimeError;
 use fixture::{Fixture, argv, script, wait_for_text, with_spec};
 use model::account::UnixIds;
 use model::assignment::Mount;
-use model::job::ExitStatus;
+use model::attempt::ExitStatus;
 use model::unit::{Bytes, MilliCpus};
 use runtime::Runtime;
 

@@ -3,7 +3,7 @@
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::ContainerState;
 use agent_core::runtime_error::RuntimeError;
-use model::job::ExitStatus;
+use model::attempt::ExitStatus;
 use runtime::Runtime;
 
 use crate::code;

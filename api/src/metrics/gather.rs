@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::query::ActiveState;
+use model::quota_usage::QuotaUsage;
 use model::{Resources, State};
 use prometheus_client::registry::Unit;
 
@@ -40,14 +40,12 @@ pub(crate) fn gather(service: &Service, requests: &RequestMetrics) -> Vec<Family
 }
 
 fn jobs(state: &State, counters: &Counters) -> [Family; 4] {
-    let mut states: BTreeMap<ActiveState, u64> = ActiveState::ALL.map(|state| (state, 0)).into();
-    // Jobs assigned to a node, by queue.
-    let mut placed: BTreeMap<&str, u64> = BTreeMap::new();
-    for job in state.nodes().flat_map(|node| state.jobs_on(node.id)) {
-        *states.entry(state.active_state(job)).or_default() += 1;
-        *placed.entry(&job.spec.queue).or_default() += 1;
+    let states = state.task_counts();
+    let mut usages: BTreeMap<&str, QuotaUsage> = BTreeMap::new();
+    for (queue, usage) in state.queue_usages() {
+        let total = usages.entry(queue).or_default();
+        *total = total.plus(usage);
     }
-    states.insert(ActiveState::Pending, state.pending_count() as u64);
     let mut queues: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     for (index, queue) in state.queues().enumerate() {
         let name = if index < QUEUE_METRICS_MAX {
@@ -55,10 +53,9 @@ fn jobs(state: &State, counters: &Counters) -> [Family; 4] {
         } else {
             OTHER_QUEUES
         };
-        let assigned = placed.get(queue.name.as_str()).copied().unwrap_or(0);
-        let pending = (state.jobs_in(&queue.name) as u64).saturating_sub(assigned);
-        *queues.entry((name, "pending")).or_default() += pending;
-        *queues.entry((name, "assigned")).or_default() += assigned;
+        let usage = usages.get(queue.name.as_str()).copied().unwrap_or_default();
+        *queues.entry((name, "pending")).or_default() += usage.pending;
+        *queues.entry((name, "assigned")).or_default() += u64::from(usage.running);
     }
     let states = states.iter();
     let states = states.map(|(state, count)| (label("state", state.as_str()), *count as f64));

@@ -9,6 +9,7 @@
 //! not prevent its user from cancelling jobs or logging in.
 
 use model::command::{CancelResult, Command, Reply};
+use model::index_set::IndexSet;
 use model::spec::JobSpec;
 use tokio::time::Instant;
 
@@ -50,7 +51,10 @@ pub(crate) fn size_cost(command: &Command) -> u32 {
     let bytes: usize = match command {
         Command::SubmitJobs(submit) => submit.specs.iter().map(JobSpec::heap_bytes).sum(),
         // Stored with each job.
-        Command::CancelJobs(cancel) => cancel.jobs.len() * cancel.reason.len(),
+        Command::CancelJobs(cancel) => {
+            let ranges = cancel.tasks.as_ref().map_or(0, IndexSet::range_count);
+            cancel.jobs.len() * cancel.reason.len() + ranges * size_of::<(u32, u32)>()
+        }
         _ => 0,
     };
     u32::try_from(bytes.div_ceil(1 << 10)).unwrap_or(u32::MAX)
@@ -76,7 +80,8 @@ fn cost(kind: Kind, reply: &Reply) -> u32 {
         | Reply::Submitted { .. }
         | Reply::Planned { .. }
         | Reply::Joined(_)
-        | Reply::Expired(_) => false,
+        | Reply::Expired(_)
+        | Reply::Updated(_) => false,
     };
     if had_no_effect {
         return REJECTED_COMMAND_COST;
@@ -144,6 +149,7 @@ mod tests {
             by: "ada".into(),
             key: None,
             specs: vec![spec; 2],
+            finished_parents: Default::default(),
         })
     }
 
@@ -175,6 +181,7 @@ mod tests {
             by: "ada".into(),
             reason: "x".repeat(1 << 10),
             grace: None,
+            tasks: None,
         });
         assert_eq!(size_cost(&cancel), 100);
     }

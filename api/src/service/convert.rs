@@ -3,6 +3,7 @@
 //! Conversions make no decisions. If a request cannot be converted, the error names the field.
 
 pub(crate) mod account;
+pub(crate) mod array;
 pub(crate) mod event;
 pub(crate) mod job;
 pub(crate) mod node;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use api_types::file::{FileQuery, FileWriteResponse};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use model::JobId;
+use model::JobRef;
 use model::disk_usage::RemainingQuota;
 use model::quota::QuotaSubject;
 use tokio::time::{Instant, timeout};
@@ -26,7 +26,7 @@ impl Caller {
     /// atomically, and creates missing directories. `size` is the announced size of the content.
     pub(crate) async fn write_file<E: Display + Send + 'static>(
         &self,
-        id: JobId,
+        id: JobRef,
         query: FileQuery,
         size: Option<u64>,
         content: impl Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
@@ -53,7 +53,7 @@ impl Caller {
         // If this future is dropped, the node aborts the upload and discards the partial file.
         let written = tokio::select! {
             written = files.write(target.file, bytes_max, target.disk_quotas, content) => written,
-            error = self.access_revoked(id) => Err(error),
+            error = self.access_revoked(id.job) => Err(error),
         };
         let bytes = written.map_err(|error| node_error(error, &target.node))?;
         drop(target.permits);
@@ -65,7 +65,7 @@ impl Caller {
     }
 
     /// Removes a file, or a directory with its content. Requires the permissions of the job's user.
-    pub(crate) async fn remove_file(&self, id: JobId, query: FileQuery) -> Result<(), Error> {
+    pub(crate) async fn remove_file(&self, id: JobRef, query: FileQuery) -> Result<(), Error> {
         let target = self
             .find_file(id, query.attempt, query.path, Access::Write)
             .await?;

@@ -5,12 +5,12 @@ use api_types::file::{ArchiveQuery, File, FileKind, FileListQuery, FilePage, Fil
 use model::account::{Role, Scope};
 use model::disk_usage::RemainingQuota;
 use model::store::StoreError;
-use model::{AttemptId, JobId, NodeId, State};
+use model::{AttemptId, JobId, JobRef, State};
 
 use super::caller::Caller;
 use super::convert::time;
 use super::error::Error;
-use super::job_record::JobRecord;
+use super::job_record::{AttemptInfo, JobRecord};
 use super::job_stream::JobStream;
 use super::pool::Permit;
 use crate::backend::BackendError;
@@ -68,7 +68,7 @@ impl Caller {
     /// Lists the files of a job. Symbolic links are listed but not followed.
     pub(crate) async fn list_files(
         &self,
-        id: JobId,
+        id: JobRef,
         query: FileListQuery,
     ) -> Result<FilePage, Error> {
         let limit = query.limit.unwrap_or(PAGE_MAX);
@@ -101,7 +101,7 @@ impl Caller {
     }
 
     /// Opens a job file for reading.
-    pub(crate) async fn open_file(&self, id: JobId, query: FileQuery) -> Result<OpenFile, Error> {
+    pub(crate) async fn open_file(&self, id: JobRef, query: FileQuery) -> Result<OpenFile, Error> {
         let target = self
             .find_file(id, query.attempt, query.path, Access::Read)
             .await?;
@@ -112,7 +112,7 @@ impl Caller {
             attempt,
             file,
             caller: self.clone(),
-            job: id,
+            job: id.job,
             permits: target.permits,
         })
     }
@@ -121,7 +121,7 @@ impl Caller {
     /// job's user cannot read.
     pub(crate) async fn archive_files(
         &self,
-        id: JobId,
+        id: JobRef,
         query: ArchiveQuery,
     ) -> Result<Archive, Error> {
         let kind = match query.format.as_deref() {
@@ -152,14 +152,14 @@ impl Caller {
         Ok(Archive {
             attempt,
             kind,
-            content: JobStream::new(content, self.clone(), id, target.permits),
+            content: JobStream::new(content, self.clone(), id.job, target.permits),
         })
     }
 
     /// Finds the requested attempt and its node, and checks access.
     pub(super) async fn find_file(
         &self,
-        id: JobId,
+        id: JobRef,
         number: Option<u32>,
         path: String,
         access: Access,
@@ -182,16 +182,13 @@ impl Caller {
             Error::not_found(format!("file of job {id}: it has not started")).with_hint(hint)
         })?;
         let permits = (permit, self.node_permit(requested.node)?);
-        let is_root_active = match &record {
-            JobRecord::Active(job) => job.spec.run_as_root,
-            JobRecord::Finished(_) => false,
-        };
+        let is_root_active = record.spec().run_as_root && !record.is_finished();
         let denied_hint = denied_hint(access, &path, is_root_active);
         let node = snapshot.data.node(requested.node);
         Ok(FileTarget {
             file: FileRef {
                 requester: self.name().clone(),
-                attempt: id.task().attempt(requested.number),
+                attempt: requested.id,
                 node: requested.node,
                 owner,
                 path,
@@ -201,7 +198,7 @@ impl Caller {
                 denied_hint,
             },
             permits,
-            disk_quotas: disk_quotas(&snapshot.data, &record, requested.number, requested.node),
+            disk_quotas: disk_quotas(&snapshot.data, &record, &requested),
         })
     }
 }
@@ -221,21 +218,14 @@ fn denied_hint(access: Access, path: &str, is_root_active: bool) -> &'static str
 /// its quota is reserved, and its node enforces the limit.
 fn disk_quotas(
     state: &State,
-    record: &JobRecord,
-    attempt: u32,
-    node: NodeId,
+    record: &JobRecord<'_>,
+    attempt: &AttemptInfo,
 ) -> Vec<RemainingQuota> {
-    let spec = match record {
-        JobRecord::Active(job) => {
-            let current = job.attempt().filter(|current| current.number == attempt);
-            if current.is_some() && job.spec.disk_limit.is_some() {
-                return Vec::new();
-            }
-            &job.spec
-        }
-        JobRecord::Finished(job) => &job.spec,
-    };
-    state.remaining_disk_quotas(record.owner(), &spec.project, node)
+    let spec = record.spec();
+    if !attempt.finished && spec.disk_limit.is_some() {
+        return Vec::new();
+    }
+    state.remaining_disk_quotas(record.owner(), &spec.project, attempt.node)
 }
 
 /// Converts a node's error, and adds the name of the node.

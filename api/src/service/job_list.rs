@@ -44,9 +44,9 @@ impl Caller {
                 } else {
                     View::Minimal
                 };
-                convert::job::from_active(&snapshot.data, job, now, view)
+                convert::job::from_active(&snapshot.data, job, None, now, view)
             }
-            Row::Finished(job) => convert::job::from_finished(job, View::Minimal),
+            Row::Finished(job) => convert::job::from_finished(job, None, View::Minimal),
         });
         let page = JobPage {
             items: items.collect(),

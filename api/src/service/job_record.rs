@@ -1,97 +1,181 @@
-//! A job with its attempts, active or finished.
+//! Finds a job or one of its tasks, active or finished.
 
-use api_types::job::Job;
+use api_types::job as api;
 use model::account::UserName;
-use model::job::FinishedJob;
-use model::{JobId, NodeId, State, Timestamp};
+use model::array::Array;
+use model::attempt::Attempt;
+use model::job::{FinishedJob, Job};
+use model::spec::JobSpec;
+use model::task::FinishedTask;
+use model::{AttemptId, JobId, JobRef, NodeId, State, TaskId, Timestamp};
 
 use super::caller::Caller;
 use super::convert::job::View;
 use super::error::Error;
 use super::{Snapshot, convert};
 
-/// A job that the caller may see.
-pub(super) enum JobRecord {
-    Active(Box<model::job::Job>),
+/// A job in the state or on disk.
+pub(super) enum StoredJob<'a> {
+    Active(&'a Job),
     Finished(Box<FinishedJob>),
 }
 
-/// An attempt of a job. Until its start is reported, the node may not know the attempt.
+/// A job or a task that the caller may see.
+pub(super) struct JobRecord<'a> {
+    pub(super) job: StoredJob<'a>,
+    /// Has an index only for a task of an array.
+    id: JobRef,
+    /// Set for a finished task of an array that had an attempt.
+    finished_task: Option<FinishedTask>,
+}
+
+/// An attempt of a task. Until its start is reported, the node may not know the attempt.
 pub(super) struct AttemptInfo {
-    pub(super) number: u32,
+    pub(super) id: AttemptId,
     pub(super) node: NodeId,
     pub(super) started: bool,
     pub(super) finished: bool,
 }
 
 impl Caller {
-    /// Finds an active or finished job. Jobs that the caller may not see are reported as not found.
-    pub(super) async fn find_job(
+    /// Finds a job or a task. Jobs that the caller may not see are reported as not found.
+    pub(super) async fn find_job<'a>(
         &self,
-        snapshot: &Snapshot,
+        snapshot: &'a Snapshot,
+        id: JobRef,
+    ) -> Result<JobRecord<'a>, Error> {
+        let job = self.find_stored(&snapshot.data, id.job).await?;
+        let job = job.ok_or_else(|| self.job_not_found(id.job))?;
+        let mut record = JobRecord {
+            job,
+            id,
+            finished_task: None,
+        };
+        match (id.task, &record.spec().array) {
+            (None, _) | (Some(0), None) => record.id.task = None,
+            (Some(index), Some(array)) if array.tasks().contains(index) => {
+                if record.is_finished() {
+                    let store = self.service.store();
+                    record.finished_task = store.finished_task(id.job.task_at(index)).await?;
+                }
+            }
+            (Some(_), _) => return Err(task_not_found(id)),
+        }
+        Ok(record)
+    }
+
+    /// Finds a job; `None` if the caller may not see it.
+    pub(super) async fn find_stored<'a>(
+        &self,
+        state: &'a State,
         id: JobId,
-    ) -> Result<JobRecord, Error> {
-        let (state, not_found) = (&snapshot.data, || self.job_not_found(id));
+    ) -> Result<Option<StoredJob<'a>>, Error> {
         if let Some(job) = state.job(id) {
             let is_visible =
                 self.can_view_job(state, &job.owner, &job.spec.project, job.submitted_at);
-            let record = is_visible.then(|| JobRecord::Active(Box::new(job.clone())));
-            return record.ok_or_else(not_found);
+            return Ok(is_visible.then_some(StoredJob::Active(job)));
         }
         if !state.was_issued(id) {
-            return Err(not_found());
+            return Ok(None);
         }
-        match self.service.store().finished_job(id).await? {
-            Some(job) if self.can_view_finished(state, &job) => {
-                Ok(JobRecord::Finished(Box::new(job)))
-            }
-            Some(_) | None => Err(not_found()),
-        }
+        let job = self.service.store().finished_job(id).await?;
+        let job = job.filter(|job| self.can_view_finished(state, job));
+        Ok(job.map(|job| StoredJob::Finished(Box::new(job))))
     }
 }
 
-impl JobRecord {
+/// The error for a task that its job does not have.
+pub(super) fn task_not_found(name: impl std::fmt::Display) -> Error {
+    Error::not_found(format!("task {name}"))
+        .with_hint("`goctl show JOB` lists the tasks of an array")
+}
+
+impl JobRecord<'_> {
     pub(super) fn owner(&self) -> &UserName {
-        match self {
-            JobRecord::Active(job) => &job.owner,
-            JobRecord::Finished(job) => &job.owner,
+        match &self.job {
+            StoredJob::Active(job) => &job.owner,
+            StoredJob::Finished(job) => &job.owner,
         }
     }
 
-    /// Converts the job with all its fields.
-    pub(super) fn to_api(&self, state: &State, now: Timestamp) -> Job {
-        match self {
-            JobRecord::Active(job) => convert::job::from_active(state, job, now, View::Full),
-            JobRecord::Finished(job) => convert::job::from_finished(job, View::Full),
+    pub(super) fn spec(&self) -> &JobSpec {
+        match &self.job {
+            StoredJob::Active(job) => &job.spec,
+            StoredJob::Finished(job) => &job.spec,
+        }
+    }
+
+    fn array(&self) -> Option<&Array> {
+        match &self.job {
+            StoredJob::Active(job) => job.array.as_deref(),
+            StoredJob::Finished(job) => job.array.as_deref(),
+        }
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        match &self.job {
+            StoredJob::Active(job) => self.id.task.is_some_and(|index| !job.is_unfinished(index)),
+            StoredJob::Finished(_) => true,
+        }
+    }
+
+    /// Converts the job or task with all its fields.
+    pub(super) fn to_api(&self, state: &State, now: Timestamp) -> api::Job {
+        let job = match &self.job {
+            StoredJob::Active(job) => {
+                convert::job::from_active(state, job, self.id.task, now, View::Full)
+            }
+            StoredJob::Finished(job) => convert::job::from_finished(job, self.id.task, View::Full),
+        };
+        match (self.id.task, self.array()) {
+            (Some(index), Some(array)) if self.is_finished() => {
+                convert::job::finished_task(job, array, index, self.finished_task.as_ref())
+            }
+            _ => job,
         }
     }
 
     /// Finds an attempt by number. Without one, the last attempt, or `None` if there is none yet.
     pub(super) fn attempt(&self, number: Option<u32>) -> Result<Option<AttemptInfo>, Error> {
-        let (id, past, current) = match self {
-            JobRecord::Active(job) => (job.id, &job.finished_attempts, job.attempt()),
-            JobRecord::Finished(job) => (job.id, &job.attempts, None),
+        let id = self.task_id()?;
+        let (past, current): (&[_], Option<&Attempt>) = match (&self.finished_task, &self.job) {
+            (Some(task), _) => (&task.attempts, None),
+            (None, StoredJob::Finished(job)) => (&job.attempts, None),
+            (None, StoredJob::Active(job)) => match job.tasks.get(&id.index) {
+                Some(task) => (&task.finished_attempts, task.attempt()),
+                None => (&[], None),
+            },
         };
         let past = past.iter().map(|result| AttemptInfo {
-            number: result.number,
+            id: id.attempt(result.number),
             node: result.node,
             started: result.started.is_some(),
             finished: true,
         });
         let current = current.map(|attempt| AttemptInfo {
-            number: attempt.number,
+            id: id.attempt(attempt.number),
             node: attempt.node,
             started: attempt.started().is_some(),
             finished: false,
         });
         let mut attempts = past.chain(current);
-        let Some(number) = number else {
-            return Ok(attempts.last());
+        let Some(wanted) = number.map(|number| id.attempt(number)) else {
+            return Ok(attempts.next_back());
         };
-        let attempt = attempts.find(|attempt| attempt.number == number);
-        attempt.map(Some).ok_or_else(|| {
-            let id = id.task().attempt(number);
-            Error::not_found(format!("attempt {id}")).with_field("attempt")
-        })
+        let attempt = attempts.find(|attempt| attempt.id == wanted);
+        attempt
+            .map(Some)
+            .ok_or_else(|| Error::not_found(format!("attempt {wanted}")).with_field("attempt"))
+    }
+
+    /// The task, or an error for a whole array.
+    fn task_id(&self) -> Result<TaskId, Error> {
+        let JobRef { job, task } = self.id;
+        let (None, Some(array)) = (task, &self.spec().array) else {
+            return Ok(job.task_at(task.unwrap_or(0)));
+        };
+        let (first, _) = array.tasks().bounds().unwrap_or_default();
+        let hint = format!("name one of its tasks, for example {job}_{first}");
+        Err(Error::invalid("id", format!("job {job} is an array"), hint))
     }
 }

@@ -112,7 +112,7 @@ impl Caller {
                 return BackendError::Rejected("the token is no longer valid".into());
             }
             // Other errors, such as disk errors, do not mean that access was revoked.
-            let result = self.find_job(&snapshot, job).await;
+            let result = self.find_job(&snapshot, job.into()).await;
             if result.is_err_and(|error| error.code == Code::NotFound) {
                 return BackendError::Rejected("the job is no longer visible to you".into());
             }

@@ -1,4 +1,4 @@
-//! Show jobs, wait for them, and cancel them.
+//! Show jobs, wait for them, change and cancel them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,16 +7,20 @@ use api_types::job::{Job, LiveUsage};
 use api_types::job_request::{
     BatchCancelRequest, CancelRequest, CancelResponse, CancelResult, CancelledJob,
 };
+use api_types::job_update::{UpdateRequest, UpdateResponse, UpdateResult, UpdatedJob};
 use api_types::query::{ReadQuery, WaitQuery};
 use model::account::{Role, Scope};
-use model::command::{self, CancelJobs, Command, MarkJobLost, Reply};
+use model::command::{self, CancelJobs, Command, MarkJobLost, Reply, UpdateJobs};
+use model::index_set::IndexSet;
 use model::limits::{CANCEL_MAX, GRACE_PERIOD_MAX};
-use model::{JobId, Millis};
+use model::{JobId, JobRef, Millis};
 use tokio::time::{Instant, timeout};
 
 use super::caller::Caller;
+use super::convert::array::INDICES_HINT;
+use super::convert::convert_enum;
 use super::error::Error;
-use super::job_record::JobRecord;
+use super::job_record::task_not_found;
 use super::{Snapshot, convert};
 use crate::backend::BackendError;
 use crate::limits::{NODE_TIMEOUT, WAIT_SECONDS_DEFAULT, WAIT_SECONDS_MAX};
@@ -25,7 +29,7 @@ impl Caller {
     /// Returns a job. This is a linearizable read unless the query allows a stale one.
     pub(crate) async fn show_job(
         &self,
-        id: JobId,
+        id: JobRef,
         query: ReadQuery,
     ) -> Result<Snapshot<Job>, Error> {
         self.require(Scope::Read, Role::User)?;
@@ -45,7 +49,7 @@ impl Caller {
     /// Waits until a job has finished.
     pub(crate) async fn wait_job(
         &self,
-        id: JobId,
+        id: JobRef,
         query: WaitQuery,
     ) -> Result<Snapshot<Job>, Error> {
         self.require(Scope::Read, Role::User)?;
@@ -60,7 +64,7 @@ impl Caller {
         let mut snapshot = self.service.linearizable_snapshot().await?;
         loop {
             let record = self.find_job(&snapshot, id).await?;
-            let done = matches!(record, JobRecord::Finished(_)) || Instant::now() >= deadline;
+            let done = record.is_finished() || Instant::now() >= deadline;
             if done {
                 return Ok(snapshot.with(record.to_api(&snapshot.data, self.service.now())));
             }
@@ -69,29 +73,29 @@ impl Caller {
     }
 
     /// Returns the resources that a job uses now, or used in its last attempt.
-    pub(crate) async fn job_usage(&self, id: JobId) -> Result<LiveUsage, Error> {
+    pub(crate) async fn job_usage(&self, id: JobRef) -> Result<LiveUsage, Error> {
         self.require(Scope::Read, Role::User)?;
         let _permit = self.stream_permit()?;
         let snapshot = self.service.linearizable_snapshot().await?;
         let record = self.find_job(&snapshot, id).await?;
         let job = record.to_api(&snapshot.data, self.service.now());
         let mut response = LiveUsage {
-            job: id.0,
+            job: id.job.0,
             attempt: job.attempt,
             node: job.node,
             time: convert::time(self.service.now()),
             live: false,
             usage: job.usage,
         };
-        if let JobRecord::Active(job) = &record
-            && let (Some(attempt), Some(id)) = (job.attempt(), job.attempt_id())
-            && attempt.started().is_some()
+        if let Some(attempt) = record.attempt(None)?
+            && attempt.started
+            && !attempt.finished
         {
             let _node_permit = self.node_permit(attempt.node)?;
-            let usage = self
-                .service
-                .backend()
-                .usage(id, attempt.node, job.owner.clone());
+            let usage =
+                self.service
+                    .backend()
+                    .usage(attempt.id, attempt.node, record.owner().clone());
             let result = timeout(NODE_TIMEOUT, usage).await;
             let timed_out = || BackendError::Unreachable("request timed out".into());
             let usage = result.unwrap_or_else(|_| Err(timed_out()))?;
@@ -101,21 +105,31 @@ impl Caller {
         Ok(response)
     }
 
-    /// Cancels a job.
+    /// Cancels a job or some of its tasks.
     pub(crate) async fn cancel_job(
         &self,
-        id: JobId,
+        id: JobRef,
         request: CancelRequest,
     ) -> Result<CancelResponse, Error> {
+        let invalid = |message: String| Error::invalid("tasks", message, INDICES_HINT);
+        let tasks = match (id.task, request.tasks) {
+            (index, None) => index.map(IndexSet::from),
+            (None, Some(text)) => Some(text.parse().map_err(invalid)?),
+            (Some(_), Some(_)) => return Err(invalid("requires the ID of a whole job".into())),
+        };
+        let not_found = match &tasks {
+            Some(tasks) => task_not_found(format!("{:.40} of job {}", tasks.to_string(), id.job)),
+            None => self.job_not_found(id.job),
+        };
         let request = BatchCancelRequest {
-            ids: vec![id.0],
+            ids: vec![id.job.0],
             reason: request.reason,
             grace_period_seconds: request.grace_period_seconds,
         };
-        let response = self.cancel(request).await?;
+        let response = self.cancel(request, tasks).await?;
         let mut items = response.items.iter();
         if items.all(|item| item.result == CancelResult::NotFound) {
-            return Err(self.job_not_found(id));
+            return Err(not_found);
         }
         Ok(response)
     }
@@ -123,20 +137,47 @@ impl Caller {
     /// Cancels several jobs.
     pub(crate) async fn cancel_jobs(
         &self,
-        mut request: BatchCancelRequest,
+        request: BatchCancelRequest,
     ) -> Result<CancelResponse, Error> {
-        if request.ids.is_empty() || request.ids.len() > CANCEL_MAX {
-            let message = format!("{} jobs; must be 1 to {CANCEL_MAX}", request.ids.len());
-            let hint = "split the list into several requests";
-            return Err(Error::invalid("ids", message, hint));
-        }
-        // A finished job would be read from disk each time that it is named.
-        let mut seen = BTreeSet::new();
-        request.ids.retain(|id| seen.insert(*id));
-        self.cancel(request).await
+        self.cancel(request, None).await
     }
 
-    async fn cancel(&self, request: BatchCancelRequest) -> Result<CancelResponse, Error> {
+    /// Holds, releases or changes jobs.
+    pub(crate) async fn update_jobs(
+        &self,
+        request: UpdateRequest,
+    ) -> Result<UpdateResponse, Error> {
+        let command = Command::UpdateJobs(UpdateJobs {
+            jobs: job_ids(request.ids)?,
+            by: self.name().clone(),
+            hold: request.hold,
+            max_running: request.max_running,
+        });
+        let applied = self.propose(command).await?;
+        let results = match applied.reply {
+            Reply::Updated(results) => results.into_iter(),
+            Reply::Rejected(rejection) => return Err(rejection.into()),
+            _ => return Err(Error::internal("unexpected reply type")),
+        };
+        self.service.wait_applied(applied.index).await;
+        let items = results.map(|(id, result)| UpdatedJob {
+            id: id.0,
+            result: update_result(result),
+        });
+        Ok(UpdateResponse {
+            items: items.collect(),
+        })
+    }
+
+    async fn cancel(
+        &self,
+        request: BatchCancelRequest,
+        tasks: Option<IndexSet>,
+    ) -> Result<CancelResponse, Error> {
+        let (jobs, indices) = (
+            job_ids(request.ids)?,
+            tasks.as_ref().map(IndexSet::to_string),
+        );
         let grace = request.grace_period_seconds.map(Millis::seconds);
         if grace.is_some_and(|grace| grace > GRACE_PERIOD_MAX) {
             let message = format!("at most {} seconds", GRACE_PERIOD_MAX.0 / 1000);
@@ -144,7 +185,8 @@ impl Caller {
             return Err(Error::invalid("grace_period_seconds", message, hint));
         }
         let command = Command::CancelJobs(CancelJobs {
-            jobs: request.ids.into_iter().map(JobId).collect(),
+            jobs,
+            tasks,
             by: self.name().clone(),
             reason: convert::checked_reason(request.reason.unwrap_or_default())?,
             grace,
@@ -157,7 +199,8 @@ impl Caller {
             | Reply::Submitted { .. }
             | Reply::Planned { .. }
             | Reply::Joined(_)
-            | Reply::Expired(_) => return Err(Error::internal("unexpected reply type")),
+            | Reply::Expired(_)
+            | Reply::Updated(_) => return Err(Error::internal("unexpected reply type")),
         };
         let is_applied = self.service.wait_applied(applied.index).await;
         let state = self.service.state();
@@ -173,21 +216,23 @@ impl Caller {
                     CancelResult::AlreadyFinished
                 }
                 command::CancelResult::AlreadyFinished => {
-                    match self.service.store().finished_job(id).await? {
-                        Some(job) if is_applied && self.can_view_finished(&state, &job) => {
-                            CancelResult::AlreadyFinished
-                        }
+                    match self.find_stored(&state, id).await? {
+                        Some(_) if is_applied => CancelResult::AlreadyFinished,
                         Some(_) | None => CancelResult::NotFound,
                     }
                 }
             };
-            items.push(CancelledJob { id: id.0, result });
+            items.push(CancelledJob {
+                id: id.0,
+                tasks: indices.clone(),
+                result,
+            });
         }
         Ok(CancelResponse { items })
     }
 
     /// Marks a job on a lost node as lost. Only do this if the job certainly no longer runs.
-    pub(crate) async fn mark_job_lost(&self, job: JobId) -> Result<Job, Error> {
+    pub(crate) async fn mark_job_lost(&self, job: JobRef) -> Result<Job, Error> {
         let by = self.name().clone();
         self.apply_and_read(Command::MarkJobLost(MarkJobLost { job, by }))
             .await?;
@@ -195,4 +240,24 @@ impl Caller {
         let record = self.find_job(&snapshot, job).await?;
         Ok(record.to_api(&snapshot.data, self.service.now()))
     }
+}
+
+/// Checks the length of a list of jobs, and removes duplicates: each would cost as much again.
+fn job_ids(ids: Vec<u64>) -> Result<Vec<JobId>, Error> {
+    if ids.is_empty() || ids.len() > CANCEL_MAX {
+        let message = format!("{} jobs; must be 1 to {CANCEL_MAX}", ids.len());
+        let hint = "split the list into several requests";
+        return Err(Error::invalid("ids", message, hint));
+    }
+    let mut seen = BTreeSet::new();
+    Ok(ids
+        .into_iter()
+        .filter(|id| seen.insert(*id))
+        .map(JobId)
+        .collect())
+}
+
+convert_enum! {
+    update_result: command::UpdateResult => UpdateResult,
+    [Updated, NotFound, NotPending, NotArray, HeldByOther]
 }

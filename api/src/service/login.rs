@@ -72,7 +72,8 @@ impl Caller {
             | Reply::Cancelled(_)
             | Reply::Planned { .. }
             | Reply::Joined(_)
-            | Reply::Expired(_) => {
+            | Reply::Expired(_)
+            | Reply::Updated(_) => {
                 self.service.wait_applied(result.index).await;
                 return Ok(());
             }

@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use api_types::query::LogQuery;
 use model::account::{Role, Scope, UserName};
-use model::{AttemptId, JobId, NodeId};
+use model::{AttemptId, JobRef, NodeId};
 use tokio::time::{Instant, timeout};
 
 use super::caller::Caller;
 use super::error::Error;
-use super::job_record::JobRecord;
 use super::job_stream::JobStream;
 use crate::backend::{BackendError, LogRequest, LogResponse, LogStart, LogStream};
 use crate::limits::{NODE_TIMEOUT, WAIT_SECONDS_MAX};
@@ -35,7 +34,7 @@ struct LogTarget {
 impl Caller {
     /// Reads the stdout or stderr of a job. With `follow`, first waits up to one minute for its
     /// start.
-    pub(crate) async fn job_log(&self, id: JobId, query: LogQuery) -> Result<JobLog, Error> {
+    pub(crate) async fn job_log(&self, id: JobRef, query: LogQuery) -> Result<JobLog, Error> {
         self.require(Scope::Read, Role::User)?;
         let stream = parse_stream(query.stream.as_deref())?;
         let position = match query.offset.unwrap_or(0) {
@@ -70,14 +69,14 @@ impl Caller {
         Ok(JobLog {
             attempt: Some(attempt),
             offset,
-            content: Some(JobStream::new(chunks, self.clone(), id, permits)),
+            content: Some(JobStream::new(chunks, self.clone(), id.job, permits)),
         })
     }
 
     /// Finds the requested attempt. Returns `None` if no attempt has started yet.
     async fn find_log(
         &self,
-        id: JobId,
+        id: JobRef,
         number: Option<u32>,
         follow: bool,
     ) -> Result<Option<LogTarget>, Error> {
@@ -88,11 +87,11 @@ impl Caller {
             let attempt = record.attempt(number)?;
             if let Some(info) = attempt.filter(|info| info.started || info.finished) {
                 return Ok(Some(LogTarget {
-                    attempt: id.task().attempt(info.number),
+                    attempt: info.id,
                     location: info.started.then(|| (info.node, record.owner().clone())),
                 }));
             }
-            let done = matches!(record, JobRecord::Finished(_)) || Instant::now() >= deadline;
+            let done = record.is_finished() || Instant::now() >= deadline;
             if done || !follow {
                 return Ok(None);
             }

@@ -1,11 +1,11 @@
 //! Submits one job or a batch of jobs.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use api_types::header::IDEMPOTENCY_KEY;
 use api_types::job_request::{BatchSubmitRequest, BatchSubmitResponse, JobRequest, SubmitResponse};
 use model::command::{Command, IdempotencyKey, ObjectKind, Rejection, Reply, SubmitJobs};
-use model::limits::{NAME_BYTES_MAX, SUBMIT_BATCH_MAX};
+use model::limits::{NAME_BYTES_MAX, SUBMIT_BATCH_MAX, SUBMIT_CONDITIONS_MAX};
 use model::spec::JobSpec;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -17,6 +17,8 @@ use crate::limits::{FIELD_ERRORS_MAX, SPEC_BYTES_MAX, SUBMISSION_BYTES_MAX};
 
 /// Minimum number of jobs in a batch that is converted on a blocking thread.
 const LARGE_BATCH_JOBS: usize = 100;
+/// Ranges of task indices in a batch. A short list with steps can expand to a thousand.
+const BATCH_RANGES_MAX: usize = 100_000;
 
 impl Caller {
     /// Submits a job.
@@ -63,8 +65,16 @@ impl Caller {
             by: self.name().clone(),
             key,
             specs,
+            finished_parents: BTreeMap::new(),
         };
-        let committed = self.propose(Command::SubmitJobs(command)).await?;
+        let committed = match command
+            .specs
+            .iter()
+            .any(|spec| spec.parents().next().is_some())
+        {
+            true => Box::pin(self.propose_with_parents(command)).await?,
+            false => self.propose(Command::SubmitJobs(command)).await?,
+        };
         match committed.reply {
             Reply::Submitted {
                 first,
@@ -80,7 +90,8 @@ impl Caller {
             | Reply::Cancelled(_)
             | Reply::Planned { .. }
             | Reply::Joined(_)
-            | Reply::Expired(_) => Err(Error::internal("unexpected reply type")),
+            | Reply::Expired(_)
+            | Reply::Updated(_) => Err(Error::internal("unexpected reply type")),
         }
     }
 }
@@ -96,10 +107,18 @@ fn prepare(
         return Err(Error::invalid("jobs", message, "split the batch"));
     }
     let (mut specs, mut invalid_fields) = (Vec::with_capacity(batch.jobs.len()), Vec::new());
+    let mut ranges = 0;
     for (index, request) in batch.jobs.into_iter().enumerate() {
         match convert::request::spec(request, &prefix(index)) {
-            Ok(spec) => specs.push(spec),
+            Ok(spec) => {
+                ranges += spec.array.as_ref().map_or(0, |array| array.range_count());
+                specs.push(spec);
+            }
             Err(errors) => invalid_fields.extend(errors),
+        }
+        if ranges > BATCH_RANGES_MAX {
+            let message = format!("the arrays have more than {BATCH_RANGES_MAX} ranges of indices");
+            return Err(Error::invalid("jobs", message, "split the batch"));
         }
         if invalid_fields.len() >= FIELD_ERRORS_MAX {
             break;
@@ -129,6 +148,10 @@ fn check_sizes(specs: &[JobSpec], prefix: fn(usize) -> String) -> Result<(), Err
             let hint = "put data into a volume or the image, not into script, argv or env";
             return Err(Error::too_large(&what, SPEC_BYTES_MAX, hint));
         }
+    }
+    if specs.iter().map(JobSpec::condition_count).sum::<usize>() > SUBMIT_CONDITIONS_MAX {
+        let message = format!("more than {SUBMIT_CONDITIONS_MAX} conditions in one submission");
+        return Err(Error::invalid("dependency", message, "split the batch"));
     }
     if total > SUBMISSION_BYTES_MAX {
         let what = format!("the jobs ({total} bytes)");

@@ -79,6 +79,7 @@ pub const PERMISSIONS: &[Permission] = &[
     row("POST", "/jobs", Jobs, User, Accessible),
     row("POST", "/jobs:batch", Jobs, User, Accessible),
     row("POST", "/jobs:cancel", Jobs, User, VisibleJobs),
+    row("POST", "/jobs:update", Jobs, User, VisibleJobs),
     row("GET", "/jobs/{id}", Read, User, VisibleJobs),
     row("GET", "/jobs/{id}/wait", Read, User, VisibleJobs),
     row("GET", "/jobs/{id}/logs", Read, User, VisibleJobs),

@@ -4,7 +4,7 @@ use api_types::problem::code;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query as AxumQuery, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
-use model::JobId;
+use model::JobRef;
 use serde::de::DeserializeOwned;
 use serde_json::error::Category;
 
@@ -31,7 +31,7 @@ pub(crate) struct PathName(pub(crate) String);
 pub(crate) struct PathNames(pub(crate) String, pub(crate) String);
 
 /// A job ID in the path.
-pub(crate) struct JobIdPath(pub(crate) JobId);
+pub(crate) struct JobIdPath(pub(crate) JobRef);
 
 impl<T: DeserializeOwned + Send + 'static, const MAX: usize> FromRequest<AppState>
     for Json<T, MAX>
@@ -214,7 +214,8 @@ impl FromRequestParts<AppState> for JobIdPath {
         text.parse().map(JobIdPath).map_err(|_| {
             let shown: String = text.chars().take(40).collect();
             let detail = format!("`{shown}` is not a job ID");
-            Error::unreadable(detail, "use a number from 1, as in /jobs/12").with_field("id")
+            Error::unreadable(detail, "use a number from 1, as in /jobs/12 or /jobs/12_7")
+                .with_field("id")
         })
     }
 }

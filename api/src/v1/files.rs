@@ -24,7 +24,7 @@ use crate::service::error::Error;
 /// first three files.
 #[utoipa::path(
     get, path = "/jobs/{id}/files", tag = "files",
-    params(("id" = u64, Path, description = "Job ID"), FileListQuery),
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), FileListQuery),
     responses((status = 200, body = FilePage)),
 )]
 pub(crate) async fn list_files(
@@ -43,7 +43,7 @@ pub(crate) async fn list_files(
 /// disk quotas of the user and the project.
 #[utoipa::path(
     put, path = "/jobs/{id}/files/content", tag = "files",
-    params(("id" = u64, Path, description = "Job ID"), FileQuery),
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), FileQuery),
     request_body(content = Vec<u8>, content_type = "application/octet-stream"),
     responses((status = 200, body = FileWriteResponse)),
 )]
@@ -65,7 +65,7 @@ pub(crate) async fn put_file(
 /// Directories are removed with their content. Requires the permissions of the job's user.
 #[utoipa::path(
     delete, path = "/jobs/{id}/files/content", tag = "files",
-    params(("id" = u64, Path, description = "Job ID"), FileQuery),
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), FileQuery),
     responses((status = 204, description = "The file was removed")),
 )]
 pub(crate) async fn remove_file(

@@ -6,6 +6,7 @@ use api_types::job_request::{
     BatchCancelRequest, BatchSubmitRequest, BatchSubmitResponse, CancelRequest, CancelResponse,
     JobRequest, SubmitResponse,
 };
+use api_types::job_update::{UpdateRequest, UpdateResponse};
 use api_types::query::{JobQuery, ReadQuery, WaitQuery};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -91,13 +92,13 @@ fn submission(first: u64, replayed: bool, body: impl IntoResponse) -> Response {
     (status, [(header::LOCATION, location)], body).into_response()
 }
 
-/// Show a job.
+/// Show a job or a task.
 ///
 /// This is a linearizable read: it reflects all earlier changes. Without a quorum, the response
 /// comes from the local state of this head, and `GoDocker-Stale` is `true`.
 #[utoipa::path(
     get, path = "/jobs/{id}", tag = "jobs",
-    params(("id" = u64, Path, description = "Job ID"), ReadQuery),
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), ReadQuery),
     responses((status = 200, body = Job, headers(
         ("GoDocker-Index" = u64), ("GoDocker-Stale" = bool),
     ))),
@@ -115,7 +116,7 @@ pub(crate) async fn show_job(
 /// Responds when the job has finished, or after `timeout` seconds with its current state.
 #[utoipa::path(
     get, path = "/jobs/{id}/wait", tag = "jobs",
-    params(("id" = u64, Path, description = "Job ID"), WaitQuery),
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), WaitQuery),
     responses((status = 200, body = Job, headers(("GoDocker-Index" = u64)))),
 )]
 pub(crate) async fn wait_job(
@@ -129,7 +130,7 @@ pub(crate) async fn wait_job(
 /// Show the resources that a job uses now, or used in its last attempt.
 #[utoipa::path(
     get, path = "/jobs/{id}/usage", tag = "jobs",
-    params(("id" = u64, Path, description = "Job ID")),
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)")),
     responses((status = 200, body = LiveUsage)),
 )]
 pub(crate) async fn job_usage(
@@ -139,12 +140,12 @@ pub(crate) async fn job_usage(
     Ok(axum::Json(caller.job_usage(id).await?))
 }
 
-/// Cancel a job.
+/// Cancel a job or some of its tasks.
 ///
 /// Cancelling a job that has already finished is not an error, and changes nothing.
 #[utoipa::path(
     post, path = "/jobs/{id}/cancel", tag = "jobs",
-    params(("id" = u64, Path, description = "Job ID")),
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)")),
     request_body = CancelRequest,
     responses((status = 200, body = CancelResponse)),
 )]
@@ -168,12 +169,24 @@ pub(crate) async fn cancel_jobs(
     Ok(axum::Json(caller.cancel_jobs(request).await?))
 }
 
+/// Hold, release or change active jobs.
+#[utoipa::path(
+    post, path = "/jobs:update", tag = "jobs", request_body = UpdateRequest,
+    responses((status = 200, body = UpdateResponse)),
+)]
+pub(crate) async fn update_jobs(
+    caller: Caller,
+    Json(request): Json<UpdateRequest>,
+) -> Result<axum::Json<UpdateResponse>, Error> {
+    Ok(axum::Json(caller.update_jobs(request).await?))
+}
+
 /// Mark a job on a lost node as lost. Only do this if the job certainly no longer runs.
 ///
 /// The job is requeued if it allows that, else it fails. For operators.
 #[utoipa::path(
     post, path = "/jobs/{id}/mark-lost", tag = "jobs",
-    params(("id" = u64, Path, description = "Job ID")),
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)")),
     responses((status = 200, body = Job)),
 )]
 pub(crate) async fn mark_job_lost(

@@ -18,7 +18,7 @@ use crate::service::error::Error;
 /// for the start; if the response is still empty, repeat the request.
 #[utoipa::path(
     get, path = "/jobs/{id}/logs", tag = "jobs",
-    params(("id" = u64, Path, description = "Job ID"), LogQuery),
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), LogQuery),
     responses((status = 200, body = Vec<u8>, content_type = "application/octet-stream", headers(
         ("GoDocker-Log-Offset" = u64), ("GoDocker-Log-Attempt" = String),
     ))),

@@ -30,7 +30,7 @@ enum Access {
 use Access::{Admins, Operators, Public, Users};
 
 /// Alice has the pending job 1 and the finished job 2, bob the pending jobs 3 and 4.
-const ROWS: [Row; 79] = [
+const ROWS: [Row; 80] = [
     ("GET", "/cluster", "/cluster", "", Public),
     ("GET", "/livez", "/livez", "", Public),
     ("GET", "/readyz", "/readyz", "", Public),
@@ -58,6 +58,13 @@ const ROWS: [Row; 79] = [
         "POST",
         "/jobs:cancel",
         "/jobs:cancel",
+        r#"{"ids":[1]}"#,
+        Users,
+    ),
+    (
+        "POST",
+        "/jobs:update",
+        "/jobs:update",
         r#"{"ids":[1]}"#,
         Users,
     ),

@@ -43,8 +43,13 @@ async fn submit_many(head: &TestHead, count: usize) -> Vec<JobId> {
         ..JobSpec::default()
     };
     let (by, key, specs) = ("alice".into(), None, vec![spec; count]);
-    head.apply(Command::SubmitJobs(SubmitJobs { by, key, specs }))
-        .await;
+    head.apply(Command::SubmitJobs(SubmitJobs {
+        by,
+        key,
+        specs,
+        finished_parents: Default::default(),
+    }))
+    .await;
     head.store.read().jobs().map(|job| job.id).collect()
 }
 
@@ -55,6 +60,7 @@ async fn cancel_all(head: &TestHead, jobs: Vec<JobId>) {
         by,
         reason,
         grace,
+        tasks: None,
     }))
     .await;
 }

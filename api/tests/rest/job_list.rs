@@ -253,6 +253,7 @@ async fn rare_job_is_found_after_empty_pages() {
             by: "alice".into(),
             key: None,
             specs,
+            finished_parents: Default::default(),
         })
     };
     head.apply(submit(vec![spec("rare")])).await;

@@ -2,8 +2,8 @@
 
 use axum::body::Body;
 use model::Bytes;
+use model::attempt::Usage;
 use model::command::{Command, CommitPlan};
-use model::job::Usage;
 use model::policy::{JobPolicy, QuotaExceededAction};
 use model::quota::Quota;
 use model::store::ReplicatedStore;

@@ -4,6 +4,7 @@
 mod support;
 
 mod access;
+mod arrays_and_dependencies;
 mod credentials;
 mod denial_of_service;
 mod events;

@@ -15,11 +15,11 @@ use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Method, Request, StatusCode};
 use model::account::Role;
 use model::assignment::{AttemptEvent, ExitReport, StatusUpdate};
+use model::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use model::command::{
     Command, CommitPlan, InitCluster, Placement, PutUser, RedeemJoinToken, RegisterNode, Reply,
     SetPassword, UpdateAttempts, UpdateNodeStatus,
 };
-use model::job::{ExitStatus, Outcome, StartInfo, Usage};
 use model::node::{NodeInfo, NodeRole, NodeStatus, RuntimeKind};
 use model::policy::Timeouts;
 use model::store::ReplicatedStore;
@@ -409,8 +409,8 @@ impl TestHead {
         let state = self.store.read();
         let job = state.job(job).unwrap();
         let (attempt, fencing_token) = (
-            job.attempt_id().unwrap(),
-            job.attempt().unwrap().fencing_token,
+            job.tasks[&0].attempt_id().unwrap(),
+            job.tasks[&0].attempt().unwrap().fencing_token,
         );
         let update = StatusUpdate {
             attempt,

@@ -26,6 +26,7 @@ pub struct Event {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<u64>,
     /// Number of submitted jobs. Their IDs are consecutive.
+    /// For `job.cancel_requested`: number of tasks, unless the whole job is cancelled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u32>,
     /// Attempt ID, for example `12_0#1`.

@@ -1,15 +1,29 @@
 //! Jobs, their attempts and their resource usage.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::job_request::JobRequest;
 
-/// A job.
+/// A job, or one task of an array.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Job {
     /// Job ID. IDs are never reused.
     pub id: u64,
+    /// Index of the task. Only set for a task of an array.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task: Option<u32>,
+    /// Value of `GO_ENTRY` in the task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entry: Option<String>,
+    /// The tasks by state. Only set for a whole array.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub array: Option<ArrayStatus>,
+    /// The jobs in the dependency, at most the first 100.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parents: Vec<u64>,
     /// Job name.
     pub name: String,
     /// Tags, for filtering.
@@ -49,7 +63,7 @@ pub struct Job {
     /// ID of the current or last attempt, for example `12_0#1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<String>,
-    /// Exit code of the last attempt.
+    /// Exit code of the last attempt. For an array: the highest of its failed tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
     /// Signal that terminated the last attempt.
@@ -81,12 +95,73 @@ pub struct Job {
     pub spec: Option<JobRequest>,
 }
 
-/// State of a job. The first five states are active, the others are final.
+impl Job {
+    /// The ID of the job or task.
+    pub fn reference(&self) -> JobRef {
+        JobRef {
+            job: self.id,
+            task: self.task,
+        }
+    }
+}
+
+/// A job (`42`) or one of its tasks (`42_7`), as in `/jobs/{id}`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct JobRef {
+    /// Job ID.
+    pub job: u64,
+    /// Index of the task; `None` for the whole job.
+    pub task: Option<u32>,
+}
+
+impl From<u64> for JobRef {
+    fn from(job: u64) -> JobRef {
+        JobRef { job, task: None }
+    }
+}
+
+impl fmt::Display for JobRef {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.task {
+            Some(index) => write!(f, "{}_{index}", self.job),
+            None => write!(f, "{}", self.job),
+        }
+    }
+}
+
+/// The tasks of an array.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ArrayStatus {
+    /// Number of tasks.
+    pub count: u64,
+    /// Maximum number of tasks that run at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_running: Option<u32>,
+    /// One entry for each state that has tasks. In lists, all unfinished tasks count as either
+    /// `pending` or `running`.
+    pub states: Vec<TaskGroup>,
+}
+
+/// The tasks of an array that are in one state.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TaskGroup {
+    /// The state.
+    pub state: JobState,
+    /// Number of tasks.
+    pub count: u64,
+    /// Their indices, for example `7,47,90-99`. Absent in lists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub indices: Option<String>,
+}
+
+/// State of a job or task. The first six states are active, the others are final.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum JobState {
     /// Waiting to be scheduled.
     Pending,
+    /// Not scheduled until it is released.
+    Held,
     /// Assigned to a node, not running yet.
     Starting,
     /// Running.
@@ -119,12 +194,15 @@ pub enum JobState {
     OutputLimitExceeded,
     /// Stopped because it exceeded the disk limit of its job directory.
     DiskLimitExceeded,
+    /// Never started, because its dependency can no longer be satisfied.
+    DependencyFailed,
 }
 
 impl JobState {
     /// Every state, active ones first.
-    pub const ALL: [JobState; 17] = [
+    pub const ALL: [JobState; 19] = [
         JobState::Pending,
+        JobState::Held,
         JobState::Starting,
         JobState::Running,
         JobState::Stopping,
@@ -141,12 +219,14 @@ impl JobState {
         JobState::QuotaExceeded,
         JobState::OutputLimitExceeded,
         JobState::DiskLimitExceeded,
+        JobState::DependencyFailed,
     ];
 
     /// Name of the state in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             JobState::Pending => "pending",
+            JobState::Held => "held",
             JobState::Starting => "starting",
             JobState::Running => "running",
             JobState::Stopping => "stopping",
@@ -163,6 +243,7 @@ impl JobState {
             JobState::QuotaExceeded => "quota_exceeded",
             JobState::OutputLimitExceeded => "output_limit_exceeded",
             JobState::DiskLimitExceeded => "disk_limit_exceeded",
+            JobState::DependencyFailed => "dependency_failed",
         }
     }
 
@@ -186,6 +267,14 @@ pub enum ReasonCode {
     Resources,
     /// Jobs with a higher priority are scheduled first.
     Priority,
+    /// The job waits for other jobs.
+    Dependency,
+    /// The job is held.
+    Held,
+    /// The begin time, or the end of the delay of an `after` condition, has not been reached.
+    BeginTime,
+    /// The array runs as many tasks at once as it may.
+    ArrayLimit,
     /// A quota of the user, project or queue is used up.
     Quota,
     /// The queue starts no jobs.
@@ -342,7 +431,9 @@ mod tests {
             .into_iter()
             .filter(|s| s.is_finished())
             .collect();
-        let active = ["pending", "starting", "running", "stopping", "unknown"];
+        let active = [
+            "pending", "held", "starting", "running", "stopping", "unknown",
+        ];
         assert_eq!(finished.len(), JobState::ALL.len() - active.len());
         assert!(
             active

@@ -90,6 +90,43 @@ pub struct JobRequest {
     /// first. Default: 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nice: Option<i64>,
+    /// Run one task for each of these indices: `0-99`, `1-10:2` (step 2), `1,4,7`, or
+    /// `start:stop:step`. `%10` at the end sets `max_running`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub array: Option<String>,
+    /// One text for each task, which finds it in `GO_ENTRY`. The first belongs to task 0. Without
+    /// `array`, there is one task for each entry.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "deserialize_entries")]
+    pub entries: Vec<String>,
+    /// Run only these tasks of the array. They see the same `GO_TASK_COUNT` as if all ran.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub only_tasks: Option<String>,
+    /// Maximum number of tasks of the array that run at once. Default: 0, no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_running: Option<u32>,
+    /// Cancel the rest of the array once this many tasks have failed. Default: no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_failures: Option<u32>,
+    /// Jobs to wait for, in the syntax of Slurm: `afterok:12:13,singleton`. In a batch, `@0` is its
+    /// first job; a job can only refer to jobs before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dependency: Option<String>,
+    /// Do not start before this time (RFC 3339).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub begin_at: Option<String>,
+    /// Submit the job in the state `held`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hold: bool,
+}
+
+/// Rejects an empty list, which would run one task instead of none.
+fn deserialize_entries<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<String>, D::Error> {
+    let entries = Vec::deserialize(json)?;
+    if entries.is_empty() {
+        return Err(D::Error::invalid_length(0, &"at least one entry"));
+    }
+    Ok(entries)
 }
 
 /// Container network.
@@ -214,6 +251,9 @@ pub struct BatchSubmitResponse {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CancelRequest {
+    /// Cancel only these tasks of an array, for example `1-5,9`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tasks: Option<String>,
     /// Reason, shown with the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
@@ -248,6 +288,9 @@ pub struct CancelResponse {
 pub struct CancelledJob {
     /// Job ID.
     pub id: u64,
+    /// The requested tasks. Absent for the whole job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tasks: Option<String>,
     /// Result of the cancellation.
     pub result: CancelResult,
 }

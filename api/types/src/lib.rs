@@ -9,6 +9,7 @@ pub mod problem;
 
 pub mod job;
 pub mod job_request;
+pub mod job_update;
 pub mod query;
 
 pub mod event;

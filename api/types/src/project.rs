@@ -31,7 +31,7 @@ pub struct Quota {
     /// Number of running jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running_jobs: Option<u32>,
-    /// Number of pending jobs. Further submissions are rejected.
+    /// Number of pending jobs; every task of an array counts. Further submissions are rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_jobs: Option<u32>,
     /// Core-hours: requested CPU cores times hours, over the usage window.
@@ -54,7 +54,7 @@ pub struct QuotaUsage {
     pub memory_bytes: u64,
     /// Number of running jobs.
     pub running_jobs: u32,
-    /// Number of pending jobs.
+    /// Number of pending jobs; every task of an array counts.
     pub pending_jobs: u32,
     /// Core-hours used in the usage window.
     pub core_hours: f64,

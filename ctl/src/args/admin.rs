@@ -6,13 +6,14 @@ pub mod project;
 
 use std::path::PathBuf;
 
+use api_types::job::JobRef;
 use api_types::node::NodeRole;
 use api_types::user::Role;
 use clap::{Args, Subcommand};
 
 use crate::parse;
 use crate::parse::enums::{node_role, role};
-use crate::parse::selector::parse_job_id;
+use crate::parse::selector::parse_reference;
 use crate::parse::update::{Groups, groups, home, mail};
 
 /// `goctl admin …`.
@@ -306,8 +307,8 @@ pub enum Job {
     /// Mark a job on a node that is down as no longer running: it fails or is requeued
     MarkLost {
         /// Job ID
-        #[arg(value_parser = parse_job_id)]
-        job: u64,
+        #[arg(value_parser = parse_reference)]
+        job: JobRef,
         /// Do not prompt for confirmation
         #[arg(short, long)]
         yes: bool,

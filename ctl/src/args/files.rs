@@ -30,7 +30,7 @@ pub enum Files {
 /// Job and attempt whose files are accessed.
 #[derive(Args, Debug)]
 pub struct AttemptArgs {
-    /// Job: 42, last, name:NAME or tag:TAG
+    /// Job or task: 42, 42_7, last, name:NAME or tag:TAG
     #[arg(value_parser = parse_single)]
     pub job: Selector,
     /// Number of the attempt [default: the last one]

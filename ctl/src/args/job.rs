@@ -3,15 +3,19 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use api_types::job_request::{JobRequest, Network, PullPolicy, SecretRef, VolumeMount};
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 use clap::{Args, Parser};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 
 use crate::error::CliError;
-use crate::parse;
 use crate::parse::enums::{network, pull};
+use crate::parse::selector::{Selector, parse_single};
 use crate::parse::update::{Words, words};
+use crate::{entries, parse};
 
 /// `goctl submit`.
 #[derive(Args, Debug)]
@@ -46,6 +50,33 @@ pub struct Run {
     /// Program to run and job options.
     #[command(flatten)]
     pub job: JobArgs,
+}
+
+/// `goctl rerun`.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Tasks keep their indices, and the results of the old job stay. Omitted options \
+    have the values of the old job. Its dependency, begin time and hold are not copied."
+)]
+pub struct Rerun {
+    /// Job or tasks: 42, 42_7, '42_[1-5,9]', last, name:NAME or tag:TAG
+    #[arg(value_parser = parse_single)]
+    pub job: Selector,
+    /// Run the finished tasks that neither succeeded nor were cancelled
+    #[arg(long)]
+    pub failed: bool,
+    /// Run the cancelled tasks; can be combined with --failed
+    #[arg(long)]
+    pub cancelled: bool,
+    /// Wait until the new job finishes, and exit with its exit code
+    #[arg(long)]
+    pub wait: bool,
+    /// Idempotency key: submitting again with the same key within a day returns the same job
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    pub idempotency_key: Option<String>,
+    /// Job options.
+    #[command(flatten)]
+    pub options: JobOptions,
 }
 
 /// Program to run and job options.
@@ -166,6 +197,31 @@ pub struct JobOptions {
     /// Lower the priority of the job by 0 to 10000, so that other jobs start first [default: 0]
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     pub nice: Option<i64>,
+    /// Run one task per index: 0-99, 1-10:2 or 1,4,7; with %10 at the end, at most 10 at once
+    #[arg(short, long, value_name = "INDICES")]
+    pub array: Option<String>,
+    /// Run one task per line of this file; the task finds its line in $GO_ENTRY
+    #[arg(long = "each-line", value_name = "FILE")]
+    pub entries: Option<PathBuf>,
+    /// Run one task per element of the JSON array in this file; the task finds it in $GO_ENTRY
+    #[arg(long, value_name = "FILE", conflicts_with = "entries")]
+    pub from_json: Option<PathBuf>,
+    /// Maximum number of tasks of the array that run at once [default: 0, no limit]
+    #[arg(long, value_name = "COUNT")]
+    pub max_running: Option<u32>,
+    /// Cancel the rest of the array once this many tasks have failed
+    #[arg(long, value_name = "COUNT")]
+    pub max_failures: Option<u32>,
+    /// Wait for other jobs: afterok:12:13, afternotok:12, afterany:12, after:12+MINUTES,
+    /// aftercorr:12, singleton; join them with , (and) or ? (or). Repeatable (and)
+    #[arg(short, long, value_name = "CONDITIONS", value_parser = NonEmptyStringValueParser::new())]
+    pub dependency: Vec<String>,
+    /// Do not start before this time: +2h, 2026-11-01, 2026-11-01T12:00
+    #[arg(long = "begin", value_name = "WHEN", value_parser = begin_time)]
+    pub begin_at: Option<String>,
+    /// Do not start until `goctl release`
+    #[arg(long)]
+    pub hold: bool,
 }
 
 /// Whether the job is requeued if its node goes down. The last option given applies.
@@ -207,6 +263,7 @@ impl JobOptions {
         request: &mut JobRequest,
         variables: &BTreeMap<String, String>,
     ) -> Result<(), CliError> {
+        self.apply_scheduling(request)?;
         for (name, value) in self.env {
             let value = value.or_else(|| variables.get(&name).cloned());
             let value = value.ok_or_else(|| {
@@ -250,6 +307,43 @@ impl JobOptions {
         append_missing(&mut request.tags, self.tags);
         Ok(())
     }
+
+    /// Applies the options that say which tasks a job has and when they may start.
+    fn apply_scheduling(&self, request: &mut JobRequest) -> Result<(), CliError> {
+        if let Some(array) = &self.array {
+            request.max_running.take_if(|_| array.contains('%'));
+            (request.array, request.only_tasks) = (Some(array.clone()), None);
+        }
+        if let Some(path) = &self.entries {
+            request.entries = entries::lines(path)?;
+        }
+        if let Some(path) = &self.from_json {
+            request.entries = entries::json_elements(path)?;
+        }
+        if !self.dependency.is_empty() {
+            request.dependency = Some(self.dependency.join(","));
+        }
+        request.max_running = self.max_running.or(request.max_running);
+        request.max_failures = self.max_failures.or(request.max_failures);
+        request.begin_at = self.begin_at.clone().or(request.begin_at.take());
+        request.hold |= self.hold;
+        Ok(())
+    }
+}
+
+/// Parses a local time, or a delay such as `+2h` or `now+2h`, to RFC 3339.
+fn begin_time(text: &str) -> Result<String, String> {
+    let now = Timestamp::now();
+    let at = match text.trim_start_matches("now").strip_prefix('+') {
+        Some(delay) => now
+            .checked_add(Duration::from_secs(parse::seconds(delay)?))
+            .ok(),
+        // `parse_time` also accepts durations, but counts them back from now.
+        None if parse::seconds(text.trim_start_matches('-')).is_ok() => None,
+        None => parse::parse_time(text, now, &TimeZone::system()).ok(),
+    };
+    let invalid = || "use for example +2h, 2026-11-01 or 2026-11-01T12:00".into();
+    at.map(|at| at.to_string()).ok_or_else(invalid)
 }
 
 /// The name of the file that a secret is mounted as.

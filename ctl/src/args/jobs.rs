@@ -6,16 +6,18 @@ use clap::{Args, Subcommand};
 
 use crate::parse;
 use crate::parse::enums::usage_by;
-use crate::parse::selector::{Selector, parse_job_id, parse_single};
+use crate::parse::selector::{Selector, Selectors, parse_job_id, parse_list, parse_single};
 
 /// Help on job selectors.
 const SELECTORS: &str = "Select jobs by ID (42), range of IDs (40-50), age (last, last:3), name \
     (name:align*), tag (tag:nightly), all, or @- for IDs on standard input. Names, tags, ages and \
-    all match only your own jobs, including finished ones.";
+    all match only your own jobs, including finished ones. Tasks of an array: 42_7, \
+    '42_[1-5,9]', '42_*'.";
 /// Help on job selectors for commands that ignore finished jobs.
 const ACTIVE_SELECTORS: &str = "Select jobs by ID (42), range of IDs (40-50), age (last, last:3), \
     name (name:align*), tag (tag:nightly), all, or @- for IDs on standard input. Names, tags, ages \
-    and all match only your own jobs.";
+    and all match only your own jobs. Tasks of an array: 42_7, \
+    '42_[1-5,9]', '42_*'.";
 
 /// Filters of `ps`, which conflict with explicitly selected jobs.
 const PS_FILTERS: [&str; 12] = [
@@ -38,8 +40,8 @@ const PS_FILTERS: [&str; 12] = [
 #[command(after_help = SELECTORS)]
 pub struct Ps {
     /// Show only these jobs
-    #[arg(value_name = "JOB", value_delimiter = ',', conflicts_with_all = PS_FILTERS)]
-    pub jobs: Vec<Selector>,
+    #[arg(value_name = "JOB", value_parser = parse_list, conflicts_with_all = PS_FILTERS)]
+    pub jobs: Vec<Selectors>,
     /// Include finished jobs, listed after the active ones, the last to finish first
     #[arg(short, long)]
     pub all: bool,
@@ -82,12 +84,15 @@ pub struct Ps {
     /// Maximum number of jobs to show, 0 for all [default: 50]
     #[arg(short = 'n', long, value_name = "COUNT")]
     pub limit: Option<usize>,
+    /// Show each job below a job that it depends on
+    #[arg(long)]
+    pub tree: bool,
 }
 
 /// `goctl show`.
 #[derive(Args, Debug)]
 pub struct Show {
-    /// Job: 42, last, name:NAME or tag:TAG
+    /// Job or task: 42, 42_7, last, name:NAME or tag:TAG
     #[arg(value_parser = parse_single)]
     pub job: Selector,
     /// Print a job file for `goctl submit -f`
@@ -128,8 +133,8 @@ pub struct Report {
 #[command(after_help = SELECTORS)]
 pub struct Eff {
     /// Finished jobs
-    #[arg(required = true, value_name = "JOB", value_delimiter = ',')]
-    pub jobs: Vec<Selector>,
+    #[arg(required = true, value_name = "JOB", value_parser = parse_list)]
+    pub jobs: Vec<Selectors>,
     /// Of jobs selected by name or tag, include only those finished since: -6h, 2026-11-01
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     pub since: Option<String>,
@@ -139,7 +144,7 @@ pub struct Eff {
 #[derive(Args, Debug)]
 #[command(after_help = "By default, stdout and stderr of the job are printed to the same streams.")]
 pub struct Logs {
-    /// Job: 42, last, name:NAME or tag:TAG
+    /// Job or task: 42, 42_7, last, name:NAME or tag:TAG
     #[arg(value_parser = parse_single)]
     pub job: Selector,
     /// Follow the output until the job finishes
@@ -168,8 +173,8 @@ pub struct Logs {
 #[command(after_help = SELECTORS)]
 pub struct Wait {
     /// Jobs to wait for
-    #[arg(required = true, value_name = "JOB", value_delimiter = ',')]
-    pub jobs: Vec<Selector>,
+    #[arg(required = true, value_name = "JOB", value_parser = parse_list)]
+    pub jobs: Vec<Selectors>,
     /// Wait only until the first job finishes
     #[arg(long)]
     pub any: bool,
@@ -186,9 +191,9 @@ pub struct Cancel {
     #[arg(
         required_unless_present = "user",
         value_name = "JOB",
-        value_delimiter = ','
+        value_parser = parse_list
     )]
-    pub jobs: Vec<Selector>,
+    pub jobs: Vec<Selectors>,
     /// Cancel all active jobs of this user (operators only)
     #[arg(short, long, value_name = "NAME", conflicts_with = "jobs")]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
@@ -202,6 +207,25 @@ pub struct Cancel {
     /// Do not prompt for confirmation
     #[arg(short, long)]
     pub yes: bool,
+}
+
+/// `goctl hold` and `goctl release`.
+#[derive(Args, Debug)]
+pub struct ActiveJobs {
+    /// Jobs: 42, 40-50, last, name:NAME, tag:TAG or all
+    #[arg(required = true, value_name = "JOB", value_parser = parse_list)]
+    pub jobs: Vec<Selectors>,
+}
+
+/// `goctl update`.
+#[derive(Args, Debug)]
+pub struct Update {
+    /// Jobs to change.
+    #[command(flatten)]
+    pub selected: ActiveJobs,
+    /// Maximum number of tasks of each array that run at once; 0: no limit
+    #[arg(long, value_name = "COUNT")]
+    pub max_running: u32,
 }
 
 /// `goctl nodes`.

@@ -3,21 +3,13 @@
 use clap::error::ErrorKind;
 
 /// Options of `sbatch` and the hint for each.
-const HINTS: [(&[&str], &str); 9] = [
+const HINTS: [(&[&str], &str); 7] = [
     (&["-c"], "use --cpu COUNT"),
     (&["-J"], "use --name NAME or -n NAME"),
     (&["-A", "--account"], "use --project NAME"),
     (
         &["-N", "--nodes", "--ntasks", "--ntasks-per-node"],
         "jobs run on a single node: use --cpu COUNT",
-    ),
-    (
-        &["-a", "--array"],
-        "job arrays are not supported yet: submit one job per value, all with the same --tag",
-    ),
-    (
-        &["-d", "--dependency"],
-        "job dependencies are not supported yet: use goctl wait JOB && goctl submit …",
     ),
     (&["-G", "--gpus", "--gres"], "GPUs are not supported yet"),
     (

@@ -11,7 +11,7 @@ pub mod raft;
 pub mod user;
 pub mod volume;
 
-use api_types::job::Job;
+use api_types::job::{Job, JobRef};
 use reqwest::Method;
 
 use super::outcome;
@@ -42,7 +42,7 @@ pub async fn run(session: &Session, args: Admin) -> Result<(), CliError> {
     }
 }
 
-async fn mark_lost(session: &Session, id: u64, yes: bool) -> Result<(), CliError> {
+async fn mark_lost(session: &Session, id: JobRef, yes: bool) -> Result<(), CliError> {
     let prompt = format!("Mark job {id} as lost? Only do this if it no longer runs on its node.");
     session.confirm(&prompt, yes)?;
     let request = Request::new(Method::POST, format!("/jobs/{id}/mark-lost"));

@@ -1,6 +1,8 @@
 //! `cancel`: cancel jobs.
 
-use api_types::job_request::{BatchCancelRequest, CancelResponse, CancelResult, CancelledJob};
+use api_types::job_request::{
+    BatchCancelRequest, CancelRequest, CancelResponse, CancelResult, CancelledJob,
+};
 use api_types::login::WhoAmI;
 use api_types::user::Role;
 use reqwest::Method;
@@ -24,34 +26,29 @@ const LINES_MAX: usize = 100;
 /// Returns an error if a job selected by ID does not exist.
 pub async fn cancel(session: &Session, args: Cancel) -> Result<u8, CliError> {
     let client = session.client()?;
-    let selected = match &args.user {
+    let mut selectors = args.jobs.concat();
+    // Tasks are not resolved one by one: there may be millions.
+    let mut tasks: Vec<_> = selectors.iter().filter_map(Selector::tasks).collect();
+    selectors.retain(|selector| selector.tasks().is_none());
+    let mut selected = match &args.user {
         Some(user) => resolve::active_jobs_of(client, user).await?,
         None => {
-            resolve::jobs(client, &args.jobs, &Scope::active())
+            resolve::jobs(client, &selectors, &Scope::active())
                 .await?
                 .jobs
         }
     };
-    if selected.is_empty() {
+    let of_stdin = selected.extract_if(.., |job| job.id.task.is_some());
+    tasks.extend(of_stdin.filter_map(|job| Some((job.id.job, job.id.task?.to_string()))));
+    if selected.is_empty() && tasks.is_empty() {
         session.output.status("no matching jobs to cancel");
         return Ok(0);
     }
-    if let Some(user) = &args.user {
-        let prompt = format!(
-            "Cancel {} of {}?",
-            jobs(selected.len()),
-            format::sanitize(user)
-        );
-        session.confirm(&prompt, args.yes)?;
-    } else if args.jobs.iter().any(|selector| selector.is_pattern()) {
-        session.confirm(&format!("Cancel {}?", jobs(selected.len())), args.yes)?;
-    } else if !args.yes && args.jobs.iter().any(is_range) {
-        confirm_others(session, client, &selected).await?;
-    }
+    confirm(session, &args, &selected).await?;
     let (mut not_found, mut results) = (Vec::new(), Vec::new());
     for batch in selected.chunks(CANCEL_BATCH_MAX) {
         let body = BatchCancelRequest {
-            ids: batch.iter().map(|selected| selected.id).collect(),
+            ids: batch.iter().map(|selected| selected.id.job).collect(),
             reason: args.reason.clone(),
             grace_period_seconds: args.grace,
         };
@@ -65,7 +62,9 @@ pub async fn cancel(session: &Session, args: Cancel) -> Result<u8, CliError> {
             }
         }
     }
+    let tasks_cancelled = cancel_tasks(client, &args, tasks, &mut results).await;
     print(session, &results)?;
+    tasks_cancelled?;
     if args.user.is_some() && selected.len() == SELECTED_JOBS_MAX {
         session
             .output
@@ -73,7 +72,7 @@ pub async fn cancel(session: &Session, args: Cancel) -> Result<u8, CliError> {
     }
     let missing = selected.iter().find(|selected| {
         let none_of_range = results.is_empty() && selected.job.is_none();
-        (selected.by_number || none_of_range) && not_found.contains(&selected.id)
+        (selected.by_number || none_of_range) && not_found.contains(&selected.id.job)
     });
     match missing {
         Some(ResolvedJob { id, .. }) => Err(CliError::new(
@@ -82,6 +81,69 @@ pub async fn cancel(session: &Session, args: Cancel) -> Result<u8, CliError> {
         )
         .hint("your jobs: goctl ps -a")),
         None => Ok(0),
+    }
+}
+
+/// Cancels lists of tasks, with one request for each job. Continues after an error.
+async fn cancel_tasks(
+    client: &Client,
+    args: &Cancel,
+    mut tasks: Vec<(u64, String)>,
+    results: &mut Vec<CancelledJob>,
+) -> Result<(), CliError> {
+    let mut result = Ok(());
+    tasks.sort();
+    for of_job in tasks.chunk_by(|a, b| a.0 == b.0) {
+        let lists: Vec<&str> = of_job.iter().map(|(_, list)| list.as_str()).collect();
+        let body = CancelRequest {
+            tasks: Some(lists.join(",")),
+            reason: args.reason.clone(),
+            grace_period_seconds: args.grace,
+        };
+        let request =
+            Request::new(Method::POST, format!("/jobs/{}/cancel", of_job[0].0)).body(&body)?;
+        let response = client
+            .request_json::<CancelResponse>(&request.idempotent())
+            .await;
+        result = result.and(response.map(|response| results.extend(response.items)));
+    }
+    result
+}
+
+/// Asks for confirmation if the user may not know which jobs are selected.
+async fn confirm(
+    session: &Session,
+    args: &Cancel,
+    selected: &[ResolvedJob],
+) -> Result<(), CliError> {
+    if let Some(user) = &args.user {
+        let prompt = format!(
+            "Cancel {} of {}?",
+            jobs(selected.len()),
+            format::sanitize(user)
+        );
+        session.confirm(&prompt, args.yes)?;
+    } else if args
+        .jobs
+        .iter()
+        .flatten()
+        .any(|selector| selector.is_pattern())
+    {
+        session.confirm(&format!("Cancel {}?", jobs(selected.len())), args.yes)?;
+    } else if !args.yes && args.jobs.iter().flatten().any(is_range) {
+        confirm_others(session, session.client()?, selected).await?;
+    }
+    Ok(())
+}
+
+/// The job or its tasks, as a selector.
+fn name(item: &CancelledJob) -> String {
+    match &item.tasks {
+        Some(list) if list.contains([',', '-']) => {
+            format!("{}_[{}]", item.id, format::sanitize(list))
+        }
+        Some(index) => format!("{}_{}", item.id, format::sanitize(index)),
+        None => item.id.to_string(),
     }
 }
 
@@ -128,7 +190,7 @@ fn jobs(count: usize) -> String {
 fn print(session: &Session, items: &[CancelledJob]) -> Result<(), CliError> {
     let columns = [
         Column::right("job", ColumnPriority::Always, |item: &CancelledJob, _| {
-            item.id.to_string()
+            name(item)
         }),
         Column::left("result", ColumnPriority::Always, |item, _| {
             result_name(item.result).into()
@@ -151,7 +213,7 @@ fn print(session: &Session, items: &[CancelledJob]) -> Result<(), CliError> {
             .output
             .stdout(&kinds.into_iter().filter_map(line).collect::<String>());
     }
-    let line = |item: &CancelledJob| format!("job {}: {}\n", item.id, sentence(item.result));
+    let line = |item: &CancelledJob| format!("job {}: {}\n", name(item), sentence(item.result));
     session
         .output
         .stdout(&items.iter().map(line).collect::<String>())

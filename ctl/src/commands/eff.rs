@@ -1,6 +1,6 @@
 //! `eff`: compare requested and used resources of finished jobs, and suggest requests.
 
-use api_types::job::{Job, JobState};
+use api_types::job::{Job, JobRef, JobState};
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -24,6 +24,8 @@ const MEMORY_STEP: f64 = 67_108_864.0;
 #[derive(Serialize)]
 struct Efficiency {
     job: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    task: Option<u32>,
     name: String,
     state: JobState,
     elapsed_seconds: f64,
@@ -47,8 +49,8 @@ pub async fn efficiency(session: &Session, args: &Eff) -> Result<(), CliError> {
         finished: true,
         since: session.timestamp("--since", args.since.as_deref())?,
     };
-    let selection = resolve::jobs(client, &args.jobs, &scope).await?;
-    let named: Vec<u64> = selection
+    let selection = resolve::jobs(client, &args.jobs.concat(), &scope).await?;
+    let named: Vec<JobRef> = selection
         .jobs
         .iter()
         .filter(|selected| selected.by_number)
@@ -59,14 +61,20 @@ pub async fn efficiency(session: &Session, args: &Eff) -> Result<(), CliError> {
     for job in &jobs {
         match efficiency_of(job) {
             Some(row) => rows.push(row),
-            None if named.contains(&job.id) => {
-                let message = format!("job {} has not finished or never ran", job.id);
+            None if job.array.is_some() => {
+                let id = job.id;
+                session
+                    .output
+                    .status(&format!("job {id} is an array: use goctl eff '{id}_*'"));
+            }
+            None if named.contains(&job.reference()) => {
+                let message = format!("job {} has not finished or never ran", job.reference());
                 return Err(CliError::failed(message).hint("for a running job, use goctl show JOB"));
             }
             None => {}
         }
     }
-    if rows.is_empty() {
+    if rows.is_empty() && jobs.iter().all(|job| job.array.is_none()) {
         session.output.status("none of these jobs has finished");
     }
     session.output.list(&rows, &columns())
@@ -92,6 +100,7 @@ fn efficiency_of(job: &Job) -> Option<Efficiency> {
     };
     let mut row = Efficiency {
         job: job.id,
+        task: job.task,
         name: job.name.clone(),
         state: job.state,
         elapsed_seconds,
@@ -142,7 +151,10 @@ fn number(bytes: u64) -> f64 {
 
 fn columns() -> [Column<Efficiency>; 8] {
     [
-        Column::right("job", ColumnPriority::Always, |row, _| row.job.to_string()),
+        Column::right("job", ColumnPriority::Always, |row: &Efficiency, _| {
+            let (job, task) = (row.job, row.task);
+            JobRef { job, task }.to_string()
+        }),
         Column::left("name", ColumnPriority::Normal, |row, _| {
             format::sanitize(&row.name)
         }),

@@ -6,7 +6,7 @@
 mod tail;
 
 use api_types::header::{LOG_ATTEMPT, LOG_OFFSET};
-use api_types::job::{Job, JobState};
+use api_types::job::{Job, JobRef, JobState};
 use api_types::problem::code;
 use api_types::query::LogQuery;
 use reqwest::Response;
@@ -18,6 +18,7 @@ use crate::client::{Client, Request, response_interrupted};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{OUTAGE_TIMEOUT, POLL_INTERVAL_MAX, POLL_INTERVAL_MIN};
 use crate::output::{print_stderr, write_stderr, write_stdout};
+use crate::parse::selector::Selector;
 use crate::resolve;
 use crate::session::Session;
 
@@ -54,7 +55,19 @@ impl Stream {
 /// Returns an error if the job does not exist, or its node is unreachable.
 pub async fn logs(session: &Session, args: &Logs) -> Result<(), CliError> {
     let client = session.client()?;
-    let job = resolve::one(client, &args.job).await?;
+    let Selector::Tasks(job, indices) = &args.job else {
+        return Box::pin(print(session, resolve::one(client, &args.job).await?, args)).await;
+    };
+    for task in resolve::tasks(client, *job, indices).await? {
+        session.output.status(&format!("==> {task} <=="));
+        Box::pin(print(session, task, args)).await?;
+    }
+    Ok(())
+}
+
+/// Prints the output of one job or task.
+async fn print(session: &Session, job: JobRef, args: &Logs) -> Result<(), CliError> {
+    let client = session.client()?;
     let streams: &[Stream] = match (args.stdout, args.stderr) {
         (true, _) => &[Stream::Out],
         (false, true) => &[Stream::ErrToStdout],
@@ -92,7 +105,7 @@ pub async fn logs(session: &Session, args: &Logs) -> Result<(), CliError> {
 }
 
 /// Prints how a job without output finished, unless it succeeded.
-async fn print_outcome(session: &Session, client: &Client, job: u64) {
+async fn print_outcome(session: &Session, client: &Client, job: JobRef) {
     // The output was printed successfully, so errors are ignored here.
     if let Ok(job) = resolve::job(client, job).await
         && job.state.is_finished()
@@ -106,7 +119,7 @@ async fn print_outcome(session: &Session, client: &Client, job: u64) {
 ///
 /// # Errors
 /// Returns an error if the job does not exist, or its node is unreachable for a long time.
-pub async fn follow_both(client: &Client, job: u64) -> Result<(), CliError> {
+pub async fn follow_both(client: &Client, job: JobRef) -> Result<(), CliError> {
     let out = Reader::new(client, job, Stream::Out, 0, None);
     let err = Reader::new(client, job, Stream::Err, 0, None);
     Box::pin(futures_util::future::try_join(out.follow(), err.follow()))
@@ -126,7 +139,7 @@ enum MissingOutput {
 /// Reads one output stream of a job.
 struct Reader<'a> {
     client: &'a Client,
-    job: u64,
+    job: JobRef,
     stream: Stream,
     /// Offset of the next byte; until the first response, negative values count from the end.
     offset: i64,
@@ -139,7 +152,7 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     fn new(
         client: &'a Client,
-        job: u64,
+        job: JobRef,
         stream: Stream,
         offset: i64,
         attempt: Option<u32>,

@@ -54,7 +54,7 @@ pub fn describe_exit(
 pub fn describe(job: &Job) -> String {
     let mut text = format!(
         "job {} \"{}\" {}",
-        job.id,
+        job.reference(),
         format::sanitize(&job.name),
         describe_state(job.state)
     );
@@ -70,11 +70,24 @@ pub fn describe(job: &Job) -> String {
     }
     let exit = describe_exit(job.state, job.exit_code, job.signal, job.oom_killed);
     let message = job.message.as_deref().map(format::sanitize);
-    let more: Vec<String> = exit.into_iter().chain(message).collect();
+    let more: Vec<String> = task_counts(job)
+        .into_iter()
+        .chain(exit)
+        .chain(message)
+        .collect();
     if !more.is_empty() {
         text.push_str(&format!(": {}", more.join(", ")));
     }
     text
+}
+
+/// Counts the tasks of an array: `97 succeeded, 3 failed`.
+pub fn task_counts(job: &Job) -> Option<String> {
+    let groups = job.array.as_ref()?.states.iter();
+    let counts: Vec<_> = groups
+        .map(|group| format!("{} {}", group.count, group.state.as_str()))
+        .collect();
+    Some(counts.join(", "))
 }
 
 /// Returns the start time of the last attempt.
@@ -88,6 +101,7 @@ pub fn last_attempt_start(job: &Job) -> Option<&str> {
 fn describe_state(state: JobState) -> &'static str {
     match state {
         JobState::Pending => "is pending",
+        JobState::Held => "is held",
         JobState::Starting => "is starting",
         JobState::Running => "is running",
         JobState::Stopping => "is stopping",
@@ -104,6 +118,7 @@ fn describe_state(state: JobState) -> &'static str {
         JobState::QuotaExceeded => "exceeded a quota",
         JobState::OutputLimitExceeded => "exceeded its output limit",
         JobState::DiskLimitExceeded => "exceeded its disk limit",
+        JobState::DependencyFailed => "did not run",
     }
 }
 

@@ -1,8 +1,9 @@
 //! Explains why a job has not started yet.
 
-use api_types::job::{Job, JobState, ReasonCode};
+use api_types::job::{Job, JobRef, JobState, ReasonCode};
 use reqwest::Method;
 
+use super::outcome;
 use crate::client::{Client, Request};
 use crate::error::CliError;
 use crate::limits::{PENDING_CHECK_DELAY, PENDING_CHECK_MAX, WARNING_TIMEOUT};
@@ -12,7 +13,7 @@ use crate::session::Session;
 
 /// Prints why a job is pending, and again when the reason changes. If the job can never start,
 /// cancels it and returns the reason; otherwise never returns.
-pub async fn explain(session: &Session, client: &Client, id: u64) -> CliError {
+pub async fn explain(session: &Session, client: &Client, id: JobRef) -> CliError {
     let mut pause = PENDING_CHECK_DELAY;
     let mut reported = String::new();
     loop {
@@ -32,7 +33,9 @@ pub async fn explain(session: &Session, client: &Client, id: u64) -> CliError {
                     .filter(|_| job.reason_code != Some(ReasonCode::Priority));
                 reason.map(|reason| format!("is pending: {reason}"))
             }
-            JobState::Pending => job.reason.map(|reason| format!("is pending: {reason}")),
+            JobState::Pending | JobState::Held => {
+                job.reason.map(|reason| format!("is pending: {reason}"))
+            }
             JobState::Starting => Some("is starting; pulling the image may take a while".into()),
             _ => std::future::pending().await,
         };
@@ -46,24 +49,28 @@ pub async fn explain(session: &Session, client: &Client, id: u64) -> CliError {
     }
 }
 
-/// Warns if a newly submitted job can never start. Skipped with `--quiet`, which saves a request
-/// per job in loops.
-pub async fn warn(session: &Session, client: &Client, id: u64) {
+/// Prints the size of a new array, and warns if a new job can never start. Skipped with `--quiet`,
+/// which saves a request per job in loops.
+pub async fn report_submitted(session: &Session, client: &Client, id: JobRef) {
     if session.output.quiet {
         return;
     }
     // The job is already stored, so the warning must not delay the command for long.
     let lookup = tokio::time::timeout(WARNING_TIMEOUT, resolve::job(client, id));
-    if let Ok(Ok(job)) = lookup.await
-        && let Some(error) = unsatisfiable(&job)
-    {
+    let Ok(Ok(job)) = lookup.await else { return };
+    if let Some(array) = job.array.as_ref().filter(|_| !session.output.is_document()) {
+        session.output.status(&format!("  tasks: {}", array.count));
+    }
+    if job.state == JobState::DependencyFailed {
+        print_stderr(&format!("warning: {}", outcome::describe(&job)));
+    } else if let Some(error) = unsatisfiable(&job) {
         print_stderr(&format!("warning: {}", error.message));
     }
 }
 
 /// Returns an error with the reason if a job can never start.
 fn unsatisfiable(job: &Job) -> Option<CliError> {
-    if job.reason_code != Some(ReasonCode::Unsatisfiable) {
+    if job.reason_code != Some(ReasonCode::Unsatisfiable) || job.started_at.is_some() {
         return None;
     }
     let reason = job
@@ -79,7 +86,7 @@ fn unsatisfiable(job: &Job) -> Option<CliError> {
 }
 
 /// Cancels a job that can never start, and adds the result to the error.
-async fn cancel(client: &Client, id: u64, mut error: CliError) -> CliError {
+async fn cancel(client: &Client, id: JobRef, mut error: CliError) -> CliError {
     let cancel = Request::new(Method::POST, format!("/jobs/{id}/cancel")).idempotent();
     let more = match client.execute(&cancel).await {
         Ok(()) => "it was cancelled".to_owned(),

@@ -1,6 +1,8 @@
 //! `ps`: list jobs.
 
-use api_types::job::{Job, JobState};
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_types::job::{Job, JobState, ReasonCode};
 use api_types::query::JobQuery;
 
 use super::outcome;
@@ -8,9 +10,12 @@ use crate::args::jobs::Ps;
 use crate::error::CliError;
 use crate::limits::LIST_LIMIT_DEFAULT;
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{View, format};
+use crate::output::{Format, View, format};
 use crate::resolve::{self, JobList, Scope};
 use crate::session::Session;
+
+/// Deeper jobs in a tree are not indented further.
+const TREE_DEPTH_MAX: usize = 10;
 
 /// `goctl ps`.
 ///
@@ -20,9 +25,9 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
     let client = session.client()?;
     let columns = columns(args.all_users || args.user.is_some() || args.project.is_some());
     if !args.jobs.is_empty() {
-        let selection = resolve::jobs(client, &args.jobs, &Scope::all()).await?;
+        let selection = resolve::jobs(client, &args.jobs.concat(), &Scope::all()).await?;
         let (jobs, _) = resolve::read(client, selection).await?;
-        return session.output.list(&jobs, &columns);
+        return print(session, &jobs, &columns, args.tree);
     }
     let max = match args.limit {
         None => LIST_LIMIT_DEFAULT,
@@ -35,7 +40,7 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
     let only_active =
         !args.all && !args.finished && !args.state.iter().any(|state| state.is_finished());
     let listed = resolve::list(client, query, max).await?;
-    session.output.list(&listed.jobs, &columns)?;
+    print(session, &listed.jobs, &columns, args.tree)?;
     if listed.jobs.is_empty() && !session.output.is_document() {
         session.output.status(match (has_no_filters, only_active) {
             (true, _) => "no active jobs; to list finished jobs: goctl ps --finished",
@@ -45,6 +50,46 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
     }
     footer(session, &listed, only_active);
     Ok(())
+}
+
+fn print(
+    session: &Session,
+    jobs: &[Job],
+    columns: &[Column<Job>],
+    tree: bool,
+) -> Result<(), CliError> {
+    match session.output.format {
+        Format::Table | Format::Wide if tree => session.output.list(&as_tree(jobs), columns),
+        _ => session.output.list(jobs, columns),
+    }
+}
+
+/// Puts every job below the newest listed job that it depends on, and indents its name.
+fn as_tree(jobs: &[Job]) -> Vec<Job> {
+    let listed: BTreeSet<u64> = jobs.iter().map(|job| job.id).collect();
+    let mut children: BTreeMap<Option<u64>, Vec<&Job>> = BTreeMap::new();
+    for job in jobs {
+        let parent = job.parents.iter().filter(|id| listed.contains(id)).max();
+        children.entry(parent.copied()).or_default().push(job);
+    }
+    let mut below = |parent, depth: usize| {
+        let mut jobs = children.remove(&parent).unwrap_or_default();
+        jobs.sort_by_key(|job| job.reference());
+        jobs.into_iter().rev().map(move |job| (job, depth))
+    };
+    let (mut stack, mut rows): (Vec<_>, _) = (below(None, 0).collect(), Vec::new());
+    while let Some((job, depth)) = stack.pop() {
+        let indent = depth
+            .min(TREE_DEPTH_MAX)
+            .checked_sub(1)
+            .map(|levels| "  ".repeat(levels) + "└ ");
+        rows.push(Job {
+            name: indent.unwrap_or_default() + &job.name,
+            ..job.clone()
+        });
+        stack.extend(below(Some(job.id), depth + 1));
+    }
+    rows
 }
 
 fn query(session: &Session, args: &Ps) -> Result<JobQuery, CliError> {
@@ -94,7 +139,9 @@ fn columns(with_owner: bool) -> Vec<Column<Job>> {
         ColumnPriority::Wide
     };
     vec![
-        Column::right("job", ColumnPriority::Always, |job, _| job.id.to_string()),
+        Column::right("job", ColumnPriority::Always, |job: &Job, _| {
+            job.reference().to_string()
+        }),
         Column::left("name", ColumnPriority::Normal, |job, _| {
             format::sanitize(&job.name)
         }),
@@ -172,7 +219,9 @@ fn seconds(job: &Job, view: &View) -> Option<u64> {
         .as_deref()
         .or(outcome::last_attempt_start(job));
     let from = match job.state {
-        JobState::Pending => Some(job.submitted_at.as_str()),
+        JobState::Pending | JobState::Held if job.started_at.is_none() => {
+            Some(job.submitted_at.as_str())
+        }
         _ => started,
     };
     from.and_then(|from| format::seconds_between(from, job.finished_at.as_deref(), view.now))
@@ -180,6 +229,15 @@ fn seconds(job: &Job, view: &View) -> Option<u64> {
 
 /// Formats the node of a job, or the reason why it has none.
 fn node_or_reason(job: &Job, _: &View) -> String {
+    // For an array in progress, the counts say more than the reason.
+    let counts = outcome::task_counts(job);
+    if let Some(counts) = counts {
+        let reason = job.reason.as_deref().filter(|_| {
+            job.state != JobState::Running || job.reason_code == Some(ReasonCode::Held)
+        });
+        let reason = reason.map(|reason| format!("; {}", format::sanitize(reason)));
+        return format!("({counts}{})", reason.unwrap_or_default());
+    }
     match (&job.node, &job.reason) {
         (Some(node), _) => format::sanitize(node),
         (None, Some(reason)) => format!("({})", format::sanitize(reason)),

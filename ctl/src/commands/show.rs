@@ -1,6 +1,6 @@
 //! `show`: print the details of a job, or its job file.
 
-use api_types::job::{Attempt, Job, JobState, LiveUsage, Usage};
+use api_types::job::{ArrayStatus, Attempt, Job, JobState, LiveUsage, Usage};
 use api_types::job_request::{DEFAULT_GRACE_SECONDS, JobRequest, Network, PullPolicy};
 use serde_json::{Map, Value};
 
@@ -13,7 +13,12 @@ use crate::resolve;
 use crate::session::Session;
 
 /// Fields of a job request, apart from lists, that have lines of their own.
-const SHOWN_FIELDS: [&str; 8] = [
+const SHOWN_FIELDS: [&str; 13] = [
+    "array",
+    "only_tasks",
+    "max_running",
+    "dependency",
+    "hold",
     "name",
     "image",
     "script",
@@ -24,6 +29,9 @@ const SHOWN_FIELDS: [&str; 8] = [
     "queue",
 ];
 
+/// Lists of tasks and conditions are cut after this length.
+const LIST_BYTES_MAX: usize = 200;
+
 /// `goctl show`.
 ///
 /// # Errors
@@ -32,6 +40,10 @@ pub async fn show(session: &Session, args: &Show) -> Result<(), CliError> {
     let client = session.client()?;
     let mut job = resolve::job(client, resolve::one(client, &args.job).await?).await?;
     if args.spec {
+        if job.task.is_some() {
+            return Err(CliError::usage("--spec requires a whole job")
+                .hint("to run a task again: goctl rerun"));
+        }
         let spec = job
             .spec
             .ok_or_else(|| CliError::failed("the response contains no job request"))?;
@@ -42,9 +54,9 @@ pub async fn show(session: &Session, args: &Show) -> Result<(), CliError> {
         return output.print_one(&spec, |_| String::new());
     }
     let mut usage_error = None;
-    if matches!(job.state, JobState::Running | JobState::Stopping) {
+    if job.array.is_none() && matches!(job.state, JobState::Running | JobState::Stopping) {
         // Live usage comes from the node; print the job even if the node does not respond.
-        let request = Request::get(format!("/jobs/{}/usage", job.id));
+        let request = Request::get(format!("/jobs/{}/usage", job.reference()));
         match client.request_json::<LiveUsage>(&request).await {
             Ok(now) => job.usage = now.usage,
             Err(error) => usage_error = Some(error.message),
@@ -75,7 +87,11 @@ fn page(job: &Job, usage_error: Option<&str>, view: &View) -> String {
     fields::format_fields(&[
         (
             "job",
-            Some(format!("{}  {}", job.id, format::sanitize(&job.name))),
+            Some(format!(
+                "{}  {}",
+                job.reference(),
+                format::sanitize(&job.name)
+            )),
         ),
         ("state", Some(state(job, view))),
         ("reason", job.reason.as_deref().map(format::sanitize)),
@@ -85,6 +101,13 @@ fn page(job: &Job, usage_error: Option<&str>, view: &View) -> String {
         ),
         ("message", job.message.as_deref().map(format::sanitize)),
         ("cancel", cancel),
+        ("tasks", job.array.as_ref().map(tasks)),
+        ("entry", job.entry.as_deref().and_then(text)),
+        (
+            "depends",
+            spec.and_then(|spec| spec.dependency.as_deref())
+                .map(shortened),
+        ),
         ("owner", Some(format::sanitize(&job.owner))),
         ("project", text(&job.project)),
         ("queue", text(&job.queue)),
@@ -125,6 +148,30 @@ fn state(job: &Job, view: &View) -> String {
         text.push_str(&format!(" on {}", format::sanitize(node)));
     }
     text
+}
+
+/// The size of an array, and one line for each state with the indices of its tasks.
+fn tasks(array: &ArrayStatus) -> String {
+    let mut text = array.count.to_string();
+    text.extend(
+        array
+            .max_running
+            .map(|max| format!(", at most {max} at once")),
+    );
+    for group in &array.states {
+        let indices = shortened(group.indices.as_deref().unwrap_or_default());
+        text += &format!("\n{} {}: {indices}", group.count, group.state.as_str());
+    }
+    text
+}
+
+/// Cuts a long list after an element.
+fn shortened(list: &str) -> String {
+    let mut separators = list.match_indices([',', '?']);
+    match separators.find(|(position, _)| *position > LIST_BYTES_MAX) {
+        Some((end, _)) => format!("{} … (-o json shows all)", format::sanitize(&list[..end])),
+        None => format::sanitize(list),
+    }
 }
 
 fn command(spec: &JobRequest) -> String {

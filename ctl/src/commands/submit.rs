@@ -3,6 +3,7 @@
 //! All retries of a submission use the same idempotency key, on all heads, so that a broken
 //! connection never creates a second job.
 
+use api_types::job::JobRef;
 use api_types::job_request::{JobRequest, SubmitResponse};
 use reqwest::Method;
 use serde::Serialize;
@@ -25,12 +26,29 @@ pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
     if args.dry_run {
         return print_request(session, &request).map(|()| 0);
     }
+    Box::pin(submit_request(session, &args.job, &request, args.wait)).await
+}
+
+/// Submits a job. If `waits`, waits for it and returns its exit code.
+///
+/// # Errors
+/// Returns an error if the job is rejected.
+pub async fn submit_request(
+    session: &Session,
+    job: &JobArgs,
+    request: &JobRequest,
+    waits: bool,
+) -> Result<u8, CliError> {
     let client = session.client()?;
-    let submitted = send(client, &args.job, &request).await?;
-    print_submitted(session, &submitted, args.wait)?;
-    let id = submitted.id;
-    if !args.wait {
-        pending::warn(session, client, id).await;
+    let submitted = send(client, job, request).await?;
+    let hint = match is_array(request) {
+        true => "to see its tasks: goctl show",
+        false => "to follow the output: goctl logs -f",
+    };
+    print_submitted(session, &submitted, (!waits).then_some(hint))?;
+    let id = JobRef::from(submitted.id);
+    if !waits {
+        pending::report_submitted(session, client, id).await;
         return Ok(0);
     }
     let wait = async {
@@ -52,9 +70,16 @@ pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
 /// Returns an error if the arguments are invalid, the job is rejected, or following it fails.
 pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
     let request = build_request(session, &args.job)?;
+    if is_array(&request) {
+        let hint = "use goctl submit --wait, then goctl logs 'JOB_*'";
+        return Err(CliError::usage("goctl run cannot follow an array").hint(hint));
+    }
     let client = session.client()?;
     let submitted = send(client, &args.job, &request).await?;
-    let (id, name) = (submitted.id, format::sanitize(&submitted.name));
+    let (id, name) = (
+        JobRef::from(submitted.id),
+        format::sanitize(&submitted.name),
+    );
     session
         .output
         .status(&format!("job {id} \"{name}\" submitted"));
@@ -76,7 +101,7 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
 
 /// Waits for Ctrl-C, which detaches from the job; a second one within
 /// [`SECOND_INTERRUPT_WINDOW`] cancels it.
-async fn interrupts(client: &Client, id: u64) -> CliError {
+async fn interrupts(client: &Client, id: JobRef) -> CliError {
     if let Err(error) = tokio::signal::ctrl_c().await {
         return error.into();
     }
@@ -92,6 +117,10 @@ async fn interrupts(client: &Client, id: u64) -> CliError {
         Ok(()) => CliError::new(ErrorKind::Interrupted, format!("job {id} is stopping")),
         Err(cli_error) => cli_error,
     }
+}
+
+fn is_array(request: &JobRequest) -> bool {
+    request.array.is_some() || !request.entries.is_empty()
 }
 
 fn build_request(session: &Session, job: &JobArgs) -> Result<JobRequest, CliError> {
@@ -161,7 +190,7 @@ fn print_request<T: Serialize>(session: &Session, request: &T) -> Result<(), Cli
 fn print_submitted(
     session: &Session,
     submitted: &SubmitResponse,
-    waits: bool,
+    hint: Option<&str>,
 ) -> Result<(), CliError> {
     let (output, id) = (&session.output, submitted.id);
     if (output.quiet || output.format == Format::Name) && !output.is_document() {
@@ -174,8 +203,8 @@ fn print_submitted(
         "submitted"
     };
     output.print_one(submitted, |_| format!("job {id} \"{name}\" {what}\n"))?;
-    if !output.is_document() && !waits {
-        output.status(&format!("  to follow the output: goctl logs -f {id}"));
+    if let Some(hint) = hint.filter(|_| !output.is_document()) {
+        output.status(&format!("  {hint} {id}"));
     }
     Ok(())
 }

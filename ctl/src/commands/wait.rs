@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use api_types::event::{EventQuery, kind};
-use api_types::job::Job;
+use api_types::job::{Job, JobRef};
 use api_types::login::WhoAmI;
 use api_types::problem::code;
 use api_types::query::WaitQuery;
@@ -28,6 +28,7 @@ use crate::session::Session;
 /// Returns an error if a job selected by ID does not exist, or `--timeout` is exceeded.
 pub async fn wait(session: &Session, args: &Wait) -> Result<u8, CliError> {
     let client = session.client()?;
+    let selectors = args.jobs.concat();
     let since = session.timestamp("--since", args.since.as_deref())?;
     let interrupted = || {
         CliError::new(
@@ -41,7 +42,7 @@ pub async fn wait(session: &Session, args: &Wait) -> Result<u8, CliError> {
             only_first: args.any,
             jobs: Vec::new(),
         };
-        let selection = selected(client, &args.jobs, since).await?;
+        let selection = selected(client, &selectors, since).await?;
         if selection.jobs.is_empty() {
             session.output.status("no matching jobs to wait for");
             return Ok(finished.jobs);
@@ -52,8 +53,8 @@ pub async fn wait(session: &Session, args: &Wait) -> Result<u8, CliError> {
         Ok(finished.jobs)
     };
     let finished = Box::pin(or_interrupt(future, interrupted)).await?;
-    let is_single = match &args.jobs[..] {
-        [only] => only.single_id().is_some() || *only == Selector::Last(1),
+    let is_single = match &selectors[..] {
+        [only] => only.is_single_id() || *only == Selector::Last(1),
         _ => false,
     };
     let exit_code = |job| outcome::exit_code(job, session.environment.cli_error_code());
@@ -116,12 +117,16 @@ impl FinishedJobs<'_> {
                     return Ok(());
                 }
             }
-            if let [last] = &active[..] {
-                let job = until_finished(client, last.id).await?;
-                return self.add(job).map(drop);
+            // The end of a task is not an event.
+            if active.len() == 1 || !self.only_first && active.iter().any(|job| job.task.is_some())
+            {
+                for job in active {
+                    self.add(until_finished(client, job.reference()).await?)?;
+                }
+                return Ok(());
             }
-            let mut waiting: BTreeSet<u64> = active.iter().map(|job| job.id).collect();
-            let others = jobs_of_others(client, &active).await?;
+            let mut waiting: BTreeSet<JobRef> = active.iter().map(Job::reference).collect();
+            let others = jobs_to_poll(client, &active).await?;
             drop(active);
             match self.follow(client, &mut waiting, others, index).await {
                 // The process was suspended or disconnected for longer than events are retained.
@@ -139,8 +144,8 @@ impl FinishedJobs<'_> {
     async fn follow(
         &mut self,
         client: &Client,
-        waiting: &mut BTreeSet<u64>,
-        mut others: BTreeSet<u64>,
+        waiting: &mut BTreeSet<JobRef>,
+        mut others: BTreeSet<JobRef>,
         index: Option<u64>,
     ) -> Result<(), CliError> {
         let query = EventQuery {
@@ -150,8 +155,10 @@ impl FinishedJobs<'_> {
         let mut stream = EventStream::new(client, query, index.unwrap_or(0));
         let mut next_poll = Instant::now() + OTHERS_POLL_INTERVAL;
         while !waiting.is_empty() {
-            let finished: Vec<u64> = tokio::select! {
-                event = stream.next() => event?.and_then(|event| event.job).into_iter().collect(),
+            let finished: Vec<JobRef> = tokio::select! {
+                event = stream.next() => {
+                    Vec::from_iter(event?.and_then(|event| event.job).map(JobRef::from))
+                }
                 () = tokio::time::sleep_until(next_poll), if !others.is_empty() => {
                     let finished = finished_of(client, &others).await?;
                     next_poll = Instant::now() + OTHERS_POLL_INTERVAL;
@@ -169,32 +176,34 @@ impl FinishedJobs<'_> {
     }
 }
 
-/// Returns the jobs that belong to other users. Only operators can see their events.
-async fn jobs_of_others(client: &Client, jobs: &[Job]) -> Result<BTreeSet<u64>, CliError> {
+/// Returns the tasks, and the jobs of other users, whose events only operators can see.
+async fn jobs_to_poll(client: &Client, jobs: &[Job]) -> Result<BTreeSet<JobRef>, CliError> {
     if jobs.is_empty() {
         return Ok(BTreeSet::new());
     }
     let me: WhoAmI = client.request_json(&Request::get("/whoami")).await?;
-    let others = jobs.iter().filter(|job| job.owner != me.user.name);
-    Ok(others.map(|job| job.id).collect())
+    let others = jobs
+        .iter()
+        .filter(|job| job.owner != me.user.name || job.task.is_some());
+    Ok(others.map(Job::reference).collect())
 }
 
 /// Returns the jobs that have finished by now.
-async fn finished_of(client: &Client, jobs: &BTreeSet<u64>) -> Result<Vec<u64>, CliError> {
+async fn finished_of(client: &Client, jobs: &BTreeSet<JobRef>) -> Result<Vec<JobRef>, CliError> {
     let selection = Selection {
         jobs: jobs.iter().copied().map(ResolvedJob::by_number).collect(),
         index: None,
     };
     let (jobs, _) = resolve::read(client, selection).await?;
     let finished = jobs.iter().filter(|job| job.state.is_finished());
-    Ok(finished.map(|job| job.id).collect())
+    Ok(finished.map(Job::reference).collect())
 }
 
 /// Waits until a job has finished.
 ///
 /// # Errors
 /// Returns an error if the job does not exist, no head responds, or `--timeout` is exceeded.
-pub async fn until_finished(client: &Client, id: u64) -> Result<Job, CliError> {
+pub async fn until_finished(client: &Client, id: JobRef) -> Result<Job, CliError> {
     loop {
         let job = poll_job(client, id, LONG_POLL_SECONDS).await?;
         if job.state.is_finished() {
@@ -210,7 +219,7 @@ pub async fn until_finished(client: &Client, id: u64) -> Result<Job, CliError> {
 ///
 /// # Errors
 /// Returns an error if the job does not exist, or no head responds.
-pub async fn poll_job(client: &Client, id: u64, seconds: u32) -> Result<Job, CliError> {
+pub async fn poll_job(client: &Client, id: JobRef, seconds: u32) -> Result<Job, CliError> {
     let left = client
         .time_left()
         .map(|left| u32::try_from(left.as_secs()).unwrap_or(seconds));
@@ -244,7 +253,7 @@ pub async fn or_interrupt<T>(
 }
 
 /// The error for an interrupt while following a job.
-pub fn detached(id: u64) -> CliError {
+pub fn detached(id: JobRef) -> CliError {
     CliError::new(
         ErrorKind::Interrupted,
         format!("detached; job {id} keeps running"),
@@ -253,13 +262,13 @@ pub fn detached(id: u64) -> CliError {
 }
 
 /// Adds to an exceeded `--timeout` that the job keeps running.
-pub fn timed_out_following(error: CliError, id: u64) -> CliError {
+pub fn timed_out_following(error: CliError, id: JobRef) -> CliError {
     if error.kind != ErrorKind::TimedOut {
         return error;
     }
     error.hint(format!("job {id} keeps running; {}", reattach_hint(id)))
 }
 
-fn reattach_hint(id: u64) -> String {
+fn reattach_hint(id: JobRef) -> String {
     format!("to reattach: goctl logs -f {id}; to cancel: goctl cancel {id}")
 }

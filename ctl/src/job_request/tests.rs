@@ -238,7 +238,11 @@ fn every_option_is_named_after_the_field_that_it_sets() {
             Ok(_) => false,
             Err(error) => error.to_string().contains("unknown field"),
         };
-        assert_eq!(unknown, field == "no_requeue", "{field}");
+        assert_eq!(
+            unknown,
+            ["no_requeue", "from_json"].contains(&field),
+            "{field}"
+        );
     }
 }
 

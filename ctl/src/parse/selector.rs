@@ -1,13 +1,27 @@
-//! Job selectors: `42`, `40-50`, `last`, `last:3`, `name:align*`, `tag:nightly`, `all`, and `@-`
-//! for IDs on standard input.
+//! Job selectors: `42`, `40-50`, `42_7`, `42_[1-5,9]`, `42_*`, `last`, `last:3`, `name:align*`,
+//! `tag:nightly`, `all`, and `@-` for IDs on standard input.
 
 use std::str::FromStr;
+
+use api_types::job::JobRef;
+
+use super::indices;
+
+/// The indices that `42_*` stands for.
+pub const ALL_INDICES: &str = "0-2147483647";
+
+/// The selectors of one argument.
+pub type Selectors = Vec<Selector>;
 
 /// A job selector.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Selector {
     /// Job IDs from the first to the last, inclusive.
     Range(u64, u64),
+    /// One task of a job.
+    Task(u64, u32),
+    /// The tasks of a job that are in a list of indices.
+    Tasks(u64, String),
     /// This number of newest jobs of the user, finished or not.
     Last(usize),
     /// Jobs whose name matches the pattern (`*` and `?`).
@@ -21,25 +35,24 @@ pub enum Selector {
 }
 
 impl Selector {
-    /// Returns the job ID if the selector is a single ID.
-    pub fn single_id(&self) -> Option<u64> {
+    /// True if the selector is the ID of one job or task.
+    pub fn is_single_id(&self) -> bool {
+        matches!(self, Selector::Task(..))
+            || matches!(self, Selector::Range(first, last) if first == last)
+    }
+
+    /// Returns the job and the list of indices if the selector names tasks.
+    pub fn tasks(&self) -> Option<(u64, String)> {
         match self {
-            Selector::Range(first, last) if first == last => Some(*first),
-            Selector::Range(..)
-            | Selector::Last(_)
-            | Selector::Name(_)
-            | Selector::Tag(_)
-            | Selector::All
-            | Selector::Stdin => None,
+            Selector::Task(job, index) => Some((*job, index.to_string())),
+            Selector::Tasks(job, indices) => Some((*job, indices.clone())),
+            _ => None,
         }
     }
 
     /// True if the user may not know which jobs the selector matches.
     pub fn is_pattern(&self) -> bool {
-        match self {
-            Selector::Name(_) | Selector::Tag(_) | Selector::All => true,
-            Selector::Range(..) | Selector::Last(_) | Selector::Stdin => false,
-        }
+        matches!(self, Selector::Name(_) | Selector::Tag(_) | Selector::All)
     }
 }
 
@@ -49,7 +62,8 @@ impl FromStr for Selector {
     fn from_str(text: &str) -> Result<Selector, String> {
         let invalid = || {
             format!(
-                "`{text}` selects no jobs: use 42, 40-50, last, last:3, name:align*, tag:T, all"
+                "`{text}` selects no jobs: use 42, 40-50, 42_7, 42_[1-5,9], last, last:3, \
+                 name:align*, tag:T, all"
             )
         };
         match text {
@@ -70,6 +84,17 @@ impl FromStr for Selector {
                 (_, false) => Err(invalid()),
             };
         }
+        if let Some((job, tasks)) = text.split_once('_') {
+            let list = tasks
+                .strip_prefix('[')
+                .and_then(|rest| rest.strip_suffix(']'));
+            let list = list.or((tasks == "*").then_some(ALL_INDICES));
+            let job = number(job).ok_or_else(invalid)?;
+            return match list.filter(|list| indices::parse(list).is_some()) {
+                Some(list) => Ok(Selector::Tasks(job, list.into())),
+                None => Ok(Selector::Task(job, tasks.parse().map_err(|_| invalid())?)),
+            };
+        }
         let (first, last) = text.split_once('-').unwrap_or((text, text));
         match (number(first), number(last)) {
             (Some(first), Some(last)) if first <= last => Ok(Selector::Range(first, last)),
@@ -84,21 +109,50 @@ fn number(text: &str) -> Option<u64> {
     text.parse().ok().filter(|number| digits && *number > 0)
 }
 
-/// Parses a job ID, or the ID of one of its tasks or attempts: `42_0#1`.
-pub fn parse_job_id(text: &str) -> Result<u64, String> {
-    let job = text.split(['_', '#']).next().unwrap_or_default();
-    number(job).ok_or_else(|| format!("`{text}` is not a job ID"))
+/// Parses the ID of a job, a task or an attempt (`42_0#1`), and returns the job or task.
+pub fn parse_reference(text: &str) -> Result<JobRef, String> {
+    match text.split('#').next().unwrap_or_default().parse() {
+        Ok(Selector::Range(job, last)) if job == last => Ok(job.into()),
+        Ok(Selector::Task(job, index)) => Ok(JobRef {
+            job,
+            task: Some(index),
+        }),
+        Ok(_) | Err(_) => Err(format!("`{text}` is not a job ID")),
+    }
 }
 
-/// Parses a selector for a single job: an ID, an age, a name or a tag.
+/// Like [`parse_reference`], but returns only the job.
+pub fn parse_job_id(text: &str) -> Result<u64, String> {
+    parse_reference(text).map(|id| id.job)
+}
+
+/// Parses selectors that are separated by commas outside of brackets.
+pub fn parse_list(text: &str) -> Result<Selectors, String> {
+    let mut in_brackets = false;
+    let selectors = text.split(|character| {
+        in_brackets = character == '[' || in_brackets && character != ']';
+        character == ',' && !in_brackets
+    });
+    selectors.map(str::parse).collect()
+}
+
+/// Parses a selector for a single job or some of its tasks: an ID, an age, a name or a tag.
 pub fn parse_single(text: &str) -> Result<Selector, String> {
-    if let Ok(selector @ (Selector::Last(_) | Selector::Name(_) | Selector::Tag(_))) = text.parse()
+    if let Ok(
+        selector @ (Selector::Last(_) | Selector::Name(_) | Selector::Tag(_) | Selector::Tasks(..)),
+    ) = text.parse()
     {
         return Ok(selector);
     }
-    match parse_job_id(text) {
-        Ok(number) => Ok(Selector::Range(number, number)),
-        Err(invalid) => Err(format!("{invalid}: use 42, last, name:align or tag:T")),
+    match parse_reference(text) {
+        Ok(JobRef { job, task: None }) => Ok(Selector::Range(job, job)),
+        Ok(JobRef {
+            job,
+            task: Some(index),
+        }) => Ok(Selector::Task(job, index)),
+        Err(invalid) => Err(format!(
+            "{invalid}: use 42, 42_7, last, name:align or tag:T"
+        )),
     }
 }
 
@@ -145,6 +199,8 @@ mod tests {
             ("last:3", Selector::Last(3)),
             ("name:align*", Selector::Name("align*".into())),
             ("tag:a:b", Selector::Tag("a:b".into())),
+            ("42_7", Selector::Task(42, 7)),
+            ("42_[1-5,9]", Selector::Tasks(42, "1-5,9".into())),
             ("all", Selector::All),
             ("@-", Selector::Stdin),
         ];
@@ -164,6 +220,9 @@ mod tests {
             "tag:",
             "x:1",
             "ALL",
+            "42_",
+            "42_[]",
+            "42_[5-1]",
             "+1",
             "99999999999999999999",
         ];
@@ -177,6 +236,8 @@ mod tests {
         for text in ["42", "42_0", "42_0#1"] {
             assert_eq!(parse_job_id(text), Ok(42));
         }
+        assert_eq!(parse_single("42_7#2"), Ok(Selector::Task(42, 7)));
+        assert_eq!(parse_list("1,2_[3,4],5").map(|list| list.len()), Ok(3));
         assert_eq!(parse_single("last"), Ok(Selector::Last(1)));
         assert_eq!(parse_single("name:a"), Ok(Selector::Name("a".into())));
         assert!(parse_single("all").is_err() && parse_single("1-2").is_err());

@@ -25,15 +25,11 @@ const ARGUMENTS: [InvalidInput; 47] = [
         "-A",
         &["--project NAME"],
     ),
+    (&["submit", "--begin=2h", "job.sh"], "--begin", &["+2h"]),
     (
-        &["submit", "--array=1-10", "job.sh"],
-        "--array",
-        &["job arrays are not supported yet"],
-    ),
-    (
-        &["run", "--dependency", "7", "job.sh"],
-        "--dependency",
-        &["goctl wait JOB"],
+        &["run", "--gpus", "7", "job.sh"],
+        "--gpus",
+        &["not supported yet"],
     ),
     (
         &["submit", "-p", "short", "job.sh"],

@@ -348,7 +348,7 @@ fn logs_can_select_a_stream_and_an_offset() {
         (both.success(), both.stderr.as_str()),
         ("hello\nno newline at the end", "warning\n")
     );
-    let err = home.run(&["logs", "--err", "7_0#1"]);
+    let err = home.run(&["logs", "--err", "7#1"]);
     assert_eq!((err.success(), err.stderr.as_str()), ("warning\n", ""));
     assert_eq!(
         home.run(&["logs", "--out", "--offset", "6", "7"]).success(),

@@ -6,8 +6,8 @@ use alloc::string::{String, ToString};
 use serde::{Deserialize, Serialize};
 
 use crate::account::UserName;
+use crate::attempt::{AttemptResult, Outcome};
 use crate::id::AttemptId;
-use crate::job::{AttemptResult, Outcome};
 use crate::resource::{ResourceTime, Resources};
 use crate::unit::{Bytes, Millis, Timestamp};
 
@@ -241,8 +241,8 @@ impl UsageTotals {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::attempt::{ExitStatus, Usage};
     use crate::id::{FencingToken, JobId, NodeId};
-    use crate::job::{ExitStatus, Usage};
 
     fn record(outcome: Outcome) -> UsageRecord {
         UsageRecord {

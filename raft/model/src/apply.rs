@@ -9,22 +9,29 @@ mod admission;
 mod attempts;
 mod audit;
 mod authorize;
+mod cancel;
+mod dependencies;
 mod disk_usage;
-mod jobs;
+mod finish;
 mod join;
 mod node;
 mod plan;
 mod policy;
 mod project;
 mod secret;
+mod submit;
+mod update;
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 
 use crate::account::{Role, User, UserName};
+use crate::array::Array;
 use crate::caller::Caller;
 use crate::change::{ChangeSet, Event};
 use crate::command::{Command, ObjectKind, Rejection, Reply};
+use crate::dependency::Trigger;
 use crate::id::{EntryMeta, JobId, NodeId};
 use crate::job::Job;
 use crate::limits;
@@ -32,6 +39,7 @@ use crate::name::is_valid_name;
 use crate::node::{Node, NodeStatus};
 use crate::state::State;
 use crate::table::RecordKey;
+use crate::task::Task;
 use crate::unit::Timestamp;
 
 impl State {
@@ -44,10 +52,12 @@ impl State {
             changes: ChangeSet::default(),
             at,
             caller: None,
+            triggers: BTreeSet::new(),
             state: self,
         };
         context.advance_clock();
         let reply = context.dispatch(command).unwrap_or_else(Reply::Rejected);
+        context.mark_dependents();
         let mut changes = context.changes;
         changes.dirty.sort_unstable();
         changes.dirty.dedup();
@@ -64,6 +74,8 @@ struct ApplyContext<'a> {
     changes: ChangeSet,
     /// The API client that sent the command; `None` for the cluster's own commands.
     caller: Option<Caller>,
+    /// Changes of parents whose dependents have not been marked yet.
+    triggers: BTreeSet<(JobId, Trigger)>,
 }
 
 impl ApplyContext<'_> {
@@ -81,6 +93,7 @@ impl ApplyContext<'_> {
             Command::InitCluster(init) => self.init_cluster(init),
             Command::SubmitJobs(submit) => self.submit_jobs(submit),
             Command::CancelJobs(cancel) => self.cancel_jobs(&cancel),
+            Command::UpdateJobs(update) => self.update_jobs(&update),
             Command::CommitPlan(plan) => self.commit_plan(&plan),
             Command::UpdateAttempts(update) => self.update_attempts(update),
             Command::MarkJobLost(mark) => self.mark_job_lost(&mark),
@@ -149,13 +162,28 @@ impl ApplyContext<'_> {
         self.changes.events.push(event);
     }
 
-    fn put_job(&mut self, job: Job) {
-        self.mark_dirty(RecordKey::Job(job.id));
-        self.state.put_job(job);
+    /// Changes a job in place; `None` if it does not exist.
+    fn update_job<T>(&mut self, id: JobId, change: impl FnOnce(&mut Job) -> T) -> Option<T> {
+        self.mark_dirty(RecordKey::Job(id));
+        self.state.update_job(id, change)
     }
 
-    fn job(&self, id: JobId) -> Option<Job> {
-        self.state.jobs.get(&id).cloned()
+    /// Changes an array in place; `None` if the job is not an array.
+    fn update_array<T>(&mut self, id: JobId, change: impl FnOnce(&mut Array) -> T) -> Option<T> {
+        self.update_job(id, |job| job.array.as_deref_mut().map(change))?
+    }
+
+    fn put_task(&mut self, task: Task) {
+        self.mark_dirty(RecordKey::Task(task.id));
+        self.state.put_task(task);
+    }
+
+    /// Returns an unfinished job that the user may cancel and update.
+    fn controlled_job(&self, id: JobId, by: &UserName, is_operator: bool) -> Option<&Job> {
+        let may_control = |job: &&Job| {
+            is_operator || job.owner == *by || self.state.manages(by, &job.spec.project)
+        };
+        self.state.job(id).filter(may_control)
     }
 
     fn put_node(&mut self, node: Node) {

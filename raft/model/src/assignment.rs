@@ -8,8 +8,9 @@ use core::mem;
 use serde::{Deserialize, Serialize};
 
 use crate::account::{UnixIds, UserName};
+use crate::array::ArrayTask;
+use crate::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use crate::id::{AttemptId, FencingToken};
-use crate::job::{ExitStatus, Outcome, StartInfo, Usage};
 use crate::limits;
 use crate::mount;
 use crate::port::PortBinding;
@@ -35,6 +36,8 @@ pub struct Assignment {
     /// Stop the attempt when the node's lease expires, because the task may be requeued on another
     /// node.
     pub stop_on_lease_expiry: bool,
+    /// Set if the task belongs to an array.
+    pub array: Option<ArrayTask>,
 }
 
 impl Assignment {

@@ -9,10 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::account::UserName;
 use crate::accounting::{AuditEvent, UsageRecord};
+use crate::attempt::Outcome;
 use crate::id::{AttemptId, JobId, LogIndex, NodeId};
-use crate::job::{FinishedJob, Outcome};
+use crate::job::FinishedJob;
 use crate::node::NodeStatus;
 use crate::table::RecordKey;
+use crate::task::FinishedTask;
 use crate::unit::Timestamp;
 
 /// Everything that one command changed.
@@ -23,6 +25,8 @@ pub struct ChangeSet {
     pub dirty: Vec<RecordKey>,
     /// Jobs that finished and were removed from the state.
     pub finished_jobs: Vec<FinishedJob>,
+    /// Tasks of arrays that finished after at least one attempt.
+    pub finished_tasks: Vec<FinishedTask>,
     /// New accounting records.
     pub usage_records: Vec<UsageRecord>,
     /// New entries of the audit log, in order.
@@ -62,6 +66,8 @@ pub enum Event {
         owner: UserName,
         /// The user who requested it.
         by: UserName,
+        /// Number of tasks to cancel; `None` for the whole job.
+        tasks: Option<u64>,
     },
     /// A task was placed on a node.
     AttemptPlaced {

@@ -3,6 +3,7 @@
 //! `apply` is total: it answers an invalid command with a [`Rejection`] and never panics.
 
 mod audit;
+mod jobs;
 mod reply;
 
 use alloc::string::String;
@@ -10,19 +11,21 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 pub use audit::{AuditedAction, AuditedCommand, Precondition};
-pub use reply::{CancelResult, ObjectKind, PlacementError, Rejection, Reply};
+pub use jobs::{
+    CancelJobs, CommitPlan, IdempotencyKey, MarkJobLost, Placement, SubmitJobs, UpdateAttempts,
+    UpdateJobs,
+};
+pub use reply::{CancelResult, ObjectKind, PlacementError, Rejection, Reply, UpdateResult};
 
 use crate::account::{IdentityProvider, Role, SshKey, Token, TokenId, UnixIds, User, UserName};
-use crate::assignment::StatusUpdate;
 use crate::disk_usage::DiskUsage;
-use crate::id::{ClusterId, JobId, NodeId, TaskId};
+use crate::id::{ClusterId, NodeId};
 use crate::node::{DesiredRaftRole, NodeInfo, NodeRole, NodeStatus};
 use crate::policy::{JobPolicy, PreviousLeases, Timeouts, Volume};
 use crate::project::{Project, Queue};
 use crate::quota::{Quota, QuotaSubject};
 use crate::secret::Secret;
-use crate::spec::JobSpec;
-use crate::unit::{Millis, Timestamp};
+use crate::unit::Timestamp;
 
 /// A command, the payload of one log entry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -118,6 +121,8 @@ pub enum Command {
     SetClusterVersion(u8),
     /// Revokes all bearer tokens of a user except the one that the caller uses.
     RevokeTokens(UserName),
+    /// Holds or releases jobs, or changes how many tasks of arrays run at once.
+    UpdateJobs(UpdateJobs),
 }
 
 impl Command {
@@ -150,74 +155,6 @@ pub struct InitCluster {
     pub admin_password: String,
     /// The initial timeouts of the failure detector.
     pub timeouts: Timeouts,
-}
-
-/// See [`Command::SubmitJobs`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct SubmitJobs {
-    /// The user who submits the jobs.
-    pub by: UserName,
-    /// Repeating a request with the same key returns the jobs of the first request.
-    pub key: Option<IdempotencyKey>,
-    /// The specs, 1 to [`crate::limits::SUBMIT_BATCH_MAX`].
-    pub specs: Vec<JobSpec>,
-}
-
-/// An idempotency key with the digest of its request.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct IdempotencyKey {
-    /// Chosen by the client, unique per user.
-    pub key: String,
-    /// SHA-256 of the request. The same key with a different request is a conflict.
-    pub digest: [u8; 32],
-}
-
-/// See [`Command::CancelJobs`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct CancelJobs {
-    /// The jobs to cancel.
-    pub jobs: Vec<JobId>,
-    /// The user who cancels them: their owner, or an operator.
-    pub by: UserName,
-    /// The reason; may be empty.
-    pub reason: String,
-    /// Overrides the grace period of the jobs.
-    pub grace: Option<Millis>,
-}
-
-/// See [`Command::CommitPlan`].
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct CommitPlan {
-    /// The placements, in the order in which the scheduler decided them.
-    pub placements: Vec<Placement>,
-    /// Pending jobs to fail because starting them would exceed a quota; see
-    /// [`crate::policy::QuotaExceededAction::Fail`].
-    pub over_quota: Vec<JobId>,
-}
-
-/// Assigns a task to a node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Placement {
-    /// The task.
-    pub task: TaskId,
-    /// The node.
-    pub node: NodeId,
-}
-
-/// See [`Command::UpdateAttempts`].
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct UpdateAttempts {
-    /// The status updates with their nodes, in the order in which each node sent them.
-    pub updates: Vec<(NodeId, StatusUpdate)>,
-}
-
-/// See [`Command::MarkJobLost`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct MarkJobLost {
-    /// The job whose attempt is lost.
-    pub job: JobId,
-    /// The operator who declares it lost.
-    pub by: UserName,
 }
 
 /// See [`Command::RegisterNode`].

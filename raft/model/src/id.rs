@@ -80,6 +80,30 @@ pub struct TaskId {
     pub index: u32,
 }
 
+/// A whole job (`12`), or one of its tasks (`12_3`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct JobRef {
+    /// The job.
+    pub job: JobId,
+    /// The index of the task; `None` for the whole job.
+    pub task: Option<u32>,
+}
+
+impl From<JobId> for JobRef {
+    fn from(job: JobId) -> JobRef {
+        JobRef { job, task: None }
+    }
+}
+
+impl From<TaskId> for JobRef {
+    fn from(id: TaskId) -> JobRef {
+        JobRef {
+            job: id.job,
+            task: Some(id.index),
+        }
+    }
+}
+
 /// The id of an attempt: one try to run a task on one node.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
@@ -94,10 +118,12 @@ pub struct AttemptId {
 impl JobId {
     /// The id of the only task of a plain job.
     pub fn task(self) -> TaskId {
-        TaskId {
-            job: self,
-            index: 0,
-        }
+        self.task_at(0)
+    }
+
+    /// The id of the task with this index.
+    pub fn task_at(self, index: u32) -> TaskId {
+        TaskId { job: self, index }
     }
 }
 
@@ -111,6 +137,15 @@ impl TaskId {
 impl fmt::Display for TaskId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}_{}", self.job, self.index)
+    }
+}
+
+impl fmt::Display for JobRef {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.task {
+            Some(index) => self.job.task_at(index).fmt(f),
+            None => self.job.fmt(f),
+        }
     }
 }
 
@@ -163,6 +198,16 @@ impl FromStr for TaskId {
         match parsed {
             Some((job, index)) => Ok(TaskId { job, index }),
             None => parse_error(text, "12_3 (a task)"),
+        }
+    }
+}
+
+impl FromStr for JobRef {
+    type Err = ParseIdError;
+    fn from_str(text: &str) -> Result<Self, ParseIdError> {
+        match text.contains('_') {
+            true => text.parse::<TaskId>().map(JobRef::from),
+            false => text.parse::<JobId>().map(JobRef::from),
         }
     }
 }

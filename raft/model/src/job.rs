@@ -1,23 +1,24 @@
-//! Jobs and their attempts.
+//! Jobs. A plain job has one task with index 0, an array has many.
 //!
-//! A task moves from `Pending` to `Allocated` (`Assigned`, then `Running`). A requeue ends the
-//! attempt and makes the task pending again with the next attempt number. The log entry that
-//! finishes a job also removes it from [`crate::State`]; a [`FinishedJob`] remains on disk.
+//! The log entry that finishes the last task also removes the job from [`crate::State`]; a
+//! [`FinishedJob`] remains on disk.
 
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::mem;
+use rpds::RedBlackTreeMapSync as Map;
 use serde::{Deserialize, Serialize};
 
 use crate::account::UserName;
-use crate::id::{AttemptId, FencingToken, JobId, NodeId, TaskId};
-use crate::limits;
-use crate::resource::Resources;
+use crate::array::Array;
+use crate::attempt::{AttemptResult, Outcome};
+use crate::dependency::FinishedParent;
+use crate::id::JobId;
+use crate::index_set::IndexSet;
 use crate::spec::JobSpec;
-use crate::text::truncated_to;
-use crate::unit::{Bytes, Millis, Timestamp};
+use crate::task::{Cancel, Task};
+use crate::unit::{Millis, Timestamp};
 
 /// An unfinished job.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -33,206 +34,25 @@ pub struct Job {
     pub spec: Arc<JobSpec>,
     /// The cancellation request, if there is one.
     pub cancel: Option<Box<Cancel>>,
-    /// The state of its only task.
-    pub task: TaskState,
-    /// Attempts that finished before the current one, oldest first.
-    pub finished_attempts: Vec<AttemptResult>,
+    /// The user who holds the job. No task of a held job is placed.
+    pub held_by: Option<Box<UserName>>,
+    /// Set while a task waits for the dependency or the begin time.
+    pub wait: Option<Box<Wait>>,
+    /// The progress of an array; `None` for a plain job.
+    pub array: Option<Box<Array>>,
+    /// Unfinished tasks that have been placed, by index. Each is stored in its own record.
+    #[serde(skip)]
+    pub tasks: Map<u32, Task>,
+    /// How many of them are on nodes now. Derived.
+    #[serde(skip)]
+    pub placed_count: u32,
 }
 
-/// A committed cancellation request. It cannot be withdrawn.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Cancel {
-    /// The user who requested it.
-    pub by: UserName,
-    /// When it was committed.
-    pub at: Timestamp,
-    /// The reason that the user gave; may be empty.
-    pub reason: String,
-    /// Overrides the grace period of the job.
-    pub grace: Option<Millis>,
-}
-
-/// The state of a task.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum TaskState {
-    /// Waits to be placed on a node.
-    Pending {
-        /// When it became pending.
-        since: Timestamp,
-        /// Requeue backoff: the task is not placed before this time.
-        not_before: Timestamp,
-    },
-    /// Placed on a node.
-    Allocated(Box<Attempt>),
-}
-
-impl Default for TaskState {
-    fn default() -> Self {
-        TaskState::Pending {
-            since: Timestamp(0),
-            not_before: Timestamp(0),
-        }
-    }
-}
-
-/// The current attempt of a task.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Attempt {
-    /// 1 for the first attempt.
-    pub number: u32,
-    /// The node that it is placed on.
-    pub node: NodeId,
-    /// The log index of the entry that placed it.
-    pub fencing_token: FencingToken,
-    /// When it was placed.
-    pub placed_at: Timestamp,
-    /// Whether the node has started it.
-    pub phase: Phase,
-}
-
-/// The phase of an attempt, as its node reported it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Phase {
-    /// Assigned to the node, not reported as running yet.
-    Assigned,
-    /// The node reported that it runs.
-    Running(StartInfo),
-}
-
-/// What a node reports when it has started an attempt.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct StartInfo {
-    /// The time by the node's clock.
-    pub at: Timestamp,
-    /// The container name; empty for runtimes without containers.
-    pub container: String,
-    /// The image digest that the engine resolved, if known.
-    pub image_digest: String,
-}
-
-impl StartInfo {
-    /// Truncates its texts to their limits.
-    pub fn truncate(&mut self) {
-        for (text, max) in [
-            (&mut self.container, limits::NAME_BYTES_MAX),
-            (&mut self.image_digest, limits::IMAGE_BYTES_MAX),
-        ] {
-            *text = truncated_to(mem::take(text), max);
-        }
-    }
-}
-
-/// The outcome of an attempt. A job has the outcome of its last attempt.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum Outcome {
-    /// Exited with code 0.
-    Succeeded,
-    /// Exited with another code, or was killed by a signal that did not come from this cluster.
-    Failed,
-    /// Cancelled by a user.
-    Cancelled,
-    /// Stopped at its time limit.
-    TimedOut,
-    /// Exited with a code other than 0 after the OOM killer killed one of its processes.
-    OutOfMemory,
-    /// The image could not be pulled.
-    ImagePullFailed,
-    /// The program could not be started: not found or not executable.
-    StartFailed,
-    /// The node or its engine failed, not the job.
-    SystemError,
-    /// The node failed and the job may not be requeued, or has no attempts left.
-    NodeFailed,
-    /// The node could not start the attempt and guarantees that it never will. Only attempts have
-    /// this outcome: the job is requeued, or fails with [`Outcome::SystemError`].
-    NotStarted,
-    /// Never ran, because starting it would have exceeded a quota and the job policy is to fail
-    /// such jobs.
-    QuotaExceeded,
-    /// Stopped because it exceeded its output limit.
-    OutputLimitExceeded,
-    /// Stopped because its job directory exceeded its disk limit.
-    DiskLimitExceeded,
-}
-
-/// The exit status as the runtime reported it.
+/// See [`Job::wait`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct ExitStatus {
-    /// The exit code, 0 to 255. A Docker engine reports a signal as 128 plus its number.
-    pub code: Option<i32>,
-    /// The signal, if the runtime can tell it from an exit code.
-    pub signal: Option<u8>,
-    /// True if the OOM killer killed at least one process of the attempt. Possible with any exit
-    /// code.
-    pub oom_killed: bool,
-}
-
-/// Resource usage of an attempt, read from its cgroup.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Usage {
-    /// CPU time, user and system, in microseconds.
-    pub cpu_micros: u64,
-    /// Current memory.
-    pub memory: Bytes,
-    /// Peak memory.
-    pub memory_peak: Bytes,
-    /// Current number of processes.
-    pub processes: u64,
-    /// Peak number of processes.
-    pub processes_peak: u64,
-    /// Bytes read from block devices.
-    pub io_read: Bytes,
-    /// Bytes written to block devices.
-    pub io_written: Bytes,
-}
-
-impl Usage {
-    /// Limits what a node reports to what an attempt with these resources can use in this time, so
-    /// that one false report cannot dominate the totals of a user.
-    pub(crate) fn clamped(self, requested: Resources, elapsed: Millis) -> Usage {
-        let millis = elapsed.plus(limits::USAGE_TIME_MARGIN).0;
-        let with_margin = |value: u64| value.saturating_mul(limits::USAGE_FACTOR_MAX);
-        // A millicpu uses one microsecond per millisecond.
-        let cpu_micros = with_margin(requested.cpu.0).saturating_mul(millis);
-        let memory = Bytes(with_margin(requested.memory.0));
-        let io = Bytes(limits::IO_PER_SECOND_MAX.0.saturating_mul(millis / 1_000));
-        Usage {
-            cpu_micros: self.cpu_micros.min(cpu_micros),
-            memory: self.memory.min(memory),
-            memory_peak: self.memory_peak.min(memory),
-            processes: self.processes.min(limits::PROCESSES_MAX),
-            processes_peak: self.processes_peak.min(limits::PROCESSES_MAX),
-            io_read: self.io_read.min(io),
-            io_written: self.io_written.min(io),
-        }
-    }
-}
-
-/// A finished attempt.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct AttemptResult {
-    /// 1 for the first attempt.
-    pub number: u32,
-    /// The node that it was placed on.
-    pub node: NodeId,
-    /// The node's name at that time.
-    pub node_name: String,
-    /// The log index of the entry that placed it.
-    pub fencing_token: FencingToken,
-    /// When it was placed.
-    pub placed_at: Timestamp,
-    /// What the node reported at the start; `None` if it never started.
-    pub started: Option<StartInfo>,
-    /// When it finished, by the node's clock, or by the leader's if the node did not report it.
-    pub finished_at: Timestamp,
-    /// The outcome.
-    pub outcome: Outcome,
-    /// The exit status.
-    pub exit: ExitStatus,
-    /// The resource usage.
-    pub usage: Usage,
-    /// A message for users; empty if the exit status is enough.
-    pub message: String,
+pub struct Wait {
+    /// When the wait ends even if no parent changes; `None` if that is not known yet.
+    pub until: Option<Timestamp>,
 }
 
 /// A finished job, as stored on disk.
@@ -252,70 +72,117 @@ pub struct FinishedJob {
     pub cancel: Option<Cancel>,
     /// The outcome.
     pub outcome: Outcome,
-    /// All attempts, oldest first; empty if it was cancelled while pending.
+    /// All attempts of a plain job, oldest first. For arrays, see [`crate::task::FinishedTask`].
     pub attempts: Vec<AttemptResult>,
     /// Why the job finished, for users; empty if its last attempt or the cancellation says it.
     pub message: String,
-}
-
-impl Outcome {
-    /// The name in the API.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Outcome::Succeeded => "succeeded",
-            Outcome::Failed => "failed",
-            Outcome::Cancelled => "cancelled",
-            Outcome::TimedOut => "timed_out",
-            Outcome::OutOfMemory => "out_of_memory",
-            Outcome::ImagePullFailed => "image_pull_failed",
-            Outcome::StartFailed => "start_failed",
-            Outcome::SystemError => "system_error",
-            Outcome::NodeFailed => "node_failed",
-            Outcome::NotStarted => "not_started",
-            Outcome::QuotaExceeded => "quota_exceeded",
-            Outcome::OutputLimitExceeded => "output_limit_exceeded",
-            Outcome::DiskLimitExceeded => "disk_limit_exceeded",
-        }
-    }
+    /// The outcomes of the tasks of an array.
+    pub array: Option<Box<Array>>,
 }
 
 impl Job {
-    /// The id of the job's only task.
-    pub fn task_id(&self) -> TaskId {
-        self.id.task()
+    /// Number of unfinished tasks that are not on a node.
+    pub fn pending_count(&self) -> u64 {
+        let unfinished = self.array.as_ref().map_or(1, |array| array.unfinished);
+        unfinished.saturating_sub(self.placed_count.into())
     }
 
-    /// The current attempt, if the task is placed on a node.
-    pub fn attempt(&self) -> Option<&Attempt> {
-        match &self.task {
-            TaskState::Pending { .. } => None,
-            TaskState::Allocated(attempt) => Some(attempt),
+    /// Tasks that were never placed and wait neither for the dependency nor for the begin time.
+    pub fn eligible(&self) -> impl Iterator<Item = u32> {
+        let plain = (self.array.is_none() && self.is_eligible(0)).then_some(0);
+        let of_array = self.array.iter().flat_map(|array| array.eligible.iter());
+        plain.into_iter().chain(of_array)
+    }
+
+    /// True if the task is one of [`Job::eligible`].
+    pub fn is_eligible(&self, index: u32) -> bool {
+        match &self.array {
+            Some(array) => array.eligible.contains(index),
+            None => index == 0 && self.wait.is_none() && self.tasks.is_empty(),
         }
     }
 
-    /// The id of the current attempt, if the task is placed on a node.
-    pub fn attempt_id(&self) -> Option<AttemptId> {
-        self.attempt()
-            .map(|attempt| self.task_id().attempt(attempt.number))
+    /// True if the task waits for the dependency or the begin time.
+    pub fn is_waiting(&self, index: u32) -> bool {
+        match &self.array {
+            Some(array) => array.waiting.contains(index),
+            None => index == 0 && self.wait.is_some(),
+        }
     }
 
-    /// The number of the next attempt.
-    pub fn next_attempt(&self) -> u32 {
-        let last = self
-            .finished_attempts
-            .last()
-            .map_or(0, |result| result.number);
-        last.max(self.attempt().map_or(0, |attempt| attempt.number))
-            .saturating_add(1)
+    /// True if the task exists and has not finished.
+    pub fn is_unfinished(&self, index: u32) -> bool {
+        self.tasks.contains_key(&index) || self.is_eligible(index) || self.is_waiting(index)
+    }
+
+    /// All unfinished tasks.
+    pub fn unfinished(&self) -> IndexSet {
+        let (Some(array), Some(spec)) = (&self.array, &self.spec.array) else {
+            return 0.into();
+        };
+        let mut tasks = spec.indices.subset(self.tasks.keys().copied());
+        tasks.extend(&array.eligible);
+        tasks.extend(&array.waiting);
+        tasks
+    }
+
+    /// How many more tasks the hold and the limit of the array allow on nodes.
+    pub fn placements_left(&self) -> u32 {
+        let limit = self.array.as_ref().and_then(|array| array.max_running);
+        match self.held_by {
+            Some(_) => 0,
+            None => limit.map_or(u32::MAX, |limit| {
+                limit.get().saturating_sub(self.placed_count)
+            }),
+        }
+    }
+
+    /// True if the scheduler may place a task.
+    pub fn is_schedulable(&self) -> bool {
+        let has_requeued = self.tasks.size() > self.placed_count as usize;
+        self.placements_left() > 0 && (has_requeued || self.eligible().next().is_some())
+    }
+
+    /// The cancellation that applies to a task: its own or the job's, whichever has the shorter
+    /// grace period.
+    pub fn cancel_of<'a>(&'a self, task: &'a Task) -> Option<&'a Cancel> {
+        let cancels = task
+            .cancel
+            .as_deref()
+            .into_iter()
+            .chain(self.cancel.as_deref());
+        cancels.min_by_key(|cancel| self.grace_period(cancel))
+    }
+
+    /// The time between SIGTERM and SIGKILL for a cancellation.
+    pub fn grace_period(&self, cancel: &Cancel) -> Millis {
+        cancel.grace.unwrap_or(self.spec.grace_period)
+    }
+
+    /// When the first attempt started.
+    pub fn started_at(&self) -> Option<Timestamp> {
+        if let Some(array) = &self.array {
+            return array.started_at;
+        }
+        let task = self.tasks.get(&0)?;
+        first_start(&task.finished_attempts).or_else(|| Some(task.attempt()?.started()?.at))
     }
 }
 
-impl Attempt {
-    /// What the node reported at the start; `None` if it has not started.
-    pub fn started(&self) -> Option<&StartInfo> {
-        match &self.phase {
-            Phase::Assigned => None,
-            Phase::Running(started) => Some(started),
+impl FinishedJob {
+    /// What dependents need to know of the job.
+    pub fn as_parent(&self) -> FinishedParent {
+        let array = self.array.as_deref();
+        let started_at = array.map_or(first_start(&self.attempts), |array| array.started_at);
+        FinishedParent {
+            started_at: started_at.unwrap_or(self.finished_at),
+            unsuccessful: array.map(Array::all_unsuccessful).unwrap_or_default(),
         }
     }
+}
+
+fn first_start(attempts: &[AttemptResult]) -> Option<Timestamp> {
+    attempts
+        .iter()
+        .find_map(|attempt| Some(attempt.started.as_ref()?.at))
 }

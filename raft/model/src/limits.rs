@@ -20,7 +20,7 @@ pub const SUBMIT_BATCH_MAX: usize = 10_000;
 pub const PLAN_MAX: usize = 4_096;
 /// Status updates in one log entry.
 pub const STATUS_UPDATES_MAX: usize = 4_096;
-/// Jobs in one cancel request.
+/// Jobs in one request to cancel or update them.
 pub const CANCEL_MAX: usize = 10_000;
 /// Nodes, heads included.
 pub const NODES_MAX: usize = 10_000;
@@ -49,6 +49,33 @@ pub const IDEMPOTENCY_KEY_TTL: Millis = Millis::seconds(24 * 3600);
 pub const CLOCK_SKEW_MAX: Millis = Millis::seconds(300);
 /// Expired records that one log entry removes.
 pub const EXPIRE_BATCH_MAX: usize = 10_000;
+
+/// Tasks of one array.
+pub const ARRAY_TASKS_MAX: u64 = 100_000_000;
+/// Highest index of a task.
+pub const TASK_INDEX_MAX: u32 = (1 << 31) - 1;
+/// Ranges in a list of task indices.
+pub const INDEX_RANGES_MAX: usize = 50_000;
+/// Indices of ranges that must be stored one by one because their steps differ.
+pub const EXPANDED_INDICES_MAX: u64 = 1_000;
+/// Ranges of unsuccessful and pending tasks of one array. Beyond it, the array is cancelled.
+pub const ARRAY_RANGES_MAX: usize = 100_000;
+/// Ranges of all arrays that one request updates; their records are written again.
+pub const UPDATE_RANGES_MAX: usize = 4 * ARRAY_RANGES_MAX;
+/// Bytes of the reason for cancelling some tasks, which is stored with each of them.
+pub const TASK_REASON_BYTES_MAX: usize = 256;
+/// Bytes of one entry of an array.
+pub const ENTRY_BYTES_MAX: usize = 64 << 10;
+/// Conditions in the dependency of one job.
+pub const CONDITIONS_MAX: usize = 10_000;
+/// Conditions in the dependencies of one submission.
+pub const SUBMIT_CONDITIONS_MAX: usize = 50_000;
+/// `aftercorr` conditions of one job.
+pub const CORRESPONDING_MAX: usize = 8;
+/// What a condition counts against [`ACTIVE_SPEC_BYTES_MAX`], including its entries in indexes.
+pub const CONDITION_BYTES: usize = 1 << 10;
+/// Conditions and ranges of tasks after which a log entry evaluates no further waiting job.
+pub const EVALUATION_STEPS_MAX: usize = 10_000;
 
 /// Bytes of a job's script.
 pub const SCRIPT_BYTES_MAX: usize = 1 << 20;

@@ -33,6 +33,7 @@ impl Command {
         let (scope, role, subject) = match self {
             Command::SubmitJobs(submit) => own(Scope::Jobs, &submit.by),
             Command::CancelJobs(cancel) => own(Scope::Jobs, &cancel.by),
+            Command::UpdateJobs(update) => own(Scope::Jobs, &update.by),
             Command::MarkJobLost(mark) => (Scope::Admin, Role::Operator, Subject::Caller(&mark.by)),
             Command::DrainNode(_) => (Scope::Admin, Role::Operator, Subject::Any),
             Command::CreateJoinToken(create) => {

@@ -1,6 +1,5 @@
 //! Published ports of containers.
 
-use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 /// A TCP port of a container and the port of the node that forwards to it.
@@ -11,7 +10,3 @@ pub struct PortBinding {
     /// The node port.
     pub host: u16,
 }
-
-/// The published ports of a running attempt, as its node reported them.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Ports(pub Vec<PortBinding>);

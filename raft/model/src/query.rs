@@ -1,14 +1,16 @@
 //! Queries for unfinished jobs.
 
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
 use crate::account::UserName;
 use crate::id::{JobId, NodeId};
-use crate::job::{Job, TaskState};
+use crate::job::Job;
 use crate::node::NodeStatus;
 use crate::state::State;
+use crate::task::Task;
 use crate::unit::Timestamp;
 
 /// The state of an unfinished job, as users see it. Derived from the job and its node.
@@ -16,6 +18,8 @@ use crate::unit::Timestamp;
 pub enum ActiveState {
     /// Waits to be placed on a node.
     Pending,
+    /// Not placed until it is released.
+    Held,
     /// Placed on a node, not reported as running yet.
     Starting,
     /// Running.
@@ -28,8 +32,9 @@ pub enum ActiveState {
 
 impl ActiveState {
     /// All states.
-    pub const ALL: [ActiveState; 5] = [
+    pub const ALL: [ActiveState; 6] = [
         ActiveState::Pending,
+        ActiveState::Held,
         ActiveState::Starting,
         ActiveState::Running,
         ActiveState::Stopping,
@@ -40,6 +45,7 @@ impl ActiveState {
     pub fn as_str(self) -> &'static str {
         match self {
             ActiveState::Pending => "pending",
+            ActiveState::Held => "held",
             ActiveState::Starting => "starting",
             ActiveState::Running => "running",
             ActiveState::Stopping => "stopping",
@@ -73,24 +79,60 @@ pub struct JobFilter {
     pub until: Option<Timestamp>,
 }
 
+fn pending_state(job: &Job) -> ActiveState {
+    match job.held_by {
+        Some(_) => ActiveState::Held,
+        None => ActiveState::Pending,
+    }
+}
+
 impl State {
     /// The state of an unfinished job, as users see it.
     pub fn active_state(&self, job: &Job) -> ActiveState {
-        match &job.task {
-            TaskState::Pending { .. } => ActiveState::Pending,
-            TaskState::Allocated(attempt) => {
-                let node_status = self.node(attempt.node).map(|node| node.status);
-                if node_status == Some(NodeStatus::Down) {
-                    ActiveState::Unknown
-                } else if job.cancel.is_some() {
-                    ActiveState::Stopping
-                } else if attempt.started().is_some() {
-                    ActiveState::Running
-                } else {
-                    ActiveState::Starting
-                }
-            }
+        let mut attempts = job.tasks.values().filter_map(Task::attempt);
+        let all_down = job.array.is_some() && attempts.all(|attempt| self.is_down(attempt.node));
+        match (&job.array, job.placed_count, &job.cancel) {
+            (None, ..) => self.task_state(job, 0),
+            (Some(_), 0, _) => pending_state(job),
+            (Some(_), ..) if all_down => ActiveState::Unknown,
+            (Some(_), _, None) => ActiveState::Running,
+            (Some(_), _, Some(_)) => ActiveState::Stopping,
         }
+    }
+
+    /// The state of an unfinished task, as users see it.
+    pub fn task_state(&self, job: &Job, index: u32) -> ActiveState {
+        let task = job.tasks.get(&index);
+        let Some((task, attempt)) = task.zip(task.and_then(Task::attempt)) else {
+            return pending_state(job);
+        };
+        if self.is_down(attempt.node) {
+            ActiveState::Unknown
+        } else if job.cancel_of(task).is_some() {
+            ActiveState::Stopping
+        } else if attempt.started().is_some() {
+            ActiveState::Running
+        } else {
+            ActiveState::Starting
+        }
+    }
+
+    /// Number of unfinished tasks by state. Held tasks count as pending.
+    pub fn task_counts(&self) -> BTreeMap<ActiveState, u64> {
+        let mut counts: BTreeMap<_, u64> = ActiveState::ALL.map(|state| (state, 0)).into();
+        counts.remove(&ActiveState::Held);
+        for (job, task) in self.nodes().flat_map(|node| self.tasks_on(node.id)) {
+            *counts
+                .entry(self.task_state(job, task.id.index))
+                .or_default() += 1;
+        }
+        counts.insert(ActiveState::Pending, self.pending_count());
+        counts
+    }
+
+    pub(crate) fn is_down(&self, node: NodeId) -> bool {
+        self.node(node)
+            .is_some_and(|node| node.status == NodeStatus::Down)
     }
 
     /// Unfinished jobs that match, newest first, with ids below `before` if given.
@@ -106,7 +148,7 @@ impl State {
 
     /// True if an unfinished job matches the filter.
     pub fn matches(&self, filter: &JobFilter, job: &Job) -> bool {
-        let is_on = |node: NodeId| job.attempt().is_some_and(|attempt| attempt.node == node);
+        let is_on = |node: NodeId| self.has_task_on(job.id, node);
         filter
             .owner
             .as_ref()

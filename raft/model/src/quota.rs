@@ -19,13 +19,13 @@ const DAY_MS: u64 = 86_400_000;
 /// The quota of a user or project. `None`: unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Quota {
-    /// Total CPU of placed jobs.
+    /// Total CPU of placed tasks.
     pub cpu: Option<MilliCpus>,
-    /// Total memory of placed jobs.
+    /// Total memory of placed tasks.
     pub memory: Option<Bytes>,
-    /// Number of placed jobs.
+    /// Number of placed tasks.
     pub running: Option<u32>,
-    /// Number of pending jobs; further submissions are rejected.
+    /// Number of pending tasks; further submissions are rejected.
     pub pending: Option<u32>,
     /// Requested CPU time in the window of [`crate::policy::JobPolicy`], in core-milliseconds.
     pub cpu_time: Option<u64>,

@@ -1,38 +1,46 @@
 //! What unfinished jobs count against quotas, and the cost of an attempt.
 
-use crate::job::{Job, TaskState};
+use crate::job::Job;
 use crate::resource::{ResourceTime, Resources};
 use crate::spec::JobSpec;
-use crate::unit::{Bytes, Millis};
+use crate::unit::{Bytes, MilliCpus, Millis};
 
 /// Usage by the unfinished jobs of a user or project. Derived.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct QuotaUsage {
-    /// Total resources of placed jobs.
+    /// Total resources of placed tasks.
     pub allocated: Resources,
-    /// Number of placed jobs.
+    /// Number of placed tasks.
     pub running: u32,
-    /// Number of pending jobs.
-    pub pending: u32,
+    /// Number of pending tasks.
+    pub pending: u64,
     /// Maximum cost of the current attempts. Jobs without a time limit are not counted.
     pub reserved: ResourceTime,
-    /// Total disk limits of placed jobs. Jobs without one are not counted.
+    /// Total disk limits of placed tasks. Jobs without one are not counted.
     pub disk: Bytes,
 }
 
 impl QuotaUsage {
     /// The usage of one job.
     pub fn of(job: &Job) -> QuotaUsage {
-        match &job.task {
-            TaskState::Pending { .. } => QuotaUsage {
-                pending: 1,
-                ..QuotaUsage::default()
+        let (one, count) = (QuotaUsage::started(&job.spec), u64::from(job.placed_count));
+        let times = |value: u64| value.saturating_mul(count);
+        QuotaUsage {
+            allocated: Resources {
+                cpu: MilliCpus(times(one.allocated.cpu.0)),
+                memory: Bytes(times(one.allocated.memory.0)),
             },
-            TaskState::Allocated(_) => QuotaUsage::started(&job.spec),
+            running: job.placed_count,
+            pending: job.pending_count(),
+            reserved: ResourceTime {
+                cpu: times(one.reserved.cpu),
+                memory: times(one.reserved.memory),
+            },
+            disk: Bytes(times(one.disk.0)),
         }
     }
 
-    /// The usage of a job once it is placed.
+    /// The usage of a task once it is placed.
     pub fn started(spec: &JobSpec) -> QuotaUsage {
         QuotaUsage {
             allocated: spec.resources,

@@ -1,16 +1,21 @@
 //! The job spec, as submitted by the user.
 
 mod validate;
+mod validate_tasks;
 
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
+use crate::array::ArraySpec;
+use crate::dependency::{After, Dependency};
+use crate::id::JobId;
 use crate::limits;
 use crate::policy::Network;
 use crate::quota::QuotaSubject;
 use crate::resource::Resources;
-use crate::unit::{Bytes, Millis};
+use crate::unit::{Bytes, Millis, Timestamp};
 
 /// The specification of a job. Immutable once submitted.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -60,6 +65,14 @@ pub struct JobSpec {
     pub disk_limit: Option<Bytes>,
     /// Subtracted from the priority of the project.
     pub nice: u16,
+    /// The tasks of an array; `None` for a plain job.
+    pub array: Option<Arc<ArraySpec>>,
+    /// The jobs to wait for.
+    pub dependency: Option<Arc<Dependency>>,
+    /// No task is placed before this time.
+    pub begin_at: Option<Timestamp>,
+    /// The job is submitted in the held state.
+    pub hold: bool,
 }
 
 /// The program of a job: a script or an argument vector.
@@ -138,6 +151,14 @@ pub struct FieldError {
     pub hint: String,
 }
 
+fn field_error(field: &str, message: String, hint: &str) -> FieldError {
+    FieldError {
+        field: field.into(),
+        message,
+        hint: hint.into(),
+    }
+}
+
 impl JobSpec {
     /// All fields that decide whether and when a job can start. A new start condition must add its
     /// field here, or different jobs would share a [`crate::class::JobClass`]. Numbers come first:
@@ -182,8 +203,8 @@ impl JobSpec {
         script + self.exec_bytes() + paths.sum::<usize>()
     }
 
-    /// Estimated memory of the spec: all user-supplied text, and an overhead for each string. Never
-    /// much less than the encoded size.
+    /// Estimated memory of the spec: all user-supplied text, an overhead for each string, and the
+    /// most that its array and dependency can take. Never much less than the encoded size.
     pub fn heap_bytes(&self) -> usize {
         let (script, args) = match &self.program {
             Program::Script { text, args } => (Some(text), args),
@@ -202,8 +223,47 @@ impl JobSpec {
             .chain(args);
         let strings = strings.chain(self.entrypoint.iter().flatten());
         let strings = strings.chain(env).chain(volumes).chain(secrets);
-        strings
+        let strings = strings.chain(self.array.iter().flat_map(|array| &array.entries));
+        let text: usize = strings
             .map(|text| text.len() + limits::STRING_OVERHEAD_BYTES)
-            .sum()
+            .sum();
+        // The ranges of an `aftercorr` parent stay in the state after its end.
+        let arrays = 1 + self
+            .dependency
+            .as_deref()
+            .map_or(0, Dependency::corresponding_count);
+        let ranges = self.array.as_deref().map_or(0, ArraySpec::range_bytes_max);
+        text + arrays * ranges + self.condition_count() * limits::CONDITION_BYTES
+    }
+
+    /// Number of tasks.
+    pub fn task_count(&self) -> u64 {
+        self.array.as_ref().map_or(1, |array| array.tasks().len())
+    }
+
+    /// Number of conditions in the dependency.
+    pub fn condition_count(&self) -> usize {
+        self.dependency
+            .as_ref()
+            .map_or(0, |dependency| dependency.conditions.len())
+    }
+
+    /// The parents in the dependency, with their conditions.
+    pub fn parents(&self) -> impl Iterator<Item = (JobId, After)> {
+        self.dependency
+            .iter()
+            .flat_map(|dependency| dependency.parents())
+    }
+
+    /// The spec without what only heads need, which may be large.
+    pub fn for_task(self: &Arc<JobSpec>) -> Arc<JobSpec> {
+        if self.array.is_none() && self.dependency.is_none() {
+            return self.clone();
+        }
+        Arc::new(JobSpec {
+            array: None,
+            dependency: None,
+            ..JobSpec::clone(self)
+        })
     }
 }

@@ -4,10 +4,14 @@
 //! [`crate::apply`] and the loader modify a state.
 
 mod admission;
+mod dependencies;
 mod disk_usage;
 mod indexes;
 mod invariants;
 mod job_id_bitmap;
+mod job_indexes;
+mod job_invariants;
+mod jobs;
 mod quotas;
 mod records;
 mod secrets;
@@ -19,13 +23,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::account::{IdentityProvider, SshKey, Token, TokenId, User, UserName};
 use crate::class::JobClass;
+use crate::dependency::{FinishedParent, Trigger};
 use crate::disk_usage::DiskUsage;
-use crate::id::{ClusterId, JobId, NodeId};
+use crate::id::{ClusterId, JobId, NodeId, TaskId};
 use crate::job::Job;
 use crate::limits;
 use crate::node::{JoinToken, Node};
 use crate::policy::{Policy, Volume};
-use crate::port::{PortBinding, Ports};
 use crate::project::{DEFAULT, Project, Queue};
 use crate::quota::{QuotaSubject, UsageHistory};
 use crate::quota_usage::QuotaUsage;
@@ -34,6 +38,7 @@ use crate::secret::Secret;
 use crate::spec::JobSpec;
 use crate::unit::{Bytes, Timestamp};
 
+pub use dependencies::DependencyStatus;
 pub use job_id_bitmap::JobIdBitmap;
 
 /// The state of the cluster after applying some log entry.
@@ -57,17 +62,24 @@ pub struct State {
     pub(crate) identity_providers: Map<String, IdentityProvider>,
     pub(crate) ssh_keys: Map<(UserName, String), SshKey>,
     pub(crate) secrets: Map<(QuotaSubject, String), Secret>,
-    /// Published ports of unfinished jobs.
-    pub(crate) ports: Map<JobId, Ports>,
+    /// Finished jobs that did not succeed: bitmaps of the 64 ids from `64 * key`.
+    pub(crate) unsuccessful_jobs: Map<u64, u64>,
+    pub(crate) finished_parents: Map<JobId, FinishedParent>,
     /// Disk usage of finished attempts, by node.
     pub(crate) disk_usages: Map<NodeId, DiskUsage>,
     /// Specs that were loaded before their jobs; empty once loading is complete.
     pub(crate) loaded_specs: Map<JobId, Arc<JobSpec>>,
 
-    /// Pending jobs by equivalence class. No set is empty.
+    /// Schedulable jobs by equivalence class. No set is empty.
     pub(crate) pending: Map<JobClass, JobIdBitmap>,
-    /// Pending jobs with a finished attempt.
-    pub(crate) requeued_jobs: JobIdBitmap,
+    pub(crate) requeued_tasks: Set<TaskId>,
+    /// Waiting jobs by parent. No set is empty.
+    pub(crate) dependents: Map<(JobId, Trigger), JobIdBitmap>,
+    /// Waiting jobs by [`crate::job::Wait::until`].
+    pub(crate) wait_timers: Set<(Timestamp, JobId)>,
+    /// Waiting jobs whose parents may have changed since their last evaluation. Loading marks all
+    /// waiting jobs. Heads may therefore differ in it, and only the scheduler may read it.
+    pub(crate) unevaluated: JobIdBitmap,
     pub(crate) allocations: Map<NodeId, NodeAllocation>,
     pub(crate) user_indexes: Map<UserName, UserIndex>,
     /// Total [`JobSpec::heap_bytes`] of the unfinished jobs.
@@ -124,6 +136,8 @@ pub struct IdempotencyRecord {
 pub struct UserIndex {
     /// The jobs.
     pub jobs: JobIdBitmap,
+    /// The jobs by name. No set is empty.
+    pub names: Map<String, JobIdBitmap>,
     /// Their total [`JobSpec::heap_bytes`].
     pub spec_bytes: usize,
     /// Their total usage.
@@ -153,8 +167,8 @@ impl Default for Defaults {
 pub struct NodeAllocation {
     /// The sum of the resources of its attempts.
     pub allocated: Resources,
-    /// The jobs of its attempts.
-    pub jobs: JobIdBitmap,
+    /// The tasks of its attempts.
+    pub tasks: Set<TaskId>,
 }
 
 /// Read access.
@@ -179,93 +193,6 @@ impl State {
         &self.policy
     }
 
-    /// Returns an unfinished job.
-    pub fn job(&self, id: JobId) -> Option<&Job> {
-        self.jobs.get(&id)
-    }
-
-    /// The published ports of an unfinished job on its node.
-    pub fn ports_of(&self, id: JobId) -> &[PortBinding] {
-        self.ports.get(&id).map_or(&[], |ports| &ports.0)
-    }
-
-    /// All unfinished jobs by id.
-    pub fn jobs(&self) -> impl DoubleEndedIterator<Item = &Job> {
-        self.jobs.values()
-    }
-
-    /// Unfinished jobs with an id in the range, by id.
-    pub fn jobs_between(
-        &self,
-        range: impl core::ops::RangeBounds<JobId>,
-    ) -> impl DoubleEndedIterator<Item = &Job> {
-        self.jobs.range(range).map(|(_, job)| job)
-    }
-
-    /// Number of unfinished jobs.
-    pub fn active_jobs(&self) -> usize {
-        self.jobs.size()
-    }
-
-    /// True if the job id has been assigned. The job may have finished.
-    pub fn was_issued(&self, id: JobId) -> bool {
-        id.0 > 0 && id.0 < self.meta.next_job
-    }
-
-    /// Pending jobs in order of submission.
-    pub fn pending(&self) -> impl Iterator<Item = &Job> {
-        self.jobs().filter(|job| job.attempt().is_none())
-    }
-
-    /// Equivalence classes of pending jobs, with their jobs.
-    pub fn pending_classes(&self) -> impl Iterator<Item = (&JobClass, &JobIdBitmap)> {
-        self.pending.iter()
-    }
-
-    /// Pending jobs with a finished attempt, in order of submission.
-    pub fn requeued_jobs(&self) -> impl Iterator<Item = &Job> {
-        self.requeued_jobs
-            .iter()
-            .filter_map(|id| self.jobs.get(&id))
-    }
-
-    /// Number of pending jobs.
-    pub fn pending_count(&self) -> usize {
-        let allocated_count: usize = self
-            .allocations
-            .values()
-            .map(|allocation| allocation.jobs.len())
-            .sum();
-        self.active_jobs() - allocated_count
-    }
-
-    /// Unfinished jobs of one user with an id in the range, by id.
-    pub fn jobs_of_between(
-        &self,
-        owner: &UserName,
-        range: impl core::ops::RangeBounds<JobId> + Clone,
-    ) -> impl DoubleEndedIterator<Item = &Job> {
-        self.user_indexes
-            .get(owner)
-            .into_iter()
-            .flat_map(move |index| index.jobs.range(range.clone()))
-            .filter_map(|id| self.jobs.get(&id))
-    }
-
-    /// Number of unfinished jobs of one user.
-    pub fn active_jobs_of(&self, owner: &UserName) -> usize {
-        self.user_indexes
-            .get(owner)
-            .map_or(0, |index| index.jobs.len())
-    }
-
-    /// Total [`JobSpec::heap_bytes`] of one user's unfinished jobs.
-    pub fn spec_bytes_of(&self, owner: &UserName) -> usize {
-        self.user_indexes
-            .get(owner)
-            .map_or(0, |index| index.spec_bytes)
-    }
-
     /// Returns a node.
     pub fn node(&self, id: NodeId) -> Option<&Node> {
         self.nodes.get(&id)
@@ -284,15 +211,6 @@ impl State {
     /// Why a node cannot start attempts, as its agent reported it; set while it is not ready.
     pub fn node_condition(&self, node: NodeId) -> Option<&str> {
         self.node_conditions.get(&node).map(String::as_str)
-    }
-
-    /// Jobs placed on a node, by id.
-    pub fn jobs_on(&self, node: NodeId) -> impl Iterator<Item = &Job> {
-        self.allocations
-            .get(&node)
-            .into_iter()
-            .flat_map(|allocation| allocation.jobs.iter())
-            .filter_map(|id| self.jobs.get(&id))
     }
 
     /// Resources allocated on a node.

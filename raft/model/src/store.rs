@@ -13,11 +13,13 @@ use core::pin::Pin;
 
 use crate::account::UserName;
 use crate::accounting::{AuditEvent, UsageQuery, UsageTotals};
+use crate::attempt::Outcome;
 use crate::change::EventBatch;
 use crate::command::{Command, Reply};
-use crate::id::{JobId, LogIndex, NodeId};
-use crate::job::{FinishedJob, Outcome};
+use crate::id::{JobId, LogIndex, NodeId, TaskId};
+use crate::job::FinishedJob;
 use crate::state::State;
+use crate::task::FinishedTask;
 use crate::unit::Timestamp;
 
 /// A boxed future, so that the trait is object safe.
@@ -55,6 +57,12 @@ pub trait ReplicatedStore: Send + Sync {
     /// # Errors
     /// [`StoreError::Storage`].
     fn finished_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<FinishedJob>, StoreError>>;
+
+    /// Reads a finished task of an array from disk; `None` if it had no attempt.
+    ///
+    /// # Errors
+    /// [`StoreError::Storage`].
+    fn finished_task(&self, id: TaskId) -> BoxFuture<'_, Result<Option<FinishedTask>, StoreError>>;
 
     /// Finds finished jobs, most recently finished first.
     ///

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::account::{TokenId, UserName};
-use crate::id::{JobId, NodeId};
+use crate::id::{JobId, NodeId, TaskId};
 use crate::quota::QuotaSubject;
 
 /// Separates the parts of a key. Only the last part may contain it.
@@ -27,7 +27,7 @@ macro_rules! tables {
         }
 
         impl Table {
-            /// All tables in load order: specs come before jobs, because a job needs its spec.
+            /// All tables in load order: a job needs its spec, and a task its job.
             pub const ALL: [Table; [$($tag),+].len()] = [$(Table::$table),+];
 
             /// The byte that identifies the table on disk. It must never change.
@@ -108,8 +108,12 @@ tables! {
     SshKey(user: UserName, fingerprint: String) = b'K', "ssh_key";
     /// Encrypted secrets by owner and name.
     Secret(owner: QuotaSubject, name: String) = b'S', "secret";
-    /// Published ports of unfinished jobs, by job.
-    Ports(job: JobId) = b'o', "ports";
+    /// Unfinished tasks that have been placed.
+    Task(id: TaskId) = b'T', "task";
+    /// Finished jobs that did not succeed, as one bitmap for every 64 ids.
+    UnsuccessfulJobs(word: u64) = b'f', "unsuccessful_jobs";
+    /// Finished jobs whose start time or tasks a dependency needs.
+    FinishedParent(job: JobId) = b'F', "finished_parent";
     /// Disk usage of finished attempts, by node.
     DiskUsage(node: NodeId) = b'D', "disk_usage";
 }
@@ -157,6 +161,18 @@ impl KeyPart for u64 {
 
     fn decode(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(u64::from_be_bytes)
+    }
+}
+
+impl KeyPart for TaskId {
+    fn encode(&self, bytes: &mut Vec<u8>) {
+        self.job.encode(bytes);
+        bytes.extend_from_slice(&self.index.to_be_bytes());
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (job, index) = bytes.split_last_chunk()?;
+        Some(JobId::decode(job)?.task_at(u32::from_be_bytes(*index)))
     }
 }
 

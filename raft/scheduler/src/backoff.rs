@@ -7,32 +7,35 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
-use model::job::{Job, TaskState};
+use model::task::{Task, TaskState};
 use model::unit::Millis;
-use model::{JobId, State};
+use model::{State, TaskId};
 
 /// The tasks in backoff that this leader has seen in its term.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Backoff {
     /// The next attempt number of each requeued task, and when it was first seen.
-    seen: BTreeMap<JobId, (u32, Millis)>,
+    seen: BTreeMap<TaskId, (u32, Millis)>,
 }
 
 impl Backoff {
-    /// Returns the jobs in backoff at `now` on the leader's monotonic clock.
-    pub fn in_backoff(&mut self, state: &State, now: Millis) -> BTreeSet<JobId> {
+    /// Returns the tasks in backoff at `now` on the leader's monotonic clock.
+    pub fn in_backoff(&mut self, state: &State, now: Millis) -> BTreeSet<TaskId> {
         let (mut seen, mut in_backoff) = (BTreeMap::new(), BTreeSet::new());
-        for job in state.requeued_jobs() {
-            let Some(backoff) = backoff_duration(job) else {
+        for task in state.requeued_tasks() {
+            let Some(backoff) = backoff_duration(task) else {
                 continue;
             };
-            let next = job.next_attempt();
-            let previous = self.seen.get(&job.id).filter(|(number, _)| *number == next);
+            let next = task.next_attempt();
+            let previous = self
+                .seen
+                .get(&task.id)
+                .filter(|(number, _)| *number == next);
             let since = previous.map_or(now, |(_, since)| *since);
             if now < since.plus(backoff) {
-                in_backoff.insert(job.id);
+                in_backoff.insert(task.id);
             }
-            seen.insert(job.id, (next, since));
+            seen.insert(task.id, (next, since));
         }
         self.seen = seen;
         in_backoff
@@ -40,11 +43,11 @@ impl Backoff {
 }
 
 /// The length of a pending task's backoff.
-fn backoff_duration(job: &Job) -> Option<Millis> {
-    match job.task {
-        TaskState::Pending { since, not_before } => {
+fn backoff_duration(task: &Task) -> Option<Millis> {
+    match task.state {
+        TaskState::Requeued { since, not_before } => {
             Some(Millis(not_before.0.saturating_sub(since.0)))
         }
-        TaskState::Allocated(_) => None,
+        TaskState::Placed(_) => None,
     }
 }

@@ -2,9 +2,9 @@
 
 use alloc::vec::Vec;
 
-use model::job::Job;
 use model::node::Node;
 use model::spec::JobSpec;
+use model::task::Task;
 use model::unit::{Bytes, MilliCpus};
 use model::{NodeId, Resources, State, limits};
 
@@ -62,19 +62,18 @@ impl<'a> Capacity<'a> {
     }
 
     /// Best fit: allocates resources on the node with the least remaining, the lowest id among
-    /// equals. Nodes on which the job has failed before come last.
-    pub(crate) fn take(&mut self, job: &Job) -> Option<NodeId> {
-        if !self.may_fit(&job.spec) {
+    /// equals. Nodes on which a requeued task has failed before come last.
+    pub(crate) fn take(&mut self, spec: &JobSpec, requeued: Option<&Task>) -> Option<NodeId> {
+        if !self.may_fit(spec) {
             return None;
         }
-        let requested = job.spec.resources;
-        let fits =
-            |free: &FreeNode<'_>| free.free.fits(&requested) && free.node.supports(&job.spec);
+        let requested = spec.resources;
+        let fits = |free: &FreeNode<'_>| free.free.fits(&requested) && free.node.supports(spec);
         let rank = |free: &FreeNode<'_>| {
             let (node, remaining) = (free.node.id, free.free.minus(&requested));
-            let failed = job
-                .finished_attempts
+            let failed = requeued
                 .iter()
+                .flat_map(|task| &task.finished_attempts)
                 .any(|attempt| attempt.node == node);
             (failed, remaining.cpu, remaining.memory, node)
         };

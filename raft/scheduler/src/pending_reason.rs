@@ -2,9 +2,13 @@
 
 use core::fmt;
 
+use model::account::UserName;
 use model::blocked::BlockedReason;
-use model::job::{Job, TaskState};
-use model::unit::Timestamp;
+use model::dependency::{After, Condition, Parent};
+use model::job::Job;
+use model::state::DependencyStatus;
+use model::task::{Task, TaskState};
+use model::unit::{Millis, Timestamp};
 use model::{Resources, State};
 
 use crate::quota_tracker::QuotaTracker;
@@ -12,6 +16,14 @@ use crate::quota_tracker::QuotaTracker;
 /// Why a job is pending.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PendingReason {
+    /// This user holds it.
+    Held(UserName),
+    /// This condition of its dependency is not satisfied yet.
+    Dependency(Condition),
+    /// It may start after this time.
+    BeginTime(Millis),
+    /// Its array runs at most this many tasks at once.
+    ArrayLimit(u32),
     /// Its node failed, and the requeue backoff has not passed yet.
     Backoff {
         /// When it may be placed.
@@ -47,17 +59,57 @@ pub enum PendingReason {
     Priority,
 }
 
-/// Explains why a job is pending; `None` if it is not.
-pub fn explain(state: &State, job: &Job, now: Timestamp) -> Option<PendingReason> {
-    let TaskState::Pending { since, not_before } = job.task else {
+/// Explains why a task is pending, or without an index the next task of a job; `None` if it is not.
+pub fn explain(
+    state: &State,
+    job: &Job,
+    index: Option<u32>,
+    now: Timestamp,
+) -> Option<PendingReason> {
+    let index = index.or_else(|| Some(state.placeable_tasks(job).next()?.index));
+    let task = index.and_then(|index| job.tasks.get(&index));
+    if job.pending_count() == 0 || task.and_then(Task::attempt).is_some() {
         return None;
-    };
-    let requested = job.spec.resources;
-    if not_before > now && not_before > since {
-        return Some(PendingReason::Backoff { at: not_before });
     }
+    if let Some(user) = job.held_by.as_deref() {
+        return Some(PendingReason::Held(user.clone()));
+    }
+    if index.is_none_or(|index| job.is_waiting(index)) {
+        return Some(explain_wait(state, job, now));
+    }
+    if let Some(TaskState::Requeued { since, not_before }) = task.map(|task| &task.state)
+        && *not_before > now.max(*since)
+    {
+        return Some(PendingReason::Backoff { at: *not_before });
+    }
+    if job.placements_left() == 0 {
+        return Some(PendingReason::ArrayLimit(
+            job.array.as_ref()?.max_running?.get(),
+        ));
+    }
+    Some(explain_class(state, job, now))
+}
+
+fn explain_wait(state: &State, job: &Job, now: Timestamp) -> PendingReason {
+    let until = match state.dependency_status(job) {
+        DependencyStatus::Satisfied(from) => from.max(job.spec.begin_at.unwrap_or(from)),
+        DependencyStatus::Undecided(condition) | DependencyStatus::Failed(condition) => {
+            return PendingReason::Dependency(condition);
+        }
+    };
+    let mut parents = job.spec.parents();
+    match parents.find(|(id, after)| *after == After::Corresponding && state.job(*id).is_some()) {
+        _ if until > now => PendingReason::BeginTime(until.since(now)),
+        Some((id, after)) => PendingReason::Dependency(Condition::After(Parent::Job(id), after)),
+        None => PendingReason::Priority,
+    }
+}
+
+/// Explains what keeps every job of the equivalence class pending.
+fn explain_class(state: &State, job: &Job, now: Timestamp) -> PendingReason {
+    let requested = job.spec.resources;
     if let Some(reason) = QuotaTracker::of(state, now).blocked_by(job) {
-        return Some(PendingReason::Blocked(reason));
+        return PendingReason::Blocked(reason);
     }
     let schedulable = || state.nodes().filter(|node| node.is_schedulable());
     if schedulable().next().is_none() {
@@ -65,7 +117,7 @@ pub fn explain(state: &State, job: &Job, now: Timestamp) -> Option<PendingReason
             .nodes()
             .filter(|node| node.info.capacity.is_some())
             .count();
-        return Some(PendingReason::NodesUnavailable { total });
+        return PendingReason::NodesUnavailable { total };
     }
     let (mut largest, mut large_enough, mut fits_now) = (Resources::default(), 0, false);
     let mut supported = schedulable()
@@ -73,7 +125,7 @@ pub fn explain(state: &State, job: &Job, now: Timestamp) -> Option<PendingReason
         .peekable();
     if supported.peek().is_none() {
         let image = !job.spec.image.is_empty();
-        return Some(PendingReason::WrongRuntime { image });
+        return PendingReason::WrongRuntime { image };
     }
     for node in supported {
         let capacity = node.capacity();
@@ -82,19 +134,26 @@ pub fn explain(state: &State, job: &Job, now: Timestamp) -> Option<PendingReason
         large_enough += usize::from(capacity.fits(&requested));
         fits_now |= state.available(node).fits(&requested);
     }
-    Some(match (large_enough, fits_now) {
+    match (large_enough, fits_now) {
         (0, _) => PendingReason::Unsatisfiable { requested, largest },
         (_, false) => PendingReason::Resources {
             requested,
             large_enough,
         },
         (_, true) => PendingReason::Priority,
-    })
+    }
 }
 
 impl fmt::Display for PendingReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            PendingReason::Held(user) => write!(f, "held by {user}"),
+            PendingReason::Dependency(condition) => write!(f, "waiting for {condition}"),
+            PendingReason::BeginTime(left) => match left.0.div_ceil(60_000) {
+                minutes @ ..120 => write!(f, "may begin within {minutes} min"),
+                minutes => write!(f, "may begin within {} h", minutes.div_ceil(60)),
+            },
+            PendingReason::ArrayLimit(limit) => write!(f, "the array runs at most {limit} at once"),
             PendingReason::Backoff { .. } => write!(f, "node failure, retrying shortly"),
             PendingReason::Blocked(reason) => reason.fmt(f),
             PendingReason::NodesUnavailable { total: 0 } => write!(f, "no node runs jobs"),

@@ -1,4 +1,4 @@
-//! Plans which pending jobs start now, and on which nodes.
+//! Plans which pending tasks start now, and on which nodes.
 //!
 //! Jobs are considered in the order of [`crate::priority`]. A job that cannot start is skipped, so
 //! that smaller jobs behind it can start first. During a plan free resources only shrink and usage
@@ -10,16 +10,19 @@ use alloc::collections::BTreeSet;
 use model::blocked::BlockedReason;
 use model::command::{CommitPlan, Placement};
 use model::policy::QuotaExceededAction;
-use model::{JobId, State, Timestamp, limits};
+use model::{State, TaskId, Timestamp, limits};
 
 use crate::capacity::Capacity;
 use crate::priority::PriorityQueue;
 use crate::quota_tracker::QuotaTracker;
 
-/// Places pending tasks, except those of jobs in backoff ([`crate::backoff::Backoff::in_backoff`]).
-/// `now` is the leader's wall clock, for quotas over a window of days.
-pub fn plan(state: &State, in_backoff: &BTreeSet<JobId>, now: Timestamp) -> CommitPlan {
-    let mut plan = CommitPlan::default();
+/// Places pending tasks, except those in backoff ([`crate::backoff::Backoff::in_backoff`]).
+/// `now` is the leader's wall clock, for begin times and for quotas over a window of days.
+pub fn plan(state: &State, in_backoff: &BTreeSet<TaskId>, now: Timestamp) -> CommitPlan {
+    let mut plan = CommitPlan {
+        evaluate: state.jobs_to_evaluate(now).take(limits::PLAN_MAX).collect(),
+        ..CommitPlan::default()
+    };
     let mut capacity = Capacity::new(state);
     if capacity.is_full() {
         return plan;
@@ -30,25 +33,26 @@ pub fn plan(state: &State, in_backoff: &BTreeSet<JobId>, now: Timestamp) -> Comm
     let mut queue = PriorityQueue::new(state, |class| {
         fail_over_quota || capacity.may_fit(&class.spec)
     });
-    while !capacity.is_full() && plan.placements.len() < limits::PLAN_MAX {
+    'classes: while !capacity.is_full() && plan.placements.len() < limits::PLAN_MAX {
         let Some(candidate) = queue.pop() else { break };
         let Some(job) = state.job(candidate.job) else {
             continue;
         };
-        match quotas.blocked_by(job) {
-            Some(BlockedReason::Quota { .. }) if fail_over_quota => {
-                let remaining = limits::PLAN_MAX - plan.over_quota.len();
-                plan.over_quota.extend(candidate.rest().take(remaining));
-                continue;
+        let tasks = state
+            .placeable_tasks(job)
+            .filter(|task| !in_backoff.contains(task));
+        let room = (job.placements_left() as usize).min(limits::PLAN_MAX - plan.placements.len());
+        for task in tasks.take(room) {
+            if let Some(reason) = quotas.blocked_by(job) {
+                if fail_over_quota && matches!(reason, BlockedReason::Quota { .. }) {
+                    let remaining = limits::PLAN_MAX - plan.over_quota.len();
+                    plan.over_quota.extend(candidate.rest().take(remaining));
+                }
+                continue 'classes;
             }
-            Some(_) => continue,
-            None => {}
-        }
-        if !in_backoff.contains(&job.id) {
-            let Some(node) = capacity.take(job) else {
-                continue;
+            let Some(node) = capacity.take(&job.spec, job.tasks.get(&task.index)) else {
+                continue 'classes;
             };
-            let task = job.task_id();
             plan.placements.push(Placement { task, node });
             quotas.add(job);
         }

@@ -1,11 +1,12 @@
 //! Reconciles a node: compares the attempts that the state assigns to it with those that it has.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use model::assignment::{Assignment, AttemptRef, Mount, StopCause, StopRequest};
-use model::job::{Attempt, Job};
+use model::job::Job;
+use model::spec::JobSpec;
 use model::unit::Millis;
 use model::{NodeId, State};
 
@@ -22,26 +23,28 @@ pub struct NodeActions {
 /// they are merged in one pass.
 pub fn reconcile(state: &State, node: NodeId, running: &BTreeSet<AttemptRef>) -> NodeActions {
     let mut actions = NodeActions::default();
+    // The tasks of an array share one copy of its spec.
+    let mut specs = BTreeMap::new();
     let mut running = running.iter().peekable();
-    for job in state.jobs_on(node) {
-        let Some(attempt) = job.attempt() else {
+    for (job, task) in state.tasks_on(node) {
+        let Some(attempt) = task.attempt() else {
             continue;
         };
         let expected = AttemptRef {
-            attempt: job.task_id().attempt(attempt.number),
+            attempt: task.id.attempt(attempt.number),
             fencing_token: attempt.fencing_token,
         };
         while let Some(orphan) = running.next_if(|orphan| **orphan < expected) {
             actions.stop.push(stop_orphan(orphan));
         }
         if running.next_if_eq(&&expected).is_none() {
-            actions.assign.push(assignment(state, job, attempt));
+            let spec = specs.entry(job.id).or_insert_with(|| job.spec.for_task());
+            actions
+                .assign
+                .push(assignment(state, job, Arc::clone(spec), expected));
         }
-        if let Some(cancel) = &job.cancel {
-            let (cause, grace) = (
-                StopCause::Cancel,
-                cancel.grace.unwrap_or(job.spec.grace_period),
-            );
+        if let Some(cancel) = job.cancel_of(task) {
+            let (cause, grace) = (StopCause::Cancel, job.grace_period(cancel));
             actions.stop.push(StopRequest {
                 attempt: expected.attempt,
                 fencing_token: expected.fencing_token,
@@ -65,7 +68,7 @@ fn stop_orphan(running: &AttemptRef) -> StopRequest {
 }
 
 /// Builds the self-contained assignment of one attempt.
-fn assignment(state: &State, job: &Job, attempt: &Attempt) -> Assignment {
+fn assignment(state: &State, job: &Job, spec: Arc<JobSpec>, placed: AttemptRef) -> Assignment {
     let owner = state.user(&job.owner.0);
     let mounts = job.spec.volumes.iter().filter_map(|mount| {
         let volume = state.volume(&mount.name)?;
@@ -81,12 +84,17 @@ fn assignment(state: &State, job: &Job, attempt: &Attempt) -> Assignment {
         })
     });
     Assignment {
-        attempt: job.task_id().attempt(attempt.number),
-        fencing_token: attempt.fencing_token,
+        attempt: placed.attempt,
+        fencing_token: placed.fencing_token,
         owner: job.owner.clone(),
         ids: owner.and_then(|user| user.ids.clone()),
-        spec: Arc::clone(&job.spec),
+        spec,
         mounts: mounts.collect(),
         stop_on_lease_expiry: job.spec.requeue,
+        array: job
+            .spec
+            .array
+            .as_ref()
+            .map(|array| array.task(placed.attempt.task.index)),
     }
 }

@@ -15,7 +15,8 @@ use model::store::{
     AuditPage, AuditQuery, BoxFuture, CommitResult, FinishedJobPage, FinishedJobQuery,
     ReplicatedStore, StoreError,
 };
-use model::{Command, EventBatch, JobId, LogIndex, NodeId, Rejection, Reply, State};
+use model::task::FinishedTask;
+use model::{Command, EventBatch, JobId, LogIndex, NodeId, Rejection, Reply, State, TaskId};
 use openraft::{ReadPolicy, async_runtime::WatchReceiver};
 use tokio::time::Instant;
 
@@ -69,6 +70,10 @@ impl ReplicatedStore for RaftNode {
 
     fn finished_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<FinishedJob>, StoreError>> {
         Box::pin(self.query(move |view| finished_jobs::job(view, id)))
+    }
+
+    fn finished_task(&self, id: TaskId) -> BoxFuture<'_, Result<Option<FinishedTask>, StoreError>> {
+        Box::pin(self.query(move |view| finished_jobs::task(view, id)))
     }
 
     fn finished_jobs(

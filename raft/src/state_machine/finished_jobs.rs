@@ -9,9 +9,11 @@
 
 use std::io;
 
-use model::job::{FinishedJob, Outcome};
+use model::attempt::Outcome;
+use model::job::FinishedJob;
 use model::store::{FinishedJobPage, FinishedJobQuery};
-use model::{JobId, Timestamp};
+use model::task::FinishedTask;
+use model::{JobId, TaskId, Timestamp};
 
 use super::keys::{self, IndexedField, SortKey};
 use super::{StateView, indexing};
@@ -44,6 +46,15 @@ pub(crate) fn job(view: &StateView, id: JobId) -> io::Result<Option<FinishedJob>
         Some(bytes) => parse(id, Some(&bytes)).map(Some),
         None => Ok(None),
     }
+}
+
+/// Reads a finished task of an array.
+pub(crate) fn task(view: &StateView, id: TaskId) -> io::Result<Option<FinishedTask>> {
+    let record = view.db.get(&keys::finished_task(id))?;
+    let task = record
+        .map(|bytes| model::format::decode(&bytes))
+        .transpose();
+    task.map_err(|reason| io_error(format!("cannot decode finished task {id}: {reason}")))
 }
 
 /// Decodes the record of an indexed job, which must exist.
@@ -151,7 +162,7 @@ struct KeyRange<'a> {
     at: SortKey,
 }
 
-/// The index of disjoint index prefixes.
+/// The union of disjoint index prefixes.
 struct Merge<'a>(Vec<KeyRange<'a>>);
 
 /// The intersection of several indexes.
@@ -223,7 +234,7 @@ impl Intersection {
     ) -> io::Result<FinishedJobPage> {
         let limit = query.limit.clamp(1, limits::FINISHED_PAGE_MAX);
         let count: usize = lists.iter().map(|index| index.0.len()).sum();
-        // The steps of a full page without mismatches are not page_with_steps against the limit.
+        // The steps of a full page without mismatches are not counted against the limit.
         let max_steps =
             limits::FINISHED_STEPS_MAX + limit * (RECORD_STEPS + count * (SCAN_STEPS + SEEK_STEPS));
         let (mut page, mut at, mut bytes) = (FinishedJobPage::default(), first, 0);

@@ -2,7 +2,7 @@
 //! and inverted where the newest record comes first.
 
 use model::account::UserName;
-use model::{JobId, LogIndex, RecordKey, Table, Timestamp};
+use model::{JobId, LogIndex, RecordKey, Table, TaskId, Timestamp};
 
 /// The last applied entry and the membership.
 pub(crate) const APPLIED: &[u8] = b"Mapplied";
@@ -18,7 +18,7 @@ pub(crate) enum IndexedField {
     Queue,
     /// The image as requested.
     Image,
-    /// The outcome, as in [`model::job::Outcome::as_str`].
+    /// The outcome, as in [`model::attempt::Outcome::as_str`].
     State,
     /// One of the tags.
     Tag,
@@ -37,6 +37,11 @@ pub(crate) fn table(table: Table) -> [u8; 2] {
 /// Key of a finished job's record.
 pub(crate) fn finished_job(id: JobId) -> [u8; 9] {
     numbered(b'J', id.0)
+}
+
+/// Key of the record of a finished task of an array.
+pub(crate) fn finished_task(id: TaskId) -> Vec<u8> {
+    [numbered(b'K', id.job.0).as_slice(), &id.index.to_be_bytes()].concat()
 }
 
 /// Key prefix of [`by_time`].

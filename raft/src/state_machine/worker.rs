@@ -182,6 +182,9 @@ impl StateMachineWorker {
             }
         }
         staged.finished_jobs.extend(changes.finished_jobs);
+        for task in &changes.finished_tasks {
+            batch.put(keys::finished_task(task.id), model::format::encode(task));
+        }
         for (position, record) in (0_u32..).zip(&changes.usage_records) {
             let key = keys::usage_record(self.state.now(), index, position);
             batch.put(key, model::format::encode(record));

@@ -3,7 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use model::job::{FinishedJob, Outcome};
+use model::attempt::Outcome;
+use model::job::FinishedJob;
 use model::spec::JobSpec;
 use model::store::{FinishedJobPage, FinishedJobQuery};
 use model::{JobId, Timestamp};
@@ -53,6 +54,7 @@ fn job(id: u64, all: u64) -> FinishedJob {
         outcome,
         attempts: Vec::new(),
         message: String::new(),
+        array: None,
     }
 }
 

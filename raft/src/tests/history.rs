@@ -1,7 +1,7 @@
 //! Pagination and filters of finished jobs, and event retention.
 
 use model::account::UserName;
-use model::job::Outcome;
+use model::attempt::Outcome;
 use model::limits::EVENTS_READ_MAX;
 use model::store::{FinishedJobPage, FinishedJobQuery};
 use model::{Command, JobId, LogIndex, Timestamp};

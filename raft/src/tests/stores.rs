@@ -107,6 +107,7 @@ pub(super) fn submit(key: &str, bytes: usize) -> Command {
             digest: [0; 32],
         }),
         specs: vec![spec],
+        finished_parents: Default::default(),
     })
 }
 
@@ -117,6 +118,7 @@ pub(super) fn cancel(job: u64) -> Command {
         by: "admin".into(),
         reason: String::new(),
         grace: None,
+        tasks: None,
     })
 }
 

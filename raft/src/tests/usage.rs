@@ -4,7 +4,7 @@
 use std::time::Instant;
 
 use model::accounting::{OTHERS, USAGE_ROWS_MAX, UsageBy, UsageQuery, UsageRecord};
-use model::job::{AttemptResult, ExitStatus, Outcome, StartInfo, Usage};
+use model::attempt::{AttemptResult, ExitStatus, Outcome, StartInfo, Usage};
 use model::resource::ResourceTime;
 use model::unit::Millis;
 use model::{Bytes, FencingToken, JobId, LogIndex, MilliCpus, NodeId, Resources, Timestamp};

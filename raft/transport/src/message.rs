@@ -10,8 +10,8 @@ mod secret;
 
 use model::account::UserName;
 use model::assignment::{Assignment, AttemptRef, StatusUpdate, StopRequest};
+use model::attempt::Usage;
 use model::disk_usage::DiskUsage;
-use model::job::Usage;
 use model::node::NodeInfo;
 use model::{AttemptId, ClusterId, NodeId};
 use serde::{Deserialize, Serialize};

@@ -10,6 +10,7 @@
 //!
 //! The results are printed. A full run also writes them to `target/bench/report.json`.
 
+mod arrays;
 mod engine;
 mod failover;
 mod host;
@@ -25,9 +26,10 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 6] = [
+const PARTS: [&str; 7] = [
     "start",
     "throughput",
+    "arrays",
     "submit",
     "memory",
     "failover",
@@ -56,7 +58,7 @@ fn main() -> anyhow::Result<()> {
         report: Report::default(),
     };
     host::print_host()?;
-    if ["start", "throughput", "submit"]
+    if ["start", "throughput", "arrays", "submit"]
         .into_iter()
         .any(is_selected)
     {
@@ -104,6 +106,9 @@ fn run_on_three_heads(bench: &mut Bench, is_selected: impl Fn(&str) -> bool) -> 
     }
     if is_selected("throughput") {
         job_throughput::measure(bench, &cluster)?;
+    }
+    if is_selected("arrays") {
+        arrays::measure(bench, &cluster)?;
     }
     if is_selected("submit") {
         job_throughput::drain_nodes(&cluster)?;

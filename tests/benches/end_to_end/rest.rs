@@ -6,7 +6,9 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use api_types::PREFIX;
 use api_types::header::IDEMPOTENCY_KEY;
-use api_types::job_request::{BatchSubmitRequest, BatchSubmitResponse, JobRequest, SubmitResponse};
+use api_types::job_request::{
+    BatchSubmitRequest, BatchSubmitResponse, CancelRequest, JobRequest, SubmitResponse,
+};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tests::cluster::Cluster;
@@ -81,6 +83,12 @@ impl HeadClient {
         let response: BatchSubmitResponse = self.post("/jobs:batch", &batch).await?;
         ensure!(usize::try_from(response.count)? == count, "{response:?}");
         Ok(())
+    }
+
+    /// Cancels a job.
+    pub(crate) async fn cancel(&self, id: u64) -> anyhow::Result<()> {
+        let (path, body) = (format!("/jobs/{id}/cancel"), CancelRequest::default());
+        self.post::<Value>(&path, &body).await.map(drop)
     }
 
     /// True if any job is active.

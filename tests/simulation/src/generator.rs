@@ -7,10 +7,12 @@ mod projects;
 use std::collections::BTreeSet;
 
 use model::assignment::{AttemptEvent, ExitReport, StatusUpdate};
+use model::attempt::{Attempt, ExitStatus, Outcome, StartInfo, Usage};
 use model::command::{
     CancelJobs, CommitPlan, IdempotencyKey, MarkJobLost, Placement, SubmitJobs, UpdateAttempts,
+    UpdateJobs,
 };
-use model::job::{Attempt, ExitStatus, Outcome, StartInfo, Usage};
+use model::dependency::Parent;
 use model::port::PortBinding;
 use model::spec::{JobSpec, Program, SecretRef, VolumeMount};
 use model::{
@@ -18,6 +20,7 @@ use model::{
     Resources, State, TaskId, Timestamp,
 };
 
+use crate::random_tasks;
 use crate::rng::Rng;
 
 /// How an attempt may end. Node errors are more frequent than in production.
@@ -88,13 +91,19 @@ impl CommandGenerator {
             return self.populate(state, time);
         }
         match self.rng.below(100) {
-            0..18 => Command::SubmitJobs(self.submit()),
+            0..18 => Command::SubmitJobs(self.submit(state)),
             18..34 => Command::CommitPlan(scheduler::plan(state, &BTreeSet::new(), time)),
             34..39 => Command::CommitPlan(self.random_plan(state)),
             39..64 => Command::UpdateAttempts(self.update_attempts(state)),
-            64..70 => Command::CancelJobs(self.cancel(state)),
+            64..68 => Command::CancelJobs(self.cancel(state)),
+            68..70 => Command::UpdateJobs(UpdateJobs {
+                jobs: vec![self.job(state)],
+                by: self.user(),
+                hold: self.rng.choose([None, Some(true), Some(false)]),
+                max_running: self.rng.choose([None, None, Some(0), Some(1)]),
+            }),
             70..73 => {
-                let (job, by) = (self.job(state), self.user());
+                let (job, by) = (self.job(state).into(), self.user());
                 Command::MarkJobLost(MarkJobLost { job, by })
             }
             73..88 => self.node_command(state),
@@ -103,17 +112,29 @@ impl CommandGenerator {
         }
     }
 
-    fn submit(&mut self) -> SubmitJobs {
+    fn submit(&mut self, state: &State) -> SubmitJobs {
         let count = self.rng.choose([0, 1, 1, 1, 2, 3]);
         let key = self.rng.chance(30).then(|| IdempotencyKey {
             key: self.rng.choose(["a", "b", "c", "", "nul\0"]).into(),
             digest: [self.rng.choose([1, 1, 1, 2]); 32],
         });
-        let specs = (0..count).map(|_| self.spec()).collect();
+        let mut parents = vec![(Parent::Job(self.job(state)), false)];
+        let arrays = state.jobs().filter(|job| job.array.is_some());
+        parents.extend(arrays.map(|job| (Parent::Job(job.id), true)));
+        let mut specs = Vec::new();
+        for position in 0..count {
+            let mut spec = self.spec();
+            if self.rng.chance(25) {
+                spec.dependency = Some(random_tasks::dependency(&mut self.rng, &spec, &parents));
+            }
+            parents.push((Parent::BatchIndex(position), spec.array.is_some()));
+            specs.push(spec);
+        }
         SubmitJobs {
             by: self.user(),
             key,
             specs,
+            finished_parents: Default::default(),
         }
     }
 
@@ -140,6 +161,12 @@ impl CommandGenerator {
         };
         let ports: &[u16] = self.rng.choose([&[], &[], &[80], &[80, 0]]);
         JobSpec {
+            array: self
+                .rng
+                .chance(30)
+                .then(|| random_tasks::array(&mut self.rng)),
+            hold: self.rng.chance(3),
+            begin_at: self.rng.chance(5).then_some(self.now.plus(Millis(20_000))),
             secrets,
             ports: ports.to_vec(),
             disk_limit: self
@@ -161,7 +188,7 @@ impl CommandGenerator {
     /// Returns a plan that ignores most of the state.
     fn random_plan(&mut self, state: &State) -> CommitPlan {
         let placements = (0..1 + self.rng.below(4)).map(|_| {
-            let index = u32::from(self.rng.chance(5));
+            let index = self.rng.choose([0, 0, 0, 0, 1, 2, 3]);
             let task = TaskId {
                 job: self.job(state),
                 index,
@@ -175,6 +202,7 @@ impl CommandGenerator {
         CommitPlan {
             placements,
             over_quota: (0..self.rng.below(2)).map(|_| self.job(state)).collect(),
+            evaluate: vec![self.job(state)],
         }
     }
 
@@ -196,8 +224,8 @@ impl CommandGenerator {
     /// Returns a status update for a running attempt. One in ten is about another attempt or node.
     fn report(&mut self, state: &State) -> (NodeId, StatusUpdate) {
         let active = state
-            .jobs()
-            .filter_map(|job| Some((job.attempt_id()?, job.attempt()?)));
+            .tasks()
+            .filter_map(|(_, task)| task.attempt_id().zip(task.attempt()));
         let active: Vec<_> = active
             .map(|(id, attempt)| (id, attempt.fencing_token, attempt.node))
             .collect();
@@ -313,6 +341,7 @@ impl CommandGenerator {
             by: self.user(),
             reason: String::new(),
             grace,
+            tasks: self.rng.choose(["", "", "", "0-1", "3-9"]).parse().ok(),
         }
     }
 

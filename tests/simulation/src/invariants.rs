@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail, ensure};
 use model::accounting::UsageRecord;
+use model::command::SubmitJobs;
 use model::format::{decode, encode};
 use model::job::FinishedJob;
 use model::table::Table;
@@ -17,6 +18,7 @@ use sha2::{Digest, Sha256};
 
 use crate::oracle::Oracle;
 use crate::quota_oracle::QuotaOracle;
+use crate::task_oracle::TaskOracle;
 
 /// Encoded records by table and key.
 pub type Disk = BTreeMap<(usize, Vec<u8>), Vec<u8>>;
@@ -34,6 +36,7 @@ pub struct Replica {
     pub usage_records: Vec<UsageRecord>,
     oracle: Oracle,
     quotas: QuotaOracle,
+    tasks: TaskOracle,
 }
 
 impl Replica {
@@ -76,7 +79,17 @@ impl Replica {
         self.oracle.observe(at, command, &reply, &changes)?;
         self.oracle.compare(&self.state)?;
         self.quotas.observe(&self.state, command, &changes)?;
+        self.tasks
+            .observe(self.state.now(), command, &reply, &changes)?;
         Ok((reply, changes))
+    }
+
+    /// Adds the finished parents to a submission, as the API does.
+    pub fn add_finished_parents(&self, submit: &mut SubmitJobs) {
+        let parents = submit.specs.iter().flat_map(|spec| spec.parents());
+        let finished =
+            parents.filter_map(|(id, _)| self.finished_jobs.iter().find(|job| job.id == id));
+        submit.finished_parents = finished.map(|job| (job.id, job.as_parent())).collect();
     }
 
     /// Writes the dirty records, as the storage adapter does.

@@ -7,5 +7,7 @@ pub mod generator;
 pub mod invariants;
 pub mod oracle;
 mod quota_oracle;
+mod random_tasks;
 pub mod rng;
 pub mod sim;
+mod task_oracle;

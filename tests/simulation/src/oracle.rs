@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, bail, ensure};
 use model::assignment::AttemptEvent;
-use model::job::Outcome;
+use model::attempt::Outcome;
 use model::limits;
 use model::node::{NodeInfo, NodeStatus};
 use model::{
@@ -34,6 +34,12 @@ struct JobModel {
     requested: Resources,
     requeueable: bool,
     cancelled: bool,
+    /// Unfinished tasks that have been placed.
+    tasks: BTreeMap<u32, TaskModel>,
+}
+
+#[derive(Clone, Default)]
+struct TaskModel {
     finished_attempts: u32,
     active: Option<(NodeId, FencingToken)>,
     started: bool,
@@ -66,6 +72,11 @@ impl Oracle {
         for event in &changes.events {
             self.event(at, command, event, changes)
                 .with_context(|| format!("{event:?}"))?;
+        }
+        for task in &changes.finished_tasks {
+            if let Some(job) = self.jobs.get_mut(&task.id.job) {
+                job.tasks.remove(&task.id.index);
+            }
         }
         for usage in &changes.usage_records {
             ensure!(
@@ -109,8 +120,8 @@ impl Oracle {
     ) -> Result<()> {
         match event {
             Event::JobsSubmitted { first, count, .. } => self.submitted(command, *first, *count),
-            Event::CancelRequested { job, .. } => {
-                self.job_model(*job)?.cancelled = true;
+            Event::CancelRequested { job, tasks, .. } => {
+                self.job_model(*job)?.cancelled |= tasks.is_none();
                 Ok(())
             }
             Event::AttemptPlaced { attempt, node, .. } => self.placed(at, *attempt, *node),
@@ -183,9 +194,7 @@ impl Oracle {
                 requested: spec.resources,
                 requeueable: spec.requeue,
                 cancelled: false,
-                finished_attempts: 0,
-                active: None,
-                started: false,
+                tasks: BTreeMap::new(),
             };
             self.jobs.insert(id, tracked);
         }
@@ -193,7 +202,7 @@ impl Oracle {
     }
 
     fn placed(&mut self, at: EntryMeta, attempt: AttemptId, node: NodeId) -> Result<()> {
-        let tracked = self.job_model(attempt.task.job)?;
+        let tracked = self.task_model(attempt)?;
         ensure!(
             tracked.active.is_none(),
             "the task already has an active attempt"
@@ -219,7 +228,7 @@ impl Oracle {
     }
 
     fn started(&mut self, command: &Command, attempt: AttemptId, node: NodeId) -> Result<()> {
-        let tracked = self.job_model(attempt.task.job)?;
+        let tracked = self.task_model(attempt)?;
         let (placed_on, fencing_token) = tracked.active.context("the attempt was not placed")?;
         ensure!(
             placed_on == node,
@@ -243,15 +252,17 @@ impl Oracle {
     /// Checks who ended an attempt: a report of its node, an operator, or (only if the job may be
     /// requeued) the failure detector.
     fn check_end(&mut self, command: &Command, attempt: AttemptId, node: NodeId) -> Result<()> {
-        let tracked = self.job_model(attempt.task.job)?;
+        let tracked = self.task_model(attempt)?;
         let (_, fencing_token) = tracked.active.context("the attempt was not placed")?;
         let ends = |event: &AttemptEvent| matches!(event, AttemptEvent::Exited(_));
         let node_failed = matches!(command, Command::UpdateNodeStatus(_));
         let marked_lost = matches!(command, Command::MarkJobLost(mark)
-            if mark.job == attempt.task.job);
+            if mark.job.job == attempt.task.job);
         let reported_by_node = reported(command, node, attempt, fencing_token, ends);
         ensure!(
-            reported_by_node || marked_lost || (node_failed && tracked.requeueable),
+            reported_by_node
+                || marked_lost
+                || (node_failed && self.job_model(attempt.task.job)?.requeueable),
             "the attempt finished without a report, an operator or a requeueable node failure"
         );
         Ok(())
@@ -264,7 +275,7 @@ impl Oracle {
         requeued: bool,
         changes: &ChangeSet,
     ) -> Result<()> {
-        let tracked = self.job_model(attempt.task.job)?;
+        let tracked = self.task_model(attempt)?;
         let (placed_on, fencing_token) = tracked
             .active
             .take()
@@ -289,14 +300,14 @@ impl Oracle {
             .finished_jobs
             .iter()
             .any(|finished| finished.id == attempt.task.job);
-        ensure!(
-            ends != requeued,
-            "a task must either be requeued or finish its job"
-        );
+        let mut finished_tasks = changes.finished_tasks.iter();
+        let ends = ends || finished_tasks.any(|finished| finished.id == attempt.task);
+        ensure!(ends || requeued, "a task must be requeued or finish");
         let not_started = usage.result.outcome == Outcome::NotStarted;
         let never_started = not_started && usage.result.started.is_none() && !started;
-        let may_requeue = (tracked.requeueable || never_started) && !tracked.cancelled;
         let attempts_left = tracked.finished_attempts < limits::ATTEMPTS_MAX;
+        let job = self.job_model(attempt.task.job)?;
+        let may_requeue = (job.requeueable || never_started) && !job.cancelled;
         ensure!(
             !requeued || (may_requeue && attempts_left),
             "the task must not be requeued"
@@ -311,7 +322,7 @@ impl Oracle {
             .context("the job was already finished")?;
         self.finished.insert(job);
         ensure!(
-            tracked.active.is_none(),
+            tracked.tasks.values().all(|task| task.active.is_none()),
             "the finished job has an active attempt"
         );
         let record = changes
@@ -324,11 +335,12 @@ impl Oracle {
             "the job record has the outcome {:?}",
             record.outcome
         );
+        let plain = tracked.tasks.get(&0).filter(|_| record.array.is_none());
+        let attempts = plain.map_or(0, |task| task.finished_attempts);
         ensure!(
-            record.attempts.len() == tracked.finished_attempts as usize,
-            "the job record has {} of {} attempts",
-            record.attempts.len(),
-            tracked.finished_attempts
+            record.attempts.len() == attempts as usize,
+            "the job record has {} of {attempts} attempts",
+            record.attempts.len()
         );
         Ok(())
     }
@@ -339,6 +351,11 @@ impl Oracle {
             .with_context(|| format!("job {job} is not active"))
     }
 
+    fn task_model(&mut self, attempt: AttemptId) -> Result<&mut TaskModel> {
+        let tasks = &mut self.job_model(attempt.task.job)?.tasks;
+        Ok(tasks.entry(attempt.task.index).or_default())
+    }
+
     fn node_model(&mut self, node: NodeId) -> Result<&mut NodeModel> {
         self.nodes
             .get_mut(&node)
@@ -346,12 +363,15 @@ impl Oracle {
     }
 
     fn allocated(&self, node: NodeId) -> Resources {
-        let placed_on = |tracked: &&JobModel| {
+        let placed_on = |tracked: &&TaskModel| {
             tracked
                 .active
                 .is_some_and(|(placed_on, _)| placed_on == node)
         };
-        let on_node = self.jobs.values().filter(placed_on);
+        let on_node = self
+            .jobs
+            .values()
+            .flat_map(|job| job.tasks.values().filter(placed_on).map(move |_| job));
         on_node.fold(Resources::default(), |sum, tracked| {
             sum.plus(&tracked.requested)
         })
@@ -372,35 +392,31 @@ impl Oracle {
         );
         for job in state.jobs() {
             let tracked = self.jobs.get(&job.id).context("the job is unknown")?;
-            let active = job
-                .attempt()
-                .map(|attempt| (attempt.node, attempt.fencing_token));
             ensure!(
-                active == tracked.active,
-                "job {} has the attempt {active:?}, expected {:?}",
-                job.id,
-                tracked.active
-            );
-            let started = job
-                .attempt()
-                .is_some_and(|attempt| attempt.started().is_some());
-            ensure!(
-                started == (tracked.active.is_some() && tracked.started),
-                "job {} differs in whether its attempt has started",
+                job.tasks.keys().eq(tracked.tasks.keys()),
+                "the tasks of job {} differ",
                 job.id
             );
+            for (task, tracked) in job.tasks.values().zip(tracked.tasks.values()) {
+                let active = task
+                    .attempt()
+                    .map(|attempt| (attempt.node, attempt.fencing_token));
+                ensure!(
+                    active == tracked.active,
+                    "task {} has the attempt {active:?}, expected {:?}",
+                    task.id,
+                    tracked.active
+                );
+                let started = task
+                    .attempt()
+                    .is_some_and(|attempt| attempt.started().is_some());
+                ensure!(
+                    started == tracked.started,
+                    "task {} differs in whether it has started",
+                    task.id
+                );
+            }
         }
-        let waiting = self
-            .jobs
-            .iter()
-            .filter(|(_, tracked)| tracked.active.is_none());
-        ensure!(
-            state
-                .pending()
-                .map(|job| &job.id)
-                .eq(waiting.map(|(id, _)| id)),
-            "the pending jobs differ"
-        );
         for node in self.nodes.keys() {
             let (expected, allocated_now) = (self.allocated(*node), state.allocated(*node));
             ensure!(

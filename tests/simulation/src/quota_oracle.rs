@@ -282,7 +282,7 @@ fn check_pending(state: &State, job: &Job) -> Result<()> {
     let (owner, spec) = (&job.owner, &job.spec);
     let count_pending = |matches: &dyn Fn(&Job) -> bool| {
         let count_pending = state.pending().filter(|other| matches(other));
-        u32::try_from(count_pending.count()).unwrap_or(u32::MAX)
+        u32::try_from(count_pending.map(Job::pending_count).sum::<u64>()).unwrap_or(u32::MAX)
     };
     let by_owner = count_pending(&|other| other.owner == *owner);
     let of_project = count_pending(&|other| other.spec.project == spec.project);
@@ -314,9 +314,9 @@ fn check_pending(state: &State, job: &Job) -> Result<()> {
 /// Sums the active attempts of some jobs.
 fn sum(state: &State, matches: impl Fn(&Job) -> bool) -> Allocated {
     let mut sum = Allocated::default();
-    for job in state
-        .jobs()
-        .filter(|job| job.attempt().is_some() && matches(job))
+    for (job, _) in state
+        .tasks()
+        .filter(|(job, task)| task.attempt().is_some() && matches(job))
     {
         let spec = &job.spec;
         sum.cpu += spec.resources.cpu.0;

@@ -161,8 +161,17 @@ fn log_with_updates(rng: &mut Rng) -> Result<(Replica, Vec<Entry>, Vec<NodeUpdat
         log.push((at, command));
     }
     reports.retain(|(node, report)| !is_current(&replica.state, *node, report));
-    for job in replica.state.jobs() {
-        let Some((id, attempt)) = job.attempt_id().zip(job.attempt()) else {
+    for (job, task) in replica.state.tasks() {
+        // Whether a task is requeued depends on whether the limit of failures is reached by then.
+        if job
+            .spec
+            .array
+            .as_ref()
+            .is_some_and(|array| array.max_failures.is_some())
+        {
+            continue;
+        }
+        let Some((id, attempt)) = task.attempt_id().zip(task.attempt()) else {
             continue;
         };
         let ends = rng.chance(70);
@@ -173,8 +182,8 @@ fn log_with_updates(rng: &mut Rng) -> Result<(Replica, Vec<Entry>, Vec<NodeUpdat
 }
 
 fn is_current(state: &State, node: NodeId, report: &StatusUpdate) -> bool {
-    let job = state.job(report.attempt.task.job);
-    job.and_then(|job| job.attempt_id().zip(job.attempt()))
+    let task = state.task(report.attempt.task);
+    task.and_then(|(_, task)| task.attempt_id().zip(task.attempt()))
         .is_some_and(|(id, attempt)| {
             id == report.attempt
                 && attempt.fencing_token == report.fencing_token

@@ -11,11 +11,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use simulation::sim::{Coverage, run};
 
 /// Number of simulated clusters.
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 400;
 /// Events per cluster before faults stop.
 const STEPS: u64 = 5_000;
 /// Coverage that the runs must reach together: a fault that never occurred was not tested.
-const COVERAGE_MARKS: [&str; 39] = [
+const COVERAGE_MARKS: [&str; 41] = [
+    "a dependency failed",
+    "an array ran after its parents",
     "a container was removed externally",
     "a follower was partitioned",
     "a head became leader",

@@ -3,8 +3,10 @@
 use std::fmt::{Result, Write};
 
 use model::accounting::UsageRecord;
+use model::array::Array;
+use model::attempt::AttemptResult;
 use model::command::{CancelResult, PlacementError, Rejection};
-use model::job::{AttemptResult, FinishedJob};
+use model::job::FinishedJob;
 use model::node::{DesiredRaftRole, NodeStatus};
 use model::{ChangeSet, Event, Millis, RecordKey, Reply, State, Timestamp};
 
@@ -71,6 +73,11 @@ pub(super) fn reply(reply: &Reply) -> String {
             };
             format!("placed {accepted}{rejected}")
         }
+        Reply::Updated(results) => list(
+            results
+                .iter()
+                .map(|(job, result)| format!("{job} {result:?}")),
+        ),
         Reply::Joined(node) => format!("joined as node {node}"),
         Reply::Expired(count) => format!("expired {count}"),
         Reply::Rejected(error) => format!("rejected: {}", rejection(error)),
@@ -175,8 +182,14 @@ fn event_line(event: &Event) -> String {
         } => {
             format!("{owner} submitted {}", ids(first.0, u64::from(*count)))
         }
-        Event::CancelRequested { job, owner, by } => {
-            format!("{by} cancels job {job} of {owner}")
+        Event::CancelRequested {
+            job,
+            owner,
+            by,
+            tasks,
+        } => {
+            let tasks = tasks.map_or(String::new(), |count| format!("{count} tasks of "));
+            format!("{by} cancels {tasks}job {job} of {owner}")
         }
         Event::AttemptPlaced {
             attempt,
@@ -275,6 +288,26 @@ pub(super) fn end(end: &AttemptResult) -> String {
     text
 }
 
+/// Formats the ranges of an array, each with a comma before it.
+pub(super) fn array(array: &Array) -> String {
+    let unsuccessful = array
+        .unsuccessful
+        .iter()
+        .map(|(outcome, tasks)| (outcome.as_str(), tasks));
+    let sets = [("waiting", &array.waiting), ("eligible", &array.eligible)]
+        .into_iter()
+        .chain(unsuccessful);
+    let sets = sets
+        .filter(|(_, tasks)| !tasks.is_empty())
+        .map(|(name, tasks)| format!(", {name} {tasks}"));
+    sets.chain(
+        array
+            .exit_code_max
+            .map(|code| format!(", highest code {code}")),
+    )
+    .collect()
+}
+
 fn finished_job(job: &FinishedJob) -> String {
     let mut text = format!(
         "job {} {} of {} submitted {} finished {} {}, attempts: {}",
@@ -292,6 +325,7 @@ fn finished_job(job: &FinishedJob) -> String {
             text += &format!(" ({})", shorten(&cancel.reason));
         }
     }
+    text.extend(job.array.as_deref().map(array));
     if !job.message.is_empty() {
         text += &format!(" ({})", shorten(&job.message));
     }
@@ -302,6 +336,8 @@ fn record(key: &RecordKey) -> String {
     let table = key.table();
     match key {
         RecordKey::Meta | RecordKey::Policy => table.name().into(),
+        RecordKey::Task(id) => format!("{} {id}", table.name()),
+        RecordKey::UnsuccessfulJobs(word) => format!("{} {word}", table.name()),
         RecordKey::User(name) => format!("{} {name}", table.name()),
         RecordKey::Token(id) | RecordKey::JoinToken(id) => {
             format!("{} {}", table.name(), id.0)
@@ -315,7 +351,7 @@ fn record(key: &RecordKey) -> String {
         RecordKey::Node(id) | RecordKey::NodeCondition(id) | RecordKey::DiskUsage(id) => {
             format!("{} {id}", table.name())
         }
-        RecordKey::Spec(id) | RecordKey::Job(id) | RecordKey::Ports(id) => {
+        RecordKey::Spec(id) | RecordKey::Job(id) | RecordKey::FinishedParent(id) => {
             format!("{} {id}", table.name())
         }
         RecordKey::IdempotencyKey(user, key) | RecordKey::SshKey(user, key) => {

@@ -6,9 +6,10 @@ use std::fmt::Write;
 use anyhow::{Context, Result, bail};
 use model::account::UnixIds;
 use model::assignment::{Assignment, AttemptRef, StopCause};
-use model::job::{Job, TaskState};
+use model::job::Job;
 use model::node::{Node, NodeRole};
 use model::query::JobFilter;
+use model::task::TaskState;
 use model::{AttemptId, Command, FencingToken};
 use scheduler::pending_reason::PendingReason;
 
@@ -57,30 +58,37 @@ fn jobs(world: &World) -> Result<String> {
             job.owner,
             state.active_state(job).as_str()
         );
-        match &job.task {
-            TaskState::Pending { since, not_before } if since == not_before => {
-                write!(line, " since {}", offset(*since))?;
-            }
-            TaskState::Pending { since, not_before } => {
-                write!(
-                    line,
-                    " since {} not before {}",
-                    offset(*since),
-                    offset(*not_before)
-                )?;
-            }
-            TaskState::Allocated(attempt) => {
-                let (number, node, token) = (attempt.number, attempt.node, attempt.fencing_token);
-                write!(line, " #{number} on node {node} fencing token {token}")?;
-            }
+        line.extend(job.array.as_deref().map(print::array));
+        if job.tasks.is_empty() {
+            write!(line, " since {}", offset(job.submitted_at))?;
         }
-        for port in state.ports_of(job.id) {
-            write!(line, ", port {} at {}", port.container, port.host)?;
+        for task in job.tasks.values() {
+            if job.array.is_some() {
+                write!(line, "\n  {}", task.id)?;
+            }
+            match &task.state {
+                TaskState::Requeued { since, not_before } => {
+                    write!(
+                        line,
+                        " since {} not before {}",
+                        offset(*since),
+                        offset(*not_before)
+                    )?;
+                }
+                TaskState::Placed(attempt) => {
+                    let (number, node, token) =
+                        (attempt.number, attempt.node, attempt.fencing_token);
+                    write!(line, " #{number} on node {node} fencing token {token}")?;
+                    for port in &attempt.ports {
+                        write!(line, ", port {} at {}", port.container, port.host)?;
+                    }
+                }
+            }
         }
         if let Some(cancel) = &job.cancel {
             write!(line, ", {} cancels since {}", cancel.by, offset(cancel.at))?;
         }
-        for end in &job.finished_attempts {
+        for end in job.tasks.values().flat_map(|task| &task.finished_attempts) {
             write!(line, "\n  #{} {}", end.number, print::end(end))?;
         }
         lines.push(line);
@@ -120,8 +128,8 @@ fn nodes(world: &World) -> Result<String> {
             write!(out, ", drained: {reason}")?;
         }
         let jobs: Vec<String> = state
-            .jobs_on(node.id)
-            .map(|job| job.id.to_string())
+            .tasks_on(node.id)
+            .map(|(job, _)| job.id.to_string())
             .collect();
         if !jobs.is_empty() {
             write!(out, ", jobs {}", jobs.join(" "))?;
@@ -142,7 +150,7 @@ fn explain(world: &World) -> Result<String> {
     let state = &world.replica.state;
     let mut out = String::new();
     for job in state.jobs() {
-        match scheduler::pending_reason::explain(state, job, world.now()) {
+        match scheduler::pending_reason::explain(state, job, None, world.now()) {
             Some(reason) => writeln!(out, "{}: {}", job.id, reason_text(&reason))?,
             None => writeln!(out, "{}: not pending", job.id)?,
         }
@@ -153,12 +161,7 @@ fn explain(world: &World) -> Result<String> {
 fn reason_text(reason: &PendingReason) -> String {
     match reason {
         PendingReason::Backoff { at } => format!("{reason} ({})", offset(*at)),
-        PendingReason::Blocked(_)
-        | PendingReason::NodesUnavailable { .. }
-        | PendingReason::WrongRuntime { .. }
-        | PendingReason::Unsatisfiable { .. }
-        | PendingReason::Resources { .. }
-        | PendingReason::Priority => reason.to_string(),
+        _ => reason.to_string(),
     }
 }
 
@@ -214,7 +217,7 @@ fn reported_attempts(world: &World, args: &mut Args) -> Result<BTreeSet<AttemptR
             Some((attempt, token)) => (attempt.parse()?, token.parse()?),
             None => {
                 let attempt: AttemptId = word.parse()?;
-                let token = tokens.get(&attempt.task.job);
+                let token = tokens.get(&attempt.task);
                 (attempt, *token.context("the job has no active attempt")?)
             }
         };

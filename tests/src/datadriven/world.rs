@@ -9,8 +9,8 @@ use model::command::{AuditedCommand, InitCluster, PutUser, RedeemJoinToken};
 use model::node::{NodeInfo, NodeRole};
 use model::policy::Timeouts;
 use model::{
-    Caller, ChangeSet, ClusterId, Command, Credential, EntryMeta, JobId, LogIndex, Millis, NodeId,
-    Reply, Timestamp,
+    Caller, ChangeSet, ClusterId, Command, Credential, EntryMeta, LogIndex, Millis, NodeId, Reply,
+    TaskId, Timestamp,
 };
 use scheduler::backoff::Backoff;
 use scheduler::failure_detector::FailureDetector;
@@ -107,7 +107,7 @@ impl World {
     }
 
     /// Returns the jobs in retry backoff.
-    pub(super) fn in_backoff(&self) -> BTreeSet<JobId> {
+    pub(super) fn in_backoff(&self) -> BTreeSet<TaskId> {
         let mut backoff = self.backoff.clone();
         backoff.in_backoff(&self.replica.state, self.monotonic())
     }
@@ -208,10 +208,11 @@ impl World {
         by_name.map_or_else(by_number, Ok)
     }
 
-    /// Returns the fencing tokens of active attempts by job.
-    pub(super) fn fencing_tokens(&self) -> BTreeMap<JobId, u64> {
-        let jobs = self.replica.state.jobs();
-        jobs.filter_map(|job| Some((job.id, job.attempt()?.fencing_token.0)))
+    /// Returns the fencing tokens of active attempts by task.
+    pub(super) fn fencing_tokens(&self) -> BTreeMap<TaskId, u64> {
+        let tasks = self.replica.state.tasks();
+        tasks
+            .filter_map(|(_, task)| Some((task.id, task.attempt()?.fencing_token.0)))
             .collect()
     }
 }

@@ -72,8 +72,8 @@ impl Observation {
         };
         let attempt = u64::try_from(job.attempts.len()).unwrap_or(0) * STEPS;
         let (min, max) = match job.state {
-            JobState::Pending if attempt == 0 => (PENDING, PENDING),
-            JobState::Pending => (attempt + FINISHED, attempt + FINISHED),
+            JobState::Pending | JobState::Held if attempt == 0 => (PENDING, PENDING),
+            JobState::Pending | JobState::Held => (attempt + FINISHED, attempt + FINISHED),
             JobState::Starting => (attempt + STARTING, attempt + STARTING),
             JobState::Running => (attempt + RUNNING, attempt + RUNNING),
             JobState::Stopping => (attempt + STOPPING, attempt + STOPPING),
@@ -88,6 +88,7 @@ impl Observation {
             | JobState::SystemError
             | JobState::NodeFailed
             | JobState::QuotaExceeded
+            | JobState::DependencyFailed
             | JobState::OutputLimitExceeded
             | JobState::DiskLimitExceeded => (ENDED, ENDED),
         };

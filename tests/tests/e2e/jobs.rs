@@ -1,9 +1,10 @@
 //! End-to-end tests of jobs: how they finish, what they write, and what stops them. The same cases
 //! run on a Docker engine and on the `process` runtime.
 
+mod arrays;
+mod dependencies;
 mod docker;
 mod exit_codes;
-
 mod output;
 mod ports_and_disk;
 mod registries;

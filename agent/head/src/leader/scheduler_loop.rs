@@ -29,7 +29,7 @@ pub(super) async fn run(ctx: LeaderContext) {
         let duration = started.elapsed();
         ctx.scheduler_metrics.record_plan(duration, clock::now());
         let mut placed = false;
-        if !plan.placements.is_empty() || !plan.over_quota.is_empty() {
+        if !plan.is_empty() {
             let reply = ctx.propose(Command::CommitPlan(plan)).await;
             if let Some(Reply::Planned { accepted, .. }) = reply {
                 ctx.scheduler_metrics.record_placements(accepted);

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use agent_core::runtime_error::RuntimeError;
 use model::Timestamp;
-use model::job::ExitStatus;
+use model::attempt::ExitStatus;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 

@@ -11,7 +11,7 @@ use bollard::models::{
     ContainerInspectResponse, ContainerState as EngineState, ContainerStateStatusEnum,
 };
 use futures_util::{StreamExt, TryStreamExt};
-use model::job::{ExitStatus, StartInfo};
+use model::attempt::{ExitStatus, StartInfo};
 use model::port::PortBinding;
 use model::{AttemptId, FencingToken, Timestamp};
 

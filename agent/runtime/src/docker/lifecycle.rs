@@ -14,7 +14,7 @@ use agent_core::container::Signal;
 use agent_core::runtime_error::RuntimeError;
 use model::FencingToken;
 use model::assignment::{Assignment, AttemptRef};
-use model::job::{ExitStatus, StartInfo};
+use model::attempt::{ExitStatus, StartInfo};
 use tokio::time::{Instant, sleep};
 
 use super::engine::ApiError;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use agent_core::container::{ContainerState, ContainerStatus, Signal};
 use model::assignment::Assignment;
-use model::job::{ExitStatus, StartInfo};
+use model::attempt::{ExitStatus, StartInfo};
 use model::spec::Program;
 use model::unit::{Millis, Timestamp};
 use model::{AttemptId, FencingToken};

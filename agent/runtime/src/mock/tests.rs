@@ -9,7 +9,7 @@ use agent_core::attempt_dir::{self, AttemptDir};
 use agent_core::container::{ContainerState, Signal};
 use agent_core::runtime_error::RuntimeError;
 use model::assignment::Assignment;
-use model::job::ExitStatus;
+use model::attempt::ExitStatus;
 use model::spec::{JobSpec, Program};
 use model::{FencingToken, JobId};
 use tempfile::TempDir;
@@ -64,6 +64,7 @@ impl Fixture {
             spec: Arc::new(spec),
             mounts: Vec::new(),
             stop_on_lease_expiry: false,
+            array: None,
         };
         let attempt_dir = AttemptDir {
             attempt: assignment.attempt,

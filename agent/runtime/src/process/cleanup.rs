@@ -8,7 +8,7 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::Signal;
 use agent_core::runtime_error::RuntimeError;
 use model::FencingToken;
-use model::job::ExitStatus;
+use model::attempt::ExitStatus;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal as UnixSignal, kill};
 use nix::unistd::Pid;

@@ -11,7 +11,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use model::assignment::Mount;
-use model::job::{ExitStatus, StartInfo};
+use model::attempt::{ExitStatus, StartInfo};
 use model::resource::Resources;
 use model::{AttemptId, FencingToken};
 use serde::de::DeserializeOwned;

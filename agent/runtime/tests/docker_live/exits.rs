@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use agent_core::container::{ContainerState, Signal};
-use model::job::ExitStatus;
+use model::attempt::ExitStatus;
 use runtime::Runtime;
 use tokio::time::timeout;
 

@@ -11,7 +11,7 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::ContainerState;
 use agent_core::runtime_error::RuntimeError;
 use model::assignment::Assignment;
-use model::job::{ExitStatus, StartInfo};
+use model::attempt::{ExitStatus, StartInfo};
 use model::spec::{JobSpec, Program};
 use model::{Bytes, ClusterId, FencingToken, JobId, MilliCpus, NodeId, Resources};
 use runtime::Runtime;
@@ -227,6 +227,7 @@ pub(crate) fn assignment(attempt_dir: &AttemptDir, spec: JobSpec) -> Assignment 
         spec: Arc::new(spec),
         mounts: Vec::new(),
         stop_on_lease_expiry: false,
+        array: None,
     }
 }
 

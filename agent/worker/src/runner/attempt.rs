@@ -23,7 +23,7 @@ use agent_core::outcome::terminal_error;
 use agent_core::progress::{AttemptProgress, PersistedAttempt, Running, StopCondition};
 use agent_core::runtime_error::RuntimeError;
 use model::assignment::{Assignment, AttemptEvent, AttemptRef};
-use model::job::{StartInfo, Usage};
+use model::attempt::{StartInfo, Usage};
 use runtime::blocking;
 use runtime::usage::merge;
 use tokio::sync::watch;

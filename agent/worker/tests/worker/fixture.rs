@@ -32,5 +32,6 @@ pub(crate) fn script_assignment(
         spec: Arc::new(spec),
         mounts: Vec::new(),
         stop_on_lease_expiry: false,
+        array: None,
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use agent_core::session_state::SessionState;
 use model::account::UnixIds;
 use model::assignment::{Assignment, AttemptEvent, Mount};
-use model::job::Outcome;
+use model::attempt::Outcome;
 use model::spec::{JobSpec, Program, SecretRef, VolumeMount};
 use model::{Bytes, ClusterId, FencingToken, JobId, MilliCpus, Millis, Resources};
 use runtime::mock::MockRuntime;
@@ -169,6 +169,7 @@ fn valid(job: u64) -> Assignment {
             writable: true,
         }],
         stop_on_lease_expiry: false,
+        array: None,
     }
 }
 

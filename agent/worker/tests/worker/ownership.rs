@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::assignment::{Assignment, AttemptRef};
-use model::job::Usage;
+use model::attempt::Usage;
 use model::node::{NodeInfo, NodeRole, RuntimeKind};
 use model::{ClusterId, FencingToken, JobId, NodeId};
 use runtime::attempt_meta::meta_path;

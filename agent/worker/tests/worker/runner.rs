@@ -10,7 +10,7 @@ use agent_core::container::{ContainerStatus, Signal};
 use agent_core::runtime_error::RuntimeError;
 use agent_core::session_state::SessionState;
 use model::assignment::{Assignment, AttemptEvent, AttemptRef, StopCause, StopRequest};
-use model::job::{ExitStatus, StartInfo, Usage};
+use model::attempt::{ExitStatus, StartInfo, Usage};
 use model::node::RuntimeKind;
 use model::port::PortBinding;
 use model::store::BoxFuture;

@@ -16,7 +16,7 @@ use agent_core::container::{ContainerStatus, Signal};
 use agent_core::runtime_error::RuntimeError;
 use agent_core::session_state::SessionState;
 use model::assignment::{Assignment, AttemptEvent, AttemptRef, ExitReport};
-use model::job::{ExitStatus, Outcome, StartInfo, Usage};
+use model::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use model::node::RuntimeKind;
 use model::store::BoxFuture;
 use model::{AttemptId, ClusterId, FencingToken, JobId};

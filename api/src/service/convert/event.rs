@@ -71,7 +71,8 @@ pub(crate) fn event(state: &State, entry: &EventBatch, sequence: usize, event: &
             count: Some(*count),
             ..base
         },
-        Event::CancelRequested { job, by, .. } => ApiEvent {
+        Event::CancelRequested { job, by, tasks, .. } => ApiEvent {
+            count: tasks.and_then(|count| count.try_into().ok()),
             job: Some(job.0),
             by: Some(by.0.clone()),
             ..base

@@ -1,14 +1,28 @@
 //! Converts active and finished jobs.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use api_types::job as api;
-use api_types::job::{JobState, ReasonCode};
-use model::job::{Attempt, AttemptResult, Cancel, FinishedJob, Job, Outcome, Usage};
+use api_types::job::JobState;
+use model::array::{Array, ArraySpec};
+use model::attempt::{Attempt, AttemptResult, Outcome, Usage};
+use model::index_set::IndexSet;
+use model::job::{FinishedJob, Job};
 use model::port::PortBinding;
 use model::query::ActiveState;
-use model::{AttemptId, JobId, State, Timestamp, image};
+use model::spec::JobSpec;
+use model::task::{Cancel, FinishedTask};
+use model::{JobRef, State, TaskId, Timestamp, image};
 
 use super::request::{cpu, request};
 use super::{convert_enum, time};
+
+/// Maximum length of [`api::Job::parents`].
+const PARENTS_MAX: usize = 100;
+/// The reason of the state `unknown`.
+const NODE_DOWN: &str =
+    "the node is down; the job waits until the node returns or an operator marks it as lost";
 
 /// How much of a job is converted.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,72 +35,217 @@ pub(crate) enum View {
     Full,
 }
 
-/// Converts an active job.
-pub(crate) fn from_active(state: &State, job: &Job, now: Timestamp, view: View) -> api::Job {
-    let job_state = active_state(state.active_state(job));
-    let attempt = job.attempt();
-    let finished = job
+/// Converts an active job, or with an index one task of an array.
+pub(crate) fn from_active(
+    state: &State,
+    job: &Job,
+    index: Option<u32>,
+    now: Timestamp,
+    view: View,
+) -> api::Job {
+    let id = JobRef {
+        job: job.id,
+        task: index,
+    };
+    let active = index.map_or_else(
+        || state.active_state(job),
+        |index| state.task_state(job, index),
+    );
+    let mut converted = api::Job {
+        state: active_state(active),
+        cancel: job.cancel.as_deref().map(cancel),
+        ..from_spec(id, &job.owner.0, job.submitted_at, &job.spec, view)
+    };
+    if view != View::Minimal {
+        let reason = scheduler::pending_reason::explain(state, job, index, now);
+        converted.reason_code = reason
+            .as_ref()
+            .map(|reason| super::reason::code(state, job, reason));
+        let unknown = (active == ActiveState::Unknown).then(|| NODE_DOWN.into());
+        converted.reason = reason.map(|reason| reason.to_string()).or(unknown);
+    }
+    if let (None, Some(spec), Some(array)) = (index, &job.spec.array, &job.array) {
+        return with_array(converted, spec, array, Some((state, job)), view);
+    }
+    let Some(task) = job.tasks.get(&index.unwrap_or(0)) else {
+        return converted;
+    };
+    let finished = task
         .finished_attempts
         .iter()
-        .map(|result| finished_attempt(job.id, result));
-    let current = attempt.map(|attempt| current_attempt(state, job, attempt));
-    let last = current.clone().or_else(|| finished.clone().next_back());
-    let (reason_code, reason) = match view {
-        View::Minimal => (None, None),
-        View::Basic | View::Full => reason(state, job, now),
+        .map(|result| finished_attempt(task.id, result));
+    let current = task
+        .attempt()
+        .map(|attempt| current_attempt(state, task.id, attempt, converted.state));
+    converted.started_at = current
+        .as_ref()
+        .and_then(|attempt| attempt.started_at.clone());
+    converted.node = current.as_ref().map(|attempt| attempt.node.clone());
+    converted.cancel = job.cancel_of(task).map(cancel);
+    converted.attempts = finished.chain(current).collect();
+    converted.attempt = converted.attempts.last().map(|attempt| attempt.id.clone());
+    converted
+}
+
+/// Converts a finished job. With an index, [`finished_task`] must complete the result.
+pub(crate) fn from_finished(job: &FinishedJob, index: Option<u32>, view: View) -> api::Job {
+    let id = JobRef {
+        job: job.id,
+        task: index,
     };
-    api::Job {
-        state: job_state,
-        started_at: current
-            .as_ref()
-            .and_then(|attempt| attempt.started_at.clone()),
-        node: current.as_ref().map(|attempt| attempt.node.clone()),
-        attempt: last.map(|attempt| attempt.id),
-        reason,
-        reason_code,
-        cancel: job.cancel.as_deref().map(cancel),
-        attempts: finished.chain(current).collect(),
-        ..from_spec(job.id, &job.owner.0, job.submitted_at, &job.spec, view)
+    let converted = api::Job {
+        state: job_state(job.outcome),
+        finished_at: Some(time(job.finished_at)),
+        message: non_empty(&job.message),
+        cancel: job.cancel.as_ref().map(cancel),
+        ..from_spec(id, &job.owner.0, job.submitted_at, &job.spec, view)
+    };
+    match (index, &job.spec.array, &job.array) {
+        (None, Some(spec), Some(array)) => with_array(converted, spec, array, None, view),
+        _ => with_attempts(converted, job.id.task(), &job.attempts),
     }
 }
 
-/// Converts a finished job.
-pub(crate) fn from_finished(job: &FinishedJob, view: View) -> api::Job {
-    let last = job.attempts.last();
-    let last_attempt = last.map(|result| finished_attempt(job.id, result));
-    api::Job {
-        state: job_state(job.outcome),
-        started_at: last_attempt
-            .as_ref()
-            .and_then(|attempt| attempt.started_at.clone()),
-        finished_at: Some(time(job.finished_at)),
-        node: last_attempt.as_ref().map(|attempt| attempt.node.clone()),
-        attempt: last_attempt.as_ref().map(|attempt| attempt.id.clone()),
-        exit_code: last.and_then(|result| result.exit.code),
-        signal: last.and_then(|result| result.exit.signal),
-        oom_killed: last.is_some_and(|result| result.exit.oom_killed),
-        message: non_empty(&job.message).or(last_attempt.and_then(|attempt| attempt.message)),
-        cancel: job.cancel.as_ref().map(cancel),
-        usage: last.map(|result| usage(&result.usage)),
-        attempts: job
-            .attempts
-            .iter()
-            .map(|result| finished_attempt(job.id, result))
-            .collect(),
-        ..from_spec(job.id, &job.owner.0, job.submitted_at, &job.spec, view)
+/// Adds the result of a finished task of an array. It has a `record` if it had an attempt.
+pub(crate) fn finished_task(
+    task: api::Job,
+    array: &Array,
+    index: u32,
+    record: Option<&FinishedTask>,
+) -> api::Job {
+    let outcome = array.outcome_of(index);
+    let own_cancel = record
+        .and_then(|record| record.cancel.as_deref())
+        .map(cancel);
+    let task = api::Job {
+        state: job_state(outcome),
+        finished_at: record.map(|record| time(record.finished_at)),
+        reason: None,
+        reason_code: None,
+        message: non_empty(&array.message)
+            .filter(|_| record.is_none() && outcome != Outcome::Cancelled),
+        cancel: own_cancel.or(task.cancel.filter(|_| outcome == Outcome::Cancelled)),
+        ..task
+    };
+    match record {
+        Some(record) => with_attempts(task, record.id, &record.attempts),
+        None => task,
     }
+}
+
+/// Adds the attempts of a finished task.
+fn with_attempts(job: api::Job, id: TaskId, attempts: &[AttemptResult]) -> api::Job {
+    let attempts: Vec<_> = attempts
+        .iter()
+        .map(|result| finished_attempt(id, result))
+        .collect();
+    let Some(last) = attempts.last().cloned() else {
+        return job;
+    };
+    api::Job {
+        started_at: last.started_at,
+        node: Some(last.node),
+        attempt: Some(last.id),
+        exit_code: last.exit_code,
+        signal: last.signal,
+        oom_killed: last.oom_killed,
+        message: job.message.or(last.message),
+        usage: last.usage,
+        attempts,
+        ..job
+    }
+}
+
+/// Adds the progress of an array. `active` is set unless it has finished.
+fn with_array(
+    job: api::Job,
+    spec: &ArraySpec,
+    array: &Array,
+    active: Option<(&State, &Job)>,
+    view: View,
+) -> api::Job {
+    let unsuccessful = array
+        .unsuccessful
+        .iter()
+        .map(|(outcome, tasks)| (job_state(*outcome), tasks));
+    let states = if view == View::Full {
+        let unfinished = active
+            .into_iter()
+            .flat_map(|(state, job)| unfinished_tasks(state, job));
+        let unsuccessful = unsuccessful.map(|(state, tasks)| (state, tasks.clone()));
+        super::array::groups(spec, unsuccessful.chain(unfinished).collect())
+    } else {
+        let unfinished = active.into_iter().flat_map(|(_, job)| {
+            [
+                (JobState::Pending, job.pending_count()),
+                (JobState::Running, job.placed_count.into()),
+            ]
+        });
+        let unsuccessful = unsuccessful.map(|(state, tasks)| (state, tasks.len()));
+        super::array::counts(spec, unsuccessful.chain(unfinished).collect())
+    };
+    let exit_code = match job.state {
+        JobState::Succeeded => Some(0),
+        state => array.exit_code_max.filter(|_| state.is_finished()),
+    };
+    api::Job {
+        array: Some(api::ArrayStatus {
+            count: spec.tasks().len(),
+            max_running: array.max_running.map(u32::from),
+            states,
+        }),
+        started_at: array.started_at.map(time),
+        exit_code,
+        ..job
+    }
+}
+
+/// The unfinished tasks of an array by state.
+fn unfinished_tasks(state: &State, job: &Job) -> BTreeMap<JobState, IndexSet> {
+    let mut placed: BTreeMap<ActiveState, Vec<u32>> = BTreeMap::new();
+    for (index, _) in job
+        .tasks
+        .iter()
+        .filter(|(_, task)| task.attempt().is_some())
+    {
+        placed
+            .entry(state.task_state(job, *index))
+            .or_default()
+            .push(*index);
+    }
+    let (mut groups, mut pending) = (BTreeMap::new(), job.unfinished());
+    for (task_state, indices) in placed {
+        let tasks = pending.subset(indices);
+        pending = pending.difference(&tasks);
+        groups.insert(active_state(task_state), tasks);
+    }
+    if let Some((first, _)) = pending.bounds() {
+        groups.insert(active_state(state.task_state(job, first)), pending);
+    }
+    groups
 }
 
 /// Converts the parts of a job that come from its specification. The caller sets the state.
 fn from_spec(
-    id: JobId,
+    id: JobRef,
     owner: &str,
     submitted_at: Timestamp,
-    spec: &model::spec::JobSpec,
+    spec: &Arc<JobSpec>,
     view: View,
 ) -> api::Job {
+    let entries = spec.array.as_ref().map(|array| &array.entries);
     api::Job {
-        id: id.0,
+        id: id.job.0,
+        task: id.task,
+        entry: id
+            .task
+            .and_then(|index| entries?.get(index as usize).cloned()),
+        array: None,
+        parents: spec
+            .parents()
+            .take(PARENTS_MAX)
+            .map(|(id, _)| id.0)
+            .collect(),
         name: spec.name.clone(),
         tags: spec.tags.clone(),
         owner: owner.into(),
@@ -111,43 +270,32 @@ fn from_spec(
         cancel: None,
         usage: None,
         attempts: Vec::new(),
-        spec: (view == View::Full).then(|| request(spec)),
+        spec: (view == View::Full).then(|| match id.task {
+            Some(_) => request(&spec.for_task()),
+            None => request(spec),
+        }),
     }
 }
 
-/// Why a job is pending, as code and as text.
-fn reason(state: &State, job: &Job, now: Timestamp) -> (Option<ReasonCode>, Option<String>) {
-    if let Some(pending_reason) = scheduler::pending_reason::explain(state, job, now) {
-        let code = super::reason::code(state, job, &pending_reason);
-        return (Some(code), Some(pending_reason.to_string()));
-    }
-    let text = match state.active_state(job) {
-        ActiveState::Unknown => Some(
-            "the node is down; the job waits until the node returns or an operator marks it as lost"
-                .into(),
-        ),
-        ActiveState::Pending
-        | ActiveState::Starting
-        | ActiveState::Running
-        | ActiveState::Stopping => None,
-    };
-    (None, text)
-}
-
-fn current_attempt(state: &State, job: &Job, attempt: &Attempt) -> api::Attempt {
+fn current_attempt(
+    state: &State,
+    task: TaskId,
+    attempt: &Attempt,
+    task_state: JobState,
+) -> api::Attempt {
     let started = attempt.started();
     let node = state.node(attempt.node);
     api::Attempt {
-        id: attempt_id(job.id, attempt.number),
+        id: task.attempt(attempt.number).to_string(),
         number: attempt.number,
         node: node.map_or_else(|| attempt.node.to_string(), |node| node.name.clone()),
-        state: active_state(state.active_state(job)),
+        state: task_state,
         assigned_at: time(attempt.placed_at),
         started_at: started.map(|started| time(started.at)),
         finished_at: None,
         container: started.and_then(|started| non_empty(&started.container)),
         image_digest: started.and_then(|started| non_empty(&started.image_digest)),
-        ports: state.ports_of(job.id).iter().map(port).collect(),
+        ports: attempt.ports.iter().map(port).collect(),
         exit_code: None,
         signal: None,
         oom_killed: false,
@@ -163,10 +311,10 @@ fn port(port: &PortBinding) -> api::PublishedPort {
     }
 }
 
-fn finished_attempt(job: JobId, result: &AttemptResult) -> api::Attempt {
+fn finished_attempt(task: TaskId, result: &AttemptResult) -> api::Attempt {
     let started = result.started.as_ref();
     api::Attempt {
-        id: attempt_id(job, result.number),
+        id: task.attempt(result.number).to_string(),
         number: result.number,
         node: result.node_name.clone(),
         state: job_state(result.outcome),
@@ -182,11 +330,6 @@ fn finished_attempt(job: JobId, result: &AttemptResult) -> api::Attempt {
         usage: Some(usage(&result.usage)),
         message: non_empty(&result.message),
     }
-}
-
-fn attempt_id(job: JobId, number: u32) -> String {
-    let id: AttemptId = job.task().attempt(number);
-    id.to_string()
 }
 
 fn non_empty(text: &str) -> Option<String> {
@@ -216,7 +359,7 @@ pub(crate) fn usage(usage: &Usage) -> api::Usage {
 
 convert_enum! {
     active_state: ActiveState => JobState,
-    [Pending, Starting, Running, Stopping, Unknown]
+    [Pending, Held, Starting, Running, Stopping, Unknown]
 }
 
 /// Converts the outcome of a job or attempt.
@@ -234,6 +377,7 @@ pub(crate) fn job_state(job_state: Outcome) -> JobState {
         Outcome::QuotaExceeded => JobState::QuotaExceeded,
         Outcome::OutputLimitExceeded => JobState::OutputLimitExceeded,
         Outcome::DiskLimitExceeded => JobState::DiskLimitExceeded,
+        Outcome::DependencyFailed => JobState::DependencyFailed,
     }
 }
 
@@ -241,6 +385,7 @@ pub(crate) fn job_state(job_state: Outcome) -> JobState {
 pub(crate) fn state_from_api(state: JobState) -> Result<ActiveState, Outcome> {
     match state {
         JobState::Pending => Ok(ActiveState::Pending),
+        JobState::Held => Ok(ActiveState::Held),
         JobState::Starting => Ok(ActiveState::Starting),
         JobState::Running => Ok(ActiveState::Running),
         JobState::Stopping => Ok(ActiveState::Stopping),
@@ -257,5 +402,6 @@ pub(crate) fn state_from_api(state: JobState) -> Result<ActiveState, Outcome> {
         JobState::QuotaExceeded => Err(Outcome::QuotaExceeded),
         JobState::OutputLimitExceeded => Err(Outcome::OutputLimitExceeded),
         JobState::DiskLimitExceeded => Err(Outcome::DiskLimitExceeded),
+        JobState::DependencyFailed => Err(Outcome::DependencyFailed),
     }
 }

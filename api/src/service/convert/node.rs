@@ -36,7 +36,7 @@ pub(crate) fn node(state: &State, node: &Node, leader: Option<NodeId>) -> api::N
             .as_ref()
             .map(amount),
         allocated: amount(&state.allocated(node.id)),
-        jobs: state.jobs_on(node.id).count() as u64,
+        jobs: state.tasks_on(node.id).count() as u64,
         version: node.info.version.clone(),
         peer_addr: node.info.peer_addr.clone(),
         api_addr: node.info.api_addr.clone(),

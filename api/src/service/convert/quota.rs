@@ -76,7 +76,7 @@ pub(crate) fn usage(current: &QuotaUsage, used: &ResourceTime, disk: Bytes) -> a
         cpu: cpu(current.allocated.cpu),
         memory_bytes: current.allocated.memory.0,
         running_jobs: current.running,
-        pending_jobs: current.pending,
+        pending_jobs: current.pending.try_into().unwrap_or(u32::MAX),
         core_hours: hours(used.cpu),
         memory_gib_hours: hours(used.memory) / GIB,
         reserved_core_hours: hours(current.reserved.cpu),

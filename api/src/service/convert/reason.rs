@@ -9,6 +9,10 @@ use scheduler::pending_reason::PendingReason;
 /// The reason code for a pending reason.
 pub(super) fn code(state: &State, job: &Job, reason: &PendingReason) -> ReasonCode {
     match reason {
+        PendingReason::Held(_) => ReasonCode::Held,
+        PendingReason::Dependency(_) => ReasonCode::Dependency,
+        PendingReason::BeginTime(_) => ReasonCode::BeginTime,
+        PendingReason::ArrayLimit(_) => ReasonCode::ArrayLimit,
         PendingReason::Backoff { .. } => ReasonCode::Backoff,
         PendingReason::Blocked(blocked) => blocked_code(blocked),
         PendingReason::NodesUnavailable { .. } => ReasonCode::NodesUnavailable,

@@ -1,5 +1,7 @@
 //! Converts job requests to job specifications, and back.
 
+use std::sync::Arc;
+
 use api_types::job_request as api;
 use api_types::job_request::{
     DEFAULT_CPU, DEFAULT_GRACE_SECONDS, DEFAULT_MEMORY_BYTES, JobRequest,
@@ -11,14 +13,14 @@ use model::project::DEFAULT;
 use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
 use model::{Bytes, MilliCpus, Millis, Resources, image};
 
-use super::convert_enum;
+use super::{array, convert_enum, parse_time, time};
 
 /// Maximum nice value of a job.
 const NICE_MAX: u16 = 10_000;
 
 /// Converts a job request, or returns all errors in it. `prefix` is added to field names in errors:
 /// empty, or for example `jobs[3].`.
-pub(crate) fn spec(request: JobRequest, prefix: &str) -> Result<JobSpec, Vec<FieldError>> {
+pub(crate) fn spec(mut request: JobRequest, prefix: &str) -> Result<JobSpec, Vec<FieldError>> {
     let mut errors = check_list_lengths(&request, prefix);
     if !errors.is_empty() {
         // Do not validate oversized lists any further: it is slow, and leads to a huge response.
@@ -31,6 +33,15 @@ pub(crate) fn spec(request: JobRequest, prefix: &str) -> Result<JobSpec, Vec<Fie
         .name
         .clone()
         .unwrap_or_else(|| default_name(&request));
+    let scheduling = scheduling(&mut request).unwrap_or_else(|error| {
+        errors.push(field_error(
+            prefix,
+            &error.field,
+            &error.message,
+            &error.hint,
+        ));
+        JobSpec::default()
+    });
     let spec = JobSpec {
         name,
         tags: request.tags,
@@ -66,21 +77,46 @@ pub(crate) fn spec(request: JobRequest, prefix: &str) -> Result<JobSpec, Vec<Fie
         ports: request.ports,
         disk_limit: request.disk_limit_bytes.map(Bytes),
         nice: nice(request.nice).unwrap_or_default(),
+        ..scheduling
     };
-    let invalid = spec.validate();
-    errors.extend(invalid.iter().map(|error| {
-        field_error(
-            prefix,
-            &api_field(&error.field),
-            &error.message,
-            &error.hint,
-        )
-    }));
+    for error in spec.validate() {
+        let field = api_field(&error.field);
+        errors.push(field_error(prefix, &field, &error.message, &error.hint));
+    }
     if errors.is_empty() {
         Ok(spec)
     } else {
         Err(errors)
     }
+}
+
+/// Converts the fields that say which tasks a job has and when they may start.
+fn scheduling(request: &mut JobRequest) -> Result<JobSpec, FieldError> {
+    let dependency = request.dependency.as_deref().map(str::parse).transpose();
+    let dependency = dependency.map_err(|message: String| {
+        let hint = "use for example afterok:12:13; `goctl submit -q` prints only the ID of a job";
+        field_error("", "dependency", &message, hint)
+    })?;
+    let begin_at = request
+        .begin_at
+        .as_deref()
+        .map(|text| parse_time("begin_at", text))
+        .transpose();
+    let begin_at = begin_at.map_err(|_| {
+        field_error(
+            "",
+            "begin_at",
+            "is not a time",
+            "use for example 2026-11-24T14:00:00Z",
+        )
+    })?;
+    Ok(JobSpec {
+        array: array::spec(request)?.map(Arc::new),
+        dependency: dependency.map(Arc::new),
+        begin_at,
+        hold: request.hold,
+        ..JobSpec::default()
+    })
 }
 
 /// Reports fields for scripts and for commands that exclude each other.
@@ -222,6 +258,14 @@ pub(crate) fn request(spec: &JobSpec) -> JobRequest {
                 file: secret.file.clone(),
             })
             .collect(),
+        dependency: spec.dependency.as_ref().map(ToString::to_string),
+        begin_at: spec.begin_at.map(time),
+        hold: spec.hold,
+        ..spec
+            .array
+            .as_deref()
+            .map(array::request)
+            .unwrap_or_default()
     }
 }
 
@@ -385,6 +429,10 @@ mod tests {
             cpu: Some(0.25),
             time_limit_seconds: Some(60),
             nice: Some(100),
+            array: Some("1:10:4%2".into()),
+            only_tasks: Some("2-9".into()),
+            dependency: Some("afterok:3:2".into()),
+            begin_at: Some("2027-01-01T00:00:00Z".into()),
             ..JobRequest::default()
         };
         let converted = spec(original, "").unwrap();

@@ -31,7 +31,7 @@ const NAME_BYTES_MAX: usize = 200;
 /// `Content-Length`, the transfer was interrupted.
 #[utoipa::path(
     get, path = "/jobs/{id}/files/content", tag = "files",
-    params(("id" = u64, Path, description = "Job ID"), FileQuery),
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), FileQuery),
     responses(
         (status = 200, body = Vec<u8>, content_type = "application/octet-stream", headers(
             ("ETag" = String), ("GoDocker-Attempt" = String),
@@ -81,7 +81,7 @@ pub(crate) async fn read_file(
 /// incomplete, the last file, `god.left-out`, lists it. An interrupted archive has no end marker.
 #[utoipa::path(
     get, path = "/jobs/{id}/files/archive", tag = "files",
-    params(("id" = u64, Path, description = "Job ID"), ArchiveQuery),
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), ArchiveQuery),
     responses((status = 200, body = Vec<u8>, content_type = "application/octet-stream", headers(
         ("GoDocker-Attempt" = String),
     ))),
@@ -98,7 +98,7 @@ pub(crate) async fn archive_files(
         ArchiveKind::Zip => ("zip", "application/zip"),
     };
     let attempt = archive.attempt;
-    let name = format!("job-{}-{}.{extension}", attempt.task.job, attempt.number);
+    let name = format!("job-{id}-{}.{extension}", attempt.number);
     let response = attachment(attempt, &name).header(header::CONTENT_TYPE, media_type);
     finish(response, archive.content)
 }

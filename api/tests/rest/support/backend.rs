@@ -12,8 +12,8 @@ use api::backend::{
 use bytes::Bytes;
 use futures_util::stream;
 use model::account::{TokenId, UserName};
+use model::attempt::Usage;
 use model::id::FIRST_HEAD_ID;
-use model::job::Usage;
 use model::node::NodeRole;
 use model::store::{BoxFuture, ReplicatedStore};
 use model::{AttemptId, LogIndex, NodeId, Timestamp};

@@ -12,7 +12,8 @@ use model::store::{
     AuditPage, AuditQuery, BoxFuture, CommitResult, FinishedJobPage, FinishedJobQuery,
     ReplicatedStore, StoreError,
 };
-use model::{EntryMeta, JobId, LogIndex, Millis, NodeId, State, Timestamp};
+use model::task::FinishedTask;
+use model::{EntryMeta, JobId, LogIndex, Millis, NodeId, State, TaskId, Timestamp};
 use tokio::sync::watch;
 
 use super::NOW;
@@ -28,6 +29,7 @@ struct Inner {
     state: State,
     index: u64,
     finished: Vec<FinishedJob>,
+    finished_tasks: Vec<FinishedTask>,
     events: Vec<EventBatch>,
     audit: Vec<(LogIndex, AuditEvent)>,
     usage_records: Vec<(Timestamp, UsageRecord)>,
@@ -171,6 +173,7 @@ impl ReplicatedStore for MemoryStore {
             let time = model::Timestamp(NOW.0 + inner.ticks);
             let (reply, changes) = inner.state.apply(EntryMeta { index, time }, command);
             inner.finished.extend(changes.finished_jobs);
+            inner.finished_tasks.extend(changes.finished_tasks);
             let at = inner.state.now();
             let records = changes.usage_records.into_iter();
             inner
@@ -250,6 +253,13 @@ impl ReplicatedStore for MemoryStore {
             .iter()
             .find(|job| job.id == id)
             .cloned();
+        Box::pin(async move { disk_result.map(|()| found) })
+    }
+
+    fn finished_task(&self, id: TaskId) -> BoxFuture<'_, Result<Option<FinishedTask>, StoreError>> {
+        let disk_result = self.check_disk();
+        let tasks = &self.inner.lock().unwrap().finished_tasks;
+        let found = tasks.iter().find(|task| task.id == id).cloned();
         Box::pin(async move { disk_result.map(|()| found) })
     }
 

@@ -16,27 +16,28 @@ use crate::spec::JobSpec;
 use crate::unit::Bytes;
 use crate::unit::Millis;
 
-/// Number of jobs in one submission, in total and by project and queue.
+/// Number of tasks in one submission, in total and by project and queue.
 #[derive(Default)]
 pub(super) struct SubmissionCounts {
-    total: usize,
-    projects: BTreeMap<String, usize>,
-    queues: BTreeMap<String, usize>,
+    total: u64,
+    projects: BTreeMap<String, u64>,
+    queues: BTreeMap<String, u64>,
 }
 
 impl SubmissionCounts {
     pub(super) fn add(&mut self, spec: &JobSpec) {
-        self.total += 1;
-        count(&mut self.projects, &spec.project);
-        count(&mut self.queues, &spec.queue);
+        let tasks = spec.task_count();
+        self.total += tasks;
+        count(&mut self.projects, &spec.project, tasks);
+        count(&mut self.queues, &spec.queue, tasks);
     }
 }
 
-fn count(map: &mut BTreeMap<String, usize>, name: &String) {
+fn count(map: &mut BTreeMap<String, u64>, name: &String, tasks: u64) {
     match map.get_mut(name) {
-        Some(number) => *number += 1,
+        Some(number) => *number += tasks,
         None => {
-            map.insert(name.clone(), 1);
+            map.insert(name.clone(), tasks);
         }
     }
 }
@@ -148,9 +149,9 @@ fn min_limit(requested: Option<Bytes>, max: Option<Bytes>) -> Option<Bytes> {
     }
 }
 
-fn check_limit(name: &str, pending: u32, added: usize, max: Option<u32>) -> Result<(), Rejection> {
+fn check_limit(name: &str, pending: u64, added: u64, max: Option<u32>) -> Result<(), Rejection> {
     match max {
-        Some(max) if pending as usize + added > max as usize => Err(Rejection::LimitExceeded {
+        Some(max) if pending + added > u64::from(max) => Err(Rejection::LimitExceeded {
             name: name.into(),
             limit: u64::from(max),
         }),

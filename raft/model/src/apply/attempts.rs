@@ -1,31 +1,32 @@
 //! Applies status updates of attempts and failures of nodes.
 //!
-//! A status update counts only if its job, attempt number, fencing token and node match the current
-//! attempt; otherwise it is late or a duplicate and is ignored. Updates may therefore be lost,
-//! repeated and reordered.
+//! A status update counts only if its task, attempt number, fencing token and node match the
+//! current attempt; otherwise it is late or a duplicate and is ignored. Updates may therefore be
+//! lost, repeated and reordered.
 
-use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{ApplyContext, limit_exceeded};
+use super::{ApplyContext, limit_exceeded, not_found};
+use crate::account::Role;
 use crate::accounting::UsageRecord;
 use crate::assignment::{AttemptEvent, ExitReport, StatusUpdate};
+use crate::attempt::{Attempt, AttemptResult, ExitStatus, Outcome, Phase, StartInfo, Usage};
 use crate::change::Event;
-use crate::command::{Rejection, Reply, UpdateAttempts, UpdateNodeStatus};
-use crate::id::{JobId, NodeId};
-use crate::job::{
-    Attempt, AttemptResult, ExitStatus, Job, Outcome, Phase, StartInfo, TaskState, Usage,
-};
+use crate::command::{MarkJobLost, ObjectKind, Rejection, Reply, UpdateAttempts, UpdateNodeStatus};
+use crate::dependency::Trigger;
+use crate::id::{AttemptId, NodeId, TaskId};
+use crate::job::Job;
 use crate::limits;
 use crate::node::NodeStatus;
-use crate::port::{PortBinding, Ports};
+use crate::port::PortBinding;
 use crate::quota::QuotaSubject;
 use crate::quota_usage;
 use crate::resource::ResourceTime;
 use crate::state::State;
 use crate::table::RecordKey;
+use crate::task::{Task, TaskState};
 use crate::text::truncated;
 use crate::unit::{Millis, Timestamp};
 
@@ -33,9 +34,9 @@ impl State {
     /// Returns the current attempt that a status update is about; `None` if the update is late or
     /// from the wrong node.
     fn attempt_of_update(&self, node: NodeId, update: &StatusUpdate) -> Option<(&Job, &Attempt)> {
-        let job = self.job(update.attempt.task.job)?;
-        let attempt = job.attempt()?;
-        let matches = job.attempt_id() == Some(update.attempt)
+        let (job, task) = self.task(update.attempt.task)?;
+        let attempt = task.attempt()?;
+        let matches = task.attempt_id() == Some(update.attempt)
             && attempt.fencing_token == update.fencing_token
             && attempt.node == node;
         matches.then_some((job, attempt))
@@ -50,7 +51,7 @@ impl State {
             AttemptEvent::Running(_) => attempt.started().is_none(),
             AttemptEvent::PortsBound(_, ports) => {
                 let is_requested = |port: &PortBinding| job.spec.ports.contains(&port.container);
-                let is_unbound = self.ports_of(job.id).is_empty();
+                let is_unbound = attempt.ports.is_empty();
                 attempt.started().is_none() || is_unbound && ports.iter().any(is_requested)
             }
             AttemptEvent::Exited(_) => true,
@@ -73,63 +74,70 @@ impl ApplyContext<'_> {
     }
 
     fn apply_update(&mut self, node: NodeId, update: StatusUpdate) {
-        let current = self.state.attempt_of_update(node, &update);
-        let Some((job, attempt)) = current.map(|(job, attempt)| (job.clone(), attempt.clone()))
-        else {
+        if !self.state.is_new_status(node, &update) {
+            return;
+        }
+        let id = update.attempt.task;
+        match update.event {
+            AttemptEvent::Running(started) => self.record_running(id, started, Vec::new()),
+            AttemptEvent::PortsBound(started, ports) => self.record_running(id, started, ports),
+            AttemptEvent::Exited(report) => self.record_exit(id, report),
+        }
+    }
+
+    /// Records the start, and the published ports that the job requested. Neither changes later.
+    fn record_running(&mut self, id: TaskId, mut started: StartInfo, mut ports: Vec<PortBinding>) {
+        let Some((job, task)) = self.state.task(id) else {
             return;
         };
-        match update.event {
-            AttemptEvent::Running(started) => self.record_running(job, &attempt, started),
-            AttemptEvent::PortsBound(started, ports) => {
-                self.record_ports(&job, ports);
-                self.record_running(job, &attempt, started);
-            }
-            AttemptEvent::Exited(report) => self.record_exit(job, &attempt, report),
-        }
-    }
-
-    /// Records the published ports that the job requested. They do not change while it runs.
-    fn record_ports(&mut self, job: &Job, mut ports: Vec<PortBinding>) {
-        ports.retain(|port| job.spec.ports.contains(&port.container));
-        ports.truncate(limits::JOB_PORTS_MAX);
-        let ports = Ports(ports);
-        if !ports.0.is_empty() && !self.state.ports.contains_key(&job.id) {
-            self.mark_dirty(RecordKey::Ports(job.id));
-            self.state.ports.insert_mut(job.id, ports);
-        }
-    }
-
-    fn record_running(&mut self, mut job: Job, attempt: &Attempt, mut started: StartInfo) {
-        if attempt.started().is_some() {
+        let mut task = task.clone();
+        let TaskState::Placed(attempt) = &mut task.state else {
             return;
+        };
+        if attempt.ports.is_empty() {
+            ports.retain(|port| job.spec.ports.contains(&port.container));
+            ports.truncate(limits::JOB_PORTS_MAX);
+            attempt.ports = ports;
         }
-        started.at = started.at.min(self.now()).max(attempt.placed_at);
-        let (id, owner, node) = (
-            job.task_id().attempt(attempt.number),
-            job.owner.clone(),
-            attempt.node,
-        );
-        job.task = TaskState::Allocated(Box::new(Attempt {
-            phase: Phase::Running(started),
-            ..attempt.clone()
-        }));
-        self.put_job(job);
+        if attempt.started().is_none() {
+            started.at = started.at.min(self.now()).max(attempt.placed_at);
+            attempt.phase = Phase::Running(started);
+            self.announce_start(id.attempt(attempt.number), attempt.node);
+        }
+        self.put_task(task);
+    }
+
+    /// Emits the event of a start, and notifies dependents if it is the first of the job.
+    fn announce_start(&mut self, attempt: AttemptId, node: NodeId) {
+        let Some(job) = self.state.job(attempt.task.job) else {
+            return;
+        };
+        let (id, owner, now) = (job.id, job.owner.clone(), self.now());
+        if job.started_at().is_none() {
+            if job.array.is_some() {
+                self.update_array(id, |array| array.started_at = Some(now));
+            }
+            self.notify_dependents(id, Trigger::Start);
+        }
         self.emit(Event::AttemptStarted {
-            attempt: id,
+            attempt,
             owner,
             node,
         });
     }
 
-    fn record_exit(&mut self, job: Job, attempt: &Attempt, report: ExitReport) {
+    fn record_exit(&mut self, id: TaskId, report: ExitReport) {
+        let Some((job, task)) = self.state.task(id) else {
+            return;
+        };
+        let (requested, task) = (job.spec.resources, task.clone());
+        let Some(attempt) = task.attempt() else {
+            return;
+        };
         let current = attempt.started().cloned();
         // The exit of a short attempt may arrive before its start, or replace it.
         if current.is_none() && report.start_info.is_some() {
-            self.emit(Event::AttemptStarted {
-                attempt: job.task_id().attempt(attempt.number),
-                owner: job.owner.clone(),
-                node: attempt.node,
-            });
+            self.announce_start(id.attempt(attempt.number), attempt.node);
         }
         let mut started = report.start_info.or(current);
         let finished_at = self.correct_times(attempt, started.as_mut(), report.exited_at);
@@ -144,10 +152,10 @@ impl ApplyContext<'_> {
             finished_at,
             outcome: report.outcome,
             exit: report.status,
-            usage: report.usage.clamped(job.spec.resources, elapsed),
+            usage: report.usage.clamped(requested, elapsed),
             message: truncated(report.message),
         };
-        self.finish_attempt(job, result);
+        self.finish_attempt(task, result);
     }
 
     /// Corrects the start and finish times, which come from the node's clock: the attempt started
@@ -182,71 +190,53 @@ impl ApplyContext<'_> {
     }
 
     /// Finishes the current attempt: releases its resources, writes the accounting record, and
-    /// requeues the task or finishes the job.
-    fn finish_attempt(&mut self, mut job: Job, result: AttemptResult) {
-        let (id, owner, outcome) = (job.id, job.owner.clone(), result.outcome);
-        let job_outcome = if outcome == Outcome::NotStarted {
-            Outcome::SystemError
-        } else {
-            outcome
+    /// requeues or finishes the task.
+    fn finish_attempt(&mut self, mut task: Task, result: AttemptResult) {
+        let Some(job) = self.state.job(task.id.job) else {
+            return;
         };
-        let requeue = should_requeue(&job, &result);
-        if self.state.ports.remove_mut(&id) {
-            self.mark_dirty(RecordKey::Ports(id));
-        }
+        let (number, outcome) = (result.number, result.outcome);
+        let requeue = should_requeue(job, &task, &result);
+        let record = usage_record(job, &task, &result);
         self.emit(Event::AttemptFinished {
-            attempt: job.task_id().attempt(result.number),
-            owner: owner.clone(),
+            attempt: record.attempt,
+            owner: record.owner.clone(),
             node: result.node,
             outcome,
             code: result.exit.code,
             requeued: requeue,
         });
-        self.track_disk_usage(result.node, &job);
-        self.record_usage(&job, &result);
-        let number = result.number;
-        job.finished_attempts.push(result);
+        self.record_usage(record);
+        task.finished_attempts.push(result);
         if requeue {
             let now = self.now();
-            job.task = TaskState::Pending {
+            task.state = TaskState::Requeued {
                 since: now,
                 not_before: now.plus(retry_backoff(number)),
             };
-            self.put_job(job);
+            self.put_task(task);
+        } else if outcome == Outcome::NotStarted {
+            self.finish_placed_task(task, Outcome::SystemError);
         } else {
-            self.finish_job(job, job_outcome, String::new());
+            self.finish_placed_task(task, outcome);
         }
     }
 
     /// Writes the accounting record of an attempt, and adds its cost to the usage of its owner and
     /// project.
-    fn record_usage(&mut self, job: &Job, result: &AttemptResult) {
-        let started_at = result.started.as_ref().map(|started| started.at);
-        let ran = started_at.map_or(Millis(0), |started_at| result.finished_at.since(started_at));
-        let charged = quota_usage::cost(&job.spec, ran);
-        let eligible_at = match job.finished_attempts.last() {
-            None => job.submitted_at,
-            Some(previous) => previous.finished_at,
-        };
-        self.changes.usage_records.push(UsageRecord {
-            attempt: job.task_id().attempt(result.number),
-            owner: job.owner.clone(),
-            project: job.spec.project.clone(),
-            queue: job.spec.queue.clone(),
-            name: job.spec.name.clone(),
-            requested: job.spec.resources,
-            image: job.spec.image.clone(),
-            submitted_at: job.submitted_at,
-            eligible_at,
-            charged,
-            result: result.clone(),
-        });
+    fn record_usage(&mut self, record: UsageRecord) {
+        let subjects = [
+            QuotaSubject::User(record.owner.clone()),
+            QuotaSubject::Project(record.project.clone()),
+        ];
+        self.track_disk_usage(record.result.node, &subjects);
+        let charged = record.charged;
+        self.changes.usage_records.push(record);
         if charged == ResourceTime::default() {
             return;
         }
         let (now, days) = (self.now(), self.state.policy.jobs.usage_window_days);
-        let user = QuotaSubject::User(job.owner.clone());
-        for subject in [user, QuotaSubject::Project(job.spec.project.clone())] {
+        for subject in subjects {
             let current = self.state.usage_histories.get(&subject).cloned();
             let mut history = current.unwrap_or_default();
             history.add(now, days, &charged);
@@ -298,25 +288,47 @@ impl ApplyContext<'_> {
     /// Fails the attempts of a node that is down if they may be requeued: its agent stopped them
     /// when the lease expired. The others stay on the node in state `unknown`.
     fn fail_attempts_on(&mut self, node: NodeId, name: &str) {
-        let may_requeue = |job: &&Job| job.spec.requeue;
-        let ids: Vec<JobId> = self
+        let tasks = self
             .state
-            .jobs_on(node)
-            .filter(may_requeue)
-            .map(|job| job.id)
-            .collect();
+            .tasks_on(node)
+            .filter(|(job, _)| job.spec.requeue);
+        let ids: Vec<TaskId> = tasks.map(|(_, task)| task.id).collect();
         for id in ids {
             self.fail_lost_attempt(id, &format!("node {name} failed"));
         }
     }
 
+    pub(super) fn mark_job_lost(&mut self, mark: &MarkJobLost) -> Result<Reply, Rejection> {
+        self.require_role(&mark.by, Role::Operator, "mark a job as lost")?;
+        let job = self.state.job(mark.job.job);
+        let job = job.ok_or_else(|| not_found(ObjectKind::Job, mark.job))?;
+        let indices = mark.job.task.map_or(0..=u32::MAX, |index| index..=index);
+        let placed = job
+            .tasks
+            .range(indices)
+            .filter_map(|(_, task)| Some((task.id, task.attempt()?.node)));
+        let (lost, others): (Vec<_>, Vec<_>) =
+            placed.partition(|(_, node)| self.state.is_down(*node));
+        if lost.is_empty() {
+            let (_, node) = others
+                .first()
+                .ok_or_else(|| not_found(ObjectKind::Attempt, mark.job))?;
+            let name = self.node_name(*node);
+            let what = format!("node {name} is not down: it will report the attempt itself");
+            return Err(Rejection::Conflict { what });
+        }
+        for (id, _) in lost {
+            self.fail_lost_attempt(id, &format!("marked as lost by {}", mark.by));
+        }
+        Ok(Reply::Done)
+    }
+
     /// Finishes an attempt without a report from its node.
-    pub(super) fn fail_lost_attempt(&mut self, id: JobId, message: &str) {
-        let Some(job) = self.job(id) else { return };
-        let Some(attempt) = job.attempt().cloned() else {
+    fn fail_lost_attempt(&mut self, id: TaskId, message: &str) {
+        let Some((job, task)) = self.state.task(id) else {
             return;
         };
-        let outcome = if job.cancel.is_some() {
+        let outcome = if job.cancel_of(task).is_some() {
             Outcome::Cancelled
         } else {
             Outcome::NodeFailed
@@ -329,14 +341,33 @@ impl ApplyContext<'_> {
             usage: Usage::default(),
             message: message.into(),
         };
-        self.record_exit(job, &attempt, report);
+        self.record_exit(id, report);
+    }
+}
+
+fn usage_record(job: &Job, task: &Task, result: &AttemptResult) -> UsageRecord {
+    let started_at = result.started.as_ref().map(|started| started.at);
+    let ran = started_at.map_or(Millis(0), |started_at| result.finished_at.since(started_at));
+    let previous = task.finished_attempts.last();
+    UsageRecord {
+        attempt: task.id.attempt(result.number),
+        owner: job.owner.clone(),
+        project: job.spec.project.clone(),
+        queue: job.spec.queue.clone(),
+        name: job.spec.name.clone(),
+        requested: job.spec.resources,
+        image: job.spec.image.clone(),
+        submitted_at: job.submitted_at,
+        eligible_at: previous.map_or(job.submitted_at, |previous| previous.finished_at),
+        charged: quota_usage::cost(&job.spec, ran),
+        result: result.clone(),
     }
 }
 
 /// True if the task is requeued: the node failed, not the job, and the job allows it or never
 /// started. The latter requires that the node reported [`Outcome::NotStarted`]; a missing start is
 /// not enough.
-fn should_requeue(job: &Job, result: &AttemptResult) -> bool {
+fn should_requeue(job: &Job, task: &Task, result: &AttemptResult) -> bool {
     let never_started = result.outcome == Outcome::NotStarted && result.started.is_none();
     let is_node_failure = matches!(
         result.outcome,
@@ -344,8 +375,8 @@ fn should_requeue(job: &Job, result: &AttemptResult) -> bool {
     );
     is_node_failure
         && (job.spec.requeue || never_started)
-        && job.cancel.is_none()
-        && job.next_attempt() <= limits::ATTEMPTS_MAX
+        && job.cancel_of(task).is_none()
+        && task.next_attempt() <= limits::ATTEMPTS_MAX
 }
 
 /// Exponential backoff: 1 s after the first attempt, 2 s after the second, 4 s after the third.

@@ -4,7 +4,6 @@ use super::ApplyContext;
 use crate::command::{Rejection, Reply, ReportDiskUsage};
 use crate::disk_usage::DiskUsage;
 use crate::id::NodeId;
-use crate::job::Job;
 use crate::limits;
 use crate::quota::QuotaSubject;
 use crate::table::RecordKey;
@@ -21,13 +20,9 @@ impl ApplyContext<'_> {
         Ok(Reply::Done)
     }
 
-    /// Lets the node report disk usage of the job's owner and project from now on.
-    pub(super) fn track_disk_usage(&mut self, node: NodeId, job: &Job) {
+    /// Lets the node report disk usage of a job's owner and project from now on.
+    pub(super) fn track_disk_usage(&mut self, node: NodeId, subjects: &[QuotaSubject; 2]) {
         let current = self.state.disk_usage_on(node);
-        let subjects = [
-            QuotaSubject::User(job.owner.clone()),
-            QuotaSubject::Project(job.spec.project.clone()),
-        ];
         let is_new = |subject: &QuotaSubject| {
             !current.is_some_and(|current| current.by_subject.contains_key(subject))
         };
@@ -37,7 +32,7 @@ impl ApplyContext<'_> {
         let mut usage = current.cloned().unwrap_or_default();
         for subject in subjects {
             if usage.by_subject.len() < limits::DISK_USAGE_SUBJECTS_MAX {
-                usage.by_subject.entry(subject).or_insert(Bytes(0));
+                usage.by_subject.entry(subject.clone()).or_insert(Bytes(0));
             }
         }
         self.set_disk_usage(node, usage);

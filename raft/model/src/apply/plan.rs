@@ -1,19 +1,20 @@
 //! Commits plans. Every placement is checked again, because the scheduler planned with a state that
 //! may be stale.
 
-use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use super::{ApplyContext, limit_exceeded};
+use crate::attempt::{Attempt, Outcome, Phase};
 use crate::blocked::BlockedReason;
 use crate::change::Event;
 use crate::command::{CommitPlan, Placement, PlacementError, Rejection, Reply};
 use crate::id::{FencingToken, JobId};
-use crate::job::{Attempt, Job, Outcome, Phase, TaskState};
+use crate::job::Job;
 use crate::limits;
 use crate::policy::QuotaExceededAction;
 use crate::quota_usage::UsageScopes;
+use crate::task::{Task, TaskState};
 
 impl ApplyContext<'_> {
     pub(super) fn commit_plan(&mut self, plan: &CommitPlan) -> Result<Reply, Rejection> {
@@ -26,6 +27,7 @@ impl ApplyContext<'_> {
                 limits::PLAN_MAX,
             ));
         }
+        self.evaluate_jobs(&plan.evaluate);
         for id in &plan.over_quota {
             self.fail_over_quota(*id);
         }
@@ -40,11 +42,13 @@ impl ApplyContext<'_> {
     }
 
     fn place(&mut self, placement: &Placement) -> Result<(), PlacementError> {
-        let mut job = self
-            .job(placement.task.job)
-            .ok_or(PlacementError::NotPending)?;
-        let pending = matches!(job.task, TaskState::Pending { .. });
-        if !pending || job.task_id() != placement.task {
+        let id = placement.task;
+        let job = self.state.job(id.job).ok_or(PlacementError::NotPending)?;
+        let requeued = job
+            .tasks
+            .get(&id.index)
+            .filter(|task| task.attempt().is_none());
+        if requeued.is_none() && !job.is_eligible(id.index) {
             return Err(PlacementError::NotPending);
         }
         let node = self
@@ -59,19 +63,30 @@ impl ApplyContext<'_> {
         if !self.state.available(&node).fits(&job.spec.resources) {
             return Err(PlacementError::InsufficientResources);
         }
-        if self.blocked_by(&job).is_some() {
+        if job.placements_left() == 0 || self.blocked_by(job).is_some() {
             return Err(PlacementError::Blocked);
         }
-        let number = job.next_attempt();
-        job.task = TaskState::Allocated(Box::new(Attempt {
-            number,
-            node: node.id,
-            fencing_token: FencingToken(self.at.index.0),
-            placed_at: self.now(),
-            phase: Phase::Assigned,
-        }));
-        let (attempt, owner) = (job.task_id().attempt(number), job.owner.clone());
-        self.put_job(job);
+        let number = requeued.map_or(1, Task::next_attempt);
+        let task = Task {
+            id,
+            state: TaskState::Placed(Attempt {
+                number,
+                node: node.id,
+                fencing_token: FencingToken(self.at.index.0),
+                placed_at: self.now(),
+                phase: Phase::Assigned,
+                ports: Vec::new(),
+            }),
+            finished_attempts: requeued
+                .map(|task| task.finished_attempts.clone())
+                .unwrap_or_default(),
+            cancel: None,
+        };
+        let (attempt, owner) = (id.attempt(number), job.owner.clone());
+        if job.array.is_some() {
+            self.update_array(id.job, |array| array.eligible.remove(id.index));
+        }
+        self.put_task(task);
         self.emit(Event::AttemptPlaced {
             attempt,
             owner,
@@ -90,17 +105,17 @@ impl ApplyContext<'_> {
         self.state.blocked_by(job, usage, self.now())
     }
 
-    /// Fails a pending job if starting it would exceed a quota and the job policy is to fail such
-    /// jobs.
+    /// Fails the pending tasks of a job if starting one would exceed a quota and the job policy is
+    /// to fail such jobs.
     fn fail_over_quota(&mut self, id: JobId) {
         let is_enabled = self.state.policy.jobs.on_quota_exceeded == QuotaExceededAction::Fail;
-        let Some(job) = self.job(id).filter(|_| is_enabled) else {
-            return;
-        };
-        let pending = matches!(job.task, TaskState::Pending { .. });
-        let blocked = self.blocked_by(&job).filter(|_| pending);
-        if let Some(reason @ BlockedReason::Quota { .. }) = blocked {
-            self.finish_job(job, Outcome::QuotaExceeded, reason.to_string());
+        let job = self
+            .state
+            .job(id)
+            .filter(|job| is_enabled && job.is_schedulable());
+        if let Some(reason @ BlockedReason::Quota { .. }) = job.and_then(|job| self.blocked_by(job))
+        {
+            self.finish_pending_tasks(id, None, Outcome::QuotaExceeded, reason.to_string());
         }
     }
 }

@@ -36,6 +36,8 @@ pub enum Reply {
     Expired(u32),
     /// The command was rejected and changed nothing.
     Rejected(Rejection),
+    /// The result for each job to update, in the order of the request.
+    Updated(Vec<(JobId, UpdateResult)>),
 }
 
 /// The result of cancelling one job.
@@ -51,6 +53,21 @@ pub enum CancelResult {
     NotFound,
 }
 
+/// The result of updating one job.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum UpdateResult {
+    /// The job has the requested values.
+    Updated,
+    /// The job has finished or does not exist, or the user may not update it.
+    NotFound,
+    /// The job has no pending task to hold.
+    NotPending,
+    /// Only an array has a limit of running tasks.
+    NotArray,
+    /// A user with more permissions holds the job.
+    HeldByOther,
+}
+
 /// Why a placement was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum PlacementError {
@@ -63,7 +80,7 @@ pub enum PlacementError {
     /// The node's runtime does not support the job: one needs an image, the other must not have
     /// one.
     WrongRuntime,
-    /// A quota would be exceeded, or the queue is stopped.
+    /// A quota or the limit of the array would be exceeded, the queue is stopped, or the job held.
     Blocked,
 }
 

@@ -5,20 +5,12 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{FieldError, JobSpec, Program};
+use super::{FieldError, JobSpec, Program, field_error};
 use crate::image::Reference;
 use crate::limits;
 use crate::name::{is_printable_name, is_valid_name};
 use crate::policy::Network;
 use crate::resource::Resources;
-
-fn field_error(field: &str, message: String, hint: &str) -> FieldError {
-    FieldError {
-        field: field.into(),
-        message,
-        hint: hint.into(),
-    }
-}
 
 impl JobSpec {
     /// Returns all errors in the spec; empty if it is valid.
@@ -31,6 +23,8 @@ impl JobSpec {
         self.validate_options(&mut errors);
         self.validate_secrets(&mut errors);
         self.validate_ports(&mut errors);
+        errors.extend(self.array_error());
+        errors.extend(self.dependency_error());
         errors
     }
 

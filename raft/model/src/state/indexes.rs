@@ -2,112 +2,14 @@
 
 use alloc::string::String;
 
-use super::{IdempotencyRecord, State, UserIndex};
+use super::{IdempotencyRecord, State};
 use crate::account::{Token, TokenId, UserName};
-use crate::class::JobClass;
-use crate::id::{JobId, NodeId};
-use crate::job::{Job, TaskState};
+use crate::id::NodeId;
 use crate::node::{JoinToken, Node};
-use crate::quota_usage::QuotaUsage;
 use rpds::RedBlackTreeMapSync as Map;
 
 /// Write access, used by `apply` and the loader only.
 impl State {
-    pub(crate) fn put_job(&mut self, job: Job) {
-        self.unindex_job(job.id);
-        match &job.task {
-            TaskState::Pending { .. } => {
-                entry(&mut self.pending, &JobClass::of(&job)).insert(job.id);
-                if !job.finished_attempts.is_empty() {
-                    self.requeued_jobs.insert(job.id);
-                }
-            }
-            TaskState::Allocated(attempt) => {
-                let allocation = entry(&mut self.allocations, &attempt.node);
-                allocation.allocated = allocation.allocated.plus(&job.spec.resources);
-                allocation.jobs.insert(job.id);
-            }
-        }
-        update_usage(
-            &mut self.user_indexes,
-            &mut self.project_usages,
-            &job,
-            QuotaUsage::plus,
-        );
-        if !self.jobs.contains_key(&job.id) {
-            let bytes = job.spec.heap_bytes();
-            let index = entry(&mut self.user_indexes, &job.owner);
-            index.jobs.insert(job.id);
-            index.spec_bytes += bytes;
-            self.spec_bytes += bytes;
-            *entry(&mut self.queue_sizes, &job.spec.queue) += 1;
-            for volume in &job.spec.volumes {
-                entry(&mut self.volume_jobs, &volume.name).insert(job.id);
-            }
-        }
-        self.jobs.insert_mut(job.id, job);
-    }
-
-    pub(crate) fn remove_job(&mut self, id: JobId) {
-        let Some(job) = self.jobs.get(&id) else {
-            return;
-        };
-        let (owner, spec) = (job.owner.clone(), job.spec.clone());
-        self.unindex_job(id);
-        self.jobs.remove_mut(&id);
-        let bytes = spec.heap_bytes();
-        self.spec_bytes -= bytes;
-        let index = entry(&mut self.user_indexes, &owner);
-        index.jobs.remove(id);
-        index.spec_bytes -= bytes;
-        if index.jobs.is_empty() {
-            self.user_indexes.remove_mut(&owner);
-        }
-        let queue_size = entry(&mut self.queue_sizes, &spec.queue);
-        *queue_size -= 1;
-        if *queue_size == 0 {
-            self.queue_sizes.remove_mut(&spec.queue);
-        }
-        for volume in &spec.volumes {
-            let jobs = entry(&mut self.volume_jobs, &volume.name);
-            jobs.remove(id);
-            if jobs.is_empty() {
-                self.volume_jobs.remove_mut(&volume.name);
-            }
-        }
-    }
-
-    fn unindex_job(&mut self, id: JobId) {
-        let Some(job) = self.jobs.get(&id) else {
-            return;
-        };
-        update_usage(
-            &mut self.user_indexes,
-            &mut self.project_usages,
-            job,
-            QuotaUsage::minus,
-        );
-        match &job.task {
-            TaskState::Pending { .. } => {
-                let class = JobClass::of(job);
-                let pending = entry(&mut self.pending, &class);
-                pending.remove(id);
-                if pending.is_empty() {
-                    self.pending.remove_mut(&class);
-                }
-                self.requeued_jobs.remove(id);
-            }
-            TaskState::Allocated(attempt) => {
-                let allocation = entry(&mut self.allocations, &attempt.node);
-                allocation.allocated = allocation.allocated.minus(&job.spec.resources);
-                allocation.jobs.remove(id);
-                if allocation.jobs.is_empty() {
-                    self.allocations.remove_mut(&attempt.node);
-                }
-            }
-        }
-    }
-
     pub(crate) fn put_node(&mut self, node: Node) {
         let id = node.id;
         let counts = self.counts_disk_usage(id);
@@ -197,7 +99,10 @@ impl State {
 
 /// Returns a mutable reference to the value, inserting a default first if there is none. Changing
 /// it in place avoids copying what no other clone of the map shares.
-fn entry<'a, K: Ord + Clone, V: Clone + Default>(map: &'a mut Map<K, V>, key: &K) -> &'a mut V {
+pub(super) fn entry<'a, K: Ord + Clone, V: Clone + Default>(
+    map: &'a mut Map<K, V>,
+    key: &K,
+) -> &'a mut V {
     if !map.contains_key(key) {
         map.insert_mut(key.clone(), V::default());
     }
@@ -205,39 +110,12 @@ fn entry<'a, K: Ord + Clone, V: Clone + Default>(map: &'a mut Map<K, V>, key: &K
     map.get_mut(key).unwrap_or_else(|| unreachable!())
 }
 
-/// Adds a job's usage to that of its owner and project, or subtracts it.
-fn update_usage(
-    by_user: &mut Map<UserName, UserIndex>,
-    project_usage: &mut Map<String, QuotaUsage>,
-    job: &Job,
-    combine: fn(&QuotaUsage, &QuotaUsage) -> QuotaUsage,
-) {
-    let usage = QuotaUsage::of(job);
-    let index = entry(by_user, &job.owner);
-    index.usage = combine(&index.usage, &usage);
-    update_in(&mut index.queues, &job.spec.queue, &usage, combine);
-    update_in(project_usage, &job.spec.project, &usage, combine);
-}
-
-/// Updates one usage of a map and removes it if it is zero.
-fn update_in(
-    map: &mut Map<String, QuotaUsage>,
-    name: &String,
-    usage: &QuotaUsage,
-    combine: fn(&QuotaUsage, &QuotaUsage) -> QuotaUsage,
-) {
-    let total = entry(map, name);
-    *total = combine(total, usage);
-    if *total == QuotaUsage::default() {
-        map.remove_mut(name);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use alloc::format;
 
     use super::*;
+    use crate::id::JobId;
     use crate::unit::Timestamp;
 
     /// Submits with a new key each time, as `apply` does, with a limit of `keys_max` keys.

@@ -6,22 +6,17 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
-use alloc::vec::Vec;
 
 use super::{JobIdBitmap, State};
 use crate::account::{Role, TokenId, User, UserName};
-use crate::class::JobClass;
-use crate::id::{JobId, NodeId};
-use crate::job::{Job, Outcome, TaskState};
-use crate::limits;
+use crate::id::JobId;
+use crate::job::Job;
 use crate::node::{DesiredRaftRole, Node, NodeRole, NodeStatus};
 use crate::quota::QuotaSubject;
-use crate::quota_usage::QuotaUsage;
-use crate::resource::Resources;
 use crate::unit::{Bytes, Timestamp};
 
 /// Debug builds check the state after every entry as long as it has at most this many unfinished
-/// jobs and idempotency keys.
+/// jobs, placed tasks and idempotency keys.
 #[cfg(debug_assertions)]
 const CHECK_RECORDS_MAX: usize = 256;
 
@@ -32,212 +27,23 @@ impl State {
     /// Describes the first violation.
     pub fn check(&self) -> Result<(), String> {
         self.check_jobs()?;
-        self.check_spec_bytes()?;
-        self.check_usage()?;
-        self.check_allocations()?;
         self.check_nodes()?;
         self.check_accounts()?;
         self.check_secrets()?;
-        self.check_ports_and_disk_usage()
+        self.check_disk_usage()
     }
 
     #[cfg(debug_assertions)]
     pub(crate) fn debug_check(&self) {
-        if self.active_jobs() + self.idempotency_keys.size() <= CHECK_RECORDS_MAX {
+        let placed: usize = self
+            .allocations
+            .values()
+            .map(|node| node.tasks.size())
+            .sum();
+        if self.active_jobs() + placed + self.idempotency_keys.size() <= CHECK_RECORDS_MAX {
             let result = self.check();
             assert!(result.is_ok(), "invariant violated: {result:?}");
         }
-    }
-
-    /// Job ids are below the counter, the indexes match the jobs, and attempts are numbered without
-    /// gaps within their limit.
-    fn check_jobs(&self) -> Result<(), String> {
-        let (mut pending, mut requeued) = (BTreeSet::new(), BTreeSet::new());
-        for (id, job) in self.jobs.iter() {
-            if *id != job.id || !self.was_issued(*id) {
-                return Err(format!("job {id} is stored under a wrong id"));
-            }
-            if job.next_attempt() > limits::ATTEMPTS_MAX + 1 {
-                return Err(format!("job {id} has too many attempts"));
-            }
-            check_finished_attempts(job)?;
-            let is_indexed = self
-                .user_indexes
-                .get(&job.owner)
-                .is_some_and(|index| index.jobs.contains(*id));
-            if !is_indexed {
-                return Err(format!("job {id} is missing from its owner's index"));
-            }
-            match &job.task {
-                TaskState::Pending { .. } if job.cancel.is_some() => {
-                    return Err(format!("job {id} is pending although it is cancelled"));
-                }
-                TaskState::Pending { .. } => {
-                    pending.insert(*id);
-                    requeued.extend((!job.finished_attempts.is_empty()).then_some(*id));
-                }
-                TaskState::Allocated(attempt) if attempt.fencing_token.0 == 0 => {
-                    return Err(format!("the attempt of job {id} has no fencing token"));
-                }
-                TaskState::Allocated(_) => {}
-            }
-        }
-        let indexed_count: usize = self
-            .user_indexes
-            .values()
-            .map(|index| index.jobs.len())
-            .sum();
-        let indexed_requeued: BTreeSet<JobId> = self.requeued_jobs.iter().collect();
-        if indexed_requeued != requeued || indexed_count != self.jobs.size() {
-            return Err(String::from("an index of the jobs differs from the jobs"));
-        }
-        self.check_classes(&pending)
-    }
-
-    /// The indexed memory of specs matches the unfinished jobs.
-    fn check_spec_bytes(&self) -> Result<(), String> {
-        let mut users: BTreeMap<&UserName, usize> = BTreeMap::new();
-        for job in self.jobs() {
-            *users.entry(&job.owner).or_default() += job.spec.heap_bytes();
-        }
-        let total: usize = users.values().sum();
-        let indexed = self.user_indexes.iter();
-        let indexed = indexed.map(|(user, index)| (user, index.spec_bytes));
-        if total == self.spec_bytes && users.into_iter().eq(indexed) {
-            return Ok(());
-        }
-        Err(String::from(
-            "the indexed memory of specs differs from the unfinished jobs",
-        ))
-    }
-
-    /// The equivalence classes contain exactly the pending jobs.
-    fn check_classes(&self, pending: &BTreeSet<JobId>) -> Result<(), String> {
-        let mut indexed = BTreeSet::new();
-        for (class, jobs) in &self.pending {
-            let in_class = |id| {
-                let job = self.jobs.get(&id);
-                job.is_some_and(|job| JobClass::of(job) == *class)
-            };
-            if jobs.is_empty() || !jobs.iter().all(in_class) {
-                return Err(String::from("a class is empty or contains a wrong job"));
-            }
-            indexed.extend(jobs.iter());
-        }
-        if indexed != *pending {
-            return Err(String::from("a pending job is missing from its class"));
-        }
-        Ok(())
-    }
-
-    /// The indexed usage of users, queues and projects matches the unfinished jobs, whose projects
-    /// and queues exist.
-    fn check_usage(&self) -> Result<(), String> {
-        let mut users: BTreeMap<&UserName, QuotaUsage> = BTreeMap::new();
-        let mut queues: BTreeMap<(&UserName, &str), QuotaUsage> = BTreeMap::new();
-        let mut projects: BTreeMap<&str, QuotaUsage> = BTreeMap::new();
-        let mut queue_sizes: BTreeMap<&str, usize> = BTreeMap::new();
-        let mut volumes: BTreeMap<&str, Vec<JobId>> = BTreeMap::new();
-        for job in self.jobs() {
-            let (spec, usage) = (&job.spec, QuotaUsage::of(job));
-            if self.project(&spec.project).is_none() || self.queue(&spec.queue).is_none() {
-                return Err(format!(
-                    "the project or queue of job {} does not exist",
-                    job.id
-                ));
-            }
-            add(users.entry(&job.owner).or_default(), &usage);
-            add(queues.entry((&job.owner, &spec.queue)).or_default(), &usage);
-            add(projects.entry(&spec.project).or_default(), &usage);
-            *queue_sizes.entry(&spec.queue).or_default() += 1;
-            for volume in &spec.volumes {
-                volumes.entry(&volume.name).or_default().push(job.id);
-            }
-        }
-        let indexed_users = self
-            .user_indexes
-            .iter()
-            .map(|(user, index)| (user, index.usage));
-        let indexed_queues = self.user_indexes.iter().flat_map(|(user, index)| {
-            let queues = index.queues.iter();
-            queues.map(move |(queue, usage)| ((user, queue.as_str()), *usage))
-        });
-        let indexed_projects = self
-            .project_usages
-            .iter()
-            .map(|(name, usage)| (name.as_str(), *usage));
-        let indexed_queue_sizes = self
-            .queue_sizes
-            .iter()
-            .map(|(name, count)| (name.as_str(), *count));
-        let indexed_volumes = self.volume_jobs.iter();
-        let indexed_volumes =
-            indexed_volumes.map(|(name, jobs)| (name.as_str(), jobs.iter().collect()));
-        if users.into_iter().eq(indexed_users)
-            && volumes.into_iter().eq(indexed_volumes)
-            && queues.into_iter().eq(indexed_queues)
-            && projects.into_iter().eq(indexed_projects)
-            && queue_sizes.into_iter().eq(indexed_queue_sizes)
-        {
-            return Ok(());
-        }
-        Err(String::from(
-            "the indexed usage differs from the unfinished jobs",
-        ))
-    }
-
-    /// The allocated resources of a node are the sum of its attempts, and a node that is down has
-    /// no attempts that may be requeued. Allocations may exceed a node's capacity: a node can
-    /// return with less than before and keeps its attempts. `apply` places nothing beyond the
-    /// capacity.
-    fn check_allocations(&self) -> Result<(), String> {
-        let mut allocations: BTreeMap<NodeId, (Resources, BTreeSet<JobId>)> = BTreeMap::new();
-        for job in self.jobs() {
-            if let Some(attempt) = job.attempt() {
-                let entry = allocations.entry(attempt.node).or_default();
-                entry.0 = entry.0.plus(&job.spec.resources);
-                entry.1.insert(job.id);
-            }
-        }
-        if allocations.len() != self.allocations.size() {
-            return Err(String::from(
-                "the allocation index differs from the attempts",
-            ));
-        }
-        for (node, (total, jobs)) in allocations {
-            let allocation = self.allocations.get(&node);
-            let matches = allocation.is_some_and(|allocation| {
-                allocation.allocated == total
-                    && allocation.jobs.iter().collect::<BTreeSet<_>>() == jobs
-            });
-            if !matches {
-                return Err(format!(
-                    "the allocation of node {node} differs from its attempts"
-                ));
-            }
-            let Some(record) = self.nodes.get(&node) else {
-                return Err(format!("node {node} has attempts but does not exist"));
-            };
-            let may_requeue = |id: &JobId| {
-                let job = self.jobs.get(id);
-                job.is_some_and(|job| job.spec.requeue)
-            };
-            match record.status {
-                NodeStatus::Initializing => {
-                    return Err(format!("node {node} has attempts but never connected"));
-                }
-                NodeStatus::Down if jobs.iter().any(may_requeue) => {
-                    return Err(format!(
-                        "node {node} is down but has attempts that may be requeued"
-                    ));
-                }
-                NodeStatus::Ready
-                | NodeStatus::NotReady
-                | NodeStatus::Suspect
-                | NodeStatus::Down => {}
-            }
-        }
-        Ok(())
     }
 
     /// Node names are unique and indexed. Only heads have a Raft role, and at least one is a voter.
@@ -296,13 +102,9 @@ impl State {
         }
     }
 
-    /// Published ports belong to placed jobs. Disk usage belongs to existing nodes, and its totals
+    /// Disk usage belongs to existing nodes, and its totals
     /// match those of the nodes that are not drained.
-    fn check_ports_and_disk_usage(&self) -> Result<(), String> {
-        let is_placed = |id: &JobId| self.job(*id).is_some_and(|job| job.attempt().is_some());
-        if let Some(id) = self.ports.keys().find(|id| !is_placed(id)) {
-            return Err(format!("job {id} has published ports but is not placed"));
-        }
+    fn check_disk_usage(&self) -> Result<(), String> {
         let mut totals: BTreeMap<&QuotaSubject, Bytes> = BTreeMap::new();
         for (node, usage) in self.disk_usages.iter() {
             if !self.nodes.contains_key(node) || usage.by_subject.is_empty() {
@@ -395,35 +197,5 @@ impl State {
             ));
         }
         Ok(())
-    }
-}
-
-fn add(total: &mut QuotaUsage, usage: &QuotaUsage) {
-    *total = total.plus(usage);
-}
-
-/// Finished attempts are numbered from 1 without gaps, and each of them allowed a requeue.
-fn check_finished_attempts(job: &Job) -> Result<(), String> {
-    for (number, result) in (1..).zip(&job.finished_attempts) {
-        let may_requeue = matches!(
-            result.outcome,
-            Outcome::SystemError | Outcome::NodeFailed | Outcome::NotStarted
-        );
-        if result.number != number || !may_requeue {
-            return Err(format!(
-                "attempt {} of job {} is out of order",
-                result.number, job.id
-            ));
-        }
-    }
-    let next = u32::try_from(job.finished_attempts.len())
-        .unwrap_or(u32::MAX)
-        .saturating_add(1);
-    match job.attempt() {
-        Some(attempt) if attempt.number != next => Err(format!(
-            "job {} skipped an attempt before {}",
-            job.id, attempt.number
-        )),
-        Some(_) | None => Ok(()),
     }
 }

@@ -10,7 +10,7 @@ use rpds::RedBlackTreeMapSync as Map;
 use crate::id::JobId;
 
 /// Ids per word of the bitmap.
-const WORD_BITS: u64 = u64::BITS as u64;
+pub(super) const WORD_BITS: u64 = u64::BITS as u64;
 
 /// A persistent, ordered set of job ids.
 #[derive(Clone, Default)]
@@ -88,6 +88,17 @@ impl JobIdBitmap {
         }
     }
 
+    /// Adds all ids of another set.
+    pub(crate) fn extend(&mut self, other: &JobIdBitmap) {
+        for (index, word) in &other.words {
+            let current = self.words.get(index).copied().unwrap_or(0);
+            if word & !current != 0 {
+                self.len += (word & !current).count_ones() as usize;
+                self.words.insert_mut(*index, word | current);
+            }
+        }
+    }
+
     pub(crate) fn remove(&mut self, job: JobId) {
         if !self.contains(job) {
             return;
@@ -103,7 +114,7 @@ impl JobIdBitmap {
     }
 }
 
-fn bit(job: JobId) -> u64 {
+pub(super) fn bit(job: JobId) -> u64 {
     1 << (job.0 % WORD_BITS)
 }
 

@@ -40,7 +40,9 @@ impl State {
                 self.ssh_keys.get(&key).map(encode)
             }
             RecordKey::Secret(owner, name) => self.secret(owner, name).map(encode),
-            RecordKey::Ports(id) => self.ports.get(id).map(encode),
+            RecordKey::Task(id) => self.task(*id).map(|(_, task)| encode(task)),
+            RecordKey::UnsuccessfulJobs(word) => self.unsuccessful_jobs.get(word).map(encode),
+            RecordKey::FinishedParent(id) => self.finished_parents.get(id).map(encode),
             RecordKey::DiskUsage(id) => self.disk_usages.get(id).map(encode),
         }
     }
@@ -68,7 +70,7 @@ impl State {
                 let spec = self.loaded_specs.get(&id).cloned();
                 job.spec = spec.ok_or(FormatError::MissingSpec(id))?;
                 self.loaded_specs.remove_mut(&id);
-                self.put_job(job);
+                self.insert_job(job);
             }
             RecordKey::IdempotencyKey(user, key) => {
                 self.put_idempotency_key(user, key, decode(bytes)?)
@@ -85,7 +87,14 @@ impl State {
             RecordKey::Secret(owner, name) => {
                 self.secrets.insert_mut((owner, name), decode(bytes)?);
             }
-            RecordKey::Ports(id) => self.ports.insert_mut(id, decode(bytes)?),
+            RecordKey::Task(id) => {
+                self.job(id.job).ok_or(FormatError::MissingSpec(id.job))?;
+                self.put_task(decode(bytes)?);
+            }
+            RecordKey::UnsuccessfulJobs(word) => {
+                self.unsuccessful_jobs.insert_mut(word, decode(bytes)?)
+            }
+            RecordKey::FinishedParent(id) => self.finished_parents.insert_mut(id, decode(bytes)?),
             RecordKey::DiskUsage(id) => self.put_disk_usage(id, decode(bytes)?),
         }
         Ok(())
@@ -122,7 +131,9 @@ impl State {
             Table::Secret => keys(&self.secrets, |(owner, name)| {
                 RecordKey::Secret(owner, name)
             }),
-            Table::Ports => keys(&self.ports, RecordKey::Ports),
+            Table::Task => Box::new(self.tasks().map(|(_, task)| RecordKey::Task(task.id))),
+            Table::UnsuccessfulJobs => keys(&self.unsuccessful_jobs, RecordKey::UnsuccessfulJobs),
+            Table::FinishedParent => keys(&self.finished_parents, RecordKey::FinishedParent),
             Table::DiskUsage => keys(&self.disk_usages, RecordKey::DiskUsage),
         }
     }

@@ -60,8 +60,8 @@ impl State {
     /// Returns the job of an attempt if it is placed on this node. A node has no access to the jobs
     /// of other nodes.
     pub fn job_of_attempt(&self, node: NodeId, attempt_ref: AttemptRef) -> Option<&Job> {
-        let job = self.job(attempt_ref.attempt.task.job)?;
-        let attempt = job.attempt()?;
+        let (job, task) = self.task(attempt_ref.attempt.task)?;
+        let attempt = task.attempt()?;
         let matches = attempt.node == node
             && attempt.fencing_token == attempt_ref.fencing_token
             && attempt.number == attempt_ref.attempt.number;

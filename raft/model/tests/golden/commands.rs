@@ -9,7 +9,7 @@ use model::command::{
     Placement, PlacementError, Precondition, ProjectRole, PutMember, PutUser, RedeemJoinToken,
     RegisterNode, Rejection, RemoveNode, RemoveSecret, RemoveSshKey, Reply, ReportDiskUsage,
     ReportNodeCondition, RevokeToken, RotateToken, SetPassword, SetQuota, SetRaftRole, SubmitJobs,
-    SyncUser, UpdateAttempts, UpdateNodeStatus,
+    SyncUser, UpdateAttempts, UpdateJobs, UpdateNodeStatus, UpdateResult,
 };
 use model::node::{DesiredRaftRole, NodeRole, NodeStatus};
 use model::policy::PreviousLeases;
@@ -18,7 +18,8 @@ use model::unit::{Millis, Timestamp};
 use model::{Caller, ClusterId, Credential, JobId, NodeId, RecordKey};
 
 use crate::fixtures::{
-    disk_usage, exit_report, ids, node_info, secret, spec, start_info, status_update, timeouts,
+    disk_usage, exit_report, finished_parent, ids, node_info, secret, spec, start_info,
+    status_update, timeouts,
 };
 use crate::harness::{Samples, variants};
 use crate::policy_fixtures::{
@@ -34,7 +35,8 @@ pub(crate) fn commands(samples: &mut Samples) {
         ReportNodeCondition, PutProject, RemoveProject, PutMember, PutQueue, RemoveQueue, SetQuota,
         ResetUsage, SetJobPolicy, SyncUser, PutIdentityProvider, RemoveIdentityProvider,
         PutSshKey, RemoveSshKey, RotateToken, Audited, PutSecret,
-        RemoveSecret, ReportDiskUsage, RecordActions, SetClusterVersion, RevokeTokens);
+        RemoveSecret, ReportDiskUsage, RecordActions, SetClusterVersion, RevokeTokens,
+        UpdateJobs);
     samples.put_all(all, &values(), &form());
 }
 
@@ -147,6 +149,7 @@ fn submit() -> SubmitJobs {
             digest: [3; 32],
         }),
         specs: vec![spec()],
+        finished_parents: [(JobId(6), finished_parent())].into(),
     }
 }
 
@@ -158,6 +161,13 @@ fn jobs() -> Vec<Command> {
             by: "alice".into(),
             reason: "a mistake".into(),
             grace: Some(Millis(500)),
+            tasks: Some(7.into()),
+        }),
+        Command::UpdateJobs(UpdateJobs {
+            jobs: vec![JobId(300)],
+            by: "alice".into(),
+            hold: Some(true),
+            max_running: Some(20),
         }),
         Command::CommitPlan(CommitPlan {
             placements: vec![Placement {
@@ -165,6 +175,7 @@ fn jobs() -> Vec<Command> {
                 node: NodeId(17),
             }],
             over_quota: vec![JobId(302)],
+            evaluate: vec![JobId(303)],
         }),
         Command::UpdateAttempts(UpdateAttempts {
             updates: vec![
@@ -179,7 +190,7 @@ fn jobs() -> Vec<Command> {
             ],
         }),
         Command::MarkJobLost(MarkJobLost {
-            job: JobId(300),
+            job: JobId(300).task_at(7).into(),
             by: "root".into(),
         }),
     ]
@@ -293,7 +304,8 @@ fn object_kinds(samples: &mut Samples) {
 
 pub(crate) fn replies(samples: &mut Samples) {
     object_kinds(samples);
-    let all = variants!(Reply: Done, Submitted, Cancelled, Planned, Joined, Expired, Rejected);
+    let all = variants!(Reply: Done, Submitted, Cancelled, Planned, Joined, Expired, Rejected,
+        Updated);
     let replies = [
         Reply::Done,
         Reply::Submitted {
@@ -308,6 +320,7 @@ pub(crate) fn replies(samples: &mut Samples) {
         },
         Reply::Joined(NodeId(17)),
         Reply::Expired(5),
+        Reply::Updated(vec![(JobId(300), UpdateResult::HeldByOther)]),
         Reply::Rejected(Rejection::InvalidToken),
     ];
     samples.put_all(all, &replies, &part());

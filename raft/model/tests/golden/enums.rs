@@ -3,8 +3,8 @@
 use model::account::{Role, Scope};
 use model::accounting::AuditResult;
 use model::assignment::{AttemptEvent, StopCause};
+use model::attempt::Outcome;
 use model::command::ProjectRole;
-use model::job::Outcome;
 use model::node::{DesiredRaftRole, NodeRole, NodeStatus, RuntimeKind};
 use model::policy::{Network, QuotaExceededAction, RootVolumes};
 use model::quota::QuotaSubject;
@@ -41,7 +41,7 @@ pub(crate) fn enums(samples: &mut Samples) {
 fn job_enums(samples: &mut Samples) {
     let all = variants!(Outcome: Succeeded, Failed, Cancelled, TimedOut, OutOfMemory,
         ImagePullFailed, StartFailed, SystemError, NodeFailed, NotStarted, QuotaExceeded,
-        OutputLimitExceeded, DiskLimitExceeded);
+        OutputLimitExceeded, DiskLimitExceeded, DependencyFailed);
     let outcomes = [
         Outcome::Succeeded,
         Outcome::Failed,
@@ -56,6 +56,7 @@ fn job_enums(samples: &mut Samples) {
         Outcome::QuotaExceeded,
         Outcome::OutputLimitExceeded,
         Outcome::DiskLimitExceeded,
+        Outcome::DependencyFailed,
     ];
     samples.put_all(all, &outcomes, &part());
     let all = variants!(Program: Script, Exec);

@@ -1,21 +1,59 @@
 //! Sample values of shared types. No field has its default, so that every field affects the bytes.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use model::account::UnixIds;
+use model::array::{Array, ArraySpec};
 use model::assignment::{
     Assignment, AttemptEvent, AttemptRef, ExitReport, Mount, StatusUpdate, StopCause, StopRequest,
 };
+use model::attempt::{Attempt, AttemptResult, ExitStatus, Outcome, Phase, StartInfo, Usage};
+use model::dependency::FinishedParent;
 use model::disk_usage::DiskUsage;
-use model::job::{Attempt, AttemptResult, Cancel, ExitStatus, Outcome, Phase, StartInfo, Usage};
 use model::node::{NodeInfo, RuntimeKind};
 use model::policy::{Network, Timeouts};
 use model::port::PortBinding;
 use model::quota::QuotaSubject;
 use model::secret::{Secret, SecretKind};
 use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
+use model::task::Cancel;
 use model::unit::{Bytes, MilliCpus, Millis, Timestamp};
 use model::{AttemptId, FencingToken, JobId, NodeId, Resources};
+
+/// Has every kind of condition and parent.
+const DEPENDENCY: &str = "afterok:1?afternotok:2?afterany:@3?after:4+5?aftercorr:6?singleton";
+
+fn array_spec() -> ArraySpec {
+    ArraySpec {
+        indices: "1-999:2".parse().unwrap(),
+        only: "1-99:2".parse().ok(),
+        max_running: NonZeroU32::new(20),
+        max_failures: NonZeroU32::new(3),
+        entries: vec!["a".into(), "b".into()],
+    }
+}
+
+pub(crate) fn array() -> Array {
+    Array {
+        unfinished: 48,
+        waiting: "51-99:2".parse().unwrap(),
+        eligible: "7-49:2".parse().unwrap(),
+        unsuccessful: [(Outcome::Failed, 3.into())].into(),
+        failures: 1,
+        exit_code_max: Some(9),
+        max_running: NonZeroU32::new(21),
+        started_at: Some(Timestamp(1_700_000_000_800)),
+        message: "stopped".into(),
+    }
+}
+
+pub(crate) fn finished_parent() -> FinishedParent {
+    FinishedParent {
+        started_at: Timestamp(1_700_000_000_900),
+        unsuccessful: 3.into(),
+    }
+}
 
 pub(crate) fn resources() -> Resources {
     Resources {
@@ -77,6 +115,10 @@ pub(crate) fn spec() -> JobSpec {
         ports: vec![80, 8_080],
         disk_limit: Some(Bytes::mebi(300)),
         nice: 100,
+        array: Some(Arc::new(array_spec())),
+        dependency: Some(Arc::new(DEPENDENCY.parse().unwrap())),
+        begin_at: Some(Timestamp(1_700_000_000_700)),
+        hold: true,
     }
 }
 
@@ -169,6 +211,7 @@ pub(crate) fn attempt() -> Attempt {
         fencing_token: FencingToken(412),
         placed_at: Timestamp(1_700_000_000_100),
         phase: Phase::Running(start_info()),
+        ports: ports(),
     }
 }
 
@@ -226,6 +269,7 @@ pub(crate) fn assignment() -> Assignment {
             writable: true,
         }],
         stop_on_lease_expiry: true,
+        array: Some(array_spec().task(1)),
     }
 }
 

@@ -15,6 +15,7 @@ use crate::fixtures::{node_info, timeouts};
 const TABLE: &str = "
     SubmitJobs jobs user
     CancelJobs jobs user
+    UpdateJobs jobs user
     MarkJobLost admin operator
     DrainNode admin operator
     SetRaftRole admin admin

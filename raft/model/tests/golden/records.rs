@@ -4,19 +4,20 @@ use std::sync::Arc;
 
 use model::account::{ExternalIdentity, Role, TokenId, User};
 use model::accounting::{AuditEvent, AuditResult, UsageRecord};
+use model::attempt::{Outcome, Phase};
 use model::change::{Event, EventBatch};
-use model::job::{FinishedJob, Job, Outcome, Phase, TaskState};
+use model::job::{FinishedJob, Job, Wait};
 use model::node::{DesiredRaftRole, JoinToken, Node, NodeRole, NodeStatus};
 use model::policy::{Policy, PreviousLeases};
-use model::port::Ports;
 use model::quota::{QuotaSubject, UsageHistory};
 use model::state::{IdempotencyRecord, Meta};
+use model::task::{FinishedTask, Task, TaskState};
 use model::unit::{Millis, Timestamp};
 use model::{ClusterId, JobId, LogIndex, NodeId, RecordKey, ResourceTime, Table};
 
 use crate::fixtures::{
-    attempt, attempt_id, attempt_result, cancel, disk_usage, ids, node_info, ports, resources,
-    secret, spec, timeouts,
+    array, attempt, attempt_id, attempt_result, cancel, disk_usage, finished_parent, ids,
+    node_info, resources, secret, spec, timeouts,
 };
 use crate::harness::{Codec, Samples, variants};
 use crate::policy_fixtures::{
@@ -24,16 +25,19 @@ use crate::policy_fixtures::{
 };
 use crate::{form, part};
 
-fn job(task: TaskState) -> Job {
+fn job() -> Job {
     Job {
         id: JobId(300),
         owner: "alice".into(),
         submitted_at: Timestamp(1_700_000_000_000),
-        // The spec has its own record.
-        spec: Arc::default(),
         cancel: Some(Box::new(cancel())),
-        task,
-        finished_attempts: vec![attempt_result()],
+        held_by: Some(Box::new("bob".into())),
+        wait: Some(Box::new(Wait {
+            until: Some(Timestamp(1_700_000_000_700)),
+        })),
+        array: Some(Box::new(array())),
+        // The spec and the tasks have their own records.
+        ..Job::default()
     }
 }
 
@@ -68,6 +72,7 @@ pub(crate) fn records(samples: &mut Samples) {
         outcome: Outcome::Cancelled,
         attempts: vec![attempt_result()],
         message: "quota of user alice".into(),
+        array: Some(Box::new(array())),
     };
     samples.put("finished_job", &finished_job, &form());
     let record = UsageRecord {
@@ -130,7 +135,9 @@ fn record(samples: &mut Samples, table: Table) {
         Table::IdentityProvider => samples.put(name, &identity_provider(), &form()),
         Table::SshKey => samples.put(name, &ssh_key(), &form()),
         Table::Secret => samples.put(name, &secret(), &form()),
-        Table::Ports => samples.put(name, &Ports(ports()), &form()),
+        Table::Task => tasks(samples, name),
+        Table::UnsuccessfulJobs => samples.put(name, &0x8001_u64, &form()),
+        Table::FinishedParent => samples.put(name, &finished_parent(), &form()),
         Table::DiskUsage => samples.put(name, &disk_usage(), &form()),
         Table::UsageHistory => {
             let day = ResourceTime {
@@ -142,7 +149,7 @@ fn record(samples: &mut Samples, table: Table) {
             };
             samples.put(name, &history, &form());
         }
-        Table::Job => jobs(samples, name),
+        Table::Job => samples.put(name, &job(), &form()),
         Table::IdempotencyKey => {
             let record = IdempotencyRecord {
                 at: Timestamp(1_700_000_000_000),
@@ -198,8 +205,8 @@ fn join_token() -> JoinToken {
     }
 }
 
-fn jobs(samples: &mut Samples, name: &str) {
-    let pending = TaskState::Pending {
+fn tasks(samples: &mut Samples, name: &str) {
+    let pending = TaskState::Requeued {
         since: Timestamp(1_700_000_000_000),
         not_before: Timestamp(1_700_000_001_000),
     };
@@ -207,27 +214,41 @@ fn jobs(samples: &mut Samples, name: &str) {
     assigned.phase = Phase::Assigned;
     let tasks = [
         pending,
-        TaskState::Allocated(Box::new(assigned)),
-        TaskState::Allocated(Box::new(attempt())),
+        TaskState::Placed(assigned),
+        TaskState::Placed(attempt()),
     ];
-    let all = variants!(TaskState: Pending, Allocated);
+    let all = variants!(TaskState: Requeued, Placed);
     samples.put_all(all, &tasks, &form());
     let phases = tasks.iter().filter_map(|task| match task {
-        TaskState::Allocated(attempt) => Some(attempt.phase.clone()),
-        TaskState::Pending { .. } => None,
+        TaskState::Placed(attempt) => Some(attempt.phase.clone()),
+        TaskState::Requeued { .. } => None,
     });
     let phases: Vec<Phase> = phases.collect();
     samples.put_all(variants!(Phase: Assigned, Running), &phases, &part());
-    for (number, task) in (1..).zip(tasks) {
-        samples.put(&format!("{name}.{number}"), &job(task), &form());
+    let (id, cancel) = (JobId(300).task_at(7), Some(Box::new(cancel())));
+    for (number, state) in (1..).zip(tasks) {
+        let task = Task {
+            id,
+            state,
+            finished_attempts: vec![attempt_result()],
+            cancel: cancel.clone(),
+        };
+        samples.put(&format!("{name}.{number}"), &task, &form());
     }
+    let finished = FinishedTask {
+        id,
+        finished_at: Timestamp(1_700_000_010_000),
+        attempts: vec![attempt_result()],
+        cancel,
+    };
+    samples.put("finished_task", &finished, &form());
 }
 
 /// Encodes keys with the table name as prefix. The real prefix is chosen by the database.
 pub(crate) fn keys(samples: &mut Samples) {
     let all = variants!(RecordKey: Meta, Policy, User, Token, JoinToken, Volume, Node, Spec, Job,
         IdempotencyKey, NodeCondition, Project, Queue, UsageHistory, IdentityProvider, SshKey,
-        Secret, Ports, DiskUsage);
+        Secret, Task, UnsuccessfulJobs, FinishedParent, DiskUsage);
     let keys = [
         RecordKey::Meta,
         RecordKey::Policy,
@@ -248,7 +269,9 @@ pub(crate) fn keys(samples: &mut Samples) {
         RecordKey::SshKey("alice".into(), "SHA256:ab".into()),
         RecordKey::Secret(QuotaSubject::User("alice".into()), "db".into()),
         RecordKey::Secret(QuotaSubject::Project("lab".into()), "db".into()),
-        RecordKey::Ports(JobId(301)),
+        RecordKey::Task(JobId(301).task_at(7)),
+        RecordKey::UnsuccessfulJobs(4),
+        RecordKey::FinishedParent(JobId(299)),
         RecordKey::DiskUsage(NodeId(17)),
     ];
     let form = Codec {
@@ -291,6 +314,7 @@ fn job_events() -> Vec<Event> {
             job,
             owner: "alice".into(),
             by: "root".into(),
+            tasks: Some(3),
         },
         Event::AttemptPlaced {
             attempt: attempt_id(),

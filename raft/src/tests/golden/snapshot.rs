@@ -5,7 +5,8 @@ use std::fs;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
-use model::job::{FinishedJob, Outcome};
+use model::attempt::Outcome;
+use model::job::FinishedJob;
 use model::{EventBatch, JobId, LogIndex, Timestamp};
 use openraft::RaftSnapshotBuilder;
 use tempfile::TempDir;

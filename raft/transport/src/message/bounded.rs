@@ -77,7 +77,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
 
     use model::JobId;
-    use model::job::StartInfo;
+    use model::attempt::StartInfo;
     use model::{FencingToken, assignment::AttemptEvent};
 
     use crate::codec;

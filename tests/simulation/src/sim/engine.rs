@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use agent_core::container::{ContainerState, Signal};
 use agent_core::runtime_error::RuntimeError;
-use model::job::{ExitStatus, StartInfo};
+use model::attempt::{ExitStatus, StartInfo};
 use model::{AttemptId, FencingToken};
 
 /// The engine of one node. It keeps running when the agent crashes.

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 use model::accounting::UsageRecord;
-use model::job::Outcome;
+use model::attempt::Outcome;
 use model::{AttemptId, ChangeSet, Command, EntryMeta, Event, FencingToken, JobId, NodeId, TaskId};
 use transport::message::WorkerCommand;
 
@@ -100,6 +100,13 @@ impl World {
                 self.ground_truth.placements.insert(*attempt, placements);
             }
         }
+        for job in &changes.finished_jobs {
+            match (job.outcome, &job.array, &job.spec.dependency) {
+                (Outcome::DependencyFailed, ..) => self.cover("a dependency failed"),
+                (Outcome::Failed, Some(_), Some(_)) => self.cover("an array ran after its parents"),
+                _ => {}
+            }
+        }
         if let Command::SubmitJobs(submit) = command {
             let first = self.log.state().meta().next_job - submit.specs.len() as u64;
             for (id, spec) in (first..).zip(&submit.specs) {
@@ -153,6 +160,7 @@ impl World {
             | Outcome::NodeFailed
             | Outcome::NotStarted
             | Outcome::QuotaExceeded
+            | Outcome::DependencyFailed
             | Outcome::OutputLimitExceeded
             | Outcome::DiskLimitExceeded => false,
         };

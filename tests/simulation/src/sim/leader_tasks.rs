@@ -91,13 +91,13 @@ impl World {
         let mut plan = scheduler::plan(&leader.state, &in_backoff, leader.state.now());
         // Sometimes retries a task on the node where it failed, as in a cluster with no other node.
         for placement in &mut plan.placements {
-            let job = leader.state.job(placement.task.job);
-            let last = job.and_then(|job| job.finished_attempts.last());
+            let task = leader.state.task(placement.task);
+            let last = task.and_then(|(_, task)| task.finished_attempts.last());
             if let Some(last) = last.filter(|_| self.rng.chance(30)) {
                 placement.node = last.node;
             }
         }
-        if !plan.placements.is_empty() {
+        if !plan.is_empty() {
             self.propose_task(head, term, LeaderTask::Schedule, &Command::CommitPlan(plan));
         }
     }

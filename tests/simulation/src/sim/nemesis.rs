@@ -3,10 +3,9 @@
 use anyhow::Result;
 use model::account::UserName;
 use model::command::{DrainNode, MarkJobLost};
-use model::job::Job;
 use model::node::NodeStatus;
 use model::policy::Timeouts;
-use model::{Command, JobId, Millis};
+use model::{Command, JobRef, Millis};
 
 use super::agents::Agent;
 use super::heads::Waiter;
@@ -175,13 +174,14 @@ impl World {
             record.is_some_and(|node| node.status == NodeStatus::Down)
         };
         let lost = self.agents.iter().filter(lost);
-        let jobs = lost.flat_map(|agent| state.jobs_on(agent.node).map(move |job| (agent, job)));
-        let has_finished = |(agent, job): &(&Agent, &Job)| {
-            let attempt = job.attempt_id();
-            attempt.is_some_and(|attempt| agent.has_finished(attempt))
-        };
-        let jobs: Vec<JobId> = jobs.filter(has_finished).map(|(_, job)| job.id).collect();
-        let Some(job) = self.rng.pick(&jobs) else {
+        let attempts = lost.flat_map(|agent| {
+            let attempts = state
+                .tasks_on(agent.node)
+                .filter_map(|(_, task)| task.attempt_id());
+            attempts.filter(|attempt| agent.has_finished(*attempt))
+        });
+        let tasks: Vec<JobRef> = attempts.map(|attempt| attempt.task.into()).collect();
+        let Some(job) = self.rng.pick(&tasks) else {
             return;
         };
         self.cover("an operator marked a job as lost");

@@ -24,7 +24,7 @@ const HEADS: usize = 4;
 impl World {
     /// Creates the cluster of one seed.
     pub(super) fn new(seed: u64, trace: Option<Vec<String>>) -> Result<World> {
-        let mut rng = Rng::new(seed);
+        let mut rng = Rng::new(seed / 2);
         let clocks = [(); HEADS].map(|()| Clock::new(&mut rng));
         let mut world = World {
             rng,
@@ -36,7 +36,7 @@ impl World {
             heads: clocks.map(Head::new).into(),
             agents: Vec::new(),
             links: BTreeMap::new(),
-            users: Workload::default(),
+            users: Workload::new(seed % 2 == 1),
             ground_truth: GroundTruth::default(),
             coverage: BTreeMap::new(),
             trace,

@@ -4,11 +4,13 @@
 use anyhow::{Result, bail, ensure};
 use model::account::UserName;
 use model::command::{CancelJobs, IdempotencyKey, SubmitJobs};
+use model::dependency::Parent;
 use model::spec::{JobSpec, Program};
-use model::{Bytes, Command, JobId, MilliCpus, Millis, Reply, Resources};
+use model::{Bytes, Command, JobId, MilliCpus, Millis, Rejection, Reply, Resources};
 
 use super::heads::Waiter;
 use super::{Event, World};
+use crate::random_tasks;
 
 /// Users submit no more jobs while so many are active.
 const ACTIVE_JOBS_MAX: usize = 12;
@@ -19,6 +21,18 @@ pub(super) struct Workload {
     requests: Vec<Request>,
     /// Every request before this index is complete.
     first_open: usize,
+    /// Whether there are arrays and dependencies. Only odd seeds have them, because some
+    /// races of retries are too rare with them.
+    has_workflows: bool,
+}
+
+impl Workload {
+    pub(super) fn new(has_workflows: bool) -> Workload {
+        Workload {
+            has_workflows,
+            ..Workload::default()
+        }
+    }
 }
 
 struct Request {
@@ -58,7 +72,10 @@ impl World {
         let never_exits = self.rng.chance(10);
         let limited = self.rng.chance(30);
         let requeue = self.rng.choose([false, true, true]);
-        let spec = JobSpec {
+        let has_workflows = self.users.has_workflows;
+        let mut spec = JobSpec {
+            array: (has_workflows && self.rng.chance(20))
+                .then(|| random_tasks::array(&mut self.rng)),
             name: if never_exits { "endless" } else { "job" }.into(),
             image: "debian".into(),
             program: Program::Exec(vec!["true".into()]),
@@ -71,6 +88,17 @@ impl World {
             requeue,
             ..JobSpec::default()
         };
+        if has_workflows && self.rng.chance(20) {
+            let recent = self.users.requests.iter().rev().take(5);
+            let parents = recent.filter_map(|request| {
+                Some((
+                    Parent::Job(request.job?),
+                    random_tasks::is_whole_array(&request.submit.specs[0]),
+                ))
+            });
+            let parents: Vec<_> = parents.collect();
+            spec.dependency = Some(random_tasks::dependency(&mut self.rng, &spec, &parents));
+        }
         let key = IdempotencyKey {
             key: format!("key{number}"),
             digest: [1; 32],
@@ -79,6 +107,7 @@ impl World {
             by: UserName::from(user),
             key: Some(key),
             specs: vec![spec],
+            finished_parents: Default::default(),
         };
         let cancel = (never_exits && !limited) || self.rng.chance(10);
         self.users.requests.push(Request {
@@ -100,6 +129,7 @@ impl World {
                     by,
                     reason: String::new(),
                     grace: None,
+                    tasks: None,
                 });
                 self.call(&command, Waiter::Cancel(number));
             }
@@ -108,8 +138,9 @@ impl World {
     }
 
     fn submit(&mut self, number: usize) {
-        let command = Command::SubmitJobs(self.users.requests[number].submit.clone());
-        self.call(&command, Waiter::Submit(number));
+        let mut submit = self.users.requests[number].submit.clone();
+        self.log.replica.add_finished_parents(&mut submit);
+        self.call(&Command::SubmitJobs(submit), Waiter::Submit(number));
     }
 
     /// Sends a command to a random head, which forwards it to the leader if it can reach one.
@@ -134,6 +165,10 @@ impl World {
             self.cover("a user got no response");
             return Ok(());
         };
+        if let Reply::Rejected(Rejection::Changed { .. }) = reply {
+            // A parent has finished meanwhile. The request is repeated.
+            return Ok(());
+        }
         let Reply::Submitted { first, .. } = reply else {
             bail!("durability: request {number} got the reply {reply:?}");
         };
@@ -171,7 +206,7 @@ impl World {
             .log
             .state()
             .jobs()
-            .map(|job| (job.id, &job.task))
+            .map(|job| (job.id, &job.wait, job.tasks.values().collect::<Vec<_>>()))
             .collect();
         let open = |request: &&Request| request.job.is_none() || request.cancel;
         let open = self.users.requests.iter().filter(open).count();

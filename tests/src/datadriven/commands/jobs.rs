@@ -1,11 +1,16 @@
 //! Commands about jobs: submit, cancel, place, report, mark as lost.
 
+use std::str::FromStr;
+use std::sync::Arc;
+
 use anyhow::{Context, Result, bail};
+use model::array::ArraySpec;
 use model::assignment::{AttemptEvent, ExitReport, StatusUpdate};
+use model::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use model::command::{
     CancelJobs, CommitPlan, IdempotencyKey, MarkJobLost, Placement, SubmitJobs, UpdateAttempts,
+    UpdateJobs,
 };
-use model::job::{ExitStatus, Outcome, StartInfo, Usage};
 use model::port::PortBinding;
 use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
 use model::{Bytes, Command, FencingToken, JobId, NodeId, TaskId, Timestamp};
@@ -16,12 +21,19 @@ use crate::datadriven::args::{Args, expand, length, range};
 /// Parses a command, `None` if the name is unknown.
 pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>> {
     Ok(Some(match name {
-        "submit" => Command::SubmitJobs(submit(args)?),
+        "submit" => Command::SubmitJobs(submit(world, args)?),
+        "update" => Command::UpdateJobs(UpdateJobs {
+            jobs: jobs(args)?,
+            by: user(args, "by", "ada"),
+            hold: args.option("hold").map(|text| text == "yes"),
+            max_running: args.number("max_running")?,
+        }),
         "cancel" => Command::CancelJobs(CancelJobs {
             jobs: jobs(args)?,
             by: user(args, "by", "ada"),
             reason: args.option_or("reason", ""),
             grace: args.length("grace")?,
+            tasks: parsed(args, "tasks")?,
         }),
         "plan" => Command::CommitPlan(scheduler::plan(
             &world.replica.state,
@@ -31,6 +43,7 @@ pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option
         "place" => Command::CommitPlan(CommitPlan {
             placements: placements(world, args)?,
             over_quota: Vec::new(),
+            evaluate: Vec::new(),
         }),
         "report" => {
             let times = args.number("times")?.unwrap_or(1);
@@ -58,7 +71,7 @@ pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option
     }))
 }
 
-fn submit(args: &mut Args) -> Result<SubmitJobs> {
+fn submit(world: &World, args: &mut Args) -> Result<SubmitJobs> {
     let by = user(args, "by", "ada");
     let request = args.option_or("digest", "the request");
     let key = args.option("idempotency_key").map(|key| IdempotencyKey {
@@ -66,11 +79,18 @@ fn submit(args: &mut Args) -> Result<SubmitJobs> {
         digest: digest(&request),
     });
     let count = args.number("count")?.unwrap_or(1);
-    Ok(SubmitJobs {
+    let spec = JobSpec {
+        begin_at: args.length("begin")?.map(|delay| world.now().plus(delay)),
+        ..spec(args)?
+    };
+    let mut submit = SubmitJobs {
         by,
         key,
-        specs: vec![spec(args)?; count],
-    })
+        specs: vec![spec; count],
+        finished_parents: Default::default(),
+    };
+    world.replica.add_finished_parents(&mut submit);
+    Ok(submit)
 }
 
 /// Parses a job spec. The defaults are a minimal job.
@@ -125,8 +145,27 @@ pub(in crate::datadriven) fn spec(args: &mut Args) -> Result<JobSpec> {
         ports: ports.collect::<Result<_>>()?,
         disk_limit: args.size("disk_limit")?,
         nice: args.number("nice")?.unwrap_or_default(),
+        array: array(args)?.map(Arc::new),
+        dependency: parsed(args, "dependency")?.map(Arc::new),
         ..JobSpec::default()
     })
+}
+
+fn array(args: &mut Args) -> Result<Option<ArraySpec>> {
+    let Some(indices) = parsed(args, "array")? else {
+        return Ok(None);
+    };
+    Ok(Some(ArraySpec {
+        indices,
+        max_running: args.number("max_running")?,
+        max_failures: args.number("max_failures")?,
+        ..ArraySpec::default()
+    }))
+}
+
+fn parsed<T: FromStr<Err = String>>(args: &mut Args, name: &str) -> Result<Option<T>> {
+    let value = args.option(name).map(|text| text.parse()).transpose();
+    value.map_err(anyhow::Error::msg)
 }
 
 fn jobs(args: &mut Args) -> Result<Vec<JobId>> {
@@ -137,7 +176,7 @@ fn jobs(args: &mut Args) -> Result<Vec<JobId>> {
     Ok(jobs)
 }
 
-/// Parses `1@n1`, `1..3@n1`, and `1_5@n1` for a task that does not exist.
+/// Parses `1@n1`, `1..3@n1`, and `1_5@n1` for a task.
 fn placements(world: &World, args: &mut Args) -> Result<Vec<Placement>> {
     let mut placements = Vec::new();
     for word in args.rest() {
@@ -171,7 +210,11 @@ fn status_update_of(world: &World, name: &str, args: &mut Args) -> Result<(NodeI
         job,
         index: args.number("task")?.unwrap_or(0),
     };
-    let active = world.replica.state.job(job).and_then(|job| job.attempt());
+    let active = world
+        .replica
+        .state
+        .task(task)
+        .and_then(|(_, task)| task.attempt());
     let number = args
         .number("number")?
         .or(active.map(|active| active.number));

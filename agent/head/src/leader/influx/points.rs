@@ -61,10 +61,10 @@ pub(super) fn snapshot(
     let cluster = state.meta().name.as_str();
     let nanos = at.0.saturating_mul(NANOS);
     let measurement = |name| Line::of(name).tag("cluster", cluster);
-    let states = jobs(state);
+    let states = state.task_counts();
     let running = states.get(&ActiveState::Running).copied().unwrap_or(0);
     let mut scheduler = measurement("god_scheduler")
-        .count("nb_pending", state.pending_count() as u64)
+        .count("nb_pending", state.pending_count())
         .count("nb_running", running);
     let plans = now.plans.count().saturating_sub(before.plans.count());
     if plans > 0 {
@@ -86,16 +86,6 @@ pub(super) fn snapshot(
     }
     text.push_str(&resources(state, measurement("godocker_resources")).at(nanos));
     text
-}
-
-/// Number of unfinished jobs by state.
-fn jobs(state: &State) -> BTreeMap<ActiveState, u64> {
-    let mut states: BTreeMap<ActiveState, u64> = ActiveState::ALL.map(|state| (state, 0)).into();
-    for job in state.nodes().flat_map(|node| state.jobs_on(node.id)) {
-        *states.entry(state.active_state(job)).or_default() += 1;
-    }
-    states.insert(ActiveState::Pending, state.pending_count() as u64);
-    states
 }
 
 /// Number of nodes by status.
@@ -133,7 +123,7 @@ fn seconds(duration: Millis) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use model::job::{AttemptResult, ExitStatus, Outcome, StartInfo, Usage};
+    use model::attempt::{AttemptResult, ExitStatus, Outcome, StartInfo, Usage};
     use model::resource::ResourceTime;
     use model::{Bytes, FencingToken, JobId, NodeId};
 

@@ -80,6 +80,7 @@ fn assignment(program: Program) -> Assignment {
             writable: false,
         }],
         stop_on_lease_expiry: false,
+        array: None,
     }
 }
 

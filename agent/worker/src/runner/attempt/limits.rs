@@ -5,7 +5,7 @@ use std::time::Duration;
 use agent_core::clock;
 use agent_core::progress::{AttemptProgress, StopCondition};
 use model::assignment::StopCause;
-use model::job::Outcome;
+use model::attempt::Outcome;
 use model::spec::JobSpec;
 use model::unit::Millis;
 use tokio::time::Instant;

@@ -12,7 +12,7 @@ use agent_core::outcome::{AttemptOutcome, exit_report, terminal_error};
 use agent_core::progress::{AttemptProgress, Running, StopCondition};
 use agent_core::runtime_error::RuntimeError;
 use model::assignment::{AttemptEvent, AttemptRef, StopCause};
-use model::job::{StartInfo, Usage};
+use model::attempt::{StartInfo, Usage};
 use model::{AttemptId, Millis};
 
 use super::super::World;

@@ -1,28 +1,27 @@
-//! Submits, cancels and finishes jobs.
+//! Submits jobs.
 
 use alloc::boxed::Box;
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use rpds::RedBlackTreeMapSync;
 
 use super::admission::SubmissionCounts;
-use super::{ApplyContext, invalid, limit_exceeded, not_found};
-use crate::account::{Role, UserName};
+use super::{ApplyContext, invalid, limit_exceeded};
+use crate::account::UserName;
+use crate::array::Array;
 use crate::blocked::BlockedReason;
 use crate::change::Event;
-use crate::command::{
-    CancelJobs, CancelResult, MarkJobLost, ObjectKind, Rejection, Reply, SubmitJobs,
-};
+use crate::command::{Rejection, Reply, SubmitJobs};
 use crate::id::JobId;
-use crate::job::{Cancel, FinishedJob, Job, Outcome, TaskState};
+use crate::index_set::IndexSet;
+use crate::job::Job;
 use crate::limits;
-use crate::node::NodeStatus;
 use crate::spec::JobSpec;
 use crate::state::IdempotencyRecord;
 use crate::table::RecordKey;
-use crate::text::truncated;
-use crate::unit::Millis;
+use crate::unit::Timestamp;
 
 impl ApplyContext<'_> {
     pub(super) fn submit_jobs(&mut self, mut submit: SubmitJobs) -> Result<Reply, Rejection> {
@@ -51,6 +50,7 @@ impl ApplyContext<'_> {
             counts.add(spec);
         }
         self.check_pending_limits(&submit.by, &counts)?;
+        self.resolve_parents(&mut submit)?;
         Ok(self.create_jobs(submit))
     }
 
@@ -77,7 +77,7 @@ impl ApplyContext<'_> {
         if owned + added <= max {
             return Ok(());
         }
-        let what = "bytes of script, argv and env in unfinished jobs";
+        let what = "bytes of script, argv, env, array and dependency in unfinished jobs";
         Err(Rejection::LimitExceeded {
             name: format!("{what} of {by} (half of the capacity that others do not use)"),
             limit: max as u64,
@@ -129,6 +129,7 @@ impl ApplyContext<'_> {
         let count = u32::try_from(submit.specs.len()).unwrap_or(u32::MAX);
         self.state.meta.next_job += u64::from(count);
         self.mark_dirty(RecordKey::Meta);
+        let mut waiting = Vec::new();
         let mut shared_spec: Arc<JobSpec> = Arc::default();
         for (id, spec) in (first.0..).zip(submit.specs) {
             // Jobs of a batch often have equal specs, which they then share.
@@ -136,18 +137,10 @@ impl ApplyContext<'_> {
                 shared_spec = Arc::new(spec);
             }
             self.mark_dirty(RecordKey::Spec(JobId(id)));
-            self.put_job(Job {
-                id: JobId(id),
-                owner: submit.by.clone(),
-                submitted_at: now,
-                spec: Arc::clone(&shared_spec),
-                cancel: None,
-                task: TaskState::Pending {
-                    since: now,
-                    not_before: now,
-                },
-                finished_attempts: Vec::new(),
-            });
+            self.mark_dirty(RecordKey::Job(JobId(id)));
+            let job = new_job(JobId(id), &submit.by, &shared_spec, now);
+            waiting.extend(job.wait.as_ref().map(|_| job.id));
+            self.state.insert_job(job);
         }
         if let Some(key) = submit.key {
             let record = IdempotencyRecord {
@@ -169,6 +162,10 @@ impl ApplyContext<'_> {
             first,
             count,
         });
+        for (id, parent) in submit.finished_parents {
+            self.keep_parent(id, || parent);
+        }
+        self.evaluate_jobs(&waiting);
         Reply::Submitted {
             first,
             count,
@@ -186,124 +183,39 @@ impl ApplyContext<'_> {
             self.mark_dirty(RecordKey::IdempotencyKey(user.clone(), key));
         }
     }
-
-    pub(super) fn cancel_jobs(&mut self, cancel: &CancelJobs) -> Result<Reply, Rejection> {
-        if cancel.jobs.len() > limits::CANCEL_MAX {
-            return Err(limit_exceeded("jobs in one cancel", limits::CANCEL_MAX));
-        }
-        let user = self.user(&cancel.by)?;
-        let is_operator = self.has_role(user, Role::Operator);
-        let results = cancel
-            .jobs
-            .iter()
-            .map(|id| (*id, self.cancel_job(*id, cancel, is_operator)));
-        Ok(Reply::Cancelled(results.collect()))
-    }
-
-    fn cancel_job(&mut self, id: JobId, cancel: &CancelJobs, is_operator: bool) -> CancelResult {
-        let Some(mut job) = self.job(id) else {
-            // The owner of a finished job is known on disk only; the API has checked access there.
-            let existed = self.state.was_issued(id);
-            return if existed {
-                CancelResult::AlreadyFinished
-            } else {
-                CancelResult::NotFound
-            };
-        };
-        if !is_operator
-            && job.owner != cancel.by
-            && !self.state.manages(&cancel.by, &job.spec.project)
-        {
-            return CancelResult::NotFound;
-        }
-        let grace = cancel
-            .grace
-            .map(|grace| grace.min(limits::GRACE_PERIOD_MAX));
-        let is_new = shortens_grace_period(&job, grace);
-        if is_new {
-            let first = || {
-                Box::new(Cancel {
-                    by: cancel.by.clone(),
-                    at: self.now(),
-                    reason: truncated(cancel.reason.clone()),
-                    grace,
-                })
-            };
-            job.cancel.get_or_insert_with(first).grace = grace;
-            let (owner, by) = (job.owner.clone(), cancel.by.clone());
-            self.emit(Event::CancelRequested { job: id, owner, by });
-        }
-        match &job.task {
-            TaskState::Pending { .. } => {
-                self.finish_job(job, Outcome::Cancelled, String::new());
-                CancelResult::Cancelled
-            }
-            TaskState::Allocated(_) => {
-                if is_new {
-                    self.put_job(job);
-                }
-                CancelResult::Stopping
-            }
-        }
-    }
-
-    pub(super) fn mark_job_lost(&mut self, mark: &MarkJobLost) -> Result<Reply, Rejection> {
-        self.require_role(&mark.by, Role::Operator, "mark a job as lost")?;
-        let job = self
-            .job(mark.job)
-            .ok_or_else(|| not_found(ObjectKind::Job, mark.job))?;
-        let attempt = job
-            .attempt()
-            .ok_or_else(|| not_found(ObjectKind::Attempt, mark.job))?;
-        let node = self.node(attempt.node)?;
-        if node.status != NodeStatus::Down {
-            let what = format!(
-                "node {} is not down: it will report the attempt itself",
-                node.name
-            );
-            return Err(Rejection::Conflict { what });
-        }
-        let message = format!("marked as lost by {}", mark.by);
-        self.fail_lost_attempt(mark.job, &message);
-        Ok(Reply::Done)
-    }
-
-    /// Moves a job from the state to the finished jobs. `message` is for users and may be empty.
-    pub(super) fn finish_job(&mut self, job: Job, outcome: Outcome, message: String) {
-        let (id, owner) = (job.id, job.owner.clone());
-        self.state.remove_job(id);
-        self.mark_dirty(RecordKey::Job(id));
-        self.mark_dirty(RecordKey::Spec(id));
-        self.changes.finished_jobs.push(FinishedJob {
-            id,
-            owner: job.owner,
-            submitted_at: job.submitted_at,
-            finished_at: self.now(),
-            spec: job.spec,
-            cancel: job.cancel.map(|cancel| *cancel),
-            outcome,
-            attempts: job.finished_attempts,
-            message,
-        });
-        self.emit(Event::JobFinished {
-            job: id,
-            owner,
-            outcome,
-        });
-    }
 }
 
-/// True for the first cancellation of a job, and for a later one that shortens the grace period.
-fn shortens_grace_period(job: &Job, grace: Option<Millis>) -> bool {
-    let default_grace = job.spec.grace_period;
-    let previous = job.cancel.as_ref();
-    previous.is_none_or(|previous| {
-        grace.unwrap_or(default_grace) < previous.grace.unwrap_or(default_grace)
-    })
+/// Creates a job. If it has a dependency or a begin time, it waits until that is evaluated.
+fn new_job(id: JobId, owner: &UserName, spec: &Arc<JobSpec>, now: Timestamp) -> Job {
+    let waits = spec.dependency.is_some() || spec.begin_at.is_some();
+    let array = spec.array.as_ref().map(|array| {
+        let (all, none) = (array.tasks().clone(), IndexSet::default());
+        let (waiting, eligible) = if waits { (all, none) } else { (none, all) };
+        Box::new(Array {
+            unfinished: spec.task_count(),
+            waiting,
+            eligible,
+            max_running: array.max_running,
+            ..Array::default()
+        })
+    });
+    Job {
+        id,
+        owner: owner.clone(),
+        submitted_at: now,
+        spec: Arc::clone(spec),
+        cancel: None,
+        held_by: spec.hold.then(|| Box::new(owner.clone())),
+        wait: waits.then(Box::default),
+        array,
+        tasks: RedBlackTreeMapSync::default(),
+        placed_count: 0,
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use alloc::string::String;
     use alloc::vec;
 
     use super::*;
@@ -314,7 +226,7 @@ mod tests {
     use crate::resource::Resources;
     use crate::spec::Program;
     use crate::state::State;
-    use crate::unit::{Bytes, MilliCpus, Timestamp};
+    use crate::unit::{Bytes, MilliCpus};
 
     fn apply(state: &mut State, index: u64, command: Command) -> Reply {
         let at = EntryMeta {
@@ -339,6 +251,7 @@ mod tests {
             by: "root".into(),
             key: None,
             specs: vec![spec],
+            finished_parents: Default::default(),
         };
         apply(state, index, Command::SubmitJobs(submit))
     }
@@ -364,7 +277,7 @@ mod tests {
         });
         let ids = 1_000..1_000 + (limits::ACTIVE_SPEC_BYTES_MAX as u64 >> 21);
         for id in ids.clone() {
-            state.put_job(Job {
+            state.insert_job(Job {
                 id: JobId(id),
                 owner: "root".into(),
                 spec: Arc::clone(&large),

@@ -1,0 +1,50 @@
+//! The request to change active jobs, and its response.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Request body of `POST /jobs:update`. Absent fields stay unchanged.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UpdateRequest {
+    /// IDs of the jobs to change, from 1 to 10,000.
+    pub ids: Vec<u64>,
+    /// `true`: start no more tasks of the jobs. `false`: release them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold: Option<bool>,
+    /// Maximum number of tasks of each array that run at once. 0: no limit. Running tasks continue.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_running: Option<u32>,
+}
+
+/// Response of `POST /jobs:update`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct UpdateResponse {
+    /// Results, in the order of the requested job IDs.
+    pub items: Vec<UpdatedJob>,
+}
+
+/// Result of the update of one job.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+pub struct UpdatedJob {
+    /// Job ID.
+    pub id: u64,
+    /// Result of the update.
+    pub result: UpdateResult,
+}
+
+/// Result of an update. Unless it is `updated`, the job is unchanged.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum UpdateResult {
+    /// The job has the requested values.
+    Updated,
+    /// The job has finished or does not exist, or the caller may not change it.
+    NotFound,
+    /// The job has no pending task to hold.
+    NotPending,
+    /// `max_running` applies only to arrays.
+    NotArray,
+    /// An operator or a manager of the project holds the job.
+    HeldByOther,
+}

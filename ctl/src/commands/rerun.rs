@@ -1,0 +1,123 @@
+//! `rerun`: submit a job, or some of its tasks, again as a new job.
+
+use api_types::job::{Job, JobState};
+use api_types::job_request::JobRequest;
+
+use super::submit;
+use crate::args::job::{JobArgs, Rerun};
+use crate::error::{CliError, ErrorKind};
+use crate::output::print_stderr;
+use crate::parse::selector::ALL_INDICES;
+use crate::resolve;
+use crate::session::Session;
+
+/// `goctl rerun`.
+///
+/// # Errors
+/// Returns an error if the job does not exist, a selected task has not finished, or none matches.
+pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
+    let options = &args.options;
+    if options.array.is_some() || options.entries.is_some() || options.from_json.is_some() {
+        let hint = "select tasks as in '42_[1-5]', or use goctl submit";
+        return Err(CliError::usage("a rerun cannot change the indices or entries").hint(hint));
+    }
+    let client = session.client()?;
+    let (id, selected) = match args.job.tasks() {
+        Some((job, indices)) => (job.into(), Some(indices)),
+        None => (resolve::one(client, &args.job).await?, None),
+    };
+    let mut job = resolve::job(client, id).await?;
+    let spec = job
+        .spec
+        .take()
+        .ok_or_else(|| CliError::failed("the response contains no job request"))?;
+    let mut request = JobRequest {
+        dependency: None,
+        begin_at: None,
+        hold: false,
+        ..spec
+    };
+    request.max_running = job.array.as_ref().and_then(|array| array.max_running);
+    if args.failed || args.cancelled {
+        if selected.is_some() {
+            return Err(
+                CliError::usage("--failed and --cancelled apply to a whole job").field("JOB"),
+            );
+        }
+        request.only_tasks = tasks_by_state(&job, &args)?;
+    } else if let Some(indices) = selected {
+        if resolve::task_indices(&job, &indices, |state| !state.is_finished())
+            .next()
+            .is_some()
+        {
+            return Err(unfinished(&format!("a selected task of job {id}")));
+        }
+        request.only_tasks = Some(indices);
+    } else if !job.state.is_finished() {
+        return Err(unfinished(&format!("job {id}")));
+    }
+    check_selection(&job, &request, &args)?;
+    args.options
+        .apply(&mut request, &session.environment.variables)?;
+    let submission = JobArgs {
+        idempotency_key: args.idempotency_key,
+        ..JobArgs::default()
+    };
+    Box::pin(submit::submit_request(
+        session,
+        &submission,
+        &request,
+        args.wait,
+    ))
+    .await
+}
+
+/// Rejects tasks that would run without their input, and warns of tasks that are left out.
+fn check_selection(job: &Job, request: &JobRequest, args: &Rerun) -> Result<(), CliError> {
+    let id = job.id;
+    let has = |wanted: JobState, list: &str| match job.array {
+        Some(_) => resolve::task_indices(job, list, |state| state == wanted)
+            .next()
+            .is_some(),
+        None => job.state == wanted,
+    };
+    let selected = request.only_tasks.as_deref().unwrap_or(ALL_INDICES);
+    if has(JobState::DependencyFailed, selected) && args.options.dependency.is_empty() {
+        let message = format!("the dependency of job {id} failed, so its input may be missing");
+        let hint = "name the job that replaces its parent, as in -d afterok:JOB";
+        return Err(CliError::usage(message).field("--dependency").hint(hint));
+    }
+    if args.failed && !args.cancelled && has(JobState::Cancelled, ALL_INDICES) {
+        print_stderr("warning: cancelled tasks are left out; to run them, use --cancelled");
+    }
+    Ok(())
+}
+
+/// The indices of the failed or cancelled tasks; `None` for a plain job in such a state.
+fn tasks_by_state(job: &Job, args: &Rerun) -> Result<Option<String>, CliError> {
+    let matches = |state: JobState| match state {
+        JobState::Succeeded => false,
+        JobState::Cancelled => args.cancelled,
+        other => args.failed && other.is_finished(),
+    };
+    let groups = job.array.iter().flat_map(|array| &array.states);
+    let indices: Vec<&str> = groups
+        .filter(|group| matches(group.state))
+        .filter_map(|group| group.indices.as_deref())
+        .collect();
+    match &job.array {
+        Some(_) if !indices.is_empty() => Ok(Some(indices.join(","))),
+        None if matches(job.state) => Ok(None),
+        Some(_) | None => {
+            let kind = if args.failed { "failed" } else { "cancelled" };
+            let message = format!("job {} has no {kind} tasks", job.id);
+            Err(CliError::new(ErrorKind::Conflict, message)
+                .hint(format!("see goctl show {}", job.id)))
+        }
+    }
+}
+
+fn unfinished(what: &str) -> CliError {
+    CliError::new(ErrorKind::Conflict, format!("{what} has not finished"))
+        .hint("wait for it, or cancel it first")
+}

@@ -1,0 +1,76 @@
+//! Holds and releases jobs, and changes the limit of running tasks of arrays.
+
+use alloc::boxed::Box;
+use core::num::NonZeroU32;
+
+use super::{ApplyContext, limit_exceeded};
+use crate::account::{Role, UserName};
+use crate::command::{Rejection, Reply, UpdateJobs, UpdateResult};
+use crate::id::JobId;
+use crate::job::Job;
+use crate::limits;
+
+impl ApplyContext<'_> {
+    pub(super) fn update_jobs(&mut self, update: &UpdateJobs) -> Result<Reply, Rejection> {
+        if update.jobs.len() > limits::CANCEL_MAX {
+            return Err(limit_exceeded("jobs in one update", limits::CANCEL_MAX));
+        }
+        let is_operator = self.has_role(self.user(&update.by)?, Role::Operator);
+        let jobs = update
+            .jobs
+            .iter()
+            .filter_map(|id| self.controlled_job(*id, &update.by, is_operator));
+        let ranges = jobs.filter_map(|job| Some(job.array.as_ref()?.range_count()));
+        if ranges.sum::<usize>() > limits::UPDATE_RANGES_MAX {
+            return Err(limit_exceeded(
+                "ranges of tasks in one update",
+                limits::UPDATE_RANGES_MAX,
+            ));
+        }
+        let results = update
+            .jobs
+            .iter()
+            .map(|id| (*id, self.update_one(*id, update, is_operator)));
+        Ok(Reply::Updated(results.collect()))
+    }
+
+    fn update_one(&mut self, id: JobId, update: &UpdateJobs, is_operator: bool) -> UpdateResult {
+        let Some(job) = self.controlled_job(id, &update.by, is_operator) else {
+            return UpdateResult::NotFound;
+        };
+        if update.max_running.is_some() && job.array.is_none() {
+            return UpdateResult::NotArray;
+        }
+        if update.hold == Some(true) && job.pending_count() == 0 {
+            return UpdateResult::NotPending;
+        }
+        if update.hold.is_some() && !is_operator && !self.may_change_hold(job, &update.by) {
+            return UpdateResult::HeldByOther;
+        }
+        if let Some(hold) = update.hold {
+            self.update_job(id, |job| {
+                job.held_by = hold.then(|| Box::new(update.by.clone()))
+            });
+        }
+        if let Some(limit) = update.max_running {
+            self.update_array(id, |array| array.max_running = NonZeroU32::new(limit));
+        }
+        UpdateResult::Updated
+    }
+
+    /// The owner can release their own hold, a manager of the project any but that of an operator.
+    fn may_change_hold(&self, job: &Job, by: &UserName) -> bool {
+        let Some(holder) = job
+            .held_by
+            .as_deref()
+            .filter(|holder| **holder != job.owner)
+        else {
+            return true;
+        };
+        let is_user = self
+            .state
+            .user(&holder.0)
+            .is_some_and(|holder| holder.role == Role::User);
+        is_user && self.state.manages(by, &job.spec.project)
+    }
+}

@@ -1,0 +1,109 @@
+//! Commands about jobs.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+use crate::account::UserName;
+use crate::assignment::StatusUpdate;
+use crate::dependency::FinishedParent;
+use crate::id::{JobId, JobRef, NodeId, TaskId};
+use crate::index_set::IndexSet;
+use crate::spec::JobSpec;
+use crate::unit::Millis;
+
+/// See [`super::Command::SubmitJobs`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SubmitJobs {
+    /// The user who submits the jobs.
+    pub by: UserName,
+    /// Repeating a request with the same key returns the jobs of the first request.
+    pub key: Option<IdempotencyKey>,
+    /// The specs, 1 to [`crate::limits::SUBMIT_BATCH_MAX`].
+    pub specs: Vec<JobSpec>,
+    /// The parents of `after` and `aftercorr` conditions that have finished. The API reads them
+    /// from disk, which `apply` cannot.
+    pub finished_parents: BTreeMap<JobId, FinishedParent>,
+}
+
+/// An idempotency key with the digest of its request.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct IdempotencyKey {
+    /// Chosen by the client, unique per user.
+    pub key: String,
+    /// SHA-256 of the request. The same key with a different request is a conflict.
+    pub digest: [u8; 32],
+}
+
+/// See [`super::Command::CancelJobs`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct CancelJobs {
+    /// The jobs to cancel.
+    pub jobs: Vec<JobId>,
+    /// The user who cancels them: their owner, or an operator.
+    pub by: UserName,
+    /// The reason; may be empty.
+    pub reason: String,
+    /// Overrides the grace period of the jobs.
+    pub grace: Option<Millis>,
+    /// Cancels only these tasks. Requires that there is exactly one job.
+    pub tasks: Option<IndexSet>,
+}
+
+/// See [`super::Command::CommitPlan`].
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct CommitPlan {
+    /// The placements, in the order in which the scheduler decided them.
+    pub placements: Vec<Placement>,
+    /// Pending jobs to fail because starting them would exceed a quota; see
+    /// [`crate::policy::QuotaExceededAction::Fail`].
+    pub over_quota: Vec<JobId>,
+    /// Waiting jobs whose dependency and begin time are evaluated again.
+    pub evaluate: Vec<JobId>,
+}
+
+impl CommitPlan {
+    /// True if there is nothing to commit.
+    pub fn is_empty(&self) -> bool {
+        self.placements.is_empty() && self.over_quota.is_empty() && self.evaluate.is_empty()
+    }
+}
+
+/// Assigns a task to a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Placement {
+    /// The task.
+    pub task: TaskId,
+    /// The node.
+    pub node: NodeId,
+}
+
+/// See [`super::Command::UpdateAttempts`].
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct UpdateAttempts {
+    /// The status updates with their nodes, in the order in which each node sent them.
+    pub updates: Vec<(NodeId, StatusUpdate)>,
+}
+
+/// See [`super::Command::MarkJobLost`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct MarkJobLost {
+    /// The task whose attempt is lost, or a job for all its attempts on nodes that are down.
+    pub job: JobRef,
+    /// The operator who declares it lost.
+    pub by: UserName,
+}
+
+/// See [`super::Command::UpdateJobs`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct UpdateJobs {
+    /// The jobs to update.
+    pub jobs: Vec<JobId>,
+    /// The user who updates them: their owner, a manager of their project, or an operator.
+    pub by: UserName,
+    /// True holds the jobs, false releases them.
+    pub hold: Option<bool>,
+    /// The new [`crate::array::Array::max_running`]; 0 removes the limit.
+    pub max_running: Option<u32>,
+}

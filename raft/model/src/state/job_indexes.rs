@@ -1,0 +1,210 @@
+//! Write access to jobs and tasks, which keeps the derived indexes consistent with them.
+
+use alloc::string::String;
+
+use super::indexes::entry;
+use super::{JobIdBitmap, Map, State};
+use crate::class::JobClass;
+use crate::id::{JobId, TaskId};
+use crate::job::{Job, Wait};
+use crate::quota_usage::QuotaUsage;
+use crate::resource::Resources;
+use crate::task::Task;
+
+/// What the indexes contain of the parts of a job that change. The default is for no job.
+#[derive(Default, PartialEq)]
+struct Indexed {
+    usage: QuotaUsage,
+    is_schedulable: bool,
+    wait: Option<Wait>,
+}
+
+impl Indexed {
+    fn of(job: &Job) -> Indexed {
+        Indexed {
+            usage: QuotaUsage::of(job),
+            is_schedulable: job.is_schedulable(),
+            wait: job.wait.as_deref().copied(),
+        }
+    }
+}
+
+impl State {
+    /// Adds a job that has no placed tasks.
+    pub(crate) fn insert_job(&mut self, job: Job) {
+        self.reindex(
+            job.id,
+            &JobClass::of(&job),
+            &Indexed::default(),
+            &Indexed::of(&job),
+        );
+        let bytes = job.spec.heap_bytes();
+        let index = entry(&mut self.user_indexes, &job.owner);
+        index.jobs.insert(job.id);
+        entry(&mut index.names, &job.spec.name).insert(job.id);
+        index.spec_bytes += bytes;
+        self.spec_bytes += bytes;
+        *entry(&mut self.queue_sizes, &job.spec.queue) += 1;
+        for volume in &job.spec.volumes {
+            entry(&mut self.volume_jobs, &volume.name).insert(job.id);
+        }
+        self.jobs.insert_mut(job.id, job);
+    }
+
+    /// Changes a job in place, except for its tasks; `None` if it does not exist.
+    pub(crate) fn update_job<T>(
+        &mut self,
+        id: JobId,
+        change: impl FnOnce(&mut Job) -> T,
+    ) -> Option<T> {
+        let job = self.jobs.get_mut(&id)?;
+        let before = Indexed::of(job);
+        let result = change(job);
+        let after = Indexed::of(job);
+        if before != after {
+            let class = JobClass::of(job);
+            self.reindex(id, &class, &before, &after);
+        }
+        Some(result)
+    }
+
+    /// Removes a job with its tasks.
+    pub(crate) fn remove_job(&mut self, id: JobId) -> Option<Job> {
+        let job = self.jobs.get(&id)?.clone();
+        self.jobs.remove_mut(&id);
+        self.reindex(
+            id,
+            &JobClass::of(&job),
+            &Indexed::of(&job),
+            &Indexed::default(),
+        );
+        let (spec, bytes) = (&job.spec, job.spec.heap_bytes());
+        for task in job.tasks.values() {
+            self.unindex_task(task, &spec.resources);
+        }
+        self.spec_bytes -= bytes;
+        let index = entry(&mut self.user_indexes, &job.owner);
+        index.jobs.remove(id);
+        remove_from(&mut index.names, &spec.name, id);
+        index.spec_bytes -= bytes;
+        if index.jobs.is_empty() {
+            self.user_indexes.remove_mut(&job.owner);
+        }
+        let queue_size = entry(&mut self.queue_sizes, &spec.queue);
+        *queue_size -= 1;
+        if *queue_size == 0 {
+            self.queue_sizes.remove_mut(&spec.queue);
+        }
+        for volume in &spec.volumes {
+            remove_from(&mut self.volume_jobs, &volume.name, id);
+        }
+        Some(job)
+    }
+
+    /// Adds or replaces a task of an existing job.
+    pub(crate) fn put_task(&mut self, task: Task) {
+        let Some(job) = self.job(task.id.job) else {
+            return;
+        };
+        let node_of = |task: &Task| task.attempt().map(|attempt| attempt.node);
+        let (id, resources, node) = (task.id, job.spec.resources, node_of(&task));
+        let previous = job.tasks.get(&id.index).map(node_of);
+        let has_moved = previous != Some(node);
+        if has_moved {
+            self.remove_task(id);
+            if let Some(node) = node {
+                let allocation = entry(&mut self.allocations, &node);
+                allocation.allocated = allocation.allocated.plus(&resources);
+                allocation.tasks.insert_mut(id);
+            } else {
+                self.requeued_tasks.insert_mut(id);
+            }
+        }
+        self.update_job(id.job, |job| {
+            job.placed_count += u32::from(has_moved && node.is_some());
+            job.tasks.insert_mut(id.index, task);
+        });
+    }
+
+    pub(crate) fn remove_task(&mut self, id: TaskId) {
+        let Some((job, task)) = self.task(id) else {
+            return;
+        };
+        let (resources, task) = (job.spec.resources, task.clone());
+        self.unindex_task(&task, &resources);
+        self.update_job(id.job, |job| {
+            job.placed_count -= u32::from(task.attempt().is_some());
+            job.tasks.remove_mut(&id.index);
+        });
+    }
+
+    fn unindex_task(&mut self, task: &Task, resources: &Resources) {
+        let Some(attempt) = task.attempt() else {
+            self.requeued_tasks.remove_mut(&task.id);
+            return;
+        };
+        let allocation = entry(&mut self.allocations, &attempt.node);
+        allocation.allocated = allocation.allocated.minus(resources);
+        allocation.tasks.remove_mut(&task.id);
+        if allocation.tasks.is_empty() {
+            self.allocations.remove_mut(&attempt.node);
+        }
+    }
+
+    fn reindex(&mut self, id: JobId, class: &JobClass, before: &Indexed, after: &Indexed) {
+        let update = |total: &QuotaUsage| total.minus(&before.usage).plus(&after.usage);
+        let index = entry(&mut self.user_indexes, &class.owner);
+        index.usage = update(&index.usage);
+        update_in(&mut index.queues, &class.spec.queue, update);
+        update_in(&mut self.project_usages, &class.spec.project, update);
+        match (before.is_schedulable, after.is_schedulable) {
+            (false, true) => entry(&mut self.pending, class).insert(id),
+            (true, false) => remove_from(&mut self.pending, class, id),
+            (false, false) | (true, true) => {}
+        }
+        if let Some(until) = before.wait.and_then(|wait| wait.until) {
+            self.wait_timers.remove_mut(&(until, id));
+        }
+        if let Some(until) = after.wait.and_then(|wait| wait.until) {
+            self.wait_timers.insert_mut((until, id));
+        }
+        let triggers = class
+            .spec
+            .parents()
+            .map(|(parent, after)| (parent, after.trigger()));
+        match (before.wait, after.wait) {
+            (None, Some(_)) => {
+                triggers.for_each(|key| entry(&mut self.dependents, &key).insert(id));
+                self.unevaluated.insert(id);
+            }
+            (Some(_), None) => {
+                triggers.for_each(|key| remove_from(&mut self.dependents, &key, id));
+                self.unevaluated.remove(id);
+            }
+            (None, None) | (Some(_), Some(_)) => {}
+        }
+    }
+}
+
+/// Removes a job from one set of a map, and the set if it is empty.
+fn remove_from<K: Ord + Clone>(map: &mut Map<K, JobIdBitmap>, key: &K, id: JobId) {
+    if let Some(jobs) = map.get_mut(key) {
+        jobs.remove(id);
+        if jobs.is_empty() {
+            map.remove_mut(key);
+        }
+    }
+}
+
+/// Updates one usage of a map, and removes it if it is zero.
+fn update_in(
+    map: &mut Map<String, QuotaUsage>,
+    name: &String,
+    update: impl Fn(&QuotaUsage) -> QuotaUsage,
+) {
+    let total = entry(map, name);
+    *total = update(total);
+    if *total == QuotaUsage::default() {
+        map.remove_mut(name);
+    }
+}

@@ -1,0 +1,57 @@
+//! Job arrays: the throughput of one, and the time to submit and cancel a large one meanwhile.
+
+use std::time::Instant;
+
+use api_types::job_request::JobRequest;
+use tests::cluster::Cluster;
+
+use crate::Bench;
+use crate::job_throughput::wait_idle;
+use crate::report::{Better, millis, percentile, print_times, rate};
+use crate::rest::{HeadClient, job};
+
+const TASKS: usize = 100_000;
+const ROUNDS: usize = 41;
+
+fn array(indices: &str) -> JobRequest {
+    JobRequest {
+        array: Some(indices.into()),
+        ..job()
+    }
+}
+
+pub(crate) fn measure(bench: &mut Bench, cluster: &Cluster) -> anyhow::Result<()> {
+    let client = HeadClient::of_leader(cluster)?;
+    let (mut accepts, mut cancels) = (Vec::new(), Vec::new());
+    let elapsed = bench.runtime.block_on(async {
+        let began = Instant::now();
+        client.submit(&array(&format!("1-{TASKS}"))).await?;
+        wait_idle(&client).await?;
+        let elapsed = began.elapsed();
+        let load = client.submit(&array("1-100000000%20")).await?;
+        for _ in 0..ROUNDS {
+            let began = Instant::now();
+            let id = client.submit(&array("1-1000000%200")).await?;
+            accepts.push(began.elapsed());
+            let began = Instant::now();
+            client.cancel(id).await?;
+            cancels.push(began.elapsed());
+        }
+        client.cancel(load).await?;
+        wait_idle(&client).await.map(|()| elapsed)
+    })?;
+    let metric = "array_tasks_end_to_end_mock_per_s";
+    bench
+        .report
+        .add(metric, rate(TASKS, elapsed), "1/s", Better::Higher);
+    for (metric, mut times) in [
+        ("array_1m_accept_ms", accepts),
+        ("array_1m_cancel_ms", cancels),
+    ] {
+        print_times(metric, &mut times);
+        bench
+            .report
+            .add(metric, millis(percentile(&times, 50)), "ms", Better::Lower);
+    }
+    Ok(())
+}

@@ -1,0 +1,52 @@
+//! Random arrays and dependencies.
+
+use std::num::NonZeroU32;
+use std::sync::Arc;
+
+use model::array::ArraySpec;
+use model::dependency::{After, Condition, Dependency, Parent};
+use model::spec::JobSpec;
+
+use crate::rng::Rng;
+
+/// Returns a small array. All have the same indices, so that they can depend on each other by task.
+pub(crate) fn array(rng: &mut Rng) -> Arc<ArraySpec> {
+    Arc::new(ArraySpec {
+        indices: "1-5:2".parse().unwrap_or_default(),
+        only: rng.choose(["", "", "", "3-5:2"]).parse().ok(),
+        max_running: NonZeroU32::new(rng.choose([0, 0, 1, 2])),
+        max_failures: NonZeroU32::new(rng.choose([0, 0, 0, 1])),
+        entries: Vec::new(),
+    })
+}
+
+/// True if every array can depend on this job by task.
+pub(crate) fn is_whole_array(spec: &JobSpec) -> bool {
+    spec.array
+        .as_ref()
+        .is_some_and(|array| array.only.is_none())
+}
+
+/// Returns a valid dependency of a job on parents, each with its [`is_whole_array`].
+pub(crate) fn dependency(
+    rng: &mut Rng,
+    spec: &JobSpec,
+    parents: &[(Parent, bool)],
+) -> Arc<Dependency> {
+    let any = rng.chance(20);
+    let conditions =
+        (0..1 + rng.below(2)).map(|_| match rng.pick(parents).filter(|_| rng.chance(90)) {
+            Some((parent, true)) if spec.array.is_some() && !any => {
+                Condition::After(parent, After::Corresponding)
+            }
+            Some((parent, _)) => Condition::After(
+                parent,
+                rng.choose([After::Ok, After::NotOk, After::Any, After::Start(0)]),
+            ),
+            None => Condition::Singleton,
+        });
+    Arc::new(Dependency {
+        any,
+        conditions: conditions.collect(),
+    })
+}
