@@ -78,6 +78,7 @@ main() {
     local target began=$SECONDS host
     target=$(_godocker_rocksdb_dir)
     [ "${1:-}" != path ] || { echo "$target"; return; }
+    [ ! -f "$target/librocksdb.a" ] || { log "up to date: $target"; return; }
     mkdir -p "$GODOCKER_CACHE"
     exec 9>"$GODOCKER_CACHE/.rocksdb.lock"
     flock --nonblock 9 || { log "waiting for another build"; flock 9; }
