@@ -16,11 +16,13 @@ use tests::cluster::Cluster;
 /// Most jobs per request.
 pub(crate) const BATCH_MAX: usize = 10_000;
 
+/// The next idempotency key of all clients.
+static NEXT_KEY: AtomicU64 = AtomicU64::new(0);
+
 pub(crate) struct HeadClient {
     http: reqwest::Client,
     url: String,
     token: String,
-    next_key: AtomicU64,
 }
 
 impl HeadClient {
@@ -51,7 +53,6 @@ impl HeadClient {
             http,
             url,
             token: token.trim().into(),
-            next_key: AtomicU64::new(0),
         })
     }
 
@@ -60,8 +61,9 @@ impl HeadClient {
         path: &str,
         body: &impl serde::Serialize,
     ) -> anyhow::Result<T> {
-        let key = self.next_key.fetch_add(1, Ordering::Relaxed);
-        let key = format!("{path}-{key}-{:p}-at-{}", self, self.url);
+        let key = NEXT_KEY.fetch_add(1, Ordering::Relaxed);
+        // As long as a UUID.
+        let key = format!("{key:036}");
         let request = self
             .http
             .post(format!("{}{path}", self.url))
