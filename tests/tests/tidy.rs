@@ -18,7 +18,7 @@ const LINE_CHARS_MAX: usize = 100;
 const VAGUE_NAMES: [&str; 6] = ["utils", "util", "common", "helpers", "helper", "misc"];
 
 /// External crates, and the packages that may depend on them.
-const RESTRICTED_CRATES: [(&[&str], &[&str]); 17] = [
+const RESTRICTED_CRATES: [(&[&str], &[&str]); 19] = [
     (&["openraft", "rocksdb"], &["raft"]),
     (&["turmoil"], &["raft"]),
     (&["quinn", "ring", "x509-parser"], &["transport"]),
@@ -67,8 +67,10 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 17] = [
         ],
         &["ctl"],
     ),
-    // In `head` to push metrics to InfluxDB.
-    (&["reqwest"], &["head", "ctl", "tests"]),
+    // In `head` for InfluxDB and webhooks, in `worker` for the inputs of jobs.
+    (&["reqwest"], &["head", "worker", "ctl", "tests"]),
+    (&["lettre", "mail-builder"], &["head"]),
+    (&["rusty-s3"], &["worker"]),
     (
         &["rustls"],
         &["transport", "api", "identity", "ctl", "tests"],
