@@ -71,7 +71,7 @@ another number); 2, 8 and 130 keep their meaning.
 
 Environment: GOCTL_CONFIG sets the path of the configuration file, GOCTL_CONTEXT the context.
 GOCTL_SERVER (comma-separated URLs of heads), GOCTL_TOKEN and GOCTL_CA_FILE override the context.
-GOCTL_OUTPUT sets the output format; NO_COLOR and CLICOLOR_FORCE control colours.";
+GOCTL_FORMAT sets the output format; NO_COLOR and CLICOLOR_FORCE control colours.";
 
 /// Submit and monitor jobs on a GO-Docker cluster, and administer the cluster
 #[derive(Parser, Debug)]
@@ -97,10 +97,10 @@ pub struct Global {
     /// Use this context instead of the current one [env: GOCTL_CONTEXT]
     #[arg(short, long, global = true, value_name = "NAME", help_heading = GLOBAL)]
     pub context: Option<String>,
-    /// Output format: table, wide, json, jsonl, yaml, csv, name [env: GOCTL_OUTPUT]
-    #[arg(short, long, global = true, value_name = "FORMAT", help_heading = GLOBAL)]
+    /// Output format: table, wide, json, jsonl, yaml, csv, name [env: GOCTL_FORMAT]
+    #[arg(short = 'o', long, global = true, value_name = "FORMAT", help_heading = GLOBAL)]
     #[arg(value_enum, hide_possible_values = true)]
-    pub output: Option<Format>,
+    pub format: Option<Format>,
     /// Show only these columns; +NAME adds a column to the default ones
     #[arg(long, global = true, value_name = "A,B", value_delimiter = ',', help_heading = GLOBAL)]
     pub columns: Vec<String>,
@@ -137,19 +137,19 @@ impl Global {
     pub fn apply_environment(&mut self, environment: &Environment) -> Result<(), CliError> {
         let context = || environment.get("GOCTL_CONTEXT").map(str::to_owned);
         self.context = self.context.take().or_else(context);
-        if let (None, Some(value)) = (self.output, environment.get("GOCTL_OUTPUT")) {
+        if let (None, Some(value)) = (self.format, environment.get("GOCTL_FORMAT")) {
             let format = Format::from_str(value, false).map_err(|_| {
                 let known = Format::value_variants().iter();
                 let known = known
                     .filter_map(|format| Some(format.to_possible_value()?.get_name().to_owned()));
-                CliError::usage(format!("GOCTL_OUTPUT: `{value}` is not an output format"))
-                    .field("GOCTL_OUTPUT")
+                CliError::usage(format!("GOCTL_FORMAT: `{value}` is not an output format"))
+                    .field("GOCTL_FORMAT")
                     .hint(format!(
                         "use one of {}",
                         known.collect::<Vec<_>>().join(", ")
                     ))
             })?;
-            self.output = Some(format);
+            self.format = Some(format);
         }
         Ok(())
     }
@@ -306,7 +306,7 @@ pub fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
 
 /// Prints a command-line error and returns the exit code.
 pub fn report_usage_error(error: &clap::Error, args: &[OsString], environment: &Environment) -> u8 {
-    let default_format = environment.get("GOCTL_OUTPUT");
+    let default_format = environment.get("GOCTL_FORMAT");
     let json = wants_json(args) || matches!(default_format, Some("json" | "jsonl"));
     let explained = explain(error);
     if error.use_stderr() && json {
@@ -328,10 +328,10 @@ pub fn report_usage_error(error: &clap::Error, args: &[OsString], environment: &
 fn wants_json(args: &[OsString]) -> bool {
     let args: Vec<&str> = args.iter().filter_map(|arg| arg.to_str()).collect();
     let json = |format: &str| matches!(format, "json" | "jsonl");
-    let pair = |two: &[&str]| matches!(two[0], "-o" | "--output") && json(two[1]);
+    let pair = |two: &[&str]| matches!(two[0], "-o" | "--format") && json(two[1]);
     args.windows(2).any(pair)
         || args.iter().any(|arg| {
-            let format = arg.strip_prefix("--output=").or(arg.strip_prefix("-o"));
+            let format = arg.strip_prefix("--format=").or(arg.strip_prefix("-o"));
             format.is_some_and(|format| json(format.trim_start_matches('=')))
         })
 }
@@ -470,7 +470,7 @@ mod tests {
     fn json_output_is_detected_on_invalid_command_lines() {
         let line = |text: &str| text.split(' ').map(OsString::from).collect::<Vec<_>>();
         assert!(wants_json(&line("goctl ps -o json --wrong")));
-        assert!(wants_json(&line("goctl --output=jsonl ps")));
+        assert!(wants_json(&line("goctl --format=jsonl ps")));
         assert!(wants_json(&line("goctl ps -ojson")));
         assert!(!wants_json(&line("goctl ps -o yaml json")));
     }

@@ -47,7 +47,7 @@ pub fn main() -> ExitCode {
         output::print_error(&error, Format::Table, error.kind.exit_code());
         return ExitCode::from(error.kind.exit_code());
     }
-    let format = cli.global.output.unwrap_or_default();
+    let format = cli.global.format.unwrap_or_default();
     let propagates_exit_code = cli.command.propagates_exit_code();
     let cli_error = environment.cli_error_code();
     let session = Session::new(environment, &cli.global);

@@ -76,7 +76,7 @@ impl Session {
             color: use_color(global.color, &environment, environment.stdout_tty),
         };
         let output = Output {
-            format: global.output.unwrap_or_default(),
+            format: global.format.unwrap_or_default(),
             columns: global.columns.clone(),
             no_headers: global.no_headers,
             quiet: global.quiet,

@@ -35,7 +35,7 @@ pub(super) fn hint(kind: ErrorKind, option: &str, text: &str) -> Option<&'static
             Some("-p publishes a TCP port: use --queue NAME to choose a queue")
         }
         // Output formats have no dot in their names; this is a file name.
-        ErrorKind::InvalidValue if option == "--output" && text.contains(".out'") => {
+        ErrorKind::InvalidValue if option == "--format" && text.contains(".out'") => {
             Some("-o sets the output format of goctl; job output is saved: use goctl logs JOB")
         }
         // clap's kinds are non-exhaustive.

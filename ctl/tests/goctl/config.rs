@@ -181,12 +181,12 @@ fn variables_are_trimmed_and_validated() {
     );
     run("GOCTL_CONTEXT", "lab\n").success();
     run("GOCTL_CONTEXT", "").success();
-    run("GOCTL_OUTPUT", "").success();
-    assert_eq!(run("GOCTL_OUTPUT", "json\r\n").success(), "[]\n");
+    run("GOCTL_FORMAT", "").success();
+    assert_eq!(run("GOCTL_FORMAT", "json\r\n").success(), "[]\n");
     let request = head.calls().len();
     run("GOCTL_TOKEN", "god_a\ngod_b").assert_exit(2, &["GOCTL_TOKEN", "line breaks"]);
     run("GOCTL_TOKEN", "\"god_a\"").assert_exit(2, &["GOCTL_TOKEN", "quotes"]);
-    run("GOCTL_OUTPUT", "xml").assert_exit(2, &["GOCTL_OUTPUT", "`xml`", "jsonl"]);
+    run("GOCTL_FORMAT", "xml").assert_exit(2, &["GOCTL_FORMAT", "`xml`", "jsonl"]);
     run("GOCTL_SERVER", "head1").assert_exit(2, &["GOCTL_SERVER", "https://HOST:PORT"]);
     assert_eq!(head.calls().len(), request, "no request must be sent");
 }

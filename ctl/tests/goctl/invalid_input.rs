@@ -15,8 +15,8 @@ type InvalidInput = (
 
 const ARGUMENTS: [InvalidInput; 47] = [
     (
-        &["submit", "--output", "slurm-%j.out", "job.sh"],
-        "--output",
+        &["submit", "-o", "slurm-%j.out", "job.sh"],
+        "--format",
         &["goctl logs JOB"],
     ),
     (&["submit", "-J", "align", "job.sh"], "-J", &["--name NAME"]),
