@@ -73,7 +73,8 @@ part_engine() {
     export DOCKER_HOST GODOCKER_TEST_DOCKER=$DOCKER_HOST
     packaging/images.sh godocker/busybox:1
     run_module engine \
-        HANG_SECONDS="${HANG_SECONDS:-30}" KILLS="${KILLS:-50}" CRASHES="${CRASHES:-10}"
+        HANG_SECONDS="${HANG_SECONDS:-30}" KILLS="${KILLS:-50}" CRASHES="${CRASHES:-10}" \
+        ATTEMPTS="${ATTEMPTS:-500}"
 }
 part_property() {
     run_tests 'package(simulation) and test(/any_stream|in_any_order/)' CASES="${CASES:-100000}"

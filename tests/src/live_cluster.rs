@@ -1,4 +1,4 @@
-//! A cluster that runs real jobs, with one head and workers on a Docker engine or on the `process`
+//! A cluster that runs real jobs, with workers on a Docker engine or on the `process`
 //! runtime. Jobs are submitted with `goctl`.
 
 use crate::cluster::{Cluster, Layout, Permanent, eventually};
@@ -65,7 +65,20 @@ impl LiveCluster {
     /// If the cluster does not start.
     pub fn on(engine: &str, workers: u32) -> anyhow::Result<LiveCluster> {
         let extra_args = vec!["--docker-socket".into(), engine.into()];
-        LiveCluster::start("docker", workers, extra_args)
+        LiveCluster::start("docker", 1, workers, extra_args)
+    }
+
+    /// Starts a cluster with three heads and two workers, on an engine or else on the `process`
+    /// runtime.
+    ///
+    /// # Errors
+    /// If the cluster does not start.
+    pub fn replicated(engine: Option<&str>) -> anyhow::Result<LiveCluster> {
+        let Some(engine) = engine else {
+            return LiveCluster::start("process", 3, 2, Vec::new());
+        };
+        let extra_args = vec!["--docker-socket".into(), engine.into()];
+        LiveCluster::start("docker", 3, 2, extra_args)
     }
 
     /// Starts a cluster with several heads and one worker on an engine, with environment variables
@@ -95,17 +108,18 @@ impl LiveCluster {
     /// # Errors
     /// If the cluster does not start.
     pub fn process() -> anyhow::Result<LiveCluster> {
-        LiveCluster::start("process", 1, Vec::new())
+        LiveCluster::start("process", 1, 1, Vec::new())
     }
 
     fn start(
         runtime: &'static str,
+        heads: u32,
         workers: u32,
         mut extra_args: Vec<String>,
     ) -> anyhow::Result<LiveCluster> {
         extra_args.extend(["--cpus", "64", "--memory-mib", "8192"].map(String::from));
         let cluster = Cluster::start(&Layout {
-            heads: 1,
+            heads,
             workers,
             runtime,
             extra_args,

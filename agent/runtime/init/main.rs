@@ -3,9 +3,14 @@
 //!
 //! `build.rs` compiles this file to a static executable, because the image may have no libraries.
 //! It uses the standard library only. It reports to the agent by appending lines to [`STATUS`]:
-//! `started` or `failed CODE REASON`, after `started` possibly `lost REASON` for lost output, and
-//! `complete` at the end. Without `complete` this process was killed while it copied output. The
-//! signal [`signals::KILL_JOB`] kills the job but leaves time to copy its remaining output.
+//!
+//! 1. `starting`. If the file is not empty, the container has run before, and nothing is started.
+//! 2. `started`, or `failed CODE REASON`.
+//! 3. After `started`: `lost REASON` if output was lost, then `complete`. Without `complete` this
+//!    process was killed while it copied output.
+//! 4. `exit CODE`.
+//!
+//! The signal [`signals::KILL_JOB`] kills the job but leaves time to copy its remaining output.
 #![allow(
     unsafe_code,
     reason = "signals and processes, which the standard library does not offer"
@@ -33,17 +38,25 @@ const STDERR: &str = "/.godocker/stderr";
 const STATUS: &str = "/.godocker/status";
 /// Exit code for errors of this process, as with `docker run`.
 const INIT_FAILED: u8 = 125;
+/// Exit code of a second start. The agent then uses the code that the first has reported.
+const STARTED_BEFORE: u8 = 255;
 
 /// Usage: `init BYTES PROGRAM [ARG…]`. `BYTES` is the output limit.
 fn main() -> ExitCode {
+    if std::fs::metadata(STATUS).is_ok_and(|status| status.len() > 0) {
+        return ExitCode::from(STARTED_BEFORE);
+    }
     let code = run().unwrap_or_else(|error| {
         let _ = report(&format!("lost {error}"));
         INIT_FAILED
     });
+    // Only needed if the engine loses the exit code.
+    let _ = report(&format!("exit {code}"));
     ExitCode::from(code)
 }
 
 fn run() -> io::Result<u8> {
+    report("starting")?;
     let mut args = std::env::args_os().skip(1);
     let limit = args.next().and_then(|arg| arg.to_str()?.parse().ok());
     let program = args.next().unwrap_or_default();
@@ -75,7 +88,7 @@ fn run() -> io::Result<u8> {
             reported = reported.and(report(&format!("lost {reason}")));
         }
     }
-    // An error means that the agent misses the last line. The exit code is still the program's.
+    // An error means that the agent misses a line. The exit code is still the program's.
     let _ = reported.and_then(|()| report("complete"));
     Ok(exit_code(status))
 }

@@ -1,8 +1,9 @@
 //! The Docker runtime: runs attempts as containers of a Docker engine, through its Unix socket.
 //!
-//! The engine is the only source of truth: a container's name and labels identify its attempt, so
+//! The engine is the source of truth: a container's name and labels identify its attempt, so
 //! a restarted agent finds its containers again. State in memory (running pulls, containers not yet
-//! started, last usage samples) is an optimization and may be lost.
+//! started, last usage samples) is an optimization and may be lost. What a crash of the engine
+//! loses is read from the report of the init ([`recovery`]).
 
 mod accounts;
 mod archive;
@@ -27,6 +28,7 @@ mod probe;
 mod probe_deadline;
 mod pull;
 mod pull_error;
+mod recovery;
 mod responses;
 mod stats;
 mod writable_layer;

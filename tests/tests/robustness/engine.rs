@@ -2,10 +2,11 @@
 //! cluster of real processes, and jobs submitted with `goctl`. No job is lost or runs twice, and
 //! engine faults are not blamed on jobs.
 //!
-//! `KILLS`, `CRASHES` and `HANG_SECONDS` in the environment extend the tests.
+//! `KILLS`, `CRASHES`, `ATTEMPTS` and `HANG_SECONDS` in the environment extend the tests.
 
 mod agent_crash;
 mod crash;
+mod exit_status;
 mod fixture;
 mod hang;
 mod name_conflict;

@@ -43,6 +43,8 @@ pub(super) struct Init {
 /// The report of a container's init.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct InitReport {
+    /// The init has run, so the program may have.
+    pub(super) has_run: bool,
     /// The program was started.
     pub(super) started: bool,
     /// Exit code and reason if the program could not be started. See [`InitReport::start_error`].
@@ -51,6 +53,8 @@ pub(super) struct InitReport {
     lost: Option<String>,
     /// All output was copied, except for what `lost` reports.
     complete: bool,
+    /// The exit code of the init, which is that of the program if it was started.
+    pub(super) exit_code: Option<u8>,
 }
 
 /// A bind mount of a file that the init needs.
@@ -205,6 +209,8 @@ impl InitReport {
         for line in complete_lines.lines() {
             let (keyword, rest) = line.split_once(' ').unwrap_or((line, ""));
             match keyword {
+                "starting" => report.has_run = true,
+                "exit" => report.exit_code = rest.parse().ok(),
                 "started" => report.started = true,
                 "complete" => report.complete = true,
                 "lost" => report.lost = Some(first_line(rest)),

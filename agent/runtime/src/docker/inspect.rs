@@ -30,6 +30,8 @@ pub(super) struct ContainerInfo {
     pub(super) attempt: Option<AttemptId>,
     /// The fencing token in its labels; `None` if the container is not of this cluster.
     pub(super) fencing_token: Option<FencingToken>,
+    /// When it was created, by the engine's clock.
+    pub(super) created_at: Timestamp,
     /// Start time and image; not valid before it has started.
     pub(super) started: StartInfo,
     /// Its published ports; empty before it is running.
@@ -52,7 +54,7 @@ pub(super) enum ContainerPhase {
     },
     /// Exited.
     Exited {
-        /// The exit status.
+        /// The exit status; without a code if a crash of the engine has lost it.
         exit: ExitStatus,
         /// Exit time by the engine's clock.
         at: Timestamp,
@@ -66,12 +68,27 @@ impl DockerRuntime {
         attempt_dir: &AttemptDir,
     ) -> Result<Option<ContainerInfo>, RuntimeError> {
         let name = self.container_name(attempt_dir);
-        let Some(response) = self.engine.inspect(&name).await? else {
+        let info = self.inspect_by_name(&name).await?;
+        match info {
+            Some(info) if info.fencing_token == Some(attempt_dir.fencing_token) => {
+                Box::pin(self.recover(attempt_dir, info)).await
+            }
+            other => Ok(other),
+        }
+    }
+
+    /// Inspects a container as the engine knows it.
+    pub(super) async fn inspect_by_name(
+        &self,
+        name: &str,
+    ) -> Result<Option<ContainerInfo>, RuntimeError> {
+        let Some(response) = self.engine.inspect(name).await? else {
             return Ok(None);
         };
         let info = self.container_info(response).await;
         if let ContainerPhase::Running { .. } = info.phase {
-            self.local_state().running.insert(name, info.id.clone());
+            let id = info.id.clone();
+            self.local_state().running.insert(name.into(), id);
         }
         Ok(Some(info))
     }
@@ -211,6 +228,9 @@ impl DockerRuntime {
         if self.local_state().signalled.contains(name) {
             return Ok(false);
         }
+        if exit.code.is_none() {
+            return Ok(true);
+        }
         let container_exit = exit_reason::ContainerExit {
             started: started.at,
             ended: at,
@@ -268,6 +288,7 @@ impl DockerRuntime {
             id,
             attempt,
             fencing_token: identity.map(|(_, fencing_token)| fencing_token),
+            created_at: parse_timestamp(response.created.as_deref()),
             started,
             ports,
             engine_files,

@@ -1,5 +1,7 @@
 //! Tests of engine failures, which must never look like the exit of an attempt.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -12,7 +14,9 @@ use runtime::Runtime;
 use runtime::docker::DockerRuntime;
 use tokio::time::timeout;
 
-use crate::fixture::{Fixture, IMAGE, TEST_TIMEOUT, argv, docker, run, script, socket};
+use crate::fixture::{
+    Fixture, IMAGE, TEST_TIMEOUT, argv, assignment, docker, read_text, run, script, socket,
+};
 
 /// A separate engine that the test may crash.
 struct TestEngine {
@@ -184,6 +188,67 @@ async fn engine_crash_and_hang_are_not_job_failures() {
     };
     assert!(is_engine_failure(fixture.state(&killed).await));
     assert!(!is_engine_failure(fixture.state(&exiting).await));
+    drop(fixture);
+    drop(engine);
+}
+
+/// An engine that crashes during a start has not stored that the container runs.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn start_that_the_engine_lost_is_not_repeated() {
+    let mut engine = TestEngine::start();
+    let mut fixture = Fixture::on(&engine.socket.clone()).await;
+    let (exited, running) = (fixture.attempt_dir(1, 10), fixture.attempt_dir(2, 10));
+    let count_run = "trap '' TERM; echo run >>runs";
+    for (attempt_dir, rest) in [(&exited, "exit 7"), (&running, "exec sleep 600")] {
+        std::fs::set_permissions(attempt_dir.work(), Permissions::from_mode(0o777)).unwrap();
+        let assignment = assignment(attempt_dir, script(&format!("{count_run}; {rest}")));
+        let created = fixture.runtime.create(&assignment, attempt_dir).await;
+        created.unwrap();
+    }
+    let containers = std::fs::read_dir(engine.dir.path().join("data/containers")).unwrap();
+    let files = containers.map(|dir| dir.unwrap().path().join("config.v2.json"));
+    let before_start: Vec<_> = files.map(|file| (read_text(&file), file)).collect();
+    for attempt_dir in [&exited, &running] {
+        fixture.runtime.start(attempt_dir).await.unwrap();
+    }
+    fixture.runtime.wait(&exited).await.unwrap();
+    let cgroup = fixture.runtime.cgroup(&running).unwrap();
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while !std::fs::read(running.work().join("runs")).is_ok_and(|runs| !runs.is_empty()) {
+        assert!(Instant::now() < deadline, "the job does not start");
+        tokio::task::yield_now().await;
+    }
+    engine.crash_and_restart(|| {
+        for (state, file) in before_start {
+            std::fs::write(file, state).unwrap();
+        }
+    });
+    fixture.restart().await;
+
+    for (attempt_dir, code) in [(&exited, Some(7)), (&running, None)] {
+        assert!(!fixture.runtime.remove_unstarted(attempt_dir).await.unwrap());
+        fixture.runtime.start(attempt_dir).await.unwrap();
+        let state = fixture.state(attempt_dir).await;
+        let Some(ContainerState::Exited {
+            exit,
+            killed_by_engine,
+            ..
+        }) = state
+        else {
+            panic!("not exited: {state:?}");
+        };
+        assert_eq!((exit.code, killed_by_engine), (code, code.is_none()));
+        assert_eq!(read_text(&attempt_dir.work().join("runs")), "run\n");
+    }
+    assert!(cgroup.pids().is_empty());
+    // Even a start that the agent did not request runs nothing.
+    let ids = run(docker(&engine.socket).args(["ps", "--all", "--quiet"]));
+    let _ = docker(&engine.socket)
+        .args(["start", "--attach"])
+        .args(ids.lines().last())
+        .output();
+    assert_eq!(fixture.runtime.wait(&exited).await.unwrap().code, Some(7));
+    assert_eq!(read_text(&exited.work().join("runs")), "run\n");
     drop(fixture);
     drop(engine);
 }
