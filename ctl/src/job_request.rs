@@ -1,7 +1,7 @@
 //! Builds the request for a job from the arguments of `submit` and `run`.
 //!
-//! [`read`] loads scripts and job files; [`build_request`] is pure. Options on the command line
-//! take precedence over `#GO` lines, which take precedence over the job file.
+//! [`load_program`] loads scripts and job files; [`build_request`] is pure. Options on the command
+//! line take precedence over `#GO` lines, which take precedence over the job file.
 
 use std::io::Read;
 use std::path::Path;
@@ -9,6 +9,7 @@ use std::path::Path;
 use api_types::header::IDEMPOTENCY_KEY;
 use api_types::job_request::JobRequest;
 use clap::{CommandFactory, Parser};
+use serde::de::DeserializeOwned;
 
 use crate::args::explain;
 use crate::args::job::{DirectiveLine, JobArgs, JobOptions};
@@ -74,10 +75,7 @@ pub fn load_program(
         });
     }
     if let Some(path) = job_file(job)? {
-        let text = text::read_limited(path, JOB_FILE_BYTES_MAX, INPUT_HINT, stdin)
-            .map_err(|error| error.field("--file"))?;
-        let mut request = description(path, &text)?;
-        request.script = request.script.map(|script| text::unix_lines(script).0);
+        let request = read_job_file(path, stdin).map_err(|error| error.field("--file"))?;
         return Ok(Program::Description(Box::new(request)));
     }
     match &job.argv[..] {
@@ -193,12 +191,23 @@ fn misplaced(path: &str, args: &[String]) -> Option<String> {
     ))
 }
 
+/// Reads a file with one job or with a batch of jobs.
+///
+/// # Errors
+/// Returns a usage error if the file cannot be read or is invalid.
+pub fn read_job_file<T: DeserializeOwned>(
+    path: &Path,
+    stdin: &mut dyn Read,
+) -> Result<T, CliError> {
+    let text = text::read_limited(path, JOB_FILE_BYTES_MAX, INPUT_HINT, stdin)?;
+    description(path, &text)
+}
+
 /// Parses a job file.
-fn description(path: &Path, text: &str) -> Result<JobRequest, CliError> {
+fn description<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T, CliError> {
     let name = path.display();
     let invalid = |what: String| {
         CliError::usage(format!("{name}: {what}"))
-            .field("--file")
             .hint("to get a template, run `goctl submit --dry-run …` or `goctl show --spec JOB`")
     };
     match path.extension().and_then(|extension| extension.to_str()) {
@@ -212,12 +221,11 @@ fn description(path: &Path, text: &str) -> Result<JobRequest, CliError> {
         // Standard input. JSON is valid YAML.
         None if path == Path::new("-") => yaml(text).map_err(invalid),
         Some(_) | None => Err(CliError::usage(format!("{name}: unknown file type"))
-            .field("--file")
             .hint("use the extension .toml, .yaml or .json; for a script omit -f")),
     }
 }
 
-fn yaml(text: &str) -> Result<JobRequest, String> {
+fn yaml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     serde_norway::from_str(text).map_err(|error| error.to_string())
 }
 
@@ -233,7 +241,10 @@ pub fn build_request(
 ) -> Result<JobRequest, CliError> {
     let mut request = JobRequest::default();
     match program {
-        Program::Description(description) => request = *description,
+        Program::Description(description) => {
+            request = *description;
+            request.script = request.script.map(|script| text::unix_lines(script).0);
+        }
         Program::Argv(argv) => request.argv = argv,
         Program::Script {
             origin,

@@ -20,7 +20,8 @@ use crate::{entries, parse};
 /// `goctl submit`.
 #[derive(Args, Debug)]
 #[command(override_usage = "goctl submit [OPTIONS] SCRIPT [ARG]...
-       goctl submit [OPTIONS] -- COMMAND [ARG]...")]
+       goctl submit [OPTIONS] -- COMMAND [ARG]...
+       goctl submit [OPTIONS] --batch FILE")]
 #[command(
     after_help = "A script can contain options in comment lines at its top:\n  \
     #GO --image debian:12 --cpu 2 --mem 4G --time 1h\nOptions on the command line take precedence. \
@@ -33,6 +34,11 @@ pub struct Submit {
     /// Print the job request without submitting it
     #[arg(long)]
     pub dry_run: bool,
+    /// Submit all jobs in the list `jobs` of this file, or none; `afterok:@0` names its first job.
+    /// Job options apply to every job
+    #[arg(long, value_name = "FILE")]
+    #[arg(conflicts_with_all = ["wait", "wrap", "file", "argv", "dependency"])]
+    pub batch: Option<PathBuf>,
     /// Program to run and job options.
     #[command(flatten)]
     pub job: JobArgs,
@@ -56,7 +62,7 @@ pub struct Run {
 #[derive(Args, Debug)]
 #[command(
     after_help = "Tasks keep their indices, and the results of the old job stay. Omitted options \
-    have the values of the old job. Its dependency, begin time and hold are not copied."
+    have the values of the old job. That includes its dependency and begin time, but not its hold."
 )]
 pub struct Rerun {
     /// Job or tasks: 42, 42_7, '42_[1-5,9]', last, name:NAME or tag:TAG

@@ -32,8 +32,6 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
         .take()
         .ok_or_else(|| CliError::failed("the response contains no job request"))?;
     let mut request = JobRequest {
-        dependency: None,
-        begin_at: None,
         hold: false,
         ..spec
     };
@@ -72,7 +70,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     .await
 }
 
-/// Rejects tasks that would run without their input, and warns of tasks that are left out.
+/// Rejects tasks whose dependency would fail again, and warns of tasks that are left out.
 fn check_selection(job: &Job, request: &JobRequest, args: &Rerun) -> Result<(), CliError> {
     let id = job.id;
     let has = |wanted: JobState, list: &str| match job.array {
@@ -83,7 +81,7 @@ fn check_selection(job: &Job, request: &JobRequest, args: &Rerun) -> Result<(), 
     };
     let selected = request.only_tasks.as_deref().unwrap_or(ALL_INDICES);
     if has(JobState::DependencyFailed, selected) && args.options.dependency.is_empty() {
-        let message = format!("the dependency of job {id} failed, so its input may be missing");
+        let message = format!("the dependency of job {id} has failed, and would fail again");
         let hint = "name the job that replaces its parent, as in -d afterok:JOB";
         return Err(CliError::usage(message).field("--dependency").hint(hint));
     }

@@ -3,10 +3,13 @@
 //! All retries of a submission use the same idempotency key, on all heads, so that a broken
 //! connection never creates a second job.
 
+mod batch;
+
 use api_types::job::JobRef;
 use api_types::job_request::{JobRequest, SubmitResponse};
 use reqwest::Method;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::{logs, outcome, pending, wait};
 use crate::args::job::{JobArgs, Run, Submit};
@@ -22,6 +25,9 @@ use crate::session::Session;
 /// # Errors
 /// Returns an error if the arguments are invalid or the job is rejected.
 pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
+    if let Some(path) = &args.batch {
+        return batch::submit(session, path, &args).await.map(|()| 0);
+    }
     let request = build_request(session, &args.job)?;
     if args.dry_run {
         return print_request(session, &request).map(|()| 0);
@@ -142,27 +148,37 @@ fn build_request(session: &Session, job: &JobArgs) -> Result<JobRequest, CliErro
     )
 }
 
-/// Submits the job, with retries under the same idempotency key.
+/// Submits one job. Errors name options instead of fields, unless the job is from a job file.
 async fn send(
     client: &Client,
     job: &JobArgs,
     request: &JobRequest,
 ) -> Result<SubmitResponse, CliError> {
+    let from_file = job_request::job_file(job)?.is_some();
+    let submitted = post(client, "/jobs", job, request).await;
+    submitted.map_err(|error| match from_file {
+        true => error,
+        false => job_request::name_options(error),
+    })
+}
+
+/// Sends a submission, with retries under the same idempotency key.
+async fn post<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+    job: &JobArgs,
+    request: &impl Serialize,
+) -> Result<T, CliError> {
     let key = job
         .idempotency_key
         .clone()
         .map_or_else(new_idempotency_key, Ok)?;
-    let submit = Request::new(Method::POST, "/jobs")
+    let submit = Request::new(Method::POST, path)
         .body(request)?
         .idempotency_key(&key);
-    let from_file = job_request::job_file(job)?.is_some();
     client
         .request_json(&submit)
         .await
-        .map_err(|error| match from_file {
-            true => error,
-            false => job_request::name_options(error),
-        })
         .map_err(|error| match error.kind {
             ErrorKind::Unreachable | ErrorKind::TimedOut => error.hint(format!(
                 "the job may have been submitted: --idempotency-key {key} returns the same job"

@@ -1,8 +1,9 @@
 //! Dependencies between jobs.
 
 use anyhow::ensure;
+use serde_json::{Value, json};
 use tests::cluster::eventually;
-use tests::live_cluster::LiveCluster;
+use tests::live_cluster::{LiveCluster, shared_engine};
 
 use super::arrays::{exit_code, submit, wait_for_states};
 
@@ -39,7 +40,7 @@ fn failure_ends_the_chain(live: &LiveCluster) -> anyhow::Result<()> {
     expect(live, c, false, b)?;
     ensure!(
         exit_code(live, &["rerun", &b.to_string()])? == 2,
-        "ran without its parent"
+        "accepted, although its dependency has failed"
     );
     expect(live, d, true, a)
 }
@@ -55,17 +56,66 @@ fn process_failure_ends_the_chain() -> anyhow::Result<()> {
 }
 
 #[test]
-fn finished_parents_count_after_a_restart() -> anyhow::Result<()> {
-    let mut live = LiveCluster::process()?;
+fn rerun_of_a_cancelled_job_waits_for_its_parent() -> anyhow::Result<()> {
+    let live = LiveCluster::process()?;
+    let parent = submit(&live, &["--hold"], "exit 1")?;
+    let cancelled = child(&live, "afterok", parent)?.to_string();
+    live.cluster.goctl(&["cancel", &cancelled])?;
+    let again = live.cluster.goctl(&["rerun", "-q", &cancelled])?;
+    live.cluster.goctl(&["release", &parent.to_string()])?;
+    expect(&live, again.trim().parse()?, false, parent)
+}
+
+#[test]
+fn batch_is_accepted_whole_or_not_at_all() -> anyhow::Result<()> {
+    let live = LiveCluster::process()?;
+    let file = live.cluster.path().join("batch.json");
+    let submit_batch = |jobs: Value| {
+        std::fs::write(&file, json!({ "jobs": jobs }).to_string())?;
+        let batch = format!("--batch={}", file.display());
+        live.cluster.goctl(&["submit", "-q", "--mem=32M", &batch])
+    };
+    let after = |dependency: &str| json!({"argv": ["true"], "dependency": dependency});
+    let cycle = submit_batch(json!([after("afterok:@1"), after("afterok:@0")]));
+    ensure!(cycle.is_err_and(|error| error.to_string().contains("only depend on jobs before it")));
+
+    // One job waits for 5,000 others, of which one is enough to fail it.
+    let parents: Vec<String> = (0..5_000).map(|at| format!("@{at}")).collect();
+    let mut jobs = vec![json!({"argv": ["true"], "hold": true}); parents.len()];
+    jobs.push(after(&format!("afterok:{}", parents.join(":"))));
+    let ids = submit_batch(jobs.into())?;
+    ensure!(
+        ids.lines().eq((1..=5_001).map(|id| id.to_string())),
+        "{ids:.40}"
+    );
+    ensure!(live.show(5_001)?["reason_code"] == "Dependency");
+    live.cluster.goctl(&["cancel", "4321"])?;
+    expect(&live, 5_001, false, 4_321)
+}
+
+#[test]
+fn docker_finished_parents_count_after_a_restart() -> anyhow::Result<()> {
+    finished_parents_count_after_a_restart(LiveCluster::replicated(Some(&shared_engine()?))?)
+}
+
+#[test]
+fn process_finished_parents_count_after_a_restart() -> anyhow::Result<()> {
+    finished_parents_count_after_a_restart(LiveCluster::process()?)
+}
+
+fn finished_parents_count_after_a_restart(mut live: LiveCluster) -> anyhow::Result<()> {
     let good = submit(&live, &["--begin", "+1s"], "true")?;
     let bad = submit(&live, &["--array", "1-3"], "[ $GO_TASK_ID != 2 ]")?;
     let held = submit(&live, &["--hold"], "true")?;
     let waiting = child(&live, "afterok", held)?;
     live.wait_finished(good)?;
     live.wait_finished(bad)?;
-    live.cluster.kill("head-1")?;
-    live.cluster.restart("head-1")?;
-    eventually("the head accepts commands", || {
+    let heads = live.cluster.heads();
+    heads.iter().try_for_each(|head| live.cluster.kill(head))?;
+    heads
+        .iter()
+        .try_for_each(|head| live.cluster.restart(head))?;
+    eventually("the cluster accepts commands", || {
         live.cluster
             .goctl(&["release", &held.to_string()])
             .map(Some)
