@@ -8,6 +8,7 @@ pub mod files;
 pub mod job;
 pub mod jobs;
 pub mod project;
+pub mod retry;
 mod slurm;
 
 use std::ffi::OsString;

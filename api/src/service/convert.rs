@@ -12,6 +12,7 @@ pub(crate) mod project;
 pub(crate) mod quota;
 mod reason;
 pub(crate) mod request;
+mod retry;
 
 use model::Timestamp;
 use model::limits::TEXT_BYTES_MAX;

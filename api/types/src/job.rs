@@ -44,7 +44,7 @@ pub struct Job {
     pub image: String,
     /// Requested CPU cores.
     pub cpu: f64,
-    /// Requested memory in bytes.
+    /// Requested memory in bytes. For a task that is retried, it may have grown.
     pub memory_bytes: u64,
     /// Time limit in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -285,7 +285,7 @@ pub enum ReasonCode {
     Unsatisfiable,
     /// The owner may no longer run the job: the account is disabled, or access was revoked.
     Denied,
-    /// The last attempt failed on its node. The job waits before the next attempt.
+    /// The last attempt failed. The job waits before the next attempt.
     Backoff,
     /// A code that this client does not know.
     #[serde(other)]
@@ -341,6 +341,9 @@ pub struct Attempt {
     /// True if the kernel's OOM killer killed one of its processes.
     #[serde(default)]
     pub oom_killed: bool,
+    /// Memory that the attempt was given, in bytes.
+    #[serde(default)]
+    pub memory_bytes: u64,
     /// Resources that the attempt used. Absent until it has finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,

@@ -50,9 +50,22 @@ pub struct JobRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace_period_seconds: Option<u64>,
     /// Requeue the job if its node goes down, once the node has certainly stopped it. Default:
-    /// `false`, the job never runs twice.
+    /// `false`, unless `retry` has the cause `node`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requeue: Option<bool>,
+    /// How often each task is retried, and optionally after which failures: `3` or
+    /// `3:node,image,oom,timeout,exit,exit=75`. Default causes: `node,image,oom,exit`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry: Option<String>,
+    /// Seconds before the first retry. The time doubles with each further one. Default: 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_delay_seconds: Option<u64>,
+    /// Multiplies the memory of a task by this factor when it is retried with the cause `oom`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_memory_factor: Option<f64>,
+    /// Bytes beyond which the memory does not grow. Default: what queue, quotas and nodes allow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_memory_max_bytes: Option<u64>,
     /// Volumes to mount.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<VolumeMount>,

@@ -31,6 +31,10 @@ pub struct JobPolicy {
     /// What to do with a pending job that would exceed a quota.
     #[serde(default)]
     pub on_quota_exceeded: QuotaExceededAction,
+    /// A node is drained when it has failed this many attempts in a row for each of two users. 0:
+    /// never. Default: 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drain_after_failures: Option<u32>,
     /// Network of jobs that request none.
     #[serde(default)]
     pub default_network: Network,

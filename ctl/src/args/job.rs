@@ -11,6 +11,7 @@ use clap::{Args, Parser};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
+use super::retry::RetryOptions;
 use crate::error::CliError;
 use crate::parse::enums::{network, pull};
 use crate::parse::selector::{Selector, parse_single};
@@ -158,6 +159,9 @@ pub struct JobOptions {
     /// Whether the job may be requeued.
     #[command(flatten)]
     pub requeue: Requeue,
+    /// When failed tasks are retried.
+    #[command(flatten)]
+    pub retry: RetryOptions,
     /// Set an environment variable; without a value, copy the current one. Repeatable
     #[arg(short, long, value_name = "NAME[=VALUE]", value_parser = parse::assignment)]
     pub env: Vec<(String, Option<String>)>,
@@ -270,6 +274,7 @@ impl JobOptions {
         variables: &BTreeMap<String, String>,
     ) -> Result<(), CliError> {
         self.apply_scheduling(request)?;
+        self.retry.apply(request);
         for (name, value) in self.env {
             let value = value.or_else(|| variables.get(&name).cloned());
             let value = value.ok_or_else(|| {

@@ -131,7 +131,7 @@ fn page(job: &Job, usage_error: Option<&str>, view: &View) -> String {
                 .map(|at| format::format_time(at, view)),
         ),
         ("used", usage),
-        ("attempts", attempts(&job.attempts)),
+        ("attempts", attempts(job)),
     ])
 }
 
@@ -313,8 +313,11 @@ fn usage(usage: &Usage) -> String {
     )
 }
 
-/// One line per attempt; `None` if there is only one, because the other fields describe it.
-fn attempts(attempts: &[Attempt]) -> Option<String> {
+/// One line per attempt; `None` if there is only one and the other fields describe it.
+fn attempts(job: &Job) -> Option<String> {
+    let attempts = &job.attempts;
+    let first = attempts.first()?;
+    let has_grown = first.memory_bytes > 0 && first.memory_bytes != job.memory_bytes;
     let line = |attempt: &Attempt| {
         let exit = describe_exit(
             attempt.state,
@@ -331,13 +334,16 @@ fn attempts(attempts: &[Attempt]) -> Option<String> {
         } else {
             format!(": {}", more.join(", "))
         };
+        let memory = has_grown.then(|| format!(" with {}", format::size(attempt.memory_bytes)));
+        let memory = memory.unwrap_or_default();
         format!(
-            "{} {} on {}{more}",
+            "{} {} on {}{memory}{more}",
             attempt.id,
             attempt.state.as_str(),
             format::sanitize(&attempt.node)
         )
     };
     let lines: Vec<String> = attempts.iter().map(line).collect();
-    (lines.len() > 1).then(|| lines.join("\n"))
+    let is_requeued = first.state.is_finished() && !job.state.is_finished();
+    (lines.len() > 1 || is_requeued).then(|| lines.join("\n"))
 }

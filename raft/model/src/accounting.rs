@@ -266,6 +266,7 @@ mod tests {
                 finished_at: Timestamp(0),
                 outcome,
                 exit: ExitStatus::default(),
+                memory_limit: Bytes(0),
                 usage: Usage::default(),
                 message: String::new(),
             },

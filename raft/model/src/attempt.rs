@@ -170,6 +170,8 @@ pub struct AttemptResult {
     pub outcome: Outcome,
     /// The exit status.
     pub exit: ExitStatus,
+    /// The memory that it was given.
+    pub memory_limit: Bytes,
     /// The resource usage.
     pub usage: Usage,
     /// A message for users; empty if the exit status is enough.

@@ -6,6 +6,7 @@ use core::fmt;
 
 use crate::quota::{Quota, QuotaSubject};
 use crate::quota_usage::max_cost;
+use crate::resource::Resources;
 use crate::spec::JobSpec;
 use crate::unit::MilliCpus;
 
@@ -95,16 +96,16 @@ impl QuotaResource {
         }
     }
 
-    /// The amount that a job requests; `None` if it has no time limit.
-    pub(crate) fn requested(self, spec: &JobSpec) -> Option<u64> {
+    /// The amount that a task with these resources requests; `None` if it has no time limit.
+    pub(crate) fn requested(self, spec: &JobSpec, resources: Resources) -> Option<u64> {
         match self {
-            QuotaResource::Cpu => Some(spec.resources.cpu.0),
-            QuotaResource::Memory => Some(spec.resources.memory.0),
+            QuotaResource::Cpu => Some(resources.cpu.0),
+            QuotaResource::Memory => Some(resources.memory.0),
             QuotaResource::Running => Some(1),
             // Without a disk limit a job needs at least some space.
             QuotaResource::Disk => Some(spec.disk_limit.map_or(1, |max| max.0)),
-            QuotaResource::CpuTime => Some(max_cost(spec)?.cpu),
-            QuotaResource::MemoryTime => Some(max_cost(spec)?.memory),
+            QuotaResource::CpuTime => Some(max_cost(spec, resources)?.cpu),
+            QuotaResource::MemoryTime => Some(max_cost(spec, resources)?.memory),
         }
     }
 

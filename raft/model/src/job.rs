@@ -16,9 +16,11 @@ use crate::attempt::{AttemptResult, Outcome};
 use crate::dependency::FinishedParent;
 use crate::id::JobId;
 use crate::index_set::IndexSet;
+use crate::limits::REQUEUED_TASKS_MAX;
+use crate::resource::Resources;
 use crate::spec::JobSpec;
 use crate::task::{Cancel, Task};
-use crate::unit::{Millis, Timestamp};
+use crate::unit::{Bytes, Millis, Timestamp};
 
 /// An unfinished job.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -46,6 +48,9 @@ pub struct Job {
     /// How many of them are on nodes now. Derived.
     #[serde(skip)]
     pub placed_count: u32,
+    /// The memory that those have beyond the request of the job. Derived.
+    #[serde(skip)]
+    pub extra_memory: Bytes,
 }
 
 /// See [`Job::wait`].
@@ -135,6 +140,25 @@ impl Job {
                 limit.get().saturating_sub(self.placed_count)
             }),
         }
+    }
+
+    /// True if so many tasks are requeued that no other task is placed.
+    pub fn has_too_many_requeued(&self) -> bool {
+        self.tasks.size() >= self.placed_count as usize + REQUEUED_TASKS_MAX
+    }
+
+    /// The resources of the current or next attempt of a task; `None` is one that was never placed.
+    pub fn resources_of(&self, task: Option<&Task>) -> Resources {
+        let mut resources = self.spec.resources;
+        let grown = task.and_then(|task| task.grown_memory);
+        resources.memory = grown.unwrap_or(resources.memory);
+        resources
+    }
+
+    /// What a task adds to [`Job::extra_memory`], in bytes.
+    pub(crate) fn extra_memory_of(&self, task: &Task) -> u64 {
+        let grown = task.attempt().and(task.grown_memory).unwrap_or_default();
+        grown.0.saturating_sub(self.spec.resources.memory.0)
     }
 
     /// True if the scheduler may place a task.

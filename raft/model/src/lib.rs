@@ -39,6 +39,7 @@ pub mod query;
 pub mod quota;
 pub mod quota_usage;
 pub mod resource;
+pub mod retry;
 pub mod secret;
 pub mod spec;
 pub mod state;

@@ -32,10 +32,26 @@ pub const TOKENS_PER_USER_MAX: usize = 100;
 pub const JOIN_TOKENS_MAX: usize = 1_000;
 /// Named volumes.
 pub const VOLUMES_MAX: usize = 1_000;
-/// Attempts of one task, including the first, before a node failure fails it.
+/// Attempts of one task that may end in a node failure, unless the job names that cause of retries.
 pub const ATTEMPTS_MAX: u32 = 6;
 /// Initial requeue backoff after a node failure; doubles with each attempt.
 pub const REQUEUE_BACKOFF: Millis = Millis::seconds(1);
+/// Retries that a job may request for each task.
+pub const RETRIES_MAX: u32 = 20;
+/// Backoff before the first retry, if the job names none.
+pub const RETRY_DELAY_DEFAULT: Millis = Millis::seconds(10);
+/// Longest backoff before a retry.
+pub const RETRY_BACKOFF_MAX: Millis = Millis::seconds(3600);
+/// Highest factor by which the memory of a task grows in one retry.
+pub const RETRY_MEMORY_FACTOR_MAX: u32 = 10;
+/// Requeued tasks at which an array starts no new ones. Each has a record in the state.
+pub const REQUEUED_TASKS_MAX: usize = 1_000;
+/// What one retry of one task counts against [`ACTIVE_SPEC_BYTES_MAX`].
+pub const RETRY_BYTES: usize = 1 << 10;
+/// Users whose attempts a node must fail before it drains itself.
+pub const DRAIN_USERS_MIN: usize = 2;
+/// Users whose failed attempts are counted for one node.
+pub const NODE_FAILURE_USERS_MAX: usize = 64;
 /// Idempotency keys of all users; see [`crate::state::State::surplus_idempotency_key`].
 pub const IDEMPOTENCY_KEYS_MAX: usize = 2_000_000;
 /// Surplus idempotency keys that one submission removes. More than it adds, so that a user with too

@@ -1,11 +1,12 @@
 //! Nodes of the cluster: role, capacity, status and join tokens.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
 use crate::account::{TokenId, UserName};
-use crate::id::NodeId;
+use crate::id::{LogIndex, NodeId};
 use crate::limits;
 use crate::resource::Resources;
 use crate::spec::JobSpec;
@@ -102,6 +103,17 @@ pub struct Node {
     /// The most that jobs may use: what the node offered when it joined or was last resumed by an
     /// operator. A node cannot attract more jobs by reporting a larger capacity.
     pub approved_capacity: Option<Resources>,
+    /// Attempts that the node has failed since its last successful one, by owner.
+    pub failures: BTreeMap<UserName, FailureCount>,
+}
+
+/// Attempts of one user that a node has failed in a row.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FailureCount {
+    /// Their number.
+    pub count: u32,
+    /// The log entry that counted the last one. Attempts placed before it are not counted.
+    pub at: LogIndex,
 }
 
 /// A single-use token with which a node joins the cluster, without its secret.
@@ -158,6 +170,12 @@ impl Node {
     /// must not have one.
     pub fn supports(&self, spec: &JobSpec) -> bool {
         self.info.runtime.supports(!spec.image.is_empty())
+    }
+
+    /// True if both nodes run jobs, and the same kinds of them.
+    pub(crate) fn is_like(&self, other: &Node) -> bool {
+        let kind = |node: &Node| node.info.capacity.map(|_| node.info.runtime);
+        kind(self) == kind(other)
     }
 
     /// The resources that jobs may use: what the node offers, limited to what was accepted; zero if

@@ -129,6 +129,9 @@ pub struct JobPolicy {
     pub usage_window_days: u32,
     /// What to do with a pending job that would exceed a quota.
     pub on_quota_exceeded: QuotaExceededAction,
+    /// A node is drained when it has failed this many attempts in a row for each of
+    /// [`limits::DRAIN_USERS_MIN`] users. 0: never.
+    pub drain_after_failures: u32,
     /// The network of jobs that request none.
     pub default_network: Network,
     /// Who may request [`Network::Bridge`] if it is not the default.
@@ -154,6 +157,7 @@ impl Default for JobPolicy {
             user_quota: Quota::default(),
             usage_window_days: 30,
             on_quota_exceeded: QuotaExceededAction::Wait,
+            drain_after_failures: 3,
             default_network: Network::None,
             bridge_access: AccessList::default(),
             root_access: AccessList::default(),

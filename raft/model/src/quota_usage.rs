@@ -23,7 +23,8 @@ pub struct QuotaUsage {
 impl QuotaUsage {
     /// The usage of one job.
     pub fn of(job: &Job) -> QuotaUsage {
-        let (one, count) = (QuotaUsage::started(&job.spec), u64::from(job.placed_count));
+        let one = QuotaUsage::started(&job.spec, job.spec.resources);
+        let count = u64::from(job.placed_count);
         let times = |value: u64| value.saturating_mul(count);
         QuotaUsage {
             allocated: Resources {
@@ -38,15 +39,28 @@ impl QuotaUsage {
             },
             disk: Bytes(times(one.disk.0)),
         }
+        .plus(&QuotaUsage::of_extra_memory(job))
     }
 
-    /// The usage of a task once it is placed.
-    pub fn started(spec: &JobSpec) -> QuotaUsage {
+    fn of_extra_memory(job: &Job) -> QuotaUsage {
+        let allocated = Resources {
+            memory: job.extra_memory,
+            ..Resources::default()
+        };
         QuotaUsage {
-            allocated: spec.resources,
+            allocated,
+            reserved: max_cost(&job.spec, allocated).unwrap_or_default(),
+            ..QuotaUsage::default()
+        }
+    }
+
+    /// The usage of a task once it is placed with these resources.
+    pub fn started(spec: &JobSpec, resources: Resources) -> QuotaUsage {
+        QuotaUsage {
+            allocated: resources,
             running: 1,
             pending: 0,
-            reserved: max_cost(spec).unwrap_or_default(),
+            reserved: max_cost(spec, resources).unwrap_or_default(),
             disk: spec.disk_limit.unwrap_or_default(),
         }
     }
@@ -87,13 +101,13 @@ pub struct UsageScopes<'a> {
 
 /// The maximum cost of an attempt: until its time limit and grace period have passed. `None`
 /// without a time limit.
-pub fn max_cost(spec: &JobSpec) -> Option<ResourceTime> {
+pub fn max_cost(spec: &JobSpec, resources: Resources) -> Option<ResourceTime> {
     let max_runtime = spec.time_limit?.plus(spec.grace_period);
-    Some(ResourceTime::of(&spec.resources, max_runtime))
+    Some(ResourceTime::of(&resources, max_runtime))
 }
 
 /// The cost of an attempt: requested resources multiplied by runtime, at most what was reserved.
-pub fn cost(spec: &JobSpec, elapsed: Millis) -> ResourceTime {
-    let uncapped = ResourceTime::of(&spec.resources, elapsed);
-    max_cost(spec).map_or(uncapped, |max| uncapped.min(&max))
+pub fn cost(spec: &JobSpec, resources: Resources, elapsed: Millis) -> ResourceTime {
+    let uncapped = ResourceTime::of(&resources, elapsed);
+    max_cost(spec, resources).map_or(uncapped, |max| uncapped.min(&max))
 }

@@ -1,20 +1,24 @@
 //! The job spec, as submitted by the user.
 
 mod validate;
+mod validate_retry;
 mod validate_tasks;
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::array::ArraySpec;
+use crate::attempt::AttemptResult;
 use crate::dependency::{After, Dependency};
 use crate::id::JobId;
 use crate::limits;
 use crate::policy::Network;
 use crate::quota::QuotaSubject;
 use crate::resource::Resources;
+use crate::retry::{self, Retry};
 use crate::unit::{Bytes, Millis, Timestamp};
 
 /// The specification of a job. Immutable once submitted.
@@ -43,6 +47,8 @@ pub struct JobSpec {
     /// runs at most once: it stays on the node in state `unknown` until the node returns or an
     /// operator marks the job as lost.
     pub requeue: bool,
+    /// Which failed attempts are retried.
+    pub retry: Option<Box<Retry>>,
     /// Named volumes to mount.
     pub volumes: Vec<VolumeMount>,
     /// The project that the job is charged to.
@@ -204,7 +210,7 @@ impl JobSpec {
     }
 
     /// Estimated memory of the spec: all user-supplied text, an overhead for each string, and the
-    /// most that its array and dependency can take. Never much less than the encoded size.
+    /// most that its array, dependency and retries can take. Never much less than the encoded size.
     pub fn heap_bytes(&self) -> usize {
         let (script, args) = match &self.program {
             Program::Script { text, args } => (Some(text), args),
@@ -233,7 +239,21 @@ impl JobSpec {
             .as_deref()
             .map_or(0, Dependency::corresponding_count);
         let ranges = self.array.as_deref().map_or(0, ArraySpec::range_bytes_max);
+        let text = text + self.retry_bytes();
         text + arrays * ranges + self.condition_count() * limits::CONDITION_BYTES
+    }
+
+    /// Memory for the failed attempts of requeued tasks.
+    fn retry_bytes(&self) -> usize {
+        let Some(retry) = &self.retry else { return 0 };
+        let tasks = usize::try_from(self.task_count()).unwrap_or(usize::MAX);
+        let retries = retry.count.min(limits::RETRIES_MAX) as usize;
+        tasks.min(limits::REQUEUED_TASKS_MAX) * retries * limits::RETRY_BYTES
+    }
+
+    /// How long a task waits after the attempt `last`; `None` if it is not retried.
+    pub fn backoff(&self, earlier: &[AttemptResult], last: &AttemptResult) -> Option<Millis> {
+        retry::backoff(self.requeue, self.retry.as_deref(), earlier, last)
     }
 
     /// Number of tasks.

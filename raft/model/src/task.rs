@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::account::UserName;
 use crate::attempt::{Attempt, AttemptResult};
 use crate::id::{AttemptId, TaskId};
-use crate::unit::{Millis, Timestamp};
+use crate::unit::{Bytes, Millis, Timestamp};
 
 /// An unfinished task that has been placed at least once.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -21,6 +21,8 @@ pub struct Task {
     pub state: TaskState,
     /// Attempts that finished before the current one, oldest first.
     pub finished_attempts: Vec<AttemptResult>,
+    /// Replaces the memory of the job once it has grown for a retry.
+    pub grown_memory: Option<Bytes>,
     /// The request to cancel this task but not its whole job.
     pub cancel: Option<Box<Cancel>>,
 }

@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use model::job::Job;
 use model::node::Node;
 use model::spec::JobSpec;
 use model::task::Task;
@@ -57,17 +58,17 @@ impl<'a> Capacity<'a> {
     }
 
     /// True if a job may fit on some node. `false` is definite and holds for the rest of the plan.
-    pub(crate) fn may_fit(&self, spec: &JobSpec) -> bool {
-        self.frontiers[usize::from(!spec.image.is_empty())].may_fit(&spec.resources)
+    pub(crate) fn may_fit(&self, spec: &JobSpec, requested: Resources) -> bool {
+        self.frontiers[usize::from(!spec.image.is_empty())].may_fit(&requested)
     }
 
     /// Best fit: allocates resources on the node with the least remaining, the lowest id among
     /// equals. Nodes on which a requeued task has failed before come last.
-    pub(crate) fn take(&mut self, spec: &JobSpec, requeued: Option<&Task>) -> Option<NodeId> {
-        if !self.may_fit(spec) {
+    pub(crate) fn take(&mut self, job: &Job, requeued: Option<&Task>) -> Option<NodeId> {
+        let (spec, requested) = (&*job.spec, job.resources_of(requeued));
+        if !self.may_fit(spec, requested) {
             return None;
         }
-        let requested = spec.resources;
         let fits = |free: &FreeNode<'_>| free.free.fits(&requested) && free.node.supports(spec);
         let rank = |free: &FreeNode<'_>| {
             let (node, remaining) = (free.node.id, free.free.minus(&requested));

@@ -3,9 +3,11 @@
 use core::fmt;
 
 use model::account::UserName;
+use model::attempt::Outcome;
 use model::blocked::BlockedReason;
 use model::dependency::{After, Condition, Parent};
 use model::job::Job;
+use model::limits::REQUEUED_TASKS_MAX;
 use model::state::DependencyStatus;
 use model::task::{Task, TaskState};
 use model::unit::{Millis, Timestamp};
@@ -24,11 +26,15 @@ pub enum PendingReason {
     BeginTime(Millis),
     /// Its array runs at most this many tasks at once.
     ArrayLimit(u32),
-    /// Its node failed, and the requeue backoff has not passed yet.
+    /// Its last attempt failed, and the backoff has not passed yet.
     Backoff {
-        /// When it may be placed.
-        at: Timestamp,
+        /// The outcome of that attempt.
+        outcome: Outcome,
+        /// The rest of the backoff.
+        left: Millis,
     },
+    /// Its array starts no new tasks while [`REQUEUED_TASKS_MAX`] are requeued.
+    TooManyRequeued,
     /// Blocked by a quota, its queue or a permission.
     Blocked(BlockedReason),
     /// No node is schedulable.
@@ -66,6 +72,8 @@ pub fn explain(
     index: Option<u32>,
     now: Timestamp,
 ) -> Option<PendingReason> {
+    // A requeued task has reasons of its own, so it represents an array only if no other can.
+    let index = index.or_else(|| job.eligible().next());
     let index = index.or_else(|| Some(state.placeable_tasks(job).next()?.index));
     let task = index.and_then(|index| job.tasks.get(&index));
     if job.pending_count() == 0 || task.and_then(Task::attempt).is_some() {
@@ -80,14 +88,20 @@ pub fn explain(
     if let Some(TaskState::Requeued { since, not_before }) = task.map(|task| &task.state)
         && *not_before > now.max(*since)
     {
-        return Some(PendingReason::Backoff { at: *not_before });
+        return Some(PendingReason::Backoff {
+            outcome: task?.finished_attempts.last()?.outcome,
+            left: not_before.since(now.max(*since)),
+        });
+    }
+    if task.is_none() && job.has_too_many_requeued() {
+        return Some(PendingReason::TooManyRequeued);
     }
     if job.placements_left() == 0 {
         return Some(PendingReason::ArrayLimit(
             job.array.as_ref()?.max_running?.get(),
         ));
     }
-    Some(explain_class(state, job, now))
+    Some(explain_request(state, job, job.resources_of(task), now))
 }
 
 fn explain_wait(state: &State, job: &Job, now: Timestamp) -> PendingReason {
@@ -105,10 +119,14 @@ fn explain_wait(state: &State, job: &Job, now: Timestamp) -> PendingReason {
     }
 }
 
-/// Explains what keeps every job of the equivalence class pending.
-fn explain_class(state: &State, job: &Job, now: Timestamp) -> PendingReason {
-    let requested = job.spec.resources;
-    if let Some(reason) = QuotaTracker::of(state, now).blocked_by(job) {
+/// Explains what keeps every task of the job's class pending that requests these resources.
+fn explain_request(
+    state: &State,
+    job: &Job,
+    requested: Resources,
+    now: Timestamp,
+) -> PendingReason {
+    if let Some(reason) = QuotaTracker::of(state, now).blocked_by(job, requested) {
         return PendingReason::Blocked(reason);
     }
     let schedulable = || state.nodes().filter(|node| node.is_schedulable());
@@ -154,7 +172,16 @@ impl fmt::Display for PendingReason {
                 minutes => write!(f, "may begin within {} h", minutes.div_ceil(60)),
             },
             PendingReason::ArrayLimit(limit) => write!(f, "the array runs at most {limit} at once"),
-            PendingReason::Backoff { .. } => write!(f, "node failure, retrying shortly"),
+            PendingReason::Backoff { outcome, left } => {
+                let (outcome, seconds) = (outcome.as_str(), left.0.div_ceil(1_000));
+                write!(f, "last attempt: {outcome}; retrying in {seconds} s")
+            }
+            PendingReason::TooManyRequeued => {
+                write!(
+                    f,
+                    "{REQUEUED_TASKS_MAX} tasks of the array wait for a retry"
+                )
+            }
             PendingReason::Blocked(reason) => reason.fmt(f),
             PendingReason::NodesUnavailable { total: 0 } => write!(f, "no node runs jobs"),
             PendingReason::NodesUnavailable { total } => {

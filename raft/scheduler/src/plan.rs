@@ -3,7 +3,8 @@
 //! Jobs are considered in the order of [`crate::priority`]. A job that cannot start is skipped, so
 //! that smaller jobs behind it can start first. During a plan free resources only shrink and usage
 //! only grows: what blocks one job blocks its whole equivalence class ([`model::class::JobClass`]),
-//! which is then skipped. The length of the queue therefore needs no limit.
+//! which is then skipped. The length of the queue therefore needs no limit. A task whose memory has
+//! grown requests more than its class, so if it cannot start, only that task is skipped.
 
 use alloc::collections::BTreeSet;
 
@@ -31,7 +32,7 @@ pub fn plan(state: &State, in_backoff: &BTreeSet<TaskId>, now: Timestamp) -> Com
     // Jobs over quota fail as soon as any node has free capacity, even if too little for them.
     let fail_over_quota = state.policy().jobs.on_quota_exceeded == QuotaExceededAction::Fail;
     let mut queue = PriorityQueue::new(state, |class| {
-        fail_over_quota || capacity.may_fit(&class.spec)
+        fail_over_quota || capacity.may_fit(&class.spec, class.spec.resources)
     });
     'classes: while !capacity.is_full() && plan.placements.len() < limits::PLAN_MAX {
         let Some(candidate) = queue.pop() else { break };
@@ -42,19 +43,26 @@ pub fn plan(state: &State, in_backoff: &BTreeSet<TaskId>, now: Timestamp) -> Com
             .placeable_tasks(job)
             .filter(|task| !in_backoff.contains(task));
         let room = (job.placements_left() as usize).min(limits::PLAN_MAX - plan.placements.len());
-        for task in tasks.take(room) {
-            if let Some(reason) = quotas.blocked_by(job) {
-                if fail_over_quota && matches!(reason, BlockedReason::Quota { .. }) {
+        let end = plan.placements.len() + room;
+        for task in tasks {
+            if plan.placements.len() == end {
+                break;
+            }
+            let requeued = job.tasks.get(&task.index);
+            let resources = job.resources_of(requeued);
+            let blocked = quotas.blocked_by(job, resources);
+            if blocked.is_none()
+                && let Some(node) = capacity.take(job, requeued)
+            {
+                plan.placements.push(Placement { task, node });
+                quotas.add(job, resources);
+            } else if resources == job.spec.resources {
+                if fail_over_quota && matches!(blocked, Some(BlockedReason::Quota { .. })) {
                     let remaining = limits::PLAN_MAX - plan.over_quota.len();
                     plan.over_quota.extend(candidate.rest().take(remaining));
                 }
                 continue 'classes;
             }
-            let Some(node) = capacity.take(&job.spec, job.tasks.get(&task.index)) else {
-                continue 'classes;
-            };
-            plan.placements.push(Placement { task, node });
-            quotas.add(job);
         }
         queue.resume(&candidate);
     }

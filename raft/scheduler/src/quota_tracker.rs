@@ -6,7 +6,7 @@ use model::account::UserName;
 use model::blocked::BlockedReason;
 use model::job::Job;
 use model::quota_usage::{QuotaUsage, UsageScopes};
-use model::{State, Timestamp};
+use model::{Resources, State, Timestamp};
 
 /// Owner, project and queue of a job.
 type Scope<'a> = (&'a UserName, &'a str, &'a str);
@@ -34,8 +34,12 @@ impl<'a> QuotaTracker<'a> {
         }
     }
 
-    /// Returns what blocks a pending job from starting now.
-    pub(crate) fn blocked_by(&mut self, job: &'a Job) -> Option<BlockedReason> {
+    /// Returns what blocks a task with these resources from starting now.
+    pub(crate) fn blocked_by(
+        &mut self,
+        job: &'a Job,
+        resources: Resources,
+    ) -> Option<BlockedReason> {
         let (state, spec) = (self.state, &*job.spec);
         let scope: Scope<'a> = (&job.owner, &spec.project, &spec.queue);
         let unlimited = || is_unlimited(state, scope);
@@ -52,12 +56,12 @@ impl<'a> QuotaTracker<'a> {
             in_queue: queue.or_insert_with(|| state.queue_usage(&job.owner, &spec.queue)),
             project: project.or_insert_with(|| state.project_usage(&spec.project)),
         };
-        state.blocked_by(job, usage, self.now)
+        state.blocked_by(job, resources, usage, self.now)
     }
 
-    /// Adds a job that this pass has placed.
-    pub(crate) fn add(&mut self, job: &'a Job) {
-        let (usage, spec) = (QuotaUsage::started(&job.spec), &*job.spec);
+    /// Adds a task that this pass has placed.
+    pub(crate) fn add(&mut self, job: &'a Job, resources: Resources) {
+        let (usage, spec) = (QuotaUsage::started(&job.spec, resources), &*job.spec);
         let scopes = [
             self.users.get_mut(&job.owner),
             self.queues.get_mut(&(&job.owner, spec.queue.as_str())),

@@ -39,9 +39,11 @@ pub fn reconcile(state: &State, node: NodeId, running: &BTreeSet<AttemptRef>) ->
         }
         if running.next_if_eq(&&expected).is_none() {
             let spec = specs.entry(job.id).or_insert_with(|| job.spec.for_task());
-            actions
-                .assign
-                .push(assignment(state, job, Arc::clone(spec), expected));
+            let mut spec = Arc::clone(spec);
+            if let Some(memory) = task.grown_memory {
+                Arc::make_mut(&mut spec).resources.memory = memory;
+            }
+            actions.assign.push(assignment(state, job, spec, expected));
         }
         if let Some(cancel) = job.cancel_of(task) {
             let (cause, grace) = (StopCause::Cancel, job.grace_period(cancel));

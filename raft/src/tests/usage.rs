@@ -39,6 +39,7 @@ fn usage_record(number: u64) -> UsageRecord {
         eligible_at: at,
         charged: ResourceTime::of(&requested, Millis::seconds(60)),
         result: AttemptResult {
+            memory_limit: Bytes(0),
             number: 1,
             node: NodeId(number % 100),
             node_name: text("node", 100),

@@ -21,6 +21,7 @@ use model::{
 };
 
 use crate::random_tasks;
+use crate::retry_oracle::with_random_retry;
 use crate::rng::Rng;
 
 /// How an attempt may end. Node errors are more frequent than in production.
@@ -123,7 +124,8 @@ impl CommandGenerator {
         parents.extend(arrays.map(|job| (Parent::Job(job.id), true)));
         let mut specs = Vec::new();
         for position in 0..count {
-            let mut spec = self.spec();
+            let spec = self.spec();
+            let mut spec = with_random_retry(&mut self.rng, spec);
             if self.rng.chance(25) {
                 spec.dependency = Some(random_tasks::dependency(&mut self.rng, &spec, &parents));
             }

@@ -18,6 +18,7 @@ use sha2::{Digest, Sha256};
 
 use crate::oracle::Oracle;
 use crate::quota_oracle::QuotaOracle;
+use crate::retry_oracle::RetryOracle;
 use crate::task_oracle::TaskOracle;
 
 /// Encoded records by table and key.
@@ -36,6 +37,7 @@ pub struct Replica {
     pub usage_records: Vec<UsageRecord>,
     oracle: Oracle,
     quotas: QuotaOracle,
+    retries: RetryOracle,
     tasks: TaskOracle,
 }
 
@@ -77,8 +79,10 @@ impl Replica {
         }
         self.write(&changes)?;
         self.oracle.observe(at, command, &reply, &changes)?;
+        self.oracle.record_memory(&self.state);
         self.oracle.compare(&self.state)?;
         self.quotas.observe(&self.state, command, &changes)?;
+        self.retries.observe(&self.state, command, &changes)?;
         self.tasks
             .observe(self.state.now(), command, &reply, &changes)?;
         Ok((reply, changes))

@@ -8,6 +8,7 @@ pub mod invariants;
 pub mod oracle;
 mod quota_oracle;
 mod random_tasks;
+mod retry_oracle;
 pub mod rng;
 pub mod sim;
 mod task_oracle;

@@ -11,11 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, bail, ensure};
 use model::assignment::AttemptEvent;
 use model::attempt::Outcome;
-use model::limits;
 use model::node::{NodeInfo, NodeStatus};
 use model::{
-    AttemptId, ChangeSet, Command, EntryMeta, Event, FencingToken, JobId, NodeId, Reply, Resources,
-    State,
+    AttemptId, Bytes, ChangeSet, Command, EntryMeta, Event, FencingToken, JobId, NodeId, Reply,
+    Resources, State,
 };
 
 /// The model.
@@ -43,6 +42,8 @@ struct TaskModel {
     finished_attempts: u32,
     active: Option<(NodeId, FencingToken)>,
     started: bool,
+    /// Copied from the state; [`crate::retry_oracle`] checks it.
+    grown_memory: Option<Bytes>,
 }
 
 #[derive(Clone, Default)]
@@ -281,7 +282,7 @@ impl Oracle {
             .take()
             .context("the attempt was not active")?;
         ensure!(placed_on == node, "the attempt was placed on {placed_on}");
-        let started = std::mem::take(&mut tracked.started);
+        tracked.started = false;
         tracked.finished_attempts += 1;
         ensure!(
             attempt.number == tracked.finished_attempts,
@@ -303,15 +304,8 @@ impl Oracle {
         let mut finished_tasks = changes.finished_tasks.iter();
         let ends = ends || finished_tasks.any(|finished| finished.id == attempt.task);
         ensure!(ends || requeued, "a task must be requeued or finish");
-        let not_started = usage.result.outcome == Outcome::NotStarted;
-        let never_started = not_started && usage.result.started.is_none() && !started;
-        let attempts_left = tracked.finished_attempts < limits::ATTEMPTS_MAX;
-        let job = self.job_model(attempt.task.job)?;
-        let may_requeue = (job.requeueable || never_started) && !job.cancelled;
-        ensure!(
-            !requeued || (may_requeue && attempts_left),
-            "the task must not be requeued"
-        );
+        let is_cancelled = self.job_model(attempt.task.job)?.cancelled;
+        ensure!(!requeued || !is_cancelled, "a cancelled task was requeued");
         Ok(())
     }
 
@@ -368,13 +362,24 @@ impl Oracle {
                 .active
                 .is_some_and(|(placed_on, _)| placed_on == node)
         };
-        let on_node = self
-            .jobs
-            .values()
-            .flat_map(|job| job.tasks.values().filter(placed_on).map(move |_| job));
-        on_node.fold(Resources::default(), |sum, tracked| {
-            sum.plus(&tracked.requested)
-        })
+        let mut sum = Resources::default();
+        for job in self.jobs.values() {
+            for task in job.tasks.values().filter(placed_on) {
+                let mut requested = job.requested;
+                requested.memory = task.grown_memory.unwrap_or(requested.memory);
+                sum = sum.plus(&requested);
+            }
+        }
+        sum
+    }
+
+    /// Records the memory of requeued tasks, with which their next placement must fit.
+    pub fn record_memory(&mut self, state: &State) {
+        for task in state.requeued_tasks() {
+            if let Ok(tracked) = self.task_model(task.id.attempt(1)) {
+                tracked.grown_memory = task.grown_memory;
+            }
+        }
     }
 
     /// Compares the model with the state.

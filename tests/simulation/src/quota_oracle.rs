@@ -314,13 +314,14 @@ fn check_pending(state: &State, job: &Job) -> Result<()> {
 /// Sums the active attempts of some jobs.
 fn sum(state: &State, matches: impl Fn(&Job) -> bool) -> Allocated {
     let mut sum = Allocated::default();
-    for (job, _) in state
+    for (job, task) in state
         .tasks()
         .filter(|(job, task)| task.attempt().is_some() && matches(job))
     {
         let spec = &job.spec;
         sum.cpu += spec.resources.cpu.0;
-        sum.memory += spec.resources.memory.0;
+        let memory = task.grown_memory.unwrap_or(spec.resources.memory);
+        sum.memory += memory.0;
         sum.running += 1;
         sum.disk += spec.disk_limit.map_or(0, |limit| limit.0);
         let Some(time_limit) = spec.time_limit else {
@@ -328,7 +329,7 @@ fn sum(state: &State, matches: impl Fn(&Job) -> bool) -> Allocated {
         };
         let max_runtime = u128::from(time_limit.0 + spec.grace_period.0);
         sum.reserved[0] += u128::from(spec.resources.cpu.0) * max_runtime / 1000;
-        sum.reserved[1] += u128::from(spec.resources.memory.0) * max_runtime / (1 << 20);
+        sum.reserved[1] += u128::from(memory.0) * max_runtime / (1 << 20);
     }
     sum
 }

@@ -160,6 +160,12 @@ fn log_with_updates(rng: &mut Rng) -> Result<(Replica, Vec<Entry>, Vec<NodeUpdat
         replica.step(at, &command)?;
         log.push((at, command));
     }
+    // Whether a node has failed attempts in a row depends on their order.
+    let mut policy = replica.state.policy().jobs.clone();
+    policy.drain_after_failures = 0;
+    let entry = (stream.next(&replica.state).0, Command::SetJobPolicy(policy));
+    replica.step(entry.0, &entry.1)?;
+    log.push(entry);
     reports.retain(|(node, report)| !is_current(&replica.state, *node, report));
     for (job, task) in replica.state.tasks() {
         // Whether a task is requeued depends on whether the limit of failures is reached by then.

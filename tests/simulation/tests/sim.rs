@@ -15,7 +15,7 @@ const SEEDS: u64 = 400;
 /// Events per cluster before faults stop.
 const STEPS: u64 = 5_000;
 /// Coverage that the runs must reach together: a fault that never occurred was not tested.
-const COVERAGE_MARKS: [&str; 41] = [
+const COVERAGE_MARKS: &[&str] = &[
     "a dependency failed",
     "an array ran after its parents",
     "a container was removed externally",
@@ -37,6 +37,8 @@ const COVERAGE_MARKS: [&str; 41] = [
     "a proposal was lost",
     "a session broke",
     "a task was retried",
+    "a task ran with more memory",
+    "an exit code was retried",
     "a user repeated an old request",
     "a user got no response",
     "an agent crashed",

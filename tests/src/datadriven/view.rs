@@ -11,7 +11,6 @@ use model::node::{Node, NodeRole};
 use model::query::JobFilter;
 use model::task::TaskState;
 use model::{AttemptId, Command, FencingToken};
-use scheduler::pending_reason::PendingReason;
 
 use super::args::Args;
 use super::print::{self, offset};
@@ -22,7 +21,7 @@ pub(super) fn run(world: &mut World, name: &str, args: &mut Args) -> Result<Opti
     Ok(Some(match name {
         "jobs" => jobs(world)?,
         "nodes" => nodes(world)?,
-        "explain" => explain(world)?,
+        "explain" => explain(world, args)?,
         "planned" => planned(world)?,
         "reconcile" => commands(world, args)?,
         "validate" => spec_errors(args)?,
@@ -146,23 +145,17 @@ fn raft_role(node: &Node) -> String {
     }
 }
 
-fn explain(world: &World) -> Result<String> {
+fn explain(world: &World, args: &mut Args) -> Result<String> {
     let state = &world.replica.state;
     let mut out = String::new();
+    let task = args.number("task")?;
     for job in state.jobs() {
-        match scheduler::pending_reason::explain(state, job, None, world.now()) {
-            Some(reason) => writeln!(out, "{}: {}", job.id, reason_text(&reason))?,
+        match scheduler::pending_reason::explain(state, job, task, world.now()) {
+            Some(reason) => writeln!(out, "{}: {reason}", job.id)?,
             None => writeln!(out, "{}: not pending", job.id)?,
         }
     }
     Ok(out)
-}
-
-fn reason_text(reason: &PendingReason) -> String {
-    match reason {
-        PendingReason::Backoff { at } => format!("{reason} ({})", offset(*at)),
-        _ => reason.to_string(),
-    }
 }
 
 fn planned(world: &World) -> Result<String> {

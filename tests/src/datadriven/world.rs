@@ -45,6 +45,8 @@ impl World {
         let name = args.next("command")?;
         match name.as_str() {
             "repeat" => return self.repeat(line),
+            // Runs a command without its trace.
+            "quietly" => return self.run(&line[name.len()..]).map(|_| String::new()),
             "cluster" => return finish(args, self.cluster()),
             "node" => return self.join_and_register(args),
             "clock" => return self.clock(args),
@@ -99,8 +101,8 @@ impl World {
 
     /// Runs the leader's checks, as after every applied entry.
     pub(super) fn run_checks(&mut self) {
-        let (now, state) = (self.monotonic(), &self.replica.state);
-        self.backoff.in_backoff(state, now);
+        let (now, wall, state) = (self.monotonic(), self.now(), &self.replica.state);
+        self.backoff.in_backoff(state, now, wall);
         if let Some(detector) = &mut self.failure_detector {
             detector.overdue(state, now);
         }
@@ -109,7 +111,7 @@ impl World {
     /// Returns the jobs in retry backoff.
     pub(super) fn in_backoff(&self) -> BTreeSet<TaskId> {
         let mut backoff = self.backoff.clone();
-        backoff.in_backoff(&self.replica.state, self.monotonic())
+        backoff.in_backoff(&self.replica.state, self.monotonic(), self.now())
     }
 
     /// Elects a new leader, whose failure detector starts anew.

@@ -8,5 +8,6 @@ mod exit_codes;
 mod output;
 mod ports_and_disk;
 mod registries;
+mod retries;
 mod secret_leaks;
 mod secrets;

@@ -47,6 +47,6 @@ pub(super) async fn run(ctx: LeaderContext) {
 
 /// One scheduling pass. Blocks: it takes long if very many kinds of jobs are pending.
 fn plan(state: &Arc<State>, mut backoff: Backoff, now: Timestamp) -> (CommitPlan, Backoff) {
-    let waiting = backoff.in_backoff(state, clock::monotonic());
+    let waiting = backoff.in_backoff(state, clock::monotonic(), now);
     (scheduler::plan(state, &waiting, now), backoff)
 }

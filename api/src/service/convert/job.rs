@@ -74,9 +74,10 @@ pub(crate) fn from_active(
         .finished_attempts
         .iter()
         .map(|result| finished_attempt(task.id, result));
+    converted.memory_bytes = job.resources_of(Some(task)).memory.0;
     let current = task
         .attempt()
-        .map(|attempt| current_attempt(state, task.id, attempt, converted.state));
+        .map(|attempt| current_attempt(state, task.id, attempt, &converted));
     converted.started_at = current
         .as_ref()
         .and_then(|attempt| attempt.started_at.clone());
@@ -150,6 +151,7 @@ fn with_attempts(job: api::Job, id: TaskId, attempts: &[AttemptResult]) -> api::
         signal: last.signal,
         oom_killed: last.oom_killed,
         message: job.message.or(last.message),
+        memory_bytes: last.memory_bytes,
         usage: last.usage,
         attempts,
         ..job
@@ -277,19 +279,14 @@ fn from_spec(
     }
 }
 
-fn current_attempt(
-    state: &State,
-    task: TaskId,
-    attempt: &Attempt,
-    task_state: JobState,
-) -> api::Attempt {
+fn current_attempt(state: &State, task: TaskId, attempt: &Attempt, job: &api::Job) -> api::Attempt {
     let started = attempt.started();
     let node = state.node(attempt.node);
     api::Attempt {
         id: task.attempt(attempt.number).to_string(),
         number: attempt.number,
         node: node.map_or_else(|| attempt.node.to_string(), |node| node.name.clone()),
-        state: task_state,
+        state: job.state,
         assigned_at: time(attempt.placed_at),
         started_at: started.map(|started| time(started.at)),
         finished_at: None,
@@ -299,6 +296,7 @@ fn current_attempt(
         exit_code: None,
         signal: None,
         oom_killed: false,
+        memory_bytes: job.memory_bytes,
         usage: None,
         message: None,
     }
@@ -327,6 +325,7 @@ fn finished_attempt(task: TaskId, result: &AttemptResult) -> api::Attempt {
         exit_code: result.exit.code,
         signal: result.exit.signal,
         oom_killed: result.exit.oom_killed,
+        memory_bytes: result.memory_limit.0,
         usage: Some(usage(&result.usage)),
         message: non_empty(&result.message),
     }

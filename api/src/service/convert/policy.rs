@@ -40,6 +40,7 @@ fn job_policy(job_policy: &JobPolicy) -> api::JobPolicy {
         user_quota: quota(&job_policy.user_quota),
         usage_window_days: Some(job_policy.usage_window_days),
         on_quota_exceeded: quota_action(job_policy.on_quota_exceeded),
+        drain_after_failures: Some(job_policy.drain_after_failures),
         default_network: network(job_policy.default_network),
         bridge_access: access_list(&job_policy.bridge_access),
         root_access: access_list(&job_policy.root_access),
@@ -70,6 +71,9 @@ pub(crate) fn job_policy_from_api(request: api::JobPolicy) -> Result<JobPolicy, 
             .usage_window_days
             .unwrap_or(defaults.usage_window_days),
         on_quota_exceeded: quota_action_from_api(request.on_quota_exceeded),
+        drain_after_failures: request
+            .drain_after_failures
+            .unwrap_or(defaults.drain_after_failures),
         default_network: network_from_api(request.default_network),
         bridge_access: access_list_from_api(request.bridge_access),
         root_access: access_list_from_api(request.root_access),

@@ -1,9 +1,9 @@
 //! Reason codes of pending jobs.
 
 use api_types::job::ReasonCode;
-use model::State;
 use model::blocked::BlockedReason;
 use model::job::Job;
+use model::{Resources, State};
 use scheduler::pending_reason::PendingReason;
 
 /// The reason code for a pending reason.
@@ -13,16 +13,11 @@ pub(super) fn code(state: &State, job: &Job, reason: &PendingReason) -> ReasonCo
         PendingReason::Dependency(_) => ReasonCode::Dependency,
         PendingReason::BeginTime(_) => ReasonCode::BeginTime,
         PendingReason::ArrayLimit(_) => ReasonCode::ArrayLimit,
-        PendingReason::Backoff { .. } => ReasonCode::Backoff,
+        PendingReason::Backoff { .. } | PendingReason::TooManyRequeued => ReasonCode::Backoff,
         PendingReason::Blocked(blocked) => blocked_code(blocked),
         PendingReason::NodesUnavailable { .. } => ReasonCode::NodesUnavailable,
-        PendingReason::WrongRuntime { .. } | PendingReason::Unsatisfiable { .. } => {
-            if any_node_is_large_enough(state, job) {
-                ReasonCode::NodesUnavailable
-            } else {
-                ReasonCode::Unsatisfiable
-            }
-        }
+        PendingReason::WrongRuntime { .. } => no_node_code(state, job, &job.spec.resources),
+        PendingReason::Unsatisfiable { requested, .. } => no_node_code(state, job, requested),
         PendingReason::Resources { .. } => ReasonCode::Resources,
         PendingReason::Priority => ReasonCode::Priority,
     }
@@ -40,9 +35,11 @@ fn blocked_code(blocked: &BlockedReason) -> ReasonCode {
     }
 }
 
-/// True if any node could run the job, including nodes that are down or drained.
-fn any_node_is_large_enough(state: &State, job: &Job) -> bool {
-    state
-        .nodes()
-        .any(|node| node.supports(&job.spec) && node.capacity().fits(&job.spec.resources))
+/// The code for a request that no ready node can run. It depends on the nodes that are not ready.
+fn no_node_code(state: &State, job: &Job, requested: &Resources) -> ReasonCode {
+    let mut nodes = state.nodes();
+    match nodes.any(|node| node.supports(&job.spec) && node.capacity().fits(requested)) {
+        true => ReasonCode::NodesUnavailable,
+        false => ReasonCode::Unsatisfiable,
+    }
 }

@@ -13,7 +13,7 @@ use model::project::DEFAULT;
 use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
 use model::{Bytes, MilliCpus, Millis, Resources, image};
 
-use super::{array, convert_enum, parse_time, time};
+use super::{array, convert_enum, parse_time, retry, time};
 
 /// Maximum nice value of a job.
 const NICE_MAX: u16 = 10_000;
@@ -65,7 +65,6 @@ pub(crate) fn spec(mut request: JobRequest, prefix: &str) -> Result<JobSpec, Vec
                 .grace_period_seconds
                 .unwrap_or(DEFAULT_GRACE_SECONDS),
         ),
-        requeue: request.requeue.unwrap_or_default(),
         volumes: request.volumes.into_iter().map(volume).collect(),
         project: request.project.unwrap_or_else(|| DEFAULT.into()),
         queue: request.queue.unwrap_or_else(|| DEFAULT.into()),
@@ -110,13 +109,15 @@ fn scheduling(request: &mut JobRequest) -> Result<JobSpec, FieldError> {
             "use for example 2026-11-24T14:00:00Z",
         )
     })?;
-    Ok(JobSpec {
+    let mut spec = JobSpec {
         array: array::spec(request)?.map(Arc::new),
         dependency: dependency.map(Arc::new),
         begin_at,
         hold: request.hold,
         ..JobSpec::default()
-    })
+    };
+    retry::to_spec(request, &mut spec)?;
+    Ok(spec)
 }
 
 /// Reports fields for scripts and for commands that exclude each other.
@@ -218,6 +219,7 @@ pub(crate) fn request(spec: &JobSpec) -> JobRequest {
         Program::Script { text, args } => (Some(text.clone()), args.clone(), Vec::new()),
         Program::Exec(argv) => (None, Vec::new(), argv.clone()),
     };
+    let array = spec.array.as_deref().map(array::request);
     JobRequest {
         name: Some(spec.name.clone()),
         tags: spec.tags.clone(),
@@ -261,11 +263,7 @@ pub(crate) fn request(spec: &JobSpec) -> JobRequest {
         dependency: spec.dependency.as_ref().map(ToString::to_string),
         begin_at: spec.begin_at.map(time),
         hold: spec.hold,
-        ..spec
-            .array
-            .as_deref()
-            .map(array::request)
-            .unwrap_or_default()
+        ..retry::to_request(spec, array.unwrap_or_default())
     }
 }
 

@@ -85,6 +85,10 @@ pub struct JobPolicySet {
     #[arg(long, value_name = "ACTION", hide_possible_values = true)]
     #[arg(value_parser = quota_exceeded_action())]
     pub on_quota_exceeded: Option<QuotaExceededAction>,
+    /// Drain a node that fails this many attempts in a row for each of two users; 0: never
+    /// [initially: 3]
+    #[arg(long, value_name = "COUNT")]
+    pub drain_after_failures: Option<u32>,
     /// Default network of jobs: none, bridge
     #[arg(long, value_name = "MODE", hide_possible_values = true, value_parser = network())]
     pub default_network: Option<Network>,

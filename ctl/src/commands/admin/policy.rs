@@ -114,6 +114,7 @@ fn changed_jobs(changes: JobPolicySet, current: JobPolicy) -> JobPolicy {
         user_quota: quota::apply_args(&changes.user.into(), &current.user_quota),
         usage_window_days: changes.usage_window_days.or(current.usage_window_days),
         on_quota_exceeded: on_quota_exceeded.unwrap_or(current.on_quota_exceeded),
+        drain_after_failures: (changes.drain_after_failures).or(current.drain_after_failures),
         default_network: changes.default_network.unwrap_or(current.default_network),
         bridge_access: access_list::apply_args(changes.bridge.into(), current.bridge_access),
         root_access: access_list::apply_args(changes.root.into(), current.root_access),
@@ -198,6 +199,7 @@ fn job_fields(jobs: &JobPolicy) -> Vec<(&'static str, Option<String>)> {
             days.map(|days| format!("{days} days, including today")),
         ),
         ("on-quota-exceeded", Some(on_quota_exceeded.into())),
+        ("drain-after", jobs.drain_after_failures.map(drain_after)),
         ("network", Some(network.into())),
         (
             "bridge",
@@ -213,6 +215,13 @@ fn job_fields(jobs: &JobPolicy) -> Vec<(&'static str, Option<String>)> {
             Some(access_list::format_access(&jobs.publish_access)),
         ),
     ]
+}
+
+fn drain_after(failures: u32) -> String {
+    match failures {
+        0 => "never".into(),
+        1.. => format!("{failures} failures in a row"),
+    }
 }
 
 fn timeout_fields(timeouts: &Timeouts) -> Vec<(&'static str, Option<String>)> {

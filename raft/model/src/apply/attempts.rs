@@ -23,7 +23,7 @@ use crate::node::NodeStatus;
 use crate::port::PortBinding;
 use crate::quota::QuotaSubject;
 use crate::quota_usage;
-use crate::resource::ResourceTime;
+use crate::resource::{ResourceTime, Resources};
 use crate::state::State;
 use crate::table::RecordKey;
 use crate::task::{Task, TaskState};
@@ -130,7 +130,7 @@ impl ApplyContext<'_> {
         let Some((job, task)) = self.state.task(id) else {
             return;
         };
-        let (requested, task) = (job.spec.resources, task.clone());
+        let (requested, task) = (job.resources_of(Some(task)), task.clone());
         let Some(attempt) = task.attempt() else {
             return;
         };
@@ -152,6 +152,7 @@ impl ApplyContext<'_> {
             finished_at,
             outcome: report.outcome,
             exit: report.status,
+            memory_limit: requested.memory,
             usage: report.usage.clamped(requested, elapsed),
             message: truncated(report.message),
         };
@@ -191,28 +192,29 @@ impl ApplyContext<'_> {
 
     /// Finishes the current attempt: releases its resources, writes the accounting record, and
     /// requeues or finishes the task.
-    fn finish_attempt(&mut self, mut task: Task, result: AttemptResult) {
+    fn finish_attempt(&mut self, mut task: Task, mut result: AttemptResult) {
         let Some(job) = self.state.job(task.id.job) else {
             return;
         };
-        let (number, outcome) = (result.number, result.outcome);
-        let requeue = should_requeue(job, &task, &result);
-        let record = usage_record(job, &task, &result);
+        let (outcome, requested) = (result.outcome, job.resources_of(Some(&task)));
+        let backoff = self.state.prepare_retry(job, &mut task, &mut result);
+        let record = usage_record(job, &task, requested, &result);
         self.emit(Event::AttemptFinished {
             attempt: record.attempt,
             owner: record.owner.clone(),
             node: result.node,
             outcome,
             code: result.exit.code,
-            requeued: requeue,
+            requeued: backoff.is_some(),
         });
+        self.count_node_failure(&record);
         self.record_usage(record);
         task.finished_attempts.push(result);
-        if requeue {
+        if let Some(backoff) = backoff {
             let now = self.now();
             task.state = TaskState::Requeued {
                 since: now,
-                not_before: now.plus(retry_backoff(number)),
+                not_before: now.plus(backoff),
             };
             self.put_task(task);
         } else if outcome == Outcome::NotStarted {
@@ -345,7 +347,12 @@ impl ApplyContext<'_> {
     }
 }
 
-fn usage_record(job: &Job, task: &Task, result: &AttemptResult) -> UsageRecord {
+fn usage_record(
+    job: &Job,
+    task: &Task,
+    requested: Resources,
+    result: &AttemptResult,
+) -> UsageRecord {
     let started_at = result.started.as_ref().map(|started| started.at);
     let ran = started_at.map_or(Millis(0), |started_at| result.finished_at.since(started_at));
     let previous = task.finished_attempts.last();
@@ -355,32 +362,11 @@ fn usage_record(job: &Job, task: &Task, result: &AttemptResult) -> UsageRecord {
         project: job.spec.project.clone(),
         queue: job.spec.queue.clone(),
         name: job.spec.name.clone(),
-        requested: job.spec.resources,
+        requested,
         image: job.spec.image.clone(),
         submitted_at: job.submitted_at,
         eligible_at: previous.map_or(job.submitted_at, |previous| previous.finished_at),
-        charged: quota_usage::cost(&job.spec, ran),
+        charged: quota_usage::cost(&job.spec, requested, ran),
         result: result.clone(),
     }
-}
-
-/// True if the task is requeued: the node failed, not the job, and the job allows it or never
-/// started. The latter requires that the node reported [`Outcome::NotStarted`]; a missing start is
-/// not enough.
-fn should_requeue(job: &Job, task: &Task, result: &AttemptResult) -> bool {
-    let never_started = result.outcome == Outcome::NotStarted && result.started.is_none();
-    let is_node_failure = matches!(
-        result.outcome,
-        Outcome::SystemError | Outcome::NodeFailed | Outcome::NotStarted
-    );
-    is_node_failure
-        && (job.spec.requeue || never_started)
-        && job.cancel_of(task).is_none()
-        && task.next_attempt() <= limits::ATTEMPTS_MAX
-}
-
-/// Exponential backoff: 1 s after the first attempt, 2 s after the second, 4 s after the third.
-fn retry_backoff(number: u32) -> Millis {
-    let doublings = number.saturating_sub(1).min(limits::ATTEMPTS_MAX);
-    Millis(limits::REQUEUE_BACKOFF.0 << doublings)
 }

@@ -1,5 +1,6 @@
 //! Initializes the cluster; registers, drains and removes nodes; sets Raft roles and timeouts.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -114,6 +115,7 @@ impl ApplyContext<'_> {
             raft_role,
             key_hash,
             approved_capacity: None,
+            failures: BTreeMap::new(),
         });
         id
     }
@@ -179,6 +181,7 @@ impl ApplyContext<'_> {
         node.drain_reason = drain.reason.map(truncated);
         if node.drain_reason.is_none() {
             node.approved_capacity = node.info.capacity;
+            node.failures.clear();
         }
         let (id, reason) = (node.id, node.drain_reason.clone());
         self.put_node(node);

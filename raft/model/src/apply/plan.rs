@@ -14,6 +14,7 @@ use crate::job::Job;
 use crate::limits;
 use crate::policy::QuotaExceededAction;
 use crate::quota_usage::UsageScopes;
+use crate::resource::Resources;
 use crate::task::{Task, TaskState};
 
 impl ApplyContext<'_> {
@@ -60,10 +61,14 @@ impl ApplyContext<'_> {
         if !node.supports(&job.spec) {
             return Err(PlacementError::WrongRuntime);
         }
-        if !self.state.available(&node).fits(&job.spec.resources) {
+        let resources = job.resources_of(requeued);
+        if !self.state.available(&node).fits(&resources) {
             return Err(PlacementError::InsufficientResources);
         }
-        if job.placements_left() == 0 || self.blocked_by(job).is_some() {
+        if job.placements_left() == 0 || self.blocked_by(job, resources).is_some() {
+            return Err(PlacementError::Blocked);
+        }
+        if requeued.is_none() && job.has_too_many_requeued() {
             return Err(PlacementError::Blocked);
         }
         let number = requeued.map_or(1, Task::next_attempt);
@@ -80,6 +85,7 @@ impl ApplyContext<'_> {
             finished_attempts: requeued
                 .map(|task| task.finished_attempts.clone())
                 .unwrap_or_default(),
+            grown_memory: requeued.and_then(|task| task.grown_memory),
             cancel: None,
         };
         let (attempt, owner) = (id.attempt(number), job.owner.clone());
@@ -95,14 +101,14 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    /// Returns what blocks a job from starting now.
-    fn blocked_by(&self, job: &Job) -> Option<BlockedReason> {
+    /// Returns what blocks a task with these resources from starting now.
+    fn blocked_by(&self, job: &Job, resources: Resources) -> Option<BlockedReason> {
         let usage = UsageScopes {
             user: &self.state.user_usage(&job.owner),
             in_queue: &self.state.queue_usage(&job.owner, &job.spec.queue),
             project: &self.state.project_usage(&job.spec.project),
         };
-        self.state.blocked_by(job, usage, self.now())
+        self.state.blocked_by(job, resources, usage, self.now())
     }
 
     /// Fails the pending tasks of a job if starting one would exceed a quota and the job policy is
@@ -113,8 +119,8 @@ impl ApplyContext<'_> {
             .state
             .job(id)
             .filter(|job| is_enabled && job.is_schedulable());
-        if let Some(reason @ BlockedReason::Quota { .. }) = job.and_then(|job| self.blocked_by(job))
-        {
+        let blocked = job.and_then(|job| self.blocked_by(job, job.spec.resources));
+        if let Some(reason @ BlockedReason::Quota { .. }) = blocked {
             self.finish_pending_tasks(id, None, Outcome::QuotaExceeded, reason.to_string());
         }
     }

@@ -21,7 +21,7 @@ use crate::limits;
 use crate::spec::JobSpec;
 use crate::state::IdempotencyRecord;
 use crate::table::RecordKey;
-use crate::unit::Timestamp;
+use crate::unit::{Bytes, Timestamp};
 
 impl ApplyContext<'_> {
     pub(super) fn submit_jobs(&mut self, mut submit: SubmitJobs) -> Result<Reply, Rejection> {
@@ -86,7 +86,7 @@ impl ApplyContext<'_> {
 
     /// Rejects a job that exceeds a quota by itself, because it would be pending forever.
     fn check_satisfiable(&self, by: &UserName, spec: &JobSpec) -> Result<(), Rejection> {
-        let Some((field, reason)) = self.state.exceeds_alone(by, spec) else {
+        let Some((field, reason)) = self.state.exceeds_alone(by, spec, spec.resources) else {
             return Ok(());
         };
         let (field, message) = (field.into(), reason.to_string());
@@ -210,6 +210,7 @@ fn new_job(id: JobId, owner: &UserName, spec: &Arc<JobSpec>, now: Timestamp) -> 
         array,
         tasks: RedBlackTreeMapSync::default(),
         placed_count: 0,
+        extra_memory: Bytes(0),
     }
 }
 
@@ -226,7 +227,7 @@ mod tests {
     use crate::resource::Resources;
     use crate::spec::Program;
     use crate::state::State;
-    use crate::unit::{Bytes, MilliCpus};
+    use crate::unit::MilliCpus;
 
     fn apply(state: &mut State, index: u64, command: Command) -> Reply {
         let at = EntryMeta {

@@ -23,6 +23,7 @@ impl JobSpec {
         self.validate_options(&mut errors);
         self.validate_secrets(&mut errors);
         self.validate_ports(&mut errors);
+        errors.extend(self.retry_error());
         errors.extend(self.array_error());
         errors.extend(self.dependency_error());
         errors

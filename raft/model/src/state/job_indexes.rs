@@ -80,7 +80,7 @@ impl State {
         );
         let (spec, bytes) = (&job.spec, job.spec.heap_bytes());
         for task in job.tasks.values() {
-            self.unindex_task(task, &spec.resources);
+            self.unindex_task(task, &job.resources_of(Some(task)));
         }
         self.spec_bytes -= bytes;
         let index = entry(&mut self.user_indexes, &job.owner);
@@ -107,7 +107,7 @@ impl State {
             return;
         };
         let node_of = |task: &Task| task.attempt().map(|attempt| attempt.node);
-        let (id, resources, node) = (task.id, job.spec.resources, node_of(&task));
+        let (id, resources, node) = (task.id, job.resources_of(Some(&task)), node_of(&task));
         let previous = job.tasks.get(&id.index).map(node_of);
         let has_moved = previous != Some(node);
         if has_moved {
@@ -122,6 +122,9 @@ impl State {
         }
         self.update_job(id.job, |job| {
             job.placed_count += u32::from(has_moved && node.is_some());
+            if has_moved {
+                job.extra_memory.0 = job.extra_memory.0.wrapping_add(job.extra_memory_of(&task));
+            }
             job.tasks.insert_mut(id.index, task);
         });
     }
@@ -130,10 +133,11 @@ impl State {
         let Some((job, task)) = self.task(id) else {
             return;
         };
-        let (resources, task) = (job.spec.resources, task.clone());
+        let (resources, task) = (job.resources_of(Some(task)), task.clone());
         self.unindex_task(&task, &resources);
         self.update_job(id.job, |job| {
             job.placed_count -= u32::from(task.attempt().is_some());
+            job.extra_memory.0 = job.extra_memory.0.wrapping_sub(job.extra_memory_of(&task));
             job.tasks.remove_mut(&id.index);
         });
     }

@@ -7,12 +7,10 @@ use alloc::vec::Vec;
 
 use super::State;
 use crate::account::UserName;
-use crate::attempt::Outcome;
 use crate::class::JobClass;
 use crate::dependency::Trigger;
 use crate::id::{JobId, NodeId, TaskId};
 use crate::job::Job;
-use crate::limits;
 use crate::node::NodeStatus;
 use crate::quota_usage::QuotaUsage;
 use crate::resource::Resources;
@@ -189,7 +187,7 @@ impl State {
         for (job, task) in self.tasks() {
             if let Some(attempt) = task.attempt() {
                 let entry = allocations.entry(attempt.node).or_default();
-                entry.0 = entry.0.plus(&job.spec.resources);
+                entry.0 = entry.0.plus(&job.resources_of(Some(task)));
                 entry.1.insert(task.id);
             }
         }
@@ -258,7 +256,12 @@ fn check_tasks(job: &Job) -> Result<(), String> {
             ));
         }
     }
-    job.tasks.values().try_for_each(check_attempts)
+    let extra = job.tasks.values().map(|task| job.extra_memory_of(task));
+    if extra.fold(0, u64::wrapping_add) != job.extra_memory.0 {
+        return Err(format!("job {id} has a wrong sum of grown memory"));
+    }
+    let mut tasks = job.tasks.values();
+    tasks.try_for_each(|task| check_attempts(job, task))
 }
 
 fn add(total: &mut QuotaUsage, usage: &QuotaUsage) {
@@ -266,15 +269,10 @@ fn add(total: &mut QuotaUsage, usage: &QuotaUsage) {
 }
 
 /// Finished attempts are numbered from 1 without gaps, and each of them allowed a requeue.
-fn check_attempts(task: &Task) -> Result<(), String> {
-    if task.next_attempt() > limits::ATTEMPTS_MAX + 1 {
-        return Err(format!("task {} has too many attempts", task.id));
-    }
+fn check_attempts(job: &Job, task: &Task) -> Result<(), String> {
     for (number, result) in (1..).zip(&task.finished_attempts) {
-        let may_requeue = matches!(
-            result.outcome,
-            Outcome::SystemError | Outcome::NodeFailed | Outcome::NotStarted
-        );
+        let earlier = &task.finished_attempts[..number as usize - 1];
+        let may_requeue = job.spec.backoff(earlier, result).is_some();
         if result.number != number || !may_requeue {
             return Err(format!(
                 "attempt {} of task {} is out of order",

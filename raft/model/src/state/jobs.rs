@@ -116,7 +116,8 @@ impl State {
 
     /// The pending tasks of a job that do not wait, in the order in which they are placed.
     pub fn placeable_tasks(&self, job: &Job) -> impl Iterator<Item = TaskId> {
-        let eligible = job.eligible().map(|index| job.id.task_at(index));
+        let eligible = job.eligible().take_while(|_| !job.has_too_many_requeued());
+        let eligible = eligible.map(|index| job.id.task_at(index));
         self.requeued_tasks_of(job.id).chain(eligible)
     }
 

@@ -7,16 +7,17 @@ use crate::blocked::{BlockedReason, QuotaResource};
 use crate::job::Job;
 use crate::quota::{Quota, QuotaSubject};
 use crate::quota_usage::{QuotaUsage, UsageScopes};
-use crate::resource::ResourceTime;
+use crate::resource::{ResourceTime, Resources};
 use crate::spec::JobSpec;
 use crate::unit::Timestamp;
 
 impl State {
-    /// Returns what blocks a pending job from starting at the given usage. `now` is ignored if it
-    /// is behind the cluster time.
+    /// Returns what blocks a task with these resources from starting at the given usage. `now` is
+    /// ignored if it is behind the cluster time.
     pub fn blocked_by(
         &self,
         job: &Job,
+        resources: Resources,
         usage: UsageScopes<'_>,
         now: Timestamp,
     ) -> Option<BlockedReason> {
@@ -37,10 +38,11 @@ impl State {
         }
         let user = || QuotaSubject::User(job.owner.clone());
         let project = || QuotaSubject::Project(spec.project.clone());
-        self.exceeded(&self.quota_of(&job.owner), user, usage.user, spec, now)
+        let request = (&**spec, resources);
+        self.exceeded(&self.quota_of(&job.owner), user, usage.user, request, now)
             .or_else(|| {
                 let quota = self.project(&spec.project)?.quota;
-                self.exceeded(&quota, project, usage.project, spec, now)
+                self.exceeded(&quota, project, usage.project, request, now)
             })
     }
 
@@ -63,8 +65,9 @@ impl State {
         &self,
         owner: &UserName,
         spec: &JobSpec,
+        resources: Resources,
     ) -> Option<(&'static str, BlockedReason)> {
-        let check = |quota: &Quota, subject| exceeded(quota, &subject, spec, |_| 0);
+        let check = |quota: &Quota, subject| exceeded(quota, &subject, (spec, resources), |_| 0);
         let user = QuotaSubject::User(owner.clone());
         let blocked = check(&self.quota_of(owner), user).or_else(|| {
             let project = QuotaSubject::Project(spec.project.clone());
@@ -86,14 +89,14 @@ impl State {
         quota: &Quota,
         subject: impl Fn() -> QuotaSubject,
         usage: &QuotaUsage,
-        spec: &JobSpec,
+        request: (&JobSpec, Resources),
         now: Timestamp,
     ) -> Option<BlockedReason> {
         if !quota.applies_at_start() {
             return None;
         }
         let subject = subject();
-        exceeded(quota, &subject, spec, |resource| match resource {
+        exceeded(quota, &subject, request, |resource| match resource {
             QuotaResource::Cpu => usage.allocated.cpu.0,
             QuotaResource::Memory => usage.allocated.memory.0,
             QuotaResource::Running => usage.running.into(),
@@ -112,14 +115,14 @@ impl State {
 fn exceeded(
     quota: &Quota,
     subject: &QuotaSubject,
-    spec: &JobSpec,
+    (spec, resources): (&JobSpec, Resources),
     used: impl Fn(QuotaResource) -> u64,
 ) -> Option<BlockedReason> {
     for resource in QuotaResource::ALL {
         let Some(limit) = resource.limit(quota) else {
             continue;
         };
-        let Some(requested) = resource.requested(spec) else {
+        let Some(requested) = resource.requested(spec, resources) else {
             return Some(BlockedReason::TimeLimitRequired(subject.clone()));
         };
         let used = used(resource);

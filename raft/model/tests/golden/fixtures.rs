@@ -15,6 +15,7 @@ use model::node::{NodeInfo, RuntimeKind};
 use model::policy::{Network, Timeouts};
 use model::port::PortBinding;
 use model::quota::QuotaSubject;
+use model::retry::{MemoryGrowth, Retry};
 use model::secret::{Secret, SecretKind};
 use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
 use model::task::Cancel;
@@ -96,6 +97,13 @@ pub(crate) fn spec() -> JobSpec {
         time_limit: Some(Millis(3_600_000)),
         grace_period: Millis(10_000),
         requeue: true,
+        retry: Some(Box::new(Retry {
+            memory: Some(MemoryGrowth {
+                percent: 150,
+                max: Some(Bytes::mebi(500)),
+            }),
+            .."3:node,image,oom,timeout,exit,exit=75".parse().unwrap()
+        })),
         volumes: vec![VolumeMount {
             name: "genomes".into(),
             read_only: true,
@@ -226,6 +234,7 @@ pub(crate) fn attempt_result() -> AttemptResult {
         finished_at: Timestamp(1_700_000_000_090),
         outcome: Outcome::NodeFailed,
         exit: exit(),
+        memory_limit: Bytes::mebi(64),
         usage: usage(),
         message: "gone".into(),
     }

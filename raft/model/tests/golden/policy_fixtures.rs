@@ -44,6 +44,7 @@ pub(crate) fn job_policy() -> JobPolicy {
         user_quota: quota(),
         usage_window_days: 31,
         on_quota_exceeded: QuotaExceededAction::Fail,
+        drain_after_failures: 4,
         default_network: Network::Bridge,
         bridge_access: access_list(),
         root_access: access_list(),

@@ -42,6 +42,10 @@ fn job() -> Job {
 }
 
 fn node() -> Node {
+    let failures = model::node::FailureCount {
+        count: 2,
+        at: model::LogIndex(411),
+    };
     Node {
         id: NodeId(17),
         name: "node17".into(),
@@ -54,6 +58,7 @@ fn node() -> Node {
         raft_role: DesiredRaftRole::Voter,
         key_hash: [7; 32],
         approved_capacity: node_info().capacity,
+        failures: [("alice".into(), failures)].into(),
     }
 }
 
@@ -231,6 +236,7 @@ fn tasks(samples: &mut Samples, name: &str) {
             id,
             state,
             finished_attempts: vec![attempt_result()],
+            grown_memory: Some(model::Bytes::mebi(96)),
             cancel: cancel.clone(),
         };
         samples.put(&format!("{name}.{number}"), &task, &form());

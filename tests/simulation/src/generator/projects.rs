@@ -45,6 +45,7 @@ impl CommandGenerator {
                 Command::SetQuota(SetQuota { user, quota })
             }
             8 => Command::SetJobPolicy(JobPolicy {
+                drain_after_failures: self.rng.choose([0, 1, 1, 2]),
                 user_quota: self.quota(),
                 usage_window_days: self.rng.choose([1, 2, 30]),
                 on_quota_exceeded: self

@@ -8,6 +8,9 @@ use agent_core::runtime_error::RuntimeError;
 use model::attempt::{ExitStatus, StartInfo};
 use model::{AttemptId, FencingToken};
 
+/// A program that exits with this code has run out of memory.
+const OOM_CODE: i32 = 200;
+
 /// The engine of one node. It keeps running when the agent crashes.
 #[derive(Default)]
 pub(super) struct Engine {
@@ -84,6 +87,7 @@ impl Engine {
             {
                 let exit = ExitStatus {
                     code: Some(execution.code),
+                    oom_killed: execution.code == OOM_CODE,
                     ..ExitStatus::default()
                 };
                 container.stage = ContainerStage::Exited(execution.clone(), exit, false);

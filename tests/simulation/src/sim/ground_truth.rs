@@ -3,7 +3,7 @@
 //! * durability: an acknowledged submission is in the log, and its job finishes.
 //! * idempotency: one idempotency key makes one job.
 //! * at-most-once: an attempt starts at most once, and only after its placement is committed. A
-//!   task without requeueing starts once. Attempts of a task never run at the same time on one
+//!   task without requeues and retries starts once. Attempts of a task never overlap on one
 //!   node, and on two nodes only if an agent or its engine could not enforce the lease.
 //! * oracle: late and duplicate messages change nothing. The allocated resources are those of the
 //!   running attempts, and fit. [`crate::invariants`] and [`crate::oracle`] check every entry.
@@ -99,6 +99,14 @@ impl World {
                 let placements = (*node, FencingToken(at.index.0));
                 self.ground_truth.placements.insert(*attempt, placements);
             }
+            if let Event::AttemptFinished {
+                outcome: Outcome::Failed,
+                requeued: true,
+                ..
+            } = event
+            {
+                self.cover("an exit code was retried");
+            }
         }
         for job in &changes.finished_jobs {
             match (job.outcome, &job.array, &job.spec.dependency) {
@@ -113,10 +121,14 @@ impl World {
                 self.ground_truth
                     .requeue
                     .entry(JobId(id))
-                    .or_insert(spec.requeue);
+                    .or_insert(spec.requeue || spec.retry.is_some());
             }
         }
         for record in &changes.usage_records {
+            let job = self.log.state().job(record.attempt.task.job);
+            if job.is_some_and(|job| job.spec.resources.memory < record.requested.memory) {
+                self.cover("a task ran with more memory");
+            }
             self.attempt_finished(command, record)
                 .with_context(|| format!("{:?}", record.result))?;
         }

@@ -87,7 +87,8 @@ impl World {
     fn place(&mut self, head: usize, term: u64) {
         let leader = &mut self.heads[head];
         let now = leader.clock.monotonic(self.now);
-        let in_backoff = leader.retries.in_backoff(&leader.state, now);
+        let wall = leader.clock.wall(self.now);
+        let in_backoff = leader.retries.in_backoff(&leader.state, now, wall);
         let mut plan = scheduler::plan(&leader.state, &in_backoff, leader.state.now());
         // Sometimes retries a task on the node where it failed, as in a cluster with no other node.
         for placement in &mut plan.placements {

@@ -11,6 +11,7 @@ use model::{Bytes, Command, JobId, MilliCpus, Millis, Rejection, Reply, Resource
 use super::heads::Waiter;
 use super::{Event, World};
 use crate::random_tasks;
+use crate::retry_oracle::with_random_retry;
 
 /// Users submit no more jobs while so many are active.
 const ACTIVE_JOBS_MAX: usize = 12;
@@ -21,7 +22,7 @@ pub(super) struct Workload {
     requests: Vec<Request>,
     /// Every request before this index is complete.
     first_open: usize,
-    /// Whether there are arrays and dependencies. Only odd seeds have them, because some
+    /// Whether there are arrays, dependencies and `--retry`. Only odd seeds have them, because some
     /// races of retries are too rare with them.
     has_workflows: bool,
 }
@@ -88,6 +89,9 @@ impl World {
             requeue,
             ..JobSpec::default()
         };
+        if has_workflows && !never_exits {
+            spec = with_random_retry(&mut self.rng, spec);
+        }
         if has_workflows && self.rng.chance(20) {
             let recent = self.users.requests.iter().rev().take(5);
             let parents = recent.filter_map(|request| {

@@ -12,6 +12,7 @@ use model::command::{
     UpdateJobs,
 };
 use model::port::PortBinding;
+use model::retry::{MemoryGrowth, Retry};
 use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
 use model::{Bytes, Command, FencingToken, JobId, NodeId, TaskId, Timestamp};
 
@@ -62,6 +63,16 @@ pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option
             Command::UpdateAttempts(UpdateAttempts {
                 updates: vec![status_update],
             })
+        }
+        "fail-all" => {
+            let job: JobId = args.next("job id")?.parse()?;
+            let tasks = world.fencing_tokens().into_keys();
+            let updates = tasks.filter(|task| task.job == job).map(|task| {
+                let line = format!("finished {job} task={} failed code=1", task.index);
+                status_update(world, &mut Args::parse(&line)?)
+            });
+            let updates = updates.collect::<Result<_>>()?;
+            Command::UpdateAttempts(UpdateAttempts { updates })
         }
         "mark-lost" => Command::MarkJobLost(MarkJobLost {
             job: args.next("job id")?.parse()?,
@@ -140,6 +151,7 @@ pub(in crate::datadriven) fn spec(args: &mut Args) -> Result<JobSpec> {
         time_limit: args.length("time")?,
         grace_period: length(&args.option_or("grace", "10s"))?,
         requeue: args.flag("requeue"),
+        retry: retry(args)?.map(Box::new),
         project: args.option_or("project", ""),
         queue: args.option_or("queue", ""),
         ports: ports.collect::<Result<_>>()?,
@@ -149,6 +161,17 @@ pub(in crate::datadriven) fn spec(args: &mut Args) -> Result<JobSpec> {
         dependency: parsed(args, "dependency")?.map(Arc::new),
         ..JobSpec::default()
     })
+}
+
+/// Parses `retry=3:oom delay=5s grow=150 grow_max=8G`. `grow` is in percent.
+fn retry(args: &mut Args) -> Result<Option<Retry>> {
+    let Some(mut retry): Option<Retry> = parsed(args, "retry")? else {
+        return Ok(None);
+    };
+    retry.delay = args.length("delay")?.unwrap_or(retry.delay);
+    let (percent, max) = (args.number("grow")?, args.size("grow_max")?);
+    retry.memory = percent.map(|percent| MemoryGrowth { percent, max });
+    Ok(Some(retry))
 }
 
 fn array(args: &mut Args) -> Result<Option<ArraySpec>> {

@@ -52,6 +52,7 @@ pub(super) fn parse(name: &str, args: &mut Args) -> Result<Option<Command>> {
                 other => bail!("`{other}` is neither wait nor fail"),
             },
             usage_window_days: args.number("window_days")?.unwrap_or(30),
+            drain_after_failures: args.number("drain_after")?.unwrap_or(3),
             root_access: access_list(args.option("root")),
             image_rules: image_rules(args),
             user_quota: quota(args)?,
@@ -121,6 +122,7 @@ fn queue(args: &mut Args) -> Result<Queue> {
         started: !args.flag("stopped"),
         max_time_limit: args.length("max_time")?,
         default_time_limit: args.length("default_time")?,
+        max_memory: args.size("max_mem")?,
         max_running_per_user: args.number("max_running_per_user")?,
         max_pending_per_user: args.number("max_pending_per_user")?,
         ..Queue::default()

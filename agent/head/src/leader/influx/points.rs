@@ -149,6 +149,7 @@ mod tests {
             eligible_at: Timestamp(2_000),
             charged: ResourceTime::default(),
             result: AttemptResult {
+                memory_limit: Bytes(0),
                 number: 1,
                 node: NodeId(2),
                 node_name: "n1".into(),

@@ -1,0 +1,90 @@
+//! Decides whether a task is requeued after an attempt, and with how much memory.
+
+use alloc::format;
+use alloc::string::String;
+
+use crate::attempt::{AttemptResult, Outcome};
+use crate::job::Job;
+use crate::limits;
+use crate::resource::Resources;
+use crate::retry::MemoryGrowth;
+use crate::state::State;
+use crate::task::Task;
+use crate::unit::{Bytes, Millis};
+
+impl State {
+    /// Returns the backoff of a task that is retried after `result`, and grows its memory if the
+    /// job asks for that. If the memory cannot grow, the task is not retried and `result` says why.
+    pub(super) fn prepare_retry(
+        &self,
+        job: &Job,
+        task: &mut Task,
+        result: &mut AttemptResult,
+    ) -> Option<Millis> {
+        if job.cancel_of(task).is_some() {
+            return None;
+        }
+        let backoff = job.spec.backoff(&task.finished_attempts, result)?;
+        let growth = job.spec.retry.as_ref().and_then(|retry| retry.memory);
+        if let Some(growth) = growth.filter(|_| result.outcome == Outcome::OutOfMemory) {
+            match self.grown_memory(job, job.resources_of(Some(task)), growth) {
+                Ok(memory) => task.grown_memory = Some(memory),
+                Err(limit) => {
+                    result.message = format!("not retried: more memory would exceed {limit}");
+                    return None;
+                }
+            }
+        }
+        Some(backoff)
+    }
+
+    /// Returns the memory of the next attempt, which never exceeds what the job could be given.
+    /// The error names the limit that allows no more than `current`.
+    fn grown_memory(
+        &self,
+        job: &Job,
+        current: Resources,
+        growth: MemoryGrowth,
+    ) -> Result<Bytes, String> {
+        let spec = &job.spec;
+        let wanted = growth.multiply(current.memory).min(limits::MEMORY_MAX);
+        let queue = self.queue(&spec.queue).and_then(|queue| queue.max_memory);
+        let project = self.project(&spec.project).and_then(|p| p.quota.memory);
+        let limits = [
+            (growth.max, "the maximum of the job"),
+            (queue, "the limit of the queue"),
+            (self.quota_of(&job.owner).memory, "the quota of the user"),
+            (project, "the quota of the project"),
+            (self.node_limit(job, wanted), "the largest node"),
+            (Some(wanted), "the limit for all jobs"),
+        ];
+        let limits = limits
+            .into_iter()
+            .filter_map(|(max, name)| Some((max?, name)));
+        let (memory, name) = limits.min_by_key(|(max, _)| *max).unwrap_or_default();
+        if memory <= current.memory {
+            return Err(format!("{name}, {memory}"));
+        }
+        let grown = Resources { memory, ..current };
+        match self.exceeds_alone(&job.owner, spec, grown) {
+            Some((_, reason)) => Err(format!("a quota: {reason}")),
+            None => Ok(memory),
+        }
+    }
+
+    /// The most memory of the nodes that can run the job, if that is less than `wanted`. Nodes that
+    /// are down or drained count, because they may return.
+    fn node_limit(&self, job: &Job, wanted: Bytes) -> Option<Bytes> {
+        let mut largest = Bytes(0);
+        for node in self.nodes().filter(|node| node.supports(&job.spec)) {
+            let capacity = node.capacity();
+            if capacity.fits(&job.spec.resources) {
+                largest = largest.max(capacity.memory);
+            }
+            if largest >= wanted {
+                return None;
+            }
+        }
+        Some(largest)
+    }
+}

@@ -1,0 +1,157 @@
+//! A reference model of retries, built from commands, events and accounting records alone.
+//!
+//! Checked: a task is requeued only for a cause that its job names and no more often than it says;
+//! such a failure is retried unless a cancellation or the memory prevents it; memory grows only
+//! after it ran out, and within the limits of the job; a node drains itself only after failures of
+//! two users, and never as the last one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, ensure};
+use model::account::UserName;
+use model::accounting::UsageRecord;
+use model::attempt::Outcome;
+use model::retry::{Cause, MemoryGrowth, Retry};
+use model::spec::JobSpec;
+use model::{Bytes, ChangeSet, Command, Event, JobId, Millis, NodeId, State, TaskId, limits};
+
+use crate::rng::Rng;
+
+/// The model.
+#[derive(Clone, Default)]
+pub(crate) struct RetryOracle {
+    specs: BTreeMap<JobId, JobSpec>,
+    cancelled: BTreeSet<JobId>,
+    tasks: BTreeMap<TaskId, TaskModel>,
+    /// Users who had a system error on each node.
+    affected: BTreeMap<NodeId, BTreeSet<UserName>>,
+}
+
+#[derive(Clone, Default)]
+struct TaskModel {
+    retries: u32,
+    requeues: u32,
+    /// Memory and outcome of the last attempt.
+    last: Option<(Bytes, Outcome)>,
+}
+
+/// Gives a third of all specs random retries.
+pub(crate) fn with_random_retry(rng: &mut Rng, mut spec: JobSpec) -> JobSpec {
+    let choices = ["2", "1:node", "2:exit=1,timeout", "3:oom", "1:image,exit=7"];
+    let retry = rng.choose(choices).parse::<Retry>().ok();
+    if let Some(mut retry) = retry.filter(|_| rng.chance(33)) {
+        let growth = MemoryGrowth {
+            percent: rng.choose([150, 400]),
+            max: rng.choose([None, Some(Bytes::mebi(4_096))]),
+        };
+        retry.delay = Millis(1_000);
+        retry.memory = (retry.causes.contains(&Cause::Oom) && rng.chance(70)).then_some(growth);
+        spec.requeue |= retry.causes.contains(&Cause::Node);
+        spec.retry = Some(Box::new(retry));
+    }
+    spec
+}
+
+impl RetryOracle {
+    /// Applies the events of one entry.
+    pub(crate) fn observe(
+        &mut self,
+        state: &State,
+        command: &Command,
+        changes: &ChangeSet,
+    ) -> Result<()> {
+        for event in &changes.events {
+            match (event, command) {
+                (_, Command::Audited(audited)) => {
+                    return self.observe(state, &audited.command, changes);
+                }
+                (Event::JobsSubmitted { first, .. }, Command::SubmitJobs(submit)) => {
+                    let specs = submit.specs.iter().cloned();
+                    self.specs.extend((first.0..).map(JobId).zip(specs));
+                }
+                (Event::CancelRequested { job, .. }, _) => {
+                    self.cancelled.insert(*job);
+                }
+                (
+                    Event::AttemptFinished {
+                        attempt, requeued, ..
+                    },
+                    _,
+                ) => {
+                    let mut records = changes.usage_records.iter();
+                    let record = records.find(|record| record.attempt == *attempt);
+                    self.finished(record.context("no accounting record")?, *requeued)
+                        .with_context(|| format!("{event:?}"))?;
+                }
+                (Event::NodeDrain { node, .. }, Command::UpdateAttempts(_)) => {
+                    let users = self.affected.get(node).map_or(0, BTreeSet::len);
+                    ensure!(users >= 2, "node {node} is drained because of one user");
+                    let is_any_left = state.nodes().any(|node| node.is_schedulable());
+                    ensure!(is_any_left, "the last node has drained itself");
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn finished(&mut self, record: &UsageRecord, requeued: bool) -> Result<()> {
+        let (id, result) = (record.attempt.task, &record.result);
+        let spec = self.specs.get(&id.job).context("the job is unknown")?;
+        let task = self.tasks.entry(id).or_default();
+        check_memory(spec, task.last, record.requested.memory)?;
+        task.last = Some((record.requested.memory, result.outcome));
+        if matches!(result.outcome, Outcome::SystemError | Outcome::NotStarted) {
+            let users = self.affected.entry(result.node).or_default();
+            users.insert(record.owner.clone());
+        }
+        let code = result.exit.signal.map(|signal| 128 + i32::from(signal));
+        let code = code.or(result.exit.code).unwrap_or(0);
+        let causes = match result.outcome {
+            Outcome::SystemError | Outcome::NodeFailed | Outcome::NotStarted => vec![Cause::Node],
+            Outcome::ImagePullFailed => vec![Cause::Image],
+            Outcome::OutOfMemory => vec![Cause::Oom],
+            Outcome::TimedOut => vec![Cause::Timeout],
+            Outcome::Failed => vec![Cause::Exit, Cause::ExitCode(code.try_into().unwrap_or(0))],
+            _ => Vec::new(),
+        };
+        let never_started = result.outcome == Outcome::NotStarted && result.started.is_none();
+        let retry = spec.retry.as_ref();
+        let retry = retry.filter(|retry| causes.iter().any(|cause| retry.causes.contains(cause)));
+        let is_allowed = if let Some(retry) = retry.filter(|_| !never_started) {
+            task.retries += 1;
+            task.retries <= retry.count
+        } else if never_started || spec.requeue && causes == [Cause::Node] {
+            task.requeues += 1;
+            task.requeues < limits::ATTEMPTS_MAX
+        } else {
+            false
+        };
+        ensure!(is_allowed || !requeued, "the task must not be requeued");
+        // An array cancels itself at its limit of failures.
+        let may_cancel = spec.array.iter().any(|array| array.max_failures.is_some());
+        let may_end = may_cancel
+            || self.cancelled.contains(&id.job)
+            || result.message.starts_with("not retried: more memory");
+        ensure!(
+            requeued || !is_allowed || may_end,
+            "the task must be requeued"
+        );
+        Ok(())
+    }
+}
+
+/// Checks the memory of an attempt against the attempt before it.
+fn check_memory(spec: &JobSpec, last: Option<(Bytes, Outcome)>, memory: Bytes) -> Result<()> {
+    let growth = spec.retry.as_ref().and_then(|retry| retry.memory);
+    let is_right = match (last, growth) {
+        (None, _) => memory == spec.resources.memory,
+        (Some((before, Outcome::OutOfMemory)), Some(growth)) => {
+            let most = before.0 * u64::from(growth.percent) / 100 + (1 << 20);
+            before < memory && memory.0 < most && growth.max.is_none_or(|max| memory <= max)
+        }
+        (Some((before, _)), _) => memory == before,
+    };
+    ensure!(is_right, "the attempt has {memory} after {last:?}");
+    Ok(())
+}
