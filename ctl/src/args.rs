@@ -31,8 +31,8 @@ const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Jobs",
         &[
-            "submit", "run", "ps", "show", "logs", "files", "wait", "cancel", "hold", "release",
-            "update", "rerun",
+            "submit", "run", "ps", "show", "logs", "files", "wait", "watch", "cancel", "hold",
+            "release", "update", "rerun",
         ],
     ),
     (
@@ -176,6 +176,8 @@ pub enum Command {
     Files(files::Files),
     /// Wait until jobs finish; for a single job, exit with its exit code
     Wait(jobs::Wait),
+    /// Show the progress of jobs until they finish, and exit like wait
+    Watch(jobs::Watch),
     /// Cancel jobs
     #[command(aliases = ["kill", "stop"])]
     Cancel(jobs::Cancel),
@@ -259,7 +261,7 @@ impl Command {
     /// True if the command exits with the exit code of a job.
     pub fn propagates_exit_code(&self) -> bool {
         match self {
-            Command::Run(_) | Command::Wait(_) => true,
+            Command::Run(_) | Command::Wait(_) | Command::Watch(_) => true,
             Command::Submit(submit) => submit.wait,
             Command::Rerun(rerun) => rerun.wait,
             _ => false,

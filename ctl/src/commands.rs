@@ -13,6 +13,7 @@ pub mod rerun;
 pub mod show;
 pub mod update;
 pub mod wait;
+pub mod watch;
 
 pub mod admin;
 pub mod events;
@@ -48,6 +49,7 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::Submit(args) => return Box::pin(submit::submit(session, args)).await,
         Command::Run(args) => return Box::pin(submit::run(session, args)).await,
         Command::Wait(args) => return wait::wait(session, &args).await,
+        Command::Watch(args) => return watch::watch(session, &args).await,
         Command::CanI(args) => return can_i::can_i(session, &args).await,
         Command::Cancel(args) => return cancel::cancel(session, args).await,
         Command::Rerun(args) => return Box::pin(rerun::rerun(session, args)).await,

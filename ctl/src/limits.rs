@@ -74,6 +74,12 @@ pub const CONCURRENT_REQUESTS_MAX: usize = 8;
 
 /// Poll interval of `wait` for jobs of other users, whose events are not visible.
 pub const OTHERS_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval at which `watch` reads its jobs.
+pub const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Jobs that `watch` shows in rows of their own. Of more jobs, it shows only the sum.
+pub const WATCH_ROWS_MAX: usize = 20;
+/// With more jobs, `watch` pauses at least this many times as long as reading them took.
+pub const WATCH_PAUSE_FACTOR: u32 = 4;
 /// Delay before `run` and `submit --wait` first check why a job is pending.
 pub const PENDING_CHECK_DELAY: Duration = Duration::from_secs(1);
 /// Maximum delay between two such checks.

@@ -121,11 +121,15 @@ impl JobRecord<'_> {
 
     /// Converts the job or task with all its fields.
     pub(super) fn to_api(&self, state: &State, now: Timestamp) -> api::Job {
+        self.to_api_as(state, now, View::Full)
+    }
+
+    pub(super) fn to_api_as(&self, state: &State, now: Timestamp, view: View) -> api::Job {
         let job = match &self.job {
             StoredJob::Active(job) => {
-                convert::job::from_active(state, job, self.id.task, now, View::Full)
+                convert::job::from_active(state, job, self.id.task, now, view)
             }
-            StoredJob::Finished(job) => convert::job::from_finished(job, self.id.task, View::Full),
+            StoredJob::Finished(job) => convert::job::from_finished(job, self.id.task, view),
         };
         match (self.id.task, self.array()) {
             (Some(index), Some(array)) if self.is_finished() => {

@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout};
 use super::caller::Caller;
 use super::convert::array::INDICES_HINT;
 use super::convert::convert_enum;
+use super::convert::job::View;
 use super::error::Error;
 use super::job_record::task_not_found;
 use super::{Snapshot, convert};
@@ -43,7 +44,11 @@ impl Caller {
             }
         };
         let record = self.find_job(&snapshot, id).await?;
-        Ok(snapshot.with(record.to_api(&snapshot.data, self.service.now())))
+        let view = match query.summary {
+            Some(true) => View::Basic,
+            Some(false) | None => View::Full,
+        };
+        Ok(snapshot.with(record.to_api_as(&snapshot.data, self.service.now(), view)))
     }
 
     /// Waits until a job has finished.

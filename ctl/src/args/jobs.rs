@@ -183,6 +183,18 @@ pub struct Wait {
     pub since: Option<String>,
 }
 
+/// `goctl watch`.
+#[derive(Args, Debug)]
+#[command(after_help = SELECTORS)]
+pub struct Watch {
+    /// Jobs to watch [default: your active jobs]
+    #[arg(value_name = "JOB", value_parser = parse_list)]
+    pub jobs: Vec<Selectors>,
+    /// Of jobs selected by name or tag, ignore those finished before: -6h, 2026-11-01
+    #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
+    pub since: Option<String>,
+}
+
 /// `goctl cancel`.
 #[derive(Args, Debug)]
 #[command(after_help = ACTIVE_SELECTORS)]

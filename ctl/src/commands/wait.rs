@@ -53,21 +53,26 @@ pub async fn wait(session: &Session, args: &Wait) -> Result<u8, CliError> {
         Ok(finished.jobs)
     };
     let finished = Box::pin(or_interrupt(future, interrupted)).await?;
-    let is_single = match &selectors[..] {
+    Ok(exit_code(session, &selectors, &finished, args.any))
+}
+
+/// The exit code for the finished jobs of some selectors. With `any`, only the first was awaited.
+pub(super) fn exit_code(session: &Session, selectors: &[Selector], jobs: &[Job], any: bool) -> u8 {
+    let is_single = match selectors {
         [only] => only.is_single_id() || *only == Selector::Last(1),
         _ => false,
     };
     let exit_code = |job| outcome::exit_code(job, session.environment.cli_error_code());
-    match &finished[..] {
-        [only] if is_single || args.any => Ok(exit_code(only)),
-        several if several.iter().all(|job| exit_code(job) == 0) => Ok(0),
-        _ => Ok(EXIT_SOME_FAILED),
+    match jobs {
+        [only] if is_single || any => exit_code(only),
+        several if several.iter().all(|job| exit_code(job) == 0) => 0,
+        _ => EXIT_SOME_FAILED,
     }
 }
 
 /// Selects the jobs to wait for. Names and tags also match finished jobs, whose exit codes count;
 /// `all` does so only with `--since`, because otherwise it would match every job ever run.
-async fn selected(
+pub(super) async fn selected(
     client: &Client,
     selectors: &[Selector],
     since: Option<String>,

@@ -24,3 +24,4 @@ mod selectors;
 mod support;
 mod tls;
 mod usage;
+mod watch;
