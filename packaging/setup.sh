@@ -31,6 +31,7 @@ has_c_headers() { [ -e /usr/include/stdio.h ]; }
 has_static_busybox() { has_command busybox && ! ldd "$(command -v busybox)" >/dev/null 2>&1; }
 has_keyring() { [ -e /usr/share/keyrings/debian-archive-keyring.gpg ]; }
 has_venv() { python3 -c 'import ensurepip, venv' 2>/dev/null; }
+has_aiosmtpd() { /usr/bin/python3 -c 'import aiosmtpd' 2>/dev/null; }
 # If AppArmor is enabled in the kernel, Docker loads a profile before it starts a container.
 has_apparmor() {
     [ "$(cat /sys/module/apparmor/parameters/enabled 2>/dev/null)" != Y ] ||
@@ -76,6 +77,7 @@ has_command unzip          | unzip
 has_command slapd          | slapd
 has_command ldapwhoami     | ldap-utils
 has_command sslscan        | sslscan
+has_aiosmtpd               | python3-aiosmtpd
 has_command curl           | curl
 has_command jq             | jq
 '

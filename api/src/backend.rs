@@ -223,6 +223,8 @@ pub struct Counters {
     pub placements: u64,
     /// Time of the last scheduling run.
     pub planned_at: Option<Timestamp>,
+    /// Deliveries of notifications while this head was leader, by channel and result.
+    pub deliveries: BTreeMap<(&'static str, &'static str), u64>,
     /// Workers connected to this head.
     pub sessions: usize,
     /// True if the state violated an invariant when it was loaded.

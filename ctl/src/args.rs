@@ -7,6 +7,7 @@ pub mod admin;
 pub mod files;
 pub mod job;
 pub mod jobs;
+pub mod notify;
 pub mod project;
 pub mod retry;
 mod slurm;

@@ -8,6 +8,7 @@
 
 mod args;
 mod commands;
+mod notifications;
 mod print;
 mod view;
 mod world;

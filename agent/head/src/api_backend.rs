@@ -24,6 +24,7 @@ use model::{AttemptId, LogIndex, NodeId, Timestamp};
 use raft::RaftError;
 use transport::message::{StreamRequest, UsageResponse};
 
+use crate::leader::notifications::metrics::DeliveryMetrics;
 use crate::leader::scheduler_metrics::SchedulerMetrics;
 use crate::leader::{self, LeaderLoop};
 use crate::sessions::Sessions;
@@ -33,6 +34,7 @@ pub struct ApiBackend {
     raft: raft::RaftNode,
     sessions: Arc<Sessions>,
     scheduler_metrics: Arc<SchedulerMetrics>,
+    delivery_metrics: Arc<DeliveryMetrics>,
     files: files::WorkerFiles,
     ca: ClusterCa,
     cipher: Option<transport::tls::SecretCipher>,
@@ -57,6 +59,7 @@ impl ApiBackend {
             files: files::WorkerFiles(sessions.clone()),
             sessions,
             scheduler_metrics: leader.scheduler_metrics(),
+            delivery_metrics: leader.delivery_metrics(),
             ca: cluster_ca,
             cipher: ca.secret_cipher(),
             identity_programs,
@@ -115,6 +118,7 @@ impl Backend for ApiBackend {
             plans: scheduler.plans,
             placements: scheduler.placed,
             planned_at: scheduler.last_plan_at,
+            deliveries: self.delivery_metrics.read(),
             sessions: self.sessions.all().len(),
             is_inconsistent: log.is_inconsistent,
         }

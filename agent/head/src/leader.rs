@@ -1,5 +1,5 @@
 //! Leader loops: scheduling, dispatch, status updates, node lifecycle and Raft membership; besides,
-//! the InfluxDB export.
+//! notifications and the InfluxDB export.
 //!
 //! Each loop is notified only that the state has changed. It then reads the whole state again and
 //! keeps nothing from an earlier leader. The loops run while this head is leader with a quorum, and
@@ -10,6 +10,7 @@ mod dispatch;
 pub(crate) mod influx;
 mod membership;
 mod node_lifecycle;
+pub(crate) mod notifications;
 mod scheduler_loop;
 pub(crate) mod scheduler_metrics;
 mod secrets;
@@ -29,6 +30,8 @@ use transport::tls::SecretCipher;
 use crate::sessions::{LeaderStatus, Sessions};
 use context::{LeaderContext, RETRY_INTERVAL};
 use influx::config::InfluxConfig;
+use notifications::Notifier;
+use notifications::metrics::DeliveryMetrics;
 use scheduler_metrics::SchedulerMetrics;
 use supervisor::supervise;
 
@@ -38,7 +41,8 @@ pub use membership::addresses as head_addresses;
 pub struct LeaderLoop {
     raft: raft::RaftNode,
     sessions: Arc<Sessions>,
-    cipher: Option<SecretCipher>,
+    cipher: Option<Arc<SecretCipher>>,
+    delivery_metrics: Arc<DeliveryMetrics>,
     influx: Arc<InfluxConfig>,
     scheduler_metrics: Arc<SchedulerMetrics>,
     /// The term in which the loops run; 0 while they are stopped.
@@ -56,7 +60,8 @@ impl LeaderLoop {
         Arc::new(LeaderLoop {
             raft,
             sessions,
-            cipher,
+            cipher: cipher.map(Arc::new),
+            delivery_metrics: Arc::default(),
             influx: Arc::new(influx),
             scheduler_metrics: Arc::default(),
             term: AtomicU64::new(0),
@@ -66,6 +71,11 @@ impl LeaderLoop {
     /// Metrics of this head's scheduler.
     pub(crate) fn scheduler_metrics(&self) -> Arc<SchedulerMetrics> {
         self.scheduler_metrics.clone()
+    }
+
+    /// Metrics of the notifications that this head has sent.
+    pub(crate) fn delivery_metrics(&self) -> Arc<DeliveryMetrics> {
+        self.delivery_metrics.clone()
     }
 
     /// Waits for leadership and runs the loops, until dropped.
@@ -110,6 +120,14 @@ impl LeaderLoop {
         ));
         loops.spawn(supervise("expiry", ctx.clone(), node_lifecycle::expire));
         loops.spawn(supervise("membership", ctx.clone(), membership::run));
+        let notifier = Notifier {
+            cipher: self.cipher.clone(),
+            metrics: self.delivery_metrics(),
+        };
+        let deliver = move |ctx| notifications::deliver(ctx, notifier.clone());
+        loops.spawn(supervise("notifications", ctx.clone(), deliver));
+        let check = notifications::check_time_limits;
+        loops.spawn(supervise("time limit warnings", ctx.clone(), check));
         if self.influx.is_enabled() {
             let config = self.influx.clone();
             let export = move |ctx| influx::run(ctx, config.clone());
@@ -158,6 +176,6 @@ impl LeaderStatus for LeaderLoop {
     }
 
     fn secrets(&self, node: NodeId, request: SecretRequest) -> SecretResponse {
-        secrets::handle(&self.raft.read(), self.cipher.as_ref(), node, request)
+        secrets::handle(&self.raft.read(), self.cipher.as_deref(), node, request)
     }
 }

@@ -29,6 +29,7 @@ pub(crate) fn gather(service: &Service, requests: &RequestMetrics) -> Vec<Family
     families.extend(nodes(&state));
     families.extend(log(&state, &raft, &counters));
     families.extend(scheduler(&counters));
+    families.extend(notifications(&state, &counters));
     families.push(gauge(
         "api_streams",
         "Open streams and long polls on this head, including file transfers.",
@@ -250,6 +251,32 @@ fn scheduler(counters: &Counters) -> [Family; 3] {
             "Time of the last scheduling run. Absent if this head was not leader since its start.",
             Some(Unit::Seconds),
             last.into_iter().collect(),
+        ),
+    ]
+}
+
+fn notifications(state: &State, counters: &Counters) -> [Family; 2] {
+    let deliveries = counters
+        .deliveries
+        .iter()
+        .map(|((channel, result), count)| {
+            let labels: Labels = vec![("channel", (*channel).into()), ("result", (*result).into())];
+            (labels, *count)
+        });
+    let pending = state.outboxes().map(|(_, outbox)| {
+        outbox.next.total() + outbox.message.as_ref().map_or(0, |it| it.digest.total())
+    });
+    [
+        counter(
+            "notification_deliveries",
+            "Mails and webhook requests of this head since its start, by result.",
+            deliveries.collect(),
+        ),
+        gauge(
+            "notifications_pending",
+            "Notifications that have not been delivered yet.",
+            None,
+            pending.sum::<u64>() as f64,
         ),
     ]
 }

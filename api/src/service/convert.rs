@@ -7,6 +7,7 @@ pub(crate) mod array;
 pub(crate) mod event;
 pub(crate) mod job;
 pub(crate) mod node;
+pub(crate) mod notification;
 pub(crate) mod policy;
 pub(crate) mod project;
 pub(crate) mod quota;

@@ -1,6 +1,8 @@
 //! The cluster-wide policy.
 
+use api_types::notification::NotificationPolicy;
 use api_types::policy::{Policy, Timeouts};
+use model::account::Role;
 use model::command::Command;
 
 use super::caller::Caller;
@@ -13,6 +15,7 @@ impl Caller {
     pub(crate) fn show_policy(&self) -> Result<Policy, Error> {
         let state = self.read()?;
         let mut response = convert::policy::policy(state.policy());
+        (response.notifications).take_if(|_| !self.has_role(Role::Admin));
         if let Some(job_policy) = response.jobs.as_mut().filter(|_| !self.can_view_all()) {
             for access_list in [
                 &mut job_policy.bridge_access,
@@ -34,6 +37,10 @@ impl Caller {
             .map(convert::policy::job_policy_from_api)
             .transpose()?;
         let mut caller = self.clone();
+        if let Some(policy) = request.notifications {
+            caller.set_notification_policy(policy).await?;
+            caller.precondition = None;
+        }
         if let Some(timeouts) = &request.timeouts {
             caller.set_timeouts(timeouts).await?;
             // It was met, and the policy has changed since.
@@ -43,6 +50,13 @@ impl Caller {
             caller.apply(Command::SetJobPolicy(job_policy)).await?;
         }
         Ok(convert::policy::policy(self.service.state().policy()))
+    }
+
+    async fn set_notification_policy(&self, request: NotificationPolicy) -> Result<(), Error> {
+        let (state, backend) = (self.service.state(), self.service.backend());
+        let current = &state.policy().notifications;
+        let policy = convert::notification::policy_from_api(request, current, backend)?;
+        (self.apply(Command::SetNotificationPolicy(Box::new(policy)))).await
     }
 
     async fn set_timeouts(&self, timeouts: &Timeouts) -> Result<(), Error> {

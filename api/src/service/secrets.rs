@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use model::Timestamp;
 use model::command::{Command, RemoveSecret};
-use model::limits::SECRET_BYTES_MAX;
+use model::limits::{SECRET_BYTES_MAX, WEBHOOK_KEY_BYTES};
 use model::quota::QuotaSubject;
 use model::secret::{self, SecretKind};
 
@@ -75,7 +75,14 @@ impl Caller {
     ) -> Result<Stored<Secret>, Error> {
         let is_new = self.service.state().secret(&owner, &name).is_none();
         let value = value(&request)?;
-        let kind = kind(request.registry, request.login)?;
+        let (kind, value) = match (kind(request.registry, request.login)?, request.webhook) {
+            (kind, None) => (kind, value),
+            (SecretKind::File, Some(url)) => (SecretKind::Webhook { url }, webhook_key(&value)?),
+            (_, Some(_)) => {
+                let message = "registry and webhook exclude each other";
+                return Err(Error::invalid("webhook", message, "use two secrets"));
+            }
+        };
         let associated_data = secret::Secret::aad(&owner, &name);
         let encrypted = self.service.backend().encrypt_for(&associated_data, &value);
         let encrypted = encrypted.ok_or_else(|| Error::internal("encrypting the secret failed"))?;
@@ -108,7 +115,7 @@ impl Caller {
 
 fn secret_to_api(secret: &secret::Secret) -> Secret {
     let (registry, login) = match &secret.kind {
-        SecretKind::File => (None, None),
+        SecretKind::File | SecretKind::Webhook { .. } => (None, None),
         SecretKind::Registry { host, login } => (Some(host.clone()), Some(login.clone())),
     };
     Secret {
@@ -119,6 +126,10 @@ fn secret_to_api(secret: &secret::Secret) -> Secret {
         },
         registry,
         login,
+        webhook: match &secret.kind {
+            SecretKind::Webhook { url } => Some(url.clone()),
+            SecretKind::File | SecretKind::Registry { .. } => None,
+        },
         created_at: convert::time(secret.created_at),
         changed_at: convert::time(secret.changed_at),
         changed_by: secret.changed_by.0.clone(),
@@ -150,6 +161,19 @@ fn value(request: &SecretRequest) -> Result<Vec<u8>, Error> {
         return Err(Error::invalid(field, message, hint));
     }
     Ok(value)
+}
+
+/// Decodes a signing key in the format of Standard Webhooks.
+fn webhook_key(value: &[u8]) -> Result<Vec<u8>, Error> {
+    let encoded = value.trim_ascii().strip_prefix(b"whsec_");
+    let key = encoded.and_then(|encoded| STANDARD.decode(encoded).ok());
+    let key = key.filter(|key| WEBHOOK_KEY_BYTES.contains(&key.len()));
+    key.ok_or_else(|| {
+        let (min, max) = WEBHOOK_KEY_BYTES.into_inner();
+        let message = format!("must be whsec_ and {min} to {max} bytes in Base64");
+        let hint = "create a key with: echo whsec_$(head -c 32 /dev/urandom | base64)";
+        Error::invalid("value", message, hint)
+    })
 }
 
 fn kind(registry: Option<String>, login: Option<String>) -> Result<SecretKind, Error> {

@@ -18,6 +18,7 @@ mod login;
 mod logs;
 mod metrics;
 mod multi_tenancy;
+mod notifications;
 mod openapi;
 mod outages;
 mod permissions;

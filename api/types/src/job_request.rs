@@ -7,6 +7,8 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
+use crate::notification::NotifyEvent;
+
 /// A job description: the request body of `POST /jobs`, the job file of `goctl submit -f`, and the
 /// output of `goctl show --spec`. `script` and `argv` exclude each other.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -103,6 +105,15 @@ pub struct JobRequest {
     /// first. Default: 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nice: Option<i64>,
+    /// Events to send notifications for. Default: `end` with `mail_user` or `webhook`, else none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub notify: Option<Vec<NotifyEvent>>,
+    /// Address to send mail to. Default: that of the account, unless `webhook` is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mail_user: Option<String>,
+    /// Name of a secret with the webhook to send notifications to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub webhook: Option<String>,
     /// Run one task for each of these indices: `0-99`, `1-10:2` (step 2), `1,4,7`, or
     /// `start:stop:step`. `%10` at the end sets `max_running`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -10,6 +10,7 @@ pub mod problem;
 pub mod job;
 pub mod job_request;
 pub mod job_update;
+pub mod notification;
 pub mod query;
 
 pub mod event;

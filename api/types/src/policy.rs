@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::job_request::Network;
+use crate::notification::NotificationPolicy;
 use crate::project::{AccessList, Quota};
 
 /// Cluster-wide policy.
@@ -16,6 +17,9 @@ pub struct Policy {
     /// Policy for jobs. Unchanged if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jobs: Option<JobPolicy>,
+    /// Policy for mail and webhooks. Unchanged if absent. Only administrators see it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub notifications: Option<NotificationPolicy>,
 }
 
 /// Policy for jobs. Absent fields are reset to their defaults.

@@ -19,6 +19,9 @@ pub struct Secret {
     /// User name at the registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<String>,
+    /// URL of the webhook that the secret is the signing key for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub webhook: Option<String>,
     /// Time at which the secret was created.
     pub created_at: String,
     /// Time at which the value was last set.
@@ -51,6 +54,10 @@ pub struct SecretRequest {
     /// User name at the registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<String>,
+    /// Use the value as the signing key for the webhook at this URL. The value is `whsec_` and 24
+    /// to 64 bytes in Base64.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub webhook: Option<String>,
 }
 
 /// Omits the value.

@@ -154,6 +154,9 @@ pub enum SecretAction {
         /// User name at the registry
         #[arg(long, value_name = "NAME", requires = "registry")]
         login: Option<String>,
+        /// Use it as the signing key (whsec_…) for the webhook at this URL
+        #[arg(long, value_name = "URL", conflicts_with = "registry")]
+        webhook: Option<String>,
     },
     /// Delete a secret
     #[command(visible_alias = "rm")]

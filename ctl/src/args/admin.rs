@@ -1,6 +1,7 @@
 //! Arguments of the administration commands.
 
 pub mod identity_provider;
+pub mod notifications;
 pub mod policy;
 pub mod project;
 
@@ -51,6 +52,9 @@ pub enum Admin {
     Quota(project::Quota),
     /// Manage the cluster policy: default limits, networks, root, images, output, timeouts
     Policy(policy::Policy),
+    /// Manage the policy for notifications: mail server, allowed addresses, webhooks
+    #[command(subcommand)]
+    Notifications(notifications::Notifications),
     /// Print the audit log, newest first
     Audit(policy::Audit),
     /// Manage identity providers, such as LDAP

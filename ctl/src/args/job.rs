@@ -11,6 +11,7 @@ use clap::{Args, Parser};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
+use super::notify::NotifyOptions;
 use super::retry::RetryOptions;
 use crate::error::CliError;
 use crate::parse::enums::{network, pull};
@@ -207,6 +208,9 @@ pub struct JobOptions {
     /// Lower the priority of the job by 0 to 10000, so that other jobs start first [default: 0]
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     pub nice: Option<i64>,
+    /// Notifications.
+    #[command(flatten)]
+    pub notify: NotifyOptions,
     /// Run one task per index: 0-99, 1-10:2 or 1,4,7; with %10 at the end, at most 10 at once
     #[arg(short, long, value_name = "INDICES")]
     pub array: Option<String>,
@@ -301,6 +305,7 @@ impl JobOptions {
         request.output_limit_bytes = self.output_limit_bytes.or(request.output_limit_bytes);
         request.disk_limit_bytes = self.disk_limit_bytes.or(request.disk_limit_bytes);
         request.nice = self.nice.or(request.nice);
+        self.notify.apply(request);
         for volume in self.volumes {
             // Two directories of one volume would have the same mount point: the server rejects
             // them.

@@ -4,6 +4,7 @@ pub mod audit;
 pub mod identity_provider;
 pub mod join_token;
 pub mod node;
+pub mod notifications;
 pub mod policy;
 pub mod project;
 pub mod quota;
@@ -37,6 +38,7 @@ pub async fn run(session: &Session, args: Admin) -> Result<(), CliError> {
         Admin::Queue(args) => project::run_queue(session, args).await,
         Admin::Quota(args) => quota::run(session, args).await,
         Admin::Policy(args) => policy::run(session, args.action).await,
+        Admin::Notifications(args) => notifications::run(session, args).await,
         Admin::Audit(args) => audit::audit(session, args).await,
         Admin::IdentityProvider(args) => identity_provider::run(session, args).await,
     }

@@ -38,12 +38,14 @@ pub async fn run(session: &Session, action: Option<SecretAction>) -> Result<(), 
             project,
             registry,
             login,
+            webhook,
         }) => {
             if !typed.is_empty() {
                 return Err(value_on_command_line(&name));
             }
             let mut request = value(session, &name, file.as_deref())?;
             (request.registry, request.login) = (registry, login);
+            request.webhook = webhook;
             let request =
                 Request::new(Method::PUT, path(&name, project.as_deref())).body(&request)?;
             let secret: Secret = session.client()?.request_json(&request).await?;
@@ -122,7 +124,7 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, CliError> {
     Ok(bytes)
 }
 
-fn columns() -> [Column<Secret>; 5] {
+fn columns() -> [Column<Secret>; 6] {
     [
         Column::left("secret", ColumnPriority::Always, |secret, _| {
             format::sanitize(&secret.name)
@@ -136,6 +138,9 @@ fn columns() -> [Column<Secret>; 5] {
                 Some(login) => format::sanitize(&format!("{login}@{host}")),
                 None => format::sanitize(host),
             }
+        }),
+        Column::left("webhook", ColumnPriority::Wide, |secret, _| {
+            format::sanitize(secret.webhook.as_deref().unwrap_or_default())
         }),
         Column::left(
             "changed",

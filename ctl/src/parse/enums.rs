@@ -2,6 +2,7 @@
 
 use api_types::job_request::{Network, PullPolicy};
 use api_types::node::NodeRole;
+use api_types::notification::SmtpSecurity;
 use api_types::policy::{QuotaExceededAction, RootVolumes};
 use api_types::token::Scope;
 use api_types::usage::UsageBy;
@@ -41,6 +42,10 @@ pub(crate) fn root_volumes() -> impl TypedValueParser<Value = RootVolumes> {
     one_of(["read-only", "denied"])
 }
 
+pub(crate) fn smtp_security() -> impl TypedValueParser<Value = SmtpSecurity> {
+    one_of(["starttls", "tls", "none"])
+}
+
 /// Accepts the variants with these names: those in JSON, with `-` in place of `_`.
 fn one_of<T, const N: usize>(names: [&'static str; N]) -> impl TypedValueParser<Value = T>
 where
@@ -75,5 +80,6 @@ mod tests {
         check(&scope());
         check(&quota_exceeded_action());
         check(&root_volumes());
+        check(&smtp_security());
     }
 }

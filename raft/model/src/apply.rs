@@ -16,6 +16,7 @@ mod disk_usage;
 mod finish;
 mod join;
 mod node;
+mod notifications;
 mod plan;
 mod policy;
 mod project;
@@ -138,6 +139,8 @@ impl ApplyContext<'_> {
             Command::RecordActions(actions) => self.record_actions(actions),
             Command::SetClusterVersion(version) => Ok(self.set_cluster_version(version)),
             Command::RevokeTokens(user) => self.revoke_tokens(&user),
+            Command::SetNotificationPolicy(policy) => self.set_notification_policy(*policy),
+            Command::UpdateNotifications(update) => self.update_notifications(update),
         }
     }
 

@@ -6,6 +6,7 @@ mod audit;
 mod jobs;
 mod reply;
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -21,6 +22,7 @@ use crate::account::{IdentityProvider, Role, SshKey, Token, TokenId, UnixIds, Us
 use crate::disk_usage::DiskUsage;
 use crate::id::{ClusterId, NodeId};
 use crate::node::{DesiredRaftRole, NodeInfo, NodeRole, NodeStatus};
+use crate::notification::{NotificationPolicy, UpdateNotifications};
 use crate::policy::{JobPolicy, PreviousLeases, Timeouts, Volume};
 use crate::project::{Project, Queue};
 use crate::quota::{Quota, QuotaSubject};
@@ -123,6 +125,10 @@ pub enum Command {
     RevokeTokens(UserName),
     /// Holds or releases jobs, or changes how many tasks of arrays run at once.
     UpdateJobs(UpdateJobs),
+    /// Sets the cluster-wide policy for notifications.
+    SetNotificationPolicy(Box<NotificationPolicy>),
+    /// Records delivered messages, creates the next ones, and warns of time limits.
+    UpdateNotifications(UpdateNotifications),
 }
 
 impl Command {

@@ -40,6 +40,8 @@ pub struct Job {
     pub held_by: Option<Box<UserName>>,
     /// Set while a task waits for the dependency or the begin time.
     pub wait: Option<Box<Wait>>,
+    /// The share of the time limit that the owner was last warned of, in percent.
+    pub time_notified: u8,
     /// The progress of an array; `None` for a plain job.
     pub array: Option<Box<Array>>,
     /// Unfinished tasks that have been placed, by index. Each is stored in its own record.

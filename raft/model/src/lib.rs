@@ -31,6 +31,7 @@ pub mod limits;
 pub mod mount;
 pub mod name;
 pub mod node;
+pub mod notification;
 pub mod permission;
 pub mod policy;
 pub mod port;

@@ -195,6 +195,36 @@ pub const DISK_USAGE_SUBJECTS_MAX: usize = 10_000;
 /// over [`NODES_MAX`] nodes stays below 2^63.
 pub const DISK_USAGE_BYTES_MAX: Bytes = Bytes(1 << 49);
 
+/// Notifications that one message lists; others are only counted.
+pub const DIGEST_ITEMS_MAX: usize = 100;
+/// Bytes of the details in a notification.
+pub const NOTIFICATION_TEXT_BYTES_MAX: usize = 256;
+/// Recipients of one user with recent or undelivered messages. Notifications for further
+/// recipients go to the address of the user's account.
+pub const OUTBOXES_PER_USER_MAX: usize = 16;
+/// Messages to one recipient before the interval between messages applies.
+pub const MESSAGE_BURST_MAX: u64 = 5;
+/// Interval between the messages of one user to one webhook.
+pub const WEBHOOK_INTERVAL: Millis = Millis::seconds(1);
+/// Minimum interval between the mails of one user to one address.
+pub const MAIL_INTERVAL_MIN: Millis = Millis::seconds(1);
+/// Maximum interval between the mails of one user to one address.
+pub const MAIL_INTERVAL_MAX: Millis = Millis::seconds(24 * 3600);
+/// Outboxes, and tasks, in one [`crate::Command::UpdateNotifications`].
+pub const NOTIFICATION_UPDATES_MAX: usize = 1_000;
+/// Domains or networks in one list of the policy for notifications.
+pub const NOTIFICATION_LIST_MAX: usize = 100;
+/// Bytes of a mail address or a domain.
+pub const MAIL_ADDRESS_BYTES_MAX: usize = 254;
+/// Bytes of the password for the mail server.
+pub const SMTP_PASSWORD_BYTES_MAX: usize = 1 << 10;
+/// Bytes of the CA certificates for notifications.
+pub const CA_BYTES_MAX: usize = 64 << 10;
+/// Bytes of the URL of a webhook.
+pub const WEBHOOK_URL_BYTES_MAX: usize = 2 << 10;
+/// Bytes of the key of a webhook, as in Standard Webhooks.
+pub const WEBHOOK_KEY_BYTES: core::ops::RangeInclusive<usize> = 24..=64;
+
 /// Dynamic threshold, as in shared-memory switch buffers: one user may take half of what others
 /// leave of a shared limit, so there is always room for the next user.
 pub fn per_user_limit(limit: usize, others: usize) -> usize {

@@ -67,6 +67,7 @@ impl Command {
             | Command::ResetUsage(_)
             | Command::SetJobPolicy(_)
             | Command::PutIdentityProvider(_)
+            | Command::SetNotificationPolicy(_)
             | Command::RemoveIdentityProvider(_) => admin(),
             Command::InitCluster(_)
             | Command::CommitPlan(_)
@@ -81,6 +82,7 @@ impl Command {
             | Command::Audited(_)
             | Command::ReportDiskUsage(_)
             | Command::RecordActions(_)
+            | Command::UpdateNotifications(_)
             | Command::SetClusterVersion(_) => return None,
         };
         Some(Permission {

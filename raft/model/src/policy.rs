@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::account::User;
 use crate::limits;
+use crate::notification::NotificationPolicy;
 use crate::project::AccessList;
 use crate::quota::Quota;
 use crate::unit::{Bytes, Millis, Timestamp};
@@ -219,6 +220,8 @@ pub struct Policy {
     pub previous_leases: Option<PreviousLeases>,
     /// The policy for jobs.
     pub jobs: JobPolicy,
+    /// The policy for notifications.
+    pub notifications: NotificationPolicy,
 }
 
 /// Leases granted before the timeouts were shortened. A worker that has been disconnected since
@@ -245,7 +248,7 @@ impl Policy {
         Policy {
             timeouts: new,
             previous_leases: is_shorter.then_some(PreviousLeases { down_after, until }),
-            jobs: self.jobs.clone(),
+            ..self.clone()
         }
     }
 }

@@ -56,6 +56,11 @@ pub enum SecretKind {
         /// The user name at the registry.
         login: String,
     },
+    /// The key that signs requests to a webhook. Never mounted into jobs.
+    Webhook {
+        /// The URL of the webhook.
+        url: String,
+    },
 }
 
 impl Secret {

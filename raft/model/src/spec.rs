@@ -1,6 +1,7 @@
 //! The job spec, as submitted by the user.
 
 mod validate;
+mod validate_notify;
 mod validate_retry;
 mod validate_tasks;
 
@@ -15,6 +16,7 @@ use crate::attempt::AttemptResult;
 use crate::dependency::{After, Dependency};
 use crate::id::JobId;
 use crate::limits;
+use crate::notification::NotifySpec;
 use crate::policy::Network;
 use crate::quota::QuotaSubject;
 use crate::resource::Resources;
@@ -71,6 +73,8 @@ pub struct JobSpec {
     pub disk_limit: Option<Bytes>,
     /// Subtracted from the priority of the project.
     pub nice: u16,
+    /// The notifications to send.
+    pub notify: Option<Box<NotifySpec>>,
     /// The tasks of an array; `None` for a plain job.
     pub array: Option<Arc<ArraySpec>>,
     /// The jobs to wait for.
@@ -230,6 +234,11 @@ impl JobSpec {
         let strings = strings.chain(self.entrypoint.iter().flatten());
         let strings = strings.chain(env).chain(volumes).chain(secrets);
         let strings = strings.chain(self.array.iter().flat_map(|array| &array.entries));
+        let recipients = self
+            .notify
+            .iter()
+            .flat_map(|it| [&it.mail_user, &it.webhook]);
+        let strings = strings.chain(recipients.flatten());
         let text: usize = strings
             .map(|text| text.len() + limits::STRING_OVERHEAD_BYTES)
             .sum();

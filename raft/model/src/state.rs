@@ -12,6 +12,7 @@ mod job_id_bitmap;
 mod job_indexes;
 mod job_invariants;
 mod jobs;
+mod notifications;
 mod quotas;
 mod records;
 mod secrets;
@@ -29,6 +30,7 @@ use crate::id::{ClusterId, JobId, NodeId, TaskId};
 use crate::job::Job;
 use crate::limits;
 use crate::node::{JoinToken, Node};
+use crate::notification::{Outbox, OutboxKey};
 use crate::policy::{Policy, Volume};
 use crate::project::{DEFAULT, Project, Queue};
 use crate::quota::{QuotaSubject, UsageHistory};
@@ -62,6 +64,7 @@ pub struct State {
     pub(crate) identity_providers: Map<String, IdentityProvider>,
     pub(crate) ssh_keys: Map<(UserName, String), SshKey>,
     pub(crate) secrets: Map<(QuotaSubject, String), Secret>,
+    pub(crate) outboxes: Map<OutboxKey, Outbox>,
     /// Finished jobs that did not succeed: bitmaps of the 64 ids from `64 * key`.
     pub(crate) unsuccessful_jobs: Map<u64, u64>,
     pub(crate) finished_parents: Map<JobId, FinishedParent>,

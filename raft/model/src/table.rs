@@ -116,6 +116,8 @@ tables! {
     FinishedParent(job: JobId) = b'F', "finished_parent";
     /// Disk usage of finished attempts, by node.
     DiskUsage(node: NodeId) = b'D', "disk_usage";
+    /// Undelivered notifications, by user and recipient.
+    Outbox(user: UserName, recipient: String) = b'o', "outbox";
 }
 
 fn join(parts: &[&dyn KeyPart]) -> Vec<u8> {

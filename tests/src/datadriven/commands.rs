@@ -35,6 +35,9 @@ pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option
     if let Some(command) = projects::parse(name, args)? {
         return Ok(Some(command));
     }
+    if let Some(command) = super::notifications::parse(world, name, args)? {
+        return Ok(Some(command));
+    }
     account(world, name, args)
 }
 
@@ -129,6 +132,7 @@ fn account(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>
                 groups: Vec::new(),
             }),
             disabled: args.flag("disabled"),
+            mail: args.option_or("mail", ""),
             ..PutUser::default()
         }),
         "set-password" => Command::SetPassword(SetPassword {

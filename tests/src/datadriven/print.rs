@@ -354,7 +354,9 @@ fn record(key: &RecordKey) -> String {
         RecordKey::Spec(id) | RecordKey::Job(id) | RecordKey::FinishedParent(id) => {
             format!("{} {id}", table.name())
         }
-        RecordKey::IdempotencyKey(user, key) | RecordKey::SshKey(user, key) => {
+        RecordKey::IdempotencyKey(user, key)
+        | RecordKey::SshKey(user, key)
+        | RecordKey::Outbox(user, key) => {
             format!("{} {user}/{key}", table.name())
         }
     }

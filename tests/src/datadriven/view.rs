@@ -27,6 +27,8 @@ pub(super) fn run(world: &mut World, name: &str, args: &mut Args) -> Result<Opti
         "validate" => spec_errors(args)?,
         "policy" => policy(world)?,
         "accounts" => accounts(world)?,
+        "outboxes" => super::notifications::outboxes(&world.replica.state)?,
+        "reachable" => super::notifications::reachable(&world.replica.state, args)?,
         "expired" => format!("{}\n", world.replica.state.has_expired(world.now())),
         "reload" => {
             world.replica.check_disk()?;

@@ -12,6 +12,7 @@ mod ldap_login;
 mod local_node;
 mod metrics;
 mod misconfiguration;
+mod notifications;
 mod peer_protocol;
 
 #[allow(dead_code, reason = "shared with the tests of the identity package")]

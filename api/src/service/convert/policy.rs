@@ -23,6 +23,7 @@ pub(crate) fn policy(policy: &Policy) -> api::Policy {
             lease_margin_ms: timeouts.lease_margin.0,
         }),
         jobs: Some(job_policy(&policy.jobs)),
+        notifications: Some(super::notification::policy(&policy.notifications)),
     }
 }
 

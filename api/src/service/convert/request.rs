@@ -13,7 +13,7 @@ use model::project::DEFAULT;
 use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
 use model::{Bytes, MilliCpus, Millis, Resources, image};
 
-use super::{array, convert_enum, parse_time, retry, time};
+use super::{array, convert_enum, notification, parse_time, retry, time};
 
 /// Maximum nice value of a job.
 const NICE_MAX: u16 = 10_000;
@@ -114,6 +114,7 @@ fn scheduling(request: &mut JobRequest) -> Result<JobSpec, FieldError> {
         dependency: dependency.map(Arc::new),
         begin_at,
         hold: request.hold,
+        notify: notification::spec(request),
         ..JobSpec::default()
     };
     retry::to_spec(request, &mut spec)?;
@@ -220,6 +221,7 @@ pub(crate) fn request(spec: &JobSpec) -> JobRequest {
         Program::Exec(argv) => (None, Vec::new(), argv.clone()),
     };
     let array = spec.array.as_deref().map(array::request);
+    let rest = retry::to_request(spec, array.unwrap_or_default());
     JobRequest {
         name: Some(spec.name.clone()),
         tags: spec.tags.clone(),
@@ -263,7 +265,7 @@ pub(crate) fn request(spec: &JobSpec) -> JobRequest {
         dependency: spec.dependency.as_ref().map(ToString::to_string),
         begin_at: spec.begin_at.map(time),
         hold: spec.hold,
-        ..retry::to_request(spec, array.unwrap_or_default())
+        ..notification::with_request(rest, spec.notify.as_deref())
     }
 }
 

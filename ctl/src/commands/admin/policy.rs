@@ -67,8 +67,8 @@ async fn put(client: &Client, changes: &Policy) -> Result<Policy, CliError> {
 
 async fn put_jobs(client: &Client, jobs: JobPolicy) -> Result<JobPolicy, CliError> {
     let changes = Policy {
-        timeouts: None,
         jobs: Some(jobs),
+        ..Policy::default()
     };
     job_policy(put(client, &changes).await?)
 }

@@ -53,6 +53,7 @@ impl ApplyContext<'_> {
         self.check_project(by, spec)?;
         self.check_queue(by, spec)?;
         self.resolve_container(by, spec)?;
+        self.check_recipients(by, spec)?;
         self.resolve_secrets(by, spec)
     }
 
@@ -98,7 +99,7 @@ impl ApplyContext<'_> {
             let secret = secret.ok_or_else(|| not_found(ObjectKind::Secret, &secret_ref.name))?;
             if secret.kind != SecretKind::File {
                 let what = format!(
-                    "secret {} is a registry credential and not available to jobs",
+                    "secret {} is for a registry or a webhook, and not available to jobs",
                     secret.name
                 );
                 return Err(forbidden(what));

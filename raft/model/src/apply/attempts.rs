@@ -118,6 +118,7 @@ impl ApplyContext<'_> {
                 self.update_array(id, |array| array.started_at = Some(now));
             }
             self.notify_dependents(id, Trigger::Start);
+            self.notify_of_start(id, node);
         }
         self.emit(Event::AttemptStarted {
             attempt,
@@ -182,7 +183,7 @@ impl ApplyContext<'_> {
         finished_at
     }
 
-    fn node_name(&self, id: NodeId) -> String {
+    pub(super) fn node_name(&self, id: NodeId) -> String {
         self.state
             .nodes
             .get(&id)

@@ -163,6 +163,7 @@ impl ApplyContext<'_> {
             array: job.array,
         };
         self.record_for_dependents(&finished);
+        self.notify_of_end(&finished);
         self.changes.finished_jobs.push(finished);
         self.emit(Event::JobFinished {
             job: id,

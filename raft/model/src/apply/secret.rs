@@ -10,6 +10,7 @@ use crate::command::{ObjectKind, Rejection, RemoveSecret, Reply};
 use crate::image::normalize_domain;
 use crate::limits;
 use crate::name::is_printable_name;
+use crate::notification::webhook_url_error;
 use crate::quota::QuotaSubject;
 use crate::secret::{Secret, SecretKind};
 use crate::table::RecordKey;
@@ -46,6 +47,11 @@ impl ApplyContext<'_> {
                 );
                 return Err(Rejection::Conflict { what });
             }
+        }
+        if let SecretKind::Webhook { url } = &secret.kind
+            && let Some(message) = webhook_url_error(url)
+        {
+            return Err(invalid("webhook", message));
         }
         let current = self.state.secret(&secret.owner, &secret.name);
         let created_at = current.map_or(self.now(), |current| current.created_at);
@@ -121,6 +127,6 @@ impl ApplyContext<'_> {
 fn is_credential_for(secret: &Secret, registry: &str) -> bool {
     match &secret.kind {
         SecretKind::Registry { host, .. } => host == registry,
-        SecretKind::File => false,
+        SecretKind::File | SecretKind::Webhook { .. } => false,
     }
 }

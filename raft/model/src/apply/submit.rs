@@ -207,6 +207,7 @@ fn new_job(id: JobId, owner: &UserName, spec: &Arc<JobSpec>, now: Timestamp) -> 
         cancel: None,
         held_by: spec.hold.then(|| Box::new(owner.clone())),
         wait: waits.then(Box::default),
+        time_notified: 0,
         array,
         tasks: RedBlackTreeMapSync::default(),
         placed_count: 0,

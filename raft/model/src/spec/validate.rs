@@ -24,6 +24,7 @@ impl JobSpec {
         self.validate_secrets(&mut errors);
         self.validate_ports(&mut errors);
         errors.extend(self.retry_error());
+        self.validate_notify(&mut errors);
         errors.extend(self.array_error());
         errors.extend(self.dependency_error());
         errors

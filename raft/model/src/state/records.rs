@@ -44,6 +44,9 @@ impl State {
             RecordKey::UnsuccessfulJobs(word) => self.unsuccessful_jobs.get(word).map(encode),
             RecordKey::FinishedParent(id) => self.finished_parents.get(id).map(encode),
             RecordKey::DiskUsage(id) => self.disk_usages.get(id).map(encode),
+            RecordKey::Outbox(user, to) => {
+                self.outboxes.get(&(user.clone(), to.clone())).map(encode)
+            }
         }
     }
 
@@ -96,6 +99,7 @@ impl State {
             }
             RecordKey::FinishedParent(id) => self.finished_parents.insert_mut(id, decode(bytes)?),
             RecordKey::DiskUsage(id) => self.put_disk_usage(id, decode(bytes)?),
+            RecordKey::Outbox(user, to) => self.outboxes.insert_mut((user, to), decode(bytes)?),
         }
         Ok(())
     }
@@ -135,6 +139,7 @@ impl State {
             Table::UnsuccessfulJobs => keys(&self.unsuccessful_jobs, RecordKey::UnsuccessfulJobs),
             Table::FinishedParent => keys(&self.finished_parents, RecordKey::FinishedParent),
             Table::DiskUsage => keys(&self.disk_usages, RecordKey::DiskUsage),
+            Table::Outbox => keys(&self.outboxes, |(user, to)| RecordKey::Outbox(user, to)),
         }
     }
 }

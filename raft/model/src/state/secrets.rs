@@ -46,7 +46,7 @@ impl State {
         let reference = Reference::parse(image).ok()?;
         let matches_registry = |secret: &&Secret| match &secret.kind {
             SecretKind::Registry { host, .. } => host == reference.domain(),
-            SecretKind::File => false,
+            SecretKind::File | SecretKind::Webhook { .. } => false,
         };
         let user_secret = self
             .secrets_of(&QuotaSubject::User(by.clone()))

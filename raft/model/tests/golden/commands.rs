@@ -36,7 +36,7 @@ pub(crate) fn commands(samples: &mut Samples) {
         ResetUsage, SetJobPolicy, SyncUser, PutIdentityProvider, RemoveIdentityProvider,
         PutSshKey, RemoveSshKey, RotateToken, Audited, PutSecret,
         RemoveSecret, ReportDiskUsage, RecordActions, SetClusterVersion, RevokeTokens,
-        UpdateJobs);
+        UpdateJobs, SetNotificationPolicy, UpdateNotifications);
     samples.put_all(all, &values(), &form());
 }
 
@@ -48,6 +48,7 @@ pub(crate) fn values() -> Vec<Command> {
         accounts(),
         projects_and_identities(),
         requests(),
+        crate::notification_fixtures::commands(),
     ]
     .concat()
 }

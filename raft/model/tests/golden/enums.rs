@@ -105,12 +105,15 @@ fn account_enums(samples: &mut Samples) {
         QuotaSubject::Project("lab".into()),
     ];
     samples.put_all(all, &subjects, &part());
-    let all = variants!(SecretKind: File, Registry);
+    let all = variants!(SecretKind: File, Registry, Webhook);
     let kinds = [
         SecretKind::File,
         SecretKind::Registry {
             host: "registry.lab:5000".into(),
             login: "alice".into(),
+        },
+        SecretKind::Webhook {
+            url: "https://chat.lab/hook".into(),
         },
     ];
     samples.put_all(all, &kinds, &part());

@@ -12,6 +12,7 @@ use model::attempt::{Attempt, AttemptResult, ExitStatus, Outcome, Phase, StartIn
 use model::dependency::FinishedParent;
 use model::disk_usage::DiskUsage;
 use model::node::{NodeInfo, RuntimeKind};
+use model::notification::{NotifyEvent, NotifySpec};
 use model::policy::{Network, Timeouts};
 use model::port::PortBinding;
 use model::quota::QuotaSubject;
@@ -123,6 +124,11 @@ pub(crate) fn spec() -> JobSpec {
         ports: vec![80, 8_080],
         disk_limit: Some(Bytes::mebi(300)),
         nice: 100,
+        notify: Some(Box::new(NotifySpec {
+            events: [NotifyEvent::Begin, NotifyEvent::Time80].into(),
+            mail_user: Some("alice@lab".into()),
+            webhook: Some("chat".into()),
+        })),
         array: Some(Arc::new(array_spec())),
         dependency: Some(Arc::new(DEPENDENCY.parse().unwrap())),
         begin_at: Some(Timestamp(1_700_000_000_700)),

@@ -5,6 +5,7 @@ mod commands;
 mod enums;
 mod fixtures;
 mod harness;
+mod notification_fixtures;
 mod permissions;
 mod policy_fixtures;
 mod records;

@@ -43,6 +43,7 @@ const TABLE: &str = "
     ResetUsage admin admin
     SetJobPolicy admin admin
     SetTimeouts admin admin
+    SetNotificationPolicy admin admin
     PutIdentityProvider admin admin
     RemoveIdentityProvider admin admin
     InitCluster - -
@@ -58,6 +59,7 @@ const TABLE: &str = "
     Audited - -
     ReportDiskUsage - -
     RecordActions - -
+    UpdateNotifications - -
     SetClusterVersion - -
 ";
 

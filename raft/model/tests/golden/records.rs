@@ -36,6 +36,7 @@ fn job() -> Job {
             until: Some(Timestamp(1_700_000_000_700)),
         })),
         array: Some(Box::new(array())),
+        time_notified: 80,
         // The spec and the tasks have their own records.
         ..Job::default()
     }
@@ -144,6 +145,7 @@ fn record(samples: &mut Samples, table: Table) {
         Table::UnsuccessfulJobs => samples.put(name, &0x8001_u64, &form()),
         Table::FinishedParent => samples.put(name, &finished_parent(), &form()),
         Table::DiskUsage => samples.put(name, &disk_usage(), &form()),
+        Table::Outbox => crate::notification_fixtures::outbox(samples, name),
         Table::UsageHistory => {
             let day = ResourceTime {
                 cpu: 70_005,
@@ -175,6 +177,7 @@ fn policy(samples: &mut Samples, name: &str) {
             until: Timestamp(1_700_000_075_000),
         }),
         jobs: job_policy(),
+        notifications: crate::notification_fixtures::policy(),
     };
     samples.put(name, &policy, &form());
 }
@@ -254,7 +257,7 @@ fn tasks(samples: &mut Samples, name: &str) {
 pub(crate) fn keys(samples: &mut Samples) {
     let all = variants!(RecordKey: Meta, Policy, User, Token, JoinToken, Volume, Node, Spec, Job,
         IdempotencyKey, NodeCondition, Project, Queue, UsageHistory, IdentityProvider, SshKey,
-        Secret, Task, UnsuccessfulJobs, FinishedParent, DiskUsage);
+        Secret, Task, UnsuccessfulJobs, FinishedParent, DiskUsage, Outbox);
     let keys = [
         RecordKey::Meta,
         RecordKey::Policy,
@@ -279,6 +282,7 @@ pub(crate) fn keys(samples: &mut Samples) {
         RecordKey::UnsuccessfulJobs(4),
         RecordKey::FinishedParent(JobId(299)),
         RecordKey::DiskUsage(NodeId(17)),
+        RecordKey::Outbox("alice".into(), "account".into()),
     ];
     let form = Codec {
         encode: |key: &RecordKey| [key.table().name().as_bytes(), b"=", &key.bytes()].concat(),

@@ -157,6 +157,7 @@ pub(in crate::datadriven) fn spec(args: &mut Args) -> Result<JobSpec> {
         ports: ports.collect::<Result<_>>()?,
         disk_limit: args.size("disk_limit")?,
         nice: args.number("nice")?.unwrap_or_default(),
+        notify: crate::datadriven::notifications::spec(args)?,
         array: array(args)?.map(Arc::new),
         dependency: parsed(args, "dependency")?.map(Arc::new),
         ..JobSpec::default()

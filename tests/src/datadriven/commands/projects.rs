@@ -83,7 +83,9 @@ fn secret(args: &mut Args) -> Result<Secret> {
         owner,
         name,
         kind: match args.option("registry") {
-            None => SecretKind::File,
+            None => {
+                (args.option("webhook")).map_or(SecretKind::File, |url| SecretKind::Webhook { url })
+            }
             Some(host) => SecretKind::Registry {
                 host,
                 login: args.option_or("login", "me"),

@@ -62,6 +62,9 @@ fn prepare(cluster: &Cluster, dir: &Path) -> anyhow::Result<String> {
         "project members add lab ada --manager".into(),
         "admin queue set short --max-time 1h --default-time 10m".into(),
         "admin policy set --publish-everyone".into(),
+        "admin user set ada --mail ada@lab".into(),
+        "admin notifications set --smtp-host 127.0.0.1 --smtp-port 1 --mail-from jobs@lab".into(),
+        "admin notifications set --webhook-everyone".into(),
     ];
     let create = [
         "admin", "user", "create", "ada", "--uid", "12001", "--gid", "12001",

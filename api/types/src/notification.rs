@@ -1,0 +1,97 @@
+//! Notifications by mail and webhooks: the events of a job, and the cluster-wide policy.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::project::AccessList;
+
+/// An event that a job can request a notification for. An array counts as one job.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum NotifyEvent {
+    /// The job has started.
+    Begin,
+    /// The job has finished, in any state.
+    End,
+    /// The job has finished without success, and its owner did not cancel it.
+    Fail,
+    /// The job has used 50 % of its time limit.
+    Time50,
+    /// The job has used 80 % of its time limit.
+    Time80,
+    /// The job has used 90 % of its time limit.
+    Time90,
+}
+
+/// Policy for notifications. Absent fields are reset to their defaults.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NotificationPolicy {
+    /// Mail server. Without one, jobs cannot request mail.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub smtp: Option<Smtp>,
+    /// Domains in which users may name any address. That of their account is always allowed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mail_domains: Vec<String>,
+    /// Seconds between two mails of one user to one address, after the first five. Default: 600.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mail_interval_seconds: Option<u64>,
+    /// Who may use webhooks.
+    #[serde(default)]
+    pub webhook_access: AccessList,
+    /// Networks (CIDR) that webhooks must not reach, besides private and special ones.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub internal_networks: Vec<String>,
+    /// Networks (CIDR) that webhooks may reach even if they are internal.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allowed_networks: Vec<String>,
+    /// CA certificates (PEM) that are trusted besides those of the system.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub ca_pem: String,
+}
+
+/// A mail server.
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Smtp {
+    /// Host name or IP address.
+    pub host: String,
+    /// TCP port. Default: 587 for `starttls`, 465 for `tls`, 25 for `none`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<u16>,
+    /// Encryption of the connection.
+    #[serde(default)]
+    pub security: SmtpSecurity,
+    /// Address of the sender.
+    pub from: String,
+    /// User name, if the server requires a login.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub login: String,
+    /// Password. It is never returned. Unchanged if absent, unless host, port or login change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<String>,
+}
+
+/// Omits the password.
+impl fmt::Debug for Smtp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Smtp")
+            .field("host", &self.host)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Encryption of the connection to a mail server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SmtpSecurity {
+    /// STARTTLS. Nothing is sent to a server that does not offer it.
+    #[default]
+    Starttls,
+    /// TLS from the start.
+    Tls,
+    /// No encryption, and no login.
+    None,
+}

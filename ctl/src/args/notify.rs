@@ -1,0 +1,57 @@
+//! Job options that request notifications.
+
+use api_types::job_request::JobRequest;
+use api_types::notification::NotifyEvent;
+use clap::Args;
+
+/// Job options that request notifications.
+#[derive(Args, Clone, Debug, Default)]
+pub struct NotifyOptions {
+    /// Send a notification at these events: begin, end, fail, time50, time80, time90 (percent of
+    /// the time limit), all (begin and end), none
+    #[arg(long, alias = "mail-type", value_name = "EVENTS", value_parser = events)]
+    pub notify: Option<Events>,
+    /// Send mail to this address [default: that of your account, unless --webhook is given]
+    #[arg(long, value_name = "ADDRESS")]
+    pub mail_user: Option<String>,
+    /// Send notifications to the webhook in this secret (see goctl secret set --webhook)
+    #[arg(long, value_name = "SECRET")]
+    pub webhook: Option<String>,
+}
+
+/// A comma-separated list of events; empty for `none`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Events(Vec<NotifyEvent>);
+
+impl NotifyOptions {
+    /// Replaces the values of a request by those that are given.
+    pub(super) fn apply(self, request: &mut JobRequest) {
+        request.notify = self.notify.map(|it| it.0).or(request.notify.take());
+        request.mail_user = self.mail_user.or(request.mail_user.take());
+        request.webhook = self.webhook.or(request.webhook.take());
+    }
+}
+
+/// Parses events, also by their names in Slurm's `--mail-type`.
+fn events(text: &str) -> Result<Events, String> {
+    use NotifyEvent::{Begin, End, Fail, Time50, Time80, Time90};
+    let mut events = Vec::new();
+    for name in text.split(',') {
+        events.extend_from_slice(match name.trim().to_ascii_lowercase().as_str() {
+            "none" => &[],
+            "all" => &[Begin, End, Fail],
+            "begin" => &[Begin],
+            "end" => &[End],
+            "fail" | "time_limit" | "invalid_depend" => &[Fail],
+            "time50" | "time_limit_50" => &[Time50],
+            "time80" | "time_limit_80" => &[Time80],
+            "time90" | "time_limit_90" => &[Time90],
+            "array_tasks" => return Err("an array notifies as one job: omit ARRAY_TASKS".into()),
+            _ => {
+                let known = "begin, end, fail, time50, time80, time90, all or none";
+                return Err(format!("`{name}` is not an event: use {known}"));
+            }
+        });
+    }
+    Ok(Events(events))
+}

@@ -1,0 +1,207 @@
+//! Writes notifications to outboxes, advances outboxes, and sets the policy for notifications.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use super::{ApplyContext, invalid, limit_exceeded};
+use crate::account::UserName;
+use crate::attempt::{ExitStatus, Outcome};
+use crate::command::{Rejection, Reply};
+use crate::id::{JobId, NodeId, TaskId};
+use crate::job::{FinishedJob, Job};
+use crate::limits::{NOTIFICATION_TEXT_BYTES_MAX, NOTIFICATION_UPDATES_MAX, OUTBOXES_PER_USER_MAX};
+use crate::notification::{
+    Notification, NotificationKind, NotificationPolicy, NotifyEvent, Outbox, OutboxKey, Recipient,
+    UpdateNotifications,
+};
+use crate::spec::JobSpec;
+use crate::table::RecordKey;
+use crate::text::truncated_to;
+use crate::unit::Timestamp;
+
+impl ApplyContext<'_> {
+    pub(super) fn set_notification_policy(
+        &mut self,
+        policy: NotificationPolicy,
+    ) -> Result<Reply, Rejection> {
+        if let Some((field, message)) = policy.error() {
+            return Err(invalid(&format!("notifications.{field}"), message));
+        }
+        self.check_access_list(&policy.webhook_access)?;
+        Arc::make_mut(&mut self.state.policy).notifications = policy;
+        self.mark_dirty(RecordKey::Policy);
+        Ok(Reply::Done)
+    }
+
+    /// Rejects a job whose notifications could not be sent.
+    pub(super) fn check_recipients(&self, by: &UserName, spec: &JobSpec) -> Result<(), Rejection> {
+        let mut recipients = self.state.recipients(by, spec).into_iter();
+        recipients.try_for_each(|recipient| recipient.map(drop))
+    }
+
+    pub(super) fn update_notifications(
+        &mut self,
+        update: UpdateNotifications,
+    ) -> Result<Reply, Rejection> {
+        if update.outboxes.len().max(update.time_checks.len()) > NOTIFICATION_UPDATES_MAX {
+            let name = "updates of notifications in one entry";
+            return Err(limit_exceeded(name, NOTIFICATION_UPDATES_MAX));
+        }
+        for task in update.time_checks {
+            self.notify_of_time(task);
+        }
+        for (position, (key, delivered)) in update.outboxes.into_iter().enumerate() {
+            // With the time, ids stay unique after a backup has been restored.
+            let id = format!("msg_{}_{}_{position}", self.now().0, self.at.index.0);
+            self.advance_outbox(key, delivered.as_ref(), id);
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Removes a delivered message. Then creates the next one, or removes the empty outbox.
+    fn advance_outbox(&mut self, key: OutboxKey, delivered: Option<&String>, next_id: String) {
+        let now = self.now();
+        let Some(outbox) = self.state.outboxes.get_mut(&key) else {
+            return;
+        };
+        let policy = &self.state.policy.notifications;
+        (outbox.message).take_if(|message| Some(&message.id) == delivered);
+        if outbox.can_advance(policy, now) {
+            if outbox.next.items.is_empty() {
+                self.state.outboxes.remove_mut(&key);
+            } else {
+                outbox.create_message(next_id, policy, now);
+            }
+        }
+        self.mark_dirty(RecordKey::Outbox(key.0, key.1));
+    }
+
+    /// Notifies of the first start of a job.
+    pub(super) fn notify_of_start(&mut self, id: JobId, node: NodeId) {
+        let job = self.state.job(id);
+        let Some(job) = job.filter(|job| requests(&job.spec, NotifyEvent::Begin)) else {
+            return;
+        };
+        let mut notification = Notification::of_active(job, NotificationKind::Started, self.now());
+        notification.node = self.node_name(node);
+        self.add_notification(&job.owner.clone(), &job.spec.clone(), &notification);
+    }
+
+    fn notify_of_time(&mut self, id: TaskId) {
+        let Some((job, task)) = self.state.task(id) else {
+            return;
+        };
+        let (Some((percent, elapsed)), Some(attempt)) =
+            (job.time_due(task, self.now()), task.attempt())
+        else {
+            return;
+        };
+        if percent > job.time_notified {
+            let kind = NotificationKind::TimeUsed(percent);
+            let mut notification = Notification::of_active(job, kind, self.now());
+            notification.node = self.node_name(attempt.node);
+            notification.elapsed = Some(elapsed);
+            if notification.is_array {
+                notification.message = format!("task {id} is the first to do so");
+            }
+            self.add_notification(&job.owner.clone(), &job.spec.clone(), &notification);
+        }
+        self.update_job(id.job, |job| job.time_notified = percent);
+    }
+
+    pub(super) fn notify_of_end(&mut self, job: &FinishedJob) {
+        let is_failure = match job.outcome == Outcome::Cancelled {
+            true => (job.cancel.as_ref()).is_some_and(|cancel| cancel.by != job.owner),
+            false => job.outcome != Outcome::Succeeded,
+        };
+        let spec = &job.spec;
+        if requests(spec, NotifyEvent::End) || is_failure && requests(spec, NotifyEvent::Fail) {
+            self.add_notification(&job.owner, spec, &Notification::of_finished(job));
+        }
+    }
+
+    /// Adds a notification for the recipients that the job may still notify.
+    fn add_notification(&mut self, owner: &UserName, spec: &JobSpec, notification: &Notification) {
+        for mut recipient in self.state.recipients(owner, spec).into_iter().flatten() {
+            let is_new = !(self.state.outboxes).contains_key(&(owner.clone(), recipient.key()));
+            if is_new && self.outbox_count(owner) >= OUTBOXES_PER_USER_MAX {
+                recipient = Recipient::Account;
+            }
+            let key = (owner.clone(), recipient.key());
+            if !self.state.outboxes.contains_key(&key) {
+                (self.state.outboxes).insert_mut(key.clone(), Outbox::new(recipient));
+            }
+            if let Some(outbox) = self.state.outboxes.get_mut(&key) {
+                outbox.next.add(notification.clone());
+            }
+            self.mark_dirty(RecordKey::Outbox(key.0, key.1));
+        }
+    }
+
+    fn outbox_count(&self, owner: &UserName) -> usize {
+        let from = self.state.outboxes.range((owner.clone(), String::new())..);
+        from.take_while(|((user, _), _)| user == owner).count()
+    }
+}
+
+fn requests(spec: &JobSpec, event: NotifyEvent) -> bool {
+    (spec.notify.as_ref()).is_some_and(|notify| notify.events.contains(&event))
+}
+
+impl Notification {
+    /// Creates a notification without details about an unfinished job.
+    fn of_active(job: &Job, kind: NotificationKind, at: Timestamp) -> Notification {
+        Notification {
+            job: job.id,
+            name: job.spec.name.clone(),
+            kind,
+            at,
+            is_array: job.array.is_some(),
+            node: String::new(),
+            elapsed: None,
+            exit: ExitStatus::default(),
+            tasks: Vec::new(),
+            message: String::new(),
+        }
+    }
+
+    /// Creates the notification about the end of a job.
+    fn of_finished(job: &FinishedJob) -> Notification {
+        let last = job.attempts.last();
+        let mut notification = Notification {
+            job: job.id,
+            name: job.spec.name.clone(),
+            kind: NotificationKind::Finished(job.outcome),
+            at: job.finished_at,
+            is_array: job.array.is_some(),
+            node: last.map(|last| last.node_name.clone()).unwrap_or_default(),
+            elapsed: last.and_then(|last| Some(last.finished_at.since(last.started.as_ref()?.at))),
+            exit: last.map(|last| last.exit).unwrap_or_default(),
+            tasks: Vec::new(),
+            message: truncated_to(end_message(job), NOTIFICATION_TEXT_BYTES_MAX),
+        };
+        if let Some(array) = &job.array {
+            let counts = array.unsuccessful.iter().map(|(to, set)| (*to, set.len()));
+            let unsuccessful: u64 = counts.clone().map(|(_, count)| count).sum();
+            let succeeded = job.spec.task_count().saturating_sub(unsuccessful);
+            let counts = [(Outcome::Succeeded, succeeded)].into_iter().chain(counts);
+            notification.tasks = counts.filter(|(_, count)| *count > 0).collect();
+            notification.elapsed = array.started_at.map(|at| job.finished_at.since(at));
+            notification.exit.code = array.exit_code_max;
+        }
+        notification
+    }
+}
+
+/// Why a job has finished, beyond its outcome and exit status.
+fn end_message(job: &FinishedJob) -> String {
+    let cancel = job.cancel.as_ref();
+    match cancel.filter(|_| job.outcome == Outcome::Cancelled) {
+        _ if !job.message.is_empty() => job.message.clone(),
+        Some(cancel) if cancel.reason.is_empty() => format!("requested by {}", cancel.by),
+        Some(cancel) => format!("requested by {} ({})", cancel.by, cancel.reason),
+        None => (job.attempts.last()).map_or_else(String::new, |last| last.message.clone()),
+    }
+}
