@@ -8,7 +8,7 @@
 //! 2. `started`, or `failed CODE REASON`.
 //! 3. After `started`: `lost REASON` if output was lost, then `complete`. Without `complete` this
 //!    process was killed while it copied output.
-//! 4. `exit CODE`.
+//! 4. `oom` if the OOM killer has killed a process of the container, then `exit CODE`.
 //!
 //! The signal [`signals::KILL_JOB`] kills the job but leaves time to copy its remaining output.
 #![allow(
@@ -36,6 +36,11 @@ const STDOUT: &str = "/.godocker/stdout";
 const STDERR: &str = "/.godocker/stderr";
 /// Status file for the agent.
 const STATUS: &str = "/.godocker/status";
+/// The files of the container's cgroup that count OOM kills, with cgroup v2 and v1.
+const OOM_COUNTERS: [&str; 2] = [
+    "/sys/fs/cgroup/memory.events",
+    "/sys/fs/cgroup/memory/memory.oom_control",
+];
 /// Exit code for errors of this process, as with `docker run`.
 const INIT_FAILED: u8 = 125;
 /// Exit code of a second start. The agent then uses the code that the first has reported.
@@ -50,7 +55,10 @@ fn main() -> ExitCode {
         let _ = report(&format!("lost {error}"));
         INIT_FAILED
     });
-    // Only needed if the engine loses the exit code.
+    // The engine also observes both, unless it crashes.
+    if has_oom_kills() {
+        let _ = report("oom");
+    }
     let _ = report(&format!("exit {code}"));
     ExitCode::from(code)
 }
@@ -114,6 +122,16 @@ fn start(program: &OsStr, args: impl Iterator<Item = OsString>) -> io::Result<Ch
 /// The search path for programs, also passed to the program.
 fn path() -> OsString {
     std::env::var_os("PATH").unwrap_or_else(|| OsStr::new("/usr/bin:/bin").to_owned())
+}
+
+fn has_oom_kills() -> bool {
+    let mut texts = OOM_COUNTERS.iter().flat_map(std::fs::read_to_string);
+    texts.any(|text| {
+        let mut counts = text
+            .lines()
+            .filter_map(|line| line.strip_prefix("oom_kill "));
+        counts.any(|count| count != "0")
+    })
 }
 
 fn report(line: &str) -> io::Result<()> {

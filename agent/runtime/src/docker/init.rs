@@ -55,6 +55,8 @@ pub(super) struct InitReport {
     complete: bool,
     /// The exit code of the init, which is that of the program if it was started.
     pub(super) exit_code: Option<u8>,
+    /// The OOM killer has killed a process of the container.
+    pub(super) oom_killed: bool,
 }
 
 /// A bind mount of a file that the init needs.
@@ -211,6 +213,7 @@ impl InitReport {
             match keyword {
                 "starting" => report.has_run = true,
                 "exit" => report.exit_code = rest.parse().ok(),
+                "oom" => report.oom_killed = true,
                 "started" => report.started = true,
                 "complete" => report.complete = true,
                 "lost" => report.lost = Some(first_line(rest)),

@@ -2,7 +2,9 @@
 //!
 //! The engine stores a start only after the container runs. After a crash in between, it lists the
 //! container as never started and would run it again. After a crash during an exit, it reports the
-//! exit code 255.
+//! exit code 0 or 255. It also misses OOM kills while it is down.
+//!
+//! A job can write to the report. That lets it claim only an exit that it could also cause.
 
 use std::time::Duration;
 
@@ -14,12 +16,12 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::time::{Instant, sleep};
 
-use super::init::Init;
+use super::init::{Init, InitReport};
 use super::inspect::{ContainerInfo, ContainerPhase};
 use super::{DockerRuntime, find_cgroup};
 
 /// What the engine reports if it does not know the exit code.
-const UNKNOWN_EXIT_CODE: i32 = 255;
+const UNKNOWN_EXIT_CODES: [i32; 2] = [0, 255];
 /// Poll interval while killed processes exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -34,10 +36,10 @@ impl DockerRuntime {
             ContainerPhase::Created if Init::report(attempt_dir)?.has_run => {
                 return self.recover_start(attempt_dir).await;
             }
-            ContainerPhase::Exited { exit, .. } if exit.code == Some(UNKNOWN_EXIT_CODE) => {
-                exit.code = reported_exit_code(attempt_dir)?.or(exit.code);
+            ContainerPhase::Exited { exit, .. } => {
+                *exit = corrected(*exit, &Init::report(attempt_dir)?);
             }
-            _ => {}
+            ContainerPhase::Created | ContainerPhase::Running { .. } => {}
         }
         Ok(Some(info))
     }
@@ -56,12 +58,12 @@ impl DockerRuntime {
         };
         self.kill_processes(attempt_dir, &info.id).await?;
         info.started.at = info.created_at;
+        let unknown = ExitStatus {
+            oom_killed: self.stats.oom_killed(attempt_dir.attempt).await,
+            ..ExitStatus::default()
+        };
         info.phase = ContainerPhase::Exited {
-            exit: ExitStatus {
-                code: reported_exit_code(attempt_dir)?,
-                signal: None,
-                oom_killed: self.stats.oom_killed(attempt_dir.attempt).await,
-            },
+            exit: corrected(unknown, &Init::report(attempt_dir)?),
             at: clock::now(),
         };
         Ok(Some(info))
@@ -91,6 +93,36 @@ impl DockerRuntime {
     }
 }
 
-fn reported_exit_code(attempt_dir: &AttemptDir) -> Result<Option<i32>, RuntimeError> {
-    Ok(Init::report(attempt_dir)?.exit_code.map(i32::from))
+/// Completes the exit status of the engine with that of the init.
+fn corrected(exit: ExitStatus, report: &InitReport) -> ExitStatus {
+    let known = exit.code.filter(|code| !UNKNOWN_EXIT_CODES.contains(code));
+    ExitStatus {
+        code: known.or(report.exit_code.map(i32::from)).or(exit.code),
+        signal: exit.signal,
+        oom_killed: exit.oom_killed || report.oom_killed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reported_code_replaces_only_an_unknown_one() {
+        for (of_engine, of_init, expected) in [
+            (Some(0), Some(3), Some(3)),
+            (Some(255), Some(0), Some(0)),
+            (None, Some(7), Some(7)),
+            (Some(137), Some(0), Some(137)),
+            (Some(255), None, Some(255)),
+        ] {
+            let exit = ExitStatus {
+                code: of_engine,
+                ..ExitStatus::default()
+            };
+            let mut report = InitReport::default();
+            report.exit_code = of_init;
+            assert_eq!(corrected(exit, &report).code, expected);
+        }
+    }
 }

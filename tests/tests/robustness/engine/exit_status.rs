@@ -20,7 +20,7 @@ use super::fixture::{attempts, submit};
 
 /// Number of tasks, unless `ATTEMPTS` is set.
 const ATTEMPTS: u64 = 15;
-/// Most tasks that start between two faults.
+/// Most tasks that start between two faults, unless `TASKS_BETWEEN` is set.
 const TASKS_BETWEEN_MAX: u64 = 5;
 const WORKERS: [&str; 2] = ["worker-1", "worker-2"];
 
@@ -50,7 +50,8 @@ fn expected(task: u64) -> Value {
 #[test]
 fn tasks_run_once_and_keep_their_exit_status() -> anyhow::Result<()> {
     let (count, seed) = (env_or("ATTEMPTS", ATTEMPTS)?, env_or("SEED", 1)?);
-    println!("replay with: SEED={seed} ATTEMPTS={count}");
+    let between = env_or("TASKS_BETWEEN", TASKS_BETWEEN_MAX)?;
+    println!("replay with: SEED={seed} ATTEMPTS={count} TASKS_BETWEEN={between}");
     let mut rng = Rng::new(seed);
     let mut engine = Dockerd::start(DockerdOptions {
         live_restore: true,
@@ -61,7 +62,7 @@ fn tasks_run_once_and_keep_their_exit_status() -> anyhow::Result<()> {
     let job = submit(&live, &["--array", &array, "--mem", "32M"], SCRIPT)?;
 
     let mut faults = 0;
-    while let Some(started) = wait_for_starts(&live, 1 + rng.below(TASKS_BETWEEN_MAX), count)? {
+    while let Some(started) = wait_for_starts(&live, 1 + rng.below(between), count)? {
         let (kills_engine, nodes) = match faults % 3 {
             0 => (true, Vec::new()),
             1 => (rng.below(2) == 0, WORKERS.map(String::from).into()),
