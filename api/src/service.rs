@@ -32,6 +32,7 @@ mod identity_providers;
 mod job_list;
 mod job_record;
 pub(crate) mod job_stream;
+mod job_updates;
 mod jobs;
 mod join_tokens;
 mod keys;

@@ -33,7 +33,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
         "Jobs",
         &[
             "submit", "run", "ps", "show", "logs", "files", "wait", "watch", "cancel", "hold",
-            "release", "update", "rerun",
+            "release", "suspend", "resume", "requeue", "update", "rerun",
         ],
     ),
     (
@@ -186,7 +186,13 @@ pub enum Command {
     Hold(jobs::ActiveJobs),
     /// Let held jobs start
     Release(jobs::ActiveJobs),
-    /// Change how many tasks of an array run at once
+    /// Freeze running jobs; they keep their memory, and their time limit stands still
+    Suspend(jobs::RunningJobs),
+    /// Let suspended jobs continue, as soon as their CPUs are free
+    Resume(jobs::RunningJobs),
+    /// Stop running jobs, and run them again from the beginning
+    Requeue(jobs::RunningJobs),
+    /// Change the time limit, priority, queue or tags of jobs, or the limit of an array
     Update(jobs::Update),
     /// Submit a job, or some of its tasks, again as a new job
     Rerun(job::Rerun),

@@ -56,6 +56,9 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::Hold(args) => update::hold(session, &args, true).await,
         Command::Release(args) => update::hold(session, &args, false).await,
         Command::Update(args) => update::update(session, &args).await,
+        Command::Suspend(args) => update::control(session, &args, "suspend", "suspending").await,
+        Command::Resume(args) => update::control(session, &args, "resume", "resuming").await,
+        Command::Requeue(args) => update::control(session, &args, "requeue", "requeuing").await,
         Command::Ps(args) => ps::ps(session, args).await,
         Command::Show(args) => show::show(session, &args).await,
         Command::Logs(args) => {

@@ -67,6 +67,8 @@ pub const LIST_LIMIT_DEFAULT: usize = 50;
 pub const SELECTED_JOBS_MAX: usize = 100_000;
 /// Maximum number of jobs per cancel request; same as the limit of the server.
 pub const CANCEL_BATCH_MAX: usize = 10_000;
+/// Maximum number of jobs per request that changes their descriptions, which the heads write again.
+pub const EDIT_BATCH_MAX: usize = 200;
 /// Maximum number of projects whose quotas are shown in a list; each takes a request.
 pub const PROJECT_QUOTAS_MAX: usize = 200;
 /// Maximum number of concurrent requests.

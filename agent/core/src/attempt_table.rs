@@ -13,6 +13,8 @@ use model::assignment::{
     Assignment, AttemptEvent, AttemptRef, StatusUpdate, StopCause, StopRequest,
 };
 use model::attempt::Usage;
+use model::control::{ControlEvent, DesiredState};
+use model::signal::Signal;
 use model::spec::JobSpec;
 use model::unit::Millis;
 use tokio::sync::watch;
@@ -36,6 +38,9 @@ struct Entry {
     /// Latest status update, with its sequence number.
     report: Option<(u64, StatusUpdate)>,
     stop: watch::Sender<Option<StopCondition>>,
+    desired: watch::Sender<Option<DesiredState>>,
+    /// Reported whenever there is no start or exit to report.
+    control_event: Option<ControlEvent>,
     exit_acked: watch::Sender<bool>,
     removed: watch::Sender<bool>,
     usage: Option<Usage>,
@@ -50,6 +55,8 @@ pub struct AttemptHandle {
     pub state: PersistedAttempt,
     /// Current stop request.
     pub stop_request: watch::Receiver<Option<StopCondition>>,
+    /// The latest desired state that this process has received.
+    pub desired: watch::Receiver<Option<DesiredState>>,
     /// True once the leader has acknowledged the exit.
     pub exit_acked: watch::Receiver<bool>,
     /// For each previous attempt of the same task on this node, true once its container is removed.
@@ -96,6 +103,7 @@ impl AttemptTable {
             fencing_token: assignment.fencing_token,
         };
         let (stop, stops) = watch::channel(persisted.stop);
+        let (desired, desired_receiver) = watch::channel(None);
         let (exit_acked, exit_acked_receiver) = watch::channel(false);
         let task = attempt_ref.attempt.task;
         let siblings = self.entries.range(task.attempt(0)..=task.attempt(u32::MAX));
@@ -114,6 +122,8 @@ impl AttemptTable {
             stop_on_lease_expiry: assignment.stop_on_lease_expiry,
             report: None,
             stop,
+            desired,
+            control_event: None,
             exit_acked,
             removed: watch::Sender::new(false),
             usage: None,
@@ -132,6 +142,7 @@ impl AttemptTable {
             assignment,
             state: persisted,
             stop_request: stops,
+            desired: desired_receiver,
             exit_acked: exit_acked_receiver,
             previous_attempts,
         })
@@ -147,6 +158,7 @@ impl AttemptTable {
             let condition = StopCondition {
                 cause: stop.cause,
                 grace: stop.grace,
+                signal: stop.signal,
             };
             self.request_stop(attempt_ref, condition);
         }
@@ -156,6 +168,50 @@ impl AttemptTable {
     pub fn request_stop(&self, attempt_ref: AttemptRef, condition: StopCondition) {
         if let Some(entry) = self.get(attempt_ref) {
             entry.request_stop(condition);
+        }
+    }
+
+    /// Passes desired states on to their attempts, unless they have newer ones.
+    pub fn set_desired(&self, states: &[(AttemptRef, DesiredState)]) {
+        for (attempt_ref, new) in states {
+            let Some(entry) = self.get(*attempt_ref) else {
+                continue;
+            };
+            entry.desired.send_if_modified(|current| {
+                let is_newer = current.is_none_or(|current| current.revision < new.revision);
+                if is_newer {
+                    *current = Some(*new);
+                }
+                is_newer
+            });
+        }
+    }
+
+    /// Sets what the leader does not know yet of a running attempt. Returns true if it differs.
+    pub fn set_control_event(
+        &mut self,
+        attempt_ref: AttemptRef,
+        event: Option<ControlEvent>,
+    ) -> bool {
+        let entry = self.entries.get_mut(&attempt_ref.attempt);
+        let Some(entry) = entry.filter(|entry| entry.control_event != event) else {
+            return false;
+        };
+        entry.control_event = event;
+        let outdated = entry
+            .report
+            .take_if(|(_, report)| !is_start(report) && !is_exit(report));
+        if let Some((sequence, _)) = outdated {
+            self.outbox.remove(&sequence);
+        }
+        self.report_control_event(attempt_ref);
+        true
+    }
+
+    fn report_control_event(&mut self, attempt_ref: AttemptRef) {
+        let entry = self.get(attempt_ref).filter(|entry| entry.report.is_none());
+        if let Some(event) = entry.and_then(|entry| entry.control_event.clone()) {
+            self.set_update(attempt_ref, AttemptEvent::Control(event));
         }
     }
 
@@ -177,9 +233,10 @@ impl AttemptTable {
             let Some(entry) = entry.filter(|entry| entry.attempt_ref == *attempt) else {
                 continue;
             };
-            let acked = entry.report.take_if(|(_, report)| !is_exit(report));
+            let acked = entry.report.take_if(|(_, report)| is_start(report));
             if let Some((sequence, _)) = acked {
                 self.outbox.remove(&sequence);
+                self.report_control_event(*attempt);
             }
         }
     }
@@ -295,12 +352,14 @@ impl AttemptTable {
 const LEASE_EXPIRED: StopCondition = StopCondition {
     cause: StopCause::LeaseExpired,
     grace: Millis(0),
+    signal: Signal::Kill,
 };
 
 /// Stops an attempt that has been followed by a later one of the same task.
 const SUPERSEDED: StopCondition = StopCondition {
     cause: StopCause::Orphaned,
     grace: Millis(0),
+    signal: Signal::Kill,
 };
 
 /// True if the container of a previous attempt remains; see [`AttemptHandle::previous_attempts`].
@@ -309,15 +368,14 @@ pub fn any_remaining(previous_attempts: &[watch::Receiver<bool>]) -> bool {
 }
 
 impl Entry {
-    /// The first request sets the cause. A later one can only shorten the grace period.
+    /// The first request sets cause and signal. A later one can only shorten the grace period.
     fn request_stop(&self, new: StopCondition) {
         self.stop.send_if_modified(|current| {
             let stricter = current.is_none_or(|current| new.grace < current.grace);
             if stricter {
-                let cause = current.map_or(new.cause, |current| current.cause);
                 *current = Some(StopCondition {
-                    cause,
                     grace: new.grace,
+                    ..current.unwrap_or(new)
                 });
             }
             stricter
@@ -336,9 +394,16 @@ fn pending_event(spec: &JobSpec, progress: &AttemptProgress) -> Option<AttemptEv
     }
 }
 
+fn is_start(report: &StatusUpdate) -> bool {
+    matches!(
+        report.event,
+        AttemptEvent::Running(_) | AttemptEvent::PortsBound(..)
+    )
+}
+
 fn is_exit(report: &StatusUpdate) -> bool {
     match report.event {
-        AttemptEvent::Running(_) | AttemptEvent::PortsBound(..) => false,
+        AttemptEvent::Running(_) | AttemptEvent::PortsBound(..) | AttemptEvent::Control(_) => false,
         AttemptEvent::Exited(_) => true,
     }
 }

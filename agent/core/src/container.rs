@@ -3,14 +3,7 @@
 use model::attempt::{ExitStatus, StartInfo};
 use model::{AttemptId, FencingToken};
 
-/// How to stop an attempt.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Signal {
-    /// SIGTERM: the job may shut down cleanly.
-    Term,
-    /// SIGKILL.
-    Kill,
-}
+pub use model::signal::Signal;
 
 /// The status of an attempt, as its runtime reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -9,6 +9,7 @@ pub mod attempt_table;
 pub mod backoff;
 pub mod clock;
 pub mod container;
+pub mod control;
 pub mod error_chain;
 pub mod join_token;
 pub mod lease_deadline;

@@ -129,6 +129,7 @@ mod tests {
         AttemptProgress::Running(Running {
             started: StartInfo::default(),
             boot_ms: 5,
+            control: Default::default(),
         })
     }
 

@@ -161,7 +161,7 @@ pub(crate) fn container_missing(
 
 fn outcome_of(cause: StopCause) -> Outcome {
     match cause {
-        StopCause::Cancel | StopCause::Orphaned => Outcome::Cancelled,
+        StopCause::Cancel | StopCause::Orphaned | StopCause::Requeue => Outcome::Cancelled,
         StopCause::TimeLimit => Outcome::TimedOut,
         StopCause::LeaseExpired => Outcome::NodeFailed,
         StopCause::OutputLimit => Outcome::OutputLimitExceeded,
@@ -172,6 +172,7 @@ fn outcome_of(cause: StopCause) -> Outcome {
 fn stop_message(cause: StopCause) -> &'static str {
     match cause {
         StopCause::Cancel => "cancelled",
+        StopCause::Requeue => "stopped to be requeued",
         StopCause::TimeLimit => "stopped: time limit reached",
         StopCause::LeaseExpired => "stopped: the node lost contact with the leader",
         StopCause::Orphaned => "stopped: no longer assigned to this node",

@@ -2,6 +2,8 @@
 
 use model::assignment::{ExitReport, StopCause};
 use model::attempt::StartInfo;
+use model::control::DesiredState;
+use model::signal::Signal;
 use model::unit::Millis;
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +23,8 @@ pub struct StopCondition {
     pub cause: StopCause,
     /// Grace period between SIGTERM and SIGKILL.
     pub grace: Millis,
+    /// Sent in place of SIGTERM.
+    pub signal: Signal,
 }
 
 /// Persisted progress of an attempt.
@@ -41,4 +45,22 @@ pub struct Running {
     pub started: StartInfo,
     /// Start in milliseconds since boot, including suspend.
     pub boot_ms: u64,
+    /// Suspensions and changes of the time limit.
+    pub control: ControlProgress,
+}
+
+/// What a worker has done about the [`DesiredState`] of an attempt. Times are since boot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ControlProgress {
+    /// The latest desired state.
+    pub desired: Option<DesiredState>,
+    /// How long the attempt had run, within its time limit, when that was last changed. A shorter
+    /// limit expires then, so that the grace period is still whole.
+    pub time_limit_min: Millis,
+    /// Since when its processes are frozen.
+    pub suspended_since: Option<Millis>,
+    /// Total length of previous suspensions.
+    pub suspended_for: Millis,
+    /// The time limit that the last warning signal has announced.
+    pub warned_of: Option<Millis>,
 }

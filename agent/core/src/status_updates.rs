@@ -29,6 +29,8 @@ pub fn acks_by_node(updates: &[(NodeId, StatusUpdate)]) -> BTreeMap<NodeId, Acks
         match update.event {
             AttemptEvent::Running(_) | AttemptEvent::PortsBound(..) => acks.running.push(attempt),
             AttemptEvent::Exited(_) => acks.exited.push(attempt),
+            // The next desired state acknowledges it.
+            AttemptEvent::Control(_) => {}
         }
     }
     by_node

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use model::assignment::{AttemptEvent, AttemptRef, StatusUpdate};
+use model::control::ControlEvent;
 
 /// Maximum number of attempts with pending updates per node.
 const UPDATES_MAX: usize = 16 * 1_024;
@@ -68,6 +69,8 @@ pub fn text_bytes(event: &AttemptEvent) -> usize {
     let (started, message) = match event {
         AttemptEvent::Running(started) | AttemptEvent::PortsBound(started, _) => (Some(started), 0),
         AttemptEvent::Exited(exit) => (exit.start_info.as_ref(), exit.message.len()),
+        AttemptEvent::Control(ControlEvent::NotFrozen(_, reason)) => (None, reason.len()),
+        AttemptEvent::Control(_) => (None, 0),
     };
     message + started.map_or(0, |start| start.container.len() + start.image_digest.len())
 }

@@ -24,6 +24,8 @@ pub struct WorkerView {
     attempts: BTreeSet<AttemptRef>,
     /// Attempts that it was told to stop, with the grace period.
     stopping: BTreeMap<AttemptRef, Millis>,
+    /// The revisions of the desired states that it was sent.
+    revisions: BTreeMap<AttemptRef, u64>,
 }
 
 /// Committed status updates of one node, to be acknowledged.
@@ -42,6 +44,7 @@ impl WorkerView {
             term,
             attempts: attempts.into_iter().collect(),
             stopping: BTreeMap::new(),
+            revisions: BTreeMap::new(),
         };
     }
 
@@ -78,6 +81,11 @@ impl WorkerView {
             .collect();
         let mut commands = to_messages(diff.assign);
         commands.extend(stop);
+        diff.control.retain(|(attempt, desired)| {
+            self.revisions.insert(*attempt, desired.revision) != Some(desired.revision)
+        });
+        let control = diff.control.chunks(COMMANDS_PER_MESSAGE);
+        commands.extend(control.map(|chunk| WorkerCommand::Control(chunk.to_vec())));
         commands
     }
 
@@ -100,6 +108,7 @@ impl WorkerView {
         for attempt in &acks.exited {
             self.attempts.remove(attempt);
             self.stopping.remove(attempt);
+            self.revisions.remove(attempt);
         }
         let running = (!acks.running.is_empty()).then_some(WorkerCommand::AckRunning(acks.running));
         let exited = (!acks.exited.is_empty()).then_some(WorkerCommand::AckExited(acks.exited));

@@ -71,6 +71,7 @@ pub(crate) fn variables(
     set("GO_CPU_LIMIT", &resources.cpu.to_string());
     set("GO_MEMORY", &resources.memory.0.to_string());
     set("GO_JOBDIR", work);
+    set("GO_EXTEND", &format!("{work}/{}", crate::EXTEND_FILE));
     if let Some(array) = &assignment.array {
         vars.extend(array_variables(task.index, array));
     }

@@ -44,6 +44,9 @@ pub use credentials::CredentialProvider;
 /// Path of the secrets in the container.
 pub const SECRETS_DIR: &str = "/run/secrets";
 
+/// The file in the job directory with which a job requests more time: `$GO_EXTEND`.
+pub const EXTEND_FILE: &str = ".go-extend";
+
 /// Bytes of an attempt's output to store: one more than its limit, to show that it was exceeded.
 pub(crate) fn output_bytes(limit: Option<Bytes>) -> u64 {
     limit.map_or(u64::MAX, |limit| limit.0.saturating_add(1))
@@ -99,6 +102,27 @@ pub trait Runtime: Send + Sync {
     fn cgroup(&self, attempt_dir: &AttemptDir) -> Option<CgroupPaths> {
         let _ = attempt_dir;
         None
+    }
+
+    /// Freezes or thaws all processes of a running attempt, with the freezer of its cgroup. If they
+    /// cannot all be frozen, none stays frozen.
+    fn set_frozen<'a>(
+        &'a self,
+        attempt_dir: &'a AttemptDir,
+        frozen: bool,
+    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        let cgroup = self.cgroup(attempt_dir);
+        Box::pin(blocking("freeze", move || {
+            let result = match cgroup {
+                Some(cgroup) => cgroup.set_frozen(frozen).map_err(|error| error.to_string()),
+                None if frozen => Err("the attempt has no cgroup on this node".into()),
+                None => Ok(()),
+            };
+            result.map_err(|reason| RuntimeError::Unavailable {
+                call: "freeze",
+                reason,
+            })
+        }))
     }
 
     /// Waits for the attempt to exit. Cancel safe: may be dropped and called again.

@@ -53,7 +53,14 @@ async fn temporary_and_deleted_files_count_towards_the_disk_limit() {
         storage.write_meta(attempt_dir.attempt, &meta).unwrap();
         wait_for_text(&attempt_dir.stdout(), "up").await;
         let limit = Some(Bytes::mebi(2));
-        let excess = wait_disk_limit(&storage, &fixture.runtime, &attempt_dir, limit).await;
+        let excess = wait_disk_limit(
+            &storage,
+            &fixture.runtime,
+            &attempt_dir,
+            limit,
+            Default::default(),
+        )
+        .await;
         assert_eq!(excess, DiskLimitExcess::Size, "{text}");
         fixture.remove_and_verify(&attempt_dir).await;
     }

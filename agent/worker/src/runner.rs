@@ -23,6 +23,7 @@ use model::AttemptId;
 use model::account::UserName;
 use model::assignment::{Assignment, AttemptRef, StatusUpdate, StopRequest};
 use model::attempt::Usage;
+use model::control::DesiredState;
 use model::disk_usage::{DiskUsage, RemainingQuota};
 use model::unit::Millis;
 use runtime::Runtime;
@@ -134,6 +135,11 @@ impl Runner {
         self.shared.table().stop(stops);
     }
 
+    /// Suspends or resumes attempts, or changes their time limits.
+    pub fn set_desired(&self, states: &[(AttemptRef, DesiredState)]) {
+        self.shared.table().set_desired(states);
+    }
+
     /// Stops all attempts that may be requeued, after the lease has expired. Returns how many.
     pub fn stop_on_lease_expiry(&self) -> usize {
         self.shared.table().stop_on_lease_expiry()
@@ -151,6 +157,8 @@ impl Runner {
     /// Acknowledges starts that a leader has committed.
     pub fn ack_running(&self, attempts: &[AttemptRef]) {
         self.shared.table().ack_running(attempts);
+        // Other events may have waited for these.
+        self.shared.notify_outbox();
     }
 
     /// Acknowledges exits that a leader has committed: the attempts may be removed.

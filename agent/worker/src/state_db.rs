@@ -275,6 +275,7 @@ mod tests {
         let stop = Some(StopCondition {
             cause: StopCause::Cancel,
             grace: Millis(5),
+            signal: Default::default(),
         });
         let persisted = PersistedAttempt {
             progress: AttemptProgress::Accepted,

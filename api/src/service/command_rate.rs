@@ -55,6 +55,9 @@ pub(crate) fn size_cost(command: &Command) -> u32 {
             let ranges = cancel.tasks.as_ref().map_or(0, IndexSet::range_count);
             cancel.jobs.len() * cancel.reason.len() + ranges * size_of::<(u32, u32)>()
         }
+        Command::ControlJobs(control) => {
+            control.tasks.as_ref().map_or(0, IndexSet::range_count) * size_of::<(u32, u32)>()
+        }
         _ => 0,
     };
     u32::try_from(bytes.div_ceil(1 << 10)).unwrap_or(u32::MAX)
@@ -181,6 +184,7 @@ mod tests {
             by: "ada".into(),
             reason: "x".repeat(1 << 10),
             grace: None,
+            signal: Default::default(),
             tasks: None,
         });
         assert_eq!(size_cost(&cancel), 100);

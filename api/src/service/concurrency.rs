@@ -112,6 +112,7 @@ impl ConcurrencyLimits {
             Command::SubmitJobs(submit) => submit.specs.len(),
             Command::CancelJobs(cancel) => cancel.jobs.len(),
             Command::UpdateJobs(update) => update.jobs.len(),
+            Command::ControlJobs(control) => control.jobs.len(),
             _ => 0,
         };
         if jobs * limits::CHANGES_ACTIVE_PER_USER_MAX <= limits::PROPOSED_JOBS_PER_USER_MAX {

@@ -4,6 +4,7 @@
 
 pub(crate) mod account;
 pub(crate) mod array;
+mod control;
 pub(crate) mod event;
 pub(crate) mod job;
 pub(crate) mod node;

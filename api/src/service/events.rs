@@ -99,6 +99,8 @@ fn is_about(event: &Event, job: JobId) -> bool {
         Event::CancelRequested { job: id, .. } | Event::JobFinished { job: id, .. } => *id == job,
         Event::AttemptPlaced { attempt, .. }
         | Event::AttemptStarted { attempt, .. }
+        | Event::AttemptSuspended { attempt, .. }
+        | Event::AttemptResumed { attempt, .. }
         | Event::AttemptFinished { attempt, .. } => attempt.task.job == job,
         Event::NodeJoined { .. }
         | Event::NodeStatus { .. }

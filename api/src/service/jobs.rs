@@ -1,4 +1,4 @@
-//! Show jobs, wait for them, change and cancel them.
+//! Show jobs, wait for them and cancel them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,10 +7,9 @@ use api_types::job::{Job, LiveUsage};
 use api_types::job_request::{
     BatchCancelRequest, CancelRequest, CancelResponse, CancelResult, CancelledJob,
 };
-use api_types::job_update::{UpdateRequest, UpdateResponse, UpdateResult, UpdatedJob};
 use api_types::query::{ReadQuery, WaitQuery};
 use model::account::{Role, Scope};
-use model::command::{self, CancelJobs, Command, MarkJobLost, Reply, UpdateJobs};
+use model::command::{self, CancelJobs, Command, MarkJobLost, Reply};
 use model::index_set::IndexSet;
 use model::limits::{CANCEL_MAX, GRACE_PERIOD_MAX};
 use model::{JobId, JobRef, Millis};
@@ -18,7 +17,6 @@ use tokio::time::{Instant, timeout};
 
 use super::caller::Caller;
 use super::convert::array::INDICES_HINT;
-use super::convert::convert_enum;
 use super::convert::job::View;
 use super::error::Error;
 use super::job_record::task_not_found;
@@ -130,6 +128,7 @@ impl Caller {
             ids: vec![id.job.0],
             reason: request.reason,
             grace_period_seconds: request.grace_period_seconds,
+            signal: request.signal,
         };
         let response = self.cancel(request, tasks).await?;
         let mut items = response.items.iter();
@@ -147,33 +146,6 @@ impl Caller {
         self.cancel(request, None).await
     }
 
-    /// Holds, releases or changes jobs.
-    pub(crate) async fn update_jobs(
-        &self,
-        request: UpdateRequest,
-    ) -> Result<UpdateResponse, Error> {
-        let command = Command::UpdateJobs(UpdateJobs {
-            jobs: job_ids(request.ids)?,
-            by: self.name().clone(),
-            hold: request.hold,
-            max_running: request.max_running,
-        });
-        let applied = self.propose(command).await?;
-        let results = match applied.reply {
-            Reply::Updated(results) => results.into_iter(),
-            Reply::Rejected(rejection) => return Err(rejection.into()),
-            _ => return Err(Error::internal("unexpected reply type")),
-        };
-        self.service.wait_applied(applied.index).await;
-        let items = results.map(|(id, result)| UpdatedJob {
-            id: id.0,
-            result: update_result(result),
-        });
-        Ok(UpdateResponse {
-            items: items.collect(),
-        })
-    }
-
     async fn cancel(
         &self,
         request: BatchCancelRequest,
@@ -189,12 +161,16 @@ impl Caller {
             let hint = "use a shorter time between SIGTERM and SIGKILL";
             return Err(Error::invalid("grace_period_seconds", message, hint));
         }
+        let signal = request.signal.as_deref().map(str::parse).transpose();
+        let signal =
+            signal.map_err(|text: String| Error::invalid("signal", text, "omit it for TERM"))?;
         let command = Command::CancelJobs(CancelJobs {
             jobs,
             tasks,
             by: self.name().clone(),
             reason: convert::checked_reason(request.reason.unwrap_or_default())?,
             grace,
+            signal: signal.unwrap_or_default(),
         });
         let applied = self.propose(command).await?;
         let results = match applied.reply {
@@ -248,7 +224,7 @@ impl Caller {
 }
 
 /// Checks the length of a list of jobs, and removes duplicates: each would cost as much again.
-fn job_ids(ids: Vec<u64>) -> Result<Vec<JobId>, Error> {
+pub(super) fn job_ids(ids: Vec<u64>) -> Result<Vec<JobId>, Error> {
     if ids.is_empty() || ids.len() > CANCEL_MAX {
         let message = format!("{} jobs; must be 1 to {CANCEL_MAX}", ids.len());
         let hint = "split the list into several requests";
@@ -260,9 +236,4 @@ fn job_ids(ids: Vec<u64>) -> Result<Vec<JobId>, Error> {
         .filter(|id| seen.insert(*id))
         .map(JobId)
         .collect())
-}
-
-convert_enum! {
-    update_result: command::UpdateResult => UpdateResult,
-    [Updated, NotFound, NotPending, NotArray, HeldByOther]
 }

@@ -6,10 +6,11 @@ use api_types::job_request::{
     BatchCancelRequest, BatchSubmitRequest, BatchSubmitResponse, CancelRequest, CancelResponse,
     JobRequest, SubmitResponse,
 };
-use api_types::job_update::{UpdateRequest, UpdateResponse};
+use api_types::job_update::{ControlRequest, UpdateRequest, UpdateResponse};
 use api_types::query::{JobQuery, ReadQuery, WaitQuery};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use model::command::ControlAction;
 
 use super::extract::{JobIdPath, Json, OptionalJson, Query};
 use crate::limits::BATCH_BYTES_MAX;
@@ -179,6 +180,55 @@ pub(crate) async fn update_jobs(
     Json(request): Json<UpdateRequest>,
 ) -> Result<axum::Json<UpdateResponse>, Error> {
     Ok(axum::Json(caller.update_jobs(request).await?))
+}
+
+/// Suspend running jobs or tasks.
+///
+/// They become `suspended` once their nodes have frozen them. If that fails, they keep running and
+/// their `message` says why.
+#[utoipa::path(
+    post, path = "/jobs:suspend", tag = "jobs", request_body = ControlRequest,
+    responses((status = 200, body = UpdateResponse)),
+)]
+pub(crate) async fn suspend_jobs(
+    caller: Caller,
+    Json(request): Json<ControlRequest>,
+) -> Result<axum::Json<UpdateResponse>, Error> {
+    Ok(axum::Json(
+        caller.control_jobs(ControlAction::Suspend, request).await?,
+    ))
+}
+
+/// Resume suspended jobs or tasks.
+///
+/// They stay `suspended` until their CPUs are free.
+#[utoipa::path(
+    post, path = "/jobs:resume", tag = "jobs", request_body = ControlRequest,
+    responses((status = 200, body = UpdateResponse)),
+)]
+pub(crate) async fn resume_jobs(
+    caller: Caller,
+    Json(request): Json<ControlRequest>,
+) -> Result<axum::Json<UpdateResponse>, Error> {
+    Ok(axum::Json(
+        caller.control_jobs(ControlAction::Resume, request).await?,
+    ))
+}
+
+/// Stop running jobs or tasks, and run them again from the beginning.
+///
+/// Not idempotent: a repeated request may stop the next attempt.
+#[utoipa::path(
+    post, path = "/jobs:requeue", tag = "jobs", request_body = ControlRequest,
+    responses((status = 200, body = UpdateResponse)),
+)]
+pub(crate) async fn requeue_jobs(
+    caller: Caller,
+    Json(request): Json<ControlRequest>,
+) -> Result<axum::Json<UpdateResponse>, Error> {
+    Ok(axum::Json(
+        caller.control_jobs(ControlAction::Requeue, request).await?,
+    ))
 }
 
 /// Mark a job on a lost node as lost. Only do this if the job certainly no longer runs.

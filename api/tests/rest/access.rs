@@ -30,7 +30,7 @@ enum Access {
 use Access::{Admins, Operators, Public, Users};
 
 /// Alice has the pending job 1 and the finished job 2, bob the pending jobs 3 and 4.
-const ROWS: [Row; 80] = [
+const ROWS: [Row; 83] = [
     ("GET", "/cluster", "/cluster", "", Public),
     ("GET", "/livez", "/livez", "", Public),
     ("GET", "/readyz", "/readyz", "", Public),
@@ -54,20 +54,11 @@ const ROWS: [Row; 80] = [
         r#"{"jobs":[{"argv":["true"]}]}"#,
         Users,
     ),
-    (
-        "POST",
-        "/jobs:cancel",
-        "/jobs:cancel",
-        r#"{"ids":[1]}"#,
-        Users,
-    ),
-    (
-        "POST",
-        "/jobs:update",
-        "/jobs:update",
-        r#"{"ids":[1]}"#,
-        Users,
-    ),
+    ("POST", "/jobs:cancel", "/jobs:cancel", IDS, Users),
+    ("POST", "/jobs:update", "/jobs:update", IDS, Users),
+    ("POST", "/jobs:requeue", "/jobs:requeue", IDS, Users),
+    ("POST", "/jobs:resume", "/jobs:resume", IDS, Users),
+    ("POST", "/jobs:suspend", "/jobs:suspend", IDS, Users),
     ("GET", "/jobs/{id}", "/jobs/1", "", Users),
     ("GET", "/jobs/{id}", "/jobs/3", "", Operators),
     ("GET", "/jobs/{id}/wait", "/jobs/2/wait", "", Users),
@@ -448,3 +439,6 @@ async fn job_of_another_user_is_not_found() {
     let other_job = head.request("bob", "GET", "/jobs/3", "").await.expect(200);
     assert_eq!(other_job["state"], "pending");
 }
+
+/// The body of requests about several jobs.
+const IDS: &str = r#"{"ids":[1]}"#;

@@ -60,6 +60,7 @@ async fn cancel_all(head: &TestHead, jobs: Vec<JobId>) {
         by,
         reason,
         grace,
+        signal: Default::default(),
         tasks: None,
     }))
     .await;

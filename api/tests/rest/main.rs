@@ -13,6 +13,7 @@ mod fuzz;
 mod identity_providers;
 mod invalid_requests;
 mod job_list;
+mod job_updates;
 mod jobs;
 mod login;
 mod logs;

@@ -70,6 +70,10 @@ pub mod kind {
     pub const ATTEMPT_ASSIGNED: &str = "attempt.assigned";
     /// An attempt has started: `job`, `attempt`, `owner`, `node`.
     pub const ATTEMPT_STARTED: &str = "attempt.started";
+    /// An attempt was suspended: `job`, `attempt`, `owner`, `node`.
+    pub const ATTEMPT_SUSPENDED: &str = "attempt.suspended";
+    /// An attempt was resumed: `job`, `attempt`, `owner`, `node`.
+    pub const ATTEMPT_RESUMED: &str = "attempt.resumed";
     /// An attempt has finished: `job`, `attempt`, `owner`, `node`, `state`, `exit_code`,
     /// `requeued`.
     pub const ATTEMPT_FINISHED: &str = "attempt.finished";
@@ -83,12 +87,14 @@ pub mod kind {
     pub const NODE_REMOVED: &str = "node.removed";
 
     /// Every event type.
-    pub const ALL: [&str; 10] = [
+    pub const ALL: [&str; 12] = [
         JOB_SUBMITTED,
         JOB_CANCEL_REQUESTED,
         JOB_FINISHED,
         ATTEMPT_ASSIGNED,
         ATTEMPT_STARTED,
+        ATTEMPT_SUSPENDED,
+        ATTEMPT_RESUMED,
         ATTEMPT_FINISHED,
         NODE_JOINED,
         NODE_STATUS,

@@ -46,7 +46,7 @@ pub struct Job {
     pub cpu: f64,
     /// Requested memory in bytes. For a task that is retried, it may have grown.
     pub memory_bytes: u64,
-    /// Time limit in seconds.
+    /// Time limit in seconds, including the extension that the current attempt was granted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_limit_seconds: Option<u64>,
     /// Time of submission.
@@ -54,6 +54,9 @@ pub struct Job {
     /// Start time of the current or last attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<String>,
+    /// Seconds for which the current or last attempt has been suspended, if it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub suspended_seconds: Option<u64>,
     /// Time at which the job finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<String>,
@@ -72,13 +75,14 @@ pub struct Job {
     /// True if the kernel's OOM killer killed a process of the last attempt.
     #[serde(default)]
     pub oom_killed: bool,
-    /// Why the job is pending, or why its state is unknown, as text.
+    /// Why the job is pending or suspended, or why its state is unknown, as text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Why the job is pending, as a code for programs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<ReasonCode>,
-    /// Details of how the job finished, beyond the exit code.
+    /// Details of how the job finished, beyond the exit code. While it runs: why it could not be
+    /// suspended or extended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
     /// Cancellation request. Absent if there was none.
@@ -154,7 +158,7 @@ pub struct TaskGroup {
     pub indices: Option<String>,
 }
 
-/// State of a job or task. The first six states are active, the others are final.
+/// State of a job or task. The first seven states are active, the others are final.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum JobState {
@@ -166,7 +170,9 @@ pub enum JobState {
     Starting,
     /// Running.
     Running,
-    /// Being cancelled; the container has not stopped yet.
+    /// Its processes are frozen until it is resumed.
+    Suspended,
+    /// Being cancelled or requeued; the container has not stopped yet.
     Stopping,
     /// The node is down, so it is not known whether the job still runs.
     Unknown,
@@ -200,11 +206,12 @@ pub enum JobState {
 
 impl JobState {
     /// Every state, active ones first.
-    pub const ALL: [JobState; 19] = [
+    pub const ALL: [JobState; 20] = [
         JobState::Pending,
         JobState::Held,
         JobState::Starting,
         JobState::Running,
+        JobState::Suspended,
         JobState::Stopping,
         JobState::Unknown,
         JobState::Succeeded,
@@ -229,6 +236,7 @@ impl JobState {
             JobState::Held => "held",
             JobState::Starting => "starting",
             JobState::Running => "running",
+            JobState::Suspended => "suspended",
             JobState::Stopping => "stopping",
             JobState::Unknown => "unknown",
             JobState::Succeeded => "succeeded",
@@ -269,7 +277,7 @@ pub enum ReasonCode {
     Priority,
     /// The job waits for other jobs.
     Dependency,
-    /// The job is held.
+    /// The job is held, or the array is suspended.
     Held,
     /// The begin time, or the end of the delay of an `after` condition, has not been reached.
     BeginTime,
@@ -313,7 +321,7 @@ pub struct Attempt {
     pub number: u32,
     /// Node of the attempt.
     pub node: String,
-    /// `starting`, `running`, `stopping`, `unknown`, or a final state.
+    /// `starting`, `running`, `suspended`, `stopping`, `unknown`, or a final state.
     pub state: JobState,
     /// Time at which the attempt was assigned to the node.
     pub assigned_at: String,
@@ -435,7 +443,13 @@ mod tests {
             .filter(|s| s.is_finished())
             .collect();
         let active = [
-            "pending", "held", "starting", "running", "stopping", "unknown",
+            "pending",
+            "held",
+            "starting",
+            "running",
+            "suspended",
+            "stopping",
+            "unknown",
         ];
         assert_eq!(finished.len(), JobState::ALL.len() - active.len());
         assert!(

@@ -51,6 +51,9 @@ pub struct JobRequest {
     /// Seconds between SIGTERM and SIGKILL when the job is stopped. Default: 30.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace_period_seconds: Option<u64>,
+    /// Signal that announces the time limit, for example `USR1@60`: SIGUSR1, 60 seconds before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signal: Option<String>,
     /// Requeue the job if its node goes down, once the node has certainly stopped it. Default:
     /// `false`, unless `retry` has the cause `node`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -284,6 +287,9 @@ pub struct CancelRequest {
     /// Seconds between SIGTERM and SIGKILL. Default: the job's own `grace_period_seconds`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace_period_seconds: Option<u64>,
+    /// Signal to send in place of SIGTERM: `HUP`, `INT`, `QUIT`, `KILL`, `USR1` or `USR2`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signal: Option<String>,
 }
 
 /// Request body of `POST /jobs:cancel`.
@@ -298,6 +304,9 @@ pub struct BatchCancelRequest {
     /// Seconds between SIGTERM and SIGKILL. Default: each job's own `grace_period_seconds`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace_period_seconds: Option<u64>,
+    /// Signal to send in place of SIGTERM: `HUP`, `INT`, `QUIT`, `KILL`, `USR1` or `USR2`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signal: Option<String>,
 }
 
 /// Response of cancellation requests.

@@ -1,4 +1,4 @@
-//! The request to change active jobs, and its response.
+//! Requests to change active jobs, and their response.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -15,9 +15,32 @@ pub struct UpdateRequest {
     /// Maximum number of tasks of each array that run at once. 0: no limit. Running tasks continue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_running: Option<u32>,
+    /// Time limit in seconds. Applies to running tasks too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_limit_seconds: Option<u64>,
+    /// Nice value, from 0 to 10000.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nice: Option<i64>,
+    /// Queue. Only for jobs without a task on a node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queue: Option<String>,
+    /// Tags, which replace the current ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tags: Option<Vec<String>>,
 }
 
-/// Response of `POST /jobs:update`.
+/// Request body of `POST /jobs:suspend`, `POST /jobs:resume` and `POST /jobs:requeue`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ControlRequest {
+    /// IDs of the jobs, from 1 to 10,000.
+    pub ids: Vec<u64>,
+    /// Only these tasks of an array, for example `1-5,9`. Requires exactly one ID.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tasks: Option<String>,
+}
+
+/// Response of requests to change jobs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct UpdateResponse {
     /// Results, in the order of the requested job IDs.
@@ -31,6 +54,9 @@ pub struct UpdatedJob {
     pub id: u64,
     /// Result of the update.
     pub result: UpdateResult,
+    /// The reason for `denied`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
 }
 
 /// Result of an update. Unless it is `updated`, the job is unchanged.
@@ -47,4 +73,8 @@ pub enum UpdateResult {
     NotArray,
     /// An operator or a manager of the project holds the job.
     HeldByOther,
+    /// None of the tasks is on a node, or they are being stopped.
+    NotRunning,
+    /// A limit, the policy, or the change of an operator or manager forbids it.
+    Denied,
 }

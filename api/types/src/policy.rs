@@ -64,6 +64,15 @@ pub struct JobPolicy {
     /// Who may publish ports.
     #[serde(default)]
     pub publish_access: AccessList,
+    /// True if other jobs may not use the CPUs of a suspended task.
+    #[serde(default)]
+    pub suspend_keeps_cpu: bool,
+    /// Seconds for which users other than operators may suspend an attempt. Default: 86400.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_suspend_seconds: Option<u64>,
+    /// Seconds that a job may request in addition to its time limit, with `$GO_EXTEND`.
+    #[serde(default)]
+    pub max_extension_seconds: u64,
 }
 
 /// What to do with a pending job that would exceed a quota.

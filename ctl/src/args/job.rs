@@ -157,6 +157,9 @@ pub struct JobOptions {
     /// Time between SIGTERM and SIGKILL when the job is stopped, for example 2m [default: 30s]
     #[arg(long = "grace", value_name = "TIME", value_parser = parse::seconds)]
     pub grace_period_seconds: Option<u64>,
+    /// Send a signal some seconds before the time limit, for example USR1@60
+    #[arg(long, value_name = "NAME@SECONDS")]
+    pub signal: Option<String>,
     /// Whether the job may be requeued.
     #[command(flatten)]
     pub requeue: Requeue,
@@ -295,6 +298,7 @@ impl JobOptions {
         request.memory_bytes = self.memory_bytes.or(request.memory_bytes);
         request.time_limit_seconds = self.time_limit_seconds.or(request.time_limit_seconds);
         request.grace_period_seconds = self.grace_period_seconds.or(request.grace_period_seconds);
+        request.signal = self.signal.or(request.signal.take());
         request.requeue = self.requeue.value().or(request.requeue);
         request.project = self.project.or(request.project.take());
         request.queue = self.queue.or(request.queue.take());

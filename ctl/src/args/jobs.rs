@@ -216,6 +216,9 @@ pub struct Cancel {
     /// Override the job's time between SIGTERM and SIGKILL, for example 10s
     #[arg(long, value_name = "TIME", value_parser = parse::seconds)]
     pub grace: Option<u64>,
+    /// Send this signal in place of TERM: HUP, INT, QUIT, USR1, USR2, or KILL for no grace period
+    #[arg(short, long, value_name = "NAME")]
+    pub signal: Option<String>,
     /// Do not prompt for confirmation
     #[arg(short, long)]
     pub yes: bool,
@@ -229,6 +232,15 @@ pub struct ActiveJobs {
     pub jobs: Vec<Selectors>,
 }
 
+/// `goctl suspend`, `goctl resume` and `goctl requeue`.
+#[derive(Args, Debug)]
+#[command(after_help = ACTIVE_SELECTORS)]
+pub struct RunningJobs {
+    /// Jobs or tasks
+    #[arg(required = true, value_name = "JOB", value_parser = parse_list)]
+    pub jobs: Vec<Selectors>,
+}
+
 /// `goctl update`.
 #[derive(Args, Debug)]
 pub struct Update {
@@ -237,7 +249,22 @@ pub struct Update {
     pub selected: ActiveJobs,
     /// Maximum number of tasks of each array that run at once; 0: no limit
     #[arg(long, value_name = "COUNT")]
-    pub max_running: u32,
+    pub max_running: Option<u32>,
+    /// Time limit, also of running tasks, for example 2h
+    #[arg(long, value_name = "TIME", value_parser = parse::positive_seconds)]
+    pub time: Option<u64>,
+    /// Lower the priority by 0 to 10000
+    #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
+    pub nice: Option<i64>,
+    /// Move jobs that have not started to this queue
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub queue: Option<String>,
+    /// Replace the tags; can be repeated
+    #[arg(long = "tag", value_name = "TAG")]
+    pub tags: Vec<String>,
+    /// Remove all tags
+    #[arg(long, conflicts_with = "tags")]
+    pub no_tags: bool,
 }
 
 /// `goctl nodes`.

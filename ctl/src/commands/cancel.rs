@@ -51,6 +51,7 @@ pub async fn cancel(session: &Session, args: Cancel) -> Result<u8, CliError> {
             ids: batch.iter().map(|selected| selected.id.job).collect(),
             reason: args.reason.clone(),
             grace_period_seconds: args.grace,
+            signal: args.signal.clone(),
         };
         // Cancelling is idempotent.
         let request = Request::new(Method::POST, "/jobs:cancel").body(&body)?;
@@ -99,6 +100,7 @@ async fn cancel_tasks(
             tasks: Some(lists.join(",")),
             reason: args.reason.clone(),
             grace_period_seconds: args.grace,
+            signal: args.signal.clone(),
         };
         let request =
             Request::new(Method::POST, format!("/jobs/{}/cancel", of_job[0].0)).body(&body)?;

@@ -89,7 +89,9 @@ fn efficiency_of(job: &Job) -> Option<Efficiency> {
         timestamp(&attempt.started_at)?,
         timestamp(&attempt.finished_at)?,
     );
-    let elapsed_seconds = to.duration_since(from).as_secs_f64();
+    let suspended = std::time::Duration::from_secs(job.suspended_seconds.unwrap_or(0));
+    let elapsed_seconds =
+        (to.duration_since(from).as_secs_f64() - suspended.as_secs_f64()).max(0.0);
     let requested = job.cpu * elapsed_seconds;
     let share = |used: f64, requested: f64| {
         if requested > 0.0 {

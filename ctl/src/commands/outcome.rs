@@ -63,6 +63,7 @@ pub fn describe(job: &Job) -> String {
     if let (Some(from), Some(to)) = (started, job.finished_at.as_deref())
         && let Some(seconds) = format::seconds_between(from, Some(to), now)
     {
+        let seconds = seconds.saturating_sub(job.suspended_seconds.unwrap_or(0));
         text.push_str(&format!(" after {}", format::duration(seconds)));
     }
     if let Some(node) = &job.node {
@@ -104,6 +105,7 @@ fn describe_state(state: JobState) -> &'static str {
         JobState::Held => "is held",
         JobState::Starting => "is starting",
         JobState::Running => "is running",
+        JobState::Suspended => "is suspended",
         JobState::Stopping => "is stopping",
         JobState::Unknown => "is on a node that is down",
         JobState::Succeeded => "succeeded",

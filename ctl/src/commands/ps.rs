@@ -224,7 +224,8 @@ fn seconds(job: &Job, view: &View) -> Option<u64> {
         }
         _ => started,
     };
-    from.and_then(|from| format::seconds_between(from, job.finished_at.as_deref(), view.now))
+    let seconds = format::seconds_between(from?, job.finished_at.as_deref(), view.now)?;
+    Some(seconds.saturating_sub(job.suspended_seconds.unwrap_or(0)))
 }
 
 /// Formats the node of a job, or the reason why it has none.

@@ -54,7 +54,12 @@ pub async fn show(session: &Session, args: &Show) -> Result<(), CliError> {
         return output.print_one(&spec, |_| String::new());
     }
     let mut usage_error = None;
-    if job.array.is_none() && matches!(job.state, JobState::Running | JobState::Stopping) {
+    if job.array.is_none()
+        && matches!(
+            job.state,
+            JobState::Running | JobState::Suspended | JobState::Stopping
+        )
+    {
         // Live usage comes from the node; print the job even if the node does not respond.
         let request = Request::get(format!("/jobs/{}/usage", job.reference()));
         match client.request_json::<LiveUsage>(&request).await {
@@ -130,6 +135,7 @@ fn page(job: &Job, usage_error: Option<&str>, view: &View) -> String {
                 .as_deref()
                 .map(|at| format::format_time(at, view)),
         ),
+        ("suspended", job.suspended_seconds.map(format::duration)),
         ("used", usage),
         ("attempts", attempts(job)),
     ])
@@ -142,6 +148,7 @@ fn state(job: &Job, view: &View) -> String {
     if let Some(seconds) =
         started.and_then(|from| format::seconds_between(from, finished, view.now))
     {
+        let seconds = seconds.saturating_sub(job.suspended_seconds.unwrap_or(0));
         text.push_str(&format!(", {}", format::duration(seconds)));
     }
     if let Some(node) = &job.node {

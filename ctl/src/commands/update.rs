@@ -1,12 +1,16 @@
-//! `hold`, `release` and `update`: change active jobs.
+//! `hold`, `release`, `update`, `suspend`, `resume` and `requeue`: change active jobs.
 
-use api_types::job_update::{UpdateRequest, UpdateResponse, UpdateResult};
+use api_types::job_update::{
+    ControlRequest, UpdateRequest, UpdateResponse, UpdateResult, UpdatedJob,
+};
 use reqwest::Method;
 
-use crate::args::jobs::{ActiveJobs, Update};
+use crate::args::jobs::{ActiveJobs, RunningJobs, Update};
 use crate::client::Request;
 use crate::error::{CliError, ErrorKind};
-use crate::limits::CANCEL_BATCH_MAX;
+use crate::limits::{CANCEL_BATCH_MAX, EDIT_BATCH_MAX};
+use crate::output::format;
+use crate::parse::selector::Selector;
 use crate::resolve::{self, Scope};
 use crate::session::Session;
 
@@ -34,10 +38,85 @@ pub async fn hold(session: &Session, args: &ActiveJobs, hold: bool) -> Result<()
 /// Returns an error if a job selected by ID cannot be changed.
 pub async fn update(session: &Session, args: &Update) -> Result<(), CliError> {
     let change = UpdateRequest {
-        max_running: Some(args.max_running),
+        max_running: args.max_running,
+        time_limit_seconds: args.time,
+        nice: args.nice,
+        queue: args.queue.clone(),
+        tags: (args.no_tags || !args.tags.is_empty()).then(|| args.tags.clone()),
         ..UpdateRequest::default()
     };
+    if change == UpdateRequest::default() {
+        return Err(CliError::usage("no option given")
+            .field("--time")
+            .hint("use --time, --nice, --queue, --tag, --no-tags or --max-running"));
+    }
     send(session, &args.selected, change, "updated").await
+}
+
+/// `goctl suspend`, `goctl resume` and `goctl requeue`. `verb` is the name of the command.
+///
+/// # Errors
+/// Returns an error if a job selected by ID cannot be changed, or if none can.
+pub async fn control(
+    session: &Session,
+    args: &RunningJobs,
+    verb: &str,
+    done: &str,
+) -> Result<(), CliError> {
+    let client = session.client()?;
+    let mut selectors = args.jobs.concat();
+    // Tasks are not resolved one by one: there may be millions.
+    let mut tasks: Vec<_> = selectors.iter().filter_map(Selector::tasks).collect();
+    selectors.retain(|selector| selector.tasks().is_none());
+    let mut selected = resolve::jobs(client, &selectors, &Scope::active())
+        .await?
+        .jobs;
+    let of_stdin = selected.extract_if(.., |job| job.id.task.is_some());
+    tasks.extend(of_stdin.filter_map(|job| Some((job.id.job, job.id.task?.to_string()))));
+    tasks.sort();
+    let whole = selected
+        .chunks(CANCEL_BATCH_MAX)
+        .map(|batch| ControlRequest {
+            ids: batch.iter().map(|job| job.id.job).collect(),
+            tasks: None,
+        });
+    let partial = tasks.chunk_by(|a, b| a.0 == b.0).map(|of_job| {
+        let lists: Vec<&str> = of_job.iter().map(|(_, list)| list.as_str()).collect();
+        ControlRequest {
+            ids: vec![of_job[0].0],
+            tasks: Some(lists.join(",")),
+        }
+    });
+    let (mut items, mut required) = (Vec::new(), selected.iter().map(|job| job.by_number));
+    for body in whole.chain(partial).collect::<Vec<_>>() {
+        let request = Request::new(Method::POST, format!("/jobs:{verb}")).body(&body)?;
+        // A repeated requeue could stop the next attempt.
+        let request = if verb == "requeue" {
+            request
+        } else {
+            request.idempotent()
+        };
+        let response: UpdateResponse = client.request_json(&request).await?;
+        items.extend(response.items.into_iter().map(|job| Item {
+            name: match &body.tasks {
+                Some(list) if list.parse::<u32>().is_ok() => format!("{}_{list}", job.id),
+                Some(list) => format!("{}_[{}]", job.id, format::sanitize(list)),
+                None => job.id.to_string(),
+            },
+            is_required: required.next().unwrap_or(true),
+            job,
+        }));
+    }
+    report(session, &items, done)
+}
+
+/// The result for one job.
+struct Item {
+    job: UpdatedJob,
+    /// The job or its tasks, as a selector.
+    name: String,
+    /// True if it was selected by ID.
+    is_required: bool,
 }
 
 /// Changes the jobs. Fails if a job selected by ID cannot be changed, or if none can.
@@ -59,31 +138,48 @@ async fn send(
         return Err(whole_jobs_only());
     }
     let mut items = Vec::new();
-    for batch in selected.chunks(CANCEL_BATCH_MAX) {
+    let batch_max = change.hold.map_or(EDIT_BATCH_MAX, |_| CANCEL_BATCH_MAX);
+    for batch in selected.chunks(batch_max) {
         change.ids = batch.iter().map(|job| job.id.job).collect();
         let request = Request::new(Method::POST, "/jobs:update").body(&change)?;
         let response: UpdateResponse = client.request_json(&request.idempotent()).await?;
-        items.extend(response.items);
+        items.extend(
+            response
+                .items
+                .into_iter()
+                .zip(batch)
+                .map(|(job, selected)| Item {
+                    name: job.id.to_string(),
+                    is_required: selected.by_number,
+                    job,
+                }),
+        );
     }
+    report(session, &items, done)
+}
+
+/// Prints the changed jobs. Fails if the change of a job was denied, if a job selected by ID is
+/// unchanged, or if all are.
+fn report(session: &Session, items: &[Item], done: &str) -> Result<(), CliError> {
     if items.is_empty() {
         session.output.status("no matching jobs");
     }
     let updated = || {
         items
             .iter()
-            .filter(|item| item.result == UpdateResult::Updated)
+            .filter(|item| item.job.result == UpdateResult::Updated)
     };
-    session.output.print_one(&items, |_| {
+    let jobs: Vec<_> = items.iter().map(|item| &item.job).collect();
+    session.output.print_one(&jobs, |_| {
         updated()
-            .map(|item| format!("job {}: {done}\n", item.id))
+            .map(|item| format!("job {}: {done}\n", item.name))
             .collect()
     })?;
     let none_updated = updated().next().is_none();
     let mut required = items
         .iter()
-        .zip(&selected)
-        .filter(|(_, job)| job.by_number || none_updated);
-    required.try_for_each(|(item, _)| check(item.id, item.result))
+        .filter(|item| item.is_required || none_updated || item.job.result == UpdateResult::Denied);
+    required.try_for_each(check)
 }
 
 fn whole_jobs_only() -> CliError {
@@ -92,9 +188,20 @@ fn whole_jobs_only() -> CliError {
         .hint("name the whole job")
 }
 
-fn check(id: u64, result: UpdateResult) -> Result<(), CliError> {
-    let (kind, problem, hint) = match result {
+fn check(item: &Item) -> Result<(), CliError> {
+    let id = &item.name;
+    let (kind, problem, hint) = match item.job.result {
         UpdateResult::Updated => return Ok(()),
+        UpdateResult::Denied => {
+            let reason = format::sanitize(item.job.message.as_deref().unwrap_or_default());
+            let message = format!("job {id} is unchanged: {reason}");
+            return Err(CliError::new(ErrorKind::Forbidden, message));
+        }
+        UpdateResult::NotRunning => (
+            ErrorKind::Conflict,
+            "is not running",
+            "to keep a pending job from starting: goctl hold",
+        ),
         UpdateResult::NotFound => (
             ErrorKind::NotFound,
             "has finished or was not found",

@@ -18,6 +18,7 @@ fn policy() -> Value {
                 {"allow": false, "pattern": "*"}],
             "output_limit_bytes": 1_073_741_824, "disk_limit_bytes": 10_737_418_240_u64,
             "publish_access": {"everyone": false, "projects": ["lab"]},
+            "suspend_keeps_cpu": true, "max_suspend_seconds": 3600, "max_extension_seconds": 600,
         },
     })
 }
@@ -46,6 +47,9 @@ images             2 rules: goctl admin policy images
 output-limit       1G
 disk-limit         10G
 publish            projects lab
+suspend-keeps-cpu  yes
+max-suspend-time   1:00:00
+max-extension      10:00
 heartbeat          250ms
 suspect-after      2s
 lease              60s

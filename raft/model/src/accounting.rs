@@ -208,8 +208,6 @@ impl UsageTotals {
         let wait_time = started_at
             .unwrap_or(result.finished_at)
             .since(record.eligible_at);
-        let elapsed =
-            started_at.map_or(Millis(0), |started_at| result.finished_at.since(started_at));
         self.attempts += 1;
         let is_failure = !matches!(result.outcome, Outcome::Succeeded | Outcome::Cancelled);
         self.failed += u64::from(is_failure);
@@ -219,7 +217,7 @@ impl UsageTotals {
         self.io_read = Bytes(self.io_read.0.saturating_add(usage.io_read.0));
         self.io_written = Bytes(self.io_written.0.saturating_add(usage.io_written.0));
         self.wait_time = self.wait_time.plus(wait_time);
-        self.elapsed = self.elapsed.plus(elapsed);
+        self.elapsed = self.elapsed.plus(result.elapsed());
     }
 
     /// The sum of both rows.
@@ -264,6 +262,7 @@ mod tests {
                 placed_at: Timestamp(0),
                 started: None,
                 finished_at: Timestamp(0),
+                suspended_for: Millis(0),
                 outcome,
                 exit: ExitStatus::default(),
                 memory_limit: Bytes(0),

@@ -11,8 +11,11 @@ mod audit;
 mod authorize;
 mod auto_drain;
 mod cancel;
+mod control;
 mod dependencies;
 mod disk_usage;
+mod edit;
+mod extend;
 mod finish;
 mod join;
 mod node;
@@ -97,6 +100,7 @@ impl ApplyContext<'_> {
             Command::SubmitJobs(submit) => self.submit_jobs(submit),
             Command::CancelJobs(cancel) => self.cancel_jobs(&cancel),
             Command::UpdateJobs(update) => self.update_jobs(&update),
+            Command::ControlJobs(control) => self.control_jobs(&control),
             Command::CommitPlan(plan) => self.commit_plan(&plan),
             Command::UpdateAttempts(update) => self.update_attempts(update),
             Command::MarkJobLost(mark) => self.mark_job_lost(&mark),

@@ -10,10 +10,12 @@ use serde::{Deserialize, Serialize};
 use crate::account::{UnixIds, UserName};
 use crate::array::ArrayTask;
 use crate::attempt::{ExitStatus, Outcome, StartInfo, Usage};
+use crate::control::ControlEvent;
 use crate::id::{AttemptId, FencingToken};
 use crate::limits;
 use crate::mount;
 use crate::port::PortBinding;
+use crate::signal::Signal;
 use crate::spec::JobSpec;
 use crate::text::truncated;
 use crate::unit::{Millis, Timestamp};
@@ -130,6 +132,8 @@ pub struct StopRequest {
     pub cause: StopCause,
     /// Time between SIGTERM and SIGKILL.
     pub grace: Millis,
+    /// Sent in place of SIGTERM.
+    pub signal: Signal,
 }
 
 /// Why an attempt is stopped.
@@ -147,6 +151,8 @@ pub enum StopCause {
     OutputLimit,
     /// Reached its disk limit.
     DiskLimit,
+    /// A user has requeued the task.
+    Requeue,
 }
 
 /// An attempt with its fencing token, as a node lists them when it connects.
@@ -180,6 +186,10 @@ impl StatusUpdate {
                 ports.truncate(limits::JOB_PORTS_MAX);
             }
             AttemptEvent::Exited(report) => report.truncate(),
+            AttemptEvent::Control(ControlEvent::NotFrozen(_, reason)) => {
+                *reason = truncated(mem::take(reason));
+            }
+            AttemptEvent::Control(_) => {}
         }
         self
     }
@@ -194,6 +204,8 @@ pub enum AttemptEvent {
     Exited(ExitReport),
     /// It is running, and its published ports are bound.
     PortsBound(StartInfo, Vec<PortBinding>),
+    /// It was suspended, could not be suspended, or requests more time.
+    Control(ControlEvent),
 }
 
 /// The exit of an attempt, as its node saw it.

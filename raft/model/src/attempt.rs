@@ -1,10 +1,12 @@
 //! Attempts and their results.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::mem;
 use serde::{Deserialize, Serialize};
 
+use crate::control::Control;
 use crate::id::{FencingToken, NodeId};
 use crate::limits;
 use crate::port::PortBinding;
@@ -27,6 +29,8 @@ pub struct Attempt {
     pub phase: Phase,
     /// Its published ports, once they are bound.
     pub ports: Vec<PortBinding>,
+    /// What was changed since the placement, if anything.
+    pub control: Option<Box<Control>>,
 }
 
 /// The phase of an attempt, as its node reported it.
@@ -166,6 +170,8 @@ pub struct AttemptResult {
     pub started: Option<StartInfo>,
     /// When it finished, by the node's clock, or by the leader's if the node did not report it.
     pub finished_at: Timestamp,
+    /// How long it was suspended between its start and its end.
+    pub suspended_for: Millis,
     /// The outcome.
     pub outcome: Outcome,
     /// The exit status.

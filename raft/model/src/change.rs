@@ -87,6 +87,24 @@ pub enum Event {
         /// The node.
         node: NodeId,
     },
+    /// A node reported that the processes of an attempt are frozen.
+    AttemptSuspended {
+        /// The attempt.
+        attempt: AttemptId,
+        /// The job's owner.
+        owner: UserName,
+        /// The node.
+        node: NodeId,
+    },
+    /// A suspended attempt may run again.
+    AttemptResumed {
+        /// The attempt.
+        attempt: AttemptId,
+        /// The job's owner.
+        owner: UserName,
+        /// The node.
+        node: NodeId,
+    },
     /// An attempt finished.
     AttemptFinished {
         /// The attempt.

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 
 pub use audit::{AuditedAction, AuditedCommand, Precondition};
 pub use jobs::{
-    CancelJobs, CommitPlan, IdempotencyKey, MarkJobLost, Placement, SubmitJobs, UpdateAttempts,
-    UpdateJobs,
+    CancelJobs, CommitPlan, ControlAction, ControlJobs, IdempotencyKey, MarkJobLost, Placement,
+    SubmitJobs, UpdateAttempts, UpdateJobs,
 };
 pub use reply::{CancelResult, ObjectKind, PlacementError, Rejection, Reply, UpdateResult};
 
@@ -123,12 +123,14 @@ pub enum Command {
     SetClusterVersion(u8),
     /// Revokes all bearer tokens of a user except the one that the caller uses.
     RevokeTokens(UserName),
-    /// Holds or releases jobs, or changes how many tasks of arrays run at once.
+    /// Holds, releases or changes jobs.
     UpdateJobs(UpdateJobs),
     /// Sets the cluster-wide policy for notifications.
     SetNotificationPolicy(Box<NotificationPolicy>),
     /// Records delivered messages, creates the next ones, and warns of time limits.
     UpdateNotifications(UpdateNotifications),
+    /// Suspends, resumes or requeues the tasks of jobs that are on nodes.
+    ControlJobs(ControlJobs),
 }
 
 impl Command {

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::account::UserName;
 use crate::array::Array;
 use crate::attempt::{AttemptResult, Outcome};
+use crate::control::{ControlTotals, SetBy};
 use crate::dependency::FinishedParent;
 use crate::id::JobId;
 use crate::index_set::IndexSet;
@@ -31,13 +32,15 @@ pub struct Job {
     pub owner: UserName,
     /// When its submission was committed.
     pub submitted_at: Timestamp,
-    /// The spec. Stored in its own record because it never changes.
+    /// The spec. Stored in its own record because it rarely changes.
     #[serde(skip)]
     pub spec: Arc<JobSpec>,
     /// The cancellation request, if there is one.
     pub cancel: Option<Box<Cancel>>,
     /// The user who holds the job. No task of a held job is placed.
     pub held_by: Option<Box<UserName>>,
+    /// Who has changed its fields.
+    pub set_by: SetBy,
     /// Set while a task waits for the dependency or the begin time.
     pub wait: Option<Box<Wait>>,
     /// The share of the time limit that the owner was last warned of, in percent.
@@ -50,6 +53,9 @@ pub struct Job {
     /// How many of them are on nodes now. Derived.
     #[serde(skip)]
     pub placed_count: u32,
+    /// See [`Job::control_totals`]; `None` if all are zero. Derived.
+    #[serde(skip)]
+    pub control_totals: Option<Box<ControlTotals>>,
     /// The memory that those have beyond the request of the job. Derived.
     #[serde(skip)]
     pub extra_memory: Bytes,
@@ -133,11 +139,12 @@ impl Job {
         tasks
     }
 
-    /// How many more tasks the hold and the limit of the array allow on nodes.
+    /// How many more tasks a hold, a suspension and the limit of the array allow on nodes.
     pub fn placements_left(&self) -> u32 {
         let limit = self.array.as_ref().and_then(|array| array.max_running);
         match self.held_by {
             Some(_) => 0,
+            None if self.control_totals().whole_job > 0 => 0,
             None => limit.map_or(u32::MAX, |limit| {
                 limit.get().saturating_sub(self.placed_count)
             }),
@@ -178,6 +185,18 @@ impl Job {
             .into_iter()
             .chain(self.cancel.as_deref());
         cancels.min_by_key(|cancel| self.grace_period(cancel))
+    }
+
+    /// True if a task is on a node, and was cancelled or is to be requeued.
+    pub fn is_stopping(&self, task: &Task) -> bool {
+        task.attempt().is_some_and(|attempt| {
+            attempt.requeued_by().is_some() || self.cancel_of(task).is_some()
+        })
+    }
+
+    /// Sums over the changes of its attempts.
+    pub fn control_totals(&self) -> ControlTotals {
+        self.control_totals.as_deref().copied().unwrap_or_default()
     }
 
     /// The time between SIGTERM and SIGKILL for a cancellation.

@@ -143,6 +143,19 @@ pub const GRACE_PERIOD_MAX: Millis = Millis::seconds(3600);
 /// A queue with a maximum time limit allows a tenth of it as grace period, but at least this.
 pub const QUEUE_GRACE_PERIOD_MIN: Millis = Millis::seconds(30);
 
+/// Default of [`crate::policy::JobPolicy::max_suspend_time`].
+pub const SUSPEND_TIME_DEFAULT: Millis = Millis::seconds(24 * 3600);
+/// Maximum grace period of a suspended attempt, whose CPUs others may be using.
+pub const SUSPENDED_GRACE_PERIOD_MAX: Millis = Millis::seconds(30);
+/// How often users may requeue one task.
+pub const REQUEUES_MAX: usize = 5;
+/// Requests of one attempt for more time.
+pub const EXTENSION_REQUESTS_MAX: u32 = 100;
+/// How long before the time limit a warning signal is sent by default.
+pub const WARNING_TIME_DEFAULT: Millis = Millis::seconds(60);
+/// Memory of the specs that one request changes, unless it is only one; they are written again.
+pub const UPDATE_SPEC_BYTES_MAX: usize = 8 << 20;
+
 /// Projects.
 pub const PROJECTS_MAX: usize = 10_000;
 /// Members and managers of one project.

@@ -34,6 +34,7 @@ impl Command {
             Command::SubmitJobs(submit) => own(Scope::Jobs, &submit.by),
             Command::CancelJobs(cancel) => own(Scope::Jobs, &cancel.by),
             Command::UpdateJobs(update) => own(Scope::Jobs, &update.by),
+            Command::ControlJobs(control) => own(Scope::Jobs, &control.by),
             Command::MarkJobLost(mark) => (Scope::Admin, Role::Operator, Subject::Caller(&mark.by)),
             Command::DrainNode(_) => (Scope::Admin, Role::Operator, Subject::Any),
             Command::CreateJoinToken(create) => {

@@ -150,6 +150,12 @@ pub struct JobPolicy {
     pub disk_limit: Option<Bytes>,
     /// Who may publish ports.
     pub publish_access: AccessList,
+    /// True if other jobs may not use the CPUs of a suspended attempt.
+    pub suspend_keeps_cpu: bool,
+    /// How long users other than operators may suspend an attempt, in total.
+    pub max_suspend_time: Millis,
+    /// How much time a job may request in addition to its time limit.
+    pub max_extension: Millis,
 }
 
 impl Default for JobPolicy {
@@ -167,6 +173,9 @@ impl Default for JobPolicy {
             output_limit: None,
             disk_limit: None,
             publish_access: AccessList::default(),
+            suspend_keeps_cpu: false,
+            max_suspend_time: limits::SUSPEND_TIME_DEFAULT,
+            max_extension: Millis(0),
         }
     }
 }

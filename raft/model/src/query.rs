@@ -24,7 +24,9 @@ pub enum ActiveState {
     Starting,
     /// Running.
     Running,
-    /// Placed on a node, and cancellation was requested.
+    /// Its processes are frozen.
+    Suspended,
+    /// Placed on a node, and cancelled or to be requeued.
     Stopping,
     /// Its node is down. Whether it still runs is unknown.
     Unknown,
@@ -32,11 +34,12 @@ pub enum ActiveState {
 
 impl ActiveState {
     /// All states.
-    pub const ALL: [ActiveState; 6] = [
+    pub const ALL: [ActiveState; 7] = [
         ActiveState::Pending,
         ActiveState::Held,
         ActiveState::Starting,
         ActiveState::Running,
+        ActiveState::Suspended,
         ActiveState::Stopping,
         ActiveState::Unknown,
     ];
@@ -48,6 +51,7 @@ impl ActiveState {
             ActiveState::Held => "held",
             ActiveState::Starting => "starting",
             ActiveState::Running => "running",
+            ActiveState::Suspended => "suspended",
             ActiveState::Stopping => "stopping",
             ActiveState::Unknown => "unknown",
         }
@@ -95,6 +99,9 @@ impl State {
             (None, ..) => self.task_state(job, 0),
             (Some(_), 0, _) => pending_state(job),
             (Some(_), ..) if all_down => ActiveState::Unknown,
+            (Some(_), placed, None) if placed == job.control_totals().frozen => {
+                ActiveState::Suspended
+            }
             (Some(_), _, None) => ActiveState::Running,
             (Some(_), _, Some(_)) => ActiveState::Stopping,
         }
@@ -108,8 +115,10 @@ impl State {
         };
         if self.is_down(attempt.node) {
             ActiveState::Unknown
-        } else if job.cancel_of(task).is_some() {
+        } else if job.is_stopping(task) {
             ActiveState::Stopping
+        } else if attempt.frozen_at().is_some() {
+            ActiveState::Suspended
         } else if attempt.started().is_some() {
             ActiveState::Running
         } else {

@@ -1,5 +1,6 @@
 //! What unfinished jobs count against quotas, and the cost of an attempt.
 
+use crate::attempt::{Attempt, AttemptResult};
 use crate::job::Job;
 use crate::resource::{ResourceTime, Resources};
 use crate::spec::JobSpec;
@@ -36,7 +37,8 @@ impl QuotaUsage {
             reserved: ResourceTime {
                 cpu: times(one.reserved.cpu),
                 memory: times(one.reserved.memory),
-            },
+            }
+            .plus(&job.control_totals().reserved),
             disk: Bytes(times(one.disk.0)),
         }
         .plus(&QuotaUsage::of_extra_memory(job))
@@ -106,8 +108,25 @@ pub fn max_cost(spec: &JobSpec, resources: Resources) -> Option<ResourceTime> {
     Some(ResourceTime::of(&resources, max_runtime))
 }
 
-/// The cost of an attempt: requested resources multiplied by runtime, at most what was reserved.
-pub fn cost(spec: &JobSpec, resources: Resources, elapsed: Millis) -> ResourceTime {
-    let uncapped = ResourceTime::of(&resources, elapsed);
-    max_cost(spec, resources).map_or(uncapped, |max| uncapped.min(&max))
+/// The cost of an attempt: requested resources multiplied by runtime, at most what was reserved,
+/// and its memory multiplied by the time for which it was suspended.
+pub fn cost(
+    spec: &JobSpec,
+    resources: Resources,
+    attempt: &Attempt,
+    result: &AttemptResult,
+) -> ResourceTime {
+    let max_runtime = attempt
+        .longest_time_limit(spec)
+        .map(|limit| limit.plus(spec.grace_period));
+    let ran = max_runtime.map_or(result.elapsed(), |max| max.min(result.elapsed()));
+    cost_of(&resources, ran, result.suspended_for)
+}
+
+/// The cost of running and of being suspended for these times.
+pub(crate) fn cost_of(resources: &Resources, ran: Millis, suspended: Millis) -> ResourceTime {
+    ResourceTime {
+        cpu: ResourceTime::of(resources, ran).cpu,
+        memory: ResourceTime::of(resources, ran.plus(suspended)).memory,
+    }
 }

@@ -21,9 +21,10 @@ use crate::policy::Network;
 use crate::quota::QuotaSubject;
 use crate::resource::Resources;
 use crate::retry::{self, Retry};
+use crate::signal::WarningSignal;
 use crate::unit::{Bytes, Millis, Timestamp};
 
-/// The specification of a job. Immutable once submitted.
+/// The specification of a job. Only [`crate::Command::UpdateJobs`] changes it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct JobSpec {
     /// The display name; need not be unique.
@@ -44,6 +45,8 @@ pub struct JobSpec {
     pub time_limit: Option<Millis>,
     /// Time between SIGTERM and SIGKILL when the job is stopped.
     pub grace_period: Millis,
+    /// Sent to the program some time before the time limit.
+    pub warning_signal: Option<WarningSignal>,
     /// True if the task is requeued when its node goes down, once the lease of the old attempt has
     /// expired. An agent without a connection stops such attempts before that. Otherwise the task
     /// runs at most once: it stays on the node in state `unknown` until the node returns or an

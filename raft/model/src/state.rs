@@ -4,6 +4,7 @@
 //! [`crate::apply`] and the loader modify a state.
 
 mod admission;
+mod controls;
 mod dependencies;
 mod disk_usage;
 mod indexes;
@@ -84,6 +85,7 @@ pub struct State {
     /// waiting jobs. Heads may therefore differ in it, and only the scheduler may read it.
     pub(crate) unevaluated: JobIdBitmap,
     pub(crate) allocations: Map<NodeId, NodeAllocation>,
+    pub(crate) controls: controls::ControlIndex,
     pub(crate) user_indexes: Map<UserName, UserIndex>,
     /// Total [`JobSpec::heap_bytes`] of the unfinished jobs.
     pub(crate) spec_bytes: usize,
@@ -216,18 +218,20 @@ impl State {
         self.node_conditions.get(&node).map(String::as_str)
     }
 
-    /// Resources allocated on a node.
+    /// Resources allocated on a node, without the CPUs that suspended attempts have released.
     pub fn allocated(&self, node: NodeId) -> Resources {
         self.allocations
             .get(&node)
             .map(|allocation| allocation.allocated)
             .unwrap_or_default()
+            .minus(&self.controls.released_on(node))
     }
 
     /// Resources available for new attempts; zero if the node is not schedulable.
     pub fn available(&self, node: &Node) -> Resources {
         if node.is_schedulable() {
-            node.capacity().minus(&self.allocated(node.id))
+            let free = node.capacity().minus(&self.allocated(node.id));
+            free.minus(&self.controls.awaited_on(node.id))
         } else {
             Resources::default()
         }

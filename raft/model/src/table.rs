@@ -88,7 +88,7 @@ tables! {
     Volume(name: String) = b'v', "volume";
     /// Nodes by id.
     Node(id: NodeId) = b'n', "node";
-    /// Specs of unfinished jobs. Written once.
+    /// Specs of unfinished jobs.
     Spec(job: JobId) = b's', "spec";
     /// Unfinished jobs.
     Job(id: JobId) = b'J', "job";

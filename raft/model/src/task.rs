@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::account::UserName;
 use crate::attempt::{Attempt, AttemptResult};
 use crate::id::{AttemptId, TaskId};
+use crate::signal::Signal;
 use crate::unit::{Bytes, Millis, Timestamp};
 
 /// An unfinished task that has been placed at least once.
@@ -65,6 +66,8 @@ pub struct Cancel {
     pub reason: String,
     /// Overrides the grace period of the job.
     pub grace: Option<Millis>,
+    /// Sent at the beginning of the grace period.
+    pub signal: Signal,
 }
 
 impl Task {

@@ -52,6 +52,11 @@ impl Millis {
     pub fn plus(self, other: Millis) -> Millis {
         Millis(self.0.saturating_add(other.0))
     }
+
+    /// This duration less `other`, saturating at zero.
+    pub fn minus(self, other: Millis) -> Millis {
+        Millis(self.0.saturating_sub(other.0))
+    }
 }
 
 impl Bytes {

@@ -20,6 +20,8 @@ use crate::quota_tracker::QuotaTracker;
 pub enum PendingReason {
     /// This user holds it.
     Held(UserName),
+    /// Its array is suspended.
+    Suspended,
     /// This condition of its dependency is not satisfied yet.
     Dependency(Condition),
     /// It may start after this time.
@@ -81,6 +83,9 @@ pub fn explain(
     }
     if let Some(user) = job.held_by.as_deref() {
         return Some(PendingReason::Held(user.clone()));
+    }
+    if job.control_totals().whole_job > 0 {
+        return Some(PendingReason::Suspended);
     }
     if index.is_none_or(|index| job.is_waiting(index)) {
         return Some(explain_wait(state, job, now));
@@ -166,6 +171,7 @@ impl fmt::Display for PendingReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             PendingReason::Held(user) => write!(f, "held by {user}"),
+            PendingReason::Suspended => write!(f, "the array is suspended"),
             PendingReason::Dependency(condition) => write!(f, "waiting for {condition}"),
             PendingReason::BeginTime(left) => match left.0.div_ceil(60_000) {
                 minutes @ ..120 => write!(f, "may begin within {minutes} min"),

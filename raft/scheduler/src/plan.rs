@@ -22,6 +22,7 @@ use crate::quota_tracker::QuotaTracker;
 pub fn plan(state: &State, in_backoff: &BTreeSet<TaskId>, now: Timestamp) -> CommitPlan {
     let mut plan = CommitPlan {
         evaluate: state.jobs_to_evaluate(now).take(limits::PLAN_MAX).collect(),
+        resume: state.tasks_to_resume(now).take(limits::PLAN_MAX).collect(),
         ..CommitPlan::default()
     };
     let mut capacity = Capacity::new(state);

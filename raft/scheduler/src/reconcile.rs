@@ -5,7 +5,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use model::assignment::{Assignment, AttemptRef, Mount, StopCause, StopRequest};
+use model::control::DesiredState;
 use model::job::Job;
+use model::signal::Signal;
 use model::spec::JobSpec;
 use model::unit::Millis;
 use model::{NodeId, State};
@@ -17,6 +19,8 @@ pub struct NodeActions {
     pub assign: Vec<Assignment>,
     /// Attempts to stop.
     pub stop: Vec<StopRequest>,
+    /// Attempts that were changed since their placement.
+    pub control: Vec<(AttemptRef, DesiredState)>,
 }
 
 /// Returns the actions that bring a node to its desired state. Both sides are ordered by id, so
@@ -45,13 +49,22 @@ pub fn reconcile(state: &State, node: NodeId, running: &BTreeSet<AttemptRef>) ->
             }
             actions.assign.push(assignment(state, job, spec, expected));
         }
-        if let Some(cancel) = job.cancel_of(task) {
-            let (cause, grace) = (StopCause::Cancel, job.grace_period(cancel));
+        let desired = attempt.desired_state(&job.spec);
+        actions
+            .control
+            .extend(desired.map(|desired| (expected, desired)));
+        let stop = match job.cancel_of(task) {
+            Some(cancel) => Some((StopCause::Cancel, job.grace_period(cancel), cancel.signal)),
+            None => (attempt.requeued_by())
+                .map(|_| (StopCause::Requeue, job.spec.grace_period, Signal::Term)),
+        };
+        if let Some((cause, grace, signal)) = stop {
             actions.stop.push(StopRequest {
                 attempt: expected.attempt,
                 fencing_token: expected.fencing_token,
                 cause,
                 grace,
+                signal,
             });
         }
     }
@@ -66,6 +79,7 @@ fn stop_orphan(running: &AttemptRef) -> StopRequest {
         fencing_token: running.fencing_token,
         cause: StopCause::Orphaned,
         grace: Millis(0),
+        signal: Signal::Kill,
     }
 }
 

@@ -118,6 +118,7 @@ pub(super) fn cancel(job: u64) -> Command {
         by: "admin".into(),
         reason: String::new(),
         grace: None,
+        signal: Default::default(),
         tasks: None,
     })
 }

@@ -51,6 +51,7 @@ fn usage_record(number: u64) -> UsageRecord {
                 image_digest: "sha256:".to_owned() + &"0123456789abcdef".repeat(4),
             }),
             finished_at: at,
+            suspended_for: Default::default(),
             outcome: if number.is_multiple_of(10) {
                 Outcome::Failed
             } else {

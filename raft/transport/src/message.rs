@@ -11,6 +11,7 @@ mod secret;
 use model::account::UserName;
 use model::assignment::{Assignment, AttemptRef, StatusUpdate, StopRequest};
 use model::attempt::Usage;
+use model::control::DesiredState;
 use model::disk_usage::DiskUsage;
 use model::node::NodeInfo;
 use model::{AttemptId, ClusterId, NodeId};
@@ -108,6 +109,8 @@ pub enum WorkerCommand {
     AckRunning(Vec<AttemptRef>),
     /// The end of these attempts is committed: forget them once nothing of them runs.
     AckExited(Vec<AttemptRef>),
+    /// Suspend or resume these attempts, or change their time limits.
+    Control(Vec<(AttemptRef, DesiredState)>),
 }
 
 /// Response to a heartbeat.

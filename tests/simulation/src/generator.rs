@@ -2,6 +2,7 @@
 //! rejection. Names and tokens come from small sets, so that commands conflict.
 
 mod cluster;
+mod control;
 mod projects;
 
 use std::collections::BTreeSet;
@@ -10,7 +11,6 @@ use model::assignment::{AttemptEvent, ExitReport, StatusUpdate};
 use model::attempt::{Attempt, ExitStatus, Outcome, StartInfo, Usage};
 use model::command::{
     CancelJobs, CommitPlan, IdempotencyKey, MarkJobLost, Placement, SubmitJobs, UpdateAttempts,
-    UpdateJobs,
 };
 use model::dependency::Parent;
 use model::port::PortBinding;
@@ -91,18 +91,16 @@ impl CommandGenerator {
         if state.nodes().count() < 3 && self.rng.chance(80) {
             return self.populate(state, time);
         }
+        if let Some(command) = self.control_command(state) {
+            return command;
+        }
         match self.rng.below(100) {
             0..18 => Command::SubmitJobs(self.submit(state)),
             18..34 => Command::CommitPlan(scheduler::plan(state, &BTreeSet::new(), time)),
             34..39 => Command::CommitPlan(self.random_plan(state)),
             39..64 => Command::UpdateAttempts(self.update_attempts(state)),
             64..68 => Command::CancelJobs(self.cancel(state)),
-            68..70 => Command::UpdateJobs(UpdateJobs {
-                jobs: vec![self.job(state)],
-                by: self.user(),
-                hold: self.rng.choose([None, Some(true), Some(false)]),
-                max_running: self.rng.choose([None, None, Some(0), Some(1)]),
-            }),
+            68..70 => Command::UpdateJobs(self.update(state)),
             70..73 => {
                 let (job, by) = (self.job(state).into(), self.user());
                 Command::MarkJobLost(MarkJobLost { job, by })
@@ -205,6 +203,7 @@ impl CommandGenerator {
             placements,
             over_quota: (0..self.rng.below(2)).map(|_| self.job(state)).collect(),
             evaluate: vec![self.job(state)],
+            resume: vec![self.job(state).task()],
         }
     }
 
@@ -343,6 +342,7 @@ impl CommandGenerator {
             by: self.user(),
             reason: String::new(),
             grace,
+            signal: self.rng.choose(model::signal::Signal::ALL),
             tasks: self.rng.choose(["", "", "", "0-1", "3-9"]).parse().ok(),
         }
     }

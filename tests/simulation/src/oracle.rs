@@ -6,6 +6,8 @@
 //! active attempts, and fitted its capacity at placement; a finished job allocates nothing; every
 //! finished attempt has one accounting record.
 
+mod control;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -26,6 +28,7 @@ pub struct Oracle {
     nodes: BTreeMap<NodeId, NodeModel>,
     removed: BTreeSet<NodeId>,
     records: BTreeSet<AttemptId>,
+    suspend_keeps_cpu: bool,
 }
 
 #[derive(Clone)]
@@ -42,6 +45,7 @@ struct TaskModel {
     finished_attempts: u32,
     active: Option<(NodeId, FencingToken)>,
     started: bool,
+    control: control::ControlModel,
     /// Copied from the state; [`crate::retry_oracle`] checks it.
     grown_memory: Option<Bytes>,
 }
@@ -70,6 +74,7 @@ impl Oracle {
             _ => command,
         };
         self.record_capacity(command, reply);
+        self.record_requests(command, reply);
         for event in &changes.events {
             self.event(at, command, event, changes)
                 .with_context(|| format!("{event:?}"))?;
@@ -136,6 +141,8 @@ impl Oracle {
                 self.check_end(command, *attempt, *node)?;
                 self.attempt_finished(*attempt, *node, *requeued, changes)
             }
+            Event::AttemptSuspended { attempt, .. } => self.suspended(command, *attempt),
+            Event::AttemptResumed { attempt, node, .. } => self.resumed(command, *attempt, *node),
             Event::JobFinished { job, outcome, .. } => self.job_finished(*job, *outcome, changes),
             Event::NodeJoined { node, .. } => self.joined(command, *node),
             Event::NodeStatus { node, status } => {
@@ -238,6 +245,7 @@ impl Oracle {
         let runs = |event: &AttemptEvent| match event {
             AttemptEvent::Running(_) | AttemptEvent::PortsBound(..) => true,
             AttemptEvent::Exited(exit) => exit.start_info.is_some(),
+            AttemptEvent::Control(_) => false,
         };
         let reported_by_node = reported(command, node, attempt, fencing_token, runs);
         ensure!(reported_by_node, "the node did not report the start");
@@ -283,6 +291,7 @@ impl Oracle {
             .context("the attempt was not active")?;
         ensure!(placed_on == node, "the attempt was placed on {placed_on}");
         tracked.started = false;
+        let is_requested = std::mem::take(&mut tracked.control).requeue_requested;
         tracked.finished_attempts += 1;
         ensure!(
             attempt.number == tracked.finished_attempts,
@@ -306,6 +315,11 @@ impl Oracle {
         ensure!(ends || requeued, "a task must be requeued or finish");
         let is_cancelled = self.job_model(attempt.task.job)?.cancelled;
         ensure!(!requeued || !is_cancelled, "a cancelled task was requeued");
+        let was_stopped = usage.result.outcome == Outcome::Cancelled;
+        ensure!(
+            !requeued || !was_stopped || is_requested,
+            "nobody has requeued the task"
+        );
         Ok(())
     }
 
@@ -367,7 +381,7 @@ impl Oracle {
             for task in job.tasks.values().filter(placed_on) {
                 let mut requested = job.requested;
                 requested.memory = task.grown_memory.unwrap_or(requested.memory);
-                sum = sum.plus(&requested);
+                sum = sum.plus(&task.control.allocated(requested));
             }
         }
         sum

@@ -10,7 +10,7 @@ use model::command::Command;
 use model::job::Job;
 use model::quota::{Quota, QuotaSubject};
 use model::spec::JobSpec;
-use model::{ChangeSet, Event, NodeId, State, Timestamp};
+use model::{AttemptId, ChangeSet, Event, Millis, NodeId, State, Timestamp};
 
 /// Milliseconds in a day.
 const DAY: u64 = 86_400_000;
@@ -23,6 +23,8 @@ pub(crate) struct QuotaOracle {
     disk_usage: BTreeMap<NodeId, BTreeMap<QuotaSubject, u64>>,
     /// Owners of the attempts that have ended on each node. Only they can use disk space there.
     had_attempts: BTreeMap<NodeId, BTreeSet<QuotaSubject>>,
+    /// The longest time limit that each attempt has had.
+    time_limits: BTreeMap<AttemptId, Option<Millis>>,
 }
 
 /// Resources of a subject's active attempts.
@@ -74,7 +76,29 @@ impl QuotaOracle {
         for job in submitted.values() {
             check_pending(state, job)?;
         }
+        self.check_longer_time_limits(state)?;
         self.compare(state)
+    }
+
+    /// Checks the usage quota of the owner whenever the time limit of an attempt has grown.
+    fn check_longer_time_limits(&mut self, state: &State) -> Result<()> {
+        for (job, task) in state.tasks() {
+            let Some((id, attempt)) = task.attempt_id().zip(task.attempt()) else {
+                continue;
+            };
+            let limit = attempt.time_limit(&job.spec);
+            if limit > *self.time_limits.entry(id).or_insert(limit) {
+                self.time_limits.insert(id, limit);
+                let quota = Quota {
+                    cpu_time: state.quota_of(&job.owner).cpu_time,
+                    ..Quota::default()
+                };
+                let user = QuotaSubject::User(job.owner.clone());
+                let sum = sum(state, |other| other.owner == job.owner);
+                self.check_quota(state, &user, &quota, &job.spec, &sum)?;
+            }
+        }
+        Ok(())
     }
 
     /// Clears the usage of a subject that was reset or removed.
@@ -134,6 +158,7 @@ impl QuotaOracle {
             .as_ref()
             .map_or(u64::MAX, |started| started.at.0);
         let ran = u128::from(usage_record.result.finished_at.0.saturating_sub(since));
+        let ran = ran - u128::from(usage_record.result.suspended_for.0);
         let limit = u128::from(usage_record.requested.cpu.0) * ran / 1000;
         ensure!(
             u128::from(usage_record.charged.cpu) <= limit,
@@ -324,7 +349,7 @@ fn sum(state: &State, matches: impl Fn(&Job) -> bool) -> Allocated {
         sum.memory += memory.0;
         sum.running += 1;
         sum.disk += spec.disk_limit.map_or(0, |limit| limit.0);
-        let Some(time_limit) = spec.time_limit else {
+        let Some(time_limit) = task.attempt().and_then(|attempt| attempt.time_limit(spec)) else {
             continue;
         };
         let max_runtime = u128::from(time_limit.0 + spec.grace_period.0);

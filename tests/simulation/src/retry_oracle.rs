@@ -127,6 +127,8 @@ impl RetryOracle {
         } else {
             false
         };
+        // Requeues on request are checked by `crate::oracle`.
+        let requeued = requeued && result.outcome != Outcome::Cancelled;
         ensure!(is_allowed || !requeued, "the task must not be requeued");
         // An array cancels itself at its limit of failures.
         let may_cancel = spec.array.iter().any(|array| array.max_failures.is_some());

@@ -16,6 +16,10 @@ const SEEDS: u64 = 400;
 const STEPS: u64 = 5_000;
 /// Coverage that the runs must reach together: a fault that never occurred was not tested.
 const COVERAGE_MARKS: &[&str] = &[
+    "an attempt was suspended",
+    "an attempt could not be frozen",
+    "an attempt was resumed when its CPUs became free",
+    "a suspended attempt was stopped",
     "a dependency failed",
     "an array ran after its parents",
     "a container was removed externally",

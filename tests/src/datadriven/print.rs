@@ -4,9 +4,9 @@ use std::fmt::{Result, Write};
 
 use model::accounting::UsageRecord;
 use model::array::Array;
-use model::attempt::AttemptResult;
+use model::attempt::{Attempt, AttemptResult};
 use model::command::{CancelResult, PlacementError, Rejection};
-use model::job::FinishedJob;
+use model::job::{FinishedJob, Job};
 use model::node::{DesiredRaftRole, NodeStatus};
 use model::{ChangeSet, Event, Millis, RecordKey, Reply, State, Timestamp};
 
@@ -205,6 +205,8 @@ fn event_line(event: &Event) -> String {
         } => {
             format!("{attempt} of {owner} started on node {node}")
         }
+        Event::AttemptSuspended { attempt, .. } => format!("{attempt} is suspended"),
+        Event::AttemptResumed { attempt, .. } => format!("{attempt} is resumed"),
         Event::AttemptFinished {
             attempt,
             owner,
@@ -282,8 +284,41 @@ pub(super) fn end(end: &AttemptResult) -> String {
             end.usage.cpu_micros, end.usage.memory_peak
         );
     }
+    if end.suspended_for > Millis(0) {
+        text += &format!(" suspended for {}", duration(end.suspended_for));
+    }
     if !end.message.is_empty() {
         text += &format!(" ({})", shorten(&end.message));
+    }
+    text
+}
+
+/// Formats what was changed about an attempt, each item with a comma before it.
+pub(super) fn control(job: &Job, attempt: &Attempt, now: Timestamp) -> String {
+    let Some(control) = &attempt.control else {
+        return String::new();
+    };
+    let mut text = format!(", elapsed {}", duration(attempt.elapsed(now)));
+    text.extend(
+        attempt
+            .time_limit(&job.spec)
+            .map(|limit| format!(" of {}", duration(limit))),
+    );
+    if let Some(suspension) = attempt.suspension() {
+        text += &format!(", suspension by {}", suspension.by);
+        text.extend(
+            suspension
+                .max_length
+                .map(|max| format!(" for at most {}", duration(max))),
+        );
+        text += if suspension.resuming {
+            ", resuming"
+        } else {
+            ""
+        };
+    }
+    if !control.message.is_empty() {
+        text += &format!(" ({})", control.message);
     }
     text
 }

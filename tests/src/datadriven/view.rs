@@ -80,6 +80,7 @@ fn jobs(world: &World) -> Result<String> {
                     let (number, node, token) =
                         (attempt.number, attempt.node, attempt.fencing_token);
                     write!(line, " #{number} on node {node} fencing token {token}")?;
+                    line += &print::control(job, attempt, world.now());
                     for port in &attempt.ports {
                         write!(line, ", port {} at {}", port.container, port.host)?;
                     }
@@ -188,13 +189,26 @@ fn commands(world: &World, args: &mut Args) -> Result<String> {
             StopCause::Orphaned => "orphaned",
             StopCause::OutputLimit => "output limit",
             StopCause::DiskLimit => "disk limit",
+            StopCause::Requeue => "requeued",
         };
-        let grace = print::duration(stop.grace);
+        let mut grace = print::duration(stop.grace);
+        if stop.cause == StopCause::Cancel && stop.signal != Default::default() {
+            grace += &format!(", {}", stop.signal.as_str());
+        }
         writeln!(
             out,
             "stop {} fencing token {}: {cause}, grace period {grace}",
             stop.attempt, stop.fencing_token
         )?;
+    }
+    for (attempt_ref, desired) in &commands.control {
+        let verb = if desired.suspension.is_some() {
+            "freeze"
+        } else {
+            "run"
+        };
+        let limit = desired.time_limit.map_or("none".into(), print::duration);
+        writeln!(out, "{verb} {}, time limit {limit}", attempt_ref.attempt)?;
     }
     Ok(if out.is_empty() {
         "nothing to do\n".into()

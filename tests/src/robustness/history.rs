@@ -75,7 +75,7 @@ impl Observation {
             JobState::Pending | JobState::Held if attempt == 0 => (PENDING, PENDING),
             JobState::Pending | JobState::Held => (attempt + FINISHED, attempt + FINISHED),
             JobState::Starting => (attempt + STARTING, attempt + STARTING),
-            JobState::Running => (attempt + RUNNING, attempt + RUNNING),
+            JobState::Running | JobState::Suspended => (attempt + RUNNING, attempt + RUNNING),
             JobState::Stopping => (attempt + STOPPING, attempt + STOPPING),
             JobState::Unknown => (attempt + STARTING, attempt + STOPPING),
             JobState::Succeeded

@@ -2,6 +2,7 @@
 //! run on a Docker engine and on the `process` runtime.
 
 mod arrays;
+mod control;
 mod dependencies;
 mod docker;
 mod exit_codes;

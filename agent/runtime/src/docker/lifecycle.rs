@@ -23,7 +23,7 @@ use super::inspect::{ContainerInfo, ContainerPhase};
 use super::responses::Image;
 use super::{DockerRuntime, container, exit_reason};
 use crate::blocking::blocking;
-use crate::script;
+use crate::{Runtime, script};
 
 /// Rounds of inspecting and creating before the name counts as taken.
 const CREATE_TRIES: usize = 4;
@@ -374,12 +374,13 @@ impl DockerRuntime {
     ) -> Result<(), RuntimeError> {
         let name = self.container_name(attempt_dir);
         let signal_name = match signal {
-            Signal::Term => "SIGTERM",
             // The first time, the init kills the job and stays alive to copy its output.
             Signal::Kill if self.local_state().killed.insert(name.clone()) => init::END_SIGNAL,
-            Signal::Kill => "SIGKILL",
+            other => other.as_str(),
         };
-        self.local_state().signalled.insert(name.clone());
+        if matches!(signal, Signal::Term | Signal::Kill) {
+            self.local_state().signalled.insert(name.clone());
+        }
         match self.engine.kill(&name, signal_name).await {
             Ok(())
             | Err(ApiError::Status {
@@ -398,6 +399,10 @@ impl DockerRuntime {
         if let Some(info) = self.find(attempt_dir).await? {
             match info.fencing_token {
                 Some(fencing_token) if fencing_token <= attempt_dir.fencing_token => {
+                    if let ContainerPhase::Running { .. } = info.phase {
+                        // With cgroup v1, frozen processes cannot be killed.
+                        self.set_frozen(attempt_dir, false).await?;
+                    }
                     self.remove_by_name(&name).await?
                 }
                 // The name belongs to a newer assignment or another cluster.

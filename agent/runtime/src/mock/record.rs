@@ -12,8 +12,6 @@ use serde::{Deserialize, Serialize};
 
 /// A shell reports a program killed by a signal as 128 plus the signal number.
 const SIGNALLED: i32 = 128;
-const SIGKILL: u8 = 9;
-const SIGTERM: u8 = 15;
 /// Shortest sleep: exits are due on a millisecond boundary.
 const TICK: Duration = Duration::from_millis(1);
 
@@ -135,15 +133,13 @@ impl MockRecord {
 
     /// Makes a running attempt exit now, unless it ignores the signal. Returns whether it did.
     pub(super) fn signal(&mut self, signal: Signal, now: Millis) -> bool {
-        let signal_number = match signal {
-            Signal::Term if self.ignores_term => return false,
-            Signal::Term => SIGTERM,
-            Signal::Kill => SIGKILL,
-        };
+        if signal == Signal::Term && self.ignores_term {
+            return false;
+        }
         match &mut self.start {
             Some(start) if start.ends_boot_ms > now.0 => {
                 start.ends_boot_ms = now.0;
-                self.signal = Some(signal_number);
+                self.signal = Some(signal.number());
                 true
             }
             Some(_) | None => false,

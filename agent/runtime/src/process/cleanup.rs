@@ -28,22 +28,23 @@ pub(super) async fn signal(state: StateDir, signal: Signal) -> Result<(), Runtim
             return Ok(());
         };
         match signal {
-            Signal::Term => term(&record),
             Signal::Kill => group(&state)?
                 .kill()
                 .map_err(|error| group_error("signal", &error)),
+            other => forward(&record, other),
         }
     })
     .await
 }
 
-/// Sends SIGTERM to process 1 of the attempt, which forwards it to the program.
-fn term(record: &StartRecord) -> Result<(), RuntimeError> {
+/// Sends a signal to process 1 of the attempt, which forwards it to the program.
+fn forward(record: &StartRecord, signal: Signal) -> Result<(), RuntimeError> {
     // The pid may have been reused.
     if start_ticks(record.init) != Some(record.init_ticks) {
         return Ok(());
     }
-    match kill(Pid::from_raw(record.init), UnixSignal::SIGTERM) {
+    let signal = signal.as_str().parse::<UnixSignal>();
+    match signal.and_then(|signal| kill(Pid::from_raw(record.init), signal)) {
         Ok(()) | Err(Errno::ESRCH) => Ok(()),
         Err(error) => Err(engine_error("signal", &error)),
     }

@@ -16,6 +16,8 @@ use super::{CgroupPaths, files};
 const DEPTH_MAX: usize = 8;
 /// Longest wait until all processes have stopped.
 const FREEZE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The same for a suspension, which fails after it.
+const SUSPEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Poll interval while waiting for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -53,15 +55,46 @@ impl CgroupPaths {
     /// Stops all processes until the result is dropped. `None` if that is impossible. A process in
     /// a system call that takes longer than [`FREEZE_TIMEOUT`] stops when it returns. Blocks.
     pub fn freeze(&self) -> Option<Frozen> {
-        self.write_freezer(true).ok()?;
         let frozen = Frozen(self.clone());
-        let deadline = Instant::now() + FREEZE_TIMEOUT;
-        while !self.is_frozen() && Instant::now() < deadline {
-            sleep(POLL_INTERVAL);
-            // v1 misses new processes until the next write.
-            self.write_freezer(true).ok()?;
-        }
+        self.freeze_within(FREEZE_TIMEOUT).ok()?;
         Some(frozen)
+    }
+
+    /// Stops all processes until further notice, or lets them run again. Blocks.
+    ///
+    /// # Errors
+    /// If the kernel has no freezer, or not all have stopped within [`SUSPEND_TIMEOUT`]. They then
+    /// run again.
+    pub fn set_frozen(&self, frozen: bool) -> io::Result<()> {
+        if !frozen {
+            return match self.write_freezer(false) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+                result => result,
+            };
+        }
+        let error = match self.freeze_within(SUSPEND_TIMEOUT) {
+            Ok(true) => return Ok(()),
+            Ok(false) => {
+                io::Error::other(format!("a process did not stop within {SUSPEND_TIMEOUT:?}"))
+            }
+            Err(error) => io::Error::other(format!("cannot use the cgroup freezer: {error}")),
+        };
+        self.thaw();
+        Err(error)
+    }
+
+    /// Returns true as soon as all processes have stopped, false after the timeout.
+    fn freeze_within(&self, timeout: Duration) -> io::Result<bool> {
+        let deadline = Instant::now() + timeout;
+        loop {
+            // Repeated, because v1 misses new processes until the next write.
+            self.write_freezer(true)?;
+            let is_frozen = self.is_frozen();
+            if is_frozen || Instant::now() >= deadline {
+                return Ok(is_frozen);
+            }
+            sleep(POLL_INTERVAL);
+        }
     }
 
     /// Lets all processes run again, if they were frozen.
@@ -149,5 +182,7 @@ mod tests {
             ..v1
         };
         assert!(without_freezer.freeze().is_none());
+        assert!(without_freezer.set_frozen(true).is_err());
+        assert!(without_freezer.set_frozen(false).is_ok());
     }
 }

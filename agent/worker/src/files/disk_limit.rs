@@ -6,6 +6,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
@@ -14,6 +15,7 @@ use runtime::Runtime;
 use runtime::usage::CgroupPaths;
 use safepath::PathError;
 use safepath::limits::{WALK_DEPTH_MAX, WALK_ENTRIES_MAX};
+use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -101,7 +103,11 @@ impl RunningAttempt {
 
     /// Measures the attempt while its processes are frozen. `None` if that fails, or takes longer
     /// than [`FREEZE_MAX`].
-    async fn measure_frozen(&self) -> Option<MeasuredUsage> {
+    async fn measure_frozen(&self, suspended: &Mutex<bool>) -> Option<MeasuredUsage> {
+        let suspended = suspended.lock().await;
+        if *suspended {
+            return timeout(FREEZE_MAX, self.measure()).await.ok()?;
+        }
         let cgroup = self.cgroup.clone()?;
         let frozen = spawn_blocking(move || cgroup.freeze()).await.ok()??;
         let usage = timeout(FREEZE_MAX, self.measure()).await;
@@ -130,11 +136,13 @@ fn measure_pause(duration: Duration) -> Duration {
 }
 
 /// Waits until a running attempt exceeds its disk limit. Pending forever without a limit.
+/// `suspended` is locked by whoever uses the freezer, and true while the attempt must stay frozen.
 pub async fn wait_disk_limit(
     storage: &AttemptDirs,
     runtime: &dyn Runtime,
     attempt_dir: &AttemptDir,
     limit: Option<Bytes>,
+    suspended: Arc<Mutex<bool>>,
 ) -> DiskLimitExcess {
     let Some(limit) = limit else {
         return std::future::pending().await;
@@ -159,7 +167,7 @@ pub async fn wait_disk_limit(
         let mut usage = attempt.measure().await.unwrap_or_default();
         if must_freeze(&usage, limit, Instant::now() < next_freeze) {
             let frozen = Instant::now();
-            usage = attempt.measure_frozen().await.unwrap_or(usage);
+            usage = attempt.measure_frozen(&suspended).await.unwrap_or(usage);
             next_freeze = Instant::now() + frozen.elapsed() * PAUSE_FACTOR;
         }
         if let Some(excess) = excess(&usage, limit) {

@@ -377,9 +377,21 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let attempt_dir = attempt(dir.path(), 1, "ada", "lab", 300 * KIB);
         let (storage, runtime) = (storage(dir.path()), runtime(dir.path()));
-        let excess = wait_disk_limit(&storage, &runtime, &attempt_dir, Some(Bytes(256 * KIB)));
+        let excess = wait_disk_limit(
+            &storage,
+            &runtime,
+            &attempt_dir,
+            Some(Bytes(256 * KIB)),
+            Default::default(),
+        );
         assert_eq!(excess.await, DiskLimitExcess::Size);
-        let below_limit = wait_disk_limit(&storage, &runtime, &attempt_dir, Some(Bytes(900 * KIB)));
+        let below_limit = wait_disk_limit(
+            &storage,
+            &runtime,
+            &attempt_dir,
+            Some(Bytes(900 * KIB)),
+            Default::default(),
+        );
         let waited = tokio::time::timeout(Duration::from_millis(100), below_limit);
         assert!(waited.await.is_err());
     }
@@ -395,7 +407,8 @@ mod tests {
         let storage = storage(dir.path());
         let limit = Some(Bytes(900_000 * KIB));
         let runtime = runtime(dir.path());
-        let excess = wait_disk_limit(&storage, &runtime, &attempt_dir, limit).await;
+        let excess =
+            wait_disk_limit(&storage, &runtime, &attempt_dir, limit, Default::default()).await;
         assert_eq!(excess, DiskLimitExcess::Unmeasurable);
 
         let disk_usage = DiskUsageTable::new(storage.clone());

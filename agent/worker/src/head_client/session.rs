@@ -207,6 +207,7 @@ impl Session<'_> {
             WorkerCommand::Stop(stops) => runner.stop(&stops),
             WorkerCommand::AckRunning(attempts) => runner.ack_running(&attempts),
             WorkerCommand::AckExited(attempts) => runner.ack_exited(&attempts),
+            WorkerCommand::Control(states) => runner.set_desired(&states),
         }
         Ok(())
     }

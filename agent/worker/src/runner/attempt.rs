@@ -3,7 +3,9 @@
 //! An error or timeout of the engine says nothing about the attempt: the call is repeated. Only an
 //! attempt that has never started is given up, after a limited number of tries.
 
+mod control;
 mod end;
+mod extend;
 mod limits;
 mod running;
 
@@ -68,6 +70,7 @@ pub(super) struct AttemptRunner {
     disk_excess: DiskLimitExcess,
     /// When the stop request was first handled; start of the grace period.
     stopping_since: Option<Instant>,
+    control: control::ControlState,
 }
 
 impl AttemptRunner {
@@ -76,6 +79,7 @@ impl AttemptRunner {
             assignment,
             state: persisted,
             stop_request: stops,
+            desired,
             exit_acked,
             previous_attempts,
         } = handle;
@@ -93,6 +97,7 @@ impl AttemptRunner {
         AttemptRunner {
             shared,
             assignment,
+            control: control::ControlState::new(desired, &persisted),
             persisted,
             stops,
             exit_acked,
@@ -308,6 +313,7 @@ impl AttemptRunner {
         self.persisted.progress = AttemptProgress::Running(Running {
             started: started.clone(),
             boot_ms,
+            control: Default::default(),
         });
         self.save().await?;
         if self.ports_reported {

@@ -51,6 +51,11 @@ impl Shared {
     /// Puts an event into the outbox.
     pub(super) fn set_report(&self, attempt_ref: AttemptRef, event: AttemptEvent) {
         self.table().set_update(attempt_ref, event);
+        self.notify_outbox();
+    }
+
+    /// Wakes the sessions, which send what is new in the outbox.
+    pub(super) fn notify_outbox(&self) {
         self.outbox
             .send_modify(|count| *count = count.wrapping_add(1));
     }

@@ -42,6 +42,13 @@ fn records_match_the_golden_file() {
     let running = Running {
         started: fixtures::start_info(),
         boot_ms: 70_000,
+        control: agent_core::progress::ControlProgress {
+            desired: Some(fixtures::desired_state()),
+            time_limit_min: Millis(1_000),
+            suspended_since: Some(Millis(72_000)),
+            suspended_for: Millis(300),
+            warned_of: Some(Millis(90_000)),
+        },
     };
     let progress = [
         AttemptProgress::Accepted,
@@ -55,6 +62,7 @@ fn records_match_the_golden_file() {
         stop: Some(StopCondition {
             cause: StopCause::LeaseExpired,
             grace: Millis(500),
+            signal: model::signal::Signal::Int,
         }),
     };
     samples.put("attempt", &persisted, &record_codec());

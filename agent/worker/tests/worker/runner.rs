@@ -273,6 +273,7 @@ async fn superseded_and_cancelled_attempts_never_start() {
         fencing_token: third.fencing_token,
         cause: StopCause::Cancel,
         grace: Millis(0),
+        signal: Default::default(),
     }]);
     let stopped = async {
         while runner.is_running(third.attempt) || runner.is_running(JobId(7).task().attempt(1)) {

@@ -188,6 +188,7 @@ async fn wait_exit(runner: &Runner, attempt: AttemptId) -> ExitReport {
                 AttemptEvent::Exited(exit) if report.attempt == attempt => Some(exit),
                 AttemptEvent::Exited(_)
                 | AttemptEvent::Running(_)
+                | AttemptEvent::Control(_)
                 | AttemptEvent::PortsBound(..) => None,
             });
             match exit {

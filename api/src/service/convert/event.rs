@@ -16,6 +16,8 @@ pub(crate) fn owner(event: &Event) -> Option<&UserName> {
         | Event::CancelRequested { owner, .. }
         | Event::AttemptPlaced { owner, .. }
         | Event::AttemptStarted { owner, .. }
+        | Event::AttemptSuspended { owner, .. }
+        | Event::AttemptResumed { owner, .. }
         | Event::AttemptFinished { owner, .. }
         | Event::JobFinished { owner, .. } => Some(owner),
         Event::NodeJoined { .. }
@@ -33,6 +35,8 @@ pub(crate) fn kind_of(event: &Event) -> &'static str {
         Event::JobFinished { .. } => kind::JOB_FINISHED,
         Event::AttemptPlaced { .. } => kind::ATTEMPT_ASSIGNED,
         Event::AttemptStarted { .. } => kind::ATTEMPT_STARTED,
+        Event::AttemptSuspended { .. } => kind::ATTEMPT_SUSPENDED,
+        Event::AttemptResumed { .. } => kind::ATTEMPT_RESUMED,
         Event::AttemptFinished { .. } => kind::ATTEMPT_FINISHED,
         Event::NodeJoined { .. } => kind::NODE_JOINED,
         Event::NodeStatus { .. } => kind::NODE_STATUS,
@@ -83,6 +87,8 @@ pub(crate) fn event(state: &State, entry: &EventBatch, sequence: usize, event: &
             ..base
         },
         Event::AttemptPlaced { attempt, node, .. }
+        | Event::AttemptSuspended { attempt, node, .. }
+        | Event::AttemptResumed { attempt, node, .. }
         | Event::AttemptStarted { attempt, node, .. } => of_attempt(*attempt, *node),
         Event::AttemptFinished {
             attempt,

@@ -15,6 +15,7 @@ use model::spec::JobSpec;
 use model::task::{Cancel, FinishedTask};
 use model::{JobRef, State, TaskId, Timestamp, image};
 
+use super::control::{suspended_seconds, with_control};
 use super::request::{cpu, request};
 use super::{convert_enum, time};
 
@@ -85,7 +86,10 @@ pub(crate) fn from_active(
     converted.cancel = job.cancel_of(task).map(cancel);
     converted.attempts = finished.chain(current).collect();
     converted.attempt = converted.attempts.last().map(|attempt| attempt.id.clone());
-    converted
+    match task.attempt() {
+        Some(attempt) => with_control(converted, &job.spec, attempt, now),
+        None => converted,
+    }
 }
 
 /// Converts a finished job. With an index, [`finished_task`] must complete the result.
@@ -136,6 +140,7 @@ pub(crate) fn finished_task(
 
 /// Adds the attempts of a finished task.
 fn with_attempts(job: api::Job, id: TaskId, attempts: &[AttemptResult]) -> api::Job {
+    let suspended_for = attempts.last().map(|result| result.suspended_for);
     let attempts: Vec<_> = attempts
         .iter()
         .map(|result| finished_attempt(id, result))
@@ -145,6 +150,7 @@ fn with_attempts(job: api::Job, id: TaskId, attempts: &[AttemptResult]) -> api::
     };
     api::Job {
         started_at: last.started_at,
+        suspended_seconds: suspended_for.and_then(suspended_seconds),
         node: Some(last.node),
         attempt: Some(last.id),
         exit_code: last.exit_code,
@@ -260,6 +266,7 @@ fn from_spec(
         time_limit_seconds: spec.time_limit.map(|limit| limit.0.div_ceil(1000)),
         submitted_at: time(submitted_at),
         started_at: None,
+        suspended_seconds: None,
         finished_at: None,
         node: None,
         attempt: None,
@@ -358,7 +365,7 @@ pub(crate) fn usage(usage: &Usage) -> api::Usage {
 
 convert_enum! {
     active_state: ActiveState => JobState,
-    [Pending, Held, Starting, Running, Stopping, Unknown]
+    [Pending, Held, Starting, Running, Suspended, Stopping, Unknown]
 }
 
 /// Converts the outcome of a job or attempt.
@@ -387,6 +394,7 @@ pub(crate) fn state_from_api(state: JobState) -> Result<ActiveState, Outcome> {
         JobState::Held => Ok(ActiveState::Held),
         JobState::Starting => Ok(ActiveState::Starting),
         JobState::Running => Ok(ActiveState::Running),
+        JobState::Suspended => Ok(ActiveState::Suspended),
         JobState::Stopping => Ok(ActiveState::Stopping),
         JobState::Unknown => Ok(ActiveState::Unknown),
         JobState::Succeeded => Err(Outcome::Succeeded),

@@ -57,6 +57,9 @@ fn job_policy(job_policy: &JobPolicy) -> api::JobPolicy {
         output_limit_bytes: job_policy.output_limit.map(|bytes| bytes.0),
         disk_limit_bytes: job_policy.disk_limit.map(|bytes| bytes.0),
         publish_access: access_list(&job_policy.publish_access),
+        suspend_keeps_cpu: job_policy.suspend_keeps_cpu,
+        max_suspend_seconds: Some(job_policy.max_suspend_time.0 / 1000),
+        max_extension_seconds: job_policy.max_extension.0 / 1000,
     }
 }
 
@@ -83,6 +86,10 @@ pub(crate) fn job_policy_from_api(request: api::JobPolicy) -> Result<JobPolicy, 
         output_limit: request.output_limit_bytes.map(Bytes),
         disk_limit: request.disk_limit_bytes.map(Bytes),
         publish_access: access_list_from_api(request.publish_access),
+        suspend_keeps_cpu: request.suspend_keeps_cpu,
+        max_suspend_time: (request.max_suspend_seconds)
+            .map_or(defaults.max_suspend_time, Millis::seconds),
+        max_extension: Millis::seconds(request.max_extension_seconds),
     })
 }
 

@@ -9,7 +9,7 @@ use scheduler::pending_reason::PendingReason;
 /// The reason code for a pending reason.
 pub(super) fn code(state: &State, job: &Job, reason: &PendingReason) -> ReasonCode {
     match reason {
-        PendingReason::Held(_) => ReasonCode::Held,
+        PendingReason::Held(_) | PendingReason::Suspended => ReasonCode::Held,
         PendingReason::Dependency(_) => ReasonCode::Dependency,
         PendingReason::BeginTime(_) => ReasonCode::BeginTime,
         PendingReason::ArrayLimit(_) => ReasonCode::ArrayLimit,

@@ -16,7 +16,7 @@ use model::{Bytes, MilliCpus, Millis, Resources, image};
 use super::{array, convert_enum, notification, parse_time, retry, time};
 
 /// Maximum nice value of a job.
-const NICE_MAX: u16 = 10_000;
+pub(crate) const NICE_MAX: u16 = 10_000;
 
 /// Converts a job request, or returns all errors in it. `prefix` is added to field names in errors:
 /// empty, or for example `jobs[3].`.
@@ -89,7 +89,8 @@ pub(crate) fn spec(mut request: JobRequest, prefix: &str) -> Result<JobSpec, Vec
     }
 }
 
-/// Converts the fields that say which tasks a job has and when they may start.
+/// Converts the fields that say which tasks a job has, when they may start, and how they are warned
+/// of their end.
 fn scheduling(request: &mut JobRequest) -> Result<JobSpec, FieldError> {
     let dependency = request.dependency.as_deref().map(str::parse).transpose();
     let dependency = dependency.map_err(|message: String| {
@@ -109,11 +110,15 @@ fn scheduling(request: &mut JobRequest) -> Result<JobSpec, FieldError> {
             "use for example 2026-11-24T14:00:00Z",
         )
     })?;
+    let signal = request.signal.as_deref().map(str::parse).transpose();
+    let signal =
+        signal.map_err(|text: String| field_error("", "signal", &text, "use for example USR1@60"));
     let mut spec = JobSpec {
         array: array::spec(request)?.map(Arc::new),
         dependency: dependency.map(Arc::new),
         begin_at,
         hold: request.hold,
+        warning_signal: signal?,
         notify: notification::spec(request),
         ..JobSpec::default()
     };
@@ -265,6 +270,7 @@ pub(crate) fn request(spec: &JobSpec) -> JobRequest {
         dependency: spec.dependency.as_ref().map(ToString::to_string),
         begin_at: spec.begin_at.map(time),
         hold: spec.hold,
+        signal: spec.warning_signal.map(|signal| signal.to_string()),
         ..notification::with_request(rest, spec.notify.as_deref())
     }
 }
@@ -294,7 +300,7 @@ pub(crate) fn milli_cpus(cpu: f64) -> Option<MilliCpus> {
 }
 
 /// Checks a nice value; the default is 0.
-fn nice(requested: Option<i64>) -> Option<u16> {
+pub(crate) fn nice(requested: Option<i64>) -> Option<u16> {
     let nice = u16::try_from(requested.unwrap_or_default()).ok();
     nice.filter(|nice| *nice <= NICE_MAX)
 }

@@ -110,6 +110,15 @@ pub struct JobPolicySet {
     /// Who may publish ports.
     #[command(flatten)]
     pub publish: Publish,
+    /// Whether suspended jobs keep their CPUs from other jobs: yes, no [initially: no]
+    #[arg(long, value_name = "BOOL", value_parser = parse::yes_no)]
+    pub suspend_keeps_cpu: Option<bool>,
+    /// Time for which users may suspend an attempt; 0: only operators may [initially: 24h]
+    #[arg(long, value_name = "TIME", value_parser = parse::seconds)]
+    pub max_suspend_time: Option<u64>,
+    /// Time that a job may request in addition to its time limit, with $GO_EXTEND [initially: 0]
+    #[arg(long, value_name = "TIME", value_parser = parse::seconds)]
+    pub max_extension: Option<u64>,
 }
 
 /// Default limits, for users without limits of their own.

@@ -123,6 +123,13 @@ fn changed_jobs(changes: JobPolicySet, current: JobPolicy) -> JobPolicy {
         output_limit_bytes: Update::apply(changes.output_limit, current.output_limit_bytes),
         disk_limit_bytes: Update::apply(changes.disk_limit, current.disk_limit_bytes),
         publish_access: access_list::apply_args(changes.publish.into(), current.publish_access),
+        suspend_keeps_cpu: changes
+            .suspend_keeps_cpu
+            .unwrap_or(current.suspend_keeps_cpu),
+        max_suspend_seconds: changes.max_suspend_time.or(current.max_suspend_seconds),
+        max_extension_seconds: changes
+            .max_extension
+            .unwrap_or(current.max_extension_seconds),
     }
 }
 
@@ -213,6 +220,18 @@ fn job_fields(jobs: &JobPolicy) -> Vec<(&'static str, Option<String>)> {
         (
             "publish",
             Some(access_list::format_access(&jobs.publish_access)),
+        ),
+        (
+            "suspend-keeps-cpu",
+            Some(if jobs.suspend_keeps_cpu { "yes" } else { "no" }.into()),
+        ),
+        (
+            "max-suspend-time",
+            jobs.max_suspend_seconds.map(format::duration),
+        ),
+        (
+            "max-extension",
+            Some(format::duration(jobs.max_extension_seconds)),
         ),
     ]
 }

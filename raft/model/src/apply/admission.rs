@@ -5,7 +5,7 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 
-use super::{ApplyContext, forbidden, not_found};
+use super::{ApplyContext, forbidden, invalid, not_found};
 use crate::account::UserName;
 use crate::command::{ObjectKind, Rejection};
 use crate::image;
@@ -52,6 +52,7 @@ impl ApplyContext<'_> {
         }
         self.check_project(by, spec)?;
         self.check_queue(by, spec)?;
+        check_warning_signal(spec)?;
         self.resolve_container(by, spec)?;
         self.check_recipients(by, spec)?;
         self.resolve_secrets(by, spec)
@@ -66,7 +67,7 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    fn check_queue(&self, by: &UserName, spec: &mut JobSpec) -> Result<(), Rejection> {
+    pub(super) fn check_queue(&self, by: &UserName, spec: &mut JobSpec) -> Result<(), Rejection> {
         let queue = self.state.queue(&spec.queue);
         let queue = queue.filter(|queue| queue.access.allows(by, &spec.project));
         let queue = queue.ok_or_else(|| not_found(ObjectKind::Queue, &spec.queue))?;
@@ -142,6 +143,18 @@ impl ApplyContext<'_> {
     }
 }
 
+/// A warning signal that is due at the start would kill the program before it can handle it.
+fn check_warning_signal(spec: &JobSpec) -> Result<(), Rejection> {
+    match spec.warning_signal {
+        Some(warning) if spec.time_limit.is_none_or(|limit| limit <= warning.before) => {
+            let seconds = warning.before.0 / 1000;
+            let message = format!("requires a time limit (--time) of more than {seconds} s");
+            Err(invalid("signal", message))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
 /// The lower of the requested limit and the maximum, if set.
 fn min_limit(requested: Option<Bytes>, max: Option<Bytes>) -> Option<Bytes> {
     match (requested, max) {
@@ -150,7 +163,12 @@ fn min_limit(requested: Option<Bytes>, max: Option<Bytes>) -> Option<Bytes> {
     }
 }
 
-fn check_limit(name: &str, pending: u64, added: u64, max: Option<u32>) -> Result<(), Rejection> {
+pub(super) fn check_limit(
+    name: &str,
+    pending: u64,
+    added: u64,
+    max: Option<u32>,
+) -> Result<(), Rejection> {
     match max {
         Some(max) if pending + added > u64::from(max) => Err(Rejection::LimitExceeded {
             name: name.into(),
@@ -161,7 +179,7 @@ fn check_limit(name: &str, pending: u64, added: u64, max: Option<u32>) -> Result
 }
 
 /// Checks the limits of a queue.
-fn check_queue_limits(queue: &Queue, spec: &JobSpec) -> Result<(), Rejection> {
+pub(super) fn check_queue_limits(queue: &Queue, spec: &JobSpec) -> Result<(), Rejection> {
     let exceeded = |field: &str, requested: String, max: String| {
         let name = &queue.name;
         Err(Rejection::QuotaExceeded {

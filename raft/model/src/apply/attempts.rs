@@ -28,7 +28,7 @@ use crate::state::State;
 use crate::table::RecordKey;
 use crate::task::{Task, TaskState};
 use crate::text::truncated;
-use crate::unit::{Millis, Timestamp};
+use crate::unit::Timestamp;
 
 impl State {
     /// Returns the current attempt that a status update is about; `None` if the update is late or
@@ -55,6 +55,7 @@ impl State {
                 attempt.started().is_none() || is_unbound && ports.iter().any(is_requested)
             }
             AttemptEvent::Exited(_) => true,
+            AttemptEvent::Control(event) => attempt.is_new_event(event),
         }
     }
 }
@@ -82,6 +83,7 @@ impl ApplyContext<'_> {
             AttemptEvent::Running(started) => self.record_running(id, started, Vec::new()),
             AttemptEvent::PortsBound(started, ports) => self.record_running(id, started, ports),
             AttemptEvent::Exited(report) => self.record_exit(id, report),
+            AttemptEvent::Control(event) => self.record_control_event(id, event),
         }
     }
 
@@ -143,6 +145,9 @@ impl ApplyContext<'_> {
         let mut started = report.start_info.or(current);
         let finished_at = self.correct_times(attempt, started.as_mut(), report.exited_at);
         let elapsed = finished_at.since(attempt.placed_at);
+        let since_start = started
+            .as_ref()
+            .map(|started| finished_at.since(started.at));
         let result = AttemptResult {
             number: attempt.number,
             node: attempt.node,
@@ -151,6 +156,9 @@ impl ApplyContext<'_> {
             placed_at: attempt.placed_at,
             started,
             finished_at,
+            suspended_for: attempt
+                .suspended_for(finished_at)
+                .min(since_start.unwrap_or_default()),
             outcome: report.outcome,
             exit: report.status,
             memory_limit: requested.memory,
@@ -331,7 +339,7 @@ impl ApplyContext<'_> {
         let Some((job, task)) = self.state.task(id) else {
             return;
         };
-        let outcome = if job.cancel_of(task).is_some() {
+        let outcome = if job.is_stopping(task) {
             Outcome::Cancelled
         } else {
             Outcome::NodeFailed
@@ -354,8 +362,7 @@ fn usage_record(
     requested: Resources,
     result: &AttemptResult,
 ) -> UsageRecord {
-    let started_at = result.started.as_ref().map(|started| started.at);
-    let ran = started_at.map_or(Millis(0), |started_at| result.finished_at.since(started_at));
+    let cost = |attempt| quota_usage::cost(&job.spec, requested, attempt, result);
     let previous = task.finished_attempts.last();
     UsageRecord {
         attempt: task.id.attempt(result.number),
@@ -367,7 +374,7 @@ fn usage_record(
         image: job.spec.image.clone(),
         submitted_at: job.submitted_at,
         eligible_at: previous.map_or(job.submitted_at, |previous| previous.finished_at),
-        charged: quota_usage::cost(&job.spec, requested, ran),
+        charged: task.attempt().map(cost).unwrap_or_default(),
         result: result.clone(),
     }
 }

@@ -91,7 +91,7 @@ impl ApplyContext<'_> {
 }
 
 /// Formats a rejection for the audit log.
-fn rejection_message(reason: &Rejection) -> String {
+pub(super) fn rejection_message(reason: &Rejection) -> String {
     match reason {
         Rejection::NotFound { kind, name } => format!("not found: {kind} {name}"),
         Rejection::Conflict { what } => format!("conflict: {what}"),

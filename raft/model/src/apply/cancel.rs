@@ -13,8 +13,10 @@ use crate::id::JobId;
 use crate::index_set::IndexSet;
 use crate::job::Job;
 use crate::limits;
+use crate::signal::Signal;
 use crate::task::{Cancel, Task};
 use crate::text::{truncated, truncated_to};
+use crate::unit::Millis;
 
 impl ApplyContext<'_> {
     pub(super) fn cancel_jobs(&mut self, command: &CancelJobs) -> Result<Reply, Rejection> {
@@ -29,9 +31,13 @@ impl ApplyContext<'_> {
             by: command.by.clone(),
             at: self.now(),
             reason: truncated(command.reason.clone()),
-            grace: command
-                .grace
-                .map(|grace| grace.min(limits::GRACE_PERIOD_MAX)),
+            grace: match command.signal == Signal::Kill {
+                true => Some(Millis(0)),
+                false => command
+                    .grace
+                    .map(|grace| grace.min(limits::GRACE_PERIOD_MAX)),
+            },
+            signal: command.signal,
         };
         let mut results = Vec::with_capacity(command.jobs.len());
         for id in &command.jobs {

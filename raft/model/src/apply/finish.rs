@@ -128,6 +128,7 @@ impl ApplyContext<'_> {
             at: self.now(),
             reason: reason.clone(),
             grace: None,
+            signal: Default::default(),
         };
         self.update_job(id, |job| job.cancel = Some(Box::new(cancel)));
         self.update_array(id, |array| array.message = reason);

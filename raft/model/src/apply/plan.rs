@@ -29,6 +29,7 @@ impl ApplyContext<'_> {
             ));
         }
         self.evaluate_jobs(&plan.evaluate);
+        self.resume_due_tasks(&plan.resume);
         for id in &plan.over_quota {
             self.fail_over_quota(*id);
         }
@@ -81,6 +82,7 @@ impl ApplyContext<'_> {
                 placed_at: self.now(),
                 phase: Phase::Assigned,
                 ports: Vec::new(),
+                control: None,
             }),
             finished_attempts: requeued
                 .map(|task| task.finished_attempts.clone())

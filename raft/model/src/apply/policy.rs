@@ -41,6 +41,15 @@ impl ApplyContext<'_> {
                 reason,
             ));
         }
+        for (field, time) in [
+            ("jobs.max_suspend_seconds", policy.max_suspend_time),
+            ("jobs.max_extension_seconds", policy.max_extension),
+        ] {
+            if time > limits::TIME_LIMIT_MAX {
+                let max = limits::TIME_LIMIT_MAX.0 / 1000;
+                return Err(invalid(field, format!("at most {max}")));
+            }
+        }
         self.check_access_list(&policy.bridge_access)?;
         self.check_access_list(&policy.root_access)?;
         self.check_access_list(&policy.publish_access)?;

@@ -39,7 +39,8 @@ impl ApplyContext<'_> {
             ));
         }
         self.check_active_jobs_limit(&submit.by, submit.specs.len())?;
-        self.check_spec_bytes_limit(&submit.by, &submit.specs)?;
+        let spec_bytes = submit.specs.iter().map(JobSpec::heap_bytes).sum();
+        self.check_spec_bytes_limit(&submit.by, spec_bytes)?;
         let mut counts = SubmissionCounts::default();
         for spec in &mut submit.specs {
             if let Some(error) = spec.validate().into_iter().next() {
@@ -69,10 +70,13 @@ impl ApplyContext<'_> {
     }
 
     /// Enforces a user's share of the memory for specs of unfinished jobs.
-    fn check_spec_bytes_limit(&self, by: &UserName, specs: &[JobSpec]) -> Result<(), Rejection> {
+    pub(super) fn check_spec_bytes_limit(
+        &self,
+        by: &UserName,
+        added: usize,
+    ) -> Result<(), Rejection> {
         let owned = self.state.spec_bytes_of(by);
         let others = self.state.spec_bytes - owned;
-        let added: usize = specs.iter().map(JobSpec::heap_bytes).sum();
         let max = limits::per_user_limit(limits::ACTIVE_SPEC_BYTES_MAX, others);
         if owned + added <= max {
             return Ok(());
@@ -85,7 +89,7 @@ impl ApplyContext<'_> {
     }
 
     /// Rejects a job that exceeds a quota by itself, because it would be pending forever.
-    fn check_satisfiable(&self, by: &UserName, spec: &JobSpec) -> Result<(), Rejection> {
+    pub(super) fn check_satisfiable(&self, by: &UserName, spec: &JobSpec) -> Result<(), Rejection> {
         let Some((field, reason)) = self.state.exceeds_alone(by, spec, spec.resources) else {
             return Ok(());
         };
@@ -206,11 +210,13 @@ fn new_job(id: JobId, owner: &UserName, spec: &Arc<JobSpec>, now: Timestamp) -> 
         spec: Arc::clone(spec),
         cancel: None,
         held_by: spec.hold.then(|| Box::new(owner.clone())),
+        set_by: Default::default(),
         wait: waits.then(Box::default),
         time_notified: 0,
         array,
         tasks: RedBlackTreeMapSync::default(),
         placed_count: 0,
+        control_totals: None,
         extra_memory: Bytes(0),
     }
 }

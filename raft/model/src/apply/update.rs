@@ -1,9 +1,9 @@
-//! Holds and releases jobs, and changes the limit of running tasks of arrays.
+//! Holds, releases and changes jobs.
 
 use alloc::boxed::Box;
 use core::num::NonZeroU32;
 
-use super::{ApplyContext, limit_exceeded};
+use super::{ApplyContext, invalid, limit_exceeded};
 use crate::account::{Role, UserName};
 use crate::command::{Rejection, Reply, UpdateJobs, UpdateResult};
 use crate::id::JobId;
@@ -16,10 +16,14 @@ impl ApplyContext<'_> {
             return Err(limit_exceeded("jobs in one update", limits::CANCEL_MAX));
         }
         let is_operator = self.has_role(self.user(&update.by)?, Role::Operator);
+        if let Some(error) = update.field_error() {
+            return Err(invalid(&error.field, error.message));
+        }
         let jobs = update
             .jobs
             .iter()
             .filter_map(|id| self.controlled_job(*id, &update.by, is_operator));
+        super::edit::check_size(update, jobs.clone())?;
         let ranges = jobs.filter_map(|job| Some(job.array.as_ref()?.range_count()));
         if ranges.sum::<usize>() > limits::UPDATE_RANGES_MAX {
             return Err(limit_exceeded(
@@ -46,6 +50,9 @@ impl ApplyContext<'_> {
         }
         if update.hold.is_some() && !is_operator && !self.may_change_hold(job, &update.by) {
             return UpdateResult::HeldByOther;
+        }
+        if let Err(reason) = self.edit_job(&job.clone(), update, is_operator) {
+            return UpdateResult::Denied(reason);
         }
         if let Some(hold) = update.hold {
             self.update_job(id, |job| {

@@ -10,7 +10,8 @@ use crate::assignment::StatusUpdate;
 use crate::dependency::FinishedParent;
 use crate::id::{JobId, JobRef, NodeId, TaskId};
 use crate::index_set::IndexSet;
-use crate::spec::JobSpec;
+use crate::signal::Signal;
+use crate::spec::{FieldError, JobSpec};
 use crate::unit::Millis;
 
 /// See [`super::Command::SubmitJobs`].
@@ -47,6 +48,8 @@ pub struct CancelJobs {
     pub reason: String,
     /// Overrides the grace period of the jobs.
     pub grace: Option<Millis>,
+    /// Sent at the beginning of the grace period. SIGKILL leaves none.
+    pub signal: Signal,
     /// Cancels only these tasks. Requires that there is exactly one job.
     pub tasks: Option<IndexSet>,
 }
@@ -61,12 +64,17 @@ pub struct CommitPlan {
     pub over_quota: Vec<JobId>,
     /// Waiting jobs whose dependency and begin time are evaluated again.
     pub evaluate: Vec<JobId>,
+    /// Suspended tasks to resume; see [`crate::State::tasks_to_resume`].
+    pub resume: Vec<TaskId>,
 }
 
 impl CommitPlan {
     /// True if there is nothing to commit.
     pub fn is_empty(&self) -> bool {
-        self.placements.is_empty() && self.over_quota.is_empty() && self.evaluate.is_empty()
+        self.placements.is_empty()
+            && self.over_quota.is_empty()
+            && self.evaluate.is_empty()
+            && self.resume.is_empty()
     }
 }
 
@@ -96,7 +104,7 @@ pub struct MarkJobLost {
 }
 
 /// See [`super::Command::UpdateJobs`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct UpdateJobs {
     /// The jobs to update.
     pub jobs: Vec<JobId>,
@@ -106,4 +114,67 @@ pub struct UpdateJobs {
     pub hold: Option<bool>,
     /// The new [`crate::array::Array::max_running`]; 0 removes the limit.
     pub max_running: Option<u32>,
+    /// The new time limit, also of attempts that have started.
+    pub time_limit: Option<Millis>,
+    /// The new nice value.
+    pub nice: Option<u16>,
+    /// The new queue. Requires that no task is on a node.
+    pub queue: Option<String>,
+    /// The new tags, which replace the old ones.
+    pub tags: Option<Vec<String>>,
+}
+
+impl UpdateJobs {
+    /// True if it changes the specs of the jobs.
+    pub fn changes_spec(&self) -> bool {
+        self.time_limit.is_some()
+            || self.nice.is_some()
+            || self.queue.is_some()
+            || self.tags.is_some()
+    }
+
+    /// Returns a spec with the new values.
+    pub fn applied_to(&self, spec: &JobSpec) -> JobSpec {
+        JobSpec {
+            time_limit: self.time_limit.or(spec.time_limit),
+            nice: self.nice.unwrap_or(spec.nice),
+            queue: self.queue.as_ref().unwrap_or(&spec.queue).clone(),
+            tags: self.tags.as_ref().unwrap_or(&spec.tags).clone(),
+            ..spec.clone()
+        }
+    }
+
+    /// Returns the first new value that no job may have.
+    pub fn field_error(&self) -> Option<FieldError> {
+        let empty = JobSpec::default();
+        let (unrelated, mut errors) = (
+            empty.validate(),
+            self.applied_to(&empty).validate().into_iter(),
+        );
+        errors.find(|error| !unrelated.contains(error))
+    }
+}
+
+/// See [`super::Command::ControlJobs`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ControlJobs {
+    /// The jobs.
+    pub jobs: Vec<JobId>,
+    /// Only these tasks. Requires that there is exactly one job.
+    pub tasks: Option<IndexSet>,
+    /// The user who requests it: their owner, a manager of their project, or an operator.
+    pub by: UserName,
+    /// What to do.
+    pub action: ControlAction,
+}
+
+/// See [`ControlJobs::action`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum ControlAction {
+    /// Freeze the processes.
+    Suspend,
+    /// Let them run again, as soon as their CPUs are free.
+    Resume,
+    /// Stop the attempts, and make the tasks pending again.
+    Requeue,
 }

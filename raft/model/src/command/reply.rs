@@ -54,7 +54,7 @@ pub enum CancelResult {
 }
 
 /// The result of updating one job.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum UpdateResult {
     /// The job has the requested values.
     Updated,
@@ -66,6 +66,11 @@ pub enum UpdateResult {
     NotArray,
     /// A user with more permissions holds the job.
     HeldByOther,
+    /// None of the tasks is on a node, or they are being stopped.
+    NotRunning,
+    /// A limit, the policy or the change of a user with more permissions forbids it, as the text
+    /// explains.
+    Denied(String),
 }
 
 /// Why a placement was rejected.

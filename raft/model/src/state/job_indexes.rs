@@ -9,6 +9,7 @@ use crate::id::{JobId, TaskId};
 use crate::job::{Job, Wait};
 use crate::quota_usage::QuotaUsage;
 use crate::resource::Resources;
+use crate::spec::JobSpec;
 use crate::task::Task;
 
 /// What the indexes contain of the parts of a job that change. The default is for no job.
@@ -81,6 +82,7 @@ impl State {
         let (spec, bytes) = (&job.spec, job.spec.heap_bytes());
         for task in job.tasks.values() {
             self.unindex_task(task, &job.resources_of(Some(task)));
+            self.reindex_control(task.id);
         }
         self.spec_bytes -= bytes;
         let index = entry(&mut self.user_indexes, &job.owner);
@@ -99,6 +101,20 @@ impl State {
             remove_from(&mut self.volume_jobs, &volume.name, id);
         }
         Some(job)
+    }
+
+    /// Replaces the spec of a job, on which most indexes depend.
+    pub(crate) fn replace_spec(&mut self, id: JobId, spec: JobSpec) {
+        let tasks = self
+            .job(id)
+            .map(|job| job.tasks.clone())
+            .unwrap_or_default();
+        tasks.values().for_each(|task| self.remove_task(task.id));
+        if let Some(job) = self.remove_job(id) {
+            let spec = spec.into();
+            self.insert_job(Job { spec, ..job });
+        }
+        tasks.values().for_each(|task| self.put_task(task.clone()));
     }
 
     /// Adds or replaces a task of an existing job.
@@ -127,6 +143,7 @@ impl State {
             }
             job.tasks.insert_mut(id.index, task);
         });
+        self.reindex_control(id);
     }
 
     pub(crate) fn remove_task(&mut self, id: TaskId) {
@@ -140,6 +157,7 @@ impl State {
             job.extra_memory.0 = job.extra_memory.0.wrapping_sub(job.extra_memory_of(&task));
             job.tasks.remove_mut(&id.index);
         });
+        self.reindex_control(id);
     }
 
     fn unindex_task(&mut self, task: &Task, resources: &Resources) {

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 
 use super::State;
 use crate::account::UserName;
+use crate::attempt::Outcome;
 use crate::class::JobClass;
 use crate::dependency::Trigger;
 use crate::id::{JobId, NodeId, TaskId};
@@ -50,6 +51,7 @@ impl State {
         self.check_waiting_jobs()?;
         self.check_spec_bytes()?;
         self.check_usage()?;
+        self.check_controls()?;
         self.check_allocations()
     }
 
@@ -272,7 +274,8 @@ fn add(total: &mut QuotaUsage, usage: &QuotaUsage) {
 fn check_attempts(job: &Job, task: &Task) -> Result<(), String> {
     for (number, result) in (1..).zip(&task.finished_attempts) {
         let earlier = &task.finished_attempts[..number as usize - 1];
-        let may_requeue = job.spec.backoff(earlier, result).is_some();
+        let may_requeue =
+            result.outcome == Outcome::Cancelled || job.spec.backoff(earlier, result).is_some();
         if result.number != number || !may_requeue {
             return Err(format!(
                 "attempt {} of task {} is out of order",

@@ -103,8 +103,8 @@ impl Job {
     /// its owner is warned again. An array warns only once for each share.
     pub(crate) fn time_due(&self, task: &Task, now: Timestamp) -> Option<(u8, Millis)> {
         let events = &self.spec.notify.as_ref()?.events;
-        let limit = self.spec.time_limit?;
-        let elapsed = now.since(task.attempt()?.started()?.at);
+        let attempt = task.attempt().filter(|it| it.started().is_some())?;
+        let (limit, elapsed) = (attempt.time_limit(&self.spec)?, attempt.elapsed(now));
         let used = elapsed.0.saturating_mul(100) / limit.0.max(1);
         let shares = events.iter().filter_map(|event| event.percent());
         let due = shares.filter(|share| u64::from(*share) <= used).max();

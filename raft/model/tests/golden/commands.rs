@@ -5,11 +5,12 @@ use model::accounting::AuditResult;
 use model::assignment::AttemptEvent;
 use model::command::{
     AuditedAction, AuditedCommand, CancelJobs, CancelResult, ClearPreviousLeases, Command,
-    CommitPlan, CreateJoinToken, DrainNode, IdempotencyKey, InitCluster, MarkJobLost, ObjectKind,
-    Placement, PlacementError, Precondition, ProjectRole, PutMember, PutUser, RedeemJoinToken,
-    RegisterNode, Rejection, RemoveNode, RemoveSecret, RemoveSshKey, Reply, ReportDiskUsage,
-    ReportNodeCondition, RevokeToken, RotateToken, SetPassword, SetQuota, SetRaftRole, SubmitJobs,
-    SyncUser, UpdateAttempts, UpdateJobs, UpdateNodeStatus, UpdateResult,
+    CommitPlan, ControlAction, ControlJobs, CreateJoinToken, DrainNode, IdempotencyKey,
+    InitCluster, MarkJobLost, ObjectKind, Placement, PlacementError, Precondition, ProjectRole,
+    PutMember, PutUser, RedeemJoinToken, RegisterNode, Rejection, RemoveNode, RemoveSecret,
+    RemoveSshKey, Reply, ReportDiskUsage, ReportNodeCondition, RevokeToken, RotateToken,
+    SetPassword, SetQuota, SetRaftRole, SubmitJobs, SyncUser, UpdateAttempts, UpdateJobs,
+    UpdateNodeStatus, UpdateResult,
 };
 use model::node::{DesiredRaftRole, NodeRole, NodeStatus};
 use model::policy::PreviousLeases;
@@ -36,7 +37,7 @@ pub(crate) fn commands(samples: &mut Samples) {
         ResetUsage, SetJobPolicy, SyncUser, PutIdentityProvider, RemoveIdentityProvider,
         PutSshKey, RemoveSshKey, RotateToken, Audited, PutSecret,
         RemoveSecret, ReportDiskUsage, RecordActions, SetClusterVersion, RevokeTokens,
-        UpdateJobs, SetNotificationPolicy, UpdateNotifications);
+        UpdateJobs, SetNotificationPolicy, UpdateNotifications, ControlJobs);
     samples.put_all(all, &values(), &form());
 }
 
@@ -162,6 +163,7 @@ fn jobs() -> Vec<Command> {
             by: "alice".into(),
             reason: "a mistake".into(),
             grace: Some(Millis(500)),
+            signal: model::signal::Signal::Int,
             tasks: Some(7.into()),
         }),
         Command::UpdateJobs(UpdateJobs {
@@ -169,6 +171,16 @@ fn jobs() -> Vec<Command> {
             by: "alice".into(),
             hold: Some(true),
             max_running: Some(20),
+            time_limit: Some(Millis(90_000)),
+            nice: Some(5),
+            queue: Some("night".into()),
+            tags: Some(vec!["late".into()]),
+        }),
+        Command::ControlJobs(ControlJobs {
+            jobs: vec![JobId(300)],
+            tasks: Some(7.into()),
+            by: "alice".into(),
+            action: ControlAction::Resume,
         }),
         Command::CommitPlan(CommitPlan {
             placements: vec![Placement {
@@ -177,6 +189,7 @@ fn jobs() -> Vec<Command> {
             }],
             over_quota: vec![JobId(302)],
             evaluate: vec![JobId(303)],
+            resume: vec![JobId(304).task()],
         }),
         Command::UpdateAttempts(UpdateAttempts {
             updates: vec![

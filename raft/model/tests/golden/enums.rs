@@ -4,11 +4,14 @@ use model::account::{Role, Scope};
 use model::accounting::AuditResult;
 use model::assignment::{AttemptEvent, StopCause};
 use model::attempt::Outcome;
+use model::command::ControlAction;
 use model::command::ProjectRole;
+use model::control::{ControlEvent, JobRole};
 use model::node::{DesiredRaftRole, NodeRole, NodeStatus, RuntimeKind};
 use model::policy::{Network, QuotaExceededAction, RootVolumes};
 use model::quota::QuotaSubject;
 use model::secret::SecretKind;
+use model::signal::Signal;
 use model::spec::{Program, PullPolicy};
 
 use crate::fixtures::{
@@ -19,13 +22,15 @@ use crate::{form, part};
 
 pub(crate) fn enums(samples: &mut Samples) {
     job_enums(samples);
+    control_enums(samples);
     node_enums(samples);
     account_enums(samples);
-    let all = variants!(AttemptEvent: Running, Exited, PortsBound);
+    let all = variants!(AttemptEvent: Running, Exited, PortsBound, Control);
     let events = [
         AttemptEvent::Running(start_info()),
         AttemptEvent::Exited(exit_report()),
         AttemptEvent::PortsBound(start_info(), ports()),
+        AttemptEvent::Control(ControlEvent::Frozen(7)),
     ];
     samples.put_all(all, &events, &part());
     samples.put("assignment", &assignment(), &form());
@@ -69,8 +74,8 @@ fn job_enums(samples: &mut Samples) {
     let all = variants!(PullPolicy: Missing, Always, Never);
     let policies = [PullPolicy::Missing, PullPolicy::Always, PullPolicy::Never];
     samples.put_all(all, &policies, &part());
-    let all =
-        variants!(StopCause: Cancel, TimeLimit, LeaseExpired, Orphaned, OutputLimit, DiskLimit);
+    let all = variants!(StopCause: Cancel, TimeLimit, LeaseExpired, Orphaned, OutputLimit,
+        DiskLimit, Requeue);
     let causes = [
         StopCause::Cancel,
         StopCause::TimeLimit,
@@ -78,8 +83,37 @@ fn job_enums(samples: &mut Samples) {
         StopCause::Orphaned,
         StopCause::OutputLimit,
         StopCause::DiskLimit,
+        StopCause::Requeue,
     ];
     samples.put_all(all, &causes, &part());
+}
+
+fn control_enums(samples: &mut Samples) {
+    let all = variants!(Signal: Term, Kill, Hup, Int, Quit, Usr1, Usr2);
+    samples.put_all(all, &Signal::ALL, &part());
+    let all = variants!(JobRole: Owner, Manager, Operator);
+    samples.put_all(
+        all,
+        &[JobRole::Owner, JobRole::Manager, JobRole::Operator],
+        &part(),
+    );
+    let actions = [
+        ControlAction::Suspend,
+        ControlAction::Resume,
+        ControlAction::Requeue,
+    ];
+    samples.put_all(
+        variants!(ControlAction: Suspend, Resume, Requeue),
+        &actions,
+        &part(),
+    );
+    let all = variants!(ControlEvent: Frozen, NotFrozen, ExtensionRequested);
+    let events = [
+        ControlEvent::Frozen(7),
+        ControlEvent::NotFrozen(7, "no freezer".into()),
+        ControlEvent::ExtensionRequested(model::Millis(2_000)),
+    ];
+    samples.put_all(all, &events, &part());
 }
 
 fn account_enums(samples: &mut Samples) {

@@ -9,6 +9,7 @@ use model::assignment::{
     Assignment, AttemptEvent, AttemptRef, ExitReport, Mount, StatusUpdate, StopCause, StopRequest,
 };
 use model::attempt::{Attempt, AttemptResult, ExitStatus, Outcome, Phase, StartInfo, Usage};
+use model::control::{Control, DesiredState, JobRole, Suspension};
 use model::dependency::FinishedParent;
 use model::disk_usage::DiskUsage;
 use model::node::{NodeInfo, RuntimeKind};
@@ -18,6 +19,7 @@ use model::port::PortBinding;
 use model::quota::QuotaSubject;
 use model::retry::{MemoryGrowth, Retry};
 use model::secret::{Secret, SecretKind};
+use model::signal::Signal;
 use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
 use model::task::Cancel;
 use model::unit::{Bytes, MilliCpus, Millis, Timestamp};
@@ -133,6 +135,7 @@ pub(crate) fn spec() -> JobSpec {
         dependency: Some(Arc::new(DEPENDENCY.parse().unwrap())),
         begin_at: Some(Timestamp(1_700_000_000_700)),
         hold: true,
+        warning_signal: "USR1@60".parse().ok(),
     }
 }
 
@@ -215,6 +218,7 @@ pub(crate) fn cancel() -> Cancel {
         at: Timestamp(1_700_000_005_000),
         reason: "a mistake".into(),
         grace: Some(Millis(500)),
+        signal: Signal::Int,
     }
 }
 
@@ -226,6 +230,35 @@ pub(crate) fn attempt() -> Attempt {
         placed_at: Timestamp(1_700_000_000_100),
         phase: Phase::Running(start_info()),
         ports: ports(),
+        control: Some(Box::new(control())),
+    }
+}
+
+#[allow(dead_code, reason = "for the golden files of other packages")]
+pub(crate) fn desired_state() -> DesiredState {
+    attempt().desired_state(&spec()).unwrap_or_default()
+}
+
+fn control() -> Control {
+    Control {
+        revision: 9,
+        suspension: Some(Suspension {
+            id: 7,
+            by: "bob".into(),
+            role: JobRole::Manager,
+            whole_job: true,
+            max_length: Some(Millis(60_000)),
+            frozen_at: Some(Timestamp(1_700_000_002_000)),
+            cpu_released: true,
+            resuming: true,
+        }),
+        suspended_for: Millis(300),
+        extension: Millis(1_000),
+        extension_requested: Millis(2_000),
+        extension_requests: 3,
+        longest_time_limit: Some(Millis(90_000)),
+        requeued_by: Some("alice".into()),
+        message: "no more".into(),
     }
 }
 
@@ -238,6 +271,7 @@ pub(crate) fn attempt_result() -> AttemptResult {
         placed_at: Timestamp(1_700_000_000_000),
         started: Some(start_info()),
         finished_at: Timestamp(1_700_000_000_090),
+        suspended_for: Millis(20),
         outcome: Outcome::NodeFailed,
         exit: exit(),
         memory_limit: Bytes::mebi(64),
@@ -267,6 +301,7 @@ pub(crate) fn stop() -> StopRequest {
         fencing_token: FencingToken(412),
         cause: StopCause::TimeLimit,
         grace: Millis(500),
+        signal: Signal::Int,
     }
 }
 

@@ -16,6 +16,7 @@ const TABLE: &str = "
     SubmitJobs jobs user
     CancelJobs jobs user
     UpdateJobs jobs user
+    ControlJobs jobs user
     MarkJobLost admin operator
     DrainNode admin operator
     SetRaftRole admin admin

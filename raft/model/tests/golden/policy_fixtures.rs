@@ -56,6 +56,9 @@ pub(crate) fn job_policy() -> JobPolicy {
         output_limit: Some(Bytes(70_004)),
         disk_limit: Some(Bytes::mebi(9)),
         publish_access: access_list(),
+        suspend_keeps_cpu: true,
+        max_suspend_time: model::Millis(70_005),
+        max_extension: model::Millis(70_006),
     }
 }
 

@@ -301,7 +301,8 @@ pub(crate) fn keys(samples: &mut Samples) {
 
 pub(crate) fn events(samples: &mut Samples) {
     let all = variants!(Event: JobsSubmitted, CancelRequested, AttemptPlaced, AttemptStarted,
-        AttemptFinished, JobFinished, NodeJoined, NodeStatus, NodeDrain, NodeRemoved);
+        AttemptFinished, JobFinished, NodeJoined, NodeStatus, NodeDrain, NodeRemoved,
+        AttemptSuspended, AttemptResumed);
     let events = [job_events(), node_events()].concat();
     samples.put_all(all, &events, &part());
     let batch = EventBatch {
@@ -332,6 +333,16 @@ fn job_events() -> Vec<Event> {
             node,
         },
         Event::AttemptStarted {
+            attempt: attempt_id(),
+            owner: "alice".into(),
+            node,
+        },
+        Event::AttemptSuspended {
+            attempt: attempt_id(),
+            owner: "alice".into(),
+            node,
+        },
+        Event::AttemptResumed {
             attempt: attempt_id(),
             owner: "alice".into(),
             node,

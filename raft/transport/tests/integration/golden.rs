@@ -255,8 +255,9 @@ fn session_messages(samples: &mut Samples) {
         WorkerCommand::Stop(vec![fixtures::stop()]),
         WorkerCommand::AckRunning(vec![fixtures::attempt_ref()]),
         WorkerCommand::AckExited(vec![fixtures::attempt_ref()]),
+        WorkerCommand::Control(vec![(fixtures::attempt_ref(), fixtures::desired_state())]),
     ];
-    let all = variants!(WorkerCommand: Assign, Stop, AckRunning, AckExited);
+    let all = variants!(WorkerCommand: Assign, Stop, AckRunning, AckExited, Control);
     samples.put_all(all, &commands, &framed());
     let ack = HeartbeatAck {
         number: 300,

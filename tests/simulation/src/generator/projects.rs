@@ -44,20 +44,7 @@ impl CommandGenerator {
                 let quota = self.rng.chance(70).then_some(quota);
                 Command::SetQuota(SetQuota { user, quota })
             }
-            8 => Command::SetJobPolicy(JobPolicy {
-                drain_after_failures: self.rng.choose([0, 1, 1, 2]),
-                user_quota: self.quota(),
-                usage_window_days: self.rng.choose([1, 2, 30]),
-                on_quota_exceeded: self
-                    .rng
-                    .choose([QuotaExceededAction::Wait, QuotaExceededAction::Fail]),
-                publish_access: match self.rng.chance(80) {
-                    true => AccessList::everyone(),
-                    false => AccessList::default(),
-                },
-                disk_limit: self.rng.choose([None, None, Some(Bytes(2 << 30))]),
-                ..JobPolicy::default()
-            }),
+            8 => Command::SetJobPolicy(self.job_policy()),
             9 => Command::ResetUsage(self.quota_subject()),
             10..12 => Command::PutSecret(Secret {
                 owner: self.quota_subject(),
@@ -116,6 +103,26 @@ impl CommandGenerator {
             return QuotaSubject::User(self.user());
         }
         QuotaSubject::Project(self.rng.choose(["lab", "default"]).into())
+    }
+
+    fn job_policy(&mut self) -> JobPolicy {
+        JobPolicy {
+            drain_after_failures: self.rng.choose([0, 1, 1, 2]),
+            user_quota: self.quota(),
+            usage_window_days: self.rng.choose([1, 2, 30]),
+            on_quota_exceeded: self
+                .rng
+                .choose([QuotaExceededAction::Wait, QuotaExceededAction::Fail]),
+            publish_access: match self.rng.chance(80) {
+                true => AccessList::everyone(),
+                false => AccessList::default(),
+            },
+            disk_limit: self.rng.choose([None, None, Some(Bytes(2 << 30))]),
+            suspend_keeps_cpu: self.rng.chance(30),
+            max_suspend_time: model::Millis(self.rng.choose([0, 20_000, 86_400_000])),
+            max_extension: model::Millis(self.rng.choose([0, 3_600_000, 86_400_000])),
+            ..JobPolicy::default()
+        }
     }
 
     fn quota(&mut self) -> Quota {

@@ -19,6 +19,7 @@ use super::{Clock, Event, World};
 use crate::rng::Rng;
 
 mod attempts;
+mod control;
 
 /// The boot id of every node. Nodes do not reboot here, only agents restart.
 const BOOT: u128 = 7;
@@ -68,6 +69,7 @@ pub(super) struct Process {
 /// An attempt in progress.
 struct AttemptRunner {
     handle: AttemptHandle,
+    controller: agent_core::control::Controller,
     retries: StartRetries,
     /// The start was requested, so the program may have run.
     start_requested: bool,
@@ -84,6 +86,7 @@ impl AttemptRunner {
     fn new(handle: AttemptHandle) -> (AttemptId, AttemptRunner) {
         let run = AttemptRunner {
             retries: StartRetries::default(),
+            controller: Default::default(),
             start_requested: false,
             not_before: 0,
             failures: 0,
@@ -399,6 +402,7 @@ impl World {
                 }
             }
             WorkerCommand::Stop(stops) => process.attempts.stop(&stops),
+            WorkerCommand::Control(states) => process.attempts.set_desired(&states),
             WorkerCommand::AckRunning(attempt_refs) => process.attempts.ack_running(&attempt_refs),
             WorkerCommand::AckExited(attempt_refs) => process.attempts.ack_exited(&attempt_refs),
         }

@@ -24,6 +24,8 @@ pub(super) struct Engine {
 struct Container {
     fencing_token: FencingToken,
     stage: ContainerStage,
+    /// Since when its program makes no progress and receives no signals.
+    frozen_at: Option<u64>,
 }
 
 enum ContainerStage {
@@ -84,6 +86,7 @@ impl Engine {
         for container in self.containers.values_mut() {
             if let ContainerStage::Running(execution) = &container.stage
                 && execution.until <= now
+                && container.frozen_at.is_none()
             {
                 let exit = ExitStatus {
                     code: Some(execution.code),
@@ -111,6 +114,7 @@ impl Engine {
                     Container {
                         fencing_token,
                         stage,
+                        frozen_at: None,
                     },
                 );
             }
@@ -184,12 +188,10 @@ impl Engine {
             let Some(container) = engine.containers.get_mut(&attempt) else {
                 return Ok(());
             };
-            let code = match signal {
-                Signal::Term => 143,
-                Signal::Kill => 137,
-            };
+            let code = 128 + i32::from(signal.number());
             if let ContainerStage::Running(execution) = &container.stage
                 && (signal == Signal::Kill || !execution.ignores_sigterm)
+                && container.frozen_at.is_none()
             {
                 let exit = ExitStatus {
                     code: Some(code),
@@ -199,6 +201,22 @@ impl Engine {
             }
             Ok(())
         })
+    }
+
+    /// Freezes or thaws a program. The kernel does that, so it works while the engine hangs.
+    pub(super) fn set_frozen(&mut self, now: u64, attempt: AttemptId, frozen: bool) {
+        self.expire_programs(now);
+        if let Some(container) = self.containers.get_mut(&attempt)
+            && let ContainerStage::Running(execution) = &mut container.stage
+        {
+            let since = std::mem::replace(&mut container.frozen_at, frozen.then_some(now));
+            execution.until = execution.until.saturating_add(now - since.unwrap_or(now));
+        }
+    }
+
+    /// True if the program of the attempt uses CPUs. Only for invariant checks.
+    pub(super) fn computes(&mut self, now: u64, attempt: AttemptId) -> bool {
+        self.runs(now, attempt) && self.containers[&attempt].frozen_at.is_none()
     }
 
     pub(super) fn inspect(

@@ -8,6 +8,7 @@
 //! * oracle: late and duplicate messages change nothing. The allocated resources are those of the
 //!   running attempts, and fit. [`crate::invariants`] and [`crate::oracle`] check every entry.
 //! * exit: an exit is recorded only once the program has exited, with its exit code.
+//! * suspension: an attempt that is suspended in the log is frozen, unless it is being stopped.
 //! * determinism: all heads have the same state.
 //! * liveness: once faults have stopped, every job finishes.
 
@@ -123,6 +124,18 @@ impl World {
                     .entry(JobId(id))
                     .or_insert(spec.requeue || spec.retry.is_some());
             }
+        }
+        if let Command::ControlJobs(control) = command {
+            let is_requeue = control.action == model::command::ControlAction::Requeue;
+            let jobs = control.jobs.iter().filter(|_| is_requeue);
+            self.ground_truth
+                .requeue
+                .extend(jobs.map(|job| (*job, true)));
+        }
+        if let (Command::CommitPlan(_), [Event::AttemptResumed { .. }, ..]) =
+            (command, &*changes.events)
+        {
+            self.cover("an attempt was resumed when its CPUs became free");
         }
         for record in &changes.usage_records {
             let job = self.log.state().job(record.attempt.task.job);

@@ -1,9 +1,11 @@
 //! Simulated users: they submit with idempotency keys, retry until they get a response (and
-//! sometimes after that), and cancel some of their jobs.
+//! sometimes after that), and cancel, suspend, requeue and change some of their jobs.
 
 use anyhow::{Result, bail, ensure};
 use model::account::UserName;
-use model::command::{CancelJobs, IdempotencyKey, SubmitJobs};
+use model::command::{
+    CancelJobs, ControlAction, ControlJobs, IdempotencyKey, SubmitJobs, UpdateJobs,
+};
 use model::dependency::Parent;
 use model::spec::{JobSpec, Program};
 use model::{Bytes, Command, JobId, MilliCpus, Millis, Rejection, Reply, Resources};
@@ -22,8 +24,8 @@ pub(super) struct Workload {
     requests: Vec<Request>,
     /// Every request before this index is complete.
     first_open: usize,
-    /// Whether there are arrays, dependencies and `--retry`. Only odd seeds have them, because some
-    /// races of retries are too rare with them.
+    /// Whether there are arrays, dependencies, `--retry` and changes of running jobs. Only odd
+    /// seeds have them, because some races of retries are too rare with them.
     has_workflows: bool,
 }
 
@@ -50,6 +52,9 @@ impl World {
         if !self.healed && active < ACTIVE_JOBS_MAX && self.rng.chance(40) {
             self.new_request();
         }
+        if self.users.has_workflows && self.rng.chance(25) {
+            self.change_job();
+        }
         let open = self.users.first_open..self.users.requests.len();
         for number in open.clone() {
             if self.rng.chance(15) {
@@ -65,6 +70,46 @@ impl World {
             self.submit(old);
         }
         Ok(())
+    }
+
+    /// Changes a job that is on a node. Once faults have stopped, jobs are only resumed.
+    fn change_job(&mut self) {
+        let placed = self
+            .log
+            .state()
+            .tasks()
+            .filter(|(_, task)| task.attempt().is_some());
+        let placed =
+            placed.map(|(job, task)| (task.id, job.owner.clone(), job.control_totals().frozen));
+        let placed: Vec<_> = placed.collect();
+        let Some((task, by, frozen)) = self.rng.pick(&placed) else {
+            return;
+        };
+        let jobs = vec![task.job];
+        let action = match self.rng.below(10) {
+            _ if self.healed => ControlAction::Resume,
+            0 => {
+                let time_limit = Some(Millis(self.rng.choose([500, 4_000])));
+                let update = UpdateJobs {
+                    jobs,
+                    by,
+                    time_limit,
+                    ..UpdateJobs::default()
+                };
+                return self.call(&Command::UpdateJobs(update), Waiter::None);
+            }
+            1 => ControlAction::Requeue,
+            2..5 if frozen == 0 => ControlAction::Suspend,
+            _ => ControlAction::Resume,
+        };
+        let tasks = self.rng.chance(50).then(|| task.index.into());
+        let control = ControlJobs {
+            jobs,
+            tasks,
+            by,
+            action,
+        };
+        self.call(&Command::ControlJobs(control), Waiter::None);
     }
 
     fn new_request(&mut self) {
@@ -133,6 +178,7 @@ impl World {
                     by,
                     reason: String::new(),
                     grace: None,
+                    signal: Default::default(),
                     tasks: None,
                 });
                 self.call(&command, Waiter::Cancel(number));

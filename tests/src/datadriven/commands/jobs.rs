@@ -8,9 +8,10 @@ use model::array::ArraySpec;
 use model::assignment::{AttemptEvent, ExitReport, StatusUpdate};
 use model::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use model::command::{
-    CancelJobs, CommitPlan, IdempotencyKey, MarkJobLost, Placement, SubmitJobs, UpdateAttempts,
-    UpdateJobs,
+    CancelJobs, CommitPlan, ControlAction, ControlJobs, IdempotencyKey, MarkJobLost, Placement,
+    SubmitJobs, UpdateAttempts, UpdateJobs,
 };
+use model::control::ControlEvent;
 use model::port::PortBinding;
 use model::retry::{MemoryGrowth, Retry};
 use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
@@ -23,17 +24,23 @@ use crate::datadriven::args::{Args, expand, length, range};
 pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>> {
     Ok(Some(match name {
         "submit" => Command::SubmitJobs(submit(world, args)?),
-        "update" => Command::UpdateJobs(UpdateJobs {
+        "update" => Command::UpdateJobs(update(args)?),
+        "suspend" | "resume" | "requeue" => Command::ControlJobs(ControlJobs {
             jobs: jobs(args)?,
+            tasks: parsed(args, "tasks")?,
             by: user(args, "by", "ada"),
-            hold: args.option("hold").map(|text| text == "yes"),
-            max_running: args.number("max_running")?,
+            action: match name {
+                "suspend" => ControlAction::Suspend,
+                "resume" => ControlAction::Resume,
+                _ => ControlAction::Requeue,
+            },
         }),
         "cancel" => Command::CancelJobs(CancelJobs {
             jobs: jobs(args)?,
             by: user(args, "by", "ada"),
             reason: args.option_or("reason", ""),
             grace: args.length("grace")?,
+            signal: parsed(args, "signal")?.unwrap_or_default(),
             tasks: parsed(args, "tasks")?,
         }),
         "plan" => Command::CommitPlan(scheduler::plan(
@@ -45,6 +52,7 @@ pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option
             placements: placements(world, args)?,
             over_quota: Vec::new(),
             evaluate: Vec::new(),
+            resume: Vec::new(),
         }),
         "report" => {
             let times = args.number("times")?.unwrap_or(1);
@@ -58,7 +66,7 @@ pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option
                 updates: reports.collect(),
             })
         }
-        "running" | "finished" => {
+        "running" | "finished" | "frozen" | "not-frozen" | "extend" => {
             let status_update = status_update_of(world, name, args)?;
             Command::UpdateAttempts(UpdateAttempts {
                 updates: vec![status_update],
@@ -80,6 +88,21 @@ pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option
         }),
         _ => return Ok(None),
     }))
+}
+
+fn update(args: &mut Args) -> Result<UpdateJobs> {
+    Ok(UpdateJobs {
+        jobs: jobs(args)?,
+        by: user(args, "by", "ada"),
+        hold: args.option("hold").map(|text| text == "yes"),
+        max_running: args.number("max_running")?,
+        time_limit: args.length("time")?,
+        nice: args.number("nice")?,
+        queue: args.option("queue"),
+        tags: args
+            .option("tags")
+            .map(|text| text.split(',').map(Into::into).collect()),
+    })
 }
 
 fn submit(world: &World, args: &mut Args) -> Result<SubmitJobs> {
@@ -151,6 +174,7 @@ pub(in crate::datadriven) fn spec(args: &mut Args) -> Result<JobSpec> {
         time_limit: args.length("time")?,
         grace_period: length(&args.option_or("grace", "10s"))?,
         requeue: args.flag("requeue"),
+        warning_signal: parsed(args, "signal")?,
         retry: retry(args)?.map(Box::new),
         project: args.option_or("project", ""),
         queue: args.option_or("queue", ""),
@@ -251,12 +275,21 @@ fn status_update_of(world: &World, name: &str, args: &mut Args) -> Result<(NodeI
             .map(|active| active.node)
             .context("the job has no active attempt: add node=")?,
     };
+    let suspension = active.and_then(|active| Some(active.suspension()?.id));
+    let suspension = args.number("suspension")?.or(suspension).unwrap_or(0);
     let event = match name {
         "running" => match port_bindings(args)? {
             ports if ports.is_empty() => AttemptEvent::Running(started(world, args)?),
             ports => AttemptEvent::PortsBound(started(world, args)?, ports),
         },
         "finished" => AttemptEvent::Exited(exit_report(world, args)?),
+        "frozen" => AttemptEvent::Control(ControlEvent::Frozen(suspension)),
+        "not-frozen" => {
+            AttemptEvent::Control(ControlEvent::NotFrozen(suspension, args.next("reason")?))
+        }
+        "extend" => AttemptEvent::Control(ControlEvent::ExtensionRequested(length(
+            &args.next("time")?,
+        )?)),
         other => bail!("`{other}` is neither running nor finished"),
     };
     let attempt = task.attempt(number.context("the job has no active attempt: add number=")?);

@@ -57,6 +57,10 @@ pub(super) fn parse(name: &str, args: &mut Args) -> Result<Option<Command>> {
             image_rules: image_rules(args),
             user_quota: quota(args)?,
             publish_access: access_list(args.option("publish")),
+            suspend_keeps_cpu: args.flag("suspend_keeps_cpu"),
+            max_suspend_time: (args.length("max_suspend")?)
+                .unwrap_or(model::limits::SUSPEND_TIME_DEFAULT),
+            max_extension: args.length("max_extension")?.unwrap_or_default(),
             disk_limit: args.size("disk_limit")?,
             ..JobPolicy::default()
         }),

@@ -157,6 +157,7 @@ mod tests {
                 placed_at: Timestamp(3_000),
                 started,
                 finished_at: Timestamp(10_500),
+                suspended_for: Default::default(),
                 outcome: Outcome::Failed,
                 exit: ExitStatus::default(),
                 usage: Usage {

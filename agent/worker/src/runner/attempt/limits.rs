@@ -6,6 +6,7 @@ use agent_core::clock;
 use agent_core::progress::{AttemptProgress, StopCondition};
 use model::assignment::StopCause;
 use model::attempt::Outcome;
+use model::signal::Signal;
 use model::spec::JobSpec;
 use model::unit::Millis;
 use tokio::time::Instant;
@@ -19,16 +20,18 @@ impl AttemptRunner {
         let AttemptProgress::Running(running) = &self.persisted.progress else {
             return None;
         };
-        let limit = self.assignment.spec.time_limit?.plus(extra);
-        let elapsed = clock::boottime().0.saturating_sub(running.boot_ms);
-        Some(Instant::now() + Duration::from_millis(limit.0.saturating_sub(elapsed)))
+        let limit = running.time_limit(&self.assignment.spec)?.plus(extra);
+        let left = limit.minus(running.elapsed(clock::boottime()));
+        Some(Instant::now() + Duration::from_millis(left.0))
     }
 
     /// Waits until the attempt exceeds its disk limit.
     pub(super) fn wait_disk_limit(&self) -> impl Future<Output = DiskLimitExcess> + use<> {
         let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());
         let limit = self.assignment.spec.disk_limit;
+        let suspended = self.control.suspended.clone();
         if limit.is_some()
+            && suspended.try_lock().is_ok_and(|suspended| !*suspended)
             && let Some(cgroup) = shared.runtime.cgroup(&attempt_dir)
         {
             // An agent that crashed during a measurement has left the processes frozen.
@@ -36,12 +39,16 @@ impl AttemptRunner {
         }
         async move {
             let storage = &shared.options.storage;
-            wait_disk_limit(storage, &*shared.runtime, &attempt_dir, limit).await
+            wait_disk_limit(storage, &*shared.runtime, &attempt_dir, limit, suspended).await
         }
     }
 
     pub(super) fn stop_for(&self, cause: StopCause, grace: Millis) {
-        let condition = StopCondition { cause, grace };
+        let condition = StopCondition {
+            cause,
+            grace,
+            signal: Signal::Term,
+        };
         self.shared
             .table()
             .request_stop(self.attempt_ref, condition);

@@ -21,8 +21,10 @@ impl AttemptRunner {
     /// Returns when the attempt has exited, or when the next action must be decided. No branch
     /// awaits anything in its handler, so that exit, limits and SIGKILL are always polled.
     pub(super) async fn watch(&mut self) {
+        if !self.prepare_stop().await {
+            return;
+        }
         let attempt_dir = self.attempt_dir.clone();
-        let deadline = self.time_limit_deadline(Millis(0));
         // Limits on space also hold during a grace period, and grant none: the job could go on
         // writing.
         let is_killed = self
@@ -36,11 +38,14 @@ impl AttemptRunner {
         let mut usage = std::pin::pin!(self.sample_usage());
         let mut exit = std::pin::pin!(self.wait_exit());
         let mut kill = std::pin::pin!(self.kill_loop());
+        let mut extension = std::pin::pin!(self.serve_extension());
+        let mut stops = self.stops.clone();
         loop {
+            let ports_reported = self.ports_reported;
             tokio::select! {
                 () = &mut exit => return,
                 () = &mut kill => return,
-                _ = self.stops.changed() => return,
+                _ = stops.changed() => return,
                 () = &mut log_limit, if !is_killed => {
                     self.stop_for(StopCause::OutputLimit, Millis(0));
                     return;
@@ -50,12 +55,13 @@ impl AttemptRunner {
                     self.stop_for(StopCause::DiskLimit, Millis(0));
                     return;
                 }
-                () = until(deadline), if self.persisted.stop.is_none() => {
+                () = self.control_until_time_limit() => {
                     self.stop_for(StopCause::TimeLimit, spec.grace_period);
                     return;
                 }
-                ports = &mut ports, if !self.ports_reported => self.report_ports(ports),
+                ports = &mut ports, if !ports_reported => self.report_ports(ports),
                 () = &mut usage => {}
+                () = &mut extension => {}
             }
         }
     }
@@ -140,9 +146,10 @@ impl AttemptRunner {
                 return std::future::pending().await;
             };
             if stop.grace > Millis(0) {
-                let sent = shared.runtime.signal(&attempt_dir, Signal::Term).await;
+                let sent = shared.runtime.signal(&attempt_dir, stop.signal).await;
                 if let Err(error) = sent {
-                    tracing::warn!(attempt = %attempt_dir.attempt, %error, "SIGTERM failed");
+                    let (attempt, signal) = (attempt_dir.attempt, stop.signal.as_str());
+                    tracing::warn!(%attempt, %error, "{signal} failed");
                     shared.health.report_failure();
                 }
                 let grace_end = since + Duration::from_millis(stop.grace.0);
@@ -159,12 +166,5 @@ impl AttemptRunner {
                 sleep(KILL_INTERVAL).await;
             }
         }
-    }
-}
-
-async fn until(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => sleep_until(deadline).await,
-        None => std::future::pending().await,
     }
 }

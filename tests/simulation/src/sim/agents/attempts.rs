@@ -11,9 +11,9 @@ use agent_core::next_action::{
 use agent_core::outcome::{AttemptOutcome, exit_report, terminal_error};
 use agent_core::progress::{AttemptProgress, Running, StopCondition};
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::{AttemptEvent, AttemptRef, StopCause};
+use model::AttemptId;
+use model::assignment::{AttemptEvent, AttemptRef};
 use model::attempt::{StartInfo, Usage};
-use model::{AttemptId, Millis};
 
 use super::super::World;
 use super::super::engine::{CallFault, Execution};
@@ -70,7 +70,7 @@ impl World {
         }
     }
 
-    fn run(&mut self, agent: usize, attempt: AttemptId) -> Option<&mut AttemptRunner> {
+    pub(super) fn run(&mut self, agent: usize, attempt: AttemptId) -> Option<&mut AttemptRunner> {
         self.agents[agent].process.as_mut()?.runs.get_mut(&attempt)
     }
 
@@ -92,7 +92,7 @@ impl World {
         request
     }
 
-    fn save(&mut self, agent: usize, attempt: AttemptId) {
+    pub(super) fn save(&mut self, agent: usize, attempt: AttemptId) {
         let Some(state) = self.run(agent, attempt).map(|run| run.handle.state.clone()) else {
             return;
         };
@@ -102,7 +102,7 @@ impl World {
     }
 
     /// Crashes the agent between two actions with a small probability.
-    fn crashes(&mut self, agent: usize) -> bool {
+    pub(super) fn crashes(&mut self, agent: usize) -> bool {
         let crashes = self.has_fault(3);
         if crashes {
             self.cover("an agent crashed between two actions");
@@ -235,6 +235,7 @@ impl World {
             run.handle.state.progress = AttemptProgress::Running(Running {
                 started: started.clone(),
                 boot_ms,
+                control: Default::default(),
             });
         }
         self.save(agent, attempt);
@@ -269,8 +270,8 @@ impl World {
         stop: Option<StopCondition>,
     ) -> anyhow::Result<()> {
         let now = self.now;
-        let Some(request) = stop else {
-            self.check_time_limit(agent, attempt);
+        let may_signal = self.control(agent, attempt)?;
+        let Some(request) = stop.filter(|_| may_signal) else {
             return Ok(());
         };
         let Some(run) = self.run(agent, attempt) else {
@@ -284,7 +285,7 @@ impl World {
             Signal::Kill
         } else if !kills && !run.sigterm_sent {
             run.sigterm_sent = true;
-            Signal::Term
+            request.signal
         } else {
             return Ok(());
         };
@@ -294,33 +295,6 @@ impl World {
             .engine
             .signal(now, fault, attempt, signal);
         Ok(())
-    }
-
-    fn check_time_limit(&mut self, agent: usize, attempt: AttemptId) {
-        let elapsed = self.agents[agent].clock.monotonic(self.now);
-        let Some(run) = self.run(agent, attempt) else {
-            return;
-        };
-        let AttemptProgress::Running(running) = &run.handle.state.progress else {
-            return;
-        };
-        let spec = &run.handle.assignment.spec;
-        let is_exceeded = |limit: Millis| elapsed.0 >= running.boot_ms + limit.0;
-        if !spec.time_limit.is_some_and(is_exceeded) {
-            return;
-        }
-        let request = StopCondition {
-            cause: StopCause::TimeLimit,
-            grace: spec.grace_period,
-        };
-        let attempt_ref = AttemptRef {
-            attempt,
-            fencing_token: run.handle.assignment.fencing_token,
-        };
-        if let Some(process) = &self.agents[agent].process {
-            process.attempts.request_stop(attempt_ref, request);
-        }
-        self.cover("a job reached its time limit");
     }
 
     fn finalize_attempt(

@@ -1,0 +1,157 @@
+//! Executes the steps of [`Controller`]: freezes and thaws a running attempt, and sends its warning
+//! signal.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_core::clock;
+use agent_core::control::{Controller, Step};
+use agent_core::progress::{AttemptProgress, ControlProgress, PersistedAttempt, Running};
+use agent_core::runtime_error::RuntimeError;
+use model::control::DesiredState;
+use model::unit::Millis;
+use tokio::sync::{Mutex, watch};
+use tokio::time::sleep;
+
+use super::AttemptRunner;
+
+/// Pause before a failed thaw or warning signal is repeated.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The part of an [`AttemptRunner`] that follows the desired state.
+pub(super) struct ControlState {
+    controller: Controller,
+    pub(super) desired: watch::Receiver<Option<DesiredState>>,
+    /// The extension that the job requests.
+    pub(super) extension: watch::Sender<Millis>,
+    /// Locked by whoever uses the freezer. True while the processes must stay frozen.
+    pub(super) suspended: Arc<Mutex<bool>>,
+    /// What the state database contains.
+    saved: ControlProgress,
+}
+
+impl ControlState {
+    pub(super) fn new(
+        desired: watch::Receiver<Option<DesiredState>>,
+        persisted: &PersistedAttempt,
+    ) -> ControlState {
+        let saved = running(persisted).map(|it| it.control).unwrap_or_default();
+        ControlState {
+            controller: Controller::default(),
+            desired,
+            extension: watch::Sender::new(Millis(0)),
+            suspended: Arc::new(Mutex::new(saved.suspended_since.is_some())),
+            saved,
+        }
+    }
+}
+
+impl AttemptRunner {
+    /// Thaws a suspended attempt that must stop, so that it receives signals. Returns false if it
+    /// has changed the stop request instead, which must be persisted first.
+    pub(super) async fn prepare_stop(&mut self) -> bool {
+        let Some((stop, running)) = self.persisted.stop.zip(running(&self.persisted)) else {
+            return true;
+        };
+        if let Some(shorter) = running.shortened_stop(stop) {
+            self.shared.table().request_stop(self.attempt_ref, shorter);
+            return false;
+        }
+        if running.is_suspended() {
+            // `control_until_time_limit` repeats it.
+            let _ = self.set_frozen(false).await;
+        }
+        true
+    }
+
+    /// Follows the desired state until the attempt has reached its time limit. Cancel safe.
+    pub(super) async fn control_until_time_limit(&mut self) {
+        let (spec, is_stopping) = (self.assignment.spec.clone(), self.persisted.stop.is_some());
+        let mut extension = self.control.extension.subscribe();
+        loop {
+            let AttemptProgress::Running(running) = &mut self.persisted.progress else {
+                return std::future::pending().await;
+            };
+            let (controller, now) = (&mut self.control.controller, clock::boottime());
+            running.set_desired(*self.control.desired.borrow_and_update(), &spec, now);
+            let step = controller.next_step(running, &spec, is_stopping, now);
+            let event = controller.event(running, *extension.borrow_and_update());
+            let progress = running.control;
+            if progress != self.control.saved {
+                // The process then exits. Until it does, the limits are still enforced.
+                if let Err(error) = self.save().await {
+                    let _ = self.shared.failed.try_send(error);
+                }
+                self.control.saved = progress;
+            }
+            if self
+                .shared
+                .table()
+                .set_control_event(self.attempt_ref, event)
+            {
+                self.shared.notify_outbox();
+            }
+            match step {
+                Step::TimeOut => return,
+                Step::Wait(time) => tokio::select! {
+                    () = sleep(time.map_or(Duration::MAX, |it| Duration::from_millis(it.0))) => {}
+                    Ok(()) = self.control.desired.changed() => {}
+                    _ = extension.changed() => {}
+                },
+                Step::Freeze | Step::Thaw | Step::Warn(_) => self.execute(step).await,
+            }
+        }
+    }
+
+    async fn execute(&mut self, step: Step) {
+        let result = match step {
+            Step::Warn(signal) => self.shared.runtime.signal(&self.attempt_dir, signal).await,
+            _ => self.set_frozen(step == Step::Freeze).await,
+        };
+        if let Err(error) = &result {
+            tracing::warn!(attempt = %self.attempt_ref.attempt, %error, "{step:?} failed");
+        }
+        let AttemptProgress::Running(running) = &mut self.persisted.progress else {
+            return;
+        };
+        let controller = &mut self.control.controller;
+        match (step, result) {
+            (Step::Freeze, result) => {
+                let result = result.map_err(|error| match error {
+                    RuntimeError::Unavailable { reason, .. } => reason,
+                    other => other.to_string(),
+                });
+                controller.on_freeze(running, result, clock::boottime());
+            }
+            (_, Err(_)) => sleep(RETRY_INTERVAL).await,
+            (Step::Warn(_), Ok(())) => running.on_warned(&self.assignment.spec),
+            (_, Ok(())) => controller.on_thawed(),
+        }
+    }
+
+    /// The call runs in a task of its own, so that the freezer stays locked until it has ended even
+    /// if this future is dropped.
+    async fn set_frozen(&self, frozen: bool) -> Result<(), RuntimeError> {
+        let mut suspended = self.control.suspended.clone().lock_owned().await;
+        let (runtime, attempt_dir) = (self.shared.runtime.clone(), self.attempt_dir.clone());
+        let call = tokio::spawn(async move {
+            let result = runtime.set_frozen(&attempt_dir, frozen).await;
+            *suspended = frozen && result.is_ok();
+            result
+        });
+        call.await.unwrap_or_else(|panic| {
+            let reason = panic.to_string();
+            Err(RuntimeError::Unavailable {
+                call: "freeze",
+                reason,
+            })
+        })
+    }
+}
+
+fn running(persisted: &PersistedAttempt) -> Option<&Running> {
+    match &persisted.progress {
+        AttemptProgress::Running(running) => Some(running),
+        AttemptProgress::Accepted | AttemptProgress::Finished(_) => None,
+    }
+}

@@ -1,0 +1,296 @@
+//! Suspends, resumes and requeues attempts.
+//!
+//! The CPUs of an attempt are released only after its node has reported it frozen, and are
+//! allocated again before the node is told to thaw it.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::{ApplyContext, invalid, limit_exceeded};
+use crate::account::{Role, UserName};
+use crate::attempt::{Attempt, Outcome};
+use crate::change::Event;
+use crate::command::{ControlAction, ControlJobs, Rejection, Reply, UpdateResult};
+use crate::control::{Control, ControlEvent, JobRole, Suspension};
+use crate::id::{JobId, TaskId};
+use crate::job::Job;
+use crate::limits;
+use crate::resource::ResourceTime;
+use crate::task::{Task, TaskState};
+use crate::text::truncated_to;
+use crate::unit::Millis;
+
+/// The attempts of one job that a command applies to.
+struct Selection<'a> {
+    job: &'a Job,
+    attempts: Vec<(TaskId, &'a Attempt)>,
+    command: &'a ControlJobs,
+    role: JobRole,
+}
+
+impl ApplyContext<'_> {
+    pub(super) fn control_jobs(&mut self, command: &ControlJobs) -> Result<Reply, Rejection> {
+        if command.jobs.len() > limits::CANCEL_MAX {
+            return Err(limit_exceeded("jobs in one update", limits::CANCEL_MAX));
+        }
+        if command.tasks.is_some() && command.jobs.len() != 1 {
+            return Err(invalid("tasks", "requires exactly one job"));
+        }
+        let is_operator = self.has_role(self.user(&command.by)?, Role::Operator);
+        let results = command.jobs.iter();
+        let results = results.map(|id| (*id, self.control_job(*id, command, is_operator)));
+        Ok(Reply::Updated(results.collect()))
+    }
+
+    fn control_job(&mut self, id: JobId, command: &ControlJobs, is_operator: bool) -> UpdateResult {
+        let Some(job) = self.controlled_job(id, &command.by, is_operator).cloned() else {
+            return UpdateResult::NotFound;
+        };
+        let is_selected = |task: &&Task| {
+            let tasks = command.tasks.as_ref();
+            tasks.is_none_or(|tasks| tasks.contains(task.id.index)) && !job.is_stopping(task)
+        };
+        let tasks = job.tasks.values().filter(is_selected);
+        let selection = Selection {
+            attempts: tasks
+                .filter_map(|task| Some((task.id, task.attempt()?)))
+                .collect(),
+            role: self.job_role(&job, &command.by, is_operator),
+            job: &job,
+            command,
+        };
+        let result = match command.action {
+            _ if selection.attempts.is_empty() => return UpdateResult::NotRunning,
+            ControlAction::Suspend => self.suspend(&selection),
+            ControlAction::Resume => self.resume(&selection),
+            ControlAction::Requeue => self.requeue(&selection),
+        };
+        result.map_or_else(UpdateResult::Denied, |()| UpdateResult::Updated)
+    }
+
+    /// The highest role of a user who may change the job.
+    pub(super) fn job_role(&self, job: &Job, user: &UserName, is_operator: bool) -> JobRole {
+        if is_operator {
+            JobRole::Operator
+        } else if self.state.manages(user, &job.spec.project) {
+            JobRole::Manager
+        } else {
+            JobRole::Owner
+        }
+    }
+
+    fn suspend(&mut self, selection: &Selection<'_>) -> Result<(), String> {
+        let Selection { job, command, .. } = selection;
+        let role = match command.by == job.owner {
+            true => JobRole::Owner,
+            false => selection.role,
+        };
+        let mut suspensions = Vec::new();
+        for (id, attempt) in &selection.attempts {
+            let mut suspension = match attempt.suspension() {
+                Some(current) if current.role > role => continue,
+                Some(current) => current.clone(),
+                None if selection.role == JobRole::Operator => Suspension::default(),
+                None => Suspension {
+                    max_length: Some(self.suspend_time_left(selection, *id, attempt)?),
+                    ..Suspension::default()
+                },
+            };
+            if selection.role == JobRole::Operator {
+                suspension.max_length = None;
+            }
+            suspension.resuming &= suspension.is_expired(self.now());
+            suspension.whole_job |= command.tasks.is_none();
+            (suspension.by, suspension.role) = (command.by.clone(), role);
+            suspensions.push((*id, suspension));
+        }
+        for (id, suspension) in suspensions {
+            self.update_control(id, |control| {
+                let current = control.suspension.as_ref();
+                let id = current.map_or(control.revision, |current| current.id);
+                control.suspension = Some(Suspension { id, ..suspension });
+                control.message.clear();
+            });
+        }
+        Ok(())
+    }
+
+    /// How long an attempt may be suspended, by the policy, its queue and the quotas of memory.
+    fn suspend_time_left(
+        &self,
+        selection: &Selection<'_>,
+        id: TaskId,
+        attempt: &Attempt,
+    ) -> Result<Millis, String> {
+        let spec = &selection.job.spec;
+        let of_policy = self.state.policy.jobs.max_suspend_time;
+        let of_queue = self
+            .state
+            .queue(&spec.queue)
+            .and_then(|it| it.max_time_limit);
+        let max = of_policy.min(of_queue.unwrap_or(of_policy));
+        let left = max.minus(attempt.suspended_for(self.now()));
+        let resources = selection
+            .job
+            .resources_of(selection.job.tasks.get(&id.index));
+        let second = ResourceTime::of(&resources, Millis::seconds(1)).memory;
+        let second = second
+            .saturating_mul(selection.attempts.len() as u64)
+            .max(1);
+        let of_quotas = Millis::seconds(self.state.unreserved_quota(selection.job).memory / second);
+        match (left, of_quotas) {
+            (Millis(0), _) => Err(format!(
+                "only an operator may suspend a task for more than {} s in total",
+                max.0 / 1000
+            )),
+            (_, Millis(0)) => Err("its memory would exceed a quota; see goctl quota".into()),
+            (left, of_quotas) => Ok(left.min(of_quotas)),
+        }
+    }
+
+    fn resume(&mut self, selection: &Selection<'_>) -> Result<(), String> {
+        selection.check_suspensions()?;
+        for (id, attempt) in &selection.attempts {
+            if attempt.suspension().is_some() {
+                self.resume_when_free(*id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Resumes those tasks of a plan that are still due.
+    pub(super) fn resume_due_tasks(&mut self, tasks: &[TaskId]) {
+        for id in tasks.iter().take(limits::PLAN_MAX) {
+            if self.state.is_due_to_resume(*id, self.now()) {
+                self.resume_when_free(*id);
+            }
+        }
+    }
+
+    fn resume_when_free(&mut self, id: TaskId) {
+        if self.state.has_cpus_to_resume(id) {
+            return self.end_suspension(id, String::new());
+        }
+        self.update_control(id, |control| {
+            if let Some(suspension) = &mut control.suspension {
+                suspension.resuming = true;
+            }
+        });
+    }
+
+    fn end_suspension(&mut self, id: TaskId, message: String) {
+        let Some((job, task)) = self.state.task(id) else {
+            return;
+        };
+        let Some(attempt) = task.attempt() else {
+            return;
+        };
+        let suspended_for = attempt.suspended_for(self.now());
+        if attempt.frozen_at().is_some() {
+            self.emit(Event::AttemptResumed {
+                attempt: id.attempt(attempt.number),
+                owner: job.owner.clone(),
+                node: attempt.node,
+            });
+        }
+        self.update_control(id, |control| {
+            control.suspension = None;
+            control.suspended_for = suspended_for;
+            control.message = message;
+        });
+    }
+
+    fn requeue(&mut self, selection: &Selection<'_>) -> Result<(), String> {
+        let (job, by) = (selection.job, &selection.command.by);
+        selection.check_suspensions()?;
+        if !job.spec.requeue && *by != job.owner {
+            return Err(
+                "only its owner may requeue a job that was submitted without --requeue".into(),
+            );
+        }
+        for task in selection
+            .attempts
+            .iter()
+            .filter_map(|(id, _)| job.tasks.get(&id.index))
+        {
+            let (id, earlier) = (task.id, task.finished_attempts.iter());
+            let count = earlier
+                .filter(|it| it.outcome == Outcome::Cancelled)
+                .count();
+            if count >= limits::REQUEUES_MAX {
+                return Err(format!(
+                    "task {id} was requeued {count} times; use goctl rerun"
+                ));
+            }
+        }
+        for (id, _) in &selection.attempts {
+            self.update_control(*id, |control| control.requeued_by = Some(by.clone()));
+        }
+        Ok(())
+    }
+
+    /// Applies an event for which [`Attempt::is_new_event`] is true.
+    pub(super) fn record_control_event(&mut self, id: TaskId, event: ControlEvent) {
+        match event {
+            ControlEvent::Frozen(_) => self.record_frozen(id),
+            ControlEvent::NotFrozen(_, reason) => {
+                let reason = truncated_to(reason, limits::TASK_REASON_BYTES_MAX);
+                self.end_suspension(id, format!("not suspended: {reason}"));
+            }
+            ControlEvent::ExtensionRequested(time) => self.extend(id, time),
+        }
+    }
+
+    fn record_frozen(&mut self, id: TaskId) {
+        let Some((job, task)) = self.state.task(id) else {
+            return;
+        };
+        let Some(attempt) = task.attempt() else {
+            return;
+        };
+        let (now, keeps_cpu) = (self.now(), self.state.policy.jobs.suspend_keeps_cpu);
+        self.emit(Event::AttemptSuspended {
+            attempt: id.attempt(attempt.number),
+            owner: job.owner.clone(),
+            node: attempt.node,
+        });
+        self.update_control(id, |control| {
+            if let Some(suspension) = &mut control.suspension {
+                suspension.frozen_at = Some(now);
+                suspension.cpu_released = !keeps_cpu;
+            }
+        });
+    }
+
+    /// Changes the control of a task's attempt, if it has an attempt.
+    pub(super) fn update_control(&mut self, id: TaskId, change: impl FnOnce(&mut Control)) {
+        let Some((job, task)) = self.state.task(id) else {
+            return;
+        };
+        let mut task = task.clone();
+        if let TaskState::Placed(attempt) = &mut task.state {
+            let control = attempt
+                .control
+                .get_or_insert_with(|| Control::new(&job.spec));
+            control.revision += 1;
+            change(control);
+            self.put_task(task);
+        }
+    }
+}
+
+impl Selection<'_> {
+    /// Fails if a higher role has suspended one of the attempts.
+    fn check_suspensions(&self) -> Result<(), String> {
+        for (id, attempt) in &self.attempts {
+            if let Some(suspension) = attempt.suspension().filter(|it| it.role > self.role) {
+                let by = &suspension.by;
+                return Err(format!(
+                    "{by} has suspended task {id}; ask them to resume it"
+                ));
+            }
+        }
+        Ok(())
+    }
+}

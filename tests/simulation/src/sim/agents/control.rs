@@ -1,0 +1,106 @@
+//! Carries out the decisions of `Controller` for a running attempt, and checks that an attempt
+//! whose CPUs are released does not use them.
+
+use agent_core::container::Signal;
+use agent_core::control::Step;
+use agent_core::progress::{AttemptProgress, StopCondition};
+use anyhow::{Result, ensure};
+use model::assignment::{AttemptRef, StopCause};
+use model::{AttemptId, Millis};
+
+use super::super::World;
+
+impl World {
+    /// Executes the next step. Returns true if the attempt can receive signals.
+    pub(super) fn control(&mut self, agent: usize, attempt: AttemptId) -> Result<bool> {
+        let now = self.agents[agent].clock.monotonic(self.now);
+        let Some(run) = self.run(agent, attempt) else {
+            return Ok(false);
+        };
+        let (assignment, state) = (run.handle.assignment.clone(), &mut run.handle.state);
+        let AttemptProgress::Running(running) = &mut state.progress else {
+            return Ok(false);
+        };
+        let (spec, before) = (&assignment.spec, running.control);
+        running.set_desired(*run.handle.desired.borrow(), spec, now);
+        let step = run
+            .controller
+            .next_step(running, spec, state.stop.is_some(), now);
+        let event = run.controller.event(running, Millis(0));
+        if running.control != before {
+            self.save(agent, attempt);
+        }
+        let attempt_ref = AttemptRef {
+            attempt,
+            fencing_token: assignment.fencing_token,
+        };
+        let Some(process) = &mut self.agents[agent].process else {
+            return Ok(false);
+        };
+        if step == Step::TimeOut {
+            let stop = StopCondition {
+                cause: StopCause::TimeLimit,
+                grace: spec.grace_period,
+                signal: Signal::Term,
+            };
+            process.attempts.request_stop(attempt_ref, stop);
+        }
+        if process.attempts.set_control_event(attempt_ref, event) {
+            self.report(agent);
+        }
+        match step {
+            Step::TimeOut => self.cover("a job reached its time limit"),
+            Step::Freeze | Step::Thaw => self.set_frozen(agent, attempt, step == Step::Freeze),
+            Step::Warn(_) | Step::Wait(_) => {}
+        }
+        self.check_released_cpus(agent, attempt)?;
+        Ok(matches!(step, Step::Wait(_)))
+    }
+
+    fn set_frozen(&mut self, agent: usize, attempt: AttemptId, frozen: bool) {
+        let now = self.now;
+        let is_first = frozen && self.agents[agent].engine.computes(now, attempt);
+        let fails = is_first && self.has_fault(100);
+        self.agents[agent]
+            .engine
+            .set_frozen(now, attempt, frozen && !fails);
+        if fails {
+            self.cover("an attempt could not be frozen");
+        }
+        if self.crashes(agent) {
+            return;
+        }
+        let now = self.agents[agent].clock.monotonic(now);
+        if let Some(run) = self.run(agent, attempt)
+            && let AttemptProgress::Running(running) = &mut run.handle.state.progress
+        {
+            match (frozen, fails) {
+                (false, _) => run.controller.on_thawed(),
+                (true, false) => run.controller.on_freeze(running, Ok(()), now),
+                (true, true) => run.controller.on_freeze(running, Err("busy".into()), now),
+            }
+        }
+        self.save(agent, attempt);
+    }
+
+    /// Only an attempt that is being stopped may run while the log says that it is frozen.
+    fn check_released_cpus(&mut self, agent: usize, id: AttemptId) -> Result<()> {
+        let task = self.log.state().task(id.task);
+        let attempt = task.and_then(|(_, task)| task.attempt());
+        if !attempt.is_some_and(|it| it.number == id.number && it.frozen_at().is_some()) {
+            return Ok(());
+        }
+        self.cover("an attempt was suspended");
+        let worker = &mut self.agents[agent];
+        let record = worker.disk.attempts.get(&id);
+        if record.is_some_and(|(_, state)| state.stop.is_some()) {
+            self.cover("a suspended attempt was stopped");
+            return Ok(());
+        }
+        ensure!(
+            !worker.engine.computes(self.now, id),
+            "suspension: {id} runs although it is suspended in the log"
+        );
+        Ok(())
+    }
+}
