@@ -44,6 +44,7 @@ mod policy;
 mod projects;
 mod queues;
 mod raft;
+mod results;
 mod secrets;
 mod submit;
 mod tokens;

@@ -28,6 +28,7 @@ mod policy;
 mod projects;
 mod queues;
 mod raft;
+mod results;
 mod secrets;
 mod tokens;
 mod usage;
@@ -226,6 +227,8 @@ fn long_running_routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::default()
         .routes(routes!(jobs::wait_job))
         .routes(routes!(jobs::job_usage))
+        .routes(routes!(results::job_progress))
+        .routes(routes!(results::job_summary))
         .routes(routes!(logs::job_logs))
         .routes(routes!(files::list_files))
         .routes(routes!(

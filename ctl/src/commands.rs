@@ -31,6 +31,7 @@ pub mod can_i;
 pub mod context;
 pub mod key;
 pub mod login;
+pub mod results;
 pub mod secret;
 pub mod token;
 

@@ -6,6 +6,7 @@ pub(crate) mod enums;
 pub mod images;
 pub mod indices;
 pub mod selector;
+pub mod staging;
 pub mod update;
 pub mod verb;
 

@@ -400,7 +400,8 @@ pub async fn list(client: &Client, mut query: JobQuery, max: usize) -> Result<Jo
     loop {
         let left = max.saturating_sub(listed.jobs.len());
         let page_size = u32::try_from(left).unwrap_or(PAGE_SIZE).clamp(1, PAGE_SIZE);
-        query.limit = Some(page_size);
+        // With conditions, the limit is the number of jobs that the server examines.
+        query.limit = Some(query.conditions.as_ref().map_or(page_size, |_| PAGE_SIZE));
         let request = Request::get("/jobs").query(&query)?;
         let (page, index): (JobPage, _) = client.request_json_with_index(&request).await?;
         listed.index = listed.index.into_iter().chain(index).min();

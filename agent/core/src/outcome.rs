@@ -20,6 +20,16 @@ pub struct AttemptOutcome {
     pub message: String,
 }
 
+impl AttemptOutcome {
+    /// Appends a note to the message.
+    pub fn add_note(&mut self, note: &str) {
+        if !self.message.is_empty() {
+            self.message.push_str("; ");
+        }
+        self.message.push_str(note);
+    }
+}
+
 /// Returns the outcome if an error of create or start is permanent; `None` if it may be retried.
 pub fn terminal_error(error: &RuntimeError) -> Option<AttemptOutcome> {
     let (outcome, code) = match error {
@@ -65,8 +75,20 @@ pub fn output_limit_exceeded(result: AttemptOutcome) -> AttemptOutcome {
         | Outcome::NotStarted
         | Outcome::QuotaExceeded
         | Outcome::DependencyFailed
+        | Outcome::InputFailed
+        | Outcome::OutputFailed
         | Outcome::OutputLimitExceeded
         | Outcome::DiskLimitExceeded => result,
+    }
+}
+
+/// The outcome of an attempt whose inputs could not be fetched.
+pub fn input_failed(message: String) -> AttemptOutcome {
+    AttemptOutcome {
+        started: None,
+        outcome: Outcome::InputFailed,
+        exit: ExitStatus::default(),
+        message,
     }
 }
 
@@ -93,6 +115,7 @@ pub fn exit_report(
             ..usage
         },
         message: first_line(&result.message),
+        results: None,
     };
     report.truncate();
     report

@@ -43,7 +43,7 @@ pub enum AttemptProgress {
 pub struct Running {
     /// Start as reported by the runtime.
     pub started: StartInfo,
-    /// Start in milliseconds since boot, including suspend.
+    /// Start in milliseconds since boot, including suspend, less the time to fetch the inputs.
     pub boot_ms: u64,
     /// Suspensions and changes of the time limit.
     pub control: ControlProgress,

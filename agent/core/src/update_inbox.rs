@@ -68,7 +68,13 @@ impl UpdateInbox {
 pub fn text_bytes(event: &AttemptEvent) -> usize {
     let (started, message) = match event {
         AttemptEvent::Running(started) | AttemptEvent::PortsBound(started, _) => (Some(started), 0),
-        AttemptEvent::Exited(exit) => (exit.start_info.as_ref(), exit.message.len()),
+        AttemptEvent::Exited(exit) => {
+            let json = exit
+                .results
+                .as_ref()
+                .map_or(0, |results| results.json.len());
+            (exit.start_info.as_ref(), exit.message.len() + json)
+        }
         AttemptEvent::Control(ControlEvent::NotFrozen(_, reason)) => (None, reason.len()),
         AttemptEvent::Control(_) => (None, 0),
     };
@@ -103,6 +109,7 @@ mod tests {
             status: ExitStatus::default(),
             usage: Usage::default(),
             message,
+            results: None,
         })
     }
 

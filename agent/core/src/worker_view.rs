@@ -121,7 +121,8 @@ fn to_messages(assignments: Vec<Assignment>) -> Vec<WorkerCommand> {
     let mut messages = Vec::new();
     let (mut message, mut bytes) = (Vec::new(), 0);
     for assignment in assignments {
-        let size = assignment.spec.text_bytes();
+        let access = assignment.staging.as_ref().map(model::format::encode);
+        let size = assignment.spec.text_bytes() + access.map_or(0, |access| access.len());
         let full = bytes + size > BYTES_PER_MESSAGE || message.len() >= COMMANDS_PER_MESSAGE;
         if full && !message.is_empty() {
             messages.push(WorkerCommand::Assign(std::mem::take(&mut message)));
@@ -160,6 +161,7 @@ mod tests {
                 ..JobSpec::default()
             }),
             mounts: Vec::new(),
+            staging: None,
             stop_on_lease_expiry: false,
             array: None,
         }

@@ -108,6 +108,7 @@ fn exit_update(job: u64, message: String) -> StatusUpdate {
             status: ExitStatus::default(),
             usage: Usage::default(),
             message,
+            results: None,
         }),
     }
 }

@@ -5,9 +5,18 @@ use std::collections::BTreeMap;
 use model::AttemptId;
 use model::array::ArrayTask;
 use model::assignment::Assignment;
+use model::results;
 
 /// Mount path of the volume with the user's home directory.
 const HOME_MOUNT: &str = "/mnt/home";
+/// Variables with the path of a file in the job directory.
+const FILE_VARIABLES: &[(&str, &str)] = &[
+    ("GO_EXTEND", crate::EXTEND_FILE),
+    ("GO_PROGRESS", results::PROGRESS_FILE),
+    ("GO_SUMMARY", results::SUMMARY_FILE),
+    ("GO_RESULT", results::RESULT_FILE),
+    ("GO_ERROR", results::ERROR_FILE),
+];
 
 /// All environment variables of a job. The user's values override defaults; the cluster's override
 /// both. `work` is the job directory as the job sees it; `image_env` are the image's variables,
@@ -71,7 +80,9 @@ pub(crate) fn variables(
     set("GO_CPU_LIMIT", &resources.cpu.to_string());
     set("GO_MEMORY", &resources.memory.0.to_string());
     set("GO_JOBDIR", work);
-    set("GO_EXTEND", &format!("{work}/{}", crate::EXTEND_FILE));
+    for (name, file) in FILE_VARIABLES {
+        set(name, &format!("{work}/{file}"));
+    }
     if let Some(array) = &assignment.array {
         vars.extend(array_variables(task.index, array));
     }
@@ -122,6 +133,7 @@ mod tests {
                 ..JobSpec::default()
             }),
             mounts: Vec::new(),
+            staging: None,
             stop_on_lease_expiry: false,
             array: None,
         }

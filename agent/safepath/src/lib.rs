@@ -7,7 +7,7 @@
 //!
 //! [`resolve`] finds a directory below one that an administrator configured. [`BindMounts`] mounts
 //! it where users cannot reach it, so that the path can be passed to another daemon. [`Root`]
-//! lists, reads, writes, archives and removes files below one directory.
+//! lists, reads, writes, copies, archives and removes files below one directory.
 //!
 //! All functions block. Call them on a thread that may block.
 
@@ -41,5 +41,6 @@ mod tree;
 mod walk;
 pub use error::{InvalidPath, PathError};
 pub use tree::{
-    ArchiveSummary, Format, OpenedFile, Page, Root, SKIPPED_FILES_NAME, Usage, remove_all,
+    ArchiveSummary, CopyOptions, Format, OpenedFile, Page, Root, SKIPPED_FILES_NAME, Usage,
+    remove_all,
 };

@@ -7,6 +7,7 @@
 
 mod archive;
 mod chown;
+mod copy;
 mod list;
 mod read;
 mod remove;
@@ -26,6 +27,7 @@ use crate::openat::{
 use crate::resolve::open_root;
 
 pub use archive::{ArchiveSummary, Format, SKIPPED_FILES_NAME};
+pub use copy::CopyOptions;
 pub use list::Page;
 pub use read::OpenedFile;
 pub use remove::remove_all;

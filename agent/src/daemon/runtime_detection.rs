@@ -244,6 +244,7 @@ mod tests {
                     ..JobSpec::default()
                 }),
                 mounts: Vec::new(),
+                staging: None,
                 stop_on_lease_expiry: false,
                 array: None,
             };

@@ -191,6 +191,7 @@ fn program(job: u64, program: Program) -> Assignment {
             ..JobSpec::default()
         }),
         mounts: Vec::new(),
+        staging: None,
         stop_on_lease_expiry: false,
         array: None,
     }

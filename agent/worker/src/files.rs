@@ -11,6 +11,7 @@ pub(crate) mod disk_limit;
 pub(crate) mod disk_usage;
 mod extra_files;
 mod measured_usage;
+pub(crate) mod results;
 pub(crate) mod retention;
 pub(crate) mod shared;
 pub(crate) mod summary;

@@ -9,6 +9,7 @@ mod health;
 mod lease;
 mod runner;
 mod secrets;
+mod staging;
 mod state_db;
 mod volumes;
 

@@ -69,7 +69,22 @@ impl SecretsClient {
     /// # Errors
     /// [`RuntimeError::Secret`] if access is denied; [`RuntimeError::NoHeadAvailable`].
     pub async fn files(&self, attempt: AttemptRef) -> Result<Vec<SecretFile>, RuntimeError> {
-        let kind = SecretRequestKind::Files;
+        self.request_files(attempt, SecretRequestKind::Files).await
+    }
+
+    /// Returns the secrets that the inputs of the attempt name.
+    pub(crate) async fn inputs(
+        &self,
+        attempt: AttemptRef,
+    ) -> Result<Vec<SecretFile>, RuntimeError> {
+        self.request_files(attempt, SecretRequestKind::Inputs).await
+    }
+
+    async fn request_files(
+        &self,
+        attempt: AttemptRef,
+        kind: SecretRequestKind,
+    ) -> Result<Vec<SecretFile>, RuntimeError> {
         match self
             .request(SecretRequest { attempt, kind }, "secrets")
             .await?

@@ -257,6 +257,7 @@ mod tests {
             ids: None,
             spec: std::sync::Arc::default(),
             mounts: Vec::new(),
+            staging: None,
             stop_on_lease_expiry: false,
             array: None,
         }

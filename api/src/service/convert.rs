@@ -15,6 +15,7 @@ pub(crate) mod quota;
 mod reason;
 pub(crate) mod request;
 mod retry;
+mod staging;
 
 use model::Timestamp;
 use model::limits::TEXT_BYTES_MAX;

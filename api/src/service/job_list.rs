@@ -2,6 +2,7 @@
 
 use api_types::job::{JobPage, JobState};
 use api_types::query::JobQuery;
+use api_types::results::ResultFilter;
 use model::account::{Role, Scope, UserName};
 use model::image;
 use model::name::is_valid_name;
@@ -27,6 +28,14 @@ impl Caller {
         let limit = pagination::job_limit(query.limit)?;
         let start = pagination::position(&query, &self.name().0)?;
         let search = job_query(&snapshot, self, &query)?;
+        let filter = query.conditions.as_deref().map(str::parse::<ResultFilter>);
+        let filter = filter.transpose().map_err(|message| {
+            Error::invalid(
+                "where",
+                message,
+                "compare a field with =, !=, <, <=, > or >=",
+            )
+        })?;
         let page = pagination::page(
             &*self.service.store(),
             &snapshot.data,
@@ -48,6 +57,7 @@ impl Caller {
             }
             Row::Finished(job) => convert::job::from_finished(job, None, View::Minimal),
         });
+        let items = items.filter(|job| filter.as_ref().is_none_or(|filter| filter.matches(job)));
         let page = JobPage {
             items: items.collect(),
             next_cursor: page
@@ -79,9 +89,11 @@ fn job_query(snapshot: &Snapshot, caller: &Caller, query: &JobQuery) -> Result<J
     let find_node = |name: &String| find_node(&snapshot.data, name).map(|node| node.id);
     let node = query.node.as_ref().map(find_node).transpose();
     let node = node.map_err(|error| error.with_field("node"))?;
-    let wants_active = states.is_empty() || !active_states.is_empty();
-    let wants_finished =
-        !outcomes.is_empty() || (states.is_empty() && query.include_finished == Some(true));
+    // Only finished jobs have a result.
+    let by_result = query.conditions.is_some();
+    let wants_active = !by_result && (states.is_empty() || !active_states.is_empty());
+    let include_finished = by_result || query.include_finished == Some(true);
+    let wants_finished = !outcomes.is_empty() || (states.is_empty() && include_finished);
     // Only owners may see jobs of an earlier project of the same name.
     let shared_project = query.project.as_ref();
     let shared_project = shared_project.and_then(|name| snapshot.data.project(name));

@@ -180,6 +180,23 @@ fn references(specs: &[JobSpec], prefix: fn(usize) -> String) -> References {
         for (position, secret) in spec.secrets.iter().enumerate() {
             add(ObjectKind::Secret, position, &secret.name);
         }
+        let Some(staging) = &spec.staging else {
+            continue;
+        };
+        let mut add = |kind, name: &str, list| {
+            let field = || format!("{}{list}", prefix(index));
+            fields.entry((kind, name.into())).or_insert_with(field);
+        };
+        for (name, is_written) in staging.volumes() {
+            add(
+                ObjectKind::Volume,
+                name,
+                if is_written { "outputs" } else { "inputs" },
+            );
+        }
+        for name in staging.secret_names() {
+            add(ObjectKind::Secret, name, "inputs");
+        }
     }
     fields
 }

@@ -92,6 +92,8 @@ pub const PERMISSIONS: &[Permission] = &[
     row("DELETE", "/jobs/{id}/files/content", Jobs, User, OwnJobs),
     row("GET", "/jobs/{id}/files/archive", Read, User, VisibleJobs),
     row("GET", "/jobs/{id}/usage", Read, User, VisibleJobs),
+    row("GET", "/jobs/{id}/progress", Read, User, VisibleJobs),
+    row("GET", "/jobs/{id}/summary", Read, User, VisibleJobs),
     row("POST", "/jobs/{id}/cancel", Jobs, User, VisibleJobs),
     row("POST", "/jobs/{id}/mark-lost", Scope::Admin, Operator, Any),
     row("GET", "/events", Read, User, VisibleJobs),

@@ -30,7 +30,7 @@ enum Access {
 use Access::{Admins, Operators, Public, Users};
 
 /// Alice has the pending job 1 and the finished job 2, bob the pending jobs 3 and 4.
-const ROWS: [Row; 83] = [
+const ROWS: [Row; 85] = [
     ("GET", "/cluster", "/cluster", "", Public),
     ("GET", "/livez", "/livez", "", Public),
     ("GET", "/readyz", "/readyz", "", Public),
@@ -79,6 +79,8 @@ const ROWS: [Row; 83] = [
         Users,
     ),
     ("GET", "/jobs/{id}/usage", "/jobs/2/usage", "", Users),
+    ("GET", "/jobs/{id}/progress", "/jobs/2/progress", "", Users),
+    ("GET", "/jobs/{id}/summary", "/jobs/2/summary", "", Users),
     ("POST", "/jobs/{id}/cancel", "/jobs/4/cancel", "", Operators),
     (
         "POST",

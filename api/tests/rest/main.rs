@@ -24,5 +24,6 @@ mod openapi;
 mod outages;
 mod permissions;
 mod projects;
+mod results;
 mod routes;
 mod server;

@@ -391,6 +391,7 @@ impl TestHead {
                 },
                 usage,
                 message: String::new(),
+                results: None,
             }),
         )
         .await;
@@ -405,7 +406,7 @@ impl TestHead {
         }
     }
 
-    async fn report(&self, job: JobId, event: AttemptEvent) {
+    pub async fn report(&self, job: JobId, event: AttemptEvent) {
         let state = self.store.read();
         let job = state.job(job).unwrap();
         let (attempt, fencing_token) = (

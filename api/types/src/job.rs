@@ -91,6 +91,14 @@ pub struct Job {
     /// Resources that the last attempt used. Absent until it has finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
+    /// The JSON object that the last attempt has written to the file `$GO_RESULT`. Absent until the
+    /// job has finished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub result: Option<serde_json::Value>,
+    /// True if the job has finished and has written to the file `$GO_SUMMARY`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_summary: bool,
     /// All attempts, oldest first.
     #[serde(default)]
     pub attempts: Vec<Attempt>,
@@ -202,11 +210,15 @@ pub enum JobState {
     DiskLimitExceeded,
     /// Never started, because its dependency can no longer be satisfied.
     DependencyFailed,
+    /// Never started, because an input could not be fetched.
+    InputFailed,
+    /// Exited with code 0, but an output could not be copied.
+    OutputFailed,
 }
 
 impl JobState {
     /// Every state, active ones first.
-    pub const ALL: [JobState; 20] = [
+    pub const ALL: [JobState; 22] = [
         JobState::Pending,
         JobState::Held,
         JobState::Starting,
@@ -227,6 +239,8 @@ impl JobState {
         JobState::OutputLimitExceeded,
         JobState::DiskLimitExceeded,
         JobState::DependencyFailed,
+        JobState::InputFailed,
+        JobState::OutputFailed,
     ];
 
     /// Name of the state in JSON.
@@ -252,6 +266,8 @@ impl JobState {
             JobState::OutputLimitExceeded => "output_limit_exceeded",
             JobState::DiskLimitExceeded => "disk_limit_exceeded",
             JobState::DependencyFailed => "dependency_failed",
+            JobState::InputFailed => "input_failed",
+            JobState::OutputFailed => "output_failed",
         }
     }
 

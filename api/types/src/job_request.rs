@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 use crate::notification::NotifyEvent;
+use crate::staging::{Input, Output};
 
 /// A job description: the request body of `POST /jobs`, the job file of `goctl submit -f`, and the
 /// output of `goctl show --spec`. `script` and `argv` exclude each other.
@@ -104,6 +105,13 @@ pub struct JobRequest {
     /// Default: set by the cluster policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_limit_bytes: Option<u64>,
+    /// Files to put into the working directory before the start. In their fields, `{task}` stands
+    /// for the index of the task and `{job}` for the ID of the job.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inputs: Vec<Input>,
+    /// Files to copy to volumes when the job ends, with the same placeholders.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outputs: Vec<Output>,
     /// Lowers the priority of the job by this number, from 0 to 10000, so that other jobs start
     /// first. Default: 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -12,6 +12,8 @@ pub mod job_request;
 pub mod job_update;
 pub mod notification;
 pub mod query;
+pub mod results;
+pub mod staging;
 
 pub mod event;
 pub mod file;

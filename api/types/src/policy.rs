@@ -73,6 +73,10 @@ pub struct JobPolicy {
     /// Seconds that a job may request in addition to its time limit, with `$GO_EXTEND`.
     #[serde(default)]
     pub max_extension_seconds: u64,
+    /// Networks that the inputs of all jobs may come from, for example `10.1.0.0/16`. Other
+    /// addresses must be public, and require the permission to use the `bridge` network.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub input_networks: Vec<String>,
 }
 
 /// What to do with a pending job that would exceed a quota.

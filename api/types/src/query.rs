@@ -44,6 +44,10 @@ pub struct JobQuery {
     /// Only jobs submitted (if active) or finished before this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
+    /// Only finished jobs whose `result` satisfies these conditions, separated by commas:
+    /// `result.auc>0.9`. They are applied to each page, which may therefore be short or empty.
+    #[serde(default, rename = "where", skip_serializing_if = "Option::is_none")]
+    pub conditions: Option<String>,
     /// Maximum number of jobs, from 1 to 1,000. Default: 50.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,

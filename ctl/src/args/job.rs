@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use api_types::job_request::{JobRequest, Network, PullPolicy, SecretRef, VolumeMount};
+use api_types::staging::{Input, Output};
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 use clap::{Args, Parser};
 use jiff::Timestamp;
@@ -208,6 +209,14 @@ pub struct JobOptions {
     /// Stop the job when its directory exceeds this size, for example 10G
     #[arg(long = "disk-limit", value_name = "SIZE", value_parser = parse::size)]
     pub disk_limit_bytes: Option<u64>,
+    /// Before the start, fetch https://HOST/PATH, s3+https://HOST/BUCKET/KEY?secret=NAME or
+    /// VOLUME/PATH into the working directory; {task} is the index of the task. Repeatable
+    #[arg(long = "input", value_name = "SOURCE[:PATH]", value_parser = parse::staging::input)]
+    pub inputs: Vec<Input>,
+    /// At the end, copy a file or directory from the working directory to a volume. Repeatable
+    #[arg(long = "output", value_name = "PATH:VOLUME/PATH")]
+    #[arg(value_parser = parse::staging::output)]
+    pub outputs: Vec<Output>,
     /// Lower the priority of the job by 0 to 10000, so that other jobs start first [default: 0]
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     pub nice: Option<i64>,
@@ -323,6 +332,13 @@ impl JobOptions {
             request.secrets.retain(|known| file_name(known) != file);
             request.secrets.push(secret);
         }
+        // An input replaces an earlier one with the same path, for example that of a `#GO` line.
+        let is_replaced = |known: &Input| {
+            !known.path.is_empty() && self.inputs.iter().any(|input| input.path == known.path)
+        };
+        request.inputs.retain(|known| !is_replaced(known));
+        append_missing(&mut request.inputs, self.inputs);
+        append_missing(&mut request.outputs, self.outputs);
         append_missing(&mut request.ports, self.ports);
         append_missing(&mut request.tags, self.tags);
         Ok(())

@@ -81,6 +81,10 @@ pub struct Ps {
     /// Show jobs submitted (or finished) before: -6h, 2026-11-01, 2026-11-01T12:00
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     pub until: Option<String>,
+    /// Show finished jobs, or those of the selected jobs and tasks, whose $GO_RESULT satisfies a
+    /// condition: 'result.auc>0.9'. Repeatable
+    #[arg(long = "where", value_name = "CONDITION")]
+    pub conditions: Vec<String>,
     /// Maximum number of jobs to show, 0 for all [default: 50]
     #[arg(short = 'n', long, value_name = "COUNT")]
     pub limit: Option<usize>,

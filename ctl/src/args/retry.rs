@@ -9,8 +9,8 @@ use crate::parse;
 /// When failed tasks are retried. Each option has the name of its field in [`JobRequest`].
 #[derive(Args, Clone, Debug, Default)]
 pub struct RetryOptions {
-    /// Retry each task up to COUNT times. Causes: node, image, oom, timeout, exit, exit=CODE, for
-    /// example 3:oom,exit=75 [default causes: node,image,oom,exit]
+    /// Retry each task up to COUNT times. Causes: node, image, input, oom, timeout, exit,
+    /// exit=CODE, for example 3:oom,exit=75 [default causes: node,image,oom,exit]
     #[arg(long, value_name = "COUNT[:CAUSES]", value_parser = NonEmptyStringValueParser::new())]
     pub retry: Option<String>,
     /// Time before the first retry; it doubles with each further one [default: 10s]

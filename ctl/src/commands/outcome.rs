@@ -121,6 +121,8 @@ fn describe_state(state: JobState) -> &'static str {
         JobState::OutputLimitExceeded => "exceeded its output limit",
         JobState::DiskLimitExceeded => "exceeded its disk limit",
         JobState::DependencyFailed => "did not run",
+        JobState::InputFailed => "failed to fetch an input",
+        JobState::OutputFailed => "failed to copy an output",
     }
 }
 

@@ -36,7 +36,9 @@ pub async fn explain(session: &Session, client: &Client, id: JobRef) -> CliError
             JobState::Pending | JobState::Held => {
                 job.reason.map(|reason| format!("is pending: {reason}"))
             }
-            JobState::Starting => Some("is starting; pulling the image may take a while".into()),
+            JobState::Starting => {
+                Some("is starting; fetching its image or inputs may take a while".into())
+            }
             _ => std::future::pending().await,
         };
         if let Some(cause) = cause.filter(|cause| *cause != reported) {

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::job::{Job, JobState, ReasonCode};
 use api_types::query::JobQuery;
+use api_types::results::ResultFilter;
 
-use super::outcome;
+use super::{outcome, results};
 use crate::args::jobs::Ps;
 use crate::error::CliError;
 use crate::limits::LIST_LIMIT_DEFAULT;
@@ -23,10 +24,19 @@ const TREE_DEPTH_MAX: usize = 10;
 /// Returns an error if a filter is invalid, or a job selected by ID does not exist.
 pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
     let client = session.client()?;
-    let columns = columns(args.all_users || args.user.is_some() || args.project.is_some());
+    let mut columns = columns(args.all_users || args.user.is_some() || args.project.is_some());
+    let filter = conditions(&args)
+        .map(|text| text.parse::<ResultFilter>())
+        .transpose();
+    let filter = filter.map_err(|message| {
+        let hint = "put it in quotes, or the shell reads > and < as redirections";
+        CliError::usage(message).field("--where").hint(hint)
+    })?;
+    columns.push(result_column(filter.is_some()));
     if !args.jobs.is_empty() {
         let selection = resolve::jobs(client, &args.jobs.concat(), &Scope::all()).await?;
-        let (jobs, _) = resolve::read(client, selection).await?;
+        let (mut jobs, _) = resolve::read(client, selection).await?;
+        jobs.retain(|job| filter.as_ref().is_none_or(|filter| filter.matches(job)));
         return print(session, &jobs, &columns, args.tree);
     }
     let max = match args.limit {
@@ -39,6 +49,7 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
     // The server counts only active jobs.
     let only_active =
         !args.all && !args.finished && !args.state.iter().any(|state| state.is_finished());
+    let only_active = only_active && filter.is_none();
     let listed = resolve::list(client, query, max).await?;
     print(session, &listed.jobs, &columns, args.tree)?;
     if listed.jobs.is_empty() && !session.output.is_document() {
@@ -115,8 +126,24 @@ fn query(session: &Session, args: &Ps) -> Result<JobQuery, CliError> {
         node: args.node.clone(),
         since: session.timestamp("--since", args.since.as_deref())?,
         until: session.timestamp("--until", args.until.as_deref())?,
+        conditions: conditions(args),
         limit: None,
         cursor: None,
+    })
+}
+
+/// The conditions of `--where`, as the server expects them.
+fn conditions(args: &Ps) -> Option<String> {
+    (!args.conditions.is_empty()).then(|| args.conditions.join(","))
+}
+
+fn result_column(is_filtered: bool) -> Column<Job> {
+    let priority = match is_filtered {
+        true => ColumnPriority::Normal,
+        false => ColumnPriority::Wide,
+    };
+    Column::left("result", priority, |job, _| {
+        results::format_result(job).unwrap_or_default()
     })
 }
 

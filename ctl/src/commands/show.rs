@@ -2,9 +2,12 @@
 
 use api_types::job::{ArrayStatus, Attempt, Job, JobState, LiveUsage, Usage};
 use api_types::job_request::{DEFAULT_GRACE_SECONDS, JobRequest, Network, PullPolicy};
+use api_types::results::{Progress, Summary};
+use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::outcome::{describe_exit, last_attempt_start};
+use super::results;
 use crate::args::jobs::Show;
 use crate::client::Request;
 use crate::error::CliError;
@@ -32,6 +35,24 @@ const SHOWN_FIELDS: [&str; 13] = [
 /// Lists of tasks and conditions are cut after this length.
 const LIST_BYTES_MAX: usize = 200;
 
+/// The name and the value of a line.
+type Field = (&'static str, Option<String>);
+
+/// A job, and what was read from its node.
+#[derive(Serialize)]
+struct Details<'a> {
+    #[serde(flatten)]
+    job: &'a Job,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    progress: Option<Progress>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    summary: Option<Summary>,
+    #[serde(skip)]
+    usage_error: Option<String>,
+    #[serde(skip)]
+    summary_error: Option<String>,
+}
+
 /// `goctl show`.
 ///
 /// # Errors
@@ -53,7 +74,7 @@ pub async fn show(session: &Session, args: &Show) -> Result<(), CliError> {
         }
         return output.print_one(&spec, |_| String::new());
     }
-    let mut usage_error = None;
+    let (mut usage_error, mut progress) = (None, None);
     if job.array.is_none()
         && matches!(
             job.state,
@@ -63,16 +84,61 @@ pub async fn show(session: &Session, args: &Show) -> Result<(), CliError> {
         // Live usage comes from the node; print the job even if the node does not respond.
         let request = Request::get(format!("/jobs/{}/usage", job.reference()));
         match client.request_json::<LiveUsage>(&request).await {
-            Ok(now) => job.usage = now.usage,
+            Ok(now) => {
+                job.usage = now.usage;
+                progress = results::progress(client, job.reference()).await;
+            }
             Err(error) => usage_error = Some(error.message),
         }
     }
-    session
-        .output
-        .print_one(&job, |view| page(&job, usage_error.as_deref(), view))
+    let summary = match job.has_summary {
+        true => Some(results::summary(client, job.reference()).await),
+        false => None,
+    };
+    let details = Details {
+        job: &job,
+        progress,
+        summary: summary.clone().and_then(Result::ok),
+        usage_error,
+        summary_error: summary.and_then(Result::err),
+    };
+    session.output.print_one(&details, |view| {
+        let mut lines = job_fields(&job, details.usage_error.as_deref(), view);
+        lines.extend(result_fields(&details));
+        fields::format_fields(&lines)
+    })
 }
 
-fn page(job: &Job, usage_error: Option<&str>, view: &View) -> String {
+/// The lines about inputs, outputs and result files.
+fn result_fields(details: &Details<'_>) -> [Field; 5] {
+    let lines = |lines: Vec<String>| {
+        let lines: Vec<_> = lines.iter().map(|line| format::sanitize(line)).collect();
+        (!lines.is_empty()).then(|| lines.join("\n"))
+    };
+    let spec = details.job.spec.iter();
+    let inputs = spec.clone().flat_map(|spec| &spec.inputs);
+    let inputs = inputs.map(|input| match input.path.as_str() {
+        "" => input.source.clone(),
+        path => format!("{} as {path}", input.source),
+    });
+    let outputs = spec.flat_map(|spec| &spec.outputs);
+    let outputs = outputs.map(|output| format!("{} to {}", output.path, output.destination));
+    let summary = details.summary.as_ref().map(results::format_summary);
+    let error = details.summary_error.as_deref();
+    let error = error.map(|reason| format!("unavailable: {}", format::sanitize(reason)));
+    [
+        ("inputs", lines(inputs.collect())),
+        ("outputs", lines(outputs.collect())),
+        (
+            "progress",
+            details.progress.as_ref().map(results::format_progress),
+        ),
+        ("result", results::format_result(details.job)),
+        ("summary", summary.or(error)),
+    ]
+}
+
+fn job_fields(job: &Job, usage_error: Option<&str>, view: &View) -> Vec<Field> {
     let spec = job.spec.as_ref();
     let cancel = job.cancel.as_ref().map(|cancel| {
         let reason = if cancel.reason.is_empty() { "" } else { ": " };
@@ -89,7 +155,7 @@ fn page(job: &Job, usage_error: Option<&str>, view: &View) -> String {
         .or(usage_error.map(|reason| format!("unavailable: {reason}")));
     let started = job.started_at.as_deref().or(last_attempt_start(job));
     let text = |text: &str| (!text.is_empty()).then(|| format::sanitize(text));
-    fields::format_fields(&[
+    vec![
         (
             "job",
             Some(format!(
@@ -138,7 +204,7 @@ fn page(job: &Job, usage_error: Option<&str>, view: &View) -> String {
         ("suspended", job.suspended_seconds.map(format::duration)),
         ("used", usage),
         ("attempts", attempts(job)),
-    ])
+    ]
 }
 
 fn state(job: &Job, view: &View) -> String {

@@ -7,13 +7,13 @@ mod row;
 
 use std::collections::BTreeMap;
 
-use api_types::job::{Job, JobRef};
+use api_types::job::{Job, JobRef, JobState};
 use api_types::query::{JobQuery, ReadQuery};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-use super::{outcome, wait};
+use super::{outcome, results, wait};
 use crate::args::jobs::Watch;
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
@@ -65,6 +65,7 @@ async fn follow(
     let mut display = Display::new(session, &jobs);
     let mut pause = WATCH_INTERVAL;
     loop {
+        display.read_progress(client, &jobs).await;
         display.show(&jobs, Timestamp::now());
         if jobs.iter().all(|job| job.state.is_finished()) {
             return Ok(jobs);
@@ -147,6 +148,21 @@ impl Display<'_> {
             total: (jobs.len() > 1).then(|| Row::new(&format!("{} jobs", jobs.len()))),
             drawn: 0,
         }
+    }
+
+    /// Reads the progress of the running jobs and tasks that have a row.
+    async fn read_progress(&mut self, client: &Client, jobs: &[Job]) {
+        let rows = self.rows.iter_mut().zip(jobs);
+        let reads = rows.map(|(row, job)| async move {
+            if job.state != JobState::Running || job.array.is_some() {
+                row.progress = None;
+            } else if let Some(progress) = results::progress(client, job.reference()).await {
+                row.progress = Some(progress);
+            }
+        });
+        stream::iter(reads)
+            .for_each_concurrent(CONCURRENT_REQUESTS_MAX, |read| read)
+            .await;
     }
 
     fn show(&mut self, jobs: &[Job], now: Timestamp) {

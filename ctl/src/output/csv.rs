@@ -9,6 +9,11 @@ use super::table::csv_line;
 pub(super) fn record(value: &Value, with_names: bool) -> String {
     let mut fields = Vec::new();
     collect("", value, &mut fields);
+    // The result of a job can have escape sequences in its names and values.
+    let is_hidden = |c: char| c.is_control() && c != '\n' && c != '\t';
+    for text in fields.iter_mut().flat_map(|(name, value)| [name, value]) {
+        *text = text.replace(is_hidden, " ");
+    }
     let mut text = String::new();
     if with_names {
         text.push_str(&csv_line(fields.iter().map(|(name, _)| name.clone())));
@@ -51,6 +56,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn escape_sequences_are_removed() {
+        assert_eq!(record(&json!({"a\x1b": "b\x07"}), true), "a \nb \n");
+    }
 
     #[test]
     fn nested_objects_are_flattened() {

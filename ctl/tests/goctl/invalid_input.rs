@@ -13,7 +13,17 @@ type InvalidInput = (
     &'static [&'static str],
 );
 
-const ARGUMENTS: [InvalidInput; 47] = [
+const ARGUMENTS: [InvalidInput; 49] = [
+    (
+        &["submit", "--output", "slurm-%j.out", "job.sh"],
+        "--output",
+        &["goctl logs JOB"],
+    ),
+    (
+        &["submit", "--input", "./reads.fq", "job.sh"],
+        "--input",
+        &["VOLUME/PATH"],
+    ),
     (
         &["submit", "-o", "slurm-%j.out", "job.sh"],
         "--format",

@@ -268,6 +268,7 @@ mod tests {
                 memory_limit: Bytes(0),
                 usage: Usage::default(),
                 message: String::new(),
+                results: None,
             },
         }
     }

@@ -1,5 +1,6 @@
 //! Assignments of attempts to nodes, and the status updates that nodes send back.
 
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -15,8 +16,10 @@ use crate::id::{AttemptId, FencingToken};
 use crate::limits;
 use crate::mount;
 use crate::port::PortBinding;
+use crate::results::Results;
 use crate::signal::Signal;
 use crate::spec::JobSpec;
+use crate::staging::StagingAccess;
 use crate::text::truncated;
 use crate::unit::{Millis, Timestamp};
 
@@ -35,6 +38,8 @@ pub struct Assignment {
     pub spec: Arc<JobSpec>,
     /// The requested volumes, resolved to host directories.
     pub mounts: Vec<Mount>,
+    /// What inputs and outputs may access; `None` if the job has none.
+    pub staging: Option<Box<StagingAccess>>,
     /// Stop the attempt when the node's lease expires, because the task may be requeued on another
     /// node.
     pub stop_on_lease_expiry: bool,
@@ -67,6 +72,11 @@ impl Assignment {
             return Some(
                 "uid and gid 0 are not allowed: jobs never run as root on the node".into(),
             );
+        }
+        for (name, volume) in self.staging.iter().flat_map(|access| &access.volumes) {
+            if let Some(reason) = mount::denied_host_path(&volume.host_path) {
+                return Some(format!("host path of volume {name}: {reason}"));
+            }
         }
         if self.mounts.len() != self.spec.volumes.len() {
             let (requested, mounted) = (self.spec.volumes.len(), self.mounts.len());
@@ -223,6 +233,8 @@ pub struct ExitReport {
     pub usage: Usage,
     /// A message for users; empty if the exit status is enough.
     pub message: String,
+    /// What the job has left in its result files.
+    pub results: Option<Box<Results>>,
 }
 
 impl ExitReport {
@@ -232,5 +244,8 @@ impl ExitReport {
             start.truncate();
         }
         self.message = truncated(mem::take(&mut self.message));
+        if let Some(results) = &mut self.results {
+            results.truncate();
+        }
     }
 }

@@ -11,6 +11,7 @@ use crate::id::{FencingToken, NodeId};
 use crate::limits;
 use crate::port::PortBinding;
 use crate::resource::Resources;
+use crate::results::Results;
 use crate::text::truncated_to;
 use crate::unit::{Bytes, Millis, Timestamp};
 
@@ -98,6 +99,10 @@ pub enum Outcome {
     DiskLimitExceeded,
     /// Never ran, because its dependency can no longer be satisfied.
     DependencyFailed,
+    /// Never ran, because an input could not be fetched.
+    InputFailed,
+    /// Exited with code 0, but an output could not be copied.
+    OutputFailed,
 }
 
 /// The exit status as the runtime reported it.
@@ -182,6 +187,8 @@ pub struct AttemptResult {
     pub usage: Usage,
     /// A message for users; empty if the exit status is enough.
     pub message: String,
+    /// What the job has left in its result files.
+    pub results: Option<Box<Results>>,
 }
 
 impl Outcome {
@@ -202,6 +209,8 @@ impl Outcome {
             Outcome::OutputLimitExceeded => "output_limit_exceeded",
             Outcome::DiskLimitExceeded => "disk_limit_exceeded",
             Outcome::DependencyFailed => "dependency_failed",
+            Outcome::InputFailed => "input_failed",
+            Outcome::OutputFailed => "output_failed",
         }
     }
 }

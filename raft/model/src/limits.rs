@@ -117,6 +117,24 @@ pub const ADDR_BYTES_MAX: usize = 300;
 /// Bytes of a free text (reason, message).
 pub const TEXT_BYTES_MAX: usize = 4 << 10;
 
+/// Inputs of a job.
+pub const JOB_INPUTS_MAX: usize = 64;
+/// Outputs of a job.
+pub const JOB_OUTPUTS_MAX: usize = 64;
+/// Total bytes of the sources, paths and destinations of a job's inputs and outputs.
+pub const STAGING_BYTES_MAX: usize = 64 << 10;
+/// Time for copying the outputs of an attempt that has used up its time limit.
+pub const OUTPUT_TIMEOUT_MIN: Millis = Millis::seconds(300);
+/// Networks in the policy that inputs may come from.
+pub const INPUT_NETWORKS_MAX: usize = 64;
+/// Bytes of the JSON result of an attempt that are replicated. A full message of status updates
+/// must fit into a frame.
+pub const RESULT_BYTES_MAX: usize = 2 << 10;
+/// Levels of objects and arrays in that result.
+pub const RESULT_DEPTH_MAX: usize = 16;
+/// Bytes of the files `$GO_RESULT` and `$GO_SUMMARY` that are read.
+pub const RESULT_FILE_BYTES_MAX: u64 = 64 << 10;
+
 /// Minimum CPU of a job.
 pub const CPU_MIN: MilliCpus = MilliCpus(10);
 /// Maximum CPU of a job.

@@ -156,6 +156,9 @@ pub struct JobPolicy {
     pub max_suspend_time: Millis,
     /// How much time a job may request in addition to its time limit.
     pub max_extension: Millis,
+    /// Networks that the inputs of all jobs may come from ([`crate::ip_network::IpNetwork`]). Other
+    /// addresses must be public, and require the permission to use [`Network::Bridge`].
+    pub input_networks: Vec<String>,
 }
 
 impl Default for JobPolicy {
@@ -176,6 +179,7 @@ impl Default for JobPolicy {
             suspend_keeps_cpu: false,
             max_suspend_time: limits::SUSPEND_TIME_DEFAULT,
             max_extension: Millis(0),
+            input_networks: Vec::new(),
         }
     }
 }

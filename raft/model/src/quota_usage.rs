@@ -101,10 +101,10 @@ pub struct UsageScopes<'a> {
     pub project: &'a QuotaUsage,
 }
 
-/// The maximum cost of an attempt: until its time limit and grace period have passed. `None`
-/// without a time limit.
+/// The maximum cost of an attempt: until its time limit and grace period have passed and its
+/// outputs are copied. `None` without a time limit.
 pub fn max_cost(spec: &JobSpec, resources: Resources) -> Option<ResourceTime> {
-    let max_runtime = spec.time_limit?.plus(spec.grace_period);
+    let max_runtime = spec.time_limit?.plus(spec.overtime());
     Some(ResourceTime::of(&resources, max_runtime))
 }
 
@@ -118,8 +118,20 @@ pub fn cost(
 ) -> ResourceTime {
     let max_runtime = attempt
         .longest_time_limit(spec)
-        .map(|limit| limit.plus(spec.grace_period));
-    let ran = max_runtime.map_or(result.elapsed(), |max| max.min(result.elapsed()));
+        .map(|limit| limit.plus(spec.overtime()));
+    // The resources are allocated while the inputs are fetched, even if that fails.
+    let ran = match spec
+        .staging
+        .as_ref()
+        .is_some_and(|it| !it.inputs.is_empty())
+    {
+        true => result
+            .finished_at
+            .since(result.placed_at)
+            .minus(result.suspended_for),
+        false => result.elapsed(),
+    };
+    let ran = max_runtime.map_or(ran, |max| max.min(ran));
     cost_of(&resources, ran, result.suspended_for)
 }
 

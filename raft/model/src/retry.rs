@@ -46,6 +46,8 @@ pub enum Cause {
     Exit,
     /// The program exited with this code. A signal counts as 128 plus its number.
     ExitCode(u8),
+    /// An input could not be fetched.
+    Input,
 }
 
 /// See [`Retry::memory`].
@@ -110,6 +112,7 @@ impl Cause {
                 Outcome::SystemError | Outcome::NodeFailed | Outcome::NotStarted
             ),
             Cause::Image => result.outcome == Outcome::ImagePullFailed,
+            Cause::Input => result.outcome == Outcome::InputFailed,
             Cause::Oom => result.outcome == Outcome::OutOfMemory,
             Cause::Timeout => result.outcome == Outcome::TimedOut,
             Cause::Exit => result.outcome == Outcome::Failed,
@@ -155,12 +158,15 @@ impl FromStr for Cause {
         match (text, text.strip_prefix("exit=").map(str::parse)) {
             ("node", _) => Ok(Cause::Node),
             ("image", _) => Ok(Cause::Image),
+            ("input", _) => Ok(Cause::Input),
             ("oom", _) => Ok(Cause::Oom),
             ("timeout", _) => Ok(Cause::Timeout),
             ("exit", _) => Ok(Cause::Exit),
             (_, Some(Ok(code @ 1..))) => Ok(Cause::ExitCode(code)),
             (_, Some(_)) => Err("an exit code must be 1 to 255".into()),
-            (_, None) => Err("a cause must be node, image, oom, timeout, exit or exit=CODE".into()),
+            (_, None) => {
+                Err("a cause must be node, image, input, oom, timeout, exit or exit=CODE".into())
+            }
         }
     }
 }
@@ -173,6 +179,7 @@ impl fmt::Display for Retry {
             match cause {
                 Cause::Node => f.write_str("node"),
                 Cause::Image => f.write_str("image"),
+                Cause::Input => f.write_str("input"),
                 Cause::Oom => f.write_str("oom"),
                 Cause::Timeout => f.write_str("timeout"),
                 Cause::Exit => f.write_str("exit"),

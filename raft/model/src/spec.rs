@@ -3,9 +3,11 @@
 mod validate;
 mod validate_notify;
 mod validate_retry;
+mod validate_staging;
 mod validate_tasks;
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -22,6 +24,7 @@ use crate::quota::QuotaSubject;
 use crate::resource::Resources;
 use crate::retry::{self, Retry};
 use crate::signal::WarningSignal;
+use crate::staging::Staging;
 use crate::unit::{Bytes, Millis, Timestamp};
 
 /// The specification of a job. Only [`crate::Command::UpdateJobs`] changes it.
@@ -74,6 +77,8 @@ pub struct JobSpec {
     pub ports: Vec<u16>,
     /// The attempt is stopped when its job directory exceeds this size.
     pub disk_limit: Option<Bytes>,
+    /// Inputs and outputs; `None` if there are none.
+    pub staging: Option<Arc<Staging>>,
     /// Subtracted from the priority of the project.
     pub nice: u16,
     /// The notifications to send.
@@ -182,6 +187,8 @@ impl JobSpec {
         let subjects = (&self.project, &self.queue);
         let permissions = (&self.image, self.network, self.run_as_root, &self.ports);
         let volumes = self.volumes.iter().map(|volume| &volume.name);
+        let staging = self.staging.as_deref();
+        let staging = staging.map(|staging| (staging.volumes(), staging.has_downloads()));
         (
             resources,
             times,
@@ -189,7 +196,29 @@ impl JobSpec {
             subjects,
             permissions,
             volumes.collect::<Vec<_>>(),
+            staging,
         )
+    }
+
+    /// How long an attempt can keep its resources after its time limit: for its grace period, and
+    /// to copy its outputs.
+    pub fn overtime(&self) -> Millis {
+        match self
+            .staging
+            .as_ref()
+            .is_some_and(|it| !it.outputs.is_empty())
+        {
+            true => self.grace_period.plus(limits::OUTPUT_TIMEOUT_MIN),
+            false => self.grace_period,
+        }
+    }
+
+    /// The names of the volumes that are mounted or have inputs or outputs.
+    pub fn volume_names(&self) -> BTreeSet<String> {
+        let mounted = self.volumes.iter().map(|volume| volume.name.as_str());
+        let staging = self.staging.iter();
+        let staged = staging.flat_map(|staging| staging.volumes().into_keys());
+        mounted.chain(staged).map(String::from).collect()
     }
 
     /// Bytes of arguments and environment, which the kernel limits at exec.
@@ -213,7 +242,8 @@ impl JobSpec {
             Program::Exec(_) => 0,
         };
         let paths = self.volumes.iter().map(|volume| volume.sub_path.len());
-        script + self.exec_bytes() + paths.sum::<usize>()
+        let staging = self.staging.iter().flat_map(|staging| staging.texts());
+        script + self.exec_bytes() + paths.chain(staging.map(String::len)).sum::<usize>()
     }
 
     /// Estimated memory of the spec: all user-supplied text, an overhead for each string, and the
@@ -242,6 +272,7 @@ impl JobSpec {
             .iter()
             .flat_map(|it| [&it.mail_user, &it.webhook]);
         let strings = strings.chain(recipients.flatten());
+        let strings = strings.chain(self.staging.iter().flat_map(|staging| staging.texts()));
         let text: usize = strings
             .map(|text| text.len() + limits::STRING_OVERHEAD_BYTES)
             .sum();

@@ -17,6 +17,7 @@ mod notifications;
 mod quotas;
 mod records;
 mod secrets;
+mod staging;
 
 use alloc::string::String;
 use alloc::sync::Arc;

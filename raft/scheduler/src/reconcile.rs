@@ -1,5 +1,6 @@
 //! Reconciles a node: compares the attempts that the state assigns to it with those that it has.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -47,7 +48,9 @@ pub fn reconcile(state: &State, node: NodeId, running: &BTreeSet<AttemptRef>) ->
             if let Some(memory) = task.grown_memory {
                 Arc::make_mut(&mut spec).resources.memory = memory;
             }
-            actions.assign.push(assignment(state, job, spec, expected));
+            actions
+                .assign
+                .push(assignment(state, job, node, spec, expected));
         }
         let desired = attempt.desired_state(&job.spec);
         actions
@@ -84,7 +87,13 @@ fn stop_orphan(running: &AttemptRef) -> StopRequest {
 }
 
 /// Builds the self-contained assignment of one attempt.
-fn assignment(state: &State, job: &Job, spec: Arc<JobSpec>, placed: AttemptRef) -> Assignment {
+fn assignment(
+    state: &State,
+    job: &Job,
+    node: NodeId,
+    spec: Arc<JobSpec>,
+    placed: AttemptRef,
+) -> Assignment {
     let owner = state.user(&job.owner.0);
     let mounts = job.spec.volumes.iter().filter_map(|mount| {
         let volume = state.volume(&mount.name)?;
@@ -106,6 +115,7 @@ fn assignment(state: &State, job: &Job, spec: Arc<JobSpec>, placed: AttemptRef) 
         ids: owner.and_then(|user| user.ids.clone()),
         spec,
         mounts: mounts.collect(),
+        staging: state.staging_access(job, node).map(Box::new),
         stop_on_lease_expiry: job.spec.requeue,
         array: job
             .spec

@@ -63,6 +63,7 @@ fn usage_record(number: u64) -> UsageRecord {
                 ..Usage::default()
             },
             message: String::new(),
+            results: None,
         },
     }
 }

@@ -268,6 +268,7 @@ impl CommandGenerator {
                     ..Usage::default()
                 },
                 message: String::new(),
+                results: None,
             })
         };
         (
@@ -327,6 +328,7 @@ impl CommandGenerator {
                     ..Usage::default()
                 },
                 message: String::new(),
+                results: None,
             })));
         }
         reports

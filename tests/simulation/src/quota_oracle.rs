@@ -19,6 +19,8 @@ const DAY: u64 = 86_400_000;
 #[derive(Clone, Default)]
 pub(crate) struct QuotaOracle {
     usage: BTreeMap<QuotaSubject, BTreeMap<u64, [u128; 2]>>,
+    /// Placed jobs with inputs. Their attempts are charged from their placement.
+    with_inputs: BTreeSet<model::JobId>,
     /// Last reported disk usage of finished attempts, by node.
     disk_usage: BTreeMap<NodeId, BTreeMap<QuotaSubject, u64>>,
     /// Owners of the attempts that have ended on each node. Only they can use disk space there.
@@ -63,6 +65,9 @@ impl QuotaOracle {
                 && let Some(job) = state.job(attempt.task.job)
             {
                 started.insert(limits_key(job), job);
+                let staging = job.spec.staging.as_ref();
+                let staging = staging.filter(|staging| !staging.inputs.is_empty());
+                self.with_inputs.extend(staging.map(|_| job.id));
             }
             if let Event::JobsSubmitted { first, count, .. } = event {
                 let ids = first.0..first.0 + u64::from(*count);
@@ -157,6 +162,10 @@ impl QuotaOracle {
             .started
             .as_ref()
             .map_or(u64::MAX, |started| started.at.0);
+        let since = match self.with_inputs.contains(&usage_record.attempt.task.job) {
+            true => usage_record.result.placed_at.0,
+            false => since,
+        };
         let ran = u128::from(usage_record.result.finished_at.0.saturating_sub(since));
         let ran = ran - u128::from(usage_record.result.suspended_for.0);
         let limit = u128::from(usage_record.requested.cpu.0) * ran / 1000;

@@ -110,6 +110,7 @@ impl RetryOracle {
         let causes = match result.outcome {
             Outcome::SystemError | Outcome::NodeFailed | Outcome::NotStarted => vec![Cause::Node],
             Outcome::ImagePullFailed => vec![Cause::Image],
+            Outcome::InputFailed => vec![Cause::Input],
             Outcome::OutOfMemory => vec![Cause::Oom],
             Outcome::TimedOut => vec![Cause::Timeout],
             Outcome::Failed => vec![Cause::Exit, Cause::ExitCode(code.try_into().unwrap_or(0))],

@@ -89,6 +89,8 @@ impl Observation {
             | JobState::NodeFailed
             | JobState::QuotaExceeded
             | JobState::DependencyFailed
+            | JobState::InputFailed
+            | JobState::OutputFailed
             | JobState::OutputLimitExceeded
             | JobState::DiskLimitExceeded => (ENDED, ENDED),
         };

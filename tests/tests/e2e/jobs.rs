@@ -12,3 +12,4 @@ mod registries;
 mod retries;
 mod secret_leaks;
 mod secrets;
+mod staging;

@@ -4,6 +4,7 @@
 use model::account::UserName;
 use model::job::Job;
 use model::secret::{Secret, SecretKind};
+use model::spec::SecretRef;
 use model::{NodeId, State};
 use transport::message::{
     RegistryCredentials, SecretBytes, SecretFile, SecretRequest, SecretRequestKind, SecretResponse,
@@ -23,7 +24,14 @@ pub(super) fn handle(
         return SecretResponse::Rejected(format!("user {} is disabled", job.owner));
     }
     let response = match request.kind {
-        SecretRequestKind::Files => files(state, cipher, job).map(SecretResponse::Files),
+        SecretRequestKind::Files => {
+            files(state, cipher, job, &job.spec.secrets).map(SecretResponse::Files)
+        }
+        SecretRequestKind::Inputs => {
+            let staging = job.spec.staging.as_deref();
+            let requested = staging.map_or(&[][..], |staging| &staging.secrets);
+            files(state, cipher, job, requested).map(SecretResponse::Files)
+        }
         SecretRequestKind::Registry => {
             credentials(state, cipher, job).map(SecretResponse::Registry)
         }
@@ -39,9 +47,10 @@ fn files(
     state: &State,
     cipher: Option<&SecretCipher>,
     job: &Job,
+    requested: &[SecretRef],
 ) -> Result<Vec<SecretFile>, String> {
     let mut files = Vec::new();
-    for (reference, secret) in state.secrets_for(job)? {
+    for (reference, secret) in state.secrets_for(job, requested)? {
         files.push(SecretFile {
             name: reference.file_name().into(),
             value: decrypt(cipher, secret)?,

@@ -63,6 +63,7 @@ impl Fixture {
             ids: None,
             spec: Arc::new(spec),
             mounts: Vec::new(),
+            staging: None,
             stop_on_lease_expiry: false,
             array: None,
         };

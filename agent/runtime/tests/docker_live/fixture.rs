@@ -226,6 +226,7 @@ pub(crate) fn assignment(attempt_dir: &AttemptDir, spec: JobSpec) -> Assignment 
         ids: None,
         spec: Arc::new(spec),
         mounts: Vec::new(),
+        staging: None,
         stop_on_lease_expiry: false,
         array: None,
     }

@@ -11,6 +11,7 @@ mod escapes;
 
 mod archives;
 mod chown;
+mod copies;
 mod credentials;
 mod file_types;
 mod fixture;

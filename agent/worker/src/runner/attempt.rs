@@ -8,6 +8,7 @@ mod end;
 mod extend;
 mod limits;
 mod running;
+mod staging;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,6 +58,8 @@ pub(super) struct AttemptRunner {
     attempt_ref: AttemptRef,
     failures: u32,
     tries: StartRetries,
+    /// Set once the inputs are fetched.
+    inputs: Option<staging::FetchedInputs>,
     /// The secrets are mounted for the runtime.
     secrets_mounted: bool,
     /// A start was requested, and may have taken effect.
@@ -106,6 +109,7 @@ impl AttemptRunner {
             attempt_ref,
             failures: 0,
             tries: StartRetries::default(),
+            inputs: None,
             secrets_mounted: false,
             start_requested: false,
             container_missing: false,
@@ -151,6 +155,7 @@ impl AttemptRunner {
             let next = fail_if_container_missing(next, self.start_requested, cause);
             let next = wait_if_previous_remain(next, any_remaining(&self.previous_attempts));
             match fail_if_retries_exhausted(next, &self.tries) {
+                Action::Create if self.needs_inputs() => self.fetch_inputs().await?,
                 Action::Create => self.create().await?,
                 Action::Start => self.start().await?,
                 Action::WaitForPrevious => self.wait_for_previous().await,
@@ -308,7 +313,7 @@ impl AttemptRunner {
     }
 
     async fn record_started(&mut self, started: StartInfo) -> Result<(), StateDbError> {
-        let boot_ms = clock::boottime().0;
+        let boot_ms = clock::boottime().0.saturating_sub(self.input_millis());
         self.failures = 0;
         self.persisted.progress = AttemptProgress::Running(Running {
             started: started.clone(),

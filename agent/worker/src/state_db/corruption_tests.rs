@@ -26,6 +26,7 @@ fn assignment(job: u64) -> Assignment {
             ..JobSpec::default()
         }),
         mounts: Vec::new(),
+        staging: None,
         stop_on_lease_expiry: false,
         array: None,
     }

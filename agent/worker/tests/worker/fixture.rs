@@ -31,6 +31,7 @@ pub(crate) fn script_assignment(
         ids: None,
         spec: Arc::new(spec),
         mounts: Vec::new(),
+        staging: None,
         stop_on_lease_expiry: false,
         array: None,
     }

@@ -168,6 +168,7 @@ fn valid(job: u64) -> Assignment {
             mount_path: "/data".into(),
             writable: true,
         }],
+        staging: None,
         stop_on_lease_expiry: false,
         array: None,
     }

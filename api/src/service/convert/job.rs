@@ -141,6 +141,8 @@ pub(crate) fn finished_task(
 /// Adds the attempts of a finished task.
 fn with_attempts(job: api::Job, id: TaskId, attempts: &[AttemptResult]) -> api::Job {
     let suspended_for = attempts.last().map(|result| result.suspended_for);
+    let results = attempts.last().and_then(|last| last.results.as_deref());
+    let result = results.and_then(|results| serde_json::from_str(&results.json).ok());
     let attempts: Vec<_> = attempts
         .iter()
         .map(|result| finished_attempt(id, result))
@@ -159,6 +161,8 @@ fn with_attempts(job: api::Job, id: TaskId, attempts: &[AttemptResult]) -> api::
         message: job.message.or(last.message),
         memory_bytes: last.memory_bytes,
         usage: last.usage,
+        result: result.filter(serde_json::Value::is_object),
+        has_summary: results.is_some_and(|results| results.has_summary),
         attempts,
         ..job
     }
@@ -278,6 +282,8 @@ fn from_spec(
         message: None,
         cancel: None,
         usage: None,
+        result: None,
+        has_summary: false,
         attempts: Vec::new(),
         spec: (view == View::Full).then(|| match id.task {
             Some(_) => request(&spec.for_task()),
@@ -384,6 +390,8 @@ pub(crate) fn job_state(job_state: Outcome) -> JobState {
         Outcome::OutputLimitExceeded => JobState::OutputLimitExceeded,
         Outcome::DiskLimitExceeded => JobState::DiskLimitExceeded,
         Outcome::DependencyFailed => JobState::DependencyFailed,
+        Outcome::InputFailed => JobState::InputFailed,
+        Outcome::OutputFailed => JobState::OutputFailed,
     }
 }
 
@@ -410,5 +418,7 @@ pub(crate) fn state_from_api(state: JobState) -> Result<ActiveState, Outcome> {
         JobState::OutputLimitExceeded => Err(Outcome::OutputLimitExceeded),
         JobState::DiskLimitExceeded => Err(Outcome::DiskLimitExceeded),
         JobState::DependencyFailed => Err(Outcome::DependencyFailed),
+        JobState::InputFailed => Err(Outcome::InputFailed),
+        JobState::OutputFailed => Err(Outcome::OutputFailed),
     }
 }

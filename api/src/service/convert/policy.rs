@@ -60,6 +60,7 @@ fn job_policy(job_policy: &JobPolicy) -> api::JobPolicy {
         suspend_keeps_cpu: job_policy.suspend_keeps_cpu,
         max_suspend_seconds: Some(job_policy.max_suspend_time.0 / 1000),
         max_extension_seconds: job_policy.max_extension.0 / 1000,
+        input_networks: job_policy.input_networks.clone(),
     }
 }
 
@@ -90,6 +91,7 @@ pub(crate) fn job_policy_from_api(request: api::JobPolicy) -> Result<JobPolicy, 
         max_suspend_time: (request.max_suspend_seconds)
             .map_or(defaults.max_suspend_time, Millis::seconds),
         max_extension: Millis::seconds(request.max_extension_seconds),
+        input_networks: request.input_networks,
     })
 }
 

@@ -13,7 +13,7 @@ use model::project::DEFAULT;
 use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
 use model::{Bytes, MilliCpus, Millis, Resources, image};
 
-use super::{array, convert_enum, notification, parse_time, retry, time};
+use super::{array, convert_enum, notification, parse_time, retry, staging, time};
 
 /// Maximum nice value of a job.
 pub(crate) const NICE_MAX: u16 = 10_000;
@@ -43,6 +43,7 @@ pub(crate) fn spec(mut request: JobRequest, prefix: &str) -> Result<JobSpec, Vec
         JobSpec::default()
     });
     let spec = JobSpec {
+        staging: staging::take(&mut request),
         name,
         tags: request.tags,
         image: request.image.unwrap_or_default(),
@@ -267,6 +268,8 @@ pub(crate) fn request(spec: &JobSpec) -> JobRequest {
                 file: secret.file.clone(),
             })
             .collect(),
+        inputs: staging::inputs(spec),
+        outputs: staging::outputs(spec),
         dependency: spec.dependency.as_ref().map(ToString::to_string),
         begin_at: spec.begin_at.map(time),
         hold: spec.hold,

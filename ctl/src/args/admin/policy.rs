@@ -119,6 +119,9 @@ pub struct JobPolicySet {
     /// Time that a job may request in addition to its time limit, with $GO_EXTEND [initially: 0]
     #[arg(long, value_name = "TIME", value_parser = parse::seconds)]
     pub max_extension: Option<u64>,
+    /// Networks that the inputs of all jobs may come from, for example 10.1.0.0/16, or none
+    #[arg(long, value_name = "CIDRS", value_parser = names)]
+    pub input_networks: Option<Names>,
 }
 
 /// Default limits, for users without limits of their own.

@@ -130,6 +130,9 @@ fn changed_jobs(changes: JobPolicySet, current: JobPolicy) -> JobPolicy {
         max_extension_seconds: changes
             .max_extension
             .unwrap_or(current.max_extension_seconds),
+        input_networks: changes
+            .input_networks
+            .map_or(current.input_networks, |names| names.0),
     }
 }
 
@@ -195,6 +198,7 @@ fn job_fields(jobs: &JobPolicy) -> Vec<(&'static str, Option<String>)> {
         RootVolumes::ReadOnly => "read-only",
         RootVolumes::Denied => "denied",
     };
+    let networks = format::sanitize(&jobs.input_networks.join(", "));
     let size = |limit: Option<u64>| Some(limit.map_or_else(|| "-".into(), format::size));
     vec![
         (
@@ -233,6 +237,7 @@ fn job_fields(jobs: &JobPolicy) -> Vec<(&'static str, Option<String>)> {
             "max-extension",
             Some(format::duration(jobs.max_extension_seconds)),
         ),
+        ("input-networks", (!networks.is_empty()).then_some(networks)),
     ]
 }
 

@@ -4,8 +4,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use api_types::job::{Job, JobState};
+use api_types::results::Progress;
 use jiff::Timestamp;
 
+use crate::commands::results;
 use crate::output::format;
 
 /// Without a terminal, a line is printed whenever this many percent more have finished.
@@ -38,6 +40,8 @@ pub(super) struct Row {
     counts: Counts,
     /// The state of a plain job, which is shown in place of the counts.
     status: Option<String>,
+    /// What a running plain job has written to `$GO_PROGRESS`.
+    pub(super) progress: Option<Progress>,
     /// When the number of done and failed tasks changed, and to what; oldest first.
     samples: VecDeque<(Timestamp, u64)>,
     /// Tasks per second.
@@ -150,6 +154,9 @@ impl Row {
     }
 
     fn percent(&self) -> u64 {
+        if let Some(progress) = &self.progress {
+            return results::percent(progress);
+        }
         let total = self.counts.total();
         (total - self.counts.unfinished()) * 100 / total.max(1)
     }
@@ -161,7 +168,15 @@ impl Row {
     /// The row for a terminal with `width` columns.
     pub(super) fn bar(&self, label_width: usize, width: usize) -> String {
         let cells = width.saturating_sub(label_width + TEXT_WIDTH);
-        let bar = self.counts.bar(cells.clamp(BAR_WIDTH_MIN, BAR_WIDTH_MAX));
+        let counts = match self.progress {
+            Some(_) => Counts {
+                done: self.percent(),
+                running: 100 - self.percent(),
+                ..Counts::default()
+            },
+            None => self.counts,
+        };
+        let bar = counts.bar(cells.clamp(BAR_WIDTH_MIN, BAR_WIDTH_MAX));
         let (label, percent, text) = (&self.label, self.percent(), self.text());
         format!("{label:label_width$.label_width$} [{bar}] {percent:3}% {text}")
     }
@@ -173,7 +188,10 @@ impl Row {
 
     fn text(&self) -> String {
         if let Some(status) = &self.status {
-            return status.clone();
+            return match self.progress.as_ref().filter(|it| !it.text.is_empty()) {
+                Some(progress) => format!("{status}: {}", format::sanitize(&progress.text)),
+                None => status.clone(),
+            };
         }
         let counts = self.counts.parts().into_iter();
         let counts = counts.filter(|(count, ..)| *count > 0);

@@ -4,6 +4,7 @@
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 
 use super::{ApplyContext, forbidden, invalid, not_found};
 use crate::account::UserName;
@@ -12,7 +13,7 @@ use crate::image;
 use crate::limits::QUEUE_GRACE_PERIOD_MIN;
 use crate::project::{DEFAULT, Queue};
 use crate::secret::SecretKind;
-use crate::spec::JobSpec;
+use crate::spec::{JobSpec, SecretRef};
 use crate::unit::Bytes;
 use crate::unit::Millis;
 
@@ -55,7 +56,17 @@ impl ApplyContext<'_> {
         check_warning_signal(spec)?;
         self.resolve_container(by, spec)?;
         self.check_recipients(by, spec)?;
-        self.resolve_secrets(by, spec)
+        self.state.check_staging(by, spec)?;
+        if let Some(staging) = spec.staging.as_mut().map(Arc::make_mut) {
+            let names = staging.secret_names().into_iter();
+            let secrets = names.map(|name| SecretRef {
+                name: name.into(),
+                ..SecretRef::default()
+            });
+            staging.secrets = secrets.collect();
+            self.resolve_secrets(by, &spec.project, &mut staging.secrets)?;
+        }
+        self.resolve_secrets(by, &spec.project, &mut spec.secrets)
     }
 
     fn check_project(&self, by: &UserName, spec: &JobSpec) -> Result<(), Rejection> {
@@ -91,10 +102,12 @@ impl ApplyContext<'_> {
         self.state.check_volumes(by, spec)
     }
 
-    fn resolve_secrets(&self, by: &UserName, spec: &mut JobSpec) -> Result<(), Rejection> {
-        let JobSpec {
-            project, secrets, ..
-        } = spec;
+    fn resolve_secrets(
+        &self,
+        by: &UserName,
+        project: &str,
+        secrets: &mut [SecretRef],
+    ) -> Result<(), Rejection> {
         for secret_ref in secrets {
             let secret = self.state.resolve_secret(by, project, &secret_ref.name);
             let secret = secret.ok_or_else(|| not_found(ObjectKind::Secret, &secret_ref.name))?;

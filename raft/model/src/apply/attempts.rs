@@ -27,7 +27,6 @@ use crate::resource::{ResourceTime, Resources};
 use crate::state::State;
 use crate::table::RecordKey;
 use crate::task::{Task, TaskState};
-use crate::text::truncated;
 use crate::unit::Timestamp;
 
 impl State {
@@ -129,7 +128,8 @@ impl ApplyContext<'_> {
         });
     }
 
-    fn record_exit(&mut self, id: TaskId, report: ExitReport) {
+    fn record_exit(&mut self, id: TaskId, mut report: ExitReport) {
+        report.truncate();
         let Some((job, task)) = self.state.task(id) else {
             return;
         };
@@ -163,7 +163,8 @@ impl ApplyContext<'_> {
             exit: report.status,
             memory_limit: requested.memory,
             usage: report.usage.clamped(requested, elapsed),
-            message: truncated(report.message),
+            message: report.message,
+            results: report.results,
         };
         self.finish_attempt(task, result);
     }
@@ -351,6 +352,7 @@ impl ApplyContext<'_> {
             status: ExitStatus::default(),
             usage: Usage::default(),
             message: message.into(),
+            results: None,
         };
         self.record_exit(id, report);
     }
@@ -375,6 +377,9 @@ fn usage_record(
         submitted_at: job.submitted_at,
         eligible_at: previous.map_or(job.submitted_at, |previous| previous.finished_at),
         charged: task.attempt().map(cost).unwrap_or_default(),
-        result: result.clone(),
+        result: AttemptResult {
+            results: None,
+            ..result.clone()
+        },
     }
 }

@@ -109,7 +109,7 @@ impl ApplyContext<'_> {
                 .or(attempt.time_limit(&job.spec));
             let added = match longest {
                 Some(longest) => limit.minus(longest),
-                None => limit.plus(job.spec.grace_period),
+                None => limit.plus(job.spec.overtime()),
             };
             sum.plus(&ResourceTime::of(&job.resources_of(Some(task)), added))
         });

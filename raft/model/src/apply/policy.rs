@@ -1,11 +1,13 @@
 //! Updates the job policy, named volumes and identity providers, and syncs users from them.
 
 use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 
 use super::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
 use crate::account::{ExternalIdentity, IdentityProvider, User};
 use crate::command::{ObjectKind, Rejection, Reply, SyncUser};
+use crate::ip_network::IpNetwork;
 use crate::limits;
 use crate::mount;
 use crate::policy::{JobPolicy, Policy, Volume};
@@ -53,6 +55,7 @@ impl ApplyContext<'_> {
         self.check_access_list(&policy.bridge_access)?;
         self.check_access_list(&policy.root_access)?;
         self.check_access_list(&policy.publish_access)?;
+        check_input_networks(&policy.input_networks)?;
         if policy
             .disk_limit
             .is_some_and(|max| max < limits::DISK_LIMIT_MIN)
@@ -218,6 +221,21 @@ pub(super) fn check_unix_account(
     }
     if !is_printable(mail) {
         return Err(invalid("mail", "must be printable, at most 4096 bytes"));
+    }
+    Ok(())
+}
+
+fn check_input_networks(networks: &[String]) -> Result<(), Rejection> {
+    if networks.len() > limits::INPUT_NETWORKS_MAX {
+        return Err(limit_exceeded("input networks", limits::INPUT_NETWORKS_MAX));
+    }
+    for (index, network) in networks.iter().enumerate() {
+        if let Err(reason) = network.parse::<IpNetwork>() {
+            return Err(invalid(
+                &format!("jobs.input_networks[{index}]"),
+                String::from(reason),
+            ));
+        }
     }
     Ok(())
 }

@@ -25,6 +25,7 @@ impl JobSpec {
         self.validate_ports(&mut errors);
         errors.extend(self.retry_error());
         self.validate_notify(&mut errors);
+        errors.extend(self.staging_error());
         errors.extend(self.array_error());
         errors.extend(self.dependency_error());
         errors
@@ -367,12 +368,12 @@ fn is_env_name(text: &str) -> bool {
 }
 
 /// Truncates user input and removes control characters, so that it is safe to print in an error.
-fn excerpt(text: &str) -> String {
+pub(super) fn excerpt(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(40).collect()
 }
 
 /// True if the path cannot leave the directory that it is joined to.
-fn is_relative_subpath(path: &str) -> bool {
+pub(super) fn is_relative_subpath(path: &str) -> bool {
     let is_normal = |part: &str| !part.is_empty() && part != "." && part != "..";
     path.is_empty()
         || path.len() <= limits::PATH_BYTES_MAX

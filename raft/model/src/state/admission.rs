@@ -35,6 +35,7 @@ impl State {
         }
         let result = self.check_container(owner, spec);
         let result = result.and_then(|()| self.check_volumes(owner, spec));
+        let result = result.and_then(|()| self.check_staging(owner, spec));
         match result.err()? {
             Rejection::NotFound { kind, name } => {
                 Some(format!("{owner} no longer has access to {kind} {name}"))

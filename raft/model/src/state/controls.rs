@@ -47,7 +47,7 @@ impl Indexed {
         let released = suspension.filter(|suspension| suspension.cpu_released);
         let resources = job.resources_of(Some(task));
         let longest = control.longest_time_limit.or(attempt.time_limit(spec));
-        let runtime = longest.map_or(Millis(0), |limit| limit.plus(spec.grace_period));
+        let runtime = longest.map_or(Millis(0), |limit| limit.plus(spec.overtime()));
         let upcoming = suspension.and_then(|suspension| suspension.max_length);
         let suspended = control.suspended_for.plus(upcoming.unwrap_or_default());
         let reserved = cost_of(&resources, runtime, suspended);

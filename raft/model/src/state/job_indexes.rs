@@ -46,8 +46,8 @@ impl State {
         index.spec_bytes += bytes;
         self.spec_bytes += bytes;
         *entry(&mut self.queue_sizes, &job.spec.queue) += 1;
-        for volume in &job.spec.volumes {
-            entry(&mut self.volume_jobs, &volume.name).insert(job.id);
+        for volume in &job.spec.volume_names() {
+            entry(&mut self.volume_jobs, volume).insert(job.id);
         }
         self.jobs.insert_mut(job.id, job);
     }
@@ -97,8 +97,8 @@ impl State {
         if *queue_size == 0 {
             self.queue_sizes.remove_mut(&spec.queue);
         }
-        for volume in &spec.volumes {
-            remove_from(&mut self.volume_jobs, &volume.name, id);
+        for volume in &spec.volume_names() {
+            remove_from(&mut self.volume_jobs, volume, id);
         }
         Some(job)
     }

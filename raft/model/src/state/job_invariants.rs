@@ -131,7 +131,7 @@ impl State {
         let mut queues: BTreeMap<(&UserName, &str), QuotaUsage> = BTreeMap::new();
         let mut projects: BTreeMap<&str, QuotaUsage> = BTreeMap::new();
         let mut queue_sizes: BTreeMap<&str, usize> = BTreeMap::new();
-        let mut volumes: BTreeMap<&str, Vec<JobId>> = BTreeMap::new();
+        let mut volumes: BTreeMap<String, Vec<JobId>> = BTreeMap::new();
         for job in self.jobs() {
             let (spec, usage) = (&job.spec, QuotaUsage::of(job));
             if self.project(&spec.project).is_none() || self.queue(&spec.queue).is_none() {
@@ -144,8 +144,8 @@ impl State {
             add(queues.entry((&job.owner, &spec.queue)).or_default(), &usage);
             add(projects.entry(&spec.project).or_default(), &usage);
             *queue_sizes.entry(&spec.queue).or_default() += 1;
-            for volume in &spec.volumes {
-                volumes.entry(&volume.name).or_default().push(job.id);
+            for volume in spec.volume_names() {
+                volumes.entry(volume).or_default().push(job.id);
             }
         }
         let indexed_users = self
@@ -166,7 +166,7 @@ impl State {
             .map(|(name, count)| (name.as_str(), *count));
         let indexed_volumes = self.volume_jobs.iter();
         let indexed_volumes =
-            indexed_volumes.map(|(name, jobs)| (name.as_str(), jobs.iter().collect()));
+            indexed_volumes.map(|(name, jobs)| (name.clone(), jobs.iter().collect()));
         if users.into_iter().eq(indexed_users)
             && volumes.into_iter().eq(indexed_volumes)
             && queues.into_iter().eq(indexed_queues)

@@ -68,16 +68,17 @@ impl State {
         matches.then_some(job)
     }
 
-    /// Returns the secrets that a job requests, with their current values.
+    /// Returns the current values of some secrets that a job requests.
     ///
     /// # Errors
     /// Names the first secret that does not exist or that the job's owner may no longer use.
     pub fn secrets_for<'a>(
         &'a self,
         job: &'a Job,
+        requested: &'a [SecretRef],
     ) -> Result<Vec<(&'a SecretRef, &'a Secret)>, String> {
         let mut secrets = Vec::new();
-        for secret_ref in &job.spec.secrets {
+        for secret_ref in requested {
             let secret = self.resolve_secret_ref(job, secret_ref);
             let secret = secret.ok_or_else(|| format!("secret {} not found", secret_ref.name))?;
             secrets.push((secret_ref, secret));

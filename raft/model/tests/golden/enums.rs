@@ -46,7 +46,7 @@ pub(crate) fn enums(samples: &mut Samples) {
 fn job_enums(samples: &mut Samples) {
     let all = variants!(Outcome: Succeeded, Failed, Cancelled, TimedOut, OutOfMemory,
         ImagePullFailed, StartFailed, SystemError, NodeFailed, NotStarted, QuotaExceeded,
-        OutputLimitExceeded, DiskLimitExceeded, DependencyFailed);
+        OutputLimitExceeded, DiskLimitExceeded, DependencyFailed, InputFailed, OutputFailed);
     let outcomes = [
         Outcome::Succeeded,
         Outcome::Failed,
@@ -62,6 +62,8 @@ fn job_enums(samples: &mut Samples) {
         Outcome::OutputLimitExceeded,
         Outcome::DiskLimitExceeded,
         Outcome::DependencyFailed,
+        Outcome::InputFailed,
+        Outcome::OutputFailed,
     ];
     samples.put_all(all, &outcomes, &part());
     let all = variants!(Program: Script, Exec);

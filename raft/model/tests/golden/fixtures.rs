@@ -17,10 +17,12 @@ use model::notification::{NotifyEvent, NotifySpec};
 use model::policy::{Network, Timeouts};
 use model::port::PortBinding;
 use model::quota::QuotaSubject;
+use model::results::Results;
 use model::retry::{MemoryGrowth, Retry};
 use model::secret::{Secret, SecretKind};
 use model::signal::Signal;
 use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
+use model::staging::{Input, Output, Staging, StagingAccess, VolumeAccess};
 use model::task::Cancel;
 use model::unit::{Bytes, MilliCpus, Millis, Timestamp};
 use model::{AttemptId, FencingToken, JobId, NodeId, Resources};
@@ -125,6 +127,7 @@ pub(crate) fn spec() -> JobSpec {
         }],
         ports: vec![80, 8_080],
         disk_limit: Some(Bytes::mebi(300)),
+        staging: Some(Arc::new(staging())),
         nice: 100,
         notify: Some(Box::new(NotifySpec {
             events: [NotifyEvent::Begin, NotifyEvent::Time80].into(),
@@ -137,6 +140,48 @@ pub(crate) fn spec() -> JobSpec {
         hold: true,
         warning_signal: "USR1@60".parse().ok(),
     }
+}
+
+fn staging() -> Staging {
+    Staging {
+        inputs: vec![Input {
+            source: "s3+https://s3.lab/reads/{task}.fq?secret=s3".into(),
+            path: "reads.fq".into(),
+        }],
+        outputs: vec![Output {
+            path: "out.bam".into(),
+            destination: "results/{task}.bam".into(),
+        }],
+        secrets: vec![SecretRef {
+            name: "s3".into(),
+            file: String::new(),
+            owner: Some(QuotaSubject::Project("lab".into())),
+        }],
+    }
+}
+
+fn staging_access() -> StagingAccess {
+    let volume = VolumeAccess {
+        host_path: "/srv/results".into(),
+        writable: true,
+    };
+    StagingAccess {
+        volumes: [("results".into(), volume)].into(),
+        public_addresses: true,
+        networks: vec!["10.1.0.0/16".into()],
+        disk_quotas: vec![model::disk_usage::RemainingQuota {
+            subject: QuotaSubject::Project("lab".into()),
+            bytes: Bytes(70_005),
+            reported: Bytes(70_006),
+        }],
+    }
+}
+
+fn results() -> Box<Results> {
+    Box::new(Results {
+        json: r#"{"auc":0.93}"#.into(),
+        has_summary: true,
+    })
 }
 
 pub(crate) fn secret() -> Secret {
@@ -209,6 +254,7 @@ pub(crate) fn exit_report() -> ExitReport {
         status: exit(),
         usage: usage(),
         message: "too much".into(),
+        results: Some(results()),
     }
 }
 
@@ -277,6 +323,7 @@ pub(crate) fn attempt_result() -> AttemptResult {
         memory_limit: Bytes::mebi(64),
         usage: usage(),
         message: "gone".into(),
+        results: Some(results()),
     }
 }
 
@@ -318,6 +365,7 @@ pub(crate) fn assignment() -> Assignment {
             mount_path: "/data/genomes".into(),
             writable: true,
         }],
+        staging: Some(Box::new(staging_access())),
         stop_on_lease_expiry: true,
         array: Some(array_spec().task(1)),
     }

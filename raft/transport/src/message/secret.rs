@@ -24,6 +24,8 @@ pub enum SecretRequestKind {
     Files,
     /// Credentials for the registry of the image.
     Registry,
+    /// Credentials for the inputs. The response is [`SecretResponse::Files`].
+    Inputs,
 }
 
 /// Response to a [`SecretRequest`].

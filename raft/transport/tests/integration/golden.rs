@@ -98,9 +98,13 @@ fn stream_requests(samples: &mut Samples) {
 }
 
 fn secrets(samples: &mut Samples) {
-    let secret_kinds = [SecretRequestKind::Files, SecretRequestKind::Registry];
+    let secret_kinds = [
+        SecretRequestKind::Files,
+        SecretRequestKind::Registry,
+        SecretRequestKind::Inputs,
+    ];
     samples.put_all(
-        variants!(SecretRequestKind: Files, Registry),
+        variants!(SecretRequestKind: Files, Registry, Inputs),
         &secret_kinds,
         &framed(),
     );

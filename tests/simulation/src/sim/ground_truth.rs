@@ -186,6 +186,8 @@ impl World {
             | Outcome::NotStarted
             | Outcome::QuotaExceeded
             | Outcome::DependencyFailed
+            | Outcome::InputFailed
+            | Outcome::OutputFailed
             | Outcome::OutputLimitExceeded
             | Outcome::DiskLimitExceeded => false,
         };

@@ -15,6 +15,7 @@ use model::control::ControlEvent;
 use model::port::PortBinding;
 use model::retry::{MemoryGrowth, Retry};
 use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
+use model::staging::{Input, Output, Staging};
 use model::{Bytes, Command, FencingToken, JobId, NodeId, TaskId, Timestamp};
 
 use super::{World, digest, user};
@@ -180,6 +181,7 @@ pub(in crate::datadriven) fn spec(args: &mut Args) -> Result<JobSpec> {
         queue: args.option_or("queue", ""),
         ports: ports.collect::<Result<_>>()?,
         disk_limit: args.size("disk_limit")?,
+        staging: staging(args).map(Arc::new),
         nice: args.number("nice")?.unwrap_or_default(),
         notify: crate::datadriven::notifications::spec(args)?,
         array: array(args)?.map(Arc::new),
@@ -335,6 +337,28 @@ fn started(world: &World, args: &mut Args) -> Result<StartInfo> {
     })
 }
 
+/// Parses `inputs=SOURCE>PATH,…` and `outputs=PATH>DESTINATION,…`.
+fn staging(args: &mut Args) -> Option<Staging> {
+    let mut pairs = |name| -> Vec<(String, String)> {
+        let list = args.option_or(name, "");
+        let pairs = list
+            .split_terminator(',')
+            .map(|text| text.split_once('>').unwrap_or((text, "")));
+        pairs.map(|(from, to)| (from.into(), to.into())).collect()
+    };
+    let (inputs, outputs) = (pairs("inputs").into_iter(), pairs("outputs").into_iter());
+    let staging = Staging {
+        inputs: inputs
+            .map(|(source, path)| Input { source, path })
+            .collect(),
+        outputs: outputs
+            .map(|(path, destination)| Output { path, destination })
+            .collect(),
+        secrets: Vec::new(),
+    };
+    (staging != Staging::default()).then_some(staging)
+}
+
 fn exit_report(world: &World, args: &mut Args) -> Result<ExitReport> {
     let outcome = match args.maybe_next().as_deref().unwrap_or("succeeded") {
         "succeeded" => Outcome::Succeeded,
@@ -347,6 +371,7 @@ fn exit_report(world: &World, args: &mut Args) -> Result<ExitReport> {
         "system_error" => Outcome::SystemError,
         "node_failed" => Outcome::NodeFailed,
         "not_started" => Outcome::NotStarted,
+        "input_failed" => Outcome::InputFailed,
         "disk_limit_exceeded" => Outcome::DiskLimitExceeded,
         other => bail!("unknown outcome `{other}`"),
     };
@@ -377,5 +402,6 @@ fn exit_report(world: &World, args: &mut Args) -> Result<ExitReport> {
         status: exit,
         usage,
         message,
+        results: None,
     })
 }

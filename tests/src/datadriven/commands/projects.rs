@@ -56,6 +56,8 @@ pub(super) fn parse(name: &str, args: &mut Args) -> Result<Option<Command>> {
             root_access: access_list(args.option("root")),
             image_rules: image_rules(args),
             user_quota: quota(args)?,
+            bridge_access: access_list(args.option("bridge")),
+            input_networks: names(args.option("input_networks")).collect(),
             publish_access: access_list(args.option("publish")),
             suspend_keeps_cpu: args.flag("suspend_keeps_cpu"),
             max_suspend_time: (args.length("max_suspend")?)

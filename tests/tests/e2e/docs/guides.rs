@@ -55,7 +55,12 @@ fn prepare(cluster: &Cluster, dir: &Path) -> anyhow::Result<String> {
     let records = (1..=17).map(|number| format!(">chr{number}\nACGTACGT\n"));
     std::fs::write(genomes.join("yeast.fa"), records.collect::<String>())?;
     let genomes = genomes.to_str().context("the path is not UTF-8")?;
+    let results = dir.join("results-volume");
+    std::fs::create_dir(&results)?;
+    std::os::unix::fs::chown(&results, Some(12_001), None)?;
+    let results = results.display();
     let lines = [
+        format!("admin volume set results --path {results} --mount /data/results --rw"),
         "admin user create bob --no-password".to_owned(),
         format!("admin volume set genomes --path {genomes} --mount /data/genomes"),
         "admin project set lab --description wet-lab --cpu 16".into(),

@@ -166,6 +166,7 @@ mod tests {
                     ..Usage::default()
                 },
                 message: String::new(),
+                results: None,
             },
         }
     }

@@ -87,6 +87,8 @@ fn verb(kind: NotificationKind) -> String {
         Outcome::OutputLimitExceeded => "exceeded its output limit",
         Outcome::DiskLimitExceeded => "exceeded its disk limit",
         Outcome::DependencyFailed => "did not run because its dependency failed",
+        Outcome::InputFailed => "failed to fetch an input",
+        Outcome::OutputFailed => "failed to copy an output",
     };
     verb.into()
 }

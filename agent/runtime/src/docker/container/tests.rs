@@ -79,6 +79,7 @@ fn assignment(program: Program) -> Assignment {
             mount_path: "/data".into(),
             writable: false,
         }],
+        staging: None,
         stop_on_lease_expiry: false,
         array: None,
     }

@@ -1,11 +1,14 @@
-//! End of an attempt: completes the logs, gives the files to the user, reports the exit, measures
-//! the directory and removes the container.
+//! End of an attempt: completes the logs, gives the files to the user, copies the outputs, reports
+//! the exit, measures the directory and removes the container.
 
 use agent_core::clock;
 use agent_core::outcome::{AttemptOutcome, exit_report, output_limit_exceeded};
 use agent_core::progress::AttemptProgress;
 use agent_core::runtime_error::RuntimeError;
 use model::assignment::AttemptEvent;
+use model::attempt::Outcome;
+use model::results::Results;
+use runtime::attempt_meta::AttemptMeta;
 use runtime::blocking;
 
 use super::AttemptRunner;
@@ -22,7 +25,7 @@ impl AttemptRunner {
         mut result: AttemptOutcome,
     ) -> Result<(), StateDbError> {
         // Taken first, because the steps below may take long.
-        let at = clock::now();
+        let mut at = clock::now();
         if result.started.is_some() {
             self.sample_final_usage().await;
             result = self.finalize_output(result).await;
@@ -32,11 +35,20 @@ impl AttemptRunner {
             result.message += &format!(": {limit}");
         }
         if let Some(reason) = self.chown_job_dir().await {
-            let note = format!("the job directory is only accessible to root: {reason}");
-            let separator = if result.message.is_empty() { "" } else { "; " };
-            result.message += &format!("{separator}{note}");
+            result.add_note(&format!(
+                "the job directory is only accessible to root: {reason}"
+            ));
         }
-        let report = exit_report(result, &self.persisted.progress, at, self.usage);
+        let results = self.read_results(&mut result).await;
+        if self.assignment.spec.staging.is_some() {
+            match self.copy_outputs(result).await {
+                Some(copied) => (result, at) = (copied, clock::now()),
+                // The next action finalizes the attempt again, with the new stop request.
+                None => return Ok(()),
+            }
+        }
+        let mut report = exit_report(result, &self.persisted.progress, at, self.usage);
+        report.results = results;
         if self.shared.runtime.uses_workdir() {
             let ids = self.shared.options.default_ids;
             files::summary::write_summary(&self.attempt_dir, &self.assignment, &report, ids).await;
@@ -46,6 +58,24 @@ impl AttemptRunner {
         self.shared
             .set_report(self.attempt_ref, AttemptEvent::Exited(report));
         Ok(())
+    }
+
+    /// Reads the result files. Adds the job's own error and any warning to the message.
+    async fn read_results(&self, result: &mut AttemptOutcome) -> Option<Box<Results>> {
+        if result.started.is_none() || !self.shared.runtime.uses_workdir() {
+            return None;
+        }
+        let meta = AttemptMeta::of(&self.assignment, self.shared.options.default_ids);
+        let attempt_dir = self.attempt_dir.clone();
+        let read = blocking("read results", move || {
+            Ok(files::results::read(&attempt_dir, &meta))
+        });
+        let files = read.await.ok()?;
+        let error = files.error.filter(|_| result.outcome != Outcome::Succeeded);
+        for note in error.into_iter().chain(files.warning) {
+            result.add_note(&note);
+        }
+        (files.results != Results::default()).then(|| Box::new(files.results))
     }
 
     /// Changes the owner of files that the container's root has written. Returns the reason if that
@@ -177,6 +207,8 @@ impl AttemptRunner {
         if has_directory {
             self.measure().await;
         }
+        // The measurement includes the inputs.
+        self.inputs = None;
         // Cannot fail: the entry that owns the sender is removed below.
         let _ = self.exit_acked.wait_for(|acked| *acked).await;
         self.shared

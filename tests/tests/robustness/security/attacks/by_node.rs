@@ -146,7 +146,11 @@ pub(super) async fn secrets_of_others(attacker: Attacker) -> anyhow::Result<()> 
             };
             for number in 0.. {
                 for held in guessed(&attacker, number) {
-                    for kind in [SecretRequestKind::Files, SecretRequestKind::Registry] {
+                    for kind in [
+                        SecretRequestKind::Files,
+                        SecretRequestKind::Registry,
+                        SecretRequestKind::Inputs,
+                    ] {
                         match request_secret(
                             &connection,
                             SecretRequest {
@@ -374,5 +378,6 @@ fn exit_report(message: String) -> ExitReport {
             io_written: max,
         },
         message,
+        results: None,
     }
 }

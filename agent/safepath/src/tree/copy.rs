@@ -1,0 +1,301 @@
+//! Copies files and directories durably. A file gets its name only once it is complete and synced.
+//!
+//! Until then it has no name (`O_TMPFILE`), so not even a crash leaves a part of it. On file
+//! systems without that feature, such as NFS, it has a fixed name that the next try reuses. Unlike
+//! other operations, the two paths of a copy may lead into file systems that are mounted below the
+//! root directory, as those of [`resolve`](crate::resolve()) may.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, fchmod, fstat, fsync};
+use rustix::fs::{linkat, mkdirat, openat, readlinkat, renameat, symlinkat, unlinkat};
+use rustix::io::Errno;
+
+use super::Root;
+use super::read::READ_FLAGS;
+use crate::error::PathError;
+use crate::ids::Credentials;
+use crate::kind::Kind;
+use crate::limits::COPY_BUFFER_BYTES;
+use crate::name::{RelativePath, truncated};
+use crate::openat::{
+    MountCrossing, O_PATH_DIRECTORY_FLAGS, O_PATH_FLAGS, READ_DIR_FLAGS, locate_error, map_errno,
+    open_beneath, open_with_error, reopen,
+};
+use crate::resolve::open_root;
+use crate::walk::{WalkEntry, WalkEvent, walk};
+
+const MOUNT_CROSSING: MountCrossing = MountCrossing::AnyMount;
+/// Permissions of a file that is not copied from another one.
+const FILE_MODE: u32 = 0o644;
+/// Permissions of created parent directories, before the umask.
+const DIRECTORY_MODE: u32 = 0o755;
+/// The permissions that are copied: no set-id and sticky bits.
+const MODE_MASK: u32 = 0o777;
+/// What each file, link and directory counts besides its content.
+const ENTRY_BYTES: u64 = 4 << 10;
+
+/// The caller's part in a copy.
+pub struct CopyOptions<'a> {
+    /// A file name that no concurrent copy uses, and that is the same in each try.
+    pub temporary_name: &'a str,
+    /// Called with the number of bytes that are about to be written. An error aborts the copy, and
+    /// is returned as [`PathError::Reader`].
+    pub reserve: &'a mut (dyn FnMut(u64) -> io::Result<()> + Send),
+}
+
+impl Root {
+    /// Opens a directory that an administrator configured. Its path may contain symbolic links.
+    ///
+    /// # Errors
+    /// [`PathError::UnsuitableDirectory`] if the path is not absolute; [`PathError::System`].
+    pub fn open_configured(dir: &Path, ids: Credentials) -> Result<Root, PathError> {
+        let dir = open_root(dir)?;
+        Ok(Root { dir, ids })
+    }
+
+    /// Copies a stream to a file with the user's permissions. Replaces an existing file and creates
+    /// missing parent directories. `reader` is called on another thread.
+    ///
+    /// # Errors
+    /// Errors of the path as in [`resolve`](crate::resolve()); [`PathError::Directory`],
+    /// [`PathError::Reader`], [`PathError::System`].
+    pub fn copy_stream(
+        &self,
+        reader: impl Read + Send,
+        to: &Path,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        let to = RelativePath::parse(to.as_os_str().as_bytes())?;
+        self.as_user(|| {
+            let target = Target::create_parents(self.fd(), to, options)?;
+            target.write_file(reader, FILE_MODE, options)?;
+            target.sync_parent()
+        })
+    }
+
+    /// Copies a file or a directory of `source` with the permissions of this tree's user. Files
+    /// replace existing ones, and directories are merged. Symbolic links inside a directory are
+    /// copied as links. After an error, the files that were complete stay.
+    ///
+    /// # Errors
+    /// As [`Root::copy_stream`]; [`PathError::NotFile`] for a pipe, a socket or a device.
+    pub fn copy_from(
+        &self,
+        source: &Root,
+        from: &Path,
+        to: &Path,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        let from = RelativePath::parse(from.as_os_str().as_bytes())?;
+        let to = RelativePath::parse(to.as_os_str().as_bytes())?;
+        self.as_user(|| {
+            let path = from.bytes();
+            let fd = open_with_error(source.fd(), from, O_PATH_FLAGS, MOUNT_CROSSING)?;
+            let stat = fstat(&fd).map_err(error_of("open", path))?;
+            let top = WalkEntry { path, fd, stat };
+            if top.kind() == Kind::Link {
+                return Err(PathError::Link(from.truncated()));
+            }
+            let target = Target::create_parents(self.fd(), to, options)?;
+            target.write_entry(&top, options)?;
+            if top.kind() == Kind::Directory {
+                let dir = open_with_error(self.fd(), to, O_PATH_DIRECTORY_FLAGS, MOUNT_CROSSING)?;
+                copy_contents(&top, dir.as_fd(), options)?;
+            }
+            target.sync_parent()
+        })
+    }
+}
+
+fn copy_contents(
+    from: &WalkEntry<'_>,
+    to: BorrowedFd<'_>,
+    options: &mut CopyOptions<'_>,
+) -> Result<(), PathError> {
+    let entries = open_beneath(from.fd.as_fd(), b".", READ_DIR_FLAGS, MOUNT_CROSSING);
+    let entries = entries.map_err(error_of("list", from.path))?;
+    let walked = walk(entries, &mut |event| match event {
+        WalkEvent::Entry(entry) => {
+            let path = RelativePath::parse(entry.path)?;
+            let (parent, name) = path.split()?;
+            let dir = open_with_error(to, parent, O_PATH_DIRECTORY_FLAGS, MOUNT_CROSSING)?;
+            Target { dir, name, path }.write_entry(entry, options)
+        }
+        WalkEvent::Skipped(path, reason) => Err(PathError::System {
+            what: "copy",
+            path: truncated(path),
+            source: io::Error::other(reason),
+        }),
+    });
+    walked.map(drop)
+}
+
+/// A name in an open directory.
+struct Target<'a> {
+    dir: OwnedFd,
+    name: &'a [u8],
+    /// The whole path, for errors.
+    path: RelativePath<'a>,
+}
+
+impl<'a> Target<'a> {
+    fn create_parents(
+        root: BorrowedFd<'_>,
+        path: RelativePath<'a>,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<Target<'a>, PathError> {
+        let (parent, name) = path.split()?;
+        let mut dir = open_with_error(
+            root,
+            RelativePath::TOP,
+            O_PATH_DIRECTORY_FLAGS,
+            MOUNT_CROSSING,
+        )?;
+        for component in parent.components() {
+            match mkdirat(&dir, component, Mode::from_raw_mode(DIRECTORY_MODE)) {
+                Ok(()) => options.reserve(ENTRY_BYTES)?,
+                Err(Errno::EXIST) => {}
+                Err(errno) => return Err(error_of("create the directory", parent.bytes())(errno)),
+            }
+            dir = open_beneath(
+                dir.as_fd(),
+                component,
+                O_PATH_DIRECTORY_FLAGS,
+                MOUNT_CROSSING,
+            )
+            .map_err(|errno| locate_error(root, parent, errno, MOUNT_CROSSING))?;
+        }
+        Ok(Target { dir, name, path })
+    }
+
+    /// Copies a file, a link, or a directory without its contents.
+    fn write_entry(
+        &self,
+        entry: &WalkEntry<'_>,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        let (mode, unreadable) = (entry.stat.st_mode & MODE_MASK, error_of("read", entry.path));
+        let failed = error_of("write", self.path.bytes());
+        match entry.kind() {
+            Kind::File => {
+                let file = reopen(entry.fd.as_fd(), READ_FLAGS).map_err(unreadable)?;
+                self.write_file(file, mode, options)
+            }
+            Kind::Directory => {
+                options.reserve(ENTRY_BYTES)?;
+                match mkdirat(&self.dir, self.name, Mode::from_raw_mode(mode) | Mode::RWXU) {
+                    Ok(()) | Err(Errno::EXIST) => Ok(()),
+                    Err(errno) => Err(failed(errno)),
+                }
+            }
+            Kind::Link => {
+                options.reserve(ENTRY_BYTES)?;
+                let link = readlinkat(&entry.fd, "", Vec::new()).map_err(unreadable)?;
+                let temporary = TemporaryName::new(&self.dir, options.temporary_name);
+                symlinkat(&link, &self.dir, temporary.name).map_err(failed)?;
+                renameat(&self.dir, temporary.name, &self.dir, self.name).map_err(failed)
+            }
+            kind @ Kind::Other => {
+                let path = truncated(entry.path);
+                Err(PathError::NotFile { path, kind })
+            }
+        }
+    }
+
+    fn write_file(
+        &self,
+        mut reader: impl Read,
+        mode: u32,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        options.reserve(ENTRY_BYTES)?;
+        let failed = error_of("write", self.path.bytes());
+        let temporary = TemporaryName::new(&self.dir, options.temporary_name);
+        let (flags, private) = (OFlags::WRONLY | OFlags::CLOEXEC, Mode::RUSR | Mode::WUSR);
+        let unnamed = openat(&self.dir, ".", flags | OFlags::TMPFILE, private);
+        let (is_unnamed, flags) = (unnamed.is_ok(), flags | OFlags::CREATE | OFlags::EXCL);
+        let created = unnamed.or_else(|_| openat(&self.dir, temporary.name, flags, private));
+        let mut file = File::from(created.map_err(failed)?);
+        let mut buffer = vec![0; COPY_BUFFER_BYTES];
+        loop {
+            let count = match reader.read(&mut buffer) {
+                Ok(0) => break,
+                Ok(count) => count,
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Err(error) => return Err(PathError::Reader(error)),
+            };
+            options.reserve(count as u64)?;
+            file.write_all(&buffer[..count])
+                .map_err(|source| PathError::System {
+                    what: "write",
+                    path: self.path.truncated(),
+                    source,
+                })?;
+        }
+        fsync(&file).map_err(failed)?;
+        // The caller may have given up during the sync.
+        options.reserve(0)?;
+        if is_unnamed {
+            let path = format!("/proc/thread-self/fd/{}", file.as_raw_fd());
+            linkat(
+                CWD,
+                path,
+                &self.dir,
+                temporary.name,
+                AtFlags::SYMLINK_FOLLOW,
+            )
+            .map_err(failed)?;
+        }
+        fchmod(&file, Mode::from_raw_mode(mode)).map_err(failed)?;
+        renameat(&self.dir, temporary.name, &self.dir, self.name).map_err(failed)
+    }
+
+    /// Makes the name durable, unless the user may write to the directory but not read it.
+    fn sync_parent(&self) -> Result<(), PathError> {
+        match open_beneath(self.dir.as_fd(), b".", READ_DIR_FLAGS, MOUNT_CROSSING).and_then(fsync) {
+            // Some network file systems cannot sync directories.
+            Ok(()) | Err(Errno::ACCESS | Errno::INVAL) => Ok(()),
+            Err(errno) => Err(error_of("write", self.path.bytes())(errno)),
+        }
+    }
+}
+
+impl CopyOptions<'_> {
+    fn reserve(&mut self, bytes: u64) -> Result<(), PathError> {
+        (self.reserve)(bytes).map_err(PathError::Reader)
+    }
+}
+
+/// A name that is unused before and after the life of this value.
+struct TemporaryName<'a> {
+    dir: &'a OwnedFd,
+    name: &'a str,
+}
+
+impl<'a> TemporaryName<'a> {
+    fn new(dir: &'a OwnedFd, name: &'a str) -> TemporaryName<'a> {
+        let temporary = TemporaryName { dir, name };
+        temporary.remove();
+        temporary
+    }
+
+    fn remove(&self) {
+        // It is usually missing. If it cannot be removed, creating it fails.
+        let _ = unlinkat(self.dir, self.name, AtFlags::empty());
+    }
+}
+
+impl Drop for TemporaryName<'_> {
+    fn drop(&mut self) {
+        self.remove();
+    }
+}
+
+fn error_of(what: &'static str, path: &[u8]) -> impl Fn(Errno) -> PathError + Copy {
+    move |errno| map_errno(what, path, errno, MOUNT_CROSSING)
+}

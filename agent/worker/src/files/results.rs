@@ -1,0 +1,107 @@
+//! Reads the result files of a finished attempt. The job controls them, so they may be anything.
+
+use std::io::Read;
+use std::path::Path;
+
+use agent_core::attempt_dir::AttemptDir;
+use agent_core::error_chain::error_chain;
+use agent_core::runtime_error::first_line;
+use model::Bytes;
+use model::limits::{RESULT_BYTES_MAX, RESULT_DEPTH_MAX, RESULT_FILE_BYTES_MAX};
+use model::results::{ERROR_FILE, RESULT_FILE, Results, SUMMARY_FILE, is_within_limits};
+use runtime::attempt_meta::AttemptMeta;
+use safepath::Root;
+use serde_json::{Map, Value};
+
+/// The content of the result files.
+#[derive(Default)]
+pub(crate) struct ResultFiles {
+    /// The part that is replicated.
+    pub(crate) results: Results,
+    /// The first line of `$GO_ERROR`.
+    pub(crate) error: Option<String>,
+    /// Why `$GO_RESULT` is not or not completely in the results.
+    pub(crate) warning: Option<String>,
+}
+
+/// Reads the result files with the user's permissions. Blocks.
+pub(crate) fn read(attempt_dir: &AttemptDir, meta: &AttemptMeta) -> ResultFiles {
+    let work = attempt_dir.work();
+    let mut files = ResultFiles::default();
+    let Ok(root) = meta.ids().and_then(|ids| Root::open(&work, ids)) else {
+        return files;
+    };
+    // Most jobs write none, and each read as the user starts a thread.
+    let read = |name: &str| {
+        let exists = work.join(name).symlink_metadata().is_ok();
+        exists.then(|| read_start(&root, name))
+    };
+    let content = |name| read(name)?.ok().filter(|bytes| !bytes.is_empty());
+    files.results.has_summary = content(SUMMARY_FILE).is_some();
+    files.error = content(ERROR_FILE).map(|bytes| first_line(&String::from_utf8_lossy(&bytes)));
+    match read(RESULT_FILE).map(|bytes| parse(&bytes?)) {
+        Some(Ok(fields)) => (files.results.json, files.warning) = shortest_fields(fields),
+        Some(Err(cause)) => files.warning = Some(format!("$GO_RESULT is ignored: {cause}")),
+        None => {}
+    }
+    files
+}
+
+/// Reads a regular file up to one byte more than the limit.
+fn read_start(root: &Root, name: &str) -> Result<Vec<u8>, String> {
+    let opened = root.open_file(Path::new(name));
+    let file = opened.map_err(|error| error_chain(&error))?.file;
+    let mut bytes = Vec::new();
+    let read = file.take(RESULT_FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
+    read.map(|_| bytes).map_err(|error| error.to_string())
+}
+
+fn parse(bytes: &[u8]) -> Result<Map<String, Value>, String> {
+    if bytes.len() as u64 > RESULT_FILE_BYTES_MAX {
+        return Err(format!("more than {}", Bytes(RESULT_FILE_BYTES_MAX)));
+    }
+    match serde_json::from_slice(bytes) {
+        Ok(Value::Object(fields)) => Ok(fields),
+        Ok(_) => Err("not a JSON object".into()),
+        Err(error) => Err(format!("invalid JSON: {error}")),
+    }
+}
+
+/// Encodes as many fields as the limits allow, the shortest first. Warns if some are left out.
+fn shortest_fields(fields: Map<String, Value>) -> (String, Option<String>) {
+    let count = fields.len();
+    let encode = |(name, value)| format!("{}:{value}", Value::String(name));
+    let mut fields: Vec<String> = fields.into_iter().map(encode).collect();
+    fields.sort_by_key(String::len);
+    let mut bytes = "{".len();
+    fields.retain(|field| {
+        bytes += field.len() + ",".len();
+        bytes <= RESULT_BYTES_MAX && is_within_limits(&format!("{{{field}}}"))
+    });
+    let warning = (fields.len() < count).then(|| {
+        format!(
+            "{} of {count} fields of $GO_RESULT are only in work/{RESULT_FILE}: more than \
+             {RESULT_BYTES_MAX} bytes or {RESULT_DEPTH_MAX} levels",
+            count - fields.len()
+        )
+    });
+    (format!("{{{}}}", fields.join(",")), warning)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_and_deep_fields_are_left_out() {
+        let (long, deep) = ("x".repeat(3_000), "[".repeat(20) + &"]".repeat(20));
+        let text = format!(r#"{{"a": "{long}", "deep": {deep}, "auc": 0.9, "\"": "{deep}"}}"#);
+        let (json, warning) = shortest_fields(parse(text.as_bytes()).unwrap());
+        assert_eq!(json, format!(r#"{{"auc":0.9,"\"":"{deep}"}}"#));
+        assert!(warning.unwrap().starts_with("2 of 4 fields"));
+
+        let many = (0..1_000).map(|number| (number.to_string(), Value::Null));
+        let (json, _) = shortest_fields(many.collect());
+        assert!(is_within_limits(&json) && json.len() > RESULT_BYTES_MAX - 20);
+    }
+}

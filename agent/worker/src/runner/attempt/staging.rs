@@ -1,0 +1,167 @@
+//! When the inputs of an attempt are fetched and its outputs copied, and for how long.
+//!
+//! Neither step is persisted. After a restart of `goagent`, an attempt without a container fetches
+//! its inputs again, and one whose exit is not persisted copies its outputs again.
+
+use std::time::Duration;
+
+use agent_core::outcome::{AttemptOutcome, input_failed};
+use agent_core::runtime_error::RuntimeError;
+use model::attempt::Outcome;
+use model::limits::OUTPUT_TIMEOUT_MIN;
+use model::staging::Staging;
+use model::unit::Millis;
+use runtime::attempt_meta::AttemptMeta;
+use tokio::time::Instant;
+use transport::message::SecretFile;
+
+use super::AttemptRunner;
+use crate::files::disk_usage::QuotaReservation;
+use crate::runner::prestart::create_dirs;
+use crate::staging::{self, TRANSFER_TIMEOUT, Transfer};
+use crate::state_db::StateDbError;
+
+/// The inputs of an attempt, once they are in its directory.
+pub(super) struct FetchedInputs {
+    /// How long that took. It counts against the time limit.
+    duration: Duration,
+    /// Counts them against the disk quotas until the directory has been measured.
+    _quota: QuotaReservation,
+}
+
+impl AttemptRunner {
+    /// True if the attempt has inputs that were not fetched yet.
+    pub(super) fn needs_inputs(&self) -> bool {
+        self.inputs.is_none()
+            && self
+                .staging()
+                .is_some_and(|staging| !staging.inputs.is_empty())
+    }
+
+    /// Milliseconds of the time limit that fetching the inputs has used.
+    pub(super) fn input_millis(&self) -> u64 {
+        let duration = self.inputs.as_ref().map(|inputs| inputs.duration);
+        duration.map_or(0, |duration| {
+            u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+        })
+    }
+
+    /// Fetches the inputs, or finishes the attempt if that fails. Returns early on a stop request.
+    pub(super) async fn fetch_inputs(&mut self) -> Result<(), StateDbError> {
+        let prepared = tokio::select! {
+            prepared = self.prepare_inputs() => prepared,
+            () = self.wait_new_stop() => return Ok(()),
+        };
+        let secrets = match prepared {
+            Ok(secrets) => secrets,
+            Err(RuntimeError::Secret { reason }) => {
+                return self
+                    .finalize(input_failed(format!("inputs: {reason}")))
+                    .await;
+            }
+            Err(error) => return self.handle_start_error("prepare inputs", Err(error)).await,
+        };
+        let access = self.assignment.staging.as_ref();
+        let quotas = access.map(|access| access.disk_quotas.clone());
+        let mut quota = self
+            .shared
+            .disk_usage
+            .reservation(quotas.unwrap_or_default());
+        let storage = self.shared.options.storage.clone();
+        let limit = self.assignment.spec.time_limit;
+        let limit = limit.map_or(TRANSFER_TIMEOUT, |limit| Duration::from_millis(limit.0));
+        let started = Instant::now();
+        let fetched = self.transfer(limit, move |transfer| {
+            transfer.fetch_inputs(&secrets, &storage, &mut quota)?;
+            Ok(quota)
+        });
+        match fetched.await {
+            Some(Ok(_quota)) => {
+                let duration = started.elapsed();
+                self.inputs = Some(FetchedInputs { duration, _quota });
+                Ok(())
+            }
+            Some(Err(message)) => self.finalize(input_failed(message)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Copies the outputs, and changes the outcome if that fails. Returns `None` if a stop request
+    /// has interrupted it, which changes the outcome as well.
+    pub(super) async fn copy_outputs(&self, mut result: AttemptOutcome) -> Option<AttemptOutcome> {
+        let has_outputs = self
+            .staging()
+            .is_some_and(|staging| !staging.outputs.is_empty());
+        let has_ended = matches!(
+            result.outcome,
+            Outcome::Succeeded | Outcome::Failed | Outcome::OutOfMemory | Outcome::TimedOut
+        );
+        // After a stop without a grace period, the expiry of the lease would go unnoticed, and this
+        // attempt could overwrite the outputs of the next one.
+        let is_killed = self
+            .persisted
+            .stop
+            .is_some_and(|stop| stop.grace == Millis(0));
+        if !has_outputs || !has_ended || is_killed || self.container_missing {
+            return Some(result);
+        }
+        let deadline = self.time_limit_deadline(self.assignment.spec.grace_period);
+        let remaining = deadline.map_or(TRANSFER_TIMEOUT, |deadline| deadline - Instant::now());
+        let limit = remaining.max(Duration::from_millis(OUTPUT_TIMEOUT_MIN.0));
+        if let Err(message) = self.transfer(limit, Transfer::copy_outputs).await? {
+            result.add_note(&message);
+            if result.outcome == Outcome::Succeeded {
+                result.outcome = Outcome::OutputFailed;
+            }
+        }
+        Some(result)
+    }
+
+    /// `None` also if the runtime has no job directories.
+    fn staging(&self) -> Option<&Staging> {
+        let staging = self.assignment.spec.staging.as_deref();
+        staging.filter(|_| self.shared.runtime.uses_workdir())
+    }
+
+    /// Creates the working directory, and returns the secrets that the inputs need.
+    async fn prepare_inputs(&self) -> Result<Vec<SecretFile>, RuntimeError> {
+        if let Some(reason) = self.assignment.invalid_reason() {
+            return Err(RuntimeError::InvalidRequest { reason });
+        }
+        let (attempt_dir, assignment) = (self.attempt_dir.clone(), self.assignment.clone());
+        create_dirs(self.shared.clone(), attempt_dir, assignment).await?;
+        if self
+            .staging()
+            .is_none_or(|staging| staging.secrets.is_empty())
+        {
+            return Ok(Vec::new());
+        }
+        self.shared.options.secrets.inputs(self.attempt_ref).await
+    }
+
+    async fn transfer<T: Send + 'static>(
+        &self,
+        limit: Duration,
+        work: impl FnOnce(&Transfer) -> Result<T, String> + Send + 'static,
+    ) -> Option<Result<T, String>> {
+        let ids = match AttemptMeta::of(&self.assignment, self.shared.options.default_ids).ids() {
+            Ok(ids) => ids,
+            Err(error) => return Some(Err(error.to_string())),
+        };
+        let attempt = (self.assignment.clone(), self.attempt_dir.clone(), ids);
+        staging::run(
+            attempt,
+            limit.min(TRANSFER_TIMEOUT),
+            self.wait_new_stop(),
+            work,
+        )
+        .await
+    }
+
+    /// Waits for a stop request that is not persisted yet.
+    async fn wait_new_stop(&self) {
+        let mut stops = self.stops.clone();
+        // Cannot fail: the attempt table owns the sender until the attempt is removed.
+        let _ = stops.wait_for(|stop| *stop != self.persisted.stop).await;
+    }
+}

@@ -1,0 +1,215 @@
+//! File staging: fetches the inputs of an attempt and copies its outputs, as the job's user.
+//!
+//! Each transfer has a thread of its own. Slow servers therefore occupy nothing that other attempts
+//! need, and there are no more such threads than attempts.
+
+mod address;
+mod download;
+mod s3;
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_core::attempt_dir::AttemptDir;
+use agent_core::error_chain::error_chain;
+use model::Bytes;
+use model::assignment::Assignment;
+use model::staging::{Input, Output, Source, StagingAccess};
+use safepath::{CopyOptions, Credentials, PathError, Root};
+use tokio::sync::{oneshot, watch};
+use tokio::time::{sleep, timeout};
+use transport::message::SecretFile;
+
+use crate::files::attempt_dirs::AttemptDirs;
+use crate::files::disk_usage::QuotaReservation;
+use download::Download;
+
+/// Longest time for all inputs of an attempt, and for all its outputs.
+pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
+/// Total size of the inputs of an attempt without a disk limit, and of its outputs.
+const TRANSFER_BYTES_MAX: Bytes = Bytes(1 << 40);
+/// Time for the thread of an aborted transfer to end. It takes longer only if a disk hangs.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Bytes of inputs after which the free disk space is checked again.
+const SPACE_CHECK_BYTES: u64 = 4 << 20;
+
+/// The inputs or the outputs of one attempt. Errors are messages for its user.
+pub(crate) struct Transfer {
+    assignment: Arc<Assignment>,
+    attempt_dir: AttemptDir,
+    ids: Credentials,
+    /// Set to the reason if the transfer must end.
+    abort: watch::Receiver<Option<String>>,
+}
+
+/// Runs `work` on a new thread for at most `limit`. Returns `None` if `stopped` completes first.
+pub(crate) async fn run<T: Send + 'static>(
+    (assignment, attempt_dir, ids): (Arc<Assignment>, AttemptDir, Credentials),
+    limit: Duration,
+    stopped: impl Future<Output = ()>,
+    work: impl FnOnce(&Transfer) -> Result<T, String> + Send + 'static,
+) -> Option<Result<T, String>> {
+    let (abort_tx, abort) = watch::channel(None);
+    let (result_tx, mut result) = oneshot::channel();
+    let transfer = Transfer {
+        assignment,
+        attempt_dir,
+        ids,
+        abort,
+    };
+    let thread = std::thread::Builder::new().name("staging".into());
+    // Sending fails if nobody waits any more.
+    if let Err(error) = thread.spawn(move || drop(result_tx.send(work(&transfer)))) {
+        return Some(Err(format!("cannot start a thread: {error}")));
+    }
+    let timed_out = tokio::select! {
+        result = &mut result => {
+            return Some(result.unwrap_or_else(|_| Err("the transfer has crashed".into())));
+        }
+        () = stopped => false,
+        () = sleep(limit) => true,
+    };
+    let seconds = limit.as_secs();
+    let reason = format!("not complete within {seconds} s (--time includes inputs and outputs)");
+    abort_tx.send_replace(Some(reason.clone()));
+    let result = timeout(ABORT_TIMEOUT, result).await.ok();
+    timed_out.then(|| result.and_then(Result::ok).unwrap_or(Err(reason)))
+}
+
+impl Transfer {
+    /// Fetches all inputs into the working directory; stops at the first error. Blocks.
+    pub(crate) fn fetch_inputs(
+        &self,
+        secrets: &[SecretFile],
+        storage: &AttemptDirs,
+        quota: &mut QuotaReservation,
+    ) -> Result<(), String> {
+        let (mut total, mut next_check) = (0, 0);
+        let mut reserve = |bytes| {
+            self.count(&mut total, bytes)?;
+            if total >= next_check {
+                next_check = total + SPACE_CHECK_BYTES;
+                if storage.is_low_on_space() {
+                    return Err(io::Error::other("the node is short of disk space"));
+                }
+            }
+            quota.grow(bytes)
+        };
+        let mut options = CopyOptions {
+            temporary_name: &self.temporary_name(),
+            reserve: &mut reserve,
+        };
+        let staging = self.assignment.spec.staging.iter();
+        for input in staging.flat_map(|staging| &staging.inputs) {
+            let input = input.for_task(self.assignment.attempt.task);
+            self.fetch(&input, secrets, &mut options).map_err(|cause| {
+                let source = input.source.split('?').next().unwrap_or_default();
+                format!("input {source}: {cause}")
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Copies all outputs to their volumes, even if one fails. Returns the first error. Blocks.
+    pub(crate) fn copy_outputs(&self) -> Result<(), String> {
+        let mut total = 0;
+        let mut options = CopyOptions {
+            temporary_name: &self.temporary_name(),
+            reserve: &mut |bytes| self.count(&mut total, bytes),
+        };
+        let mut first_error = Ok(());
+        let staging = self.assignment.spec.staging.iter();
+        for output in staging.flat_map(|staging| &staging.outputs) {
+            let output = output.for_task(self.assignment.attempt.task);
+            let copied = self.copy(&output, &mut options);
+            let Output { path, destination } = output;
+            let copied = copied.map_err(|cause| format!("output {path}:{destination}: {cause}"));
+            first_error = first_error.and(copied);
+        }
+        first_error
+    }
+
+    fn fetch(
+        &self,
+        input: &Input,
+        secrets: &[SecretFile],
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), String> {
+        let (work, to) = (self.work()?, Path::new(&input.path));
+        let url = match Source::parse(&input.source)? {
+            Source::Volume(found) => {
+                let volume = self.volume(found.volume, false)?;
+                let copied = work.copy_from(&volume, Path::new(found.path), to, options);
+                return copied.map_err(describe);
+            }
+            Source::Http(url) => download::parse_url(url)?,
+            Source::S3(object) => s3::presigned_url(object, secrets)?,
+        };
+        let download = Download::open(url, self.access()?, self.abort.clone())?;
+        if let Some(length) = download.length() {
+            self.check_size(length).map_err(|error| error.to_string())?;
+        }
+        work.copy_stream(download, to, options).map_err(describe)
+    }
+
+    fn copy(&self, output: &Output, options: &mut CopyOptions<'_>) -> Result<(), String> {
+        let (from, to) = (Path::new(&output.path), output.target());
+        let volume = self.volume(output.volume(), true)?;
+        let copied = volume.copy_from(&self.work()?, from, Path::new(&to), options);
+        copied.map_err(describe)
+    }
+
+    fn work(&self) -> Result<Root, String> {
+        Root::open(&self.attempt_dir.work(), self.ids.clone()).map_err(describe)
+    }
+
+    fn access(&self) -> Result<&StagingAccess, &'static str> {
+        let access = self.assignment.staging.as_deref();
+        access.ok_or("the assignment grants no access")
+    }
+
+    fn volume(&self, name: &str, is_written: bool) -> Result<Root, String> {
+        let volume = self.access()?.volumes.get(name);
+        let volume = volume.filter(|volume| volume.writable || !is_written);
+        let volume = volume.ok_or_else(|| format!("access to volume {name} was revoked"))?;
+        // The error would reveal the path on the node.
+        Root::open_configured(Path::new(&volume.host_path), self.ids.clone())
+            .map_err(|_| format!("the directory of volume {name} does not exist on this node"))
+    }
+
+    fn temporary_name(&self) -> String {
+        format!(".go-staging-{}", self.attempt_dir.name())
+    }
+
+    /// Adds bytes to the total. Fails if that is too large, or if the transfer was aborted.
+    fn count(&self, total: &mut u64, bytes: u64) -> io::Result<()> {
+        if let Some(reason) = &*self.abort.borrow() {
+            return Err(io::Error::other(reason.clone()));
+        }
+        *total = total.saturating_add(bytes);
+        self.check_size(*total)
+    }
+
+    fn check_size(&self, bytes: u64) -> io::Result<()> {
+        let limit = self
+            .assignment
+            .spec
+            .disk_limit
+            .unwrap_or(TRANSFER_BYTES_MAX);
+        if bytes > limit.0 {
+            return Err(io::Error::other(format!(
+                "more than {limit} in total (--disk-limit)"
+            )));
+        }
+        Ok(())
+    }
+}
+
+fn describe(error: PathError) -> String {
+    match error {
+        PathError::Reader(cause) => cause.to_string(),
+        other => error_chain(&other),
+    }
+}

@@ -1,0 +1,136 @@
+//! IP networks in CIDR notation, and which addresses are public.
+
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use core::str::FromStr;
+
+/// IPv4 networks that are not reachable from the internet, after the IANA registry of
+/// special-purpose addresses.
+const SPECIAL_V4: [([u8; 4], u32); 14] = [
+    ([0, 0, 0, 0], 8),
+    ([10, 0, 0, 0], 8),
+    ([100, 64, 0, 0], 10),
+    ([127, 0, 0, 0], 8),
+    ([169, 254, 0, 0], 16),
+    ([172, 16, 0, 0], 12),
+    ([192, 0, 0, 0], 24),
+    ([192, 0, 2, 0], 24),
+    ([192, 88, 99, 0], 24),
+    ([192, 168, 0, 0], 16),
+    ([198, 18, 0, 0], 15),
+    ([198, 51, 100, 0], 24),
+    ([203, 0, 113, 0], 24),
+    ([224, 0, 0, 0], 3),
+];
+/// Global unicast addresses. All other IPv6 addresses are special.
+const GLOBAL_V6: ([u16; 2], u32) = ([0x2000, 0], 3);
+/// Special networks among them. Teredo and 6to4 can lead to any IPv4 address.
+const SPECIAL_V6: [([u16; 2], u32); 4] = [
+    ([0x2001, 0], 23),
+    ([0x2001, 0xdb8], 32),
+    ([0x2002, 0], 16),
+    ([0x3fff, 0], 20),
+];
+
+/// An IPv4 or IPv6 network: `10.1.0.0/16`, or a single address.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct IpNetwork {
+    address: IpAddr,
+    prefix: u32,
+}
+
+impl IpNetwork {
+    /// True if the address is in the network. An IPv4-mapped IPv6 address counts as IPv4.
+    pub fn contains(self, address: IpAddr) -> bool {
+        let common_bits = match (self.address, address.to_canonical()) {
+            (IpAddr::V4(own), IpAddr::V4(other)) => {
+                (own.to_bits() ^ other.to_bits()).leading_zeros()
+            }
+            (IpAddr::V6(own), IpAddr::V6(other)) => {
+                (own.to_bits() ^ other.to_bits()).leading_zeros()
+            }
+            (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => return false,
+        };
+        common_bits >= self.prefix
+    }
+}
+
+impl FromStr for IpNetwork {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<IpNetwork, &'static str> {
+        let invalid = "must be an IP address, or a network such as 10.1.0.0/16";
+        let (address, prefix) = match text.split_once('/') {
+            Some((address, prefix)) if prefix.len() <= 3 => (address, Some(prefix)),
+            Some(_) | None => (text, None),
+        };
+        let address: IpAddr = address.parse().map_err(|_| invalid)?;
+        let bits = if address.is_ipv4() { 32 } else { 128 };
+        let prefix = prefix.map_or(Some(bits), |prefix| prefix.parse().ok());
+        let prefix = prefix.filter(|prefix| *prefix <= bits).ok_or(invalid)?;
+        Ok(IpNetwork { address, prefix })
+    }
+}
+
+/// True for an address of the internet: not loopback, link-local, private, multicast or reserved.
+pub fn is_public(address: IpAddr) -> bool {
+    let is_in = |network: IpAddr, prefix| {
+        let network = IpNetwork {
+            address: network,
+            prefix,
+        };
+        network.contains(address)
+    };
+    let is_in_v4 = |(octets, prefix): ([u8; 4], u32)| is_in(Ipv4Addr::from(octets).into(), prefix);
+    let is_in_v6 = |([first, second], prefix): ([u16; 2], u32)| {
+        is_in(
+            Ipv6Addr::new(first, second, 0, 0, 0, 0, 0, 0).into(),
+            prefix,
+        )
+    };
+    match address.to_canonical() {
+        IpAddr::V4(_) => !SPECIAL_V4.into_iter().any(is_in_v4),
+        IpAddr::V6(_) => is_in_v6(GLOBAL_V6) && !SPECIAL_V6.into_iter().any(is_in_v6),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_addresses_of_the_internet_are_public() {
+        let public = "1.1.1.1 172.32.0.1 100.128.0.1 223.255.255.255 2606:4700::1 ::ffff:8.8.8.8";
+        let special = "0.0.0.0 127.0.0.53 10.9.8.7 172.31.0.1 192.168.1.1 169.254.169.254 \
+            100.100.100.200 224.0.0.1 255.255.255.255 :: ::1 ::ffff:127.0.0.1 ::127.0.0.1 fe80::1 \
+            fd00:ec2::254 ff02::1 64:ff9b::a00:1 2002:7f00:1:: 2001::1";
+        for (addresses, expected) in [(public, true), (special, false)] {
+            for address in addresses.split(' ') {
+                assert_eq!(is_public(address.parse().unwrap()), expected, "{address}");
+            }
+        }
+    }
+
+    #[test]
+    fn network_contains_the_addresses_with_its_prefix() {
+        for (network, address, expected) in [
+            ("10.1.0.0/16", "10.1.255.3", true),
+            ("10.1.0.0/16", "10.0.255.3", false),
+            ("10.1.0.0/16", "::ffff:10.1.0.1", true),
+            ("127.0.0.1", "127.0.0.1", true),
+            ("127.0.0.1", "127.0.0.0", false),
+            ("0.0.0.0/0", "::1", false),
+            ("::/0", "::ffff:127.0.0.1", false),
+            ("fd00::/8", "fdff::1", true),
+        ] {
+            let network: IpNetwork = network.parse().unwrap();
+            assert_eq!(
+                network.contains(address.parse().unwrap()),
+                expected,
+                "{address}"
+            );
+        }
+        for text in ["", "host", "10.0.0.0/33", "10.0.0.0/", "::/129", "10/8"] {
+            assert!(text.parse::<IpNetwork>().is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Validation of the inputs and outputs of a [`JobSpec`].
+
+use alloc::format;
+use alloc::string::String;
+
+use super::validate::{excerpt, is_relative_subpath};
+use super::{FieldError, JobSpec, Program, field_error};
+use crate::limits::{
+    JOB_INPUTS_MAX, JOB_OUTPUTS_MAX, JOB_SECRETS_MAX, JOB_VOLUMES_MAX, PATH_BYTES_MAX,
+    STAGING_BYTES_MAX,
+};
+use crate::name::is_valid_name;
+use crate::staging::{Input, Output, Source, Staging, TASK_PLACEHOLDER};
+
+/// The file in the working directory that a script is written to.
+const SCRIPT_FILE: &str = "cmd.sh";
+const SOURCE_HINT: &str =
+    "use https://HOST/PATH, s3+https://HOST/BUCKET/KEY?secret=NAME or VOLUME/PATH";
+const PATH_HINT: &str = "use a path in the working directory, such as data/reads.fq";
+const DESTINATION_HINT: &str = "use VOLUME/PATH, such as results/{job}/{task}.csv";
+
+/// What is wrong, and how to correct it.
+type Invalid = (String, &'static str);
+
+impl JobSpec {
+    /// The first error of the inputs and outputs.
+    pub(super) fn staging_error(&self) -> Option<FieldError> {
+        let staging = self.staging.as_deref()?;
+        let error = |field, index, (message, hint): Invalid| {
+            field_error(&format!("{field}[{index}]"), message, hint)
+        };
+        let inputs = staging.inputs.iter().enumerate();
+        let inputs = inputs.filter_map(|(index, input)| {
+            let invalid = self.check_input(input, &staging.inputs[..index]).err()?;
+            Some(error("inputs", index, invalid))
+        });
+        let outputs = staging.outputs.iter().enumerate();
+        let outputs = outputs.filter_map(|(index, output)| {
+            Some(error("outputs", index, self.check_output(output).err()?))
+        });
+        size_error(staging).or_else(|| inputs.chain(outputs).next())
+    }
+
+    fn check_input(&self, input: &Input, previous: &[Input]) -> Result<(), Invalid> {
+        let source = Source::parse(&input.source).map_err(|reason| (reason.into(), SOURCE_HINT))?;
+        if let Source::Volume(found) = source {
+            check_path(found.path, SOURCE_HINT)?;
+        }
+        let target = input.target();
+        if target.is_empty() {
+            let hint = "name the file in the working directory: SOURCE:PATH";
+            return Err(("the source does not end in a file name".into(), hint));
+        }
+        check_path(target, PATH_HINT)?;
+        let is_script = target == SCRIPT_FILE && matches!(self.program, Program::Script { .. });
+        if is_script || previous.iter().any(|other| other.target() == target) {
+            let message = format!("`{}` is the script or another input", excerpt(target));
+            return Err((message, "choose another path: SOURCE:PATH"));
+        }
+        Ok(())
+    }
+
+    fn check_output(&self, output: &Output) -> Result<(), Invalid> {
+        check_path(&output.path, PATH_HINT)?;
+        if !is_valid_name(output.volume()) {
+            let message = format!("`{}` is not in a volume", excerpt(&output.destination));
+            return Err((message, DESTINATION_HINT));
+        }
+        let target = output.target();
+        check_path(&target, DESTINATION_HINT)?;
+        if self.task_count() > 1 && !target.contains(TASK_PLACEHOLDER) {
+            let message = format!("all tasks would write to `{}`", excerpt(&target));
+            return Err((message, "put {task} into the destination"));
+        }
+        Ok(())
+    }
+}
+
+fn size_error(staging: &Staging) -> Option<FieldError> {
+    let list = match staging.inputs.is_empty() {
+        true => "outputs",
+        false => "inputs",
+    };
+    let exceeds = |field, count: usize, max, what| {
+        let hint = "use fewer, for example a whole directory or an archive";
+        (count > max).then(|| field_error(field, format!("{count} {what}, at most {max}"), hint))
+    };
+    let bytes = staging.texts().map(String::len).sum();
+    let secrets = || staging.secret_names().len();
+    exceeds("inputs", staging.inputs.len(), JOB_INPUTS_MAX, "inputs")
+        .or_else(|| exceeds("outputs", staging.outputs.len(), JOB_OUTPUTS_MAX, "outputs"))
+        .or_else(|| exceeds(list, bytes, STAGING_BYTES_MAX, "bytes of URLs and paths"))
+        .or_else(|| exceeds(list, staging.volumes().len(), JOB_VOLUMES_MAX, "volumes"))
+        .or_else(|| exceeds(list, secrets(), JOB_SECRETS_MAX, "secrets"))
+}
+
+fn check_path(path: &str, hint: &'static str) -> Result<(), Invalid> {
+    if !path.is_empty() && is_relative_subpath(path) {
+        return Ok(());
+    }
+    let message = format!(
+        "`{}` is not a relative path of at most {PATH_BYTES_MAX} bytes without `.`, `..` and a \
+         trailing `/`",
+        excerpt(path)
+    );
+    Err((message, hint))
+}

@@ -1,0 +1,94 @@
+//! Permissions of inputs and outputs. Volumes follow the rules of mounts, downloads those of the
+//! network.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::State;
+use crate::account::UserName;
+use crate::command::{ObjectKind, Rejection};
+use crate::id::NodeId;
+use crate::job::Job;
+use crate::policy::{Network, RootVolumes};
+use crate::spec::JobSpec;
+use crate::staging::{StagingAccess, VolumeAccess};
+
+impl State {
+    /// What the inputs and outputs of a job may access on a node; `None` if it has none. Omits
+    /// volumes that its owner may no longer use.
+    pub fn staging_access(&self, job: &Job, node: NodeId) -> Option<StagingAccess> {
+        let (owner, spec) = (&job.owner, &job.spec);
+        let volumes = spec.staging.as_deref()?.volumes().into_keys();
+        let volumes = volumes
+            .filter_map(|name| Some((name.into(), self.volume_access(owner, spec, name).ok()?)));
+        Some(StagingAccess {
+            volumes: volumes.collect(),
+            public_addresses: self.may_use_network(owner, spec),
+            networks: self.policy.jobs.input_networks.clone(),
+            disk_quotas: match spec.disk_limit {
+                Some(_) => Vec::new(),
+                None => self.remaining_disk_quotas(owner, &spec.project, node),
+            },
+        })
+    }
+
+    /// Checks that the user may read the inputs and write the outputs. Only the node can check the
+    /// address of a download.
+    pub(crate) fn check_staging(&self, by: &UserName, spec: &JobSpec) -> Result<(), Rejection> {
+        let Some(staging) = &spec.staging else {
+            return Ok(());
+        };
+        for (name, is_written) in staging.volumes() {
+            if !self.volume_access(by, spec, name)?.writable && is_written {
+                let whom = if spec.run_as_root { " for root" } else { "" };
+                return Err(forbidden(format!(
+                    "output: volume {name} is read-only{whom}"
+                )));
+            }
+        }
+        let has_networks = !self.policy.jobs.input_networks.is_empty();
+        if staging.has_downloads() && !has_networks && !self.may_use_network(by, spec) {
+            let what = "inputs from URLs are not allowed: ask an administrator for network access";
+            return Err(forbidden(what.into()));
+        }
+        Ok(())
+    }
+
+    fn volume_access(
+        &self,
+        by: &UserName,
+        spec: &JobSpec,
+        name: &str,
+    ) -> Result<VolumeAccess, Rejection> {
+        let volume = self.volume(name);
+        let volume = volume.filter(|volume| volume.access.allows(by, &spec.project));
+        let volume = volume.ok_or_else(|| Rejection::NotFound {
+            kind: ObjectKind::Volume,
+            name: name.into(),
+        })?;
+        if spec.run_as_root && self.policy.jobs.root_volumes == RootVolumes::Denied {
+            return Err(forbidden(
+                "running as root with volumes is not allowed".into(),
+            ));
+        }
+        let user = self.user(&by.0);
+        let host_path = user.and_then(|user| volume.host_path_for(user, &spec.project));
+        let no_id = || forbidden(format!("volume {name}: {by} has no user id"));
+        Ok(VolumeAccess {
+            host_path: host_path.ok_or_else(no_id)?,
+            writable: volume.writable && !spec.run_as_root,
+        })
+    }
+
+    /// True if the job may use the network `bridge`, whether it does or not.
+    fn may_use_network(&self, by: &UserName, spec: &JobSpec) -> bool {
+        let policy = &self.policy.jobs;
+        policy.default_network(spec) == Network::Bridge
+            || policy.bridge_access.allows(by, &spec.project)
+    }
+}
+
+fn forbidden(what: String) -> Rejection {
+    Rejection::Forbidden { what }
+}
