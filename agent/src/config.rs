@@ -75,6 +75,9 @@ pub struct RuntimeConfig {
     pub cpus: f64,
     /// Mebibytes of memory offered to jobs; 0: 90 % of the machine.
     pub memory_mib: u64,
+    /// GPUs offered to jobs: `auto` (those that `nvidia-smi` lists), `none`, or indices or UUIDs
+    /// with their models, as in `0:a100,1:a100`.
+    pub gpus: String,
     /// User id of jobs whose owner has none.
     pub default_uid: u32,
     /// Group id of jobs whose owner has none.
@@ -190,6 +193,7 @@ impl Default for RuntimeConfig {
             image_gc_low_percent: 80,
             cpus: 0.0,
             memory_mib: 0,
+            gpus: "auto".into(),
             default_uid: 65_534,
             default_gid: 65_534,
             usage_interval_ms: 1_000,
@@ -323,6 +327,9 @@ impl Config {
                 "runtime.cpus",
                 "must be a number of CPUs, or 0 for all".into(),
             );
+        }
+        if let Err(reason) = crate::gpus::parse(&self.runtime.gpus) {
+            return invalid("runtime.gpus", reason);
         }
         let ports = &self.runtime.docker_port_range;
         if !ports.is_empty() && !is_port_range(ports) {

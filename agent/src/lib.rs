@@ -12,6 +12,7 @@ pub mod daemon;
 pub mod dev;
 mod error;
 mod failpoint;
+mod gpus;
 pub mod identity;
 pub mod telemetry;
 

@@ -5,6 +5,7 @@
 pub mod account;
 pub mod admin;
 pub mod files;
+pub mod gpus_and_licenses;
 pub mod job;
 pub mod jobs;
 pub mod notify;

@@ -162,6 +162,7 @@ mod tests {
             }),
             mounts: Vec::new(),
             staging: None,
+            gpus: Vec::new(),
             stop_on_lease_expiry: false,
             array: None,
         }
@@ -224,6 +225,7 @@ mod tests {
         spec.resources = model::Resources {
             cpu: limits::CPU_MIN,
             memory: limits::MEMORY_MIN,
+            gpus: 0,
         };
         spec.volumes = (0..limits::JOB_VOLUMES_MAX).map(volume).collect();
         let value = limits::EXEC_BYTES_MAX / 32 - 2;

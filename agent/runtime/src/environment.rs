@@ -83,6 +83,11 @@ pub(crate) fn variables(
     for (name, file) in FILE_VARIABLES {
         set(name, &format!("{work}/{file}"));
     }
+    // If `nvidia` is the engine's default runtime, this variable alone gives a container GPUs.
+    let gpus = assignment.gpus.join(",");
+    let visible = if gpus.is_empty() { "void" } else { &gpus };
+    set("NVIDIA_VISIBLE_DEVICES", visible);
+    set("GO_GPUS", &assignment.gpus.len().to_string());
     if let Some(array) = &assignment.array {
         vars.extend(array_variables(task.index, array));
     }
@@ -134,6 +139,7 @@ mod tests {
             }),
             mounts: Vec::new(),
             staging: None,
+            gpus: Vec::new(),
             stop_on_lease_expiry: false,
             array: None,
         }

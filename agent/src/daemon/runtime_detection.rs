@@ -245,6 +245,7 @@ mod tests {
                 }),
                 mounts: Vec::new(),
                 staging: None,
+                gpus: Vec::new(),
                 stop_on_lease_expiry: false,
                 array: None,
             };

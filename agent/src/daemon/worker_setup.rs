@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use agent_core::progress::AttemptProgress;
 use model::assignment::Assignment;
-use model::node::{NodeInfo, NodeRole};
+use model::node::{NodeInfo, NodeRole, RuntimeKind};
 use model::{AttemptId, Bytes, ClusterId, MilliCpus, Resources};
 use runtime::CredentialProvider;
 use runtime::disabled::DisabledRuntime;
@@ -24,6 +24,7 @@ use super::runtime_detection::{self, for_existing_attempts};
 use crate::bootstrap;
 use crate::config::{Config, RuntimeConfig};
 use crate::error::AgentError;
+use crate::gpus;
 use crate::identity::{DataDir, NodeRecord};
 
 /// Interval of the garbage collection of attempt directories.
@@ -60,15 +61,7 @@ pub(super) async fn start(
         let reason = format!("{count} attempts exist on this node, but runtime.kind is `none`");
         return Err(AgentError::Runtime { reason });
     }
-    let role = match file.head {
-        true => NodeRole::Head,
-        false => NodeRole::Worker,
-    };
-    let info = NodeInfo {
-        capacity: runtime.is_some().then(|| capacity(&config.runtime)),
-        runtime: runtime.as_ref().map(|r| r.kind()).unwrap_or_default(),
-        ..bootstrap::node_info(config, role)
-    };
+    let info = node_info(config, &file, runtime.as_ref().map(|r| r.kind())).await;
     let (term, lease) = (restored.term, restored.lease);
     let runtime = runtime.unwrap_or_else(|| Arc::new(DisabledRuntime));
     let storage = match runtime.uses_workdir() {
@@ -98,6 +91,24 @@ pub(super) async fn start(
         secrets: secrets_client,
         storage_errors: failed,
     }))
+}
+
+/// What the node reports about itself. Without a runtime it runs no jobs.
+async fn node_info(config: &Config, file: &NodeRecord, runtime: Option<RuntimeKind>) -> NodeInfo {
+    let role = match file.head {
+        true => NodeRole::Head,
+        false => NodeRole::Worker,
+    };
+    let gpus = match runtime {
+        Some(_) => gpus::offered(&config.runtime.gpus).await,
+        None => Vec::new(),
+    };
+    NodeInfo {
+        capacity: runtime.map(|_| capacity(&config.runtime, gpus.len())),
+        gpus,
+        runtime: runtime.unwrap_or_default(),
+        ..bootstrap::node_info(config, role)
+    }
 }
 
 /// Runs while the node waits for the engine of its attempts: kills those whose lease has expired,
@@ -219,7 +230,7 @@ fn persist_head_addrs(file: NodeRecord, dir: DataDir) -> PersistHeads {
 }
 
 /// Resources that the node offers to jobs: as configured, else those of the machine.
-fn capacity(config: &RuntimeConfig) -> Resources {
+fn capacity(config: &RuntimeConfig, gpus: usize) -> Resources {
     let cpus = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
     #[allow(
         clippy::cast_possible_truncation,
@@ -239,6 +250,7 @@ fn capacity(config: &RuntimeConfig) -> Resources {
     Resources {
         cpu: MilliCpus(cpu),
         memory: Bytes(memory),
+        gpus: u32::try_from(gpus).unwrap_or(u32::MAX),
     }
 }
 

@@ -179,6 +179,7 @@ fn program(job: u64, program: Program) -> Assignment {
     let resources = Resources {
         cpu: MilliCpus(1_000),
         memory: Bytes::mebi(128),
+        gpus: 0,
     };
     Assignment {
         attempt: JobId(job).task().attempt(1),
@@ -192,6 +193,7 @@ fn program(job: u64, program: Program) -> Assignment {
         }),
         mounts: Vec::new(),
         staging: None,
+        gpus: Vec::new(),
         stop_on_lease_expiry: false,
         array: None,
     }

@@ -260,6 +260,7 @@ mod tests {
             staging: None,
             stop_on_lease_expiry: false,
             array: None,
+            gpus: Vec::new(),
         }
     }
 

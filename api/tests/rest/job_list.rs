@@ -245,6 +245,7 @@ async fn rare_job_is_found_after_empty_pages() {
         resources: Resources {
             cpu: MilliCpus(1000),
             memory: Bytes(1 << 30),
+            gpus: 0,
         },
         ..JobSpec::default()
     };

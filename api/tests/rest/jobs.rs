@@ -19,6 +19,7 @@ async fn submitted_job_is_shown_with_defaults_filled_in() {
         "script": "#!/bin/sh\nbowtie2 \"$@\"\n", "args": ["-x", "a b"], "env": {"A": "1"},
         "cpu": 1.5, "memory_bytes": 536_870_912, "time_limit_seconds": 60,
         "grace_period_seconds": 5, "requeue": true, "volumes": [], "nice": 10,
+        "gpus": 2, "gpu_model": "a100",
         "retry": "3:node,oom,exit=75", "retry_delay_seconds": 7, "retry_memory_factor": 1.5,
         "retry_memory_max_bytes": 1_073_741_824,
     });

@@ -190,6 +190,7 @@ impl TestHead {
             capacity: Some(Resources {
                 cpu: MilliCpus(4000),
                 memory: Bytes(8 << 30),
+                gpus: 0,
             }),
             runtime: RuntimeKind::Mock,
             version: "0.1.0".into(),

@@ -46,6 +46,9 @@ pub struct Job {
     pub cpu: f64,
     /// Requested memory in bytes. For a task that is retried, it may have grown.
     pub memory_bytes: u64,
+    /// Requested GPUs. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpus: Option<u32>,
     /// Time limit in seconds, including the extension that the current attempt was granted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_limit_seconds: Option<u64>,
@@ -301,6 +304,8 @@ pub enum ReasonCode {
     ArrayLimit,
     /// A quota of the user, project or queue is used up.
     Quota,
+    /// Other jobs use the licenses that the job requests.
+    Licenses,
     /// The queue starts no jobs.
     QueueStopped,
     /// The nodes that could run the job are down or drained.
@@ -356,6 +361,9 @@ pub struct Attempt {
     /// Published ports. Only set while the attempt runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<PublishedPort>,
+    /// IDs of its GPUs on the node. Only set until the attempt has finished.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gpus: Vec<String>,
     /// Exit code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,

@@ -46,6 +46,15 @@ pub struct JobRequest {
     /// Memory in bytes. Default: 1 GiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
+    /// Number of GPUs. Default: 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpus: Option<u32>,
+    /// Model of the GPUs: whole words of its name, such as `a100`. Default: any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpu_model: Option<String>,
+    /// Number of licenses of each name that a task uses.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub licenses: BTreeMap<String, u32>,
     /// Time limit in seconds, after which the job is stopped. Default: the queue's, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_limit_seconds: Option<u64>,

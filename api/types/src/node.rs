@@ -39,6 +39,9 @@ pub struct Node {
     pub offered: Option<Amount>,
     /// Resources allocated to jobs.
     pub allocated: Amount,
+    /// The GPUs that `capacity` counts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gpus: Vec<Gpu>,
     /// Number of jobs assigned to the node.
     pub jobs: u64,
     /// Version of `goagent` on the node.
@@ -53,13 +56,27 @@ pub struct Node {
     pub joined_at: String,
 }
 
-/// An amount of CPU and memory.
+/// A GPU of a node.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Gpu {
+    /// Its index or UUID.
+    pub id: String,
+    /// Its model, for example `nvidia-a100-sxm4-40gb`.
+    pub model: String,
+    /// True if an attempt has it.
+    pub allocated: bool,
+}
+
+/// An amount of CPU, memory and GPUs.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Amount {
     /// CPU cores.
     pub cpu: f64,
     /// Memory in bytes.
     pub memory_bytes: u64,
+    /// Number of GPUs.
+    #[serde(default)]
+    pub gpus: u32,
 }
 
 /// Role of a node.

@@ -1,5 +1,7 @@
 //! Cluster-wide policy, read and written by `/policy`.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -42,6 +44,9 @@ pub struct JobPolicy {
     /// Network of jobs that request none.
     #[serde(default)]
     pub default_network: Network,
+    /// Number of licenses of each name that the jobs of the cluster may use at once.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub licenses: BTreeMap<String, u32>,
     /// Who may use the `bridge` network, if it is not the default.
     #[serde(default)]
     pub bridge_access: AccessList,

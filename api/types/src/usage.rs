@@ -76,6 +76,9 @@ pub struct UsageRow {
     pub core_hours: f64,
     /// GiB-hours: requested memory in GiB times hours of run time.
     pub memory_gib_hours: f64,
+    /// GPU-hours: requested GPUs times hours of run time.
+    #[serde(default)]
+    pub gpu_hours: f64,
     /// CPU time used, in hours.
     pub core_hours_used: f64,
     /// Peak memory of the largest attempt, in bytes.

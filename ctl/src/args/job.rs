@@ -12,6 +12,7 @@ use clap::{Args, Parser};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
+use super::gpus_and_licenses::GpusAndLicenses;
 use super::notify::NotifyOptions;
 use super::retry::RetryOptions;
 use crate::error::CliError;
@@ -152,6 +153,9 @@ pub struct JobOptions {
     /// Memory limit, for example 512M or 8G [default: 1G]
     #[arg(long = "mem", alias = "memory", value_name = "SIZE", value_parser = parse::memory)]
     pub memory_bytes: Option<u64>,
+    /// GPUs and licenses.
+    #[command(flatten)]
+    pub gpus_and_licenses: GpusAndLicenses,
     /// Time limit, for example 90s, 2h or 1h30m [default: none]
     #[arg(long = "time", value_name = "TIME", value_parser = parse::positive_seconds)]
     pub time_limit_seconds: Option<u64>,
@@ -291,6 +295,7 @@ impl JobOptions {
     ) -> Result<(), CliError> {
         self.apply_scheduling(request)?;
         self.retry.apply(request);
+        self.gpus_and_licenses.apply(request);
         for (name, value) in self.env {
             let value = value.or_else(|| variables.get(&name).cloned());
             let value = value.ok_or_else(|| {

@@ -11,7 +11,7 @@ const HINTS: [(&[&str], &str); 7] = [
         &["-N", "--nodes", "--ntasks", "--ntasks-per-node"],
         "jobs run on a single node: use --cpu COUNT",
     ),
-    (&["-G", "--gpus", "--gres"], "GPUs are not supported yet"),
+    (&["-G", "--gres"], "use --gpus COUNT or --gpus COUNT:MODEL"),
     (
         &["--mem-per-cpu"],
         "use --mem SIZE, which applies to the whole job",

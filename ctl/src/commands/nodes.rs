@@ -38,10 +38,19 @@ pub async fn nodes(session: &Session, args: &Nodes) -> Result<(), CliError> {
 /// # Errors
 /// Returns an error if standard output is closed, or a column is unknown.
 pub fn print(session: &Session, nodes: &[Node]) -> Result<(), CliError> {
-    session.output.list(nodes, &columns())
+    let gpu = match nodes.iter().any(|node| !node.gpus.is_empty()) {
+        true => ColumnPriority::Normal,
+        false => ColumnPriority::Wide,
+    };
+    let gpu = Column::right("gpu", gpu, |node: &Node, _| {
+        used(node, |amount| amount.gpus.to_string())
+    })
+    .csv("gpus_allocated", |node, _| node.allocated.gpus.to_string())
+    .csv("gpus", |node, _| node.gpus.len().to_string());
+    session.output.list(nodes, &columns(gpu))
 }
 
-fn columns() -> Vec<Column<Node>> {
+fn columns(gpu: Column<Node>) -> Vec<Column<Node>> {
     vec![
         Column::left("node", ColumnPriority::Always, |node, _| {
             format::sanitize(&node.name)
@@ -72,6 +81,7 @@ fn columns() -> Vec<Column<Node>> {
         .csv("memory_bytes", |node, _| {
             format::or_empty(node.capacity.as_ref().map(|amount| amount.memory_bytes))
         }),
+        gpu,
         Column::right("jobs", ColumnPriority::Low, |node, _| node.jobs.to_string()),
         Column::left("runtime", ColumnPriority::Low, |node, _| {
             if node.capacity.is_some() {
@@ -162,6 +172,15 @@ fn role(node: &Node) -> String {
     format!("{role}{}", if node.leader { "*" } else { "" })
 }
 
+/// One line for each GPU.
+fn gpus(node: &Node) -> Option<String> {
+    let lines = node.gpus.iter().map(|gpu| {
+        let state = if gpu.allocated { "allocated" } else { "free" };
+        format::sanitize(&format!("{} {}, {state}", gpu.id, gpu.model))
+    });
+    (!node.gpus.is_empty()).then(|| lines.collect::<Vec<_>>().join("\n"))
+}
+
 fn page(node: &Node, view: &View) -> String {
     let capacity = node.capacity.as_ref().map(|_| {
         let cpu = used(node, |amount| format::cpus(amount.cpu));
@@ -177,7 +196,9 @@ fn page(node: &Node, view: &View) -> String {
             format::size(offered.memory_bytes),
         );
         let name = format::sanitize(&node.name);
-        format!("{cpu} cpu, {memory} memory; to use all of it, run goctl admin node undrain {name}")
+        let gpus = (offered.gpus > 0).then(|| format!(", {} gpu", offered.gpus));
+        let amount = format!("{cpu} cpu, {memory} memory{}", gpus.unwrap_or_default());
+        format!("{amount}; to use all of it, run goctl admin node undrain {name}")
     });
     let some = |text: &str| (!text.is_empty()).then(|| format::sanitize(text));
     let status = format!(
@@ -201,6 +222,7 @@ fn page(node: &Node, view: &View) -> String {
         ),
         ("role", Some(role(node))),
         ("jobs", capacity.or(Some("runs no jobs".into()))),
+        ("gpus", gpus(node)),
         ("offers", offered),
         ("version", some(&node.version)),
         ("address", some(&node.peer_addr)),

@@ -16,7 +16,7 @@ use crate::resolve;
 use crate::session::Session;
 
 /// Fields of a job request, apart from lists, that have lines of their own.
-const SHOWN_FIELDS: [&str; 13] = [
+const SHOWN_FIELDS: &[&str] = &[
     "array",
     "only_tasks",
     "max_running",
@@ -27,6 +27,8 @@ const SHOWN_FIELDS: [&str; 13] = [
     "script",
     "cpu",
     "memory_bytes",
+    "gpus",
+    "gpu_model",
     "time_limit_seconds",
     "project",
     "queue",
@@ -140,14 +142,6 @@ fn result_fields(details: &Details<'_>) -> [Field; 5] {
 
 fn job_fields(job: &Job, usage_error: Option<&str>, view: &View) -> Vec<Field> {
     let spec = job.spec.as_ref();
-    let cancel = job.cancel.as_ref().map(|cancel| {
-        let reason = if cancel.reason.is_empty() { "" } else { ": " };
-        let at = format::format_time(&cancel.time, view);
-        format::sanitize(&format!(
-            "requested by {}, {at}{reason}{}",
-            cancel.by, cancel.reason
-        ))
-    });
     let usage = job
         .usage
         .as_ref()
@@ -171,7 +165,7 @@ fn job_fields(job: &Job, usage_error: Option<&str>, view: &View) -> Vec<Field> {
             describe_exit(job.state, job.exit_code, job.signal, job.oom_killed),
         ),
         ("message", job.message.as_deref().map(format::sanitize)),
-        ("cancel", cancel),
+        ("cancel", cancel(job, view)),
         ("tasks", job.array.as_ref().map(tasks)),
         ("entry", job.entry.as_deref().and_then(text)),
         (
@@ -187,6 +181,11 @@ fn job_fields(job: &Job, usage_error: Option<&str>, view: &View) -> Vec<Field> {
         ("command", spec.map(command)),
         ("options", spec.and_then(options)),
         ("resources", Some(resources(job))),
+        ("gpus", gpus(job)),
+        (
+            "licenses",
+            spec.and_then(|spec| format::licenses(&spec.licenses)),
+        ),
         ("volumes", spec.and_then(volumes)),
         ("secrets", spec.and_then(secrets)),
         ("ports", spec.and_then(|spec| ports(spec, job))),
@@ -205,6 +204,16 @@ fn job_fields(job: &Job, usage_error: Option<&str>, view: &View) -> Vec<Field> {
         ("used", usage),
         ("attempts", attempts(job)),
     ]
+}
+
+fn cancel(job: &Job, view: &View) -> Option<String> {
+    let cancel = job.cancel.as_ref()?;
+    let reason = if cancel.reason.is_empty() { "" } else { ": " };
+    let at = format::format_time(&cancel.time, view);
+    Some(format::sanitize(&format!(
+        "requested by {}, {at}{reason}{}",
+        cancel.by, cancel.reason
+    )))
 }
 
 fn state(job: &Job, view: &View) -> String {
@@ -327,6 +336,16 @@ fn resources(job: &Job) -> String {
         text.push_str(&format!(", time limit {}", format::duration(limit)));
     }
     text
+}
+
+/// The requested GPUs, and those of the current attempt: `2:a100, devices 0, 1`.
+fn gpus(job: &Job) -> Option<String> {
+    let mut text = job.gpus?.to_string();
+    let model = job.spec.as_ref().and_then(|spec| spec.gpu_model.as_ref());
+    text.extend(model.map(|model| format!(":{model}")));
+    let attempt = job.attempts.last().filter(|last| !last.gpus.is_empty());
+    text.extend(attempt.map(|attempt| format!(", devices {}", attempt.gpus.join(", "))));
+    Some(format::sanitize(&text))
 }
 
 fn volumes(spec: &JobRequest) -> Option<String> {

@@ -36,7 +36,11 @@ async fn report(session: &Session, args: Report) -> Result<(), CliError> {
     if is_table && rows.len() > 1 {
         rows.push(report.total);
     }
-    session.output.list(&rows, &columns())?;
+    let gpu = match rows.iter().any(|row| row.gpu_hours > 0.0) {
+        true => ColumnPriority::Normal,
+        false => ColumnPriority::Wide,
+    };
+    session.output.list(&rows, &columns(gpu))?;
     if is_table {
         let (from, to) = (
             format::format_time(&report.since, &view),
@@ -49,7 +53,7 @@ async fn report(session: &Session, args: Report) -> Result<(), CliError> {
     Ok(())
 }
 
-fn columns() -> [Column<UsageRow>; 10] {
+fn columns(gpu: ColumnPriority) -> [Column<UsageRow>; 11] {
     [
         Column::left("group", ColumnPriority::Always, |row, _| {
             format::sanitize(&row.group)
@@ -76,6 +80,8 @@ fn columns() -> [Column<UsageRow>; 10] {
         .csv("memory_gib_hours", |row, _| {
             format::number(row.memory_gib_hours)
         }),
+        Column::right("gpu-hours", gpu, |row: &UsageRow, _| hours(row.gpu_hours))
+            .csv("gpu_hours", |row, _| format::number(row.gpu_hours)),
         Column::right("mem peak", ColumnPriority::Low, |row: &UsageRow, _| {
             format::size(row.memory_peak_bytes)
         })

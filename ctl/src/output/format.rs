@@ -144,6 +144,12 @@ pub fn state(state: JobState, more: &str, view: &View) -> String {
     format!("\u{1b}[{code}m{text}\u{1b}[0m")
 }
 
+/// Formats licenses as `--license` takes them; `None` if there are none.
+pub fn licenses(counts: &std::collections::BTreeMap<String, u32>) -> Option<String> {
+    let items = counts.iter().map(|(name, count)| format!("{name}:{count}"));
+    (!counts.is_empty()).then(|| sanitize(&items.collect::<Vec<_>>().join(", ")))
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]

@@ -36,11 +36,7 @@ const ARGUMENTS: [InvalidInput; 49] = [
         &["--project NAME"],
     ),
     (&["submit", "--begin=2h", "job.sh"], "--begin", &["+2h"]),
-    (
-        &["run", "--gpus", "7", "job.sh"],
-        "--gpus",
-        &["not supported yet"],
-    ),
+    (&["run", "--gres", "7", "job.sh"], "--gres", &["use --gpus"]),
     (
         &["submit", "-p", "short", "job.sh"],
         "--publish",

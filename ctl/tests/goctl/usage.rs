@@ -62,9 +62,9 @@ fn report_total_is_omitted_in_csv() {
         .success()
         .to_owned();
     let expected = "group,attempts,failed,core_hours,core_hours_used,memory_gib_hours,\
-        memory_peak_bytes,wait_hours,elapsed_hours,io_read_bytes,io_written_bytes\n\
-        lab,3,1,10,5,2.5,1073741824,0.25,3,0,1024\n\
-        default,1,1,0,0,2.5,1073741824,0.25,3,0,1024\n";
+        gpu_hours,memory_peak_bytes,wait_hours,elapsed_hours,io_read_bytes,io_written_bytes\n\
+        lab,3,1,10,5,2.5,0,1073741824,0.25,3,0,1024\n\
+        default,1,1,0,0,2.5,0,1073741824,0.25,3,0,1024\n";
     assert_eq!(csv, expected);
     let request = &head.requests()[0].path;
     assert_eq!(

@@ -141,6 +141,8 @@ pub struct UsageTotals {
     pub failed: u64,
     /// Total cost.
     pub charged: ResourceTime,
+    /// Total runtime multiplied by the number of GPUs.
+    pub gpu_time: Millis,
     /// CPU time used, in microseconds.
     pub cpu_micros: u64,
     /// Peak memory of a single attempt.
@@ -212,6 +214,10 @@ impl UsageTotals {
         let is_failure = !matches!(result.outcome, Outcome::Succeeded | Outcome::Cancelled);
         self.failed += u64::from(is_failure);
         self.charged = self.charged.plus(&record.charged);
+        // A suspended attempt keeps its GPUs.
+        let allocated = result.elapsed().plus(result.suspended_for);
+        let gpu_time = allocated.0.saturating_mul(record.requested.gpus.into());
+        self.gpu_time = self.gpu_time.plus(Millis(gpu_time));
         self.cpu_micros = self.cpu_micros.saturating_add(usage.cpu_micros);
         self.memory_peak = self.memory_peak.max(usage.memory_peak);
         self.io_read = Bytes(self.io_read.0.saturating_add(usage.io_read.0));
@@ -226,6 +232,7 @@ impl UsageTotals {
             attempts: self.attempts + other.attempts,
             failed: self.failed + other.failed,
             charged: self.charged.plus(&other.charged),
+            gpu_time: self.gpu_time.plus(other.gpu_time),
             cpu_micros: self.cpu_micros.saturating_add(other.cpu_micros),
             memory_peak: self.memory_peak.max(other.memory_peak),
             io_read: Bytes(self.io_read.0.saturating_add(other.io_read.0)),
@@ -271,6 +278,17 @@ mod tests {
                 results: None,
             },
         }
+    }
+
+    #[test]
+    fn gpu_time_is_runtime_times_gpus() {
+        let (mut record, mut totals) = (record(Outcome::Succeeded), BTreeMap::new());
+        record.requested.gpus = 2;
+        record.result.finished_at = Timestamp(1_000);
+        UsageQuery::default().add(&mut totals, &record);
+        record.result.started = Some(Default::default());
+        UsageQuery::default().add(&mut totals, &record);
+        assert_eq!(totals["ada"].plus(&totals["ada"]).gpu_time, Millis(4_000));
     }
 
     #[test]

@@ -12,6 +12,7 @@ use crate::account::{UnixIds, UserName};
 use crate::array::ArrayTask;
 use crate::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use crate::control::ControlEvent;
+use crate::gpu;
 use crate::id::{AttemptId, FencingToken};
 use crate::limits;
 use crate::mount;
@@ -40,6 +41,8 @@ pub struct Assignment {
     pub mounts: Vec<Mount>,
     /// What inputs and outputs may access; `None` if the job has none.
     pub staging: Option<Box<StagingAccess>>,
+    /// The ids of its GPUs.
+    pub gpus: Vec<String>,
     /// Stop the attempt when the node's lease expires, because the task may be requeued on another
     /// node.
     pub stop_on_lease_expiry: bool,
@@ -77,6 +80,10 @@ impl Assignment {
             if let Some(reason) = mount::denied_host_path(&volume.host_path) {
                 return Some(format!("host path of volume {name}: {reason}"));
             }
+        }
+        let requested = self.spec.resources.gpus as usize;
+        if self.gpus.len() != requested || !self.gpus.iter().all(|id| gpu::is_valid_id(id)) {
+            return Some(format!("requires {requested} valid ids of GPUs"));
         }
         if self.mounts.len() != self.spec.volumes.len() {
             let (requested, mounted) = (self.spec.volumes.len(), self.mounts.len());

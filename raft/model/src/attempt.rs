@@ -32,6 +32,8 @@ pub struct Attempt {
     pub ports: Vec<PortBinding>,
     /// What was changed since the placement, if anything.
     pub control: Option<Box<Control>>,
+    /// The ids of its GPUs.
+    pub gpus: Vec<String>,
 }
 
 /// The phase of an attempt, as its node reported it.

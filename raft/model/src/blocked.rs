@@ -1,4 +1,4 @@
-//! Why a pending job is blocked by its queue or a quota.
+//! Why a pending job is blocked by its queue, a quota or a license.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -54,17 +54,31 @@ pub enum BlockedReason {
     },
     /// Usage over time is limited, and the job has no time limit from which to compute its cost.
     TimeLimitRequired(QuotaSubject),
+    /// Too few licenses are free.
+    License {
+        /// The name of the license.
+        name: String,
+        /// How many a task requests.
+        requested: u32,
+        /// How many are in use.
+        used: u64,
+        /// How many the cluster has.
+        total: u32,
+    },
     /// The job is no longer permitted, with the reason.
     Denied(String),
 }
 
 impl BlockedReason {
-    /// True if the job can never start unless the quota is raised.
+    /// True if the job can never start unless the limit is raised.
     pub fn is_unsatisfiable(&self) -> bool {
         match self {
             BlockedReason::Quota {
                 requested, limit, ..
             } => requested > limit,
+            BlockedReason::License {
+                requested, total, ..
+            } => requested > total,
             BlockedReason::TimeLimitRequired(_) => true,
             BlockedReason::QueueStopped(_)
             | BlockedReason::QueueRunning { .. }
@@ -141,6 +155,18 @@ impl fmt::Display for BlockedReason {
             }
             BlockedReason::QueueRunning { queue, limit } => {
                 write!(f, "queue {queue} allows {limit} running jobs per user")
+            }
+            BlockedReason::License {
+                name,
+                requested,
+                used,
+                total,
+            } => {
+                write!(f, "license {name}: requests {requested}, ")?;
+                match requested > total {
+                    true => write!(f, "the cluster has {total}"),
+                    false => write!(f, "{used} of {total} in use"),
+                }
             }
             BlockedReason::Denied(reason) => f.write_str(reason),
             BlockedReason::TimeLimitRequired(subject) => write!(

@@ -23,6 +23,7 @@ pub mod control;
 pub mod dependency;
 pub mod disk_usage;
 pub mod format;
+pub mod gpu;
 pub mod histogram;
 pub mod id;
 pub mod image;

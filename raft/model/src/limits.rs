@@ -143,6 +143,12 @@ pub const CPU_MAX: MilliCpus = MilliCpus(1_000_000);
 pub const MEMORY_MIN: Bytes = Bytes::mebi(6);
 /// Maximum memory of a job.
 pub const MEMORY_MAX: Bytes = Bytes(1 << 50);
+/// GPUs of a node, and of a job.
+pub const GPUS_MAX: u32 = 64;
+/// Names of licenses in the policy.
+pub const LICENSES_MAX: usize = 1_000;
+/// Names of licenses that a job requests.
+pub const JOB_LICENSES_MAX: usize = 8;
 /// Maximum recorded CPU and memory usage of an attempt, as a multiple of its request. The kernel
 /// lets a cgroup exceed its limits briefly.
 pub const USAGE_FACTOR_MAX: u64 = 2;

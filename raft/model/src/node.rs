@@ -3,9 +3,11 @@
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::account::{TokenId, UserName};
+use crate::gpu::{self, Gpu};
 use crate::id::{LogIndex, NodeId};
 use crate::limits;
 use crate::resource::Resources;
@@ -67,6 +69,8 @@ pub enum RuntimeKind {
 pub struct NodeInfo {
     /// The resources it offers to jobs; `None` if it runs no jobs.
     pub capacity: Option<Resources>,
+    /// The GPUs that `capacity` counts.
+    pub gpus: Vec<Gpu>,
     /// Its runtime.
     pub runtime: RuntimeKind,
     /// Its `goagent` version.
@@ -135,8 +139,13 @@ pub struct JoinToken {
 }
 
 impl NodeInfo {
-    /// Returns the first text field that is too long, with its limit.
+    /// Returns the first invalid field, with its limit.
     pub fn invalid_field(&self) -> Option<(&'static str, String)> {
+        let count = self.capacity.unwrap_or_default().gpus;
+        if self.gpus.len() != count as usize || !gpu::are_valid(&self.gpus) {
+            let max = limits::GPUS_MAX;
+            return Some(("gpus", format!("at most {max}, valid and distinct")));
+        }
         let texts = [
             ("version", &self.version, limits::NAME_BYTES_MAX),
             ("peer_addr", &self.peer_addr, limits::ADDR_BYTES_MAX),
@@ -175,7 +184,7 @@ impl Node {
     /// True if both nodes run jobs, and the same kinds of them.
     pub(crate) fn is_like(&self, other: &Node) -> bool {
         let kind = |node: &Node| node.info.capacity.map(|_| node.info.runtime);
-        kind(self) == kind(other)
+        kind(self) == kind(other) && self.info.gpus.is_empty() == other.info.gpus.is_empty()
     }
 
     /// The resources that jobs may use: what the node offers, limited to what was accepted; zero if
@@ -183,6 +192,21 @@ impl Node {
     pub fn capacity(&self) -> Resources {
         let offered = self.info.capacity.unwrap_or_default();
         offered.min(&self.approved_capacity.unwrap_or(offered))
+    }
+
+    /// The GPUs that jobs may use: the first of those that the node offers.
+    pub fn gpus(&self) -> impl Iterator<Item = &Gpu> {
+        self.info.gpus.iter().take(self.capacity().gpus as usize)
+    }
+
+    /// True if the node has as many GPUs of the right model as the job requests.
+    pub fn has_gpus_for(&self, spec: &JobSpec) -> bool {
+        gpu::select(self.gpus(), spec.resources.gpus, &spec.gpu_model).is_some()
+    }
+
+    /// True if a task of the job with these resources could start on the node if it were idle.
+    pub fn can_run(&self, spec: &JobSpec, requested: &Resources) -> bool {
+        self.supports(spec) && self.capacity().fits(requested) && self.has_gpus_for(spec)
     }
 
     /// True if the node offers more than was accepted. An operator accepts it by resuming the node.

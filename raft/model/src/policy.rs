@@ -1,5 +1,6 @@
 //! Cluster-wide policy, set by administrators. It is replicated, so it survives a change of leader.
 
+use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -135,6 +136,8 @@ pub struct JobPolicy {
     pub drain_after_failures: u32,
     /// The network of jobs that request none.
     pub default_network: Network,
+    /// How many licenses of each name the tasks of the cluster may use at once.
+    pub licenses: BTreeMap<String, u32>,
     /// Who may request [`Network::Bridge`] if it is not the default.
     pub bridge_access: AccessList,
     /// Who may run jobs as root in the container.
@@ -169,6 +172,7 @@ impl Default for JobPolicy {
             on_quota_exceeded: QuotaExceededAction::Wait,
             drain_after_failures: 3,
             default_network: Network::None,
+            licenses: BTreeMap::new(),
             bridge_access: AccessList::default(),
             root_access: AccessList::default(),
             root_volumes: RootVolumes::Denied,

@@ -31,6 +31,7 @@ impl QuotaUsage {
             allocated: Resources {
                 cpu: MilliCpus(times(one.allocated.cpu.0)),
                 memory: Bytes(times(one.allocated.memory.0)),
+                gpus: one.allocated.gpus.saturating_mul(job.placed_count),
             },
             running: job.placed_count,
             pending: job.pending_count(),

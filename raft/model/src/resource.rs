@@ -1,23 +1,25 @@
-//! CPU and memory, requested by jobs and provided by nodes.
+//! CPU, memory and GPUs, requested by jobs and provided by nodes.
 
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::unit::{Bytes, MilliCpus, Millis};
 
-/// An amount of CPU and memory.
+/// An amount of CPU, memory and GPUs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Resources {
     /// CPU.
     pub cpu: MilliCpus,
     /// Memory.
     pub memory: Bytes,
+    /// Number of GPUs, of any model.
+    pub gpus: u32,
 }
 
 impl Resources {
-    /// True if `requested` fits into this amount in both dimensions.
+    /// True if `requested` fits into this amount in all dimensions.
     pub fn fits(&self, requested: &Resources) -> bool {
-        requested.cpu <= self.cpu && requested.memory <= self.memory
+        requested.cpu <= self.cpu && requested.memory <= self.memory && requested.gpus <= self.gpus
     }
 
     /// The minimum of both amounts in each dimension.
@@ -25,6 +27,7 @@ impl Resources {
         Resources {
             cpu: self.cpu.min(other.cpu),
             memory: self.memory.min(other.memory),
+            gpus: self.gpus.min(other.gpus),
         }
     }
 
@@ -33,6 +36,7 @@ impl Resources {
         Resources {
             cpu: MilliCpus(self.cpu.0.saturating_add(other.cpu.0)),
             memory: Bytes(self.memory.0.saturating_add(other.memory.0)),
+            gpus: self.gpus.saturating_add(other.gpus),
         }
     }
 
@@ -41,13 +45,18 @@ impl Resources {
         Resources {
             cpu: MilliCpus(self.cpu.0.saturating_sub(other.cpu.0)),
             memory: Bytes(self.memory.0.saturating_sub(other.memory.0)),
+            gpus: self.gpus.saturating_sub(other.gpus),
         }
     }
 }
 
 impl fmt::Display for Resources {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} cpu, {}", self.cpu, self.memory)
+        write!(f, "{} cpu, {}", self.cpu, self.memory)?;
+        match self.gpus {
+            0 => Ok(()),
+            gpus => write!(f, ", {gpus} gpu"),
+        }
     }
 }
 

@@ -1,13 +1,14 @@
 //! The job spec, as submitted by the user.
 
 mod validate;
+mod validate_gpus_and_licenses;
 mod validate_notify;
 mod validate_retry;
 mod validate_staging;
 mod validate_tasks;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -44,6 +45,10 @@ pub struct JobSpec {
     pub env: Vec<(String, String)>,
     /// The resources to request from the node, which are also the job's limits.
     pub resources: Resources,
+    /// The model of its GPUs, see [`crate::gpu::is_model`]; empty: any.
+    pub gpu_model: String,
+    /// How many licenses of each name a task uses while it is placed.
+    pub licenses: BTreeMap<String, u32>,
     /// The job is stopped after running this long. `None`: no limit.
     pub time_limit: Option<Millis>,
     /// Time between SIGTERM and SIGKILL when the job is stopped.
@@ -191,6 +196,7 @@ impl JobSpec {
         let staging = staging.map(|staging| (staging.volumes(), staging.has_downloads()));
         (
             resources,
+            (self.resources.gpus, &self.gpu_model, &self.licenses),
             times,
             self.nice,
             subjects,
@@ -265,6 +271,8 @@ impl JobSpec {
             .chain(script)
             .chain(args);
         let strings = strings.chain(self.entrypoint.iter().flatten());
+        let strings = strings.chain(self.licenses.keys());
+        let strings = strings.chain(Some(&self.gpu_model).filter(|model| !model.is_empty()));
         let strings = strings.chain(env).chain(volumes).chain(secrets);
         let strings = strings.chain(self.array.iter().flat_map(|array| &array.entries));
         let recipients = self

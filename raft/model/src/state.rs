@@ -7,6 +7,7 @@ mod admission;
 mod controls;
 mod dependencies;
 mod disk_usage;
+mod gpus_and_licenses;
 mod indexes;
 mod invariants;
 mod job_id_bitmap;
@@ -87,6 +88,8 @@ pub struct State {
     pub(crate) unevaluated: JobIdBitmap,
     pub(crate) allocations: Map<NodeId, NodeAllocation>,
     pub(crate) controls: controls::ControlIndex,
+    /// Licenses in use by name. No count is zero.
+    pub(crate) license_usages: Map<String, u64>,
     pub(crate) user_indexes: Map<UserName, UserIndex>,
     /// Total [`JobSpec::heap_bytes`] of the unfinished jobs.
     pub(crate) spec_bytes: usize,
@@ -175,6 +178,8 @@ pub struct NodeAllocation {
     pub allocated: Resources,
     /// The tasks of its attempts.
     pub tasks: Set<TaskId>,
+    /// The ids of their GPUs.
+    pub gpus: Set<String>,
 }
 
 /// Read access.

@@ -1,7 +1,9 @@
 //! Free resources of nodes while a plan is being made, and best-fit placement.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use model::gpu::{self, Gpu};
 use model::job::Job;
 use model::node::Node;
 use model::spec::JobSpec;
@@ -13,13 +15,13 @@ use model::{NodeId, Resources, State, limits};
 const MIN_RESOURCES: Resources = Resources {
     cpu: limits::CPU_MIN,
     memory: limits::MEMORY_MIN,
+    gpus: 0,
 };
 
 /// Schedulable nodes with free resources.
 pub(crate) struct Capacity<'a> {
     nodes: Vec<FreeNode<'a>>,
-    /// Frontiers for jobs without an image, and for jobs with one.
-    frontiers: [Frontier; 2],
+    frontiers: Frontiers<'a>,
     /// True if something was placed since the frontiers were computed, so they may be too
     /// optimistic.
     is_stale: bool,
@@ -28,6 +30,15 @@ pub(crate) struct Capacity<'a> {
 struct FreeNode<'a> {
     node: &'a Node,
     free: Resources,
+    gpus: Vec<&'a Gpu>,
+}
+
+/// Upper bounds of what is free on one node.
+struct Frontiers<'a> {
+    /// By whether jobs have an image, and by whether they request GPUs.
+    by_kind: [[Frontier; 2]; 2],
+    /// The most free GPUs of each model.
+    gpus: BTreeMap<&'a str, usize>,
 }
 
 /// Pareto frontier of free resources: CPU in ascending order, each with the maximum memory that is
@@ -41,6 +52,7 @@ impl<'a> Capacity<'a> {
         let nodes = nodes.map(|node| FreeNode {
             node,
             free: state.available(node),
+            gpus: state.free_gpus(node).collect(),
         });
         let nodes: Vec<_> = nodes
             .filter(|node| node.free.fits(&MIN_RESOURCES))
@@ -59,24 +71,40 @@ impl<'a> Capacity<'a> {
 
     /// True if a job may fit on some node. `false` is definite and holds for the rest of the plan.
     pub(crate) fn may_fit(&self, spec: &JobSpec, requested: Resources) -> bool {
-        self.frontiers[usize::from(!spec.image.is_empty())].may_fit(&requested)
+        let Frontiers { by_kind, gpus } = &self.frontiers;
+        let (has_image, has_gpus) = (!spec.image.is_empty(), requested.gpus > 0);
+        let models = gpus.iter();
+        let models = models.filter(|(model, _)| gpu::is_model(model, &spec.gpu_model));
+        by_kind[usize::from(has_image)][usize::from(has_gpus)].may_fit(&requested)
+            && (!has_gpus || models.map(|(_, free)| free).sum::<usize>() >= requested.gpus as usize)
     }
 
     /// Best fit: allocates resources on the node with the least remaining, the lowest id among
-    /// equals. Nodes on which a requeued task has failed before come last.
+    /// equals. Nodes on which a requeued task has failed before come last. GPUs count first, so
+    /// that jobs without GPUs leave the nodes with free ones to others.
     pub(crate) fn take(&mut self, job: &Job, requeued: Option<&Task>) -> Option<NodeId> {
         let (spec, requested) = (&*job.spec, job.resources_of(requeued));
         if !self.may_fit(spec, requested) {
             return None;
         }
-        let fits = |free: &FreeNode<'_>| free.free.fits(&requested) && free.node.supports(spec);
+        let select =
+            |gpus: &[&'a Gpu]| gpu::select(gpus.iter().copied(), requested.gpus, &spec.gpu_model);
+        let fits = |free: &FreeNode<'a>| {
+            free.free.fits(&requested) && free.node.supports(spec) && select(&free.gpus).is_some()
+        };
         let rank = |free: &FreeNode<'_>| {
             let (node, remaining) = (free.node.id, free.free.minus(&requested));
             let failed = requeued
                 .iter()
                 .flat_map(|task| &task.finished_attempts)
                 .any(|attempt| attempt.node == node);
-            (failed, remaining.cpu, remaining.memory, node)
+            (
+                failed,
+                remaining.gpus,
+                remaining.cpu,
+                remaining.memory,
+                node,
+            )
         };
         let candidates = self.nodes.iter().enumerate().filter(|(_, node)| fits(node));
         let best = candidates
@@ -91,6 +119,8 @@ impl<'a> Capacity<'a> {
             return None;
         };
         let node = self.nodes[index].node.id;
+        let selected = select(&self.nodes[index].gpus)?;
+        self.nodes[index].gpus.retain(|gpu| !selected.contains(gpu));
         self.nodes[index].free = self.nodes[index].free.minus(&requested);
         if !self.nodes[index].free.fits(&MIN_RESOURCES) {
             self.nodes.swap_remove(index);
@@ -100,13 +130,24 @@ impl<'a> Capacity<'a> {
     }
 }
 
-fn frontiers(nodes: &[FreeNode<'_>]) -> [Frontier; 2] {
-    [false, true].map(|has_image| {
-        let supported = nodes
-            .iter()
-            .filter(|node| node.node.info.runtime.supports(has_image));
-        Frontier::new(supported.map(|node| node.free).collect())
-    })
+fn frontiers<'a>(nodes: &[FreeNode<'a>]) -> Frontiers<'a> {
+    let by_kind = [false, true].map(|has_image| {
+        [0, 1].map(|gpus| {
+            let supported = nodes.iter().filter(|node| {
+                node.node.info.runtime.supports(has_image) && node.free.gpus >= gpus
+            });
+            Frontier::new(supported.map(|node| node.free).collect())
+        })
+    });
+    let mut gpus = BTreeMap::new();
+    for node in nodes {
+        for gpu in &node.gpus {
+            let free = node.gpus.iter().filter(|other| other.model == gpu.model);
+            let most = gpus.entry(gpu.model.as_str()).or_default();
+            *most = free.count().max(*most);
+        }
+    }
+    Frontiers { by_kind, gpus }
 }
 
 impl Frontier {
@@ -138,6 +179,7 @@ mod tests {
         Resources {
             cpu: MilliCpus(cpu),
             memory: Bytes(memory),
+            gpus: 0,
         }
     }
 

@@ -1,5 +1,6 @@
 //! Explains why a job is pending, with the same comparisons as the plan.
 
+use alloc::string::String;
 use core::fmt;
 
 use model::account::UserName;
@@ -37,7 +38,7 @@ pub enum PendingReason {
     },
     /// Its array starts no new tasks while [`REQUEUED_TASKS_MAX`] are requeued.
     TooManyRequeued,
-    /// Blocked by a quota, its queue or a permission.
+    /// Blocked by a quota, its queue, a license or a permission.
     Blocked(BlockedReason),
     /// No node is schedulable.
     NodesUnavailable {
@@ -48,6 +49,13 @@ pub enum PendingReason {
     WrongRuntime {
         /// True if the job has an image.
         image: bool,
+    },
+    /// No schedulable node has this many GPUs of the model.
+    MissingGpus {
+        /// The requested number.
+        count: u32,
+        /// The requested model; empty: any.
+        model: String,
     },
     /// It requests more than any schedulable node has.
     Unsatisfiable {
@@ -150,12 +158,21 @@ fn explain_request(
         let image = !job.spec.image.is_empty();
         return PendingReason::WrongRuntime { image };
     }
+    let mut supported = supported
+        .filter(|node| node.has_gpus_for(&job.spec))
+        .peekable();
+    if supported.peek().is_none() {
+        let (count, model) = (requested.gpus, job.spec.gpu_model.clone());
+        return PendingReason::MissingGpus { count, model };
+    }
+    largest.gpus = requested.gpus;
     for node in supported {
         let capacity = node.capacity();
         largest.cpu = largest.cpu.max(capacity.cpu);
         largest.memory = largest.memory.max(capacity.memory);
         large_enough += usize::from(capacity.fits(&requested));
-        fits_now |= state.available(node).fits(&requested);
+        fits_now |=
+            state.available(node).fits(&requested) && state.select_gpus(node, &job.spec).is_some();
     }
     match (large_enough, fits_now) {
         (0, _) => PendingReason::Unsatisfiable { requested, largest },
@@ -198,6 +215,13 @@ impl fmt::Display for PendingReason {
             }
             PendingReason::WrongRuntime { image: false } => {
                 write!(f, "has no image, but all ready nodes require one")
+            }
+            PendingReason::MissingGpus { count, model } => {
+                let colon = if model.is_empty() { "" } else { ":" };
+                write!(
+                    f,
+                    "requests {count} gpu{colon}{model}; no ready node has that"
+                )
             }
             PendingReason::Unsatisfiable { requested, largest } if largest.fits(requested) => {
                 write!(f, "requests {requested}; no ready node has both")

@@ -18,6 +18,8 @@ pub(crate) struct QuotaTracker<'a> {
     users: BTreeMap<&'a UserName, QuotaUsage>,
     queues: BTreeMap<(&'a UserName, &'a str), QuotaUsage>,
     projects: BTreeMap<&'a str, QuotaUsage>,
+    /// The licenses that this pass has taken.
+    licenses: BTreeMap<&'a str, u64>,
     /// Caches whether a scope has no quota, so that its jobs can skip the comparison.
     unlimited: BTreeMap<Scope<'a>, bool>,
 }
@@ -30,6 +32,7 @@ impl<'a> QuotaTracker<'a> {
             users: BTreeMap::new(),
             queues: BTreeMap::new(),
             projects: BTreeMap::new(),
+            licenses: BTreeMap::new(),
             unlimited: BTreeMap::new(),
         }
     }
@@ -40,6 +43,14 @@ impl<'a> QuotaTracker<'a> {
         job: &'a Job,
         resources: Resources,
     ) -> Option<BlockedReason> {
+        self.blocked_by_policy(job, resources).or_else(|| {
+            let taken = |name: &str| self.licenses.get(name).copied().unwrap_or_default();
+            let in_use = |name: &str| self.state.licenses_in_use(name) + taken(name);
+            self.state.missing_license(&job.spec, in_use)
+        })
+    }
+
+    fn blocked_by_policy(&mut self, job: &'a Job, resources: Resources) -> Option<BlockedReason> {
         let (state, spec) = (self.state, &*job.spec);
         let scope: Scope<'a> = (&job.owner, &spec.project, &spec.queue);
         let unlimited = || is_unlimited(state, scope);
@@ -69,6 +80,9 @@ impl<'a> QuotaTracker<'a> {
         ];
         for total in scopes.into_iter().flatten() {
             *total = total.plus(&usage);
+        }
+        for (name, count) in &spec.licenses {
+            *self.licenses.entry(name).or_default() += u64::from(*count);
         }
     }
 }

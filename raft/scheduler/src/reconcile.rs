@@ -48,9 +48,10 @@ pub fn reconcile(state: &State, node: NodeId, running: &BTreeSet<AttemptRef>) ->
             if let Some(memory) = task.grown_memory {
                 Arc::make_mut(&mut spec).resources.memory = memory;
             }
-            actions
-                .assign
-                .push(assignment(state, job, node, spec, expected));
+            actions.assign.push(Assignment {
+                gpus: attempt.gpus.clone(),
+                ..assignment(state, job, node, spec, expected)
+            });
         }
         let desired = attempt.desired_state(&job.spec);
         actions
@@ -122,5 +123,6 @@ fn assignment(
             .array
             .as_ref()
             .map(|array| array.task(placed.attempt.task.index)),
+        gpus: Vec::new(),
     }
 }

@@ -26,6 +26,7 @@ fn usage_record(number: u64) -> UsageRecord {
     let requested = Resources {
         cpu: MilliCpus(2_000),
         memory: Bytes::mebi(512),
+        gpus: 0,
     };
     UsageRecord {
         attempt: JobId(number).task().attempt(1),

@@ -20,6 +20,7 @@ use model::{
     Resources, State, TaskId, Timestamp,
 };
 
+use crate::gpu_and_license_oracle::add_random_requests;
 use crate::random_tasks;
 use crate::retry_oracle::with_random_retry;
 use crate::rng::Rng;
@@ -124,6 +125,7 @@ impl CommandGenerator {
         for position in 0..count {
             let spec = self.spec();
             let mut spec = with_random_retry(&mut self.rng, spec);
+            add_random_requests(&mut self.rng, state, &mut spec);
             if self.rng.chance(25) {
                 spec.dependency = Some(random_tasks::dependency(&mut self.rng, &spec, &parents));
             }
@@ -175,7 +177,11 @@ impl CommandGenerator {
             name: self.rng.choose(["job", "other", "job"]).into(),
             image: self.rng.choose(["debian", "debian", ""]).into(),
             program: Program::Exec(vec!["true".into()]),
-            resources: Resources { cpu, memory },
+            resources: Resources {
+                cpu,
+                memory,
+                gpus: 0,
+            },
             time_limit: self.rng.choose([None, None, Some(Millis(1_000))]),
             requeue: self.rng.choose([false, true]),
             volumes: volumes.collect(),

@@ -16,6 +16,7 @@ use model::table::Table;
 use model::{ChangeSet, Command, EntryMeta, RecordKey, Reply, State, limits};
 use sha2::{Digest, Sha256};
 
+use crate::gpu_and_license_oracle;
 use crate::oracle::Oracle;
 use crate::quota_oracle::QuotaOracle;
 use crate::retry_oracle::RetryOracle;
@@ -82,6 +83,7 @@ impl Replica {
         self.oracle.record_memory(&self.state);
         self.oracle.compare(&self.state)?;
         self.quotas.observe(&self.state, command, &changes)?;
+        gpu_and_license_oracle::check(&self.state, &changes)?;
         self.retries.observe(&self.state, command, &changes)?;
         self.tasks
             .observe(self.state.now(), command, &reply, &changes)?;

@@ -4,6 +4,7 @@
 //! A separate package, because it runs millions of times and is compiled with optimisations.
 
 pub mod generator;
+mod gpu_and_license_oracle;
 pub mod invariants;
 pub mod oracle;
 mod quota_oracle;

@@ -106,13 +106,25 @@ impl Args {
         self.option(key).map(|text| size(&text)).transpose()
     }
 
-    /// Takes `cpu=` and `mem=`, with defaults.
+    /// Takes `cpu=`, `mem=` and `gpus=`, with defaults.
     pub(super) fn resources(&mut self, cpu: &str, memory: &str) -> Result<Resources> {
         let cpu = cpus(&self.option_or("cpu", cpu))?;
         Ok(Resources {
             cpu,
             memory: size(&self.option_or("mem", memory))?,
+            gpus: self.number("gpus")?.unwrap_or(0),
         })
+    }
+
+    /// Takes a list such as `a:1,b:2`.
+    pub(super) fn pairs<T: std::str::FromStr>(&mut self, key: &str) -> Result<Vec<(String, T)>> {
+        let pair = |item: &str| {
+            let (name, value) = item.split_once(':')?;
+            Some((name.to_owned(), value.parse().ok()?))
+        };
+        let text = self.option_or(key, "");
+        let pairs: Option<_> = text.split_terminator(',').map(pair).collect();
+        pairs.with_context(|| format!("{key}={text}"))
     }
 
     /// Checks that every word was used.

@@ -183,10 +183,16 @@ fn account(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>
 
 /// Parses `cpu= mem=` and other facts about a node. With `no-jobs`, the node runs no jobs.
 pub(super) fn node_info(args: &mut Args) -> Result<NodeInfo> {
+    let gpus = args.pairs("devices")?.into_iter();
+    let gpus: Vec<_> = gpus
+        .map(|(id, model)| model::gpu::Gpu { id, model })
+        .collect();
     let capacity = if args.flag("no-jobs") {
         None
     } else {
-        Some(args.resources("4", "8G")?)
+        let mut capacity = args.resources("4", "8G")?;
+        capacity.gpus += u32::try_from(gpus.len())?;
+        Some(capacity)
     };
     let runtime = match args.option_or("runtime", "docker").as_str() {
         "docker" => RuntimeKind::Docker,
@@ -202,6 +208,7 @@ pub(super) fn node_info(args: &mut Args) -> Result<NodeInfo> {
         version,
         peer_addr,
         api_addr,
+        gpus,
     })
 }
 

@@ -245,6 +245,7 @@ fn assignment_text(assignment: &Assignment) -> Result<String> {
         "start {} fencing token {} of {}, {}, time limit {time_limit}",
         assignment.attempt, assignment.fencing_token, assignment.owner, spec.resources
     );
+    text.extend(assignment.gpus.iter().map(|id| format!(", device {id}")));
     if assignment.stop_on_lease_expiry {
         text += ", stop on lease expiry";
     }

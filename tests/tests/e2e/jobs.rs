@@ -6,6 +6,7 @@ mod control;
 mod dependencies;
 mod docker;
 mod exit_codes;
+mod gpus;
 mod output;
 mod ports_and_disk;
 mod registries;

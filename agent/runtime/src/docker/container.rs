@@ -8,8 +8,8 @@ use std::path::Path;
 
 use agent_core::attempt_dir::{self, AttemptDir};
 use bollard::models::{
-    ContainerCreateBody, HealthConfig, HostConfig, HostConfigCgroupnsModeEnum, HostConfigLogConfig,
-    Mount, MountType, RestartPolicy, RestartPolicyNameEnum,
+    ContainerCreateBody, DeviceRequest, HealthConfig, HostConfig, HostConfigCgroupnsModeEnum,
+    HostConfigLogConfig, Mount, MountType, RestartPolicy, RestartPolicyNameEnum,
 };
 use model::account::UnixIds;
 use model::assignment::Assignment;
@@ -233,6 +233,7 @@ fn host_config(
         // Equal to `memory`, which disables swap.
         memory_swap: Some(memory),
         nano_cpus: Some(i64::try_from(nano_cpus).unwrap_or(i64::MAX)),
+        device_requests: device_requests(&assignment.gpus),
         pids_limit: Some(i64::from(config.pids_max)),
         cgroup_parent: machine.cgroup_parent.map(str::to_owned),
         cgroupns_mode: Some(HostConfigCgroupnsModeEnum::PRIVATE),
@@ -260,6 +261,17 @@ fn host_config(
         auto_remove: Some(false),
         ..HostConfig::default()
     }
+}
+
+/// Requests exactly these GPUs, as `docker run --gpus device=…` does.
+fn device_requests(gpus: &[String]) -> Option<Vec<DeviceRequest>> {
+    let request = DeviceRequest {
+        driver: Some("nvidia".into()),
+        device_ids: Some(gpus.to_vec()),
+        capabilities: Some(vec![vec!["gpu".into()]]),
+        ..DeviceRequest::default()
+    };
+    (!gpus.is_empty()).then(|| vec![request])
 }
 
 /// Docker's network mode without a network.

@@ -66,6 +66,7 @@ impl Fixture {
             staging: None,
             stop_on_lease_expiry: false,
             array: None,
+            gpus: Vec::new(),
         };
         let attempt_dir = AttemptDir {
             attempt: assignment.attempt,

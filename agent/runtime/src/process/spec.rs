@@ -190,10 +190,12 @@ fn argv(program: &Program, work: &Path) -> Vec<String> {
     }
 }
 
-/// The variables of every job, and `PATH`.
+/// The variables of every job, `PATH`, and the GPUs. A container needs no list of them, because it
+/// has only its own.
 fn environment(assignment: &Assignment, work: &Path) -> Vec<(String, String)> {
     let mut vars = environment::variables(assignment, &work.to_string_lossy(), &[]);
     vars.entry("PATH".into()).or_insert_with(|| PATH.into());
+    vars.insert("CUDA_VISIBLE_DEVICES".into(), assignment.gpus.join(","));
     vars.into_iter().collect()
 }
 

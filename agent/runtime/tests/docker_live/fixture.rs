@@ -213,6 +213,7 @@ pub(crate) fn program(program: Program) -> JobSpec {
         resources: Resources {
             cpu: MilliCpus(1000),
             memory: Bytes::mebi(64),
+            gpus: 0,
         },
         ..JobSpec::default()
     }
@@ -229,6 +230,7 @@ pub(crate) fn assignment(attempt_dir: &AttemptDir, spec: JobSpec) -> Assignment 
         staging: None,
         stop_on_lease_expiry: false,
         array: None,
+        gpus: Vec::new(),
     }
 }
 

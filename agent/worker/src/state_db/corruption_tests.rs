@@ -27,6 +27,7 @@ fn assignment(job: u64) -> Assignment {
         }),
         mounts: Vec::new(),
         staging: None,
+        gpus: Vec::new(),
         stop_on_lease_expiry: false,
         array: None,
     }

@@ -21,6 +21,7 @@ pub(crate) fn script_assignment(
         resources: Resources {
             cpu: MilliCpus(1_000),
             memory: Bytes::mebi(64),
+            gpus: 0,
         },
         ..JobSpec::default()
     };
@@ -34,5 +35,6 @@ pub(crate) fn script_assignment(
         staging: None,
         stop_on_lease_expiry: false,
         array: None,
+        gpus: Vec::new(),
     }
 }

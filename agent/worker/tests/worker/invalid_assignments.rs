@@ -141,6 +141,7 @@ fn spec() -> JobSpec {
         resources: Resources {
             cpu: MilliCpus(1_000),
             memory: Bytes::mebi(64),
+            gpus: 0,
         },
         volumes: vec![VolumeMount {
             name: "data".into(),
@@ -171,6 +172,7 @@ fn valid(job: u64) -> Assignment {
         staging: None,
         stop_on_lease_expiry: false,
         array: None,
+        gpus: Vec::new(),
     }
 }
 

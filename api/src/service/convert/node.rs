@@ -36,6 +36,7 @@ pub(crate) fn node(state: &State, node: &Node, leader: Option<NodeId>) -> api::N
             .as_ref()
             .map(amount),
         allocated: amount(&state.allocated(node.id)),
+        gpus: gpus(state, node),
         jobs: state.tasks_on(node.id).count() as u64,
         version: node.info.version.clone(),
         peer_addr: node.info.peer_addr.clone(),
@@ -44,10 +45,20 @@ pub(crate) fn node(state: &State, node: &Node, leader: Option<NodeId>) -> api::N
     }
 }
 
+fn gpus(state: &State, node: &Node) -> Vec<api::Gpu> {
+    let gpus = node.gpus().map(|gpu| api::Gpu {
+        id: gpu.id.clone(),
+        model: gpu.model.clone(),
+        allocated: !state.free_gpus(node).any(|free| free.id == gpu.id),
+    });
+    gpus.collect()
+}
+
 fn amount(resources: &Resources) -> api::Amount {
     api::Amount {
         cpu: cpu(resources.cpu),
         memory_bytes: resources.memory.0,
+        gpus: resources.gpus,
     }
 }
 

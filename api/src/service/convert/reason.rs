@@ -16,7 +16,9 @@ pub(super) fn code(state: &State, job: &Job, reason: &PendingReason) -> ReasonCo
         PendingReason::Backoff { .. } | PendingReason::TooManyRequeued => ReasonCode::Backoff,
         PendingReason::Blocked(blocked) => blocked_code(blocked),
         PendingReason::NodesUnavailable { .. } => ReasonCode::NodesUnavailable,
-        PendingReason::WrongRuntime { .. } => no_node_code(state, job, &job.spec.resources),
+        PendingReason::WrongRuntime { .. } | PendingReason::MissingGpus { .. } => {
+            no_node_code(state, job, &job.spec.resources)
+        }
         PendingReason::Unsatisfiable { requested, .. } => no_node_code(state, job, requested),
         PendingReason::Resources { .. } => ReasonCode::Resources,
         PendingReason::Priority => ReasonCode::Priority,
@@ -29,6 +31,7 @@ fn blocked_code(blocked: &BlockedReason) -> ReasonCode {
         BlockedReason::Denied(_) => ReasonCode::Denied,
         // The job alone exceeds the limit, whatever else runs.
         blocked if blocked.is_unsatisfiable() => ReasonCode::Unsatisfiable,
+        BlockedReason::License { .. } => ReasonCode::Licenses,
         BlockedReason::TimeLimitRequired(_)
         | BlockedReason::QueueRunning { .. }
         | BlockedReason::Quota { .. } => ReasonCode::Quota,
@@ -38,7 +41,7 @@ fn blocked_code(blocked: &BlockedReason) -> ReasonCode {
 /// The code for a request that no ready node can run. It depends on the nodes that are not ready.
 fn no_node_code(state: &State, job: &Job, requested: &Resources) -> ReasonCode {
     let mut nodes = state.nodes();
-    match nodes.any(|node| node.supports(&job.spec) && node.capacity().fits(requested)) {
+    match nodes.any(|node| node.can_run(&job.spec, requested)) {
         true => ReasonCode::NodesUnavailable,
         false => ReasonCode::Unsatisfiable,
     }

@@ -34,12 +34,8 @@ pub(crate) fn spec(mut request: JobRequest, prefix: &str) -> Result<JobSpec, Vec
         .clone()
         .unwrap_or_else(|| default_name(&request));
     let scheduling = scheduling(&mut request).unwrap_or_else(|error| {
-        errors.push(field_error(
-            prefix,
-            &error.field,
-            &error.message,
-            &error.hint,
-        ));
+        let field = format!("{prefix}{}", error.field);
+        errors.push(FieldError { field, ..error });
         JobSpec::default()
     });
     let spec = JobSpec {
@@ -59,7 +55,10 @@ pub(crate) fn spec(mut request: JobRequest, prefix: &str) -> Result<JobSpec, Vec
         resources: Resources {
             cpu: millicores.unwrap_or(limits::CPU_MIN),
             memory: Bytes(request.memory_bytes.unwrap_or(DEFAULT_MEMORY_BYTES)),
+            gpus: request.gpus.unwrap_or_default(),
         },
+        gpu_model: request.gpu_model.unwrap_or_default().to_ascii_lowercase(),
+        licenses: request.licenses,
         time_limit: request.time_limit_seconds.map(Millis::seconds),
         grace_period: Millis::seconds(
             request
@@ -239,6 +238,9 @@ pub(crate) fn request(spec: &JobSpec) -> JobRequest {
         env: spec.env.iter().cloned().collect(),
         cpu: Some(cpu(spec.resources.cpu)),
         memory_bytes: Some(spec.resources.memory.0),
+        gpus: Some(spec.resources.gpus).filter(|gpus| *gpus > 0),
+        gpu_model: Some(spec.gpu_model.clone()).filter(|model| !model.is_empty()),
+        licenses: spec.licenses.clone(),
         time_limit_seconds: spec.time_limit.map(|limit| limit.0.div_ceil(1000)),
         grace_period_seconds: Some(spec.grace_period.0.div_ceil(1000)),
         requeue: Some(spec.requeue),

@@ -110,7 +110,11 @@ fn changed_timeouts(changes: TimeoutArgs, current: Timeouts) -> Timeouts {
 
 fn changed_jobs(changes: JobPolicySet, current: JobPolicy) -> JobPolicy {
     let on_quota_exceeded = changes.on_quota_exceeded;
+    let mut licenses = current.licenses;
+    licenses.extend(changes.licenses);
+    licenses.retain(|_, count| *count > 0);
     JobPolicy {
+        licenses,
         user_quota: quota::apply_args(&changes.user.into(), &current.user_quota),
         usage_window_days: changes.usage_window_days.or(current.usage_window_days),
         on_quota_exceeded: on_quota_exceeded.unwrap_or(current.on_quota_exceeded),
@@ -219,6 +223,7 @@ fn job_fields(jobs: &JobPolicy) -> Vec<(&'static str, Option<String>)> {
         ("root", Some(access_list::format_access(&jobs.root_access))),
         ("root-volumes", Some(root_volumes.into())),
         ("images", Some(images)),
+        ("licenses", format::licenses(&jobs.licenses)),
         ("output-limit", size(jobs.output_limit_bytes)),
         ("disk-limit", size(jobs.disk_limit_bytes)),
         (

@@ -66,6 +66,8 @@ impl ApplyContext<'_> {
         if !self.state.available(&node).fits(&resources) {
             return Err(PlacementError::InsufficientResources);
         }
+        let gpus = self.state.select_gpus(&node, &job.spec);
+        let gpus = gpus.ok_or(PlacementError::InsufficientResources)?;
         if job.placements_left() == 0 || self.blocked_by(job, resources).is_some() {
             return Err(PlacementError::Blocked);
         }
@@ -83,6 +85,7 @@ impl ApplyContext<'_> {
                 phase: Phase::Assigned,
                 ports: Vec::new(),
                 control: None,
+                gpus: gpus.iter().map(|gpu| gpu.id.clone()).collect(),
             }),
             finished_attempts: requeued
                 .map(|task| task.finished_attempts.clone())
@@ -110,7 +113,9 @@ impl ApplyContext<'_> {
             in_queue: &self.state.queue_usage(&job.owner, &job.spec.queue),
             project: &self.state.project_usage(&job.spec.project),
         };
-        self.state.blocked_by(job, resources, usage, self.now())
+        let in_use = |name: &str| self.state.licenses_in_use(name);
+        let blocked = self.state.blocked_by(job, resources, usage, self.now());
+        blocked.or_else(|| self.state.missing_license(&job.spec, in_use))
     }
 
     /// Fails the pending tasks of a job if starting one would exceed a quota and the job policy is

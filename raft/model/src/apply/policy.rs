@@ -10,6 +10,7 @@ use crate::command::{ObjectKind, Rejection, Reply, SyncUser};
 use crate::ip_network::IpNetwork;
 use crate::limits;
 use crate::mount;
+use crate::name::is_valid_name;
 use crate::policy::{JobPolicy, Policy, Volume};
 use crate::table::RecordKey;
 
@@ -21,6 +22,13 @@ impl ApplyContext<'_> {
         }
         if policy.image_rules.len() > limits::IMAGE_RULES_MAX {
             return Err(limit_exceeded("image rules", limits::IMAGE_RULES_MAX));
+        }
+        if policy.licenses.len() > limits::LICENSES_MAX {
+            return Err(limit_exceeded("names of licenses", limits::LICENSES_MAX));
+        }
+        if !policy.licenses.keys().all(|name| is_valid_name(name)) {
+            let message = "names consist of letters, digits, `.`, `_` and `-`";
+            return Err(invalid("jobs.licenses", message));
         }
         let is_invalid_length =
             |text: &str| text.is_empty() || text.len() > limits::IMAGE_BYTES_MAX;

@@ -6,6 +6,7 @@ use alloc::string::String;
 use crate::attempt::{AttemptResult, Outcome};
 use crate::job::Job;
 use crate::limits;
+use crate::node::Node;
 use crate::resource::Resources;
 use crate::retry::MemoryGrowth;
 use crate::state::State;
@@ -80,11 +81,9 @@ impl State {
     /// are down or drained count, because they may return.
     fn node_limit(&self, job: &Job, wanted: Bytes) -> Option<Bytes> {
         let mut largest = Bytes(0);
-        for node in self.nodes().filter(|node| node.supports(&job.spec)) {
-            let capacity = node.capacity();
-            if capacity.fits(&job.spec.resources) {
-                largest = largest.max(capacity.memory);
-            }
+        let can_run = |node: &&Node| node.can_run(&job.spec, &job.spec.resources);
+        for node in self.nodes().filter(can_run) {
+            largest = largest.max(node.capacity().memory);
             if largest >= wanted {
                 return None;
             }

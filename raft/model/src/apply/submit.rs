@@ -97,6 +97,7 @@ impl ApplyContext<'_> {
         Err(match reason {
             BlockedReason::Quota { .. } => Rejection::QuotaExceeded { field, message },
             BlockedReason::TimeLimitRequired(_)
+            | BlockedReason::License { .. }
             | BlockedReason::QueueStopped(_)
             | BlockedReason::QueueRunning { .. }
             | BlockedReason::Denied(_) => Rejection::Invalid { field, message },
@@ -252,6 +253,7 @@ mod tests {
             resources: Resources {
                 cpu: MilliCpus(1_000),
                 memory: Bytes::mebi(64),
+                gpus: 0,
             },
             ..JobSpec::default()
         };

@@ -23,6 +23,8 @@ impl JobSpec {
         self.validate_options(&mut errors);
         self.validate_secrets(&mut errors);
         self.validate_ports(&mut errors);
+        errors.extend(self.gpu_error());
+        errors.extend(self.license_error());
         errors.extend(self.retry_error());
         self.validate_notify(&mut errors);
         errors.extend(self.staging_error());
@@ -306,7 +308,7 @@ impl JobSpec {
     }
 
     fn validate_resources(&self, errors: &mut Vec<FieldError>) {
-        let Resources { cpu, memory } = self.resources;
+        let Resources { cpu, memory, .. } = self.resources;
         if cpu < limits::CPU_MIN || cpu > limits::CPU_MAX {
             let message = format!(
                 "{cpu} cpu is outside {} to {}",

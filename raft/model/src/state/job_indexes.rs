@@ -81,6 +81,7 @@ impl State {
         );
         let (spec, bytes) = (&job.spec, job.spec.heap_bytes());
         for task in job.tasks.values() {
+            self.unindex_gpus_and_licenses(task, spec);
             self.unindex_task(task, &job.resources_of(Some(task)));
             self.reindex_control(task.id);
         }
@@ -127,7 +128,9 @@ impl State {
         let previous = job.tasks.get(&id.index).map(node_of);
         let has_moved = previous != Some(node);
         if has_moved {
+            let spec = job.spec.clone();
             self.remove_task(id);
+            self.index_gpus_and_licenses(&task, &spec);
             if let Some(node) = node {
                 let allocation = entry(&mut self.allocations, &node);
                 allocation.allocated = allocation.allocated.plus(&resources);
@@ -151,6 +154,7 @@ impl State {
             return;
         };
         let (resources, task) = (job.resources_of(Some(task)), task.clone());
+        self.unindex_gpus_and_licenses(&task, &job.spec.clone());
         self.unindex_task(&task, &resources);
         self.update_job(id.job, |job| {
             job.placed_count -= u32::from(task.attempt().is_some());

@@ -52,6 +52,7 @@ impl State {
         self.check_spec_bytes()?;
         self.check_usage()?;
         self.check_controls()?;
+        self.check_gpus_and_licenses()?;
         self.check_allocations()
     }
 

@@ -59,7 +59,7 @@ impl State {
         history.map_or_else(ResourceTime::default, |history| history.within(now, days))
     }
 
-    /// Returns the quota that the job would exceed even without any other usage, and the field of
+    /// Returns the limit that the job would exceed even without any other usage, and the field of
     /// the spec that requests too much.
     pub fn exceeds_alone(
         &self,
@@ -72,10 +72,12 @@ impl State {
         let blocked = check(&self.quota_of(owner), user).or_else(|| {
             let project = QuotaSubject::Project(spec.project.clone());
             check(&self.project(&spec.project)?.quota, project)
-        })?;
+        });
+        let blocked = blocked.or_else(|| self.missing_license(spec, |_| 0))?;
         let field = match blocked {
             BlockedReason::Quota { resource, .. } => resource.field(),
             BlockedReason::TimeLimitRequired(_) => QuotaResource::CpuTime.field(),
+            BlockedReason::License { .. } => "licenses",
             BlockedReason::QueueStopped(_)
             | BlockedReason::QueueRunning { .. }
             | BlockedReason::Denied(_) => "queue",

@@ -65,6 +65,7 @@ pub(crate) fn resources() -> Resources {
     Resources {
         cpu: MilliCpus(1_500),
         memory: Bytes::mebi(64),
+        gpus: 1,
     }
 }
 
@@ -84,6 +85,10 @@ pub(crate) fn node_info() -> NodeInfo {
         version: "0.1.0".into(),
         peer_addr: "head1:8443".into(),
         api_addr: "head1:8444".into(),
+        gpus: vec![model::gpu::Gpu {
+            id: "GPU-1f".into(),
+            model: "a100".into(),
+        }],
     }
 }
 
@@ -99,6 +104,8 @@ pub(crate) fn spec() -> JobSpec {
         },
         env: vec![("LANG".into(), "C".into())],
         resources: resources(),
+        gpu_model: "a100".into(),
+        licenses: [("matlab".into(), 2)].into(),
         time_limit: Some(Millis(3_600_000)),
         grace_period: Millis(10_000),
         requeue: true,
@@ -276,6 +283,7 @@ pub(crate) fn attempt() -> Attempt {
         placed_at: Timestamp(1_700_000_000_100),
         phase: Phase::Running(start_info()),
         ports: ports(),
+        gpus: vec!["GPU-1f".into()],
         control: Some(Box::new(control())),
     }
 }
@@ -368,6 +376,7 @@ pub(crate) fn assignment() -> Assignment {
         staging: Some(Box::new(staging_access())),
         stop_on_lease_expiry: true,
         array: Some(array_spec().task(1)),
+        gpus: vec!["GPU-1f".into()],
     }
 }
 

@@ -46,6 +46,7 @@ pub(crate) fn job_policy() -> JobPolicy {
         on_quota_exceeded: QuotaExceededAction::Fail,
         drain_after_failures: 4,
         default_network: Network::Bridge,
+        licenses: [("matlab".into(), 10)].into(),
         bridge_access: access_list(),
         root_access: access_list(),
         root_volumes: RootVolumes::ReadOnly,

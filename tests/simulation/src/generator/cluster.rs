@@ -213,10 +213,15 @@ impl CommandGenerator {
     fn node_info(&mut self) -> NodeInfo {
         let cpu = MilliCpus(self.rng.choose([1_000, 4_000, 8_000]));
         let memory = Bytes::mebi(self.rng.choose([1_024, 8_192]));
-        let capacity = self.rng.chance(90).then_some(Resources { cpu, memory });
+        let runs_jobs = self.rng.chance(90);
+        let mut devices = crate::gpu_and_license_oracle::random_gpus(&mut self.rng);
+        devices.retain(|_| runs_jobs);
+        let gpus = u32::try_from(devices.len()).unwrap_or_default();
+        let capacity = runs_jobs.then_some(Resources { cpu, memory, gpus });
         let kinds = [RuntimeKind::Docker, RuntimeKind::Process, RuntimeKind::Mock];
         NodeInfo {
             capacity,
+            gpus: devices,
             runtime: self.rng.choose(kinds),
             ..NodeInfo::default()
         }

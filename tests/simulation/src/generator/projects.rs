@@ -108,6 +108,7 @@ impl CommandGenerator {
     fn job_policy(&mut self) -> JobPolicy {
         JobPolicy {
             drain_after_failures: self.rng.choose([0, 1, 1, 2]),
+            licenses: [("matlab".into(), self.rng.choose([1, 2]))].into(),
             user_quota: self.quota(),
             usage_window_days: self.rng.choose([1, 2, 30]),
             on_quota_exceeded: self

@@ -48,6 +48,7 @@ impl World {
                 capacity: Some(Resources {
                     cpu: MilliCpus(4_000),
                     memory: Bytes::mebi(4_096),
+                    gpus: 0,
                 }),
                 runtime: RuntimeKind::Mock,
                 ..NodeInfo::default()

@@ -172,6 +172,8 @@ pub(in crate::datadriven) fn spec(args: &mut Args) -> Result<JobSpec> {
         image: args.option_or("image", "debian"),
         pull: PullPolicy::Missing,
         resources: args.resources("1", "1G")?,
+        gpu_model: args.option_or("model", ""),
+        licenses: args.pairs("licenses")?.into_iter().collect(),
         time_limit: args.length("time")?,
         grace_period: length(&args.option_or("grace", "10s"))?,
         requeue: args.flag("requeue"),

@@ -53,6 +53,7 @@ pub(super) fn parse(name: &str, args: &mut Args) -> Result<Option<Command>> {
             },
             usage_window_days: args.number("window_days")?.unwrap_or(30),
             drain_after_failures: args.number("drain_after")?.unwrap_or(3),
+            licenses: args.pairs("licenses")?.into_iter().collect(),
             root_access: access_list(args.option("root")),
             image_rules: image_rules(args),
             user_quota: quota(args)?,

@@ -143,6 +143,7 @@ mod tests {
             requested: Resources {
                 cpu: MilliCpus(1_500),
                 memory: Bytes(1 << 29),
+                gpus: 0,
             },
             image: "debian:12".into(),
             submitted_at: Timestamp(1_000),

@@ -53,6 +53,7 @@ fn assignment(program: Program) -> Assignment {
     let resources = Resources {
         cpu: MilliCpus(1500),
         memory: Bytes::mebi(64),
+        gpus: 0,
     };
     let env = vec![
         ("GO_JOB_ID".into(), "forged".into()),
@@ -80,6 +81,7 @@ fn assignment(program: Program) -> Assignment {
             writable: false,
         }],
         staging: None,
+        gpus: Vec::new(),
         stop_on_lease_expiry: false,
         array: None,
     }

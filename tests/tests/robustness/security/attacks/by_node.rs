@@ -355,6 +355,7 @@ fn excessive_resources() -> NodeInfo {
         capacity: Some(Resources {
             cpu: MilliCpus(900_000),
             memory: model::limits::MEMORY_MIN,
+            gpus: 0,
         }),
         runtime: RuntimeKind::Mock,
         ..NodeInfo::default()

@@ -1,0 +1,61 @@
+//! GPUs of nodes, and their selection for an attempt.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+use crate::limits::GPUS_MAX;
+use crate::name::is_valid_name;
+
+/// A GPU of a node. At most one attempt has it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Gpu {
+    /// How the driver names it: see [`is_valid_id`].
+    pub id: String,
+    /// Words in lower case, joined by `-`: `nvidia-a100-sxm4-40gb`.
+    pub model: String,
+}
+
+/// True for an index or a UUID. Words such as `all` have a meaning for the driver.
+pub fn is_valid_id(id: &str) -> bool {
+    let is_uuid = id.starts_with("GPU-") || id.starts_with("MIG-");
+    is_valid_name(id) && (is_uuid || id.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+/// True if a node may offer these GPUs: at most [`GPUS_MAX`], with valid models and distinct ids.
+pub fn are_valid(gpus: &[Gpu]) -> bool {
+    let is_valid = |(index, gpu): (usize, &Gpu)| {
+        let is_distinct = gpus[..index].iter().all(|other| other.id != gpu.id);
+        is_distinct && is_valid_id(&gpu.id) && is_valid_name(&gpu.model)
+    };
+    gpus.len() <= GPUS_MAX as usize && gpus.iter().enumerate().all(is_valid)
+}
+
+/// Converts a product name such as `NVIDIA A100 80GB` to the form of [`Gpu::model`].
+pub fn normalize_model(name: &str) -> String {
+    let words = name.split(|c: char| !c.is_ascii_alphanumeric());
+    let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+    words.join("-").to_ascii_lowercase()
+}
+
+/// True if `wanted` is empty, or consists of whole consecutive words of `model`.
+pub fn is_model(model: &str, wanted: &str) -> bool {
+    let mut starts = model.match_indices('-').map(|(at, _)| at + 1).chain([0]);
+    wanted.is_empty()
+        || starts.any(|start| {
+            let rest = model[start..].strip_prefix(wanted);
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
+        })
+}
+
+/// Selects the first `count` GPUs of a model; `None` if there are fewer. The scheduler and `apply`
+/// both use it, so they agree on which GPUs are left.
+pub fn select<'a>(
+    gpus: impl IntoIterator<Item = &'a Gpu>,
+    count: u32,
+    model: &str,
+) -> Option<Vec<&'a Gpu>> {
+    let matching = gpus.into_iter().filter(|gpu| is_model(&gpu.model, model));
+    let selected: Vec<&Gpu> = matching.take(count as usize).collect();
+    (selected.len() == count as usize).then_some(selected)
+}
