@@ -67,6 +67,9 @@ pub trait Backend: Send + Sync {
     /// See [`BackendError`]; [`BackendError::NotLeading`] if this head is not the leader.
     fn transfer_leadership(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), BackendError>>;
 
+    /// True if a head has history that most other voters have yet to fetch.
+    fn is_history_source(&self, node: NodeId) -> BoxFuture<'_, bool>;
+
     /// Encrypts a secret with the cluster's key, which all heads have. `None` if encryption fails.
     fn encrypt(&self, secret: &[u8]) -> Option<Vec<u8>>;
 
@@ -189,6 +192,10 @@ pub struct RaftStatus {
     pub snapshot: Option<LogIndex>,
     /// Milliseconds since a quorum last acknowledged this leader. Only set on the leader.
     pub millis_since_quorum_ack: Option<u64>,
+    /// Bytes of the retained history, as the retention policy counts them.
+    pub history_bytes: u64,
+    /// Segments of the history that this head has yet to fetch from other heads.
+    pub missing_segments: u64,
     /// Members, ordered by ID.
     pub members: Vec<RaftMember>,
 }

@@ -42,6 +42,7 @@ mod pagination;
 mod parents;
 mod policy;
 mod projects;
+mod purged;
 mod queues;
 mod raft;
 mod results;
@@ -175,7 +176,12 @@ impl Service {
         let stale = match self.barrier(BARRIER_TIMEOUT).await {
             Ok(_) => false,
             Err(StoreError::NoLeader | StoreError::Overloaded | StoreError::OutcomeUnknown) => true,
-            Err(error @ (StoreError::NoSpace | StoreError::Storage(_) | StoreError::Stopped)) => {
+            Err(
+                error @ (StoreError::NoSpace
+                | StoreError::Storage(_)
+                | StoreError::HistoryUnavailable
+                | StoreError::Stopped),
+            ) => {
                 return Err(error.into());
             }
         };

@@ -31,6 +31,8 @@ pub struct Config {
     pub snapshot_threshold: u64,
     /// Entries kept in the log after a snapshot, for followers that lag a little.
     pub trailing_logs: u64,
+    /// Bytes of history between two snapshots. The log keeps the entries of up to twice as many.
+    pub trailing_history_bytes: u64,
     /// Newest cluster version that this head supports.
     pub cluster_version: u8,
     /// Fault injection for tests.
@@ -49,6 +51,7 @@ impl Default for Config {
             election_timeout_max: Duration::from_millis(300),
             snapshot_threshold: 20_000,
             trailing_logs: 20_000,
+            trailing_history_bytes: 64 << 20,
             cluster_version: model::format::CLUSTER_VERSION,
             failpoints: Failpoints::default(),
             env: Env::default(),

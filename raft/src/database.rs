@@ -1,4 +1,4 @@
-//! RocksDB databases of the log and the state machine. Only this file uses rocksdb.
+//! RocksDB databases of log, state machine and history. Only this file uses rocksdb.
 //!
 //! Each database has one column family and distinguishes record types by the first key byte, so
 //! that a write batch is recovered as a whole whichever memtable was flushed before a crash.
@@ -7,6 +7,7 @@
 //!   where nothing was acknowledged; corruption anywhere else prevents the start.
 //! - The **state machine** is not synced with each batch: entries lost in a crash are applied again
 //!   from the log. It recovers to the last complete batch.
+//! - The **history** is synced with every segment. It recovers to the last complete one.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -32,6 +33,9 @@ const SMALL_MEMTABLE_BYTES: usize = 1 << 20;
 /// Level 0 files that trigger a compaction: twice RocksDB's default, which halves how often it
 /// runs.
 const LEVEL0_COMPACTION_TRIGGER: i32 = 8;
+/// A table file of the history with this share of deletions is compacted at once, which frees the
+/// space after a large purge. Purging as much as is added stays below it.
+const COMPACT_DELETION_RATIO: f64 = 0.55;
 /// RocksDB's info logs to keep: number of files, and bytes of each.
 const INFO_LOGS: (usize, usize) = (2, 4 << 20);
 
@@ -40,6 +44,7 @@ const INFO_LOGS: (usize, usize) = (2, 4 << 20);
 pub(crate) enum Kind {
     Log,
     StateMachine,
+    History,
     /// [`Kind::Log`] with small memtables: see [`crate::env::Env::kind`].
     SmallLog,
     /// [`Kind::StateMachine`] with small memtables and without background compaction.
@@ -67,9 +72,11 @@ impl Database {
         let options = options(kind);
         let wal_names = wal_files(path);
         let result = match kind {
-            Kind::Log | Kind::SmallLog | Kind::StateMachine | Kind::SmallStateMachine => {
-                DB::open(&options, path)
-            }
+            Kind::Log
+            | Kind::SmallLog
+            | Kind::StateMachine
+            | Kind::SmallStateMachine
+            | Kind::History => DB::open(&options, path),
             Kind::ReadOnly => DB::open_for_read_only(&options, path, false),
         };
         let db = result.map_err(|error| storage(path, with_wal_names(error, &wal_names)))?;
@@ -214,6 +221,11 @@ impl Cursor<'_> {
     pub(crate) fn key(&self) -> Option<&[u8]> {
         self.0.key()
     }
+
+    /// The current value; `None` at the end.
+    pub(crate) fn value(&self) -> Option<&[u8]> {
+        self.0.value()
+    }
 }
 
 impl Drop for Database {
@@ -270,7 +282,7 @@ fn options(kind: Kind) -> Options {
         .unwrap_or(plain);
     options.create_if_missing(true);
     options.set_write_buffer_size(match kind {
-        Kind::Log | Kind::StateMachine | Kind::ReadOnly => MEMTABLE_BYTES,
+        Kind::Log | Kind::StateMachine | Kind::History | Kind::ReadOnly => MEMTABLE_BYTES,
         Kind::SmallLog | Kind::SmallStateMachine => SMALL_MEMTABLE_BYTES,
     });
     options.set_compression_type(DBCompressionType::Lz4);
@@ -285,11 +297,14 @@ fn options(kind: Kind) -> Options {
             // Unsynced writes stay in this process and cannot be mistaken for durable ones.
             options.set_manual_wal_flush(true);
         }
-        Kind::StateMachine | Kind::SmallStateMachine | Kind::ReadOnly => {
+        Kind::StateMachine | Kind::SmallStateMachine | Kind::History | Kind::ReadOnly => {
             options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
             options.set_disable_auto_compactions(kind == Kind::SmallStateMachine);
             options.set_level_zero_file_num_compaction_trigger(LEVEL0_COMPACTION_TRIGGER);
         }
+    }
+    if kind == Kind::History {
+        options.add_compact_on_deletion_collector_factory(0, 0, COMPACT_DELETION_RATIO);
     }
     options
 }

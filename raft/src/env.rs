@@ -65,9 +65,10 @@ impl Env {
     pub(crate) fn kind(&self, kind: Kind) -> Kind {
         match kind {
             Kind::Log if !self.has_threads() => Kind::SmallLog,
-            Kind::StateMachine if !self.has_threads() => Kind::SmallStateMachine,
+            Kind::StateMachine | Kind::History if !self.has_threads() => Kind::SmallStateMachine,
             Kind::Log
             | Kind::StateMachine
+            | Kind::History
             | Kind::SmallLog
             | Kind::SmallStateMachine
             | Kind::ReadOnly => kind,

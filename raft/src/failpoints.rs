@@ -41,11 +41,15 @@ pub enum Failpoint {
     InstallBeforeMarker,
     /// The marker names the new database; the installation is not yet reported.
     InstallAfterMarker,
+    /// Before a segment of the history is written, be it closed by this head or fetched.
+    SegmentWrite,
+    /// The segment is durable. If this head closed it, the state machine does not say so yet.
+    SegmentSynced,
 }
 
 impl Failpoint {
     /// All failpoints.
-    pub const ALL: [Failpoint; 16] = [
+    pub const ALL: [Failpoint; 18] = [
         Failpoint::LogWrite,
         Failpoint::LogSynced,
         Failpoint::VoteWrite,
@@ -62,6 +66,8 @@ impl Failpoint {
         Failpoint::SnapshotReceived,
         Failpoint::InstallBeforeMarker,
         Failpoint::InstallAfterMarker,
+        Failpoint::SegmentWrite,
+        Failpoint::SegmentSynced,
     ];
 
     /// The name used by test tools.
@@ -83,6 +89,8 @@ impl Failpoint {
             Failpoint::SnapshotReceived => "snapshot-received",
             Failpoint::InstallBeforeMarker => "install-before-marker",
             Failpoint::InstallAfterMarker => "install-after-marker",
+            Failpoint::SegmentWrite => "segment-write",
+            Failpoint::SegmentSynced => "segment-synced",
         }
     }
 }

@@ -44,6 +44,10 @@ pub(crate) const PURGE_TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) const EVENTS_RETAINED: u64 = 200_000;
 /// Old events are removed every this many entries.
 pub(crate) const EVENTS_COMPACT_INTERVAL: u64 = 1_024;
+/// Bytes of the retained events.
+pub(crate) const EVENTS_BYTES_MAX: usize = 128 << 20;
+/// Bytes of events that are removed together.
+pub(crate) const EVENTS_COMPACT_BYTES: usize = 1 << 20;
 /// Events in one page.
 pub(crate) const EVENTS_PAGE_MAX: usize = 10_000;
 /// Finished jobs in one page.
@@ -52,6 +56,27 @@ pub(crate) const FINISHED_PAGE_MAX: usize = 1_000;
 pub(crate) const FINISHED_PAGE_BYTES_MAX: usize = 4 << 20;
 /// Index entries scanned for one page of finished jobs; about a microsecond each.
 pub(crate) const FINISHED_STEPS_MAX: usize = 10_000;
+
+/// Jobs in one segment of the history; each has about seven keys. Changing it needs a new cluster
+/// version, because all heads must close segments at the same records.
+pub(crate) const SEGMENT_JOBS_MAX: u32 = 1_024;
+/// A segment is closed when it spans the maximum age of the history divided by this. Changing it
+/// needs a new cluster version.
+pub(crate) const SEGMENTS_PER_AGE_MIN: u64 = 256;
+/// Segments that one log entry purges.
+pub(crate) const PURGE_SEGMENTS_MAX: usize = 4_096;
+/// Segments purged in a row after which their space is freed without waiting for further writes.
+pub(crate) const PURGE_FLUSH_SEGMENTS: usize = 8;
+/// How often a head looks for segments to fetch or purge.
+pub(crate) const HISTORY_INTERVAL: Duration = Duration::from_millis(250);
+/// How long fetching one segment may take.
+pub(crate) const SEGMENT_TIMEOUT: Duration = Duration::from_secs(60);
+/// Delay after a segment that no other head has.
+pub(crate) const SEGMENT_SKIP_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a head may take to report how many segments it lacks.
+pub(crate) const HISTORY_STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+/// How often one membership reconciliation checks whether a leaving member is still needed.
+pub(crate) const RELEASE_CHECKS_MAX: usize = 8;
 
 /// Bytes of one snapshot chunk.
 pub(crate) const CHUNK_BYTES: usize = 1 << 20;

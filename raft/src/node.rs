@@ -5,6 +5,7 @@ mod check_quorum;
 mod clock;
 mod cluster_version;
 mod heartbeat;
+mod history;
 mod limiter;
 pub(crate) mod membership;
 mod metrics;
@@ -115,6 +116,7 @@ impl RaftNode {
             disk_pressure: AtomicBool::new(false),
         }));
         node.spawn_tasks(queue);
+        node.spawn_history_tasks();
         Ok(node)
     }
 

@@ -2,12 +2,18 @@
 //!
 //! Adapter between openraft and [`model::State::apply`]. It stores records without interpreting
 //! them. A single worker applies changes (`worker`); readers get immutable [`StateView`]s.
+//! Finished jobs, accounting and the audit log move to segments beside the state (`catalog`).
 
+pub(crate) mod catalog;
+mod event_log;
 pub(crate) mod finished_jobs;
 pub(crate) mod history;
 pub(crate) mod indexing;
 pub(crate) mod keys;
 pub(crate) mod load;
+pub(crate) mod segment;
+mod segment_layout;
+pub(crate) mod segment_store;
 mod worker;
 
 use std::collections::BTreeMap;
@@ -33,7 +39,9 @@ use crate::log_store::cache;
 use crate::snapshot::{RaftSnapshot, Snapshot, Snapshots};
 use crate::thread::JoinOnDrop;
 use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
+use catalog::Catalog;
 use load::AppliedState;
+use segment_store::SegmentStore;
 use worker::{StateMachineOp, StateMachineWorker, WorkerMessage};
 
 /// Capacity of the worker's queue; openraft sends one operation at a time.
@@ -75,6 +83,7 @@ pub(crate) struct Shared {
     /// The last entry that is durable in the database.
     durable: watch::Sender<Option<u64>>,
     snapshots: Snapshots,
+    segments: Arc<SegmentStore>,
     /// Number of finished jobs applied since the start, by outcome.
     finished_jobs: Mutex<BTreeMap<Outcome, u64>>,
     /// The state violated an invariant when it was loaded.
@@ -92,6 +101,16 @@ pub(crate) struct StateView {
     /// Contains at least the records of this view, possibly newer ones.
     pub(crate) db: Arc<Database>,
     pub(crate) first_event_index: u64,
+    pub(crate) catalog: Catalog,
+    /// May lack segments of the catalog, and may have newer ones.
+    pub(crate) segments: Arc<SegmentStore>,
+}
+
+impl StateView {
+    /// Number of closed segments that this head lacks.
+    pub(crate) fn missing_segments(&self) -> u64 {
+        self.segments.missing_count(self.catalog.open().number)
+    }
 }
 
 impl StateMachine {
@@ -109,7 +128,9 @@ impl StateMachine {
         let snapshots = Snapshots::open(&dir.join("snapshots"), failpoints.clone())?;
         let db_dir = dir.join("state");
         let opened = load::open(&db_dir, env.kind(Kind::StateMachine), supported)?;
-        let db = opened.db.clone();
+        let kind = env.kind(Kind::History);
+        let segments = SegmentStore::open(&dir.join("history"), kind, failpoints.clone())?;
+        let (db, segments) = (opened.db.clone(), Arc::new(segments));
         let index = LogIndex(opened.loaded.applied.last.map_or(0, |last| last.index));
         let view = StateView {
             index,
@@ -117,6 +138,8 @@ impl StateMachine {
             state: Arc::new(opened.loaded.state.clone()),
             db: db.clone(),
             first_event_index: opened.loaded.first_event_index,
+            catalog: opened.loaded.catalog.clone(),
+            segments: segments.clone(),
         };
         let durable = opened.loaded.applied.last.map(|last| last.index);
         let shared = Arc::new(Shared {
@@ -129,6 +152,7 @@ impl StateMachine {
             applied_index: watch::Sender::new(index),
             durable: watch::Sender::new(durable),
             snapshots,
+            segments,
             finished_jobs: Mutex::default(),
             is_inconsistent: AtomicBool::new(opened.loaded.is_inconsistent),
             allow_gaps,
@@ -202,6 +226,7 @@ impl StateMachine {
     pub(crate) fn close(&self) {
         self.0.worker.stop();
         self.snapshots().close();
+        self.0.shared.segments.close();
         let db = self.view().db.clone();
         if let Err(error) = db.flush() {
             tracing::warn!(%error, "cannot flush the state machine, the log will be replayed");

@@ -52,6 +52,10 @@ pub struct RaftStatus {
     pub snapshot: Option<LogIndex>,
     /// Milliseconds since a quorum last responded; set on the leader only.
     pub millis_since_quorum_ack: Option<u64>,
+    /// Bytes of the retained history, as the retention policy counts them.
+    pub history_bytes: u64,
+    /// Segments of the history that this head has yet to fetch from other heads.
+    pub missing_segments: u64,
     /// The members, ordered by id.
     pub members: Vec<Member>,
 }

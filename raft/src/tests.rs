@@ -9,6 +9,7 @@ mod golden;
 mod heads;
 mod history;
 mod regressions;
+mod segments;
 mod sim;
 mod stores;
 mod usage;

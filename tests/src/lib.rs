@@ -6,6 +6,7 @@ pub mod console;
 pub mod datadriven;
 pub mod dockerd;
 pub mod execution_log;
+pub mod large_history;
 pub mod live_cluster;
 pub mod logs;
 pub mod lossy_proxy;

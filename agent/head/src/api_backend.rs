@@ -132,6 +132,10 @@ impl Backend for ApiBackend {
         })
     }
 
+    fn is_history_source(&self, node: NodeId) -> BoxFuture<'_, bool> {
+        Box::pin(self.raft.is_history_source(node))
+    }
+
     fn transfer_leadership(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), BackendError>> {
         Box::pin(async move {
             let leader = self.raft.status().leader;
@@ -215,6 +219,8 @@ fn to_api_status(status: raft::RaftStatus) -> RaftStatus {
         applied: status.applied,
         snapshot: status.snapshot,
         millis_since_quorum_ack: status.millis_since_quorum_ack,
+        history_bytes: status.history_bytes,
+        missing_segments: status.missing_segments,
         members: status.members.into_iter().map(member).collect(),
     }
 }

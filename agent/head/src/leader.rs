@@ -11,6 +11,7 @@ pub(crate) mod influx;
 mod membership;
 mod node_lifecycle;
 pub(crate) mod notifications;
+mod retention;
 mod scheduler_loop;
 pub(crate) mod scheduler_metrics;
 mod secrets;
@@ -119,6 +120,7 @@ impl LeaderLoop {
             status_updates::run,
         ));
         loops.spawn(supervise("expiry", ctx.clone(), node_lifecycle::expire));
+        loops.spawn(supervise("retention", ctx.clone(), retention::run));
         loops.spawn(supervise("membership", ctx.clone(), membership::run));
         let notifier = Notifier {
             cipher: self.cipher.clone(),

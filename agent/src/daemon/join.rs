@@ -182,6 +182,7 @@ mod tests {
 
     use model::accounting::{UsageQuery, UsageTotals};
     use model::command::{CreateJoinToken, InitCluster};
+    use model::history::PurgedJob;
     use model::job::FinishedJob;
     use model::node::NodeInfo;
     use model::policy::Timeouts;
@@ -224,6 +225,10 @@ mod tests {
         }
 
         fn finished_job(&self, _: JobId) -> BoxFuture<'_, Result<Option<FinishedJob>, StoreError>> {
+            Box::pin(async { Err(StoreError::Stopped) })
+        }
+
+        fn purged_job(&self, _: JobId) -> BoxFuture<'_, Result<Option<PurgedJob>, StoreError>> {
             Box::pin(async { Err(StoreError::Stopped) })
         }
 

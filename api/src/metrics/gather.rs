@@ -160,6 +160,18 @@ fn log(state: &State, raft: &RaftStatus, counters: &Counters) -> Vec<Family> {
             Some(Unit::Seconds),
             since_quorum_ack.into_iter().collect(),
         ),
+        labelled(
+            "history",
+            "Size of the retained history, as the retention policy counts it.",
+            Some(Unit::Bytes),
+            vec![(Vec::new(), raft.history_bytes as f64)],
+        ),
+        labelled(
+            "history_missing_segments",
+            "Segments of the history that this head has yet to fetch from other heads.",
+            None,
+            vec![(Vec::new(), raft.missing_segments as f64)],
+        ),
         Family {
             name: "raft_commit",
             help: "Time from the proposal to the result of commands proposed by this head.",

@@ -46,6 +46,8 @@ pub(crate) enum Code {
     Forbidden,
     /// The object does not exist or is not visible to the user.
     NotFound,
+    /// The retention policy has removed the records.
+    Purged,
     /// The directory of the attempt does not contain this file.
     FileNotFound,
     Conflict,
@@ -81,6 +83,7 @@ pub(crate) enum Code {
     NodeUnreachable,
     NoLeader,
     ShuttingDown,
+    HistoryUnavailable,
     DiskFull,
     /// The change may or may not be committed.
     OutcomeUnknown,
@@ -98,6 +101,7 @@ impl Code {
                 | Code::NodeUnreachable
                 | Code::NoLeader
                 | Code::ShuttingDown
+                | Code::HistoryUnavailable
                 | Code::DiskFull
                 | Code::OutcomeUnknown
         )
@@ -271,6 +275,10 @@ impl From<StoreError> for Error {
                 let hint = "use another head, and ask an administrator to check this one";
                 (Code::Storage, hint, None)
             }
+            StoreError::HistoryUnavailable => {
+                let hint = "use another head, or retry when this one has fetched the history";
+                (Code::HistoryUnavailable, hint, Some(1))
+            }
             StoreError::Stopped => {
                 let hint = "nothing was changed; use another head";
                 (Code::ShuttingDown, hint, Some(1))
@@ -293,6 +301,7 @@ pub(crate) fn public_text(error: &StoreError) -> String {
         | StoreError::Overloaded
         | StoreError::NoSpace
         | StoreError::OutcomeUnknown
+        | StoreError::HistoryUnavailable
         | StoreError::Stopped => error.to_string(),
     }
 }

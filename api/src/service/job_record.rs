@@ -12,7 +12,7 @@ use model::{AttemptId, JobId, JobRef, NodeId, State, TaskId, Timestamp};
 use super::caller::Caller;
 use super::convert::job::View;
 use super::error::Error;
-use super::{Snapshot, convert};
+use super::{Snapshot, convert, purged};
 
 /// A job in the state or on disk.
 pub(super) enum StoredJob<'a> {
@@ -27,6 +27,8 @@ pub(super) struct JobRecord<'a> {
     id: JobRef,
     /// Set for a finished task of an array that had an attempt.
     finished_task: Option<FinishedTask>,
+    /// True for a finished task of an array whose attempts may have been purged.
+    is_purged: bool,
 }
 
 /// An attempt of a task. Until its start is reported, the node may not know the attempt.
@@ -45,11 +47,17 @@ impl Caller {
         id: JobRef,
     ) -> Result<JobRecord<'a>, Error> {
         let job = self.find_stored(&snapshot.data, id.job).await?;
-        let job = job.ok_or_else(|| self.job_not_found(id.job))?;
+        let Some(job) = job else {
+            return Err(match self.find_purged(&snapshot.data, id.job).await? {
+                Some(job) => purged::job_error(&job),
+                None => self.job_not_found(id.job),
+            });
+        };
         let mut record = JobRecord {
             job,
             id,
             finished_task: None,
+            is_purged: false,
         };
         match (id.task, &record.spec().array) {
             (None, _) | (Some(0), None) => record.id.task = None,
@@ -57,6 +65,11 @@ impl Caller {
                 if record.is_finished() {
                     let store = self.service.store();
                     record.finished_task = store.finished_task(id.job.task_at(index)).await?;
+                    record.is_purged = record.finished_task.is_none()
+                        && record.submitted_at() < store.read().meta().purged.time
+                        && record
+                            .array()
+                            .is_some_and(|it| purged::may_have_run(it, index));
                 }
             }
             (Some(_), _) => return Err(task_not_found(id)),
@@ -64,7 +77,7 @@ impl Caller {
         Ok(record)
     }
 
-    /// Finds a job; `None` if the caller may not see it.
+    /// Finds a job; `None` if the caller may not see it, or it has been purged.
     pub(super) async fn find_stored<'a>(
         &self,
         state: &'a State,
@@ -105,6 +118,13 @@ impl JobRecord<'_> {
         }
     }
 
+    fn submitted_at(&self) -> Timestamp {
+        match &self.job {
+            StoredJob::Active(job) => job.submitted_at,
+            StoredJob::Finished(job) => job.submitted_at,
+        }
+    }
+
     fn array(&self) -> Option<&Array> {
         match &self.job {
             StoredJob::Active(job) => job.array.as_deref(),
@@ -133,7 +153,12 @@ impl JobRecord<'_> {
         };
         match (self.id.task, self.array()) {
             (Some(index), Some(array)) if self.is_finished() => {
-                convert::job::finished_task(job, array, index, self.finished_task.as_ref())
+                let mut task =
+                    convert::job::finished_task(job, array, index, self.finished_task.as_ref());
+                if self.is_purged {
+                    task.message = Some(purged::TASK_MESSAGE.into());
+                }
+                task
             }
             _ => job,
         }
@@ -142,6 +167,9 @@ impl JobRecord<'_> {
     /// Finds an attempt by number. Without one, the last attempt, or `None` if there is none yet.
     pub(super) fn attempt(&self, number: Option<u32>) -> Result<Option<AttemptInfo>, Error> {
         let id = self.task_id()?;
+        if self.is_purged {
+            return Err(purged::task_error(id));
+        }
         let (past, current): (&[_], Option<&Attempt>) = match (&self.finished_task, &self.job) {
             (Some(task), _) => (&task.attempts, None),
             (None, StoredJob::Finished(job)) => (&job.attempts, None),

@@ -197,9 +197,9 @@ impl Caller {
                     CancelResult::AlreadyFinished
                 }
                 command::CancelResult::AlreadyFinished => {
-                    match self.find_stored(&state, id).await? {
-                        Some(_) if is_applied => CancelResult::AlreadyFinished,
-                        Some(_) | None => CancelResult::NotFound,
+                    match is_applied && self.is_visible(&state, id).await? {
+                        true => CancelResult::AlreadyFinished,
+                        false => CancelResult::NotFound,
                     }
                 }
             };

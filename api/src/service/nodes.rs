@@ -3,6 +3,7 @@
 use api_types::node::{DrainRequest, Node, NodeList};
 use model::account::{Role, Scope};
 use model::command::{Command, DrainNode, RemoveNode};
+use model::node::DesiredRaftRole;
 use model::{NodeId, State, node};
 
 use super::caller::Caller;
@@ -64,7 +65,15 @@ impl Caller {
     /// Removes a node that has no jobs. Its certificate is rejected from then on. For
     /// administrators.
     pub(crate) async fn remove_node(&self, name: String) -> Result<(), Error> {
-        let node = find_node(&self.service.state(), &name)?.id;
+        let state = self.service.state();
+        let found = find_node(&state, &name)?;
+        let (node, is_leaving) = (found.id, found.raft_role == DesiredRaftRole::None);
+        if is_leaving && self.can_view_all() && self.service.backend().is_history_source(node).await
+        {
+            let detail = format!("{name} has history that most voters have yet to fetch");
+            let hint = "retry when `goctl admin raft status` no longer lists it";
+            return Err(Error::conflict(detail, hint));
+        }
         self.apply(Command::RemoveNode(RemoveNode { node })).await
     }
 }

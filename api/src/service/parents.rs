@@ -4,14 +4,15 @@
 //! caller may see every parent, and adds to the command what else it needs of finished ones.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use model::JobId;
 use model::command::{Command, Rejection, Reply, SubmitJobs};
 use model::dependency::{After, FinishedParent};
 use model::index_set::IndexSet;
-use model::limits::CONDITIONS_MAX;
+use model::limits::{CONDITIONS_MAX, PURGED_RANGES_MAX};
 use model::spec::JobSpec;
 use model::store::{CommitResult, StoreError};
+use model::{JobId, State};
 
 use super::caller::Caller;
 use super::error::Error;
@@ -57,12 +58,12 @@ impl Caller {
         }
         let (mut parents, mut ranges, mut bytes) = (BTreeMap::new(), 0, 0);
         for (id, dependents) in dependents_by_parent(specs)? {
-            let record = self.find_job(&snapshot, id.into()).await;
-            let record = record.map_err(|error| error.with_field("dependency"))?;
-            let StoredJob::Finished(job) = record.job else {
+            let Some((parent_spec, mut parent)) =
+                self.find_parent(&snapshot.data, id, &dependents).await?
+            else {
                 continue;
             };
-            bytes += job.spec.heap_bytes();
+            bytes += parent_spec.heap_bytes();
             if bytes > PARENT_MIB_MAX << 20 {
                 return Err(too_many("MiB of finished jobs", PARENT_MIB_MAX));
             }
@@ -71,12 +72,11 @@ impl Caller {
                 needs_start |= matches!(after, After::Start(_));
                 if after == After::Corresponding {
                     needs_tasks = true;
-                    let checked = spec.check_corresponds(&job.spec);
+                    let checked = spec.check_corresponds(&parent_spec);
                     checked
                         .map_err(|message| Error::invalid("dependency", message, "use afterok"))?;
                 }
             }
-            let mut parent = job.as_parent();
             if !needs_tasks {
                 parent.unsuccessful = IndexSet::default();
             }
@@ -87,6 +87,32 @@ impl Caller {
             parents.extend((needs_start || needs_tasks).then_some((id, parent)));
         }
         Ok(parents)
+    }
+
+    /// Finds a parent that the caller may see, purged or not; `None` if it has not finished.
+    async fn find_parent(
+        &self,
+        state: &State,
+        id: JobId,
+        dependents: &[(After, &JobSpec)],
+    ) -> Result<Option<(Arc<JobSpec>, FinishedParent)>, Error> {
+        match self.find_stored(state, id).await? {
+            Some(StoredJob::Active(_)) => return Ok(None),
+            Some(StoredJob::Finished(job)) => return Ok(Some((job.spec.clone(), job.as_parent()))),
+            None => {}
+        }
+        let job = self.find_purged(state, id).await?;
+        let job = job.ok_or_else(|| self.job_not_found(id).with_field("dependency"))?;
+        let needs_tasks = dependents
+            .iter()
+            .any(|(after, _)| *after == After::Corresponding);
+        if needs_tasks && job.is_truncated {
+            let message = format!(
+                "job {id} has been purged, and its tasks were more than {PURGED_RANGES_MAX} ranges"
+            );
+            return Err(Error::invalid("dependency", message, "use afterok"));
+        }
+        Ok(Some((Arc::new(job.spec()), job.parent)))
     }
 }
 

@@ -46,6 +46,10 @@ impl Caller {
             // It was met, and the policy has changed since.
             caller.precondition = None;
         }
+        if let Some(retention) = request.history.map(convert::policy::retention_from_api) {
+            caller.apply(Command::SetRetention(retention)).await?;
+            caller.precondition = None;
+        }
         if let Some(job_policy) = job_policy {
             caller.apply(Command::SetJobPolicy(job_policy)).await?;
         }

@@ -67,6 +67,7 @@ impl From<Error> for ApiError {
             Code::PasswordRequired => (StatusCode::FORBIDDEN, code::PASSWORD_REQUIRED),
             Code::Forbidden => (StatusCode::FORBIDDEN, code::FORBIDDEN),
             Code::NotFound => (StatusCode::NOT_FOUND, code::NOT_FOUND),
+            Code::Purged => (StatusCode::NOT_FOUND, code::PURGED),
             Code::FileNotFound => (StatusCode::NOT_FOUND, code::FILE_NOT_FOUND),
             Code::RequestTimeout => (StatusCode::REQUEST_TIMEOUT, code::REQUEST_TIMEOUT),
             Code::Conflict => (StatusCode::CONFLICT, code::CONFLICT),
@@ -92,6 +93,9 @@ impl From<Error> for ApiError {
             Code::Overloaded => (StatusCode::SERVICE_UNAVAILABLE, code::OVERLOADED),
             Code::NoLeader => (StatusCode::SERVICE_UNAVAILABLE, code::NO_LEADER),
             Code::ShuttingDown => (StatusCode::SERVICE_UNAVAILABLE, code::SHUTTING_DOWN),
+            Code::HistoryUnavailable => {
+                (StatusCode::SERVICE_UNAVAILABLE, code::HISTORY_UNAVAILABLE)
+            }
             Code::OutcomeUnknown => (StatusCode::GATEWAY_TIMEOUT, code::OUTCOME_UNKNOWN),
             Code::DiskFull => (StatusCode::INSUFFICIENT_STORAGE, code::DISK_FULL),
         };
@@ -109,6 +113,7 @@ fn title(error_code: &str) -> &'static str {
         code::PASSWORD_REQUIRED => "Password required",
         code::FORBIDDEN => "Permission denied",
         code::NOT_FOUND => "Not found",
+        code::PURGED => "Purged from the history",
         code::FILE_NOT_FOUND => "File not found",
         code::METHOD_NOT_ALLOWED => "Method not allowed",
         code::CONFLICT => "Conflict with the current state",
@@ -131,6 +136,7 @@ fn title(error_code: &str) -> &'static str {
         code::NODE_UNREACHABLE => "The node cannot be reached",
         code::NO_LEADER => "No leader with a quorum",
         code::SHUTTING_DOWN => "This head is shutting down",
+        code::HISTORY_UNAVAILABLE => "The history is not available on this head",
         code::DISK_FULL => "Not enough disk space",
         code::OUTCOME_UNKNOWN => "The outcome is unknown",
         _ => "Internal server error",

@@ -10,6 +10,7 @@ mod denial_of_service;
 mod events;
 mod files;
 mod fuzz;
+mod history;
 mod identity_providers;
 mod invalid_requests;
 mod job_list;

@@ -22,6 +22,24 @@ pub struct Policy {
     /// Policy for mail and webhooks. Unchanged if absent. Only administrators see it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notifications: Option<NotificationPolicy>,
+    /// Retention of finished jobs, accounting and the audit log. Unchanged if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<Retention>,
+}
+
+/// Retention of the history. The oldest segments are purged first. Sizes are those of the records
+/// before compression and without indexes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Retention {
+    /// Age at which history is purged, in seconds; at least 3600. No limit if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_age_seconds: Option<u64>,
+    /// Size above which history is purged, in bytes; at least 8 segments. No limit if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_bytes: Option<u64>,
+    /// Size of the segments in which history is stored, sent and purged, in bytes; 1 KiB to 8 MiB.
+    pub segment_bytes: u64,
 }
 
 /// Policy for jobs. Absent fields are reset to their defaults.

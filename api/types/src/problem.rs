@@ -68,6 +68,8 @@ pub mod code {
     pub const FORBIDDEN: &str = "FORBIDDEN";
     /// 404: the object does not exist or is not visible to the user.
     pub const NOT_FOUND: &str = "NOT_FOUND";
+    /// 404: the job or task has finished, and the retention policy has removed its records.
+    pub const PURGED: &str = "PURGED";
     /// 404: the directory of the attempt does not contain this file.
     pub const FILE_NOT_FOUND: &str = "FILE_NOT_FOUND";
     /// 405: the path does not support this method.
@@ -115,6 +117,8 @@ pub mod code {
     pub const NO_LEADER: &str = "NO_LEADER";
     /// 503: this head is shutting down. Nothing was changed.
     pub const SHUTTING_DOWN: &str = "SHUTTING_DOWN";
+    /// 503: this head does not have the requested part of the history yet. Use another head.
+    pub const HISTORY_UNAVAILABLE: &str = "HISTORY_UNAVAILABLE";
     /// 507: the disk of the leader is almost full. Nothing was changed.
     pub const DISK_FULL: &str = "DISK_FULL";
     /// 504: the change may or may not be committed. Retry only with the same idempotency key.

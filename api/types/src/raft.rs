@@ -31,6 +31,12 @@ pub struct RaftStatus {
     /// Time since a quorum last acknowledged this leader, in milliseconds. Only set on the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum_ack_age_ms: Option<u64>,
+    /// Size of the retained history, as `history.max_bytes` of the policy counts it.
+    #[serde(default)]
+    pub history_bytes: u64,
+    /// Number of segments of the history that this head has yet to fetch from other heads.
+    #[serde(default)]
+    pub missing_segments: u64,
     /// Members of the Raft group, ordered by ID.
     pub members: Vec<Member>,
 }

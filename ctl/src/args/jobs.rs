@@ -46,7 +46,7 @@ pub struct Ps {
     #[arg(short, long)]
     pub all: bool,
     /// Show only finished jobs, the last to finish first
-    #[arg(long, conflicts_with_all = ["all", "state"])]
+    #[arg(long, visible_alias = "ended", conflicts_with_all = ["all", "state"])]
     pub finished: bool,
     /// Show the jobs of all users (operators only)
     #[arg(short = 'A', long, conflicts_with = "user")]

@@ -272,7 +272,7 @@ impl<'a> Reader<'a> {
 
     /// Handles missing output: not an error if the attempt has not started or never did.
     async fn missing_output(&self, error: CliError) -> Result<MissingOutput, CliError> {
-        if error.kind != ErrorKind::NotFound {
+        if error.kind != ErrorKind::NotFound || error.has_code(code::PURGED) {
             return Err(error);
         }
         let job = wait::poll_job(self.client, self.job, 0).await?;

@@ -194,6 +194,7 @@ fn raft_status_comes_from_the_leader() {
     let expected = "\
 term 3, leader head-2
 log 40, committed 40, applied 40, snapshot none   (reported by head-2)
+history 0
 
 HEAD    ID  ROLE    DESIRED  MATCH  LAG  ADDRESS
 head-1   1  voter   voter       35    5  127.0.0.1:1

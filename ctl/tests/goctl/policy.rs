@@ -20,6 +20,7 @@ fn policy() -> Value {
             "publish_access": {"everyone": false, "projects": ["lab"]},
             "suspend_keeps_cpu": true, "max_suspend_seconds": 3600, "max_extension_seconds": 600,
         },
+        "history": {"max_age_seconds": 34_560_000, "segment_bytes": 2_097_152},
     })
 }
 
@@ -54,6 +55,9 @@ heartbeat          250ms
 suspect-after      2s
 lease              60s
 lease-margin       15s
+history-max-age    400d
+history-max-size   -
+history-segment    2M
 ";
     assert_eq!(home.run(&["admin", "policy", "show"]).success(), expected);
     assert_eq!(home.run(&["admin", "policy"]).success(), expected);
@@ -71,6 +75,7 @@ fn omitted_policy_options_stay_unchanged() {
     home.run(&args).success();
     let mut expected = policy();
     expected.as_object_mut().unwrap().remove("timeouts");
+    expected.as_object_mut().unwrap().remove("history");
     let rules = &mut expected["jobs"];
     rules["user_quota"] = json!({"memory_bytes": 68_719_476_736_u64, "core_hours": 100.0,
         "disk_bytes": 5_368_709_120_u64});
@@ -94,6 +99,11 @@ fn omitted_policy_options_stay_unchanged() {
     let mut timeouts = policy()["timeouts"].clone();
     timeouts["lease_ms"] = json!(120_000);
     assert_eq!(head.requests()[5].json(), json!({ "timeouts": timeouts }));
+    home.run(&["admin", "policy", "set", "--history-max-size", "1G"])
+        .success();
+    let mut history = policy()["history"].clone();
+    history["max_bytes"] = json!(1 << 30);
+    assert_eq!(head.requests()[7].json(), json!({ "history": history }));
 }
 
 #[test]

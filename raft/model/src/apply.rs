@@ -17,6 +17,7 @@ mod disk_usage;
 mod edit;
 mod extend;
 mod finish;
+mod history;
 mod join;
 mod node;
 mod notifications;
@@ -130,6 +131,8 @@ impl ApplyContext<'_> {
             Command::SetQuota(set) => self.set_quota(&set),
             Command::ResetUsage(subject) => self.reset_usage(subject),
             Command::SetJobPolicy(job_policy) => self.set_job_policy(job_policy),
+            Command::SetRetention(retention) => self.set_retention(retention),
+            Command::PurgeHistory(point) => Ok(self.purge_history(point)),
             Command::SyncUser(sync) => self.sync_user(sync),
             Command::PutIdentityProvider(provider) => self.put_identity_provider(provider),
             Command::RemoveIdentityProvider(name) => self.remove_identity_provider(&name),

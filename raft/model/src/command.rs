@@ -20,6 +20,7 @@ pub use reply::{CancelResult, ObjectKind, PlacementError, Rejection, Reply, Upda
 
 use crate::account::{IdentityProvider, Role, SshKey, Token, TokenId, UnixIds, User, UserName};
 use crate::disk_usage::DiskUsage;
+use crate::history::{PurgePoint, Retention};
 use crate::id::{ClusterId, NodeId};
 use crate::node::{DesiredRaftRole, NodeInfo, NodeRole, NodeStatus};
 use crate::notification::{NotificationPolicy, UpdateNotifications};
@@ -131,6 +132,10 @@ pub enum Command {
     UpdateNotifications(UpdateNotifications),
     /// Suspends, resumes or requeues the tasks of jobs that are on nodes.
     ControlJobs(ControlJobs),
+    /// Sets how much history the heads keep.
+    SetRetention(Retention),
+    /// Purges the history up to a point. Each head removes the records in the background.
+    PurgeHistory(PurgePoint),
 }
 
 impl Command {

@@ -25,6 +25,7 @@ pub mod disk_usage;
 pub mod format;
 pub mod gpu;
 pub mod histogram;
+pub mod history;
 pub mod id;
 pub mod image;
 pub mod index_set;

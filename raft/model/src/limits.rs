@@ -66,6 +66,17 @@ pub const CLOCK_SKEW_MAX: Millis = Millis::seconds(300);
 /// Expired records that one log entry removes.
 pub const EXPIRE_BATCH_MAX: usize = 10_000;
 
+/// Minimum age at which history is purged: clients must have time to read the result of a job.
+pub const RETENTION_AGE_MIN: Millis = Millis::seconds(3600);
+/// Minimum size of the retained history, in segments.
+pub const RETAINED_SEGMENTS_MIN: u64 = 8;
+/// Minimum size at which a segment of the history is closed.
+pub const SEGMENT_SIZE_MIN: Bytes = Bytes(1 << 10);
+/// Maximum size at which a segment is closed. With its last record, it must fit into a message.
+pub const SEGMENT_SIZE_MAX: Bytes = Bytes::mebi(8);
+/// Ranges of indices and unsuccessful tasks that are kept of a purged array.
+pub const PURGED_RANGES_MAX: usize = 1_000;
+
 /// Tasks of one array.
 pub const ARRAY_TASKS_MAX: u64 = 100_000_000;
 /// Highest index of a task.

@@ -60,6 +60,7 @@ impl Command {
             | Command::PutVolume(_)
             | Command::RemoveVolume(_)
             | Command::SetTimeouts(_)
+            | Command::SetRetention(_)
             | Command::PutProject(_)
             | Command::RemoveProject(_)
             | Command::PutQueue(_)
@@ -77,6 +78,7 @@ impl Command {
             | Command::UpdateNodeStatus(_)
             | Command::RedeemJoinToken(_)
             | Command::Expire
+            | Command::PurgeHistory(_)
             | Command::ClearPreviousLeases(_)
             | Command::ReportNodeCondition(_)
             | Command::SyncUser(_)

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::account::User;
+use crate::history::Retention;
 use crate::limits;
 use crate::notification::NotificationPolicy;
 use crate::project::AccessList;
@@ -239,6 +240,8 @@ pub struct Policy {
     pub jobs: JobPolicy,
     /// The policy for notifications.
     pub notifications: NotificationPolicy,
+    /// How much history the heads keep.
+    pub retention: Retention,
 }
 
 /// Leases granted before the timeouts were shortened. A worker that has been disconnected since

@@ -29,6 +29,7 @@ use crate::account::{IdentityProvider, SshKey, Token, TokenId, User, UserName};
 use crate::class::JobClass;
 use crate::dependency::{FinishedParent, Trigger};
 use crate::disk_usage::DiskUsage;
+use crate::history::PurgePoint;
 use crate::id::{ClusterId, JobId, NodeId, TaskId};
 use crate::job::Job;
 use crate::limits;
@@ -125,6 +126,8 @@ pub struct Meta {
     /// The cluster time: the latest timestamp applied. It moves backwards only if a wrong clock had
     /// set it ahead by more than [`limits::CLOCK_SKEW_MAX`].
     pub now: Timestamp,
+    /// Up to where the history is purged.
+    pub purged: PurgePoint,
 }
 
 /// The jobs that were created with an idempotency key.

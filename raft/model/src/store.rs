@@ -16,6 +16,7 @@ use crate::accounting::{AuditEvent, UsageQuery, UsageTotals};
 use crate::attempt::Outcome;
 use crate::change::EventBatch;
 use crate::command::{Command, Reply};
+use crate::history::PurgedJob;
 use crate::id::{JobId, LogIndex, NodeId, TaskId};
 use crate::job::FinishedJob;
 use crate::state::State;
@@ -52,22 +53,28 @@ pub trait ReplicatedStore: Send + Sync {
     /// Waits until an entry after `index` is applied here, and returns the last applied index.
     fn wait_applied(&self, index: LogIndex) -> BoxFuture<'_, LogIndex>;
 
-    /// Reads a finished job from disk.
+    /// Reads a finished job from disk; `None` if it has been purged.
     ///
     /// # Errors
-    /// [`StoreError::Storage`].
+    /// [`StoreError::HistoryUnavailable`].
     fn finished_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<FinishedJob>, StoreError>>;
 
-    /// Reads a finished task of an array from disk; `None` if it had no attempt.
+    /// Reads what remains of a purged job; `None` if it has not been purged.
     ///
     /// # Errors
-    /// [`StoreError::Storage`].
+    /// [`StoreError::HistoryUnavailable`].
+    fn purged_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<PurgedJob>, StoreError>>;
+
+    /// Reads a finished task of an array from disk; `None` if it had no attempt or has been purged.
+    ///
+    /// # Errors
+    /// [`StoreError::HistoryUnavailable`].
     fn finished_task(&self, id: TaskId) -> BoxFuture<'_, Result<Option<FinishedTask>, StoreError>>;
 
     /// Finds finished jobs, most recently finished first.
     ///
     /// # Errors
-    /// [`StoreError::Storage`].
+    /// [`StoreError::HistoryUnavailable`].
     fn finished_jobs(
         &self,
         search: FinishedJobQuery,
@@ -87,7 +94,7 @@ pub trait ReplicatedStore: Send + Sync {
     /// Sums accounting records, grouped as the query requests.
     ///
     /// # Errors
-    /// [`StoreError::Storage`].
+    /// [`StoreError::HistoryUnavailable`].
     fn usage(
         &self,
         search: UsageQuery,
@@ -96,7 +103,7 @@ pub trait ReplicatedStore: Send + Sync {
     /// Reads the audit log, newest first.
     ///
     /// # Errors
-    /// [`StoreError::Storage`].
+    /// [`StoreError::HistoryUnavailable`].
     fn audit(&self, search: AuditQuery) -> BoxFuture<'_, Result<AuditPage, StoreError>>;
 
     /// The leader, as far as this node knows.
@@ -201,6 +208,9 @@ pub enum StoreError {
     OutcomeUnknown,
     /// The disk of this head failed; the head stops.
     Storage(String),
+    /// This head has not received the requested part of the history yet, or cannot read it. Retry
+    /// at another head.
+    HistoryUnavailable,
     /// This head is shutting down.
     Stopped,
 }
@@ -213,6 +223,9 @@ impl fmt::Display for StoreError {
             StoreError::NoSpace => write!(f, "the disk of the leader is nearly full"),
             StoreError::OutcomeUnknown => write!(f, "timeout, the outcome is unknown"),
             StoreError::Storage(what) => write!(f, "storage error: {what}"),
+            StoreError::HistoryUnavailable => {
+                write!(f, "this part of the history is not available on this head")
+            }
             StoreError::Stopped => write!(f, "this head is shutting down"),
         }
     }

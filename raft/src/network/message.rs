@@ -38,6 +38,11 @@ pub(crate) enum Request {
     ReadIndex,
     /// Response: the head's uncorrected wall clock, in milliseconds since 1970 (`u64`).
     Clock,
+    /// Requests a segment of the history by number. Response: `Option<Blob>` with the encoded
+    /// `Segment`, if the head has it.
+    Segment(u64),
+    /// Response: how many segments before this number the head lacks (`u64`).
+    MissingSegments(u64),
 }
 
 impl Authorize for Request {
@@ -54,6 +59,8 @@ impl Authorize for Request {
             | Request::Snapshot { .. }
             | Request::Propose(_)
             | Request::ReadIndex
+            | Request::Segment(_)
+            | Request::MissingSegments(_)
             | Request::Clock => PeerRole::Head,
         }
     }

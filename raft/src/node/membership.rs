@@ -2,7 +2,8 @@
 //!
 //! A new member joins as a learner and becomes a voter once it has caught up, so that adding it
 //! never makes a quorum harder to reach. Each step is planned from the current members, which makes
-//! an interrupted change safe to repeat.
+//! an interrupted change safe to repeat. A member that leaves stays a learner until a majority of
+//! the remaining voters has the whole history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,6 +53,7 @@ impl RaftNode {
                 reason: "at least one voter is required".into(),
             });
         }
+        let mut release_checks = 0;
         for _ in 0..limits::MEMBER_STEPS_MAX {
             let metrics = self.wait_stable_membership().await?;
             if metrics.current_leader != Some(self.me().0) {
@@ -60,7 +62,15 @@ impl RaftNode {
             }
             match next_step(self.me().0, &current(&metrics), &voters, &all) {
                 Step::Done => return Ok(()),
-                Step::Change { change, retain } => self.change(change, retain).await?,
+                Step::Change { change, retain } => {
+                    let retain = retain || !self.can_apply(&change, &voters).await;
+                    if retain && matches!(change, ChangeMembers::RemoveNodes(_)) {
+                        release_checks += 1;
+                        wait_for_history(release_checks).await?;
+                    } else {
+                        self.change(change, retain).await?;
+                    }
+                }
                 Step::Promote(node) => {
                     self.wait_caught_up(node).await?;
                     self.change(ChangeMembers::AddVoterIds(BTreeSet::from([node])), true)
@@ -73,6 +83,20 @@ impl RaftNode {
         Err(RaftError::Membership {
             reason: "too many steps".into(),
         })
+    }
+
+    /// False if a change removes a member whose history the `voters` may still need.
+    async fn can_apply(&self, change: &Change, voters: &BTreeSet<u64>) -> bool {
+        let (ChangeMembers::RemoveVoters(nodes) | ChangeMembers::RemoveNodes(nodes)) = change
+        else {
+            return true;
+        };
+        for node in nodes {
+            if !self.can_release(*node, voters).await {
+                return false;
+            }
+        }
+        true
     }
 
     /// Waits until no membership change is in progress and returns the metrics.
@@ -173,6 +197,16 @@ impl RaftNode {
             .map(drop)
             .map_err(|_| RaftError::TimedOut("leadership transfer"))
     }
+}
+
+/// Waits before the next check of [`RaftNode::can_release`]; fails after the last one.
+async fn wait_for_history(checks: usize) -> Result<(), RaftError> {
+    if checks >= limits::RELEASE_CHECKS_MAX {
+        let reason = "a removed head stays a learner until most voters have the history".into();
+        return Err(RaftError::Membership { reason });
+    }
+    tokio::time::sleep(limits::HISTORY_INTERVAL).await;
+    Ok(())
 }
 
 /// True if the effective membership is committed, which the next change requires.

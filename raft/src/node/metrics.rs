@@ -45,12 +45,15 @@ impl RaftNode {
     /// The current raft status.
     pub fn status(&self) -> RaftStatus {
         let mut status = to_status(&self.metrics());
-        status.applied = self.state_machine().view().index;
+        let view = self.state_machine().view();
+        status.applied = view.index;
+        status.history_bytes = view.catalog.bytes();
+        status.missing_segments = view.missing_segments();
         status
     }
 
     /// Notifies when the term, leader, role, members or newest snapshot change. The log positions
-    /// in the value are those at the last such change.
+    /// in the value are those at the last such change, and the fields about the history are 0.
     pub fn status_changes(&self) -> watch::Receiver<RaftStatus> {
         self.0.status.subscribe()
     }
@@ -122,6 +125,7 @@ fn to_status(metrics: &RaftMetrics) -> RaftStatus {
         millis_since_quorum_ack: since_quorum_ack(metrics)
             .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
         members: members.collect(),
+        ..RaftStatus::default()
     }
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::accounting::{UsageQuery, UsageRecord, UsageTotals};
+use model::history::PurgedJob;
 use model::job::FinishedJob;
 use model::store::{
     AuditPage, AuditQuery, BoxFuture, CommitResult, FinishedJobPage, FinishedJobQuery,
@@ -26,6 +27,7 @@ use crate::limits;
 use crate::network::message::{ProposeResponse, ReadIndexResponse, Request};
 use crate::network::peers::{Priority, RpcError};
 use crate::state_machine::history::UsageCursor;
+use crate::state_machine::segment::MissingSegment;
 use crate::state_machine::{StateView, finished_jobs, history};
 use crate::types::{Blob, Proposal};
 
@@ -69,18 +71,22 @@ impl ReplicatedStore for RaftNode {
     }
 
     fn finished_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<FinishedJob>, StoreError>> {
-        Box::pin(self.query(move |view| finished_jobs::job(view, id)))
+        Box::pin(self.query_history(move |view| finished_jobs::job(view, id)))
+    }
+
+    fn purged_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<PurgedJob>, StoreError>> {
+        Box::pin(self.query_history(move |view| finished_jobs::purged_job(view, id)))
     }
 
     fn finished_task(&self, id: TaskId) -> BoxFuture<'_, Result<Option<FinishedTask>, StoreError>> {
-        Box::pin(self.query(move |view| finished_jobs::task(view, id)))
+        Box::pin(self.query_history(move |view| finished_jobs::task(view, id)))
     }
 
     fn finished_jobs(
         &self,
         search: FinishedJobQuery,
     ) -> BoxFuture<'_, Result<FinishedJobPage, StoreError>> {
-        Box::pin(self.query(move |view| finished_jobs::page(view, &search)))
+        Box::pin(self.query_history(move |view| finished_jobs::page(view, &search)))
     }
 
     fn events(
@@ -95,11 +101,11 @@ impl ReplicatedStore for RaftNode {
         &self,
         search: UsageQuery,
     ) -> BoxFuture<'_, Result<BTreeMap<String, UsageTotals>, StoreError>> {
-        Box::pin(self.query(move |view| history::usage(view, &search)))
+        Box::pin(self.query_history(move |view| history::usage(view, &search)))
     }
 
     fn audit(&self, search: AuditQuery) -> BoxFuture<'_, Result<AuditPage, StoreError>> {
-        Box::pin(self.query(move |view| history::audit(view, &search)))
+        Box::pin(self.query_history(move |view| history::audit(view, &search)))
     }
 
     fn leader(&self) -> Option<NodeId> {
@@ -112,13 +118,13 @@ impl RaftNode {
     /// the position after the last one.
     ///
     /// # Errors
-    /// [`StoreError::Storage`].
+    /// [`StoreError::HistoryUnavailable`].
     pub async fn usage_records(
         &self,
         cursor: UsageCursor,
         limit: usize,
     ) -> Result<(Vec<UsageRecord>, UsageCursor), StoreError> {
-        self.query(move |view| history::usage_records(view, &cursor, limit))
+        self.query_history(move |view| history::usage_records(view, &cursor, limit))
             .await
     }
 
@@ -375,6 +381,22 @@ impl RaftNode {
         let view = self.state_machine().view();
         let response = self.env().run(move || read(&view)).await;
         response.map_err(|error| StoreError::Storage(error.to_string()))
+    }
+
+    /// Another head can answer what this one lacks or cannot read.
+    async fn query_history<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&StateView) -> std::io::Result<T> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        self.query(move |view| Ok(read(view)))
+            .await?
+            .map_err(|error| {
+                let is_missing = error.get_ref().is_some_and(|it| it.is::<MissingSegment>());
+                if !is_missing && self.is_running() {
+                    tracing::error!(%error, "cannot read the history");
+                }
+                StoreError::HistoryUnavailable
+            })
     }
 }
 

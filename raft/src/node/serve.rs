@@ -12,6 +12,7 @@ use super::RaftNode;
 use crate::error::io_error;
 use crate::limits;
 use crate::network::message::{PeerHello, PeerHelloAck, ReadIndexResponse, Request};
+use crate::network::peers::Priority;
 use crate::snapshot::transfer::{Assembler, Chunk, FileInfo};
 use crate::snapshot::{RaftSnapshot, Snapshot};
 use crate::types::{SnapshotMeta, TypeConfig, Vote};
@@ -149,6 +150,14 @@ async fn handle(head: &RaftNode, mut stream: Stream) -> Result<(), TransportErro
             sender.send(&response).await?;
         }
         Request::Clock => sender.send(&head.env().now().0).await?,
+        Request::Segment(number) => {
+            sender.set_priority(Priority::Snapshot as i32)?;
+            sender.send(&head.encoded_segment(number).await).await?;
+        }
+        Request::MissingSegments(end) => {
+            let count = head.state_machine().view().segments.missing_count(end);
+            sender.send(&count).await?;
+        }
     }
     sender.finish()
 }

@@ -6,18 +6,24 @@
 //! index. Steps and bytes per page are limited ([`limits::FINISHED_STEPS_MAX`],
 //! [`limits::FINISHED_PAGE_BYTES_MAX`]): a page may therefore have a next cursor although it is not
 //! full (`docs/adr/0017-indexes-of-finished-jobs.md`).
+//!
+//! The jobs of the open segment are in memory and have no index. A query fails with
+//! [`MissingSegment`] if a segment that this head lacks could change its result.
 
+use std::cmp::Reverse;
 use std::io;
 
 use model::attempt::Outcome;
+use model::history::PurgedJob;
 use model::job::FinishedJob;
 use model::store::{FinishedJobPage, FinishedJobQuery};
 use model::task::FinishedTask;
 use model::{JobId, TaskId, Timestamp};
 
 use super::keys::{self, IndexedField, SortKey};
-use super::{StateView, indexing};
-use crate::database::{Cursor, Reader, WriteBatch};
+use super::segment::{MissingSegment, Record};
+use super::{StateView, segment_layout};
+use crate::database::{Cursor, Reader};
 use crate::error::io_error;
 use crate::limits;
 
@@ -28,33 +34,53 @@ const SEEK_STEPS: usize = 8;
 /// Cost of reading a job's record, in steps.
 const RECORD_STEPS: usize = 8;
 
-/// Stores finished jobs with all their index entries.
-pub(crate) fn put(batch: &mut WriteBatch, jobs: &[FinishedJob]) {
-    for job in jobs {
-        batch.put(keys::finished_job(job.id), model::format::encode(job));
-    }
-    let by_time = |job: &FinishedJob| keys::by_time(job.finished_at, job.id);
-    indexing::put_list(batch, jobs.iter().map(by_time));
-    let by_owner = |job: &FinishedJob| keys::by_owner(&job.owner, job.finished_at, job.id);
-    indexing::put_list(batch, jobs.iter().map(by_owner));
-    indexing::put(batch, jobs);
-}
-
-/// Reads a finished job.
+/// Reads a finished job; `None` if it is purged.
 pub(crate) fn job(view: &StateView, id: JobId) -> io::Result<Option<FinishedJob>> {
-    match view.db.get(&keys::finished_job(id))? {
-        Some(bytes) => parse(id, Some(&bytes)).map(Some),
-        None => Ok(None),
+    if let Some(job) = open_jobs(view).find(|job| job.id == id) {
+        return Ok(Some(job.clone()));
+    }
+    let (db, missing) = view.segments.database(view.catalog.open().number);
+    db.read(|reader| {
+        let job = segment_layout::get(reader, &keys::finished_job(id))?;
+        match missing {
+            Some(number) if job.is_none() && reader.get(&keys::purged_job(id))?.is_none() => {
+                Err(MissingSegment(number).into())
+            }
+            Some(_) | None => Ok(job),
+        }
+    })
+}
+
+/// Reads what remains of a job for which [`job`] returned `None`.
+pub(crate) fn purged_job(view: &StateView, id: JobId) -> io::Result<Option<PurgedJob>> {
+    let (db, missing) = view.segments.database(view.catalog.open().number);
+    let job = db.read(|reader| segment_layout::get(reader, &keys::purged_job(id)))?;
+    match missing {
+        Some(number) if job.is_none() && number < view.catalog.first().number => {
+            Err(MissingSegment(number).into())
+        }
+        Some(_) | None => Ok(job),
     }
 }
 
-/// Reads a finished task of an array.
+/// Reads a finished task of an array; `None` if it had no attempt or is purged.
 pub(crate) fn task(view: &StateView, id: TaskId) -> io::Result<Option<FinishedTask>> {
-    let record = view.db.get(&keys::finished_task(id))?;
-    let task = record
-        .map(|bytes| model::format::decode(&bytes))
-        .transpose();
-    task.map_err(|reason| io_error(format!("cannot decode finished task {id}: {reason}")))
+    let mut open = view.catalog.open_records().filter_map(Record::as_task);
+    if let Some(task) = open.find(|task| task.id == id) {
+        return Ok(Some(task.clone()));
+    }
+    let (db, missing) = view.segments.database(view.catalog.open().number);
+    let task = db.read(|reader| segment_layout::task(reader, id))?;
+    match missing {
+        Some(number) if task.is_none() && number >= view.catalog.first().number => {
+            Err(MissingSegment(number).into())
+        }
+        Some(_) | None => Ok(task),
+    }
+}
+
+fn open_jobs(view: &StateView) -> impl Iterator<Item = &FinishedJob> {
+    view.catalog.open_records().filter_map(Record::as_job)
 }
 
 /// Decodes the record of an indexed job, which must exist.
@@ -91,12 +117,55 @@ pub(crate) fn page_with_steps(
     let last = query
         .since
         .map_or(SortKey::LAST, |since| SortKey::new(since, JobId(0)));
-    view.db.read(|reader| {
+    let (db, missing) = view.segments.database(view.catalog.open().number);
+    let (mut page, steps) = db.read(|reader| {
         let mut lists = lists(reader, query, first)?;
         let mut intersection = Intersection { last, steps: 0 };
         let page = intersection.page(reader, &mut lists, query, first)?;
         Ok((page, intersection.steps))
-    })
+    })?;
+    add_open_jobs(view, query, &mut page);
+    // The page covers the time from `oldest` on.
+    let oldest = page.next.map(|(at, _)| at).max(query.since);
+    let segments = view.catalog.segments();
+    let mut uncertain = segments.take_while(|info| Some(info.number) <= missing);
+    match missing {
+        Some(number) if uncertain.any(|info| Some(info.latest) >= oldest) => {
+            Err(MissingSegment(number).into())
+        }
+        Some(_) | None => Ok((page, steps)),
+    }
+}
+
+/// Merges the matching jobs of the open segment into a page of the closed ones. The store may have
+/// them too, if the segment was closed after the view.
+fn add_open_jobs(view: &StateView, query: &FinishedJobQuery, page: &mut FinishedJobPage) {
+    let position = |job: &FinishedJob| (job.finished_at, job.id);
+    let belongs = |job: &&FinishedJob| {
+        query.after.is_none_or(|after| position(job) < after)
+            && page.next.is_none_or(|next| position(job) >= next)
+            && query.matches(job)
+    };
+    let mut jobs: Vec<&FinishedJob> = open_jobs(view).filter(belongs).collect();
+    if jobs.is_empty() {
+        return;
+    }
+    jobs.extend(&page.jobs);
+    jobs.sort_by_key(|job| Reverse(position(job)));
+    jobs.dedup_by_key(|job| job.id);
+    let limit = query.limit.clamp(1, limits::FINISHED_PAGE_MAX);
+    let mut bytes = 0;
+    let fits = |job: &&&FinishedJob| {
+        let has_room = bytes < limits::FINISHED_PAGE_BYTES_MAX;
+        bytes += job.spec.heap_bytes();
+        has_room
+    };
+    let kept = jobs.iter().take(limit).take_while(fits);
+    let kept: Vec<FinishedJob> = kept.map(|job| FinishedJob::clone(job)).collect();
+    if kept.len() < jobs.len() {
+        page.next = kept.last().map(position);
+    }
+    page.jobs = kept;
 }
 
 /// The sort key where the page begins; `None` if nothing can match.

@@ -1,15 +1,18 @@
-//! Queries on the state machine's database: events, audit log and usage records. Finished jobs are
-//! in `finished_jobs`.
+//! Queries for events, the audit log and usage records. Finished jobs are in `finished_jobs`.
+//!
+//! A query that needs a segment that this head lacks fails with [`super::segment::MissingSegment`].
 
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
 
-use model::accounting::{AuditEvent, UsageQuery, UsageRecord, UsageTotals};
+use model::accounting::{UsageQuery, UsageRecord, UsageTotals};
 use model::store::{AuditPage, AuditQuery};
 use model::{EventBatch, LogIndex, Timestamp};
 
-use super::{StateView, keys};
+use super::keys::{self, Block};
+use super::segment::{Record, SegmentInfo};
+use super::{StateView, segment_layout};
 use crate::error::io_error;
 use crate::limits;
 
@@ -44,73 +47,87 @@ pub(crate) fn events(
 
 /// Matching audit events, newest first. A page never splits the events of one log entry.
 pub(crate) fn audit(view: &StateView, query: &AuditQuery) -> io::Result<AuditPage> {
-    // The database may already contain newer entries than the view.
-    let newest = view.index.0.saturating_add(1);
-    let before = query.before.map_or(newest, |before| before.0.min(newest));
-    let Some(first) = before.checked_sub(1) else {
-        return Ok(AuditPage::default());
-    };
+    let before = query.before.unwrap_or(LogIndex(u64::MAX));
     let limit = query.limit.clamp(1, limits::AUDIT_PAGE_MAX);
-    let (mut page, mut scanned) = (AuditPage::default(), 0);
-    let mut last = None;
-    let from = keys::audit(LogIndex(first), u32::MAX);
-    view.db
-        .scan(&from, &keys::prefix_end(&keys::AUDIT), |key, value| {
-            let index = keys::parse_audit(key);
-            let index = index.ok_or_else(|| io_error("malformed key in the audit log"))?;
-            let full = page.events.len() >= limit || scanned >= limits::AUDIT_SCAN_MAX;
-            if full && last != Some(index) {
-                page.next = last;
-                return Ok(ControlFlow::Break(()));
+    let (mut page, mut scanned, mut last) = (AuditPage::default(), 0, None);
+    let is_full =
+        |page: &AuditPage, scanned| page.events.len() >= limit || scanned >= limits::AUDIT_SCAN_MAX;
+    let segments = view.catalog.segments().rev();
+    for info in segments.filter(|info| info.audit_events > 0 && info.first_index < before) {
+        if is_full(&page, scanned) && last != Some(info.last_index) {
+            page.next = last;
+            break;
+        }
+        with_records(view, info, Block::Audit, |records| {
+            for record in records.iter().rev() {
+                let Record::Audit(index, event) = record else {
+                    continue;
+                };
+                if *index >= before {
+                    continue;
+                }
+                if is_full(&page, scanned) && last != Some(*index) {
+                    page.next = last;
+                    return;
+                }
+                (scanned, last) = (scanned + 1, Some(*index));
+                let user = query.user.as_ref();
+                if user.is_none_or(|user| *user == event.actor.user) {
+                    page.events.push((*index, event.clone()));
+                }
             }
-            scanned += 1;
-            last = Some(index);
-            let event: AuditEvent = model::format::decode(value)
-                .map_err(|reason| io_error(format!("cannot decode an audit event: {reason}")))?;
-            let user = query.user.as_ref();
-            if user.is_none_or(|user| *user == event.actor.user) {
-                page.events.push((index, event));
-            }
-            Ok(ControlFlow::Continue(()))
         })?;
+        if page.next.is_some() {
+            break;
+        }
+    }
     Ok(page)
 }
 
 /// A position among the usage records, which are ordered as they were written.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct UsageCursor(Vec<u8>);
+pub struct UsageCursor {
+    /// Earlier records are skipped.
+    since: Timestamp,
+    /// The number of a segment, and how many of its usage records are before the position.
+    position: (u64, usize),
+}
 
 impl From<Timestamp> for UsageCursor {
     /// The position before all records written at this cluster time or later.
-    fn from(at: Timestamp) -> UsageCursor {
-        UsageCursor(keys::usage_records_from(at).to_vec())
+    fn from(since: Timestamp) -> UsageCursor {
+        let position = (0, 0);
+        UsageCursor { since, position }
     }
 }
 
 /// Up to `limit` usage records from a position on, and the position after the last one.
 pub(crate) fn usage_records(
     view: &StateView,
-    position: &UsageCursor,
+    cursor: &UsageCursor,
     limit: usize,
 ) -> io::Result<(Vec<UsageRecord>, UsageCursor)> {
     let limit = limit.clamp(1, limits::ACCOUNTING_PAGE_MAX);
-    let (mut records, mut next) = (Vec::new(), position.clone());
-    let until = keys::usage_records_from(Timestamp(u64::MAX));
-    view.db.scan(&position.0, &until, |key, value| {
-        records.push(decode_usage_record(value)?);
-        next = UsageCursor([key, &[0]].concat());
-        Ok(if records.len() >= limit {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        })
-    })?;
-    Ok((records, next))
-}
-
-fn decode_usage_record(value: &[u8]) -> io::Result<UsageRecord> {
-    let record = model::format::decode(value);
-    record.map_err(|reason| io_error(format!("cannot decode a usage record: {reason}")))
+    let (mut page, mut next) = (Vec::new(), cursor.clone());
+    let is_ahead =
+        |info: &&SegmentInfo| info.number >= cursor.position.0 && info.latest >= cursor.since;
+    for info in view.catalog.segments().filter(is_ahead) {
+        with_records(view, info, Block::Usage, |records| {
+            for (count, (at, record)) in (1..).zip(usage_of(records)) {
+                let position = (info.number, count);
+                if position > cursor.position && at >= cursor.since && page.len() < limit {
+                    page.push(record.clone());
+                    next.position = position;
+                }
+            }
+        })?;
+        if page.len() == limit {
+            break;
+        }
+        // Segments without usage records are not read again.
+        next.position = next.position.max((info.number, 0));
+    }
+    Ok((page, next))
 }
 
 /// Totals over usage records, grouped as the query says.
@@ -119,13 +136,40 @@ pub(crate) fn usage(
     query: &UsageQuery,
 ) -> io::Result<BTreeMap<String, UsageTotals>> {
     let mut totals = BTreeMap::new();
-    let (from, until) = (
-        keys::usage_records_from(query.since),
-        keys::usage_records_from(query.until),
-    );
-    view.db.scan(&from, &until, |_, value| {
-        query.add(&mut totals, &decode_usage_record(value)?);
-        Ok(ControlFlow::Continue(()))
-    })?;
+    let overlaps = |info: &&SegmentInfo| info.latest >= query.since && info.earliest < query.until;
+    for info in view.catalog.segments().filter(overlaps) {
+        with_records(view, info, Block::Usage, |records| {
+            for (at, record) in usage_of(records) {
+                if (query.since..query.until).contains(&at) {
+                    query.add(&mut totals, record);
+                }
+            }
+        })?;
+    }
     Ok(totals)
+}
+
+fn usage_of<'a>(records: &[&'a Record]) -> impl Iterator<Item = (Timestamp, &'a UsageRecord)> {
+    records.iter().filter_map(|record| match *record {
+        Record::Usage(at, record) => Some((*at, &**record)),
+        Record::Job(_) | Record::Task(_) | Record::Audit(..) => None,
+    })
+}
+
+/// Calls `visit` with the records of a block, or with all records of the open segment.
+fn with_records(
+    view: &StateView,
+    info: &SegmentInfo,
+    block: Block,
+    visit: impl FnOnce(&[&Record]),
+) -> io::Result<()> {
+    if info.number == view.catalog.open().number {
+        visit(&view.catalog.open_records().collect::<Vec<_>>());
+    } else {
+        let (db, _) = view.segments.database(0);
+        let records: Vec<Record> =
+            db.read(|reader| segment_layout::block(reader, info.number, block))?;
+        visit(&records.iter().collect::<Vec<_>>());
+    }
+    Ok(())
 }

@@ -1,37 +1,45 @@
-//! Secondary index of finished jobs, written in the same batch as the jobs.
+//! Stores finished jobs with their secondary indexes, and deletes them.
 
 use model::job::FinishedJob;
 
 use super::keys::{self, IndexedField};
 use crate::database::WriteBatch;
 
-/// Adds finished jobs to the index.
-pub(crate) fn put(batch: &mut WriteBatch, jobs: &[FinishedJob]) {
-    let key = |field, value: &str, job: &FinishedJob| {
-        keys::by_index(field, value, job.finished_at, job.id)
-    };
-    let project = |job: &FinishedJob| key(IndexedField::Project, &job.spec.project, job);
-    put_list(batch, jobs.iter().map(project));
-    let queue = |job: &FinishedJob| key(IndexedField::Queue, &job.spec.queue, job);
-    put_list(batch, jobs.iter().map(queue));
-    let image = |job: &FinishedJob| key(IndexedField::Image, &job.spec.image, job);
-    put_list(batch, jobs.iter().map(image));
-    let state = |job: &FinishedJob| key(IndexedField::State, job.outcome.as_str(), job);
-    put_list(batch, jobs.iter().map(state));
-    let tagged = jobs
-        .iter()
-        .flat_map(|job| job.spec.tags.iter().map(move |tag| (tag, job)));
-    put_list(
-        batch,
-        tagged.map(|(tag, job)| key(IndexedField::Tag, tag, job)),
-    );
-}
-
-/// Adds keys in sorted order, which makes RocksDB's memtable inserts cheaper.
-pub(crate) fn put_list(batch: &mut WriteBatch, keys: impl Iterator<Item = Vec<u8>>) {
-    let mut keys: Vec<Vec<u8>> = keys.collect();
-    keys.sort_unstable();
-    for key in keys {
+/// Stores finished jobs with all their index entries.
+pub(crate) fn put(batch: &mut WriteBatch, jobs: &[&FinishedJob]) {
+    for job in jobs {
+        batch.put(keys::finished_job(job.id), model::format::encode(job));
+    }
+    for key in index_keys(jobs) {
         batch.put(key, []);
     }
+}
+
+/// Deletes what [`put`] has stored.
+pub(crate) fn delete(batch: &mut WriteBatch, jobs: &[&FinishedJob]) {
+    for job in jobs {
+        batch.delete(keys::finished_job(job.id));
+    }
+    for key in index_keys(jobs) {
+        batch.delete(key);
+    }
+}
+
+/// The keys are sorted, which makes RocksDB's memtable inserts cheaper.
+fn index_keys(jobs: &[&FinishedJob]) -> Vec<Vec<u8>> {
+    let mut all = Vec::new();
+    for job in jobs {
+        let key = |field, value: &str| keys::by_index(field, value, job.finished_at, job.id);
+        all.extend([
+            keys::by_time(job.finished_at, job.id),
+            keys::by_owner(&job.owner, job.finished_at, job.id),
+            key(IndexedField::Project, &job.spec.project),
+            key(IndexedField::Queue, &job.spec.queue),
+            key(IndexedField::Image, &job.spec.image),
+            key(IndexedField::State, job.outcome.as_str()),
+        ]);
+        all.extend(job.spec.tags.iter().map(|tag| key(IndexedField::Tag, tag)));
+    }
+    all.sort_unstable();
+    all
 }

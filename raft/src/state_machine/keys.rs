@@ -1,8 +1,8 @@
-//! Keys of the state machine's database. The first byte is the record type; numbers are big-endian,
-//! and inverted where the newest record comes first.
+//! Keys of the databases of the state machine and of the history. The first byte is the record
+//! type; numbers are big-endian, and inverted where the newest record comes first.
 
 use model::account::UserName;
-use model::{JobId, LogIndex, RecordKey, Table, TaskId, Timestamp};
+use model::{JobId, RecordKey, Table, TaskId, Timestamp};
 
 /// The last applied entry and the membership.
 pub(crate) const APPLIED: &[u8] = b"Mapplied";
@@ -24,6 +24,19 @@ pub(crate) enum IndexedField {
     Tag,
 }
 
+/// The values that a segment of the history consists of.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Block {
+    /// The ids of its jobs.
+    Jobs,
+    /// Its tasks of arrays.
+    Tasks,
+    /// Its usage records.
+    Usage,
+    /// Its audit events.
+    Audit,
+}
+
 /// Key of a record of the state.
 pub(crate) fn state(key: &RecordKey) -> Vec<u8> {
     [table(key.table()).as_slice(), &key.bytes()].concat()
@@ -39,9 +52,15 @@ pub(crate) fn finished_job(id: JobId) -> [u8; 9] {
     numbered(b'J', id.0)
 }
 
-/// Key of the record of a finished task of an array.
-pub(crate) fn finished_task(id: TaskId) -> Vec<u8> {
-    [numbered(b'K', id.job.0).as_slice(), &id.index.to_be_bytes()].concat()
+/// Key of what remains of a purged job.
+pub(crate) fn purged_job(id: JobId) -> [u8; 9] {
+    numbered(b'P', id.0)
+}
+
+/// Index key: the tasks of one array in a segment, by the highest of them.
+pub(crate) fn task_ranges(highest: TaskId, segment: u64) -> Vec<u8> {
+    let (job, index) = (numbered(b'K', highest.job.0), highest.index.to_be_bytes());
+    [job.as_slice(), &index, &segment.to_be_bytes()].concat()
 }
 
 /// Key prefix of [`by_time`].
@@ -146,33 +165,44 @@ impl SortKey {
     }
 }
 
-/// Key of a usage record: time and index of its entry, and position within the entry.
-pub(crate) fn usage_record(at: Timestamp, index: LogIndex, position: u32) -> Vec<u8> {
-    let mut key = usage_records_from(at).to_vec();
-    key.extend_from_slice(&index.0.to_be_bytes());
-    key.extend_from_slice(&position.to_be_bytes());
-    key
+/// Key prefix of [`segment_info`].
+pub(crate) const CATALOG: [u8; 1] = [b'C'];
+
+/// Key of a segment's summary, in the state machine. The last one is the open segment.
+pub(crate) fn segment_info(segment: u64) -> [u8; 9] {
+    numbered(CATALOG[0], segment)
 }
 
-/// The first key of usage records written at or after `at`.
-pub(crate) fn usage_records_from(at: Timestamp) -> [u8; 9] {
-    numbered(b'L', at.0)
+/// Key of consecutive records of the open segment, in the state machine, by the position after
+/// them.
+pub(crate) fn open_records(segment: u64, end: u32) -> Vec<u8> {
+    [numbered(b'H', segment).as_slice(), &end.to_be_bytes()].concat()
 }
 
-/// Key prefix of [`audit`].
-pub(crate) const AUDIT: [u8; 1] = [b'Z'];
-
-/// Key of an audit event, newest first: log index and position within the entry.
-pub(crate) fn audit(index: LogIndex, position: u32) -> Vec<u8> {
-    let mut key = numbered(AUDIT[0], !index.0).to_vec();
-    key.extend_from_slice(&(!position).to_be_bytes());
-    key
+/// Key that says that a segment is stored, and whether it is purged.
+pub(crate) fn segment(segment: u64) -> [u8; 9] {
+    numbered(b'G', segment)
 }
 
-/// The log index of a key of [`audit`].
-pub(crate) fn parse_audit(key: &[u8]) -> Option<LogIndex> {
-    let (index, _) = key.get(1..)?.split_first_chunk::<8>()?;
-    Some(LogIndex(!u64::from_be_bytes(*index)))
+/// The segment of a key of [`segment`] or [`task_ranges`].
+pub(crate) fn parse_segment(key: &[u8]) -> Option<u64> {
+    key.last_chunk().copied().map(u64::from_be_bytes)
+}
+
+/// Key of a block of a segment. The letters are on disk and must never change.
+pub(crate) fn block(segment: u64, block: Block) -> Vec<u8> {
+    let letter = match block {
+        Block::Jobs => b'J',
+        Block::Tasks => b'K',
+        Block::Usage => b'U',
+        Block::Audit => b'A',
+    };
+    [[b'B'].as_slice(), &numbered(letter, segment)].concat()
+}
+
+/// The log index of a key of [`event`].
+pub(crate) fn parse_event(key: &[u8]) -> Option<u64> {
+    key.last_chunk().copied().map(u64::from_be_bytes)
 }
 
 /// Key of the events of an entry.

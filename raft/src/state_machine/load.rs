@@ -9,6 +9,7 @@ use std::sync::Arc;
 use model::{State, Table};
 use serde::{Deserialize, Serialize};
 
+use super::catalog::Catalog;
 use super::keys;
 use crate::codec;
 use crate::database::{Database, Kind, storage};
@@ -30,6 +31,7 @@ pub(crate) struct Loaded {
     pub(crate) state: State,
     pub(crate) applied: AppliedState,
     pub(crate) first_event_index: u64,
+    pub(crate) catalog: Catalog,
     /// True if the state violates an invariant.
     pub(crate) is_inconsistent: bool,
 }
@@ -124,7 +126,7 @@ pub(crate) fn inspect(path: &Path) -> Result<SnapshotMeta, RaftError> {
 pub(crate) fn verify(path: &Path) -> Result<(SnapshotMeta, u8), RaftError> {
     let db = Database::open(path, Kind::ReadOnly)?;
     let loaded = load(&db)?;
-    // Finished jobs, events and usage records are not loaded but must be readable too.
+    // Events are not loaded but must be readable too.
     let read = db.scan(&[], &[u8::MAX], |_, _| Ok(ControlFlow::Continue(())));
     read.map_err(|error| storage(path, error))?;
     Ok((meta(loaded.applied), loaded.state.meta().version))
@@ -153,6 +155,7 @@ pub(crate) fn load(db: &Database) -> Result<Loaded, RaftError> {
         state,
         applied: applied(db)?,
         first_event_index: first_event_index(db)?,
+        catalog: Catalog::load(db).map_err(|error| storage(db.path(), error))?,
         is_inconsistent: violation.is_some(),
     })
 }

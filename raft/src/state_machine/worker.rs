@@ -9,21 +9,21 @@ use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
-use model::job::FinishedJob;
 use model::{ChangeSet, EntryMeta, EventBatch, LogIndex, RecordKey, Reply, State, Timestamp};
 use openraft::EntryPayload;
 use openraft::storage::EntryResponder;
 use tokio::sync::{mpsc, oneshot};
 
-use super::finished_jobs;
+use super::catalog::Catalog;
+use super::event_log::EventLog;
 use super::load::{self, AppliedState, OpenedDatabase};
+use super::segment::Record;
 use super::{Shared, StateView, keys};
 use crate::codec;
 use crate::database::{Database, Kind, WriteBatch};
 use crate::disk;
 use crate::error::io_error;
 use crate::failpoints::Failpoint;
-use crate::limits;
 use crate::snapshot::Snapshot;
 use crate::types::{Entry, EntryResult, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
@@ -48,7 +48,8 @@ pub(crate) struct StateMachineWorker {
     generation: u64,
     state: State,
     applied: AppliedState,
-    first_event_index: u64,
+    events: EventLog,
+    catalog: Catalog,
     /// A batch could not be written: the state in memory is ahead of the disk and must not be used.
     failed: bool,
 }
@@ -58,18 +59,18 @@ pub(crate) struct StateMachineWorker {
 struct StagedWrites {
     batch: WriteBatch,
     dirty: Vec<RecordKey>,
-    finished_jobs: Vec<FinishedJob>,
 }
 
 impl StateMachineWorker {
     pub(crate) fn new(shared: Arc<Shared>, opened: OpenedDatabase) -> StateMachineWorker {
         StateMachineWorker {
             shared,
+            events: EventLog::load(&opened.db, opened.loaded.first_event_index),
             db: opened.db,
             generation: opened.generation,
             state: opened.loaded.state,
             applied: opened.loaded.applied,
-            first_event_index: opened.loaded.first_event_index,
+            catalog: opened.loaded.catalog,
             failed: false,
         }
     }
@@ -111,14 +112,15 @@ impl StateMachineWorker {
         staged.dirty.sort_unstable();
         staged.dirty.dedup();
         let mut batch = staged.batch;
-        finished_jobs::put(&mut batch, &staged.finished_jobs);
+        self.catalog.save(&mut batch);
         for key in &staged.dirty {
             match self.state.record(key) {
                 Some(record) => batch.put(keys::state(key), record),
                 None => batch.delete(keys::state(key)),
             }
         }
-        self.compact_events(&mut batch);
+        let applied = self.applied.last.map_or(0, |last| last.index);
+        self.events.compact(&mut batch, applied);
         batch.put(keys::APPLIED, codec::encode(keys::APPLIED, &self.applied));
         self.shared.failpoints.hit(Failpoint::StateMachineWrite)?;
         self.db.write(batch, false)?;
@@ -165,13 +167,18 @@ impl StateMachineWorker {
                     time: Timestamp(proposal.time),
                 };
                 let (reply, changes) = self.state.apply(at, command);
-                self.stage(at.index, changes, staged);
+                self.stage(at.index, changes, staged)?;
                 Ok(Some(reply))
             }
         }
     }
 
-    fn stage(&self, index: LogIndex, changes: ChangeSet, staged: &mut StagedWrites) {
+    fn stage(
+        &mut self,
+        index: LogIndex,
+        changes: ChangeSet,
+        staged: &mut StagedWrites,
+    ) -> io::Result<()> {
         let batch = &mut staged.batch;
         staged.dirty.extend(changes.dirty);
         if !changes.finished_jobs.is_empty() {
@@ -181,39 +188,29 @@ impl StateMachineWorker {
                 *counts.entry(job.outcome).or_default() += 1;
             }
         }
-        staged.finished_jobs.extend(changes.finished_jobs);
-        for task in &changes.finished_tasks {
-            batch.put(keys::finished_task(task.id), model::format::encode(task));
-        }
-        for (position, record) in (0_u32..).zip(&changes.usage_records) {
-            let key = keys::usage_record(self.state.now(), index, position);
-            batch.put(key, model::format::encode(record));
-        }
-        for (position, record) in (0_u32..).zip(&changes.audit_events) {
-            batch.put(keys::audit(index, position), model::format::encode(record));
-        }
+        let time = self.state.now();
         if !changes.events.is_empty() {
-            let event = EventBatch {
-                index,
-                time: self.state.now(),
-                events: changes.events,
-            };
-            batch.put(keys::event(index.0), model::format::encode(&event));
-        }
-    }
-
-    /// Removes events beyond the retention limit.
-    fn compact_events(&mut self, batch: &mut WriteBatch) {
-        let applied = self.applied.last.map_or(0, |last| last.index);
-        let floor = applied.saturating_sub(limits::EVENTS_RETAINED);
-        if floor >= self.first_event_index + limits::EVENTS_COMPACT_INTERVAL {
-            batch.delete_range(keys::event(self.first_event_index), keys::event(floor));
-            batch.put(
-                keys::FIRST_EVENT_INDEX,
-                codec::encode(keys::FIRST_EVENT_INDEX, &floor),
+            let events = changes.events;
+            self.events.append(
+                batch,
+                &EventBatch {
+                    index,
+                    time,
+                    events,
+                },
             );
-            self.first_event_index = floor;
         }
+        // Jobs last: a job is not purged before its tasks and its usage.
+        let usage = changes.usage_records.into_iter();
+        let audit = changes.audit_events.into_iter();
+        let jobs = changes.finished_jobs.into_iter();
+        let records = (changes.finished_tasks.into_iter().map(Record::Task))
+            .chain(usage.map(|record| Record::Usage(time, Box::new(record))))
+            .chain(audit.map(|event| Record::Audit(index, event)))
+            .chain(jobs.map(|job| Record::Job(Box::new(job))));
+        let store = &self.shared.segments;
+        self.catalog
+            .apply((index, &self.state), records, store, batch)
     }
 
     fn publish(&self) {
@@ -223,7 +220,9 @@ impl StateMachineWorker {
             applied: self.applied.clone(),
             state: Arc::new(self.state.clone()),
             db: self.db.clone(),
-            first_event_index: self.first_event_index,
+            first_event_index: self.events.first_index,
+            catalog: self.catalog.clone(),
+            segments: self.shared.segments.clone(),
         }));
         self.shared.applied_index.send_replace(index);
     }
@@ -252,7 +251,8 @@ impl StateMachineWorker {
         self.generation = generation;
         self.state = loaded.state;
         self.applied = loaded.applied;
-        self.first_event_index = loaded.first_event_index;
+        self.events = EventLog::load(&self.db, loaded.first_event_index);
+        self.catalog = loaded.catalog;
         let is_inconsistent = &self.shared.is_inconsistent;
         is_inconsistent.store(loaded.is_inconsistent, Ordering::Release);
         self.publish();

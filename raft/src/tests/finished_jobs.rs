@@ -12,7 +12,7 @@ use model::{JobId, Timestamp};
 use super::stores::{close, open_state_machine};
 use crate::database::WriteBatch;
 use crate::limits;
-use crate::state_machine::{StateMachine, finished_jobs};
+use crate::state_machine::{StateMachine, finished_jobs, indexing};
 
 /// Number of finished jobs in [`query_cost_does_not_depend_on_other_jobs`], unless
 /// `GODOCKER_FINISHED_JOBS` is set.
@@ -61,12 +61,12 @@ fn job(id: u64, all: u64) -> FinishedJob {
 /// A state machine with `all` finished jobs.
 fn state_machine(dir: &std::path::Path, all: u64) -> StateMachine {
     let state_machine = open_state_machine(dir).unwrap();
-    let db = state_machine.view().db.clone();
+    let (db, _) = state_machine.view().segments.database(0);
     let ids: Vec<u64> = (1..=all).collect();
     for ids in ids.chunks(1_000) {
         let mut batch = WriteBatch::default();
         for id in ids {
-            finished_jobs::put(&mut batch, &[job(*id, all)]);
+            indexing::put(&mut batch, &[&job(*id, all)]);
         }
         db.write(batch, false).unwrap();
     }
@@ -311,7 +311,7 @@ async fn page_without_matches_has_a_next_cursor() {
 async fn page_of_large_jobs_is_short() {
     let dir = tempfile::tempdir().unwrap();
     let state_machine = open_state_machine(dir.path()).unwrap();
-    let db = state_machine.view().db.clone();
+    let (db, _) = state_machine.view().segments.database(0);
     let (all, job_bytes) = (12, 1 << 20);
     for id in 1..=all {
         let small = job(id, all);
@@ -324,7 +324,7 @@ async fn page_of_large_jobs_is_short() {
             ..small
         };
         let mut batch = WriteBatch::default();
-        finished_jobs::put(&mut batch, &[large]);
+        indexing::put(&mut batch, &[&large]);
         db.write(batch, false).unwrap();
     }
     // Jobs that do not match are read too.

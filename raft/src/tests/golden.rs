@@ -13,6 +13,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use model::account::UserName;
+use model::accounting::{Actor, AuditEvent, AuditResult};
 use model::{JobId, LogIndex, Table, Timestamp};
 use openraft::{BasicNode, EntryPayload, Membership};
 
@@ -21,8 +22,9 @@ use crate::codec::{self, VERSION};
 use crate::log_store::keys as log_keys;
 use crate::log_store::recovery::StoreId;
 use crate::log_store::watermark::{AcknowledgedState, Watermark};
-use crate::state_machine::keys::{self as state_keys, IndexedField};
+use crate::state_machine::keys::{self as state_keys, Block, IndexedField};
 use crate::state_machine::load::AppliedState;
+use crate::state_machine::segment::{Record, Segment, SegmentInfo};
 use crate::types::{Entry, LogId, Proposal, StoredMembership, Vote};
 use harness::{Codec, Samples, variants};
 
@@ -115,11 +117,46 @@ fn record_encoding_matches_golden_files() {
     );
     samples.put("state/CURRENT", &300_u64, &record_under!(*b"CURRENT"));
     keys(&mut samples);
+    segments(&mut samples);
     samples.put("watermark", &acknowledged(), &watermark_file());
     samples.check(&golden(), "records", VERSION);
 }
 
-/// The keys of both databases.
+/// The containers of the history. `raft/model/golden` has the records in them.
+fn segments(samples: &mut Samples) {
+    fn form<T: serde::Serialize + serde::de::DeserializeOwned>() -> Codec<T> {
+        Codec {
+            encode: model::format::encode,
+            decode: |bytes| model::format::decode(bytes).map_err(|error| error.to_string()),
+        }
+    }
+    let info = SegmentInfo {
+        number: 1,
+        offset: 2,
+        bytes: 3,
+        records: 4,
+        jobs: 5,
+        audit_events: 6,
+        first_index: LogIndex(7),
+        last_index: LogIndex(8),
+        earliest: Timestamp(9),
+        latest: Timestamp(10),
+    };
+    samples.put("segment_info", &info, &form());
+    let event = AuditEvent {
+        time: Timestamp(9),
+        actor: Actor::default(),
+        request: "PUT /policy".into(),
+        result: AuditResult::Done,
+    };
+    let segments = [
+        Segment::Retained(vec![Record::Audit(LogIndex(7), event)]),
+        Segment::Purged(Vec::new()),
+    ];
+    samples.put_all(variants!(Segment: Retained, Purged), &segments, &form());
+}
+
+/// The keys of all databases.
 fn keys(samples: &mut Samples) {
     let raw: Codec<Vec<u8>> = Codec {
         encode: Vec::clone,
@@ -154,11 +191,20 @@ fn keys(samples: &mut Samples) {
         let key = state_keys::by_index(field, "value", time, JobId(300));
         put(&format!("key.by_{name}"), &key);
     }
+    put("key.purged_job", &state_keys::purged_job(JobId(300)));
     put(
-        "key.usage_record",
-        &state_keys::usage_record(time, LogIndex(300), 2),
+        "key.task_ranges",
+        &state_keys::task_ranges(JobId(300).task_at(7), 2),
     );
-    put("key.audit", &state_keys::audit(LogIndex(300), 2));
+    put("key.segment_info", &state_keys::segment_info(300));
+    put("key.open_records", &state_keys::open_records(300, 2));
+    put("key.segment", &state_keys::segment(300));
+    for block in [Block::Jobs, Block::Tasks, Block::Usage, Block::Audit] {
+        put(
+            &format!("key.block.{block:?}"),
+            &state_keys::block(300, block),
+        );
+    }
     put("key.event", &state_keys::event(300));
 }
 

@@ -4,6 +4,7 @@
 //! records which were acknowledged.
 
 mod disks;
+mod history;
 mod invalid_requests;
 mod leadership_transfer;
 mod load;
@@ -350,7 +351,10 @@ fn freezable(frozen: &Arc<AtomicBool>, inner: Option<&Failpoints>) -> Failpoints
     Failpoints::new(move |point| {
         let writes = matches!(
             point,
-            Failpoint::LogWrite | Failpoint::LogSynced | Failpoint::StateMachineWrite
+            Failpoint::LogWrite
+                | Failpoint::LogSynced
+                | Failpoint::StateMachineWrite
+                | Failpoint::SegmentWrite
         );
         if writes && frozen.load(Ordering::Acquire) {
             return Err(io::Error::other("crashed"));

@@ -33,7 +33,7 @@ const SEEDS: u64 = 12;
 /// Full name of the test that runs one seed.
 const NAME: &str = "tests::sim::cluster_survives_injected_faults";
 /// Events that at least one seed must have had: faults that never occur are not tested.
-const FAULTS: [&str; 22] = [
+const FAULTS: [&str; 23] = [
     "clock skew",
     "retried command was already applied",
     "command retried",
@@ -45,6 +45,7 @@ const FAULTS: [&str; 22] = [
     "head removed",
     "head replaced",
     "head shut down",
+    "history missing after a snapshot",
     "leader crashed",
     "leadership transferred",
     "leader isolated",

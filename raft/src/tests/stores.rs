@@ -124,6 +124,15 @@ pub(super) fn cancel(job: u64) -> Command {
     })
 }
 
+/// Makes the segments of the history this small, without a limit of age or size.
+pub(super) fn segment_size(bytes: u64) -> Command {
+    Command::SetRetention(model::history::Retention {
+        max_age: None,
+        max_size: None,
+        segment_size: model::Bytes(bytes),
+    })
+}
+
 /// An incompressible script.
 fn random_script(seed: &str, bytes: usize) -> String {
     let mut text = String::from("#!/bin/sh\n# ");

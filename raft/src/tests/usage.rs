@@ -7,12 +7,17 @@ use model::accounting::{OTHERS, USAGE_ROWS_MAX, UsageBy, UsageQuery, UsageRecord
 use model::attempt::{AttemptResult, ExitStatus, Outcome, StartInfo, Usage};
 use model::resource::ResourceTime;
 use model::unit::Millis;
-use model::{Bytes, FencingToken, JobId, LogIndex, MilliCpus, NodeId, Resources, Timestamp};
+use model::{
+    Bytes, Command, EntryMeta, FencingToken, JobId, LogIndex, MilliCpus, NodeId, Resources, State,
+    Timestamp,
+};
 
-use super::stores::{close, open_state_machine};
+use super::stores::{close, init, open_state_machine, segment_size};
 use crate::database::WriteBatch;
+use crate::state_machine::catalog::Catalog;
 use crate::state_machine::history::UsageCursor;
-use crate::state_machine::{StateMachine, history, keys};
+use crate::state_machine::segment::Record;
+use crate::state_machine::{StateMachine, StateView, history};
 
 /// Number of records in [`usage_totals_include_every_record`], unless `GODOCKER_USAGE_RECORDS` is
 /// set.
@@ -69,28 +74,45 @@ fn usage_record(number: u64) -> UsageRecord {
     }
 }
 
-fn state_machine(dir: &std::path::Path, records: u64) -> StateMachine {
-    let state_machine = open_state_machine(dir).unwrap();
-    let db = state_machine.view().db.clone();
-    let numbers: Vec<u64> = (0..records).collect();
-    for numbers in numbers.chunks(1_000) {
-        let mut batch = WriteBatch::default();
-        for number in numbers {
-            let usage_record = usage_record(*number);
-            let key = keys::usage_record(usage_record.result.finished_at, LogIndex(*number), 0);
-            batch.put(key, model::format::encode(&usage_record));
-        }
-        db.write(batch, false).unwrap();
+/// A view with usage records in segments of 10, or of 4,000 if there are many.
+fn view_with(state_machine: &StateMachine, records: u64) -> StateView {
+    let empty = state_machine.view();
+    let mut catalog = Catalog::default();
+    let mut state = State::default();
+    let at = |index, time| EntryMeta {
+        index: LogIndex(index),
+        time,
+    };
+    state.apply(at(0, Timestamp(0)), init());
+    let per_segment = if records < 1_000 { 10 } else { 4_000 };
+    state.apply(at(0, Timestamp(0)), segment_size(per_segment * 250));
+    for number in 0..records {
+        let record = usage_record(number);
+        let time = record.result.finished_at;
+        state.apply(at(number, time), Command::Expire);
+        let records = std::iter::once(Record::Usage(time, Box::new(record)));
+        let (entry, batch) = ((LogIndex(number), &state), &mut WriteBatch::default());
+        catalog
+            .apply(entry, records, &empty.segments, batch)
+            .unwrap();
     }
-    db.flush().unwrap();
-    state_machine
+    assert!(catalog.open().number >= 2);
+    StateView {
+        index: LogIndex(records),
+        applied: empty.applied.clone(),
+        state: state.into(),
+        db: empty.db.clone(),
+        first_event_index: 0,
+        catalog,
+        segments: empty.segments.clone(),
+    }
 }
 
 #[tokio::test]
 async fn usage_records_continue_after_the_last_page() {
     let dir = tempfile::tempdir().unwrap();
-    let state_machine = state_machine(dir.path(), 25);
-    let view = state_machine.view();
+    let state_machine = open_state_machine(dir.path()).unwrap();
+    let view = view_with(&state_machine, 25);
     let from = usage_record(3).result.finished_at;
     let (mut cursor, mut pages) = (UsageCursor::from(from), Vec::new());
     loop {
@@ -118,8 +140,8 @@ async fn usage_totals_include_every_record() {
     let records = std::env::var("GODOCKER_USAGE_RECORDS").ok();
     let records: u64 = records.map_or(DEFAULT_RECORDS, |records| records.parse().unwrap());
     let dir = tempfile::tempdir().unwrap();
-    let state_machine = state_machine(dir.path(), records);
-    let view = state_machine.view();
+    let state_machine = open_state_machine(dir.path()).unwrap();
+    let view = view_with(&state_machine, records);
     println!(
         "{records} usage records\n{:10}{:>8}{:>8}",
         "by", "rows", "s"

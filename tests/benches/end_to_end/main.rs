@@ -7,12 +7,14 @@
 //!     make bench                              optimised build, all benchmarks
 //!     make bench PROFILE=dev                  the profile that tests use
 //!     BENCH=submit,failover make bench        only these benchmarks, without a report
+//!     HISTORY_TASKS=100000 make bench         a smaller history than 5,000,000 tasks
 //!
 //! The results are printed. A full run also writes them to `target/bench/report.json`.
 
 mod arrays;
 mod engine;
 mod failover;
+mod history;
 mod host;
 mod job_throughput;
 mod memory;
@@ -26,13 +28,14 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 7] = [
+const PARTS: [&str; 8] = [
     "start",
     "throughput",
     "arrays",
     "submit",
     "memory",
     "failover",
+    "history",
     "engine",
 ];
 
@@ -69,6 +72,9 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("failover") {
         failover::measure(&mut bench)?;
+    }
+    if is_selected("history") {
+        history::measure(&mut bench)?;
     }
     if is_selected("engine") {
         engine::measure(&mut bench)?;

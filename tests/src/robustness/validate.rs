@@ -127,6 +127,12 @@ async fn compare_heads(client: Client) -> anyhow::Result<Vec<Job>> {
         );
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+    for head in 0..client.heads().len() {
+        while client.raft_status(head).await?.missing_segments > 0 {
+            ensure!(began.elapsed() < TIMEOUT, "head {head} lacks history");
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
     let jobs = client.all_jobs(0).await?;
     for head in 1..client.heads().len() {
         let other_jobs = client.all_jobs(head).await?;

@@ -56,6 +56,9 @@ impl Default for Sizes {
 /// If it does not start.
 pub fn open(sizes: Sizes) -> anyhow::Result<RobustnessEnv<DiskFaultCluster>> {
     let cluster = DiskFaultCluster::start(sizes)?;
+    // Frequent segments of the history, so that faults also hit those.
+    let args = ["admin", "policy", "set", "--history-segment-size", "32K"];
+    cluster.nodes.goctl(&args)?;
     let client = Client::for_admin(&cluster.nodes)?;
     let runtime = Arc::new(Runtime::new()?);
     let log_dir = tempfile::tempdir_in(cluster.root.path())?;

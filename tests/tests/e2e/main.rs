@@ -6,6 +6,7 @@ mod docs;
 mod downgrade;
 mod files;
 mod fixture;
+mod history;
 mod influxdb;
 mod jobs;
 mod ldap_login;

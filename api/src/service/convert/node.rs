@@ -124,6 +124,8 @@ pub(crate) fn raft(state: &State, status: &backend::RaftStatus) -> RaftStatus {
         applied: status.applied.0,
         snapshot: status.snapshot.map(|index| index.0),
         quorum_ack_age_ms: status.millis_since_quorum_ack,
+        history_bytes: status.history_bytes,
+        missing_segments: status.missing_segments,
         members: members.collect(),
     }
 }

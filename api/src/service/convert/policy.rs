@@ -4,6 +4,7 @@ use api_types::policy as api;
 use api_types::project as api_project;
 use api_types::volume as api_volume;
 use model::account::UserName;
+use model::history::Retention;
 use model::policy::{self, ImageRule, JobPolicy, Policy, QuotaExceededAction, RootVolumes};
 use model::project::AccessList;
 use model::{Bytes, Millis};
@@ -24,6 +25,19 @@ pub(crate) fn policy(policy: &Policy) -> api::Policy {
         }),
         jobs: Some(job_policy(&policy.jobs)),
         notifications: Some(super::notification::policy(&policy.notifications)),
+        history: Some(api::Retention {
+            max_age_seconds: policy.retention.max_age.map(|age| age.0 / 1000),
+            max_bytes: policy.retention.max_size.map(|size| size.0),
+            segment_bytes: policy.retention.segment_size.0,
+        }),
+    }
+}
+
+pub(crate) fn retention_from_api(retention: api::Retention) -> Retention {
+    Retention {
+        max_age: retention.max_age_seconds.map(Millis::seconds),
+        max_size: retention.max_bytes.map(Bytes),
+        segment_size: Bytes(retention.segment_bytes),
     }
 }
 

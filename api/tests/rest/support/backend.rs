@@ -28,6 +28,8 @@ pub struct MockBackend {
     /// The stdout of every attempt, or the error of reading it.
     pub output: Mutex<Result<Vec<u8>, BackendError>>,
     pub files: MockFiles,
+    /// The head whose history the others still need.
+    pub history_source: Mutex<Option<NodeId>>,
     pub usage: Mutex<Result<Option<Usage>, BackendError>>,
     pub transfer: Mutex<Result<(), BackendError>>,
     pub counters: Mutex<Counters>,
@@ -66,6 +68,7 @@ impl MockBackend {
         MockBackend {
             store,
             output: Mutex::new(Ok(Vec::new())),
+            history_source: Mutex::default(),
             files: MockFiles::default(),
             usage: Mutex::new(Ok(None)),
             transfer: Mutex::new(Ok(())),
@@ -162,8 +165,14 @@ impl Backend for MockBackend {
             applied: LogIndex(9),
             snapshot: None,
             millis_since_quorum_ack: Some(12),
+            history_bytes: 4_096,
+            missing_segments: 0,
             members: vec![member],
         }
+    }
+
+    fn is_history_source(&self, node: NodeId) -> BoxFuture<'_, bool> {
+        Box::pin(async move { *self.history_source.lock().unwrap() == Some(node) })
     }
 
     fn transfer_leadership(&self, _: Option<NodeId>) -> BoxFuture<'_, Result<(), BackendError>> {

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use model::accounting::{AuditEvent, UsageQuery, UsageRecord, UsageTotals};
 use model::change::EventBatch;
 use model::command::Command;
+use model::history::{PurgePoint, PurgedJob};
 use model::job::FinishedJob;
 use model::store::{
     AuditPage, AuditQuery, BoxFuture, CommitResult, FinishedJobPage, FinishedJobQuery,
@@ -30,6 +31,8 @@ struct Inner {
     index: u64,
     finished: Vec<FinishedJob>,
     finished_tasks: Vec<FinishedTask>,
+    purged: Vec<PurgedJob>,
+    lacks_history: bool,
     events: Vec<EventBatch>,
     audit: Vec<(LogIndex, AuditEvent)>,
     usage_records: Vec<(Timestamp, UsageRecord)>,
@@ -67,6 +70,26 @@ impl MemoryStore {
     /// Makes reads from disk fail from now on.
     pub fn fail_disk_reads(&self) {
         self.inner.lock().unwrap().disk_fails = true;
+    }
+
+    /// Makes this head one that has not fetched the history yet.
+    pub fn drop_history(&self) {
+        self.inner.lock().unwrap().lacks_history = true;
+    }
+
+    /// Purges all finished jobs and tasks, and moves the clock on.
+    pub async fn purge(&self) {
+        self.skip_time(1);
+        let point = PurgePoint {
+            index: LogIndex(u64::MAX),
+            time: Timestamp(u64::MAX),
+        };
+        self.propose(Command::PurgeHistory(point)).await.unwrap();
+        let mut inner = self.inner.lock().unwrap();
+        let jobs = std::mem::take(&mut inner.finished);
+        inner.purged.extend(jobs.iter().map(PurgedJob::from));
+        inner.finished_tasks.clear();
+        inner.usage_records.clear();
     }
 
     pub fn delete_events(&self) {
@@ -118,6 +141,9 @@ impl MemoryStore {
     }
 
     fn check_disk(&self) -> Result<(), StoreError> {
+        if self.inner.lock().unwrap().lacks_history {
+            return Err(StoreError::HistoryUnavailable);
+        }
         if self.inner.lock().unwrap().disk_fails {
             return Err(StoreError::Storage("/var/lib/x: Input/output error".into()));
         }
@@ -253,6 +279,13 @@ impl ReplicatedStore for MemoryStore {
             .iter()
             .find(|job| job.id == id)
             .cloned();
+        Box::pin(async move { disk_result.map(|()| found) })
+    }
+
+    fn purged_job(&self, id: JobId) -> BoxFuture<'_, Result<Option<PurgedJob>, StoreError>> {
+        let disk_result = self.check_disk();
+        let jobs = &self.inner.lock().unwrap().purged;
+        let found = jobs.iter().find(|job| job.id == id).cloned();
         Box::pin(async move { disk_result.map(|()| found) })
     }
 

@@ -3,10 +3,12 @@
 use std::path::Path;
 
 use api_types::job_request::Network;
-use api_types::policy::{JobPolicy, Policy, QuotaExceededAction, RootVolumes, Timeouts};
+use api_types::policy::{JobPolicy, Policy, QuotaExceededAction, Retention, RootVolumes, Timeouts};
 use reqwest::Method;
 
-use crate::args::admin::policy::{JobPolicySet, PolicyAction, PolicySet, Timeouts as TimeoutArgs};
+use crate::args::admin::policy::{
+    History, JobPolicySet, PolicyAction, PolicySet, Timeouts as TimeoutArgs,
+};
 use crate::client::{Client, Request};
 use crate::commands::{access_list, quota};
 use crate::error::CliError;
@@ -87,11 +89,25 @@ fn received<T>(part: Option<T>, name: &str) -> Result<T, CliError> {
 
 /// Applies options to the parts of the policy that they change.
 fn changes(args: PolicySet, current: Policy) -> Result<Policy, CliError> {
-    let PolicySet { jobs, timeouts } = args;
+    let PolicySet {
+        jobs,
+        timeouts,
+        history,
+    } = args;
     let mut changes = Policy::default();
     if timeouts != TimeoutArgs::default() {
         let current = received(current.timeouts, "timeouts")?;
         changes.timeouts = Some(changed_timeouts(timeouts, current));
+    }
+    if history != History::default() {
+        let current = received(current.history, "retention")?;
+        changes.history = Some(Retention {
+            max_age_seconds: Update::apply(history.history_max_age, current.max_age_seconds),
+            max_bytes: Update::apply(history.history_max_size, current.max_bytes),
+            segment_bytes: history
+                .history_segment_size
+                .unwrap_or(current.segment_bytes),
+        });
     }
     if jobs != JobPolicySet::default() {
         changes.jobs = Some(changed_jobs(jobs, job_policy(current)?));
@@ -179,6 +195,7 @@ fn print(session: &Session, policy: &Policy) -> Result<(), CliError> {
                 .as_ref()
                 .map_or_else(Vec::new, timeout_fields),
         );
+        lines.extend(policy.history.iter().flat_map(history_fields));
         fields::format_fields(&lines)
     })
 }
@@ -259,6 +276,20 @@ fn timeout_fields(timeouts: &Timeouts) -> Vec<(&'static str, Option<String>)> {
         ("suspect-after", Some(duration(timeouts.suspect_after_ms))),
         ("lease", Some(duration(timeouts.lease_ms))),
         ("lease-margin", Some(duration(timeouts.lease_margin_ms))),
+    ]
+}
+
+fn history_fields(history: &Retention) -> [(&'static str, Option<String>); 3] {
+    let limit = |text: Option<String>| text.or_else(|| Some("-".into()));
+    let days = |seconds: u64| match (seconds / 86_400, seconds % 86_400) {
+        (days, 0) => format!("{days}d"),
+        _ => format::duration(seconds),
+    };
+    let (age, size) = (history.max_age_seconds, history.max_bytes);
+    [
+        ("history-max-age", limit(age.map(days))),
+        ("history-max-size", limit(size.map(format::size))),
+        ("history-segment", Some(format::size(history.segment_bytes))),
     ]
 }
 

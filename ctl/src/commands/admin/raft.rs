@@ -111,14 +111,20 @@ fn summary(status: &RaftStatus) -> String {
     let quorum = status.quorum_ack_age_ms.map_or_else(String::new, |age| {
         format!(", last quorum contact {age} ms ago")
     });
+    let missing = match status.missing_segments {
+        0 => String::new(),
+        count => format!(", {count} segments still to fetch"),
+    };
     format!(
         "term {}, leader {leader}{quorum}\n\
-         log {}, committed {}, applied {}, snapshot {snapshot}   (reported by {})\n",
+         log {}, committed {}, applied {}, snapshot {snapshot}   (reported by {})\n\
+         history {}{missing}\n",
         status.term,
         status.last_log,
         status.committed,
         status.applied,
         format::sanitize(&status.name),
+        format::size(status.history_bytes),
     )
 }
 

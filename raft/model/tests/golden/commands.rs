@@ -24,7 +24,8 @@ use crate::fixtures::{
 };
 use crate::harness::{Samples, variants};
 use crate::policy_fixtures::{
-    actor, identity_provider, job_policy, project, queue, quota, ssh_key, token, volume,
+    actor, identity_provider, job_policy, project, purge_point, queue, quota, retention, ssh_key,
+    token, volume,
 };
 use crate::{form, part};
 
@@ -37,7 +38,8 @@ pub(crate) fn commands(samples: &mut Samples) {
         ResetUsage, SetJobPolicy, SyncUser, PutIdentityProvider, RemoveIdentityProvider,
         PutSshKey, RemoveSshKey, RotateToken, Audited, PutSecret,
         RemoveSecret, ReportDiskUsage, RecordActions, SetClusterVersion, RevokeTokens,
-        UpdateJobs, SetNotificationPolicy, UpdateNotifications, ControlJobs);
+        UpdateJobs, SetNotificationPolicy, UpdateNotifications, ControlJobs, SetRetention,
+        PurgeHistory);
     samples.put_all(all, &values(), &form());
 }
 
@@ -73,6 +75,8 @@ fn projects_and_identities() -> Vec<Command> {
         }),
         Command::ResetUsage(QuotaSubject::Project("lab".into())),
         Command::SetJobPolicy(job_policy()),
+        Command::SetRetention(retention()),
+        Command::PurgeHistory(purge_point()),
         Command::SyncUser(SyncUser {
             name: alice(),
             provider: "ldap".into(),

@@ -45,6 +45,7 @@ const TABLE: &str = "
     SetJobPolicy admin admin
     SetTimeouts admin admin
     SetNotificationPolicy admin admin
+    SetRetention admin admin
     PutIdentityProvider admin admin
     RemoveIdentityProvider admin admin
     InitCluster - -
@@ -54,6 +55,7 @@ const TABLE: &str = "
     UpdateNodeStatus - -
     RedeemJoinToken - -
     Expire - -
+    PurgeHistory - -
     ClearPreviousLeases - -
     ReportNodeCondition - -
     SyncUser - -

@@ -2,6 +2,7 @@
 
 use model::account::{IdentityProvider, Scope, SshKey, Token, TokenId};
 use model::accounting::Actor;
+use model::history::{PurgePoint, Retention};
 use model::policy::{ImageRule, JobPolicy, Network, QuotaExceededAction, RootVolumes, Volume};
 use model::project::{AccessList, Project, Queue};
 use model::quota::Quota;
@@ -129,5 +130,20 @@ pub(crate) fn volume() -> Volume {
         mount_path: "/data/genomes".into(),
         writable: true,
         access: access_list(),
+    }
+}
+
+pub(crate) fn retention() -> Retention {
+    Retention {
+        max_age: Some(model::Millis(86_400_000)),
+        max_size: Some(model::Bytes(1 << 30)),
+        segment_size: model::Bytes(1 << 20),
+    }
+}
+
+pub(crate) fn purge_point() -> PurgePoint {
+    PurgePoint {
+        index: model::LogIndex(300),
+        time: Timestamp(1_600_000_000_000),
     }
 }

@@ -6,6 +6,7 @@ use model::account::{ExternalIdentity, Role, TokenId, User};
 use model::accounting::{AuditEvent, AuditResult, UsageRecord};
 use model::attempt::{Outcome, Phase};
 use model::change::{Event, EventBatch};
+use model::history::PurgedJob;
 use model::job::{FinishedJob, Job, Wait};
 use model::node::{DesiredRaftRole, JoinToken, Node, NodeRole, NodeStatus};
 use model::policy::{Policy, PreviousLeases};
@@ -21,7 +22,8 @@ use crate::fixtures::{
 };
 use crate::harness::{Codec, Samples, variants};
 use crate::policy_fixtures::{
-    actor, identity_provider, job_policy, project, queue, quota, ssh_key, token, volume,
+    actor, identity_provider, job_policy, project, purge_point, queue, quota, retention, ssh_key,
+    token, volume,
 };
 use crate::{form, part};
 
@@ -81,6 +83,7 @@ pub(crate) fn records(samples: &mut Samples) {
         array: Some(Box::new(array())),
     };
     samples.put("finished_job", &finished_job, &form());
+    samples.put("purged_job", &PurgedJob::from(&finished_job), &form());
     let record = UsageRecord {
         attempt: attempt_id(),
         owner: "alice".into(),
@@ -116,6 +119,7 @@ fn record(samples: &mut Samples, table: Table) {
                 cluster: ClusterId([9; 16]),
                 name: "lab".into(),
                 next_job: 301,
+                purged: purge_point(),
                 now: Timestamp(1_700_000_000_000),
             };
             samples.put(name, &meta, &form());
@@ -178,6 +182,7 @@ fn policy(samples: &mut Samples, name: &str) {
         }),
         jobs: job_policy(),
         notifications: crate::notification_fixtures::policy(),
+        retention: retention(),
     };
     samples.put(name, &policy, &form());
 }

@@ -76,9 +76,11 @@ fn requests(samples: &mut Samples) {
         Request::Propose(Blob(Bytes::from_static(&[1, 20]))),
         Request::ReadIndex,
         Request::Clock,
+        Request::Segment(300),
+        Request::MissingSegments(300),
     ];
     let all = variants!(Request: Hello, Append, StreamAppend, Vote, PreVote, TransferLeader,
-        Snapshot, Propose, ReadIndex, Clock);
+        Snapshot, Propose, ReadIndex, Clock, Segment, MissingSegments);
     samples.put_all(all, &requests, &framed());
     samples.put("append", &append(), &framed());
     let chunk = Chunk {

@@ -6,7 +6,6 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use model::attempt::Outcome;
-use model::job::FinishedJob;
 use model::{EventBatch, JobId, LogIndex, Timestamp};
 use openraft::RaftSnapshotBuilder;
 use tempfile::TempDir;
@@ -15,6 +14,7 @@ use super::golden;
 use crate::codec::VERSION;
 use crate::database::{Database, Kind};
 use crate::snapshot::transfer;
+use crate::state_machine::segment::Record;
 use crate::state_machine::{keys, load};
 use crate::tests::stores::{apply, cancel, command, entry, log_id, open_state_machine, submit};
 
@@ -60,8 +60,8 @@ fn check_content(dir: &Path) {
     );
     assert_eq!(job.submitted_at, Timestamp(1_003));
     assert!(state.job(JobId(2)).is_none());
-    let bytes = db.get(&keys::finished_job(JobId(2))).unwrap().unwrap();
-    let finished: FinishedJob = model::format::decode(&bytes).unwrap();
+    let catalog = load::load(&db).unwrap().catalog;
+    let finished = catalog.open_records().find_map(Record::as_job).unwrap();
     assert_eq!(
         (finished.outcome, finished.finished_at),
         (Outcome::Cancelled, Timestamp(1_005))

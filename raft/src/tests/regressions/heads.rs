@@ -9,7 +9,7 @@ use model::{JobId, LogIndex, NodeId};
 use crate::error::RaftError;
 use crate::failpoints::{Failpoint, Failpoints};
 use crate::tests::heads::{Heads, TEST_TIMEOUT, with_timeout};
-use crate::tests::stores::{cancel, submit, user, users};
+use crate::tests::stores::{submit, user, users};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wiped_head_is_rejected() {
@@ -65,15 +65,14 @@ async fn large_snapshot_is_installed_while_the_leader_purges() {
         .with_failpoints(2, failpoints);
     let mut heads = heads.start_all(1).await;
     for job in 1..=LARGE {
-        // Finished jobs leave the state but stay in the database.
         let command = submit(&format!("large-{job}"), 900_000);
         heads.propose(1, command).await.unwrap();
-        heads.propose(1, cancel(job)).await.unwrap();
     }
+    let last = heads.handle(1).applied().0;
     heads.handle(1).snapshot_now().await.unwrap();
     heads
         .wait_until("a snapshot with all jobs", |heads| {
-            snapshot_index(heads) >= 2 * LARGE
+            snapshot_index(heads) >= last
         })
         .await;
     let (_, snapshot) = heads
@@ -117,12 +116,13 @@ async fn large_snapshot_is_installed_while_the_leader_purges() {
         .reconcile_members(heads.all([1, 2]), BTreeMap::new());
     with_timeout(voter).await.unwrap();
     heads.wait_converged().await;
-    assert_eq!(heads.handle(2).read().active_jobs(), 200);
+    let state = heads.handle(2).read();
+    assert_eq!(state.active_jobs() as u64, 200 + LARGE);
     for job in 1..=LARGE {
-        let finished = with_timeout(heads.handle(2).finished_job(JobId(job)))
-            .await
-            .unwrap();
-        assert_eq!(finished.unwrap().spec.name, format!("large-{job}"));
+        assert_eq!(
+            state.job(JobId(job)).unwrap().spec.name,
+            format!("large-{job}")
+        );
     }
 }
 

@@ -21,6 +21,8 @@ const CLIENTS: u64 = 6;
 const TIMEOUT_MS: std::ops::Range<u64> = 200..1_500;
 /// Delay between two requests of a client, in ms.
 const THINK_TIME_MS: std::ops::Range<u64> = 5..60;
+/// How long after the faults a head may lack history.
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Size of a job script.
 const SCRIPT_BYTES: usize = 300;
 
@@ -211,16 +213,18 @@ pub(super) async fn initialize(world: Arc<World>) {
     }
     let initialized = world.request(1, timeout, HeadRequest::Initialize).await;
     assert_eq!(initialized, Some(Ok(())));
-    let init = stores::init();
-    let sent = init.clone();
-    let result = world
-        .request(1, timeout, |to| HeadRequest::Propose(Box::new(sent), to))
-        .await;
-    let Some(Ok(CommitResult { index, reply })) = result else {
-        panic!("the cluster was not initialized: {result:?}");
-    };
-    let mut oracle = world.oracle.lock().unwrap();
-    oracle.acknowledged(index.0, init, reply, 0);
+    // A segment of the history has about two jobs.
+    for command in [stores::init(), stores::segment_size(1 << 10)] {
+        let sent = command.clone();
+        let result = world
+            .request(1, timeout, |to| HeadRequest::Propose(Box::new(sent), to))
+            .await;
+        let Some(Ok(CommitResult { index, reply })) = result else {
+            panic!("the cluster was not initialized: {result:?}");
+        };
+        let mut oracle = world.oracle.lock().unwrap();
+        oracle.acknowledged(index.0, command, reply, 0);
+    }
 }
 
 /// Checks after the run that all heads have the same complete state.
@@ -240,10 +244,18 @@ pub(super) async fn check(world: Arc<World>, history: Arc<ClientHistory>) {
             Some(Err(error)) => world.violated(format!("reading from head {node} failed: {error}")),
             None => world.violated(format!("head {node} does not respond")),
         }
-        let sent = cancelled.clone();
-        let found = world
-            .request(node, timeout, |to| HeadRequest::FinishedJobs(sent, to))
-            .await;
+        // A head that lacks segments must say so, and must have fetched them soon.
+        let deadline = world.now() + HISTORY_TIMEOUT;
+        let found = loop {
+            let sent = cancelled.clone();
+            let found = world
+                .request(node, timeout, |to| HeadRequest::FinishedJobs(sent, to))
+                .await;
+            if found != Some(Err(StoreError::HistoryUnavailable)) || world.now() > deadline {
+                break found;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        };
         if found != Some(Ok(vec![true; cancelled.len()])) {
             world.violated(format!(
                 "finished jobs are missing on head {node}: {found:?}"

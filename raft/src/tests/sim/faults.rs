@@ -22,7 +22,7 @@ const LATENCY_MS: u64 = 6;
 const VOTERS_MAX: usize = 6;
 
 /// Failpoints at which a disk may freeze.
-const POINTS: [Failpoint; 7] = [
+const POINTS: [Failpoint; 9] = [
     Failpoint::LogWrite,
     Failpoint::LogSynced,
     Failpoint::StateMachineWrite,
@@ -30,6 +30,8 @@ const POINTS: [Failpoint; 7] = [
     Failpoint::SnapshotReceived,
     Failpoint::InstallBeforeMarker,
     Failpoint::InstallAfterMarker,
+    Failpoint::SegmentWrite,
+    Failpoint::SegmentSynced,
 ];
 
 /// Temporary faults.

@@ -180,6 +180,9 @@ async fn observe(world: Arc<World>, node: u64, handle: RaftNode) {
                 .is_some_and(|entry| entry.log_id.index == from);
             let is_due = from / COMPARE_INTERVAL != (last.index + 1) / COMPARE_INTERVAL;
             let digest = (!complete || is_due).then(|| state_digest(&view.state));
+            if !complete && view.missing_segments() > 0 {
+                world.count_event("history missing after a snapshot");
+            }
             world.record_applied(node, seen, last, entries, digest);
             seen = Some(last.index);
         } else if seen > view.applied.last.map(|last| last.index) {

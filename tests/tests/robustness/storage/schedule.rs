@@ -90,6 +90,8 @@ fn at(rng: &mut Rng, points: &mut Vec<Failpoint>) -> PowerLossTime {
         | Failpoint::SnapshotCommitted
         | Failpoint::SnapshotReceived
         | Failpoint::InstallBeforeMarker
+        | Failpoint::SegmentWrite
+        | Failpoint::SegmentSynced
         | Failpoint::InstallAfterMarker => 1,
     };
     PowerLossTime::At(point, 1 + rng.below(crossings))
@@ -137,6 +139,8 @@ pub(super) fn drive_to(
         | Failpoint::PurgeSynced
         | Failpoint::StateMachineWrite
         | Failpoint::SnapshotBuilt
+        | Failpoint::SegmentWrite
+        | Failpoint::SegmentSynced
         | Failpoint::SnapshotCommitted => env.cluster.nodes.kill(head)?,
     }
     let failpoint = format!("{}:{crossing}", point.name());

@@ -1,0 +1,41 @@
+//! Sets the retention of the history, and records how far it is purged.
+
+use alloc::format;
+use alloc::sync::Arc;
+
+use super::{ApplyContext, invalid};
+use crate::command::{Rejection, Reply};
+use crate::history::{PurgePoint, Retention};
+use crate::limits::{RETAINED_SEGMENTS_MIN, RETENTION_AGE_MIN, SEGMENT_SIZE_MAX, SEGMENT_SIZE_MIN};
+use crate::table::RecordKey;
+use crate::unit::Bytes;
+
+impl ApplyContext<'_> {
+    pub(super) fn set_retention(&mut self, retention: Retention) -> Result<Reply, Rejection> {
+        if retention.max_age.is_some_and(|age| age < RETENTION_AGE_MIN) {
+            let message = format!("at least {} seconds", RETENTION_AGE_MIN.0 / 1000);
+            return Err(invalid("history.max_age_seconds", message));
+        }
+        if !(SEGMENT_SIZE_MIN..=SEGMENT_SIZE_MAX).contains(&retention.segment_size) {
+            let message = format!("{SEGMENT_SIZE_MIN} to {SEGMENT_SIZE_MAX}");
+            return Err(invalid("history.segment_bytes", message));
+        }
+        let size_min = Bytes(retention.segment_size.0 * RETAINED_SEGMENTS_MIN);
+        if retention.max_size.is_some_and(|size| size < size_min) {
+            let message = format!("at least {size_min}, which is {RETAINED_SEGMENTS_MIN} segments");
+            return Err(invalid("history.max_bytes", message));
+        }
+        Arc::make_mut(&mut self.state.policy).retention = retention;
+        self.mark_dirty(RecordKey::Policy);
+        Ok(Reply::Done)
+    }
+
+    /// The point never moves back, and never beyond this entry.
+    pub(super) fn purge_history(&mut self, point: PurgePoint) -> Reply {
+        let (now, purged) = (self.now(), &mut self.state.meta.purged);
+        purged.index = purged.index.max(point.index.min(self.at.index));
+        purged.time = purged.time.max(point.time).min(now);
+        self.mark_dirty(RecordKey::Meta);
+        Reply::Done
+    }
+}

@@ -1,0 +1,113 @@
+//! Retention of the history: finished jobs and tasks, accounting, and the audit log.
+//!
+//! The history is stored in segments beside the state (`docs/adr/0025-history.md`). The state knows
+//! only the policy, and up to where the history has been purged.
+
+use alloc::string::String;
+use alloc::sync::Arc;
+use serde::{Deserialize, Serialize};
+
+use crate::account::UserName;
+use crate::array::ArraySpec;
+use crate::attempt::Outcome;
+use crate::dependency::FinishedParent;
+use crate::id::{JobId, LogIndex};
+use crate::index_set::IndexSet;
+use crate::job::FinishedJob;
+use crate::limits;
+use crate::spec::JobSpec;
+use crate::unit::{Bytes, Millis, Timestamp};
+
+/// How much history the heads keep. The oldest segments are purged first. Sizes are those of the
+/// encoded records, before compression and without indexes, so that all heads agree on them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Retention {
+    /// A segment is purged when its newest record has this age; `None`: at no age.
+    pub max_age: Option<Millis>,
+    /// Segments are purged while the history is larger; `None`: at no size.
+    pub max_size: Option<Bytes>,
+    /// The size at which a segment is closed.
+    pub segment_size: Bytes,
+}
+
+/// The point up to which the history is purged.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct PurgePoint {
+    /// Segments that end before this log entry are purged.
+    pub index: LogIndex,
+    /// The history is complete from this time on.
+    pub time: Timestamp,
+}
+
+/// What remains of a purged job: who may see it, and what dependents need to know.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct PurgedJob {
+    /// The job id.
+    pub id: JobId,
+    /// The user who submitted it.
+    pub owner: UserName,
+    /// The project that it was charged to.
+    pub project: String,
+    /// When its submission was committed.
+    pub submitted_at: Timestamp,
+    /// When its end was committed.
+    pub finished_at: Timestamp,
+    /// The outcome.
+    pub outcome: Outcome,
+    /// What dependents need to know.
+    pub parent: FinishedParent,
+    /// [`ArraySpec::indices`] and [`ArraySpec::only`] of an array.
+    pub indices: Option<(IndexSet, Option<IndexSet>)>,
+    /// True if `indices` and the unsuccessful tasks were dropped, because they were more than
+    /// [`limits::PURGED_RANGES_MAX`] ranges.
+    pub is_truncated: bool,
+}
+
+impl Default for Retention {
+    /// 400 days, which allows a report of the last year, and 8 GiB in segments of 2 MiB.
+    fn default() -> Self {
+        Retention {
+            max_age: Some(Millis::seconds(400 * 24 * 3600)),
+            max_size: Some(Bytes::mebi(8 << 10)),
+            segment_size: Bytes::mebi(2),
+        }
+    }
+}
+
+impl PurgedJob {
+    /// A spec with only the indices of the job, for [`JobSpec::check_corresponds`].
+    pub fn spec(&self) -> JobSpec {
+        let array = self.indices.clone().map(|(indices, only)| ArraySpec {
+            indices,
+            only,
+            ..ArraySpec::default()
+        });
+        JobSpec {
+            array: array.map(Arc::new),
+            ..JobSpec::default()
+        }
+    }
+}
+
+impl From<&FinishedJob> for PurgedJob {
+    fn from(job: &FinishedJob) -> PurgedJob {
+        let (mut parent, array) = (job.as_parent(), job.spec.array.as_deref());
+        let ranges = array.map_or(0, ArraySpec::range_count) + parent.unsuccessful.range_count();
+        let is_truncated = ranges > limits::PURGED_RANGES_MAX;
+        if is_truncated {
+            parent.unsuccessful = IndexSet::default();
+        }
+        let array = array.filter(|_| !is_truncated);
+        PurgedJob {
+            id: job.id,
+            owner: job.owner.clone(),
+            project: job.spec.project.clone(),
+            submitted_at: job.submitted_at,
+            finished_at: job.finished_at,
+            outcome: job.outcome,
+            parent,
+            indices: array.map(|array| (array.indices.clone(), array.only.clone())),
+            is_truncated,
+        }
+    }
+}

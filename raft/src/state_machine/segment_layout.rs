@@ -1,0 +1,171 @@
+//! How a segment is laid out in the database of the history.
+//!
+//! Jobs have a key each, and index entries. All tasks of a segment are one value, as are its usage
+//! records and its audit events; RocksDB compresses what they have in common. Each array has one
+//! more key for each segment, which says which of its tasks are there.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use model::history::PurgedJob;
+use model::task::FinishedTask;
+use model::{JobId, TaskId};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::indexing;
+use super::keys::{self, Block};
+use super::segment::{MissingSegment, Record, Segment, decode};
+use crate::database::{Reader, WriteBatch};
+use crate::error::io_error;
+use crate::types::Blob;
+
+/// The value of [`keys::segment`] for [`Segment::Retained`].
+pub(super) const RETAINED: &[u8] = b"R";
+/// The value of [`keys::segment`] for [`Segment::Purged`].
+const PURGED: &[u8] = b"P";
+
+/// The value of [`keys::task_ranges`]: the first and last index of each range.
+type Ranges = Vec<(u32, u32)>;
+
+/// Writes a retained segment.
+pub(super) fn put_retained(batch: &mut WriteBatch, number: u64, records: &[&Record]) {
+    let jobs: Vec<_> = records.iter().filter_map(|it| it.as_job()).collect();
+    indexing::put(batch, &jobs);
+    let ids: Vec<JobId> = jobs.iter().map(|job| job.id).collect();
+    put_block(batch, number, Block::Jobs, &ids);
+    // Encoded one by one, so that a reader decodes only the task that it wants.
+    let tasks = records.iter().filter_map(|record| record.as_task());
+    let encode = |task: &FinishedTask| (task.id, Blob(model::format::encode(task).into()));
+    let encoded: Vec<_> = tasks.clone().map(encode).collect();
+    put_block(batch, number, Block::Tasks, &encoded);
+    for (key, ranges) in task_index(number, tasks) {
+        batch.put(key, model::format::encode(&ranges));
+    }
+    let (mut usage, mut audit) = (Vec::new(), Vec::new());
+    for record in records {
+        match record {
+            Record::Usage(..) => usage.push(record),
+            Record::Audit(..) => audit.push(record),
+            Record::Job(_) | Record::Task(_) => {}
+        }
+    }
+    put_block(batch, number, Block::Usage, &usage);
+    put_block(batch, number, Block::Audit, &audit);
+    batch.put(keys::segment(number), RETAINED);
+}
+
+/// Writes a purged segment.
+pub(super) fn put_purged(batch: &mut WriteBatch, number: u64, jobs: &[PurgedJob]) {
+    for job in jobs {
+        batch.put(keys::purged_job(job.id), model::format::encode(job));
+    }
+    let ids: Vec<JobId> = jobs.iter().map(|job| job.id).collect();
+    put_block(batch, number, Block::Jobs, &ids);
+    batch.put(keys::segment(number), PURGED);
+}
+
+/// Replaces a retained segment by a purged one.
+pub(super) fn purge(batch: &mut WriteBatch, number: u64, records: &[Record]) {
+    let jobs: Vec<_> = records.iter().filter_map(Record::as_job).collect();
+    indexing::delete(batch, &jobs);
+    for (key, _) in task_index(number, records.iter().filter_map(Record::as_task)) {
+        batch.delete(key);
+    }
+    for block in [Block::Tasks, Block::Usage, Block::Audit] {
+        batch.delete(keys::block(number, block));
+    }
+    let purged: Vec<_> = jobs.into_iter().map(PurgedJob::from).collect();
+    put_purged(batch, number, &purged);
+}
+
+/// Reads a whole segment; `None` if it is not stored.
+pub(super) fn segment(reader: &Reader<'_>, number: u64) -> io::Result<Option<Segment>> {
+    let Some(status) = reader.get(&keys::segment(number))? else {
+        return Ok(None);
+    };
+    let ids = block::<JobId>(reader, number, Block::Jobs)?.into_iter();
+    if status != RETAINED {
+        let jobs = ids.map(|id| required(reader, &keys::purged_job(id)));
+        return Ok(Some(Segment::Purged(jobs.collect::<io::Result<_>>()?)));
+    }
+    let mut records = Vec::new();
+    for id in ids {
+        records.push(Record::Job(required(reader, &keys::finished_job(id))?));
+    }
+    let key = keys::block(number, Block::Tasks);
+    for (_, task) in block::<(TaskId, Blob)>(reader, number, Block::Tasks)? {
+        records.push(Record::Task(decode(&key, &task.0)?));
+    }
+    for kind in [Block::Usage, Block::Audit] {
+        records.extend(block::<Record>(reader, number, kind)?);
+    }
+    Ok(Some(Segment::Retained(records)))
+}
+
+/// Reads one block of a segment.
+///
+/// # Errors
+/// [`MissingSegment`] if the segment is not stored, or has been purged.
+pub(super) fn block<T: DeserializeOwned>(
+    reader: &Reader<'_>,
+    number: u64,
+    block: Block,
+) -> io::Result<Vec<T>> {
+    get(reader, &keys::block(number, block))?.ok_or_else(|| MissingSegment(number).into())
+}
+
+/// Finds a task. Tasks finish roughly in the order of their indices, so the first key that is read
+/// usually names its segment.
+pub(super) fn task(reader: &Reader<'_>, id: TaskId) -> io::Result<Option<FinishedTask>> {
+    let mut cursor = reader.cursor(&keys::task_ranges(id.job.task_at(u32::MAX), u64::MAX));
+    cursor.seek(&keys::task_ranges(id, 0))?;
+    while let Some((key, value)) = cursor.key().zip(cursor.value()) {
+        let contains = |(first, last): (u32, u32)| (first..=last).contains(&id.index);
+        if decode::<Ranges>(key, value)?.into_iter().any(contains)
+            && let Some(number) = keys::parse_segment(key)
+        {
+            let tasks = block::<(TaskId, Blob)>(reader, number, Block::Tasks)?;
+            let task = tasks.iter().find(|(other, _)| *other == id);
+            return task.map(|(_, task)| decode(key, &task.0)).transpose();
+        }
+        cursor.next()?;
+    }
+    Ok(None)
+}
+
+/// Reads and decodes a value.
+pub(super) fn get<T: DeserializeOwned>(reader: &Reader<'_>, key: &[u8]) -> io::Result<Option<T>> {
+    let bytes = reader.get(key)?;
+    bytes.map(|bytes| decode(key, &bytes)).transpose()
+}
+
+fn required<T: DeserializeOwned>(reader: &Reader<'_>, key: &[u8]) -> io::Result<T> {
+    let missing = || io_error(format!("{} is missing in the history", key.escape_ascii()));
+    get(reader, key)?.ok_or_else(missing)
+}
+
+fn put_block<T: Serialize>(batch: &mut WriteBatch, number: u64, block: Block, items: &[T]) {
+    batch.put(keys::block(number, block), model::format::encode(&items));
+}
+
+/// The index entries of the tasks of a segment: one for each array.
+fn task_index<'a>(
+    number: u64,
+    tasks: impl Iterator<Item = &'a FinishedTask>,
+) -> impl Iterator<Item = (Vec<u8>, Ranges)> {
+    let mut ids: Vec<TaskId> = tasks.map(|task| task.id).collect();
+    ids.sort_unstable();
+    let mut arrays: BTreeMap<JobId, Ranges> = BTreeMap::new();
+    for id in ids {
+        let ranges = arrays.entry(id.job).or_default();
+        match ranges.last_mut() {
+            Some((_, last)) if *last + 1 == id.index => *last = id.index,
+            Some(_) | None => ranges.push((id.index, id.index)),
+        }
+    }
+    arrays.into_iter().map(move |(job, ranges)| {
+        let highest = ranges.last().map_or(0, |(_, last)| *last);
+        (keys::task_ranges(job.task_at(highest), number), ranges)
+    })
+}
