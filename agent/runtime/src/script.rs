@@ -46,7 +46,14 @@ pub(crate) async fn write_script(
         }
         if let Some(text) = text {
             let path = work.join(SCRIPT);
-            write_script_file(&path, &text, ids).map_err(|error| disk_error(&path, error))?;
+            write_script_file(&path, &text, ids).map_err(|error| match error.kind() {
+                // The user has created it, so it must not count as a failure of the node.
+                io::ErrorKind::IsADirectory | io::ErrorKind::AlreadyExists => {
+                    let reason = format!("{SCRIPT} already exists in the working directory");
+                    RuntimeError::InvalidRequest { reason }
+                }
+                _ => disk_error(&path, error),
+            })?;
         }
         Ok(())
     })

@@ -124,7 +124,9 @@ fn copy_contents(
             let path = RelativePath::parse(entry.path)?;
             let (parent, name) = path.split()?;
             let dir = open_with_error(to, parent, O_PATH_DIRECTORY_FLAGS, MOUNT_CROSSING)?;
-            Target { dir, name, path }.write_entry(entry, options)
+            let target = Target { dir, name, path };
+            target.write_entry(entry, options)?;
+            target.sync_parent()
         }
         WalkEvent::Skipped(path, reason) => Err(PathError::System {
             what: "copy",
@@ -158,7 +160,10 @@ impl<'a> Target<'a> {
         )?;
         for component in parent.components() {
             match mkdirat(&dir, component, Mode::from_raw_mode(DIRECTORY_MODE)) {
-                Ok(()) => options.reserve(ENTRY_BYTES)?,
+                Ok(()) => {
+                    options.reserve(ENTRY_BYTES)?;
+                    sync_directory(dir.as_fd(), parent.bytes())?;
+                }
                 Err(Errno::EXIST) => {}
                 Err(errno) => return Err(error_of("create the directory", parent.bytes())(errno)),
             }
@@ -255,13 +260,17 @@ impl<'a> Target<'a> {
         renameat(&self.dir, temporary.name, &self.dir, self.name).map_err(failed)
     }
 
-    /// Makes the name durable, unless the user may write to the directory but not read it.
     fn sync_parent(&self) -> Result<(), PathError> {
-        match open_beneath(self.dir.as_fd(), b".", READ_DIR_FLAGS, MOUNT_CROSSING).and_then(fsync) {
-            // Some network file systems cannot sync directories.
-            Ok(()) | Err(Errno::ACCESS | Errno::INVAL) => Ok(()),
-            Err(errno) => Err(error_of("write", self.path.bytes())(errno)),
-        }
+        sync_directory(self.dir.as_fd(), self.path.bytes())
+    }
+}
+
+/// Makes the names in a directory durable, unless the user may write to it but not read it.
+fn sync_directory(dir: BorrowedFd<'_>, path: &[u8]) -> Result<(), PathError> {
+    match open_beneath(dir, b".", READ_DIR_FLAGS, MOUNT_CROSSING).and_then(fsync) {
+        // Some network file systems cannot sync directories.
+        Ok(()) | Err(Errno::ACCESS | Errno::INVAL) => Ok(()),
+        Err(errno) => Err(error_of("write", path)(errno)),
     }
 }
 

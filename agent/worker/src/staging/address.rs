@@ -27,10 +27,16 @@ pub(super) async fn resolve(url: &Url, access: &StagingAccess) -> Result<Vec<Soc
 }
 
 fn is_allowed(address: IpAddr, access: &StagingAccess) -> bool {
+    // The node itself and the metadata services of clouds are never allowed as part of a network.
+    let address = address.to_canonical();
+    if is_local(address) || matches!(address, IpAddr::V4(v4) if v4.is_link_local()) {
+        let mut listed = access.networks.iter();
+        return listed.any(|listed| listed.parse() == Ok(address));
+    }
     let networks = access.networks.iter();
     let mut networks = networks.filter_map(|network| network.parse::<IpNetwork>().ok());
     networks.any(|network| network.contains(address))
-        || access.public_addresses && is_public(address) && !is_local(address)
+        || access.public_addresses && is_public(address)
 }
 
 /// True for an address of this node. Connections to it bypass firewalls, as those to loopback do.
@@ -53,10 +59,14 @@ mod tests {
             (false, "10.1.2.3", true),
             (true, "10.2.2.3", false),
             (true, "169.254.169.254", false),
+            (true, "127.0.0.1", false),
+            (false, "127.0.0.2", true),
         ] {
             let access = StagingAccess {
                 public_addresses,
-                networks: vec!["10.1.0.0/16".into()],
+                networks: ["10.1.0.0/16", "127.0.0.0/8", "169.0.0.0/8", "127.0.0.2"]
+                    .map(String::from)
+                    .into(),
                 ..StagingAccess::default()
             };
             assert_eq!(

@@ -52,7 +52,8 @@ impl JobSpec {
             return Err(("the source does not end in a file name".into(), hint));
         }
         check_path(target, PATH_HINT)?;
-        let is_script = target == SCRIPT_FILE && matches!(self.program, Program::Script { .. });
+        let is_script = target.split('/').find(|name| *name != ".") == Some(SCRIPT_FILE)
+            && matches!(self.program, Program::Script { .. });
         if is_script || previous.iter().any(|other| other.target() == target) {
             let message = format!("`{}` is the script or another input", excerpt(target));
             return Err((message, "choose another path: SOURCE:PATH"));
