@@ -12,7 +12,7 @@ use model::store::CommitResult;
 use model::{Credential, JobId, NodeId, State, Timestamp};
 use tokio::time::Instant;
 
-use super::command_rate::{Kind, size_cost};
+use super::command_rate::{Kind, rewrite_cost, size_cost};
 use super::error::{Code, Error};
 use super::pool::{Permit, Pool};
 use super::{Service, convert};
@@ -83,7 +83,8 @@ impl Caller {
         let (user, kind) = (&self.name().0, Kind::of(&command));
         let rate = &self.service.command_rate;
         rate.check(user, kind, Instant::now())?;
-        let size = size_cost(&command);
+        let rewritten = rewrite_cost(&command, &self.service.state());
+        let size = size_cost(&command).saturating_add(rewritten);
         let command = Command::Audited(AuditedCommand {
             caller: model::Caller {
                 user: self.name().clone(),

@@ -8,6 +8,7 @@
 //! Each [kind](Kind) of command has its own limit: a program whose submissions are rejected does
 //! not prevent its user from cancelling jobs or logging in.
 
+use model::State;
 use model::command::{CancelResult, Command, Reply};
 use model::index_set::IndexSet;
 use model::spec::JobSpec;
@@ -16,6 +17,9 @@ use tokio::time::Instant;
 use super::error::Error;
 use crate::limits::{CHANGE_COST, COMMAND_COST_INTERVAL, COMMAND_COSTS_MAX, REJECTED_COMMAND_COST};
 use crate::rate_limit::RateLimit;
+
+/// Estimated size of the record of a task.
+const TASK_BYTES: usize = 256;
 
 /// Recent costs of each user's commands, by kind.
 #[derive(Debug)]
@@ -61,6 +65,25 @@ pub(crate) fn size_cost(command: &Command) -> u32 {
         _ => 0,
     };
     u32::try_from(bytes.div_ceil(1 << 10)).unwrap_or(u32::MAX)
+}
+
+/// The cost of the records that heads write again for a change of jobs, in KiB.
+pub(crate) fn rewrite_cost(command: &Command, state: &State) -> u32 {
+    let (ids, writes_spec) = match command {
+        Command::UpdateJobs(update) if update.changes_spec() => (&update.jobs, true),
+        Command::ControlJobs(control) => (&control.jobs, false),
+        _ => return 0,
+    };
+    let jobs = ids.iter().filter_map(|id| state.job(*id));
+    let bytes = jobs.map(|job| {
+        let spec = if writes_spec {
+            job.spec.heap_bytes()
+        } else {
+            0
+        };
+        spec + job.tasks.size() * TASK_BYTES
+    });
+    u32::try_from(bytes.sum::<usize>() >> 10).unwrap_or(u32::MAX)
 }
 
 impl Default for CommandRate {

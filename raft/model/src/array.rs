@@ -10,6 +10,7 @@ use core::num::NonZeroU32;
 use serde::{Deserialize, Serialize};
 
 use crate::attempt::Outcome;
+use crate::control::JobRole;
 use crate::index_set::IndexSet;
 use crate::limits;
 use crate::unit::Timestamp;
@@ -50,6 +51,9 @@ pub struct Array {
     pub started_at: Option<Timestamp>,
     /// Why tasks finished without running, for users; empty if the outcomes say it.
     pub message: String,
+    /// Set while the whole array is suspended: the lowest role that may resume it. No task is
+    /// placed meanwhile.
+    pub suspended_by: Option<JobRole>,
 }
 
 /// What a task knows about its array.

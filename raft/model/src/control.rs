@@ -47,8 +47,6 @@ pub struct Suspension {
     pub by: UserName,
     /// The lowest role that may end it.
     pub role: JobRole,
-    /// True if it was requested for the whole job, which then starts no further task.
-    pub whole_job: bool,
     /// The attempt is resumed after this time. `None` for suspensions by operators.
     pub max_length: Option<Millis>,
     /// When the report that its processes are frozen was committed.
@@ -91,8 +89,6 @@ pub struct SetBy {
 pub struct ControlTotals {
     /// Attempts with frozen processes.
     pub frozen: u32,
-    /// Suspensions with [`Suspension::whole_job`].
-    pub whole_job: u32,
     /// What they reserve of quotas beyond the time limit of the job.
     pub reserved: ResourceTime,
 }
@@ -196,6 +192,11 @@ impl Attempt {
     pub fn longest_time_limit(&self, spec: &JobSpec) -> Option<Millis> {
         let control = self.control.as_ref();
         control.map_or(spec.time_limit, |control| control.longest_time_limit)
+    }
+
+    /// The time limit that it reserves of quotas: the longest that it has had, or else the current.
+    pub(crate) fn reserved_time_limit(&self, spec: &JobSpec) -> Option<Millis> {
+        self.longest_time_limit(spec).or(self.time_limit(spec))
     }
 
     /// What its node must know; `None` if the assignment says everything.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::account::UserName;
 use crate::array::Array;
 use crate::attempt::{AttemptResult, Outcome};
-use crate::control::{ControlTotals, SetBy};
+use crate::control::{ControlTotals, JobRole, SetBy};
 use crate::dependency::FinishedParent;
 use crate::id::JobId;
 use crate::index_set::IndexSet;
@@ -56,7 +56,7 @@ pub struct Job {
     /// See [`Job::control_totals`]; `None` if all are zero. Derived.
     #[serde(skip)]
     pub control_totals: Option<Box<ControlTotals>>,
-    /// The memory that those have beyond the request of the job. Derived.
+    /// The memory that the tasks on nodes have beyond the request of the job. Derived.
     #[serde(skip)]
     pub extra_memory: Bytes,
 }
@@ -144,11 +144,16 @@ impl Job {
         let limit = self.array.as_ref().and_then(|array| array.max_running);
         match self.held_by {
             Some(_) => 0,
-            None if self.control_totals().whole_job > 0 => 0,
+            None if self.suspended_by().is_some() => 0,
             None => limit.map_or(u32::MAX, |limit| {
                 limit.get().saturating_sub(self.placed_count)
             }),
         }
+    }
+
+    /// See [`Array::suspended_by`].
+    pub fn suspended_by(&self) -> Option<JobRole> {
+        self.array.as_ref()?.suspended_by
     }
 
     /// True if so many tasks are requeued that no other task is placed.

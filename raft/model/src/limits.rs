@@ -8,7 +8,7 @@ use crate::unit::{Bytes, MilliCpus, Millis};
 /// Unfinished jobs in the cluster. One user may have at most half of what others leave
 /// ([`per_user_limit`]).
 pub const ACTIVE_JOBS_MAX: usize = 2_000_000;
-/// Memory for the specs of all unfinished jobs ([`crate::spec::JobSpec::heap_bytes`]), which every
+/// Memory for the specs of all unfinished jobs ([`crate::spec::JobSpec::reserved_bytes`]), which every
 /// head holds. Enough for [`ACTIVE_JOBS_MAX`] small jobs. One user may have at most half of what
 /// others leave.
 pub const ACTIVE_SPEC_BYTES_MAX: usize = 1 << 30;
@@ -182,7 +182,7 @@ pub const QUEUE_GRACE_PERIOD_MIN: Millis = Millis::seconds(30);
 pub const SUSPEND_TIME_DEFAULT: Millis = Millis::seconds(24 * 3600);
 /// Maximum grace period of a suspended attempt, whose CPUs others may be using.
 pub const SUSPENDED_GRACE_PERIOD_MAX: Millis = Millis::seconds(30);
-/// How often users may requeue one task.
+/// How often the owner may requeue one task. Operators and managers have twice this limit.
 pub const REQUEUES_MAX: usize = 5;
 /// Requests of one attempt for more time.
 pub const EXTENSION_REQUESTS_MAX: u32 = 100;

@@ -290,8 +290,12 @@ impl JobSpec {
             .as_deref()
             .map_or(0, Dependency::corresponding_count);
         let ranges = self.array.as_deref().map_or(0, ArraySpec::range_bytes_max);
-        let text = text + self.retry_bytes();
         text + arrays * ranges + self.condition_count() * limits::CONDITION_BYTES
+    }
+
+    /// What an unfinished job counts against [`limits::ACTIVE_SPEC_BYTES_MAX`].
+    pub fn reserved_bytes(&self) -> usize {
+        self.heap_bytes() + self.retry_bytes()
     }
 
     /// Memory for the failed attempts of requeued tasks.

@@ -92,7 +92,7 @@ pub struct State {
     /// Licenses in use by name. No count is zero.
     pub(crate) license_usages: Map<String, u64>,
     pub(crate) user_indexes: Map<UserName, UserIndex>,
-    /// Total [`JobSpec::heap_bytes`] of the unfinished jobs.
+    /// Total [`JobSpec::reserved_bytes`] of the unfinished jobs.
     pub(crate) spec_bytes: usize,
     pub(crate) project_usages: Map<String, QuotaUsage>,
     pub(crate) disk_usage_totals: Map<QuotaSubject, Bytes>,
@@ -150,7 +150,7 @@ pub struct UserIndex {
     pub jobs: JobIdBitmap,
     /// The jobs by name. No set is empty.
     pub names: Map<String, JobIdBitmap>,
-    /// Their total [`JobSpec::heap_bytes`].
+    /// Their total [`JobSpec::reserved_bytes`].
     pub spec_bytes: usize,
     /// Their total usage.
     pub usage: QuotaUsage,

@@ -92,7 +92,7 @@ pub fn explain(
     if let Some(user) = job.held_by.as_deref() {
         return Some(PendingReason::Held(user.clone()));
     }
-    if job.control_totals().whole_job > 0 {
+    if job.suspended_by().is_some() {
         return Some(PendingReason::Suspended);
     }
     if index.is_none_or(|index| job.is_waiting(index)) {

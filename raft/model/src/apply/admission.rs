@@ -69,7 +69,7 @@ impl ApplyContext<'_> {
         self.resolve_secrets(by, &spec.project, &mut spec.secrets)
     }
 
-    fn check_project(&self, by: &UserName, spec: &JobSpec) -> Result<(), Rejection> {
+    pub(super) fn check_project(&self, by: &UserName, spec: &JobSpec) -> Result<(), Rejection> {
         let project = self.state.member_project(by, &spec.project);
         let project = project.ok_or_else(|| not_found(ObjectKind::Project, &spec.project))?;
         if project.closed {
@@ -79,9 +79,7 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn check_queue(&self, by: &UserName, spec: &mut JobSpec) -> Result<(), Rejection> {
-        let queue = self.state.queue(&spec.queue);
-        let queue = queue.filter(|queue| queue.access.allows(by, &spec.project));
-        let queue = queue.ok_or_else(|| not_found(ObjectKind::Queue, &spec.queue))?;
+        let queue = self.accessible_queue(by, spec)?;
         if !queue.enabled {
             return Err(forbidden(format!(
                 "queue {} accepts no new jobs",
@@ -90,6 +88,16 @@ impl ApplyContext<'_> {
         }
         spec.time_limit = spec.time_limit.or(queue.effective_default_time_limit());
         check_queue_limits(queue, spec)
+    }
+
+    pub(super) fn accessible_queue(
+        &self,
+        by: &UserName,
+        spec: &JobSpec,
+    ) -> Result<&Queue, Rejection> {
+        let queue = self.state.queue(&spec.queue);
+        let queue = queue.filter(|queue| queue.access.allows(by, &spec.project));
+        queue.ok_or_else(|| not_found(ObjectKind::Queue, &spec.queue))
     }
 
     fn resolve_container(&self, by: &UserName, spec: &mut JobSpec) -> Result<(), Rejection> {
@@ -157,7 +165,7 @@ impl ApplyContext<'_> {
 }
 
 /// A warning signal that is due at the start would kill the program before it can handle it.
-fn check_warning_signal(spec: &JobSpec) -> Result<(), Rejection> {
+pub(super) fn check_warning_signal(spec: &JobSpec) -> Result<(), Rejection> {
     match spec.warning_signal {
         Some(warning) if spec.time_limit.is_none_or(|limit| limit <= warning.before) => {
             let seconds = warning.before.0 / 1000;

@@ -61,6 +61,8 @@ impl ApplyContext<'_> {
             command,
         };
         let result = match command.action {
+            ControlAction::Suspend if selection.is_whole_array() => self.suspend_array(&selection),
+            ControlAction::Resume if selection.is_whole_array() => self.resume_array(&selection),
             _ if selection.attempts.is_empty() => return UpdateResult::NotRunning,
             ControlAction::Suspend => self.suspend(&selection),
             ControlAction::Resume => self.resume(&selection),
@@ -80,12 +82,28 @@ impl ApplyContext<'_> {
         }
     }
 
+    fn suspend_array(&mut self, selection: &Selection<'_>) -> Result<(), String> {
+        self.suspend(selection)?;
+        let job = selection.job;
+        let role = selection.role.to_undo(job, &selection.command.by);
+        let role = job.suspended_by().max(Some(role));
+        self.update_array(job.id, |array| array.suspended_by = role);
+        Ok(())
+    }
+
+    fn resume_array(&mut self, selection: &Selection<'_>) -> Result<(), String> {
+        let job = selection.job;
+        if let Some(role) = job.suspended_by().filter(|role| *role > selection.role) {
+            return Err(format!("{role} has suspended it; ask them to resume it"));
+        }
+        self.resume(selection)?;
+        self.update_array(job.id, |array| array.suspended_by = None);
+        Ok(())
+    }
+
     fn suspend(&mut self, selection: &Selection<'_>) -> Result<(), String> {
         let Selection { job, command, .. } = selection;
-        let role = match command.by == job.owner {
-            true => JobRole::Owner,
-            false => selection.role,
-        };
+        let role = selection.role.to_undo(job, &command.by);
         let mut suspensions = Vec::new();
         for (id, attempt) in &selection.attempts {
             let mut suspension = match attempt.suspension() {
@@ -101,7 +119,6 @@ impl ApplyContext<'_> {
                 suspension.max_length = None;
             }
             suspension.resuming &= suspension.is_expired(self.now());
-            suspension.whole_job |= command.tasks.is_none();
             (suspension.by, suspension.role) = (command.by.clone(), role);
             suspensions.push((*id, suspension));
         }
@@ -218,7 +235,8 @@ impl ApplyContext<'_> {
             let count = earlier
                 .filter(|it| it.outcome == Outcome::Cancelled)
                 .count();
-            if count >= limits::REQUEUES_MAX {
+            // The owner cannot use up the requeues of others.
+            if count >= limits::REQUEUES_MAX * if *by == job.owner { 1 } else { 2 } {
                 return Err(format!(
                     "task {id} was requeued {count} times; use goctl rerun"
                 ));
@@ -280,7 +298,21 @@ impl ApplyContext<'_> {
     }
 }
 
+impl JobRole {
+    /// The lowest role that may undo a change by this user. Owners never lock themselves out.
+    pub(super) fn to_undo(self, job: &Job, by: &UserName) -> JobRole {
+        match *by == job.owner {
+            true => JobRole::Owner,
+            false => self,
+        }
+    }
+}
+
 impl Selection<'_> {
+    fn is_whole_array(&self) -> bool {
+        self.job.array.is_some() && self.command.tasks.is_none()
+    }
+
     /// Fails if a higher role has suspended one of the attempts.
     fn check_suspensions(&self) -> Result<(), String> {
         for (id, attempt) in &self.attempts {

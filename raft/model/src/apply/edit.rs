@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::admission::{check_limit, check_queue_limits};
+use super::admission::{check_limit, check_queue_limits, check_warning_signal};
 use super::audit::rejection_message;
 use super::{ApplyContext, limit_exceeded};
 use crate::command::{Rejection, UpdateJobs};
@@ -60,10 +60,12 @@ impl ApplyContext<'_> {
                 other => rejection_message(&other),
             })?;
             if let Some(limit) = update.time_limit {
-                self.set_time_limit_of_attempts(job, limit)?;
+                self.set_time_limit_of_attempts(job, limit, update.by == job.owner)?;
             }
-            self.mark_dirty(RecordKey::Spec(job.id));
-            self.state.replace_spec(job.id, spec);
+            if spec != *job.spec {
+                self.mark_dirty(RecordKey::Spec(job.id));
+                self.state.replace_spec(job.id, spec);
+            }
         }
         if set_by != job.set_by {
             self.update_job(job.id, |job| job.set_by = set_by);
@@ -86,10 +88,18 @@ impl ApplyContext<'_> {
             check_limit(&what, pending, job.pending_count(), max)?;
         }
         if spec.time_limit > old.time_limit {
-            if let Some(queue) = self.state.queue(&spec.queue) {
-                check_queue_limits(queue, spec)?;
-            }
-            self.check_satisfiable(owner, spec)?;
+            self.check_project(owner, spec)?;
+        }
+        if spec.time_limit > old.time_limit || spec.queue != old.queue {
+            // Retries may have grown the memory of a task.
+            let grown = job.tasks.values().filter_map(|task| task.grown_memory);
+            let mut largest = spec.clone();
+            largest.resources.memory = grown.max().unwrap_or(spec.resources.memory);
+            check_queue_limits(self.accessible_queue(owner, spec)?, &largest)?;
+            self.check_satisfiable(owner, &largest)?;
+        }
+        if spec.time_limit != old.time_limit && job.pending_count() > 0 {
+            check_warning_signal(spec)?;
         }
         match spec.heap_bytes().saturating_sub(old.heap_bytes()) {
             0 => Ok(()),
@@ -97,16 +107,20 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Replaces the time limits and extensions of a job's attempts, if the quotas have room.
-    fn set_time_limit_of_attempts(&mut self, job: &Job, limit: Millis) -> Result<(), String> {
+    /// Replaces the time limits of a job's attempts, if the quotas have room. That removes the
+    /// extensions, but an owner who raises the limit loses no granted time.
+    fn set_time_limit_of_attempts(
+        &mut self,
+        job: &Job,
+        limit: Millis,
+        is_by_owner: bool,
+    ) -> Result<(), String> {
         let attempts = job
             .tasks
             .values()
             .filter_map(|task| Some((task, task.attempt()?)));
         let added = attempts.fold(ResourceTime::default(), |sum, (task, attempt)| {
-            let longest = attempt
-                .longest_time_limit(&job.spec)
-                .or(attempt.time_limit(&job.spec));
+            let longest = attempt.reserved_time_limit(&job.spec);
             let added = match longest {
                 Some(longest) => limit.minus(longest),
                 None => limit.plus(job.spec.overtime()),
@@ -117,9 +131,14 @@ impl ApplyContext<'_> {
             return Err("the additional time exceeds a quota; see goctl quota".into());
         }
         let ids: Vec<_> = job.tasks.values().map(|task| task.id).collect();
+        let previous = job
+            .spec
+            .time_limit
+            .filter(|previous| is_by_owner && *previous < limit);
         for id in ids {
             self.update_control(id, |control| {
-                control.extension = Millis(0);
+                let granted = previous.map(|previous| previous.plus(control.extension));
+                control.extension = granted.unwrap_or_default().minus(limit);
                 control.longest_time_limit = control.longest_time_limit.map(|it| it.max(limit));
             });
         }
@@ -151,11 +170,7 @@ fn updated_set_by(job: &Job, update: &UpdateJobs, role: JobRole) -> Result<SetBy
                 "{previous} has set its {name}; ask them for the change"
             ));
         }
-        *previous = if update.by == job.owner {
-            JobRole::Owner
-        } else {
-            role
-        };
+        *previous = role.to_undo(job, &update.by);
     }
     Ok(set_by)
 }

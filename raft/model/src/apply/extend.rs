@@ -68,17 +68,16 @@ impl ApplyContext<'_> {
         let left = self.state.unreserved_quota(job);
         let second = ResourceTime::of(&resources, Millis::seconds(1));
         let seconds = (left.cpu / second.cpu.max(1)).min(left.memory / second.memory.max(1));
-        let reserved = attempt
-            .longest_time_limit(&job.spec)
-            .or(attempt.time_limit(&job.spec));
-        let reserved = reserved.unwrap_or(limit);
+        let reserved = attempt.reserved_time_limit(&job.spec).unwrap_or(limit);
         let of_quotas = reserved.plus(Millis::seconds(seconds)).minus(limit);
         let of_policy = self.state.policy.jobs.max_extension;
-        (of_policy, "the cluster policy allows no more")
-            .min((
-                of_queue.unwrap_or(TIME_LIMIT_MAX).minus(limit),
-                "the queue allows no more",
-            ))
-            .min((of_quotas, "the quota allows no more"))
+        let of_queue = of_queue.unwrap_or(TIME_LIMIT_MAX).minus(limit);
+        let limits = [
+            (of_policy, "the cluster policy allows no more"),
+            (of_queue, "the queue allows no more"),
+            (of_quotas, "the quota allows no more"),
+        ];
+        let lowest = limits.into_iter().min_by_key(|(max, _)| *max);
+        lowest.unwrap_or_default()
     }
 }

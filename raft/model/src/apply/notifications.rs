@@ -177,7 +177,7 @@ impl Notification {
             at: job.finished_at,
             is_array: job.array.is_some(),
             node: last.map(|last| last.node_name.clone()).unwrap_or_default(),
-            elapsed: last.and_then(|last| Some(last.finished_at.since(last.started.as_ref()?.at))),
+            elapsed: last.and_then(|last| last.started.is_some().then(|| last.elapsed())),
             exit: last.map(|last| last.exit).unwrap_or_default(),
             tasks: Vec::new(),
             message: truncated_to(end_message(job), NOTIFICATION_TEXT_BYTES_MAX),

@@ -39,7 +39,7 @@ impl ApplyContext<'_> {
             ));
         }
         self.check_active_jobs_limit(&submit.by, submit.specs.len())?;
-        let spec_bytes = submit.specs.iter().map(JobSpec::heap_bytes).sum();
+        let spec_bytes = submit.specs.iter().map(JobSpec::reserved_bytes).sum();
         self.check_spec_bytes_limit(&submit.by, spec_bytes)?;
         let mut counts = SubmissionCounts::default();
         for spec in &mut submit.specs {

@@ -46,7 +46,7 @@ impl Indexed {
         let (control, suspension) = (attempt.control.as_ref()?, attempt.suspension());
         let released = suspension.filter(|suspension| suspension.cpu_released);
         let resources = job.resources_of(Some(task));
-        let longest = control.longest_time_limit.or(attempt.time_limit(spec));
+        let longest = attempt.reserved_time_limit(spec);
         let runtime = longest.map_or(Millis(0), |limit| limit.plus(spec.overtime()));
         let upcoming = suspension.and_then(|suspension| suspension.max_length);
         let suspended = control.suspended_for.plus(upcoming.unwrap_or_default());
@@ -61,7 +61,6 @@ impl Indexed {
             },
             totals: ControlTotals {
                 frozen: attempt.frozen_at().is_some().into(),
-                whole_job: suspension.is_some_and(|it| it.whole_job).into(),
                 reserved: reserved.minus(&max_cost(spec, resources).unwrap_or_default()),
             },
         })
@@ -174,7 +173,6 @@ impl State {
             let (sums, one) = (job.control_totals(), indexed.totals);
             let sums = ControlTotals {
                 frozen: count(sums.frozen, one.frozen),
-                whole_job: count(sums.whole_job, one.whole_job),
                 reserved: ResourceTime {
                     cpu: combine(sums.reserved.cpu, one.reserved.cpu),
                     memory: combine(sums.reserved.memory, one.reserved.memory),
@@ -195,7 +193,6 @@ impl State {
                 };
                 expected.tasks.insert_mut(task.id, indexed);
                 sums.frozen += indexed.totals.frozen;
-                sums.whole_job += indexed.totals.whole_job;
                 sums.reserved = sums.reserved.plus(&indexed.totals.reserved);
                 if indexed.cpus.released > 0 {
                     if indexed.totals.frozen == 0 {

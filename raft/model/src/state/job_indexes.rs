@@ -39,7 +39,7 @@ impl State {
             &Indexed::default(),
             &Indexed::of(&job),
         );
-        let bytes = job.spec.heap_bytes();
+        let bytes = job.spec.reserved_bytes();
         let index = entry(&mut self.user_indexes, &job.owner);
         index.jobs.insert(job.id);
         entry(&mut index.names, &job.spec.name).insert(job.id);
@@ -79,7 +79,7 @@ impl State {
             &Indexed::of(&job),
             &Indexed::default(),
         );
-        let (spec, bytes) = (&job.spec, job.spec.heap_bytes());
+        let (spec, bytes) = (&job.spec, job.spec.reserved_bytes());
         for task in job.tasks.values() {
             self.unindex_gpus_and_licenses(task, spec);
             self.unindex_task(task, &job.resources_of(Some(task)));

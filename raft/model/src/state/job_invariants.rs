@@ -93,7 +93,7 @@ impl State {
     fn check_spec_bytes(&self) -> Result<(), String> {
         let mut users: BTreeMap<&UserName, usize> = BTreeMap::new();
         for job in self.jobs() {
-            *users.entry(&job.owner).or_default() += job.spec.heap_bytes();
+            *users.entry(&job.owner).or_default() += job.spec.reserved_bytes();
         }
         let total: usize = users.values().sum();
         let indexed = self.user_indexes.iter();

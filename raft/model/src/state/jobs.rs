@@ -69,7 +69,7 @@ impl State {
             .map_or(0, |index| index.jobs.len())
     }
 
-    /// Total [`crate::spec::JobSpec::heap_bytes`] of one user's unfinished jobs.
+    /// Total [`crate::spec::JobSpec::reserved_bytes`] of one user's unfinished jobs.
     pub fn spec_bytes_of(&self, owner: &UserName) -> usize {
         self.user_indexes
             .get(owner)

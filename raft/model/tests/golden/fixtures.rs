@@ -51,6 +51,7 @@ pub(crate) fn array() -> Array {
         max_running: NonZeroU32::new(21),
         started_at: Some(Timestamp(1_700_000_000_800)),
         message: "stopped".into(),
+        suspended_by: Some(JobRole::Manager),
     }
 }
 
@@ -300,7 +301,6 @@ fn control() -> Control {
             id: 7,
             by: "bob".into(),
             role: JobRole::Manager,
-            whole_job: true,
             max_length: Some(Millis(60_000)),
             frozen_at: Some(Timestamp(1_700_000_002_000)),
             cpu_released: true,

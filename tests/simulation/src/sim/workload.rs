@@ -54,6 +54,7 @@ impl World {
         }
         if self.users.has_workflows && self.rng.chance(25) {
             self.change_job();
+            self.resume_idle_array();
         }
         let open = self.users.first_open..self.users.requests.len();
         for number in open.clone() {
@@ -110,6 +111,22 @@ impl World {
             action,
         };
         self.call(&Command::ControlJobs(control), Waiter::None);
+    }
+
+    /// Resumes a suspended array that has no task on a node.
+    fn resume_idle_array(&mut self) {
+        let mut jobs = self.log.state().jobs();
+        let idle = jobs.find(|job| job.suspended_by().is_some() && job.placed_count == 0);
+        let command = idle.map(|job| ControlJobs {
+            jobs: vec![job.id],
+            tasks: None,
+            by: job.owner.clone(),
+            action: ControlAction::Resume,
+        });
+        drop(jobs);
+        if let Some(command) = command {
+            self.call(&Command::ControlJobs(command), Waiter::None);
+        }
     }
 
     fn new_request(&mut self) {

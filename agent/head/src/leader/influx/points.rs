@@ -39,7 +39,7 @@ pub(super) fn usage_point(cluster: &str, record: &UsageRecord) -> String {
         .tag("state", end.outcome.as_str())
         .number("cpu", cores(record.requested.cpu))
         .number("ram", record.requested.memory.0 as f64 / GIB)
-        .number("durationtime", seconds(end.finished_at.since(started_at)))
+        .number("durationtime", seconds(end.elapsed()))
         .number("waitingtime", seconds(started_at.since(record.eligible_at)))
         .number("cpu_used_seconds", end.usage.cpu_micros as f64 / 1e6)
         .count("memory_peak_bytes", end.usage.memory_peak.0)
