@@ -1,12 +1,16 @@
 //! Resolves a user's path below a directory that an administrator configured.
 //!
-//! The daemon opens the administrator's directory, whose path may be anything. The user's path is
-//! validated as text, then resolved by the kernel in one call with the user's credentials.
+//! The daemon opens the administrator's directory, following only root's links. The user's path
+//! is validated as text, then resolved by the kernel in one call with the user's credentials.
 
+use std::ffi::{OsStr, OsString};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use rustix::fs::{Mode, OFlags, open};
+use rustix::fs::{Mode, OFlags, fstat, open, openat, readlinkat};
+use rustix::io::Errno;
+use rustix::process::geteuid;
 
 use crate::error::PathError;
 use crate::ids::{Credentials, as_user};
@@ -14,6 +18,9 @@ use crate::name::{RelativePath, truncated};
 use crate::openat::{
     MountCrossing, O_PATH_DIRECTORY_FLAGS, map_errno, open_beneath, open_with_error,
 };
+
+/// Symbolic links in the path of a configured directory, as the kernel allows.
+const LINKS_MAX: usize = 40;
 
 /// A directory that the user can enter. It holds a file descriptor, so renames have no effect.
 #[derive(Debug)]
@@ -37,7 +44,7 @@ impl AsFd for ResolvedDir {
 
 /// Resolves the directory `sub` below `root` with the permissions of the user.
 ///
-/// `root` is configured by the administrator: an absolute path that may contain symbolic links,
+/// `root` is configured by the administrator: an absolute path that may contain links of root,
 /// with other file systems mounted below it. `sub` is the user's path; if it is empty, the result
 /// is `root` itself. The user needs search permission on every directory of the path.
 ///
@@ -68,18 +75,48 @@ fn find(root: BorrowedFd<'_>, path: RelativePath<'_>) -> Result<OwnedFd, PathErr
 }
 
 /// Opens a directory that the daemon or the administrator chose.
+///
+/// Users may control a part of its path, as in `/home/$USER/data`. So a symbolic link is followed
+/// only if it belongs to root or to the daemon's user.
 pub(crate) fn open_root(root: &Path) -> Result<OwnedFd, PathError> {
     let invalid = |reason| PathError::UnsuitableDirectory {
         path: root.to_path_buf(),
         reason,
     };
-    if !root.is_absolute() {
-        return Err(invalid("the path must be absolute"));
-    }
-    let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    open(root, flags, Mode::empty()).map_err(|errno| PathError::System {
+    let failed = |errno: Errno| PathError::System {
         what: "open the directory",
         path: truncated(root.as_os_str().as_encoded_bytes()),
         source: errno.into(),
-    })
+    };
+    if !root.is_absolute() {
+        return Err(invalid("the path must be absolute"));
+    }
+    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let mut dir = open("/", flags, Mode::empty()).map_err(failed)?;
+    // The components that are left, the next one last. `/` restarts at the top.
+    let mut names: Vec<OsString> = root.iter().rev().map(Into::into).collect();
+    let mut links = 0;
+    while let Some(name) = names.pop() {
+        // Only a lookup with O_DIRECTORY triggers an automount.
+        match openat(&dir, &name, flags | OFlags::DIRECTORY, Mode::empty()) {
+            Ok(next) => dir = next,
+            Err(Errno::NOTDIR) => {
+                let link = openat(&dir, &name, flags, Mode::empty()).map_err(failed)?;
+                let target = readlinkat(&link, "", Vec::new());
+                let target = target.map_err(|_| failed(Errno::NOTDIR))?;
+                let owner = fstat(&link).map_err(failed)?.st_uid;
+                if owner != 0 && owner != geteuid().as_raw() {
+                    return Err(invalid("it leads through a symbolic link of a user"));
+                }
+                links += 1;
+                if links > LINKS_MAX {
+                    return Err(failed(Errno::LOOP));
+                }
+                let target = Path::new(OsStr::from_bytes(target.as_bytes()));
+                names.extend(target.iter().rev().map(Into::into));
+            }
+            Err(errno) => return Err(failed(errno)),
+        }
+    }
+    Ok(dir)
 }

@@ -49,7 +49,7 @@ pub struct CopyOptions<'a> {
 }
 
 impl Root {
-    /// Opens a directory that an administrator configured. Its path may contain symbolic links.
+    /// Opens a directory that an administrator configured. Its path may contain links of root.
     ///
     /// # Errors
     /// [`PathError::UnsuitableDirectory`] if the path is not absolute; [`PathError::System`].

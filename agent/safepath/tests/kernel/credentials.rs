@@ -117,6 +117,25 @@ fn search_permission_of_the_user_is_required() {
 }
 
 #[test]
+fn path_of_a_volume_may_contain_only_links_of_root() {
+    with_fixture(|fixture| {
+        let (relative, absolute) = (fixture.home.join("data"), fixture.top.join("absolute"));
+        directory(&fixture.home.join("real"), USER);
+        directory(&fixture.home.join("real/a"), USER);
+        std::os::unix::fs::symlink("../home/real", &relative).unwrap();
+        std::os::unix::fs::symlink(&relative, &absolute).unwrap();
+        resolve(&absolute, "a", &user()).unwrap();
+
+        std::os::unix::fs::lchown(&relative, Some(USER), None).unwrap();
+        for root in [relative.join("a"), relative, absolute] {
+            let error = resolve(&root, "", &user()).unwrap_err();
+            assert!(error.to_string().contains("link of a user"), "{error}");
+            assert!(safepath::Root::open_configured(&root, user()).is_err());
+        }
+    });
+}
+
+#[test]
 fn volume_needs_search_permission_but_its_parents_do_not() {
     with_fixture(|fixture| {
         let hidden = fixture.top.join("hidden");
