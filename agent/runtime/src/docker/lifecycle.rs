@@ -12,9 +12,9 @@ use std::time::Duration;
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::Signal;
 use agent_core::runtime_error::RuntimeError;
-use model::FencingToken;
 use model::assignment::{Assignment, AttemptRef};
 use model::attempt::{ExitStatus, StartInfo};
+use model::{FencingToken, Millis};
 use tokio::time::{Instant, sleep};
 
 use super::engine::ApiError;
@@ -41,6 +41,9 @@ const REPORT_POLL_MIN: Duration = Duration::from_millis(1);
 const REPORT_POLL_MAX: Duration = Duration::from_millis(100);
 /// After this time without a report a running container counts as started.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A container that has run for longer has started its program, whatever its report says. A job
+/// could otherwise forge a failed start, which is not charged.
+const FAILED_START_MAX: Millis = Millis::seconds(2);
 /// Permissions of the output files of an exited attempt.
 const OUTPUT_MODE: u32 = 0o640;
 /// Exit code of a container without a program, as for `docker run`.
@@ -310,8 +313,9 @@ impl DockerRuntime {
             let next_inspect = Instant::now() + REPORT_POLL_MAX;
             loop {
                 let report = Init::report(attempt_dir)?;
-                if let ContainerPhase::Exited { exit, .. } = info.phase {
-                    return match report.start_error(exit.code) {
+                if let ContainerPhase::Exited { exit, at } = info.phase {
+                    let has_run = at.since(info.started.at) > FAILED_START_MAX;
+                    return match report.start_error(exit.code).filter(|_| !has_run) {
                         Some((code, reason)) => Err(RuntimeError::StartFailed { reason, code }),
                         None => Ok(info.started),
                     };
