@@ -66,7 +66,9 @@ pub struct Run {
 #[derive(Args, Debug)]
 #[command(
     after_help = "Tasks keep their indices, and the results of the old job stay. Omitted options \
-    have the values of the old job. That includes its dependency and begin time, but not its hold."
+    have the values of the old job. That includes its dependency and begin time, \
+    but not its hold. --output \
+    replaces the old outputs; without it, they are written again."
 )]
 pub struct Rerun {
     /// Job or tasks: 42, 42_7, '42_[1-5,9]', last, name:NAME or tag:TAG

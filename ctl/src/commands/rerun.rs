@@ -36,6 +36,15 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
         ..spec
     };
     request.max_running = job.array.as_ref().and_then(|array| array.max_running);
+    if !options.outputs.is_empty() {
+        // The old ones would overwrite the results of the old job.
+        request.outputs.clear();
+    }
+    // The old maximum must not reject a larger `--mem`.
+    let raised = options.memory_bytes;
+    request.retry_memory_max_bytes = request
+        .retry_memory_max_bytes
+        .map(|max| max.max(raised.unwrap_or(0)));
     if args.failed || args.cancelled {
         if selected.is_some() {
             return Err(

@@ -30,6 +30,7 @@ struct Counts {
     failed: u64,
     cancelled: u64,
     running: u64,
+    suspended: u64,
     pending: u64,
 }
 
@@ -67,13 +68,14 @@ impl Counts {
             JobState::Succeeded => &mut self.done,
             JobState::Cancelled => &mut self.cancelled,
             JobState::Pending | JobState::Held => &mut self.pending,
+            JobState::Suspended => &mut self.suspended,
             _ if state.is_finished() => &mut self.failed,
             _ => &mut self.running,
         } += count;
     }
 
     fn unfinished(self) -> u64 {
-        self.running + self.pending
+        self.running + self.suspended + self.pending
     }
 
     fn total(self) -> u64 {
@@ -81,12 +83,13 @@ impl Counts {
     }
 
     /// Each count with its name and its character in a bar.
-    fn parts(self) -> [(u64, &'static str, &'static str); 5] {
+    fn parts(self) -> [(u64, &'static str, &'static str); 6] {
         [
             (self.done, "done", "#"),
             (self.failed, "failed", "!"),
             (self.cancelled, "cancelled", "x"),
             (self.running, "running", "="),
+            (self.suspended, "suspended", "~"),
             (self.pending, "pending", "-"),
         ]
     }
