@@ -83,15 +83,20 @@ pub(crate) fn variables(
     for (name, file) in FILE_VARIABLES {
         set(name, &format!("{work}/{file}"));
     }
-    // If `nvidia` is the engine's default runtime, this variable alone gives a container GPUs.
-    let gpus = assignment.gpus.join(",");
-    let visible = if gpus.is_empty() { "void" } else { &gpus };
-    set("NVIDIA_VISIBLE_DEVICES", visible);
+    set("NVIDIA_VISIBLE_DEVICES", &visible_devices(&assignment.gpus));
     set("GO_GPUS", &assignment.gpus.len().to_string());
     if let Some(array) = &assignment.array {
         vars.extend(array_variables(task.index, array));
     }
     vars
+}
+
+/// If `nvidia` is the engine's default runtime, this value alone gives a container GPUs.
+fn visible_devices(gpus: &[String]) -> String {
+    match gpus {
+        [] => "void".into(),
+        _ => gpus.join(","),
+    }
 }
 
 /// Variables of a task of an array. The original GO-Docker has spelled its own in two ways.

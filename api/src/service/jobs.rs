@@ -11,7 +11,7 @@ use api_types::query::{ReadQuery, WaitQuery};
 use model::account::{Role, Scope};
 use model::command::{self, CancelJobs, Command, MarkJobLost, Reply};
 use model::index_set::IndexSet;
-use model::limits::{CANCEL_MAX, GRACE_PERIOD_MAX};
+use model::limits::{GRACE_PERIOD_MAX, SELECTED_JOBS_MAX};
 use model::{JobId, JobRef, Millis};
 use tokio::time::{Instant, timeout};
 
@@ -197,7 +197,8 @@ impl Caller {
                     CancelResult::AlreadyFinished
                 }
                 command::CancelResult::AlreadyFinished => {
-                    match is_applied && self.is_visible(&state, id).await? {
+                    // The others are cancelled, even if the history cannot be read.
+                    match is_applied && self.is_visible(&state, id).await.unwrap_or(false) {
                         true => CancelResult::AlreadyFinished,
                         false => CancelResult::NotFound,
                     }
@@ -225,8 +226,8 @@ impl Caller {
 
 /// Checks the length of a list of jobs, and removes duplicates: each would cost as much again.
 pub(super) fn job_ids(ids: Vec<u64>) -> Result<Vec<JobId>, Error> {
-    if ids.is_empty() || ids.len() > CANCEL_MAX {
-        let message = format!("{} jobs; must be 1 to {CANCEL_MAX}", ids.len());
+    if ids.is_empty() || ids.len() > SELECTED_JOBS_MAX {
+        let message = format!("{} jobs; must be 1 to {SELECTED_JOBS_MAX}", ids.len());
         let hint = "split the list into several requests";
         return Err(Error::invalid("ids", message, hint));
     }

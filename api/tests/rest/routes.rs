@@ -27,11 +27,11 @@ async fn node_can_be_shown_drained_and_removed() {
         .expect(200);
     assert_eq!(
         node["capacity"],
-        json!({"cpu": 4.0, "memory_bytes": 8_u64 << 30})
+        json!({"cpu": 4.0, "gpus": 0, "memory_bytes": 8_u64 << 30})
     );
     assert_eq!(
         node["allocated"],
-        json!({"cpu": 1.0, "memory_bytes": 1 << 30})
+        json!({"cpu": 1.0, "gpus": 0, "memory_bytes": 1 << 30})
     );
     assert_eq!(
         (&node["jobs"], &node["schedulable"]),

@@ -8,8 +8,9 @@ use crate::unit::{Bytes, MilliCpus, Millis};
 /// Unfinished jobs in the cluster. One user may have at most half of what others leave
 /// ([`per_user_limit`]).
 pub const ACTIVE_JOBS_MAX: usize = 2_000_000;
-/// Memory for the specs of all unfinished jobs ([`crate::spec::JobSpec::reserved_bytes`]), which every
-/// head holds. Enough for [`ACTIVE_JOBS_MAX`] small jobs. One user may have at most half of what
+/// Memory for the specs of all unfinished jobs ([`crate::spec::JobSpec::reserved_bytes`]), which
+/// every head holds. Enough for [`ACTIVE_JOBS_MAX`] small jobs.
+/// One user may have at most half of what
 /// others leave.
 pub const ACTIVE_SPEC_BYTES_MAX: usize = 1 << 30;
 /// Memory of a string in a spec besides its text.
@@ -21,7 +22,7 @@ pub const PLAN_MAX: usize = 4_096;
 /// Status updates in one log entry.
 pub const STATUS_UPDATES_MAX: usize = 4_096;
 /// Jobs in one request to cancel or update them.
-pub const CANCEL_MAX: usize = 10_000;
+pub const SELECTED_JOBS_MAX: usize = 10_000;
 /// Nodes, heads included.
 pub const NODES_MAX: usize = 10_000;
 /// User accounts.
@@ -33,7 +34,7 @@ pub const JOIN_TOKENS_MAX: usize = 1_000;
 /// Named volumes.
 pub const VOLUMES_MAX: usize = 1_000;
 /// Attempts of one task that may end in a node failure, unless the job names that cause of retries.
-pub const ATTEMPTS_MAX: u32 = 6;
+pub const NODE_FAILURES_MAX: u32 = 6;
 /// Initial requeue backoff after a node failure; doubles with each attempt.
 pub const REQUEUE_BACKOFF: Millis = Millis::seconds(1);
 /// Retries that a job may request for each task.

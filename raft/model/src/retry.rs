@@ -1,7 +1,7 @@
 //! Which failures of a task are retried, how often, and after which backoff.
 //!
 //! A task has two counts. Failures with a cause that [`Retry`] names count against
-//! [`Retry::count`]. Other failures of the node count against [`limits::ATTEMPTS_MAX`].
+//! [`Retry::count`]. Other failures of the node count against [`limits::NODE_FAILURES_MAX`].
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -62,7 +62,7 @@ pub struct MemoryGrowth {
 /// What a failure counts against.
 #[derive(PartialEq)]
 struct Limit<'a> {
-    /// `None`: [`limits::ATTEMPTS_MAX`].
+    /// `None`: [`limits::NODE_FAILURES_MAX`].
     retry: Option<&'a Retry>,
 }
 
@@ -80,7 +80,7 @@ pub fn backoff(
     let used = earlier.iter().filter(|result| counts(*result)).count();
     let (count, delay) = match limit.retry {
         Some(retry) => (retry.count, retry.delay),
-        None => (limits::ATTEMPTS_MAX - 1, limits::REQUEUE_BACKOFF),
+        None => (limits::NODE_FAILURES_MAX - 1, limits::REQUEUE_BACKOFF),
     };
     let used = u32::try_from(used).ok().filter(|used| *used < count)?;
     let doubled = delay.0.saturating_mul(2_u64.saturating_pow(used));

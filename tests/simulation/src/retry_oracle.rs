@@ -124,7 +124,7 @@ impl RetryOracle {
             task.retries <= retry.count
         } else if never_started || spec.requeue && causes == [Cause::Node] {
             task.requeues += 1;
-            task.requeues < limits::ATTEMPTS_MAX
+            task.requeues < limits::NODE_FAILURES_MAX
         } else {
             false
         };

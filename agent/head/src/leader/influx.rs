@@ -79,7 +79,7 @@ impl Exporter {
                 .await;
             let (records, next) = match page {
                 Ok(page) => page,
-                Err(error) => return tracing::debug!(%error, "cannot read usage records"),
+                Err(error) => break tracing::warn!(%error, "cannot read usage records"),
             };
             let count = records.len();
             let points = records

@@ -196,6 +196,10 @@ fn environment(assignment: &Assignment, work: &Path) -> Vec<(String, String)> {
     let mut vars = environment::variables(assignment, &work.to_string_lossy(), &[]);
     vars.entry("PATH".into()).or_insert_with(|| PATH.into());
     vars.insert("CUDA_VISIBLE_DEVICES".into(), assignment.gpus.join(","));
+    if !assignment.gpus.is_empty() {
+        // Indices are those of nvidia-smi. By default, CUDA numbers the fastest GPU first.
+        vars.insert("CUDA_DEVICE_ORDER".into(), "PCI_BUS_ID".into());
+    }
     vars.into_iter().collect()
 }
 

@@ -20,8 +20,11 @@ use crate::unit::Millis;
 
 impl ApplyContext<'_> {
     pub(super) fn cancel_jobs(&mut self, command: &CancelJobs) -> Result<Reply, Rejection> {
-        if command.jobs.len() > limits::CANCEL_MAX {
-            return Err(limit_exceeded("jobs in one cancel", limits::CANCEL_MAX));
+        if command.jobs.len() > limits::SELECTED_JOBS_MAX {
+            return Err(limit_exceeded(
+                "jobs in one cancel",
+                limits::SELECTED_JOBS_MAX,
+            ));
         }
         if command.tasks.is_some() && command.jobs.len() != 1 {
             return Err(invalid("tasks", "requires exactly one job"));

@@ -31,8 +31,11 @@ struct Selection<'a> {
 
 impl ApplyContext<'_> {
     pub(super) fn control_jobs(&mut self, command: &ControlJobs) -> Result<Reply, Rejection> {
-        if command.jobs.len() > limits::CANCEL_MAX {
-            return Err(limit_exceeded("jobs in one update", limits::CANCEL_MAX));
+        if command.jobs.len() > limits::SELECTED_JOBS_MAX {
+            return Err(limit_exceeded(
+                "jobs in one update",
+                limits::SELECTED_JOBS_MAX,
+            ));
         }
         if command.tasks.is_some() && command.jobs.len() != 1 {
             return Err(invalid("tasks", "requires exactly one job"));

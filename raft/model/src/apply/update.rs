@@ -12,8 +12,11 @@ use crate::limits;
 
 impl ApplyContext<'_> {
     pub(super) fn update_jobs(&mut self, update: &UpdateJobs) -> Result<Reply, Rejection> {
-        if update.jobs.len() > limits::CANCEL_MAX {
-            return Err(limit_exceeded("jobs in one update", limits::CANCEL_MAX));
+        if update.jobs.len() > limits::SELECTED_JOBS_MAX {
+            return Err(limit_exceeded(
+                "jobs in one update",
+                limits::SELECTED_JOBS_MAX,
+            ));
         }
         let is_operator = self.has_role(self.user(&update.by)?, Role::Operator);
         if let Some(error) = update.field_error() {

@@ -14,11 +14,14 @@ use crate::spec::JobSpec;
 use crate::task::Task;
 
 impl State {
-    /// The approved GPUs of a node that no attempt has.
+    /// The approved GPUs of a node that no attempt has. None are free while an attempt has a GPU
+    /// that the node no longer lists: it may be listed under another id.
     pub fn free_gpus<'a>(&'a self, node: &'a Node) -> impl Iterator<Item = &'a Gpu> {
         let allocation = self.allocations.get(&node.id);
         let is_free = move |gpu: &&Gpu| allocation.is_none_or(|used| !used.gpus.contains(&gpu.id));
-        node.gpus().filter(is_free)
+        let used = allocation.map_or(0, |used| used.gpus.size());
+        let all_listed = node.gpus().filter(|gpu| !is_free(gpu)).count() == used;
+        node.gpus().filter(move |gpu| all_listed && is_free(gpu))
     }
 
     /// The GPUs that a task of the job would get on a node; `None` if too few are free.
