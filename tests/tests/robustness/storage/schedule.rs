@@ -3,7 +3,7 @@
 //! Some happen at any time. The others happen at a failpoint in a head's storage code, where the
 //! head stops itself (`GODOCKER_FAILPOINT`) and waits for the power loss.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use api_types::raft::RaftStatus;
@@ -23,6 +23,8 @@ const CROSSINGS_MAX: u64 = 150;
 const SNAPSHOT_LAG: u64 = 400;
 /// Entries that an isolated leader writes. The first is on its disk by then.
 const UNCOMMITTED_ENTRIES: u64 = 8;
+/// By then, an isolated leader accepts no more commands.
+const QUORUM_LOST_AFTER: Duration = Duration::from_secs(3);
 
 /// When the power fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -196,9 +198,16 @@ fn prepare_truncation(env: &mut RobustnessEnv<DiskFaultCluster>, head: &str) -> 
         env.cluster.nodes.wait_exit(other)?;
     }
     let at = env.client().head(head)?;
-    let before = status(env, at)?.last_log;
+    let (last_log, isolated_at) = (status(env, at)?.last_log, Instant::now());
     eventually("the isolated leader writes entries", || {
         let now = status(env, at)?;
+        // On a slow host, it had written its last entry before `last_log` was read.
+        let has_stopped_writing = isolated_at.elapsed() > QUORUM_LOST_AFTER;
+        let before = if has_stopped_writing {
+            now.applied
+        } else {
+            last_log
+        };
         // The entries may have arrived in one batch, whose first sync is still in progress.
         let own = now.members.iter().find(|member| member.name == head);
         let synced = own
@@ -207,7 +216,7 @@ fn prepare_truncation(env: &mut RobustnessEnv<DiskFaultCluster>, head: &str) -> 
         Ok((synced && now.last_log >= before + UNCOMMITTED_ENTRIES).then_some(()))
     })?;
     env.cluster.nodes.kill(head)?;
-    let killed_at = std::time::Instant::now();
+    let killed_at = Instant::now();
     for other in &others {
         env.cluster.nodes.restart(other)?;
     }
