@@ -21,8 +21,8 @@ const DELAY_MAX_MS: u64 = 400;
 const CROSSINGS_MAX: u64 = 150;
 /// A head this many entries behind receives a snapshot.
 const SNAPSHOT_LAG: u64 = 400;
-/// Entries that an isolated leader writes. The first is on its disk by then.
-const UNCOMMITTED_ENTRIES: u64 = 8;
+/// How often a leader is isolated until it writes an entry meanwhile.
+const ISOLATIONS_MAX: usize = 10;
 /// By then, an isolated leader accepts no more commands.
 const QUORUM_LOST_AFTER: Duration = Duration::from_secs(3);
 
@@ -180,6 +180,17 @@ pub(super) fn transfer_leadership(
 /// Makes a head truncate its log: as leader it loses the followers, writes entries that no one else
 /// has, and is killed, while the others commit different entries.
 fn prepare_truncation(env: &mut RobustnessEnv<DiskFaultCluster>, head: &str) -> anyhow::Result<()> {
+    for _ in 0..ISOLATIONS_MAX {
+        if isolate_leader(env, head)? {
+            return Ok(());
+        }
+    }
+    anyhow::bail!("the isolated leader never writes an entry")
+}
+
+/// One try of [`prepare_truncation`]. Returns false if no command reached the leader before it lost
+/// its quorum, as on a slow host.
+fn isolate_leader(env: &mut RobustnessEnv<DiskFaultCluster>, head: &str) -> anyhow::Result<bool> {
     eventually("the head is leader", || {
         if env.leader()? == head {
             return Ok(Some(()));
@@ -198,30 +209,22 @@ fn prepare_truncation(env: &mut RobustnessEnv<DiskFaultCluster>, head: &str) -> 
         env.cluster.nodes.wait_exit(other)?;
     }
     let at = env.client().head(head)?;
-    let (last_log, isolated_at) = (status(env, at)?.last_log, Instant::now());
-    eventually("the isolated leader writes entries", || {
+    let (before, isolated_at) = (status(env, at)?.last_log, Instant::now());
+    let has_written = eventually("the isolated leader writes an entry, or stops", || {
         let now = status(env, at)?;
-        // On a slow host, it had written its last entry before `last_log` was read.
-        let has_stopped_writing = isolated_at.elapsed() > QUORUM_LOST_AFTER;
-        let before = if has_stopped_writing {
-            now.applied
-        } else {
-            last_log
-        };
-        // The entries may have arrived in one batch, whose first sync is still in progress.
         let own = now.members.iter().find(|member| member.name == head);
-        let synced = own
-            .and_then(|own| own.matched)
-            .is_some_and(|at| at > before);
-        Ok((synced && now.last_log >= before + UNCOMMITTED_ENTRIES).then_some(()))
+        let synced = own.and_then(|own| own.matched) > Some(before);
+        Ok((synced || isolated_at.elapsed() > QUORUM_LOST_AFTER).then_some(synced))
     })?;
-    env.cluster.nodes.kill(head)?;
-    let killed_at = Instant::now();
+    if has_written {
+        env.cluster.nodes.kill(head)?;
+    }
+    let restarted_at = Instant::now();
     for other in &others {
         env.cluster.nodes.restart(other)?;
     }
-    env.workload.next_ack(killed_at)?;
-    Ok(())
+    env.workload.next_ack(restarted_at)?;
+    Ok(has_written)
 }
 
 /// Kills a head, and waits until the others have purged the entries that it needs.
