@@ -370,7 +370,10 @@ impl World {
                 boot_id: BOOT,
             };
         }
-        if process.lease.remaining(renewed.clock.monotonic(now)) > Millis(0) {
+        // A stop that failed while the lease was expired is repeated only after its backoff.
+        let is_backing_off = renewed.last_failure >= renewed.lease_expired_at
+            && now <= renewed.last_failure + attempts::BACKOFF_MAX;
+        if process.lease.remaining(renewed.clock.monotonic(now)) > Millis(0) && !is_backing_off {
             renewed.lease_expired_at = u64::MAX;
         }
     }

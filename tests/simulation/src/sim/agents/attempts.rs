@@ -22,7 +22,7 @@ use super::AttemptRunner;
 /// Milliseconds between two SIGKILLs.
 const KILL_INTERVAL: u64 = 2_000;
 /// Longest delay after a failed call, in milliseconds.
-const BACKOFF_MAX: u64 = 5_000;
+pub(super) const BACKOFF_MAX: u64 = 5_000;
 
 impl World {
     /// Runs the next action of an attempt.
