@@ -74,7 +74,7 @@ part_engine() {
     packaging/images.sh godocker/busybox:1
     run_module engine \
         HANG_SECONDS="${HANG_SECONDS:-30}" KILLS="${KILLS:-50}" CRASHES="${CRASHES:-10}" \
-        ATTEMPTS="${ATTEMPTS:-500}"
+        ATTEMPTS="${ATTEMPTS:-500}" TASKS_BETWEEN="${TASKS_BETWEEN:-20}"
 }
 part_property() {
     run_tests 'package(simulation) and test(/any_stream|in_any_order/)' CASES="${CASES:-100000}"
