@@ -112,10 +112,9 @@ pub fn compare(step: &Step, output: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// True for a line that `goctl` prints only if a job starts slowly.
+/// True for a line that `goctl` prints only if a job starts slowly, whatever reason it gives.
 fn is_progress(line: &str) -> bool {
-    line.starts_with("job ")
-        && (line.contains(" is pending: ") || line.contains(" is starting; pulling"))
+    line_matches("job … is pending: …", line) || line_matches("job … is starting; …", line)
 }
 
 /// Input for a prompt.
