@@ -1,7 +1,8 @@
 //! Builds the request for a job from the arguments of `submit` and `run`.
 //!
 //! [`load_program`] loads scripts and job files; [`build_request`] is pure. Options on the command
-//! line take precedence over `#GO` lines, which take precedence over the job file.
+//! line take precedence over `#GO` lines and over the job file. The script in a job file is
+//! sent as it is, so that the output of `show --spec` submits the same job.
 
 use std::io::Read;
 use std::path::Path;
@@ -80,19 +81,9 @@ pub fn load_program(
     }
     match &job.argv[..] {
         [path, args @ ..] if !job.is_command => {
-            let (text, origin) = script(path, args, stdin, warnings)?;
-            if !job.no_directives {
-                let ignored = directive::ignored_directives(&text).into_iter();
-                warnings.extend(ignored.map(|(line, what)| format!("{origin}:{line}: {what}")));
-            }
+            let program = load_script(path, args, !job.no_directives, stdin, warnings)?;
             warnings.extend(misplaced(path, args));
-            let stem = Path::new(path).file_stem().and_then(|stem| stem.to_str());
-            Ok(Program::Script {
-                origin,
-                name: stem.filter(|stem| is_name(stem)).map(str::to_owned),
-                text,
-                args: args.to_vec(),
-            })
+            Ok(program)
         }
         [] if job.options.image.is_none() => {
             let hint = "use a script, a command after --, --wrap LINE or --file FILE";
@@ -100,6 +91,32 @@ pub fn load_program(
         }
         command => Ok(Program::Argv(command.to_vec())),
     }
+}
+
+/// Loads a script. Appends `warnings` about probable mistakes, also in `#GO` lines if `directives`
+/// is set.
+///
+/// # Errors
+/// Returns a usage error if the script cannot be read or is empty.
+pub fn load_script(
+    path: &str,
+    args: &[String],
+    directives: bool,
+    stdin: &mut dyn Read,
+    warnings: &mut Vec<String>,
+) -> Result<Program, CliError> {
+    let (text, origin) = script(path, args, stdin, warnings)?;
+    if directives {
+        let ignored = directive::ignored_directives(&text).into_iter();
+        warnings.extend(ignored.map(|(line, what)| format!("{origin}:{line}: {what}")));
+    }
+    let stem = Path::new(path).file_stem().and_then(|stem| stem.to_str());
+    Ok(Program::Script {
+        origin,
+        name: stem.filter(|stem| is_name(stem)).map(str::to_owned),
+        text,
+        args: args.to_vec(),
+    })
 }
 
 /// Returns the job file: the value of `--file`, or a script argument with the extension of a job
@@ -322,6 +339,7 @@ fn option_of(field: &str) -> String {
     let mut options = line.get_arguments();
     let option = match name {
         IDEMPOTENCY_KEY => Some("idempotency-key"),
+        "begin_delay_seconds" => Some("begin"),
         _ => {
             let option = options.find(|option| option.get_id().as_str() == name);
             option.and_then(|option| option.get_long())

@@ -161,6 +161,17 @@ impl Output {
         }
     }
 
+    /// Prints an item as JSON if requested, otherwise as YAML.
+    ///
+    /// # Errors
+    /// Returns an error if standard output is closed.
+    pub fn print_document<T: Serialize>(&self, item: &T) -> Result<(), CliError> {
+        match self.is_document() {
+            true => self.print_one(item, |_| String::new()),
+            false => self.yaml(item),
+        }
+    }
+
     /// True if the format is JSON or YAML.
     pub fn is_document(&self) -> bool {
         match self.format {

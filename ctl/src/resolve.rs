@@ -1,5 +1,7 @@
 //! Resolves job selectors to jobs of the cluster.
 
+mod arrays;
+
 use std::collections::HashSet;
 use std::io::Read;
 
@@ -10,8 +12,8 @@ use futures_util::{StreamExt, stream};
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{CONCURRENT_REQUESTS_MAX, PAGE_SIZE, RECENT_FINISHED_MAX, SELECTED_JOBS_MAX};
-use crate::parse::indices;
 use crate::parse::selector::{Selector, literal, matches, parse_reference};
+pub use arrays::{jobs_and_tasks, task_indices, tasks, with_finished_tasks};
 
 /// Which jobs the selectors name, tag and `all` match. Selecting by ID ignores the scope.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -170,55 +172,6 @@ async fn find(
     Ok((selected.collect(), None))
 }
 
-/// Returns the tasks of an array that are in a list of indices, in ascending order.
-///
-/// # Errors
-/// Returns an error if there are none or too many.
-pub async fn tasks(client: &Client, id: u64, list: &str) -> Result<Vec<JobRef>, CliError> {
-    let array = job(client, id.into()).await?;
-    let mut found: Vec<u32> = task_indices(&array, list, |_| true)
-        .take(SELECTED_JOBS_MAX + 1)
-        .collect();
-    if found.len() > SELECTED_JOBS_MAX {
-        return Err(too_many());
-    }
-    if found.is_empty() {
-        let message = format!("job {id} has none of these tasks");
-        return Err(
-            CliError::new(ErrorKind::NotFound, message).hint(format!("see goctl show {id}"))
-        );
-    }
-    found.sort_unstable();
-    found.dedup();
-    Ok(found
-        .into_iter()
-        .map(|index| JobRef {
-            job: id,
-            task: Some(index),
-        })
-        .collect())
-}
-
-/// The indices of a list that an array has in some states. Unordered, and may repeat.
-pub fn task_indices(
-    job: &Job,
-    list: &str,
-    in_state: impl Fn(JobState) -> bool,
-) -> impl Iterator<Item = u32> {
-    let selected = indices::parse(list).unwrap_or_default();
-    let groups = job.array.iter().flat_map(|array| &array.states);
-    let groups = groups.filter(move |group| in_state(group.state));
-    let ranges = groups
-        .filter_map(|group| indices::parse(group.indices.as_deref()?))
-        .flatten();
-    ranges.flat_map(move |range| {
-        selected
-            .clone()
-            .into_iter()
-            .flat_map(move |other| range.intersection(other))
-    })
-}
-
 /// Resolves a name, a tag or `all` to jobs of the user.
 async fn matching(
     client: &Client,
@@ -347,7 +300,7 @@ fn numbers(from: &mut dyn Read) -> Result<Vec<JobRef>, CliError> {
 }
 
 /// All finished job states, comma-separated.
-fn finished_states() -> String {
+pub fn finished_states() -> String {
     let finished = JobState::ALL
         .into_iter()
         .filter(|state| state.is_finished());

@@ -22,7 +22,7 @@ const BYTES_PER_MESSAGE: usize = 1 << 20;
 pub struct WorkerView {
     term: u64,
     attempts: BTreeSet<AttemptRef>,
-    /// Attempts that it was told to stop, with the grace period.
+    /// Attempts that it was requested to stop, with the grace period.
     stopping: BTreeMap<AttemptRef, Millis>,
     /// The revisions of the desired states that it was sent.
     revisions: BTreeMap<AttemptRef, u64>,

@@ -80,7 +80,7 @@ struct LocalState {
     created: HashSet<String>,
     /// Signalled by this process.
     signalled: HashSet<String>,
-    /// Their init was told to kill the job.
+    /// Their init was requested to kill the job.
     killed: HashSet<String>,
     /// Image containers in use.
     image_containers: HashSet<String>,

@@ -145,16 +145,24 @@ impl JobRecord<'_> {
     }
 
     pub(super) fn to_api_as(&self, state: &State, now: Timestamp, view: View) -> api::Job {
-        let job = match &self.job {
+        let mut job = match &self.job {
             StoredJob::Active(job) => {
                 convert::job::from_active(state, job, self.id.task, now, view)
             }
             StoredJob::Finished(job) => convert::job::from_finished(job, self.id.task, view),
         };
+        if let Some(notify) = self.spec().notify.as_ref().filter(|_| view == View::Full) {
+            job.delivery_failures = convert::notification::failures(state, self.owner(), notify);
+        }
         match (self.id.task, self.array()) {
             (Some(index), Some(array)) if self.is_finished() => {
-                let mut task =
-                    convert::job::finished_task(job, array, index, self.finished_task.as_ref());
+                let mut task = convert::job::finished_task(
+                    job,
+                    self.spec(),
+                    array,
+                    index,
+                    self.finished_task.as_ref(),
+                );
                 if self.is_purged {
                     task.message = Some(purged::TASK_MESSAGE.into());
                 }

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 
 use api_types::header::IDEMPOTENCY_KEY;
 use api_types::job_request::{BatchSubmitRequest, BatchSubmitResponse, JobRequest, SubmitResponse};
+use api_types::problem::FieldError;
 use model::command::{Command, IdempotencyKey, ObjectKind, Rejection, Reply, SubmitJobs};
 use model::limits::{NAME_BYTES_MAX, SUBMIT_BATCH_MAX, SUBMIT_CONDITIONS_MAX};
 use model::spec::JobSpec;
+use model::{Millis, Timestamp};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
@@ -19,6 +21,8 @@ use crate::limits::{FIELD_ERRORS_MAX, SPEC_BYTES_MAX, SUBMISSION_BYTES_MAX};
 const LARGE_BATCH_JOBS: usize = 100;
 /// Ranges of task indices in a batch. A short list with steps can expand to a thousand.
 const BATCH_RANGES_MAX: usize = 100_000;
+/// Maximum of [`JobRequest::begin_delay_seconds`]: ten years.
+const BEGIN_DELAY_SECONDS_MAX: u64 = 3_650 * 86_400;
 
 impl Caller {
     /// Submits a job.
@@ -31,7 +35,7 @@ impl Caller {
         request: JobRequest,
     ) -> Result<SubmitResponse, Error> {
         let key = idempotency_key(key, "job", &request)?;
-        let spec = convert::request::spec(request, "").map_err(Error::invalid_fields)?;
+        let spec = to_spec(request, "", self.service.now()).map_err(Error::invalid_fields)?;
         let (name, specs) = (spec.name.clone(), vec![spec]);
         let no_prefix: fn(usize) -> String = |_| String::new();
         check_sizes(&specs, no_prefix)?;
@@ -50,7 +54,8 @@ impl Caller {
         batch: BatchSubmitRequest,
     ) -> Result<BatchSubmitResponse, Error> {
         let large = batch.jobs.len() >= LARGE_BATCH_JOBS;
-        let (key, specs) = blocking::run_if(large, move || prepare(key, batch)).await??;
+        let now = self.service.now();
+        let (key, specs) = blocking::run_if(large, move || prepare(key, batch, now)).await??;
         self.submit_specs(key, specs, prefix).await
     }
 
@@ -100,6 +105,7 @@ impl Caller {
 fn prepare(
     key: Option<String>,
     batch: BatchSubmitRequest,
+    now: Timestamp,
 ) -> Result<(Option<IdempotencyKey>, Vec<JobSpec>), Error> {
     let key = idempotency_key(key, "batch", &batch)?;
     if batch.jobs.is_empty() || batch.jobs.len() > SUBMIT_BATCH_MAX {
@@ -109,7 +115,7 @@ fn prepare(
     let (mut specs, mut invalid_fields) = (Vec::with_capacity(batch.jobs.len()), Vec::new());
     let mut ranges = 0;
     for (index, request) in batch.jobs.into_iter().enumerate() {
-        match convert::request::spec(request, &prefix(index)) {
+        match to_spec(request, &prefix(index), now) {
             Ok(spec) => {
                 ranges += spec.array.as_ref().map_or(0, |array| array.range_count());
                 specs.push(spec);
@@ -129,6 +135,25 @@ fn prepare(
     }
     check_sizes(&specs, prefix)?;
     Ok((key, specs))
+}
+
+/// Converts a request that was received at `now`.
+fn to_spec(
+    mut request: JobRequest,
+    prefix: &str,
+    now: Timestamp,
+) -> Result<JobSpec, Vec<FieldError>> {
+    if let Some(delay) = request.begin_delay_seconds {
+        if delay > BEGIN_DELAY_SECONDS_MAX || request.begin_at.is_some() {
+            return Err(vec![FieldError {
+                field: format!("{prefix}begin_delay_seconds"),
+                message: format!("at most {BEGIN_DELAY_SECONDS_MAX} seconds, and no begin_at"),
+                hint: "use either a shorter delay or a time".into(),
+            }]);
+        }
+        request.begin_at = Some(convert::time(now.plus(Millis::seconds(delay))));
+    }
+    convert::request::spec(request, prefix)
 }
 
 fn prefix(index: usize) -> String {

@@ -101,3 +101,25 @@ async fn summary_of_an_array_has_only_counts() {
         (&states, &Value::Null)
     );
 }
+
+#[tokio::test]
+async fn begin_delay_is_limited_and_excludes_a_time() {
+    let head = TestHead::new().await;
+    for (delay, at, status) in [
+        (u64::MAX, None, 422),
+        (60, Some("2030-01-01T00:00:00Z"), 422),
+        (60, None, 201),
+    ] {
+        let body = json!({"argv": ["true"], "begin_delay_seconds": delay, "begin_at": at});
+        let response = head
+            .request("alice", "POST", "/jobs", &body.to_string())
+            .await;
+        response.expect(status);
+    }
+    let job = head
+        .request("alice", "GET", "/jobs/1", "")
+        .await
+        .expect(200);
+    let (begin, submitted) = (&job["spec"]["begin_at"], &job["submitted_at"]);
+    assert!(begin.as_str() > submitted.as_str(), "{job}");
+}

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::job_request::JobRequest;
+use crate::notification::DeliveryFailure;
 
 /// A job, or one task of an array.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
@@ -49,7 +50,7 @@ pub struct Job {
     /// Requested GPUs. Absent if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gpus: Option<u32>,
-    /// Time limit in seconds, including the extension that the current attempt was granted.
+    /// Time limit in seconds, including the extension that the last attempt was granted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_limit_seconds: Option<u64>,
     /// Time of submission.
@@ -102,6 +103,9 @@ pub struct Job {
     /// True if the job has finished and has written to the file `$GO_SUMMARY`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_summary: bool,
+    /// The job's recipients to which the owner's last message was not delivered. Absent in lists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub delivery_failures: Vec<DeliveryFailure>,
     /// All attempts, oldest first.
     #[serde(default)]
     pub attempts: Vec<Attempt>,
@@ -152,8 +156,8 @@ pub struct ArrayStatus {
     /// Maximum number of tasks that run at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_running: Option<u32>,
-    /// One entry for each state that has tasks. In lists, all unfinished tasks count as either
-    /// `pending` or `running`.
+    /// One entry for each state that has tasks. In lists, all unfinished tasks count as `pending`,
+    /// `running` or `suspended`.
     pub states: Vec<TaskGroup>,
 }
 

@@ -159,6 +159,9 @@ pub struct JobRequest {
     /// Do not start before this time (RFC 3339).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub begin_at: Option<String>,
+    /// Sets `begin_at` to this many seconds after the submission, at most ten years.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub begin_delay_seconds: Option<u64>,
     /// Submit the job in the state `held`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hold: bool,
@@ -349,7 +352,7 @@ pub struct CancelledJob {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CancelResult {
-    /// The job was pending and has been cancelled.
+    /// No task was on a node, so the job has been cancelled at once.
     Cancelled,
     /// The job is being stopped on its node.
     Stopping,

@@ -25,6 +25,33 @@ pub enum NotifyEvent {
     Time90,
 }
 
+impl NotifyEvent {
+    /// Name of the event in JSON.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            NotifyEvent::Begin => "begin",
+            NotifyEvent::End => "end",
+            NotifyEvent::Fail => "fail",
+            NotifyEvent::Time50 => "time50",
+            NotifyEvent::Time80 => "time80",
+            NotifyEvent::Time90 => "time90",
+        }
+    }
+}
+
+/// Why the last message of a user to a recipient was not delivered. Kept for a day.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+pub struct DeliveryFailure {
+    /// A mail address, or `webhook` and the name of its secret.
+    pub recipient: String,
+    /// Time of the first failure with this reason.
+    pub time: String,
+    /// The reason, as text.
+    pub reason: String,
+    /// True if the message was given up, false if it is being retried.
+    pub dropped: bool,
+}
+
 /// Policy for notifications. Absent fields are reset to their defaults.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -3,6 +3,8 @@
 use api_types::job_request::JobRequest;
 use clap::Args;
 
+use crate::parse::update::{Update, clearable};
+
 /// GPUs and licenses of a job. Each option has the name of its field in [`JobRequest`].
 #[derive(Args, Clone, Debug, Default)]
 pub struct GpusAndLicenses {
@@ -11,8 +13,8 @@ pub struct GpusAndLicenses {
     pub gpus: Option<(u32, Option<String>)>,
     /// Wait for licenses that the cluster counts, for example matlab or matlab:2. Repeatable
     #[arg(long = "license", alias = "licenses", value_name = "NAME[:COUNT]")]
-    #[arg(value_delimiter = ',', value_parser = license)]
-    pub licenses: Vec<(String, u32)>,
+    #[arg(value_delimiter = ',', value_parser = clearable(license))]
+    pub licenses: Vec<Update<(String, u32)>>,
 }
 
 impl GpusAndLicenses {
@@ -21,7 +23,10 @@ impl GpusAndLicenses {
         if let Some((count, model)) = &self.gpus {
             (request.gpus, request.gpu_model) = (Some(*count), model.clone());
         }
-        request.licenses.extend(self.licenses.iter().cloned());
+        let licenses = &mut request.licenses;
+        Update::apply_all(self.licenses.clone(), licenses, |all, one| {
+            all.extend([one])
+        });
         request.licenses.retain(|_, count| *count > 0);
     }
 }
@@ -29,6 +34,7 @@ impl GpusAndLicenses {
 fn gpus(text: &str) -> Result<(u32, Option<String>), String> {
     let (count, model) = match text.split_once(':') {
         Some((count, model)) => (count, Some(model.to_owned())),
+        None if text == "none" => ("0", None),
         None => (text, None),
     };
     let count = count.parse().ok().filter(|_| model.as_deref() != Some(""));
@@ -37,9 +43,17 @@ fn gpus(text: &str) -> Result<(u32, Option<String>), String> {
 }
 
 /// Parses `matlab:2`, or `matlab` for one license.
-pub(super) fn license(text: &str) -> Result<(String, u32), String> {
+fn license(text: &str) -> Result<(String, u32), String> {
     let (name, count) = text.split_once(':').unwrap_or((text, "1"));
     let count = count.parse().ok().filter(|_| !name.is_empty());
     let count = count.ok_or("use a name and a number, for example matlab:2")?;
     Ok((name.into(), count))
+}
+
+/// Parses `matlab:10`. The number of licenses that a cluster has must not default to one.
+pub(super) fn license_count(text: &str) -> Result<(String, u32), String> {
+    match text.contains(':') {
+        true => license(text),
+        false => Err(format!("the number is missing: use for example {text}:10")),
+    }
 }

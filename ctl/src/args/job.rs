@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use api_types::job_request::{JobRequest, Network, PullPolicy, SecretRef, VolumeMount};
 use api_types::staging::{Input, Output};
-use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Parser};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -18,7 +17,7 @@ use super::retry::RetryOptions;
 use crate::error::CliError;
 use crate::parse::enums::{network, pull};
 use crate::parse::selector::{Selector, parse_single};
-use crate::parse::update::{Words, words};
+use crate::parse::update::{Update, Words, clearable, count, or_none, text_or_none, words};
 use crate::{entries, parse};
 
 /// `goctl submit`.
@@ -28,8 +27,8 @@ use crate::{entries, parse};
        goctl submit [OPTIONS] --batch FILE")]
 #[command(
     after_help = "A script can contain options in comment lines at its top:\n  \
-    #GO --image debian:12 --cpu 2 --mem 4G --time 1h\nOptions on the command line take precedence. \
-    Sizes are binary: 8G is 8 GiB."
+    #GO --image debian:12 --cpu 2 --mem 4G --time 1h\nOptions on the command line take precedence, \
+    and the value none removes an option, as in --signal none. Sizes are binary: 8G is 8 GiB."
 )]
 pub struct Submit {
     /// Wait until the job finishes, and exit with its exit code
@@ -39,7 +38,7 @@ pub struct Submit {
     #[arg(long)]
     pub dry_run: bool,
     /// Submit all jobs in the list `jobs` of this file, or none; `afterok:@0` names its first job.
-    /// Job options apply to every job
+    /// A `script` of one word is a file beside it. Job options apply to every job
     #[arg(long, value_name = "FILE")]
     #[arg(conflicts_with_all = ["wait", "wrap", "file", "argv", "dependency"])]
     pub batch: Option<PathBuf>,
@@ -66,9 +65,9 @@ pub struct Run {
 #[derive(Args, Debug)]
 #[command(
     after_help = "Tasks keep their indices, and the results of the old job stay. Omitted options \
-    have the values of the old job. That includes its dependency and begin time, \
-    but not its hold. --output \
-    replaces the old outputs; without it, they are written again."
+    have the values of the old job. That includes its dependency and begin time, but not its \
+    hold. The value none removes an option, as in -d none, --signal none or --input none. \
+    --output replaces the old outputs; without it, they are written again."
 )]
 pub struct Rerun {
     /// Job or tasks: 42, 42_7, '42_[1-5,9]', last, name:NAME or tag:TAG
@@ -159,14 +158,14 @@ pub struct JobOptions {
     #[command(flatten)]
     pub gpus_and_licenses: GpusAndLicenses,
     /// Time limit, for example 90s, 2h or 1h30m [default: none]
-    #[arg(long = "time", value_name = "TIME", value_parser = parse::positive_seconds)]
-    pub time_limit_seconds: Option<u64>,
+    #[arg(long = "time", value_name = "TIME", value_parser = or_none(parse::positive_seconds))]
+    pub time_limit_seconds: Option<Update<u64>>,
     /// Time between SIGTERM and SIGKILL when the job is stopped, for example 2m [default: 30s]
     #[arg(long = "grace", value_name = "TIME", value_parser = parse::seconds)]
     pub grace_period_seconds: Option<u64>,
     /// Send a signal some seconds before the time limit, for example USR1@60
-    #[arg(long, value_name = "NAME@SECONDS")]
-    pub signal: Option<String>,
+    #[arg(long, value_name = "NAME@SECONDS", value_parser = text_or_none)]
+    pub signal: Option<Update<String>>,
     /// Whether the job may be requeued.
     #[command(flatten)]
     pub requeue: Requeue,
@@ -178,8 +177,8 @@ pub struct JobOptions {
     pub env: Vec<(String, Option<String>)>,
     /// Mount a volume or a directory in it. Repeatable, once for each volume
     #[arg(short, long = "volume", value_name = "NAME[/SUB/PATH][:ro]")]
-    #[arg(value_parser = parse::volume)]
-    pub volumes: Vec<VolumeMount>,
+    #[arg(value_parser = clearable(parse::volume))]
+    pub volumes: Vec<Update<VolumeMount>>,
     /// Add a tag. Repeatable
     #[arg(long = "tag", value_name = "TAG", value_parser = NonEmptyStringValueParser::new())]
     pub tags: Vec<String>,
@@ -204,25 +203,26 @@ pub struct JobOptions {
     #[arg(long, value_name = "WORDS", value_parser = words)]
     pub entrypoint: Option<Words>,
     /// Stop the job when its output exceeds this size, for example 100M
-    #[arg(long = "output-limit", value_name = "SIZE", value_parser = parse::size)]
-    pub output_limit_bytes: Option<u64>,
+    #[arg(long = "output-limit", value_name = "SIZE", value_parser = clearable(parse::size))]
+    pub output_limit_bytes: Option<Update<u64>>,
     /// Provide a secret as a file in /run/secrets (see goctl secret). Repeatable
-    #[arg(long = "secret", value_name = "NAME[=FILE]", value_parser = parse::secret)]
-    pub secrets: Vec<SecretRef>,
+    #[arg(long = "secret", value_name = "NAME[=FILE]", value_parser = clearable(parse::secret))]
+    pub secrets: Vec<Update<SecretRef>>,
     /// Publish a TCP port of the container (goctl show prints its address). Repeatable
-    #[arg(short, long = "publish", value_name = "PORT", value_parser = port())]
-    pub ports: Vec<u16>,
+    #[arg(short, long = "publish", value_name = "PORT", value_parser = clearable(port))]
+    pub ports: Vec<Update<u16>>,
     /// Stop the job when its directory exceeds this size, for example 10G
-    #[arg(long = "disk-limit", value_name = "SIZE", value_parser = parse::size)]
-    pub disk_limit_bytes: Option<u64>,
+    #[arg(long = "disk-limit", value_name = "SIZE", value_parser = clearable(parse::size))]
+    pub disk_limit_bytes: Option<Update<u64>>,
     /// Before the start, fetch https://HOST/PATH, s3+https://HOST/BUCKET/KEY?secret=NAME or
     /// VOLUME/PATH into the working directory; {task} is the index of the task. Repeatable
-    #[arg(long = "input", value_name = "SOURCE[:PATH]", value_parser = parse::staging::input)]
-    pub inputs: Vec<Input>,
+    #[arg(long = "input", value_name = "SOURCE[:PATH]")]
+    #[arg(value_parser = clearable(parse::staging::input))]
+    pub inputs: Vec<Update<Input>>,
     /// At the end, copy a file or directory from the working directory to a volume. Repeatable
     #[arg(long = "output", value_name = "PATH:VOLUME/PATH")]
-    #[arg(value_parser = parse::staging::output)]
-    pub outputs: Vec<Output>,
+    #[arg(value_parser = clearable(parse::staging::output))]
+    pub outputs: Vec<Update<Output>>,
     /// Lower the priority of the job by 0 to 10000, so that other jobs start first [default: 0]
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     pub nice: Option<i64>,
@@ -242,18 +242,27 @@ pub struct JobOptions {
     #[arg(long, value_name = "COUNT")]
     pub max_running: Option<u32>,
     /// Cancel the rest of the array once this many tasks have failed
-    #[arg(long, value_name = "COUNT")]
-    pub max_failures: Option<u32>,
+    #[arg(long, value_name = "COUNT", value_parser = or_none(count))]
+    pub max_failures: Option<Update<u32>>,
     /// Wait for other jobs: afterok:12:13, afternotok:12, afterany:12, after:12+MINUTES,
     /// aftercorr:12, singleton; join them with , (and) or ? (or). Repeatable (and)
-    #[arg(short, long, value_name = "CONDITIONS", value_parser = NonEmptyStringValueParser::new())]
-    pub dependency: Vec<String>,
+    #[arg(short, long, value_name = "CONDITIONS", value_parser = text_or_none)]
+    pub dependency: Vec<Update<String>>,
     /// Do not start before this time: +2h, 2026-11-01, 2026-11-01T12:00
-    #[arg(long = "begin", value_name = "WHEN", value_parser = begin_time)]
-    pub begin_at: Option<String>,
+    #[arg(long = "begin", value_name = "WHEN", value_parser = begin)]
+    pub begin_at: Option<Begin>,
     /// Do not start until `goctl release`
     #[arg(long)]
     pub hold: bool,
+}
+
+/// The value of `--begin`; without either field for `none`.
+#[derive(Clone, Debug, Default)]
+pub struct Begin {
+    /// A time in RFC 3339.
+    at: Option<String>,
+    /// A delay. The server adds it to its clock, so that a repeated request stays the same.
+    delay_seconds: Option<u64>,
 }
 
 /// Whether the job is requeued if its node goes down. The last option given applies.
@@ -286,7 +295,8 @@ pub struct DirectiveLine {
 
 impl JobOptions {
     /// Applies the options to a request. Single values replace those of the request, lists are
-    /// extended. `variables` are the environment variables that `--env NAME` copies.
+    /// extended, and `none` removes either. `variables` are the environment variables that
+    /// `--env NAME` copies.
     ///
     /// # Errors
     /// Returns a usage error if `--env NAME` refers to an unset variable.
@@ -312,9 +322,10 @@ impl JobOptions {
         request.pull = self.pull.or(request.pull);
         request.cpu = self.cpu.or(request.cpu);
         request.memory_bytes = self.memory_bytes.or(request.memory_bytes);
-        request.time_limit_seconds = self.time_limit_seconds.or(request.time_limit_seconds);
+        request.time_limit_seconds =
+            Update::apply(self.time_limit_seconds, request.time_limit_seconds);
         request.grace_period_seconds = self.grace_period_seconds.or(request.grace_period_seconds);
-        request.signal = self.signal.or(request.signal.take());
+        request.signal = Update::apply(self.signal, request.signal.take());
         request.requeue = self.requeue.value().or(request.requeue);
         request.project = self.project.or(request.project.take());
         request.queue = self.queue.or(request.queue.take());
@@ -322,32 +333,28 @@ impl JobOptions {
         request.run_as_root |= self.run_as_root;
         let entrypoint = self.entrypoint.map(|words| words.0);
         request.entrypoint = entrypoint.or(request.entrypoint.take());
-        request.output_limit_bytes = self.output_limit_bytes.or(request.output_limit_bytes);
-        request.disk_limit_bytes = self.disk_limit_bytes.or(request.disk_limit_bytes);
+        request.output_limit_bytes =
+            Update::apply(self.output_limit_bytes, request.output_limit_bytes);
+        request.disk_limit_bytes = Update::apply(self.disk_limit_bytes, request.disk_limit_bytes);
         request.nice = self.nice.or(request.nice);
         self.notify.apply(request);
-        for volume in self.volumes {
-            // Two directories of one volume would have the same mount point: the server rejects
-            // them.
-            request
-                .volumes
-                .retain(|known| (&known.name, &known.sub_path) != (&volume.name, &volume.sub_path));
-            request.volumes.push(volume);
-        }
-        for secret in self.secrets {
-            let file = file_name(&secret);
-            request.secrets.retain(|known| file_name(known) != file);
-            request.secrets.push(secret);
-        }
+        Update::apply_all(self.volumes, &mut request.volumes, add_volume);
+        Update::apply_all(self.secrets, &mut request.secrets, add_secret);
         // An input replaces an earlier one with the same path, for example that of a `#GO` line.
         let is_replaced = |known: &Input| {
-            !known.path.is_empty() && self.inputs.iter().any(|input| input.path == known.path)
+            let has_path = |input: &Update<Input>| match input {
+                Update::Set(input) => input.path == known.path,
+                Update::Clear => false,
+            };
+            !known.path.is_empty() && self.inputs.iter().any(has_path)
         };
         request.inputs.retain(|known| !is_replaced(known));
-        append_missing(&mut request.inputs, self.inputs);
-        append_missing(&mut request.outputs, self.outputs);
-        append_missing(&mut request.ports, self.ports);
-        append_missing(&mut request.tags, self.tags);
+        Update::apply_all(self.inputs, &mut request.inputs, add_missing);
+        Update::apply_all(self.outputs, &mut request.outputs, add_missing);
+        Update::apply_all(self.ports, &mut request.ports, add_missing);
+        for tag in self.tags {
+            add_missing(&mut request.tags, tag);
+        }
         Ok(())
     }
 
@@ -364,29 +371,46 @@ impl JobOptions {
             request.entries = entries::json_elements(path)?;
         }
         if !self.dependency.is_empty() {
-            request.dependency = Some(self.dependency.join(","));
+            let mut conditions = Vec::new();
+            Update::apply_all(self.dependency.clone(), &mut conditions, Vec::push);
+            request.dependency = (!conditions.is_empty()).then(|| conditions.join(","));
         }
         request.max_running = self.max_running.or(request.max_running);
-        request.max_failures = self.max_failures.or(request.max_failures);
-        request.begin_at = self.begin_at.clone().or(request.begin_at.take());
+        request.max_failures = Update::apply(self.max_failures, request.max_failures);
+        if let Some(begin) = self.begin_at.clone() {
+            (request.begin_at, request.begin_delay_seconds) = (begin.at, begin.delay_seconds);
+        }
         request.hold |= self.hold;
         Ok(())
     }
 }
 
-/// Parses a local time, or a delay such as `+2h` or `now+2h`, to RFC 3339.
-fn begin_time(text: &str) -> Result<String, String> {
-    let now = Timestamp::now();
-    let at = match text.trim_start_matches("now").strip_prefix('+') {
-        Some(delay) => now
-            .checked_add(Duration::from_secs(parse::seconds(delay)?))
-            .ok(),
+/// Parses a local time, a delay such as `+2h` or `now+2h`, or `none`.
+fn begin(text: &str) -> Result<Begin, String> {
+    let mut begin = Begin::default();
+    let invalid = || "use for example +2h, 2026-11-01 or 2026-11-01T12:00".to_owned();
+    match text.trim_start_matches("now").strip_prefix('+') {
+        Some(delay) => begin.delay_seconds = Some(parse::seconds(delay)?),
+        None if matches!(text, "none" | "now") => {}
         // `parse_time` also accepts durations, but counts them back from now.
-        None if parse::seconds(text.trim_start_matches('-')).is_ok() => None,
-        None => parse::parse_time(text, now, &TimeZone::system()).ok(),
-    };
-    let invalid = || "use for example +2h, 2026-11-01 or 2026-11-01T12:00".into();
-    at.map(|at| at.to_string()).ok_or_else(invalid)
+        None if parse::seconds(text.trim_start_matches('-')).is_ok() => return Err(invalid()),
+        None => {
+            let at = parse::parse_time(text, Timestamp::now(), &TimeZone::system());
+            begin.at = Some(at.map_err(|_| invalid())?.to_string());
+        }
+    }
+    Ok(begin)
+}
+
+/// Two directories of one volume would have the same mount point: the server rejects them.
+fn add_volume(volumes: &mut Vec<VolumeMount>, volume: VolumeMount) {
+    volumes.retain(|known| (&known.name, &known.sub_path) != (&volume.name, &volume.sub_path));
+    volumes.push(volume);
+}
+
+fn add_secret(secrets: &mut Vec<SecretRef>, secret: SecretRef) {
+    secrets.retain(|known| file_name(known) != file_name(&secret));
+    secrets.push(secret);
 }
 
 /// The name of the file that a secret is mounted as.
@@ -397,14 +421,13 @@ fn file_name(secret: &SecretRef) -> String {
     }
 }
 
-fn append_missing<T: PartialEq>(list: &mut Vec<T>, added: Vec<T>) {
-    for item in added {
-        if !list.contains(&item) {
-            list.push(item);
-        }
+fn add_missing<T: PartialEq>(list: &mut Vec<T>, item: T) {
+    if !list.contains(&item) {
+        list.push(item);
     }
 }
 
-fn port() -> impl TypedValueParser<Value = u16> {
-    clap::value_parser!(u16).range(1..)
+fn port(text: &str) -> Result<u16, String> {
+    let port = text.parse().ok().filter(|port| *port > 0);
+    port.ok_or_else(|| format!("`{text}` is not a port: use 1 to 65535"))
 }

@@ -4,6 +4,8 @@ use api_types::job_request::JobRequest;
 use api_types::notification::NotifyEvent;
 use clap::Args;
 
+use crate::parse::update::{Update, text_or_none};
+
 /// Job options that request notifications.
 #[derive(Args, Clone, Debug, Default)]
 pub struct NotifyOptions {
@@ -12,11 +14,11 @@ pub struct NotifyOptions {
     #[arg(long, alias = "mail-type", value_name = "EVENTS", value_parser = events)]
     pub notify: Option<Events>,
     /// Send mail to this address [default: that of your account, unless --webhook is given]
-    #[arg(long, value_name = "ADDRESS")]
-    pub mail_user: Option<String>,
+    #[arg(long, value_name = "ADDRESS", value_parser = text_or_none)]
+    pub mail_user: Option<Update<String>>,
     /// Send notifications to the webhook in this secret (see goctl secret set --webhook)
-    #[arg(long, value_name = "SECRET")]
-    pub webhook: Option<String>,
+    #[arg(long, value_name = "SECRET", value_parser = text_or_none)]
+    pub webhook: Option<Update<String>>,
 }
 
 /// A comma-separated list of events; empty for `none`.
@@ -26,9 +28,14 @@ pub struct Events(Vec<NotifyEvent>);
 impl NotifyOptions {
     /// Replaces the values of a request by those that are given.
     pub(super) fn apply(self, request: &mut JobRequest) {
+        let had_webhook = request.webhook.is_some();
+        request.mail_user = Update::apply(self.mail_user, request.mail_user.take());
+        request.webhook = Update::apply(self.webhook, request.webhook.take());
+        if had_webhook && request.webhook.is_none() && request.mail_user.is_none() {
+            // The events of a removed webhook would otherwise be sent as mail.
+            request.notify = None;
+        }
         request.notify = self.notify.map(|it| it.0).or(request.notify.take());
-        request.mail_user = self.mail_user.or(request.mail_user.take());
-        request.webhook = self.webhook.or(request.webhook.take());
     }
 }
 

@@ -1,5 +1,7 @@
 //! `cancel`: cancel jobs.
 
+use std::collections::BTreeMap;
+
 use api_types::job_request::{
     BatchCancelRequest, CancelRequest, CancelResponse, CancelResult, CancelledJob,
 };
@@ -14,7 +16,7 @@ use crate::limits::{CANCEL_BATCH_MAX, SELECTED_JOBS_MAX};
 use crate::output::table::{Column, ColumnPriority};
 use crate::output::{Format, format};
 use crate::parse::selector::Selector;
-use crate::resolve::{self, ResolvedJob, Scope, Selection};
+use crate::resolve::{self, ResolvedJob, Selection};
 use crate::session::Session;
 
 /// Up to this number jobs are listed individually; more are summarized.
@@ -26,20 +28,13 @@ const LINES_MAX: usize = 100;
 /// Returns an error if a job selected by ID does not exist.
 pub async fn cancel(session: &Session, args: Cancel) -> Result<u8, CliError> {
     let client = session.client()?;
-    let mut selectors = args.jobs.concat();
-    // Tasks are not resolved one by one: there may be millions.
-    let mut tasks: Vec<_> = selectors.iter().filter_map(Selector::tasks).collect();
-    selectors.retain(|selector| selector.tasks().is_none());
-    let mut selected = match &args.user {
-        Some(user) => resolve::active_jobs_of(client, user).await?,
-        None => {
-            resolve::jobs(client, &selectors, &Scope::active())
-                .await?
-                .jobs
-        }
+    let (selected, tasks) = match &args.user {
+        Some(user) => (
+            resolve::active_jobs_of(client, user).await?,
+            BTreeMap::new(),
+        ),
+        None => resolve::jobs_and_tasks(client, args.jobs.concat()).await?,
     };
-    let of_stdin = selected.extract_if(.., |job| job.id.task.is_some());
-    tasks.extend(of_stdin.filter_map(|job| Some((job.id.job, job.id.task?.to_string()))));
     if selected.is_empty() && tasks.is_empty() {
         session.output.status("no matching jobs to cancel");
         return Ok(0);
@@ -89,21 +84,18 @@ pub async fn cancel(session: &Session, args: Cancel) -> Result<u8, CliError> {
 async fn cancel_tasks(
     client: &Client,
     args: &Cancel,
-    mut tasks: Vec<(u64, String)>,
+    tasks: BTreeMap<u64, String>,
     results: &mut Vec<CancelledJob>,
 ) -> Result<(), CliError> {
     let mut result = Ok(());
-    tasks.sort();
-    for of_job in tasks.chunk_by(|a, b| a.0 == b.0) {
-        let lists: Vec<&str> = of_job.iter().map(|(_, list)| list.as_str()).collect();
+    for (job, list) in tasks {
         let body = CancelRequest {
-            tasks: Some(lists.join(",")),
+            tasks: Some(list),
             reason: args.reason.clone(),
             grace_period_seconds: args.grace,
             signal: args.signal.clone(),
         };
-        let request =
-            Request::new(Method::POST, format!("/jobs/{}/cancel", of_job[0].0)).body(&body)?;
+        let request = Request::new(Method::POST, format!("/jobs/{job}/cancel")).body(&body)?;
         let response = client
             .request_json::<CancelResponse>(&request.idempotent())
             .await;
@@ -140,13 +132,7 @@ async fn confirm(
 
 /// The job or its tasks, as a selector.
 fn name(item: &CancelledJob) -> String {
-    match &item.tasks {
-        Some(list) if list.contains([',', '-']) => {
-            format!("{}_[{}]", item.id, format::sanitize(list))
-        }
-        Some(index) => format!("{}_{}", item.id, format::sanitize(index)),
-        None => item.id.to_string(),
-    }
+    format::job_or_tasks(item.id, item.tasks.as_deref())
 }
 
 fn is_range(selector: &Selector) -> bool {
@@ -232,7 +218,7 @@ fn result_name(result: CancelResult) -> &'static str {
 
 fn sentence(result: CancelResult) -> &'static str {
     match result {
-        CancelResult::Cancelled => "cancelled before it started",
+        CancelResult::Cancelled => "cancelled",
         CancelResult::Stopping => "stopping",
         CancelResult::AlreadyFinished => "already finished",
         CancelResult::NotFound => "not found",

@@ -162,6 +162,9 @@ fn description(event: &Event) -> String {
     let mut parts = Vec::new();
     match (&event.attempt, event.job, event.count) {
         (Some(attempt), ..) => parts.push(attempt.clone()),
+        (None, Some(job), Some(count)) if event.kind == kind::JOB_CANCEL_REQUESTED => {
+            parts.push(format!("{job}, {count} of its tasks"));
+        }
         (None, Some(job), Some(count)) if count > 1 => {
             parts.push(format!("{job}-{}", job + u64::from(count) - 1));
         }

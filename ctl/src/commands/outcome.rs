@@ -1,6 +1,7 @@
 //! Describes how a job finished, in words and as an exit code.
 
-use api_types::job::{Job, JobState};
+use api_types::job::{Job, JobState, TaskGroup};
+use jiff::Timestamp;
 
 use crate::output::format;
 
@@ -58,12 +59,7 @@ pub fn describe(job: &Job) -> String {
         format::sanitize(&job.name),
         describe_state(job.state)
     );
-    let started = job.started_at.as_deref().or(last_attempt_start(job));
-    let now = jiff::Timestamp::UNIX_EPOCH;
-    if let (Some(from), Some(to)) = (started, job.finished_at.as_deref())
-        && let Some(seconds) = format::seconds_between(from, Some(to), now)
-    {
-        let seconds = seconds.saturating_sub(job.suspended_seconds.unwrap_or(0));
+    if let Some(seconds) = run_seconds(job, Timestamp::now()) {
         text.push_str(&format!(" after {}", format::duration(seconds)));
     }
     if let Some(node) = &job.node {
@@ -71,7 +67,7 @@ pub fn describe(job: &Job) -> String {
     }
     let exit = describe_exit(job.state, job.exit_code, job.signal, job.oom_killed);
     let message = job.message.as_deref().map(format::sanitize);
-    let more: Vec<String> = task_counts(job)
+    let more: Vec<String> = task_counts(job, |_| String::new())
         .into_iter()
         .chain(exit)
         .chain(message)
@@ -82,20 +78,34 @@ pub fn describe(job: &Job) -> String {
     text
 }
 
-/// Counts the tasks of an array: `97 succeeded, 3 failed`.
-pub fn task_counts(job: &Job) -> Option<String> {
+/// Counts the tasks of an array: `97 succeeded, 3 failed`. `details` follow the count of a state.
+pub fn task_counts(job: &Job, details: fn(&TaskGroup) -> String) -> Option<String> {
     let groups = job.array.as_ref()?.states.iter();
     let counts: Vec<_> = groups
-        .map(|group| format!("{} {}", group.count, group.state.as_str()))
+        .map(|group| format!("{} {}{}", group.count, group.state.as_str(), details(group)))
         .collect();
     Some(counts.join(", "))
 }
 
-/// Returns the start time of the last attempt.
-pub fn last_attempt_start(job: &Job) -> Option<&str> {
-    job.attempts
+/// Returns the start time of an array, or of the current or last attempt.
+pub fn started_at(job: &Job) -> Option<&str> {
+    let of_attempt = || job.attempts.last()?.started_at.as_deref();
+    job.started_at.as_deref().or_else(of_attempt)
+}
+
+/// Returns for how long an array, or the current or last attempt, has run without being suspended.
+/// `None` if it has not started, or waits for its next attempt.
+pub fn run_seconds(job: &Job, now: Timestamp) -> Option<u64> {
+    let of_attempt = job
+        .attempts
         .last()
-        .and_then(|attempt| attempt.started_at.as_deref())
+        .and_then(|last| last.finished_at.as_deref());
+    if of_attempt.is_some() && !job.state.is_finished() {
+        return None;
+    }
+    let end = of_attempt.or(job.finished_at.as_deref());
+    let seconds = format::seconds_between(started_at(job)?, end, now)?;
+    Some(seconds.saturating_sub(job.suspended_seconds.unwrap_or(0)))
 }
 
 /// The state as a verb phrase.

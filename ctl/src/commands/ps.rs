@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::job::{Job, JobState, ReasonCode};
+use api_types::job::{Job, JobState, ReasonCode, TaskGroup};
 use api_types::query::JobQuery;
 use api_types::results::ResultFilter;
 
@@ -17,6 +17,8 @@ use crate::session::Session;
 
 /// Deeper jobs in a tree are not indented further.
 const TREE_DEPTH_MAX: usize = 10;
+/// Longer lists of failed tasks are left to `show`.
+const INDICES_BYTES_MAX: usize = 40;
 
 /// `goctl ps`.
 ///
@@ -36,8 +38,16 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
     if !args.jobs.is_empty() {
         let selection = resolve::jobs(client, &args.jobs.concat(), &Scope::all()).await?;
         let (mut jobs, _) = resolve::read(client, selection).await?;
-        jobs.retain(|job| filter.as_ref().is_none_or(|filter| filter.matches(job)));
-        return print(session, &jobs, &columns, args.tree);
+        if let Some(filter) = &filter {
+            // An array has no result, but its tasks do.
+            jobs = resolve::with_finished_tasks(client, jobs).await?;
+            jobs.retain(|job| filter.matches(job));
+        }
+        print(session, &jobs, &columns, args.tree)?;
+        if jobs.is_empty() && !session.output.is_document() {
+            session.output.status("no job matches");
+        }
+        return Ok(());
     }
     let max = match args.limit {
         None => LIST_LIMIT_DEFAULT,
@@ -104,17 +114,10 @@ fn as_tree(jobs: &[Job]) -> Vec<Job> {
 }
 
 fn query(session: &Session, args: &Ps) -> Result<JobQuery, CliError> {
-    let finished = JobState::ALL
-        .into_iter()
-        .filter(|state| state.is_finished());
-    let states: Vec<JobState> = if args.finished {
-        finished.collect()
-    } else {
-        args.state.clone()
-    };
-    let names: Vec<&str> = states.iter().map(|state| state.as_str()).collect();
+    let names: Vec<&str> = args.state.iter().map(|state| state.as_str()).collect();
+    let states = (!names.is_empty()).then(|| names.join(","));
     Ok(JobQuery {
-        state: (!names.is_empty()).then(|| names.join(",")),
+        state: args.finished.then(resolve::finished_states).or(states),
         user: args.user.clone(),
         all_users: args.all_users.then_some(true),
         include_finished: args.all.then_some(true),
@@ -241,25 +244,29 @@ fn state(job: &Job, view: &View) -> String {
 
 /// Returns the run time of a job, or its waiting time if it has not started.
 fn seconds(job: &Job, view: &View) -> Option<u64> {
-    let started = job
-        .started_at
-        .as_deref()
-        .or(outcome::last_attempt_start(job));
-    let from = match job.state {
-        JobState::Pending | JobState::Held if job.started_at.is_none() => {
-            Some(job.submitted_at.as_str())
+    outcome::run_seconds(job, view.now).or_else(|| {
+        let is_waiting = matches!(job.state, JobState::Pending | JobState::Held);
+        format::seconds_between(&job.submitted_at, None, view.now).filter(|_| is_waiting)
+    })
+}
+
+/// The indices of failed tasks, if they are known and few.
+fn failed_indices(group: &TaskGroup) -> String {
+    let is_failure = !matches!(group.state, JobState::Succeeded | JobState::Cancelled);
+    match &group.indices {
+        Some(list)
+            if is_failure && group.state.is_finished() && list.len() <= INDICES_BYTES_MAX =>
+        {
+            format!(" [{}]", format::sanitize(list))
         }
-        _ => started,
-    };
-    let seconds = format::seconds_between(from?, job.finished_at.as_deref(), view.now)?;
-    Some(seconds.saturating_sub(job.suspended_seconds.unwrap_or(0)))
+        Some(_) | None => String::new(),
+    }
 }
 
 /// Formats the node of a job, or the reason why it has none.
 fn node_or_reason(job: &Job, _: &View) -> String {
     // For an array in progress, the counts say more than the reason.
-    let counts = outcome::task_counts(job);
-    if let Some(counts) = counts {
+    if let Some(counts) = outcome::task_counts(job, failed_indices) {
         let reason = job.reason.as_deref().filter(|_| {
             job.state != JobState::Running || job.reason_code == Some(ReasonCode::Held)
         });

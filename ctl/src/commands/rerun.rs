@@ -40,6 +40,10 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
         // The old ones would overwrite the results of the old job.
         request.outputs.clear();
     }
+    // The cause `node` implies it again, unless the retries are changed.
+    request
+        .requeue
+        .take_if(|_| request.retry.as_ref().is_some_and(|it| it.contains("node")));
     // The old maximum must not reject a larger `--mem`.
     let raised = options.memory_bytes;
     request.retry_memory_max_bytes = request
@@ -91,7 +95,7 @@ fn check_selection(job: &Job, request: &JobRequest, args: &Rerun) -> Result<(), 
     let selected = request.only_tasks.as_deref().unwrap_or(ALL_INDICES);
     if has(JobState::DependencyFailed, selected) && args.options.dependency.is_empty() {
         let message = format!("the dependency of job {id} has failed, and would fail again");
-        let hint = "name the job that replaces its parent, as in -d afterok:JOB";
+        let hint = "name the job that replaces its parent, as in -d afterok:JOB, or use -d none";
         return Err(CliError::usage(message).field("--dependency").hint(hint));
     }
     if args.failed && !args.cancelled && has(JobState::Cancelled, ALL_INDICES) {

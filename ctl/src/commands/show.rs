@@ -6,12 +6,12 @@ use api_types::results::{Progress, Summary};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::outcome::{describe_exit, last_attempt_start};
+use super::outcome::{describe_exit, run_seconds, started_at};
 use super::results;
 use crate::args::jobs::Show;
 use crate::client::Request;
 use crate::error::CliError;
-use crate::output::{Format, View, fields, format};
+use crate::output::{View, fields, format};
 use crate::resolve;
 use crate::session::Session;
 
@@ -32,6 +32,8 @@ const SHOWN_FIELDS: &[&str] = &[
     "time_limit_seconds",
     "project",
     "queue",
+    "mail_user",
+    "webhook",
 ];
 
 /// Lists of tasks and conditions are cut after this length.
@@ -70,11 +72,7 @@ pub async fn show(session: &Session, args: &Show) -> Result<(), CliError> {
         let spec = job
             .spec
             .ok_or_else(|| CliError::failed("the response contains no job request"))?;
-        let mut output = session.output.clone();
-        if !output.is_document() {
-            output.format = Format::Yaml;
-        }
-        return output.print_one(&spec, |_| String::new());
+        return session.output.print_document(&spec);
     }
     let (mut usage_error, mut progress) = (None, None);
     if job.array.is_none()
@@ -147,7 +145,6 @@ fn job_fields(job: &Job, usage_error: Option<&str>, view: &View) -> Vec<Field> {
         .as_ref()
         .map(usage)
         .or(usage_error.map(|reason| format!("unavailable: {reason}")));
-    let started = job.started_at.as_deref().or(last_attempt_start(job));
     let text = |text: &str| (!text.is_empty()).then(|| format::sanitize(text));
     vec![
         (
@@ -189,11 +186,15 @@ fn job_fields(job: &Job, usage_error: Option<&str>, view: &View) -> Vec<Field> {
         ("volumes", spec.and_then(volumes)),
         ("secrets", spec.and_then(secrets)),
         ("ports", spec.and_then(|spec| ports(spec, job))),
+        ("notify", spec.and_then(|spec| notify(spec, job, view))),
         (
             "submitted",
             Some(format::format_time(&job.submitted_at, view)),
         ),
-        ("started", started.map(|at| format::format_time(at, view))),
+        (
+            "started",
+            started_at(job).map(|at| format::format_time(at, view)),
+        ),
         (
             "finished",
             job.finished_at
@@ -218,12 +219,7 @@ fn cancel(job: &Job, view: &View) -> Option<String> {
 
 fn state(job: &Job, view: &View) -> String {
     let mut text = format::state(job.state, "", view);
-    let started = job.started_at.as_deref().or(last_attempt_start(job));
-    let finished = job.finished_at.as_deref();
-    if let Some(seconds) =
-        started.and_then(|from| format::seconds_between(from, finished, view.now))
-    {
-        let seconds = seconds.saturating_sub(job.suspended_seconds.unwrap_or(0));
+    if let Some(seconds) = run_seconds(job, view.now) {
         text.push_str(&format!(", {}", format::duration(seconds)));
     }
     if let Some(node) = &job.node {
@@ -334,6 +330,10 @@ fn resources(job: &Job) -> String {
     );
     if let Some(limit) = job.time_limit_seconds {
         text.push_str(&format!(", time limit {}", format::duration(limit)));
+        let requested = job.spec.as_ref().and_then(|spec| spec.time_limit_seconds);
+        if let Some(requested) = requested.filter(|requested| *requested < limit) {
+            text.push_str(&format!(", extended from {}", format::duration(requested)));
+        }
     }
     text
 }
@@ -391,6 +391,33 @@ fn ports(spec: &JobRequest, job: &Job) -> Option<String> {
     (!ports.is_empty()).then(|| ports.join(", "))
 }
 
+/// The events and recipients of notifications, and a line for each recipient that has failed.
+fn notify(spec: &JobRequest, job: &Job, view: &View) -> Option<String> {
+    let events: Vec<&str> = spec.notify.as_ref()?.iter().map(|it| it.as_str()).collect();
+    let webhook = spec.webhook.as_ref().map(|name| format!("webhook {name}"));
+    let own = webhook.is_none().then(|| "the address of the owner".into());
+    let to: Vec<String> = spec
+        .mail_user
+        .clone()
+        .or(own)
+        .into_iter()
+        .chain(webhook)
+        .collect();
+    let mut text = format::sanitize(&format!("{} to {}", events.join(", "), to.join(" and ")));
+    for failure in &job.delivery_failures {
+        let (to, reason) = (&failure.recipient, &failure.reason);
+        let at = format::format_time(&failure.time, view);
+        let state = if failure.dropped {
+            "was dropped"
+        } else {
+            "is being retried"
+        };
+        text.push('\n');
+        text += &format::sanitize(&format!("the last message to {to} {state}, {at}: {reason}"));
+    }
+    Some(text)
+}
+
 /// Formats the resource usage in one line.
 fn usage(usage: &Usage) -> String {
     let (cpu, peak) = (usage.cpu_seconds, format::size(usage.memory_peak_bytes));
@@ -436,6 +463,7 @@ fn attempts(job: &Job) -> Option<String> {
         )
     };
     let lines: Vec<String> = attempts.iter().map(line).collect();
-    let is_requeued = first.state.is_finished() && !job.state.is_finished();
+    // The job waits for its second attempt, or has finished while it waited.
+    let is_requeued = first.state.is_finished() && first.state != job.state;
     (lines.len() > 1 || is_requeued).then(|| lines.join("\n"))
 }

@@ -30,7 +30,7 @@ pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
     }
     let request = build_request(session, &args.job)?;
     if args.dry_run {
-        return print_request(session, &request).map(|()| 0);
+        return session.output.print_document(&request).map(|()| 0);
     }
     Box::pin(submit_request(session, &args.job, &request, args.wait)).await
 }
@@ -192,14 +192,6 @@ async fn post<T: DeserializeOwned>(
             | ErrorKind::Interrupted
             | ErrorKind::BrokenPipe => error,
         })
-}
-
-fn print_request<T: Serialize>(session: &Session, request: &T) -> Result<(), CliError> {
-    let mut output = session.output.clone();
-    if !output.is_document() {
-        output.format = Format::Yaml;
-    }
-    output.print_one(request, |_| String::new())
 }
 
 /// Prints the submitted job: only its ID with `--quiet` or `-o name`.

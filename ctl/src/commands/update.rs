@@ -10,7 +10,6 @@ use crate::client::Request;
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{CANCEL_BATCH_MAX, EDIT_BATCH_MAX};
 use crate::output::format;
-use crate::parse::selector::Selector;
 use crate::resolve::{self, Scope};
 use crate::session::Session;
 
@@ -64,28 +63,16 @@ pub async fn control(
     done: &str,
 ) -> Result<(), CliError> {
     let client = session.client()?;
-    let mut selectors = args.jobs.concat();
-    // Tasks are not resolved one by one: there may be millions.
-    let mut tasks: Vec<_> = selectors.iter().filter_map(Selector::tasks).collect();
-    selectors.retain(|selector| selector.tasks().is_none());
-    let mut selected = resolve::jobs(client, &selectors, &Scope::active())
-        .await?
-        .jobs;
-    let of_stdin = selected.extract_if(.., |job| job.id.task.is_some());
-    tasks.extend(of_stdin.filter_map(|job| Some((job.id.job, job.id.task?.to_string()))));
-    tasks.sort();
+    let (selected, tasks) = resolve::jobs_and_tasks(client, args.jobs.concat()).await?;
     let whole = selected
         .chunks(CANCEL_BATCH_MAX)
         .map(|batch| ControlRequest {
             ids: batch.iter().map(|job| job.id.job).collect(),
             tasks: None,
         });
-    let partial = tasks.chunk_by(|a, b| a.0 == b.0).map(|of_job| {
-        let lists: Vec<&str> = of_job.iter().map(|(_, list)| list.as_str()).collect();
-        ControlRequest {
-            ids: vec![of_job[0].0],
-            tasks: Some(lists.join(",")),
-        }
+    let partial = tasks.into_iter().map(|(job, list)| ControlRequest {
+        ids: vec![job],
+        tasks: Some(list),
     });
     let (mut items, mut required) = (Vec::new(), selected.iter().map(|job| job.by_number));
     for body in whole.chain(partial).collect::<Vec<_>>() {
@@ -98,11 +85,7 @@ pub async fn control(
         };
         let response: UpdateResponse = client.request_json(&request).await?;
         items.extend(response.items.into_iter().map(|job| Item {
-            name: match &body.tasks {
-                Some(list) if list.parse::<u32>().is_ok() => format!("{}_{list}", job.id),
-                Some(list) => format!("{}_[{}]", job.id, format::sanitize(list)),
-                None => job.id.to_string(),
-            },
+            name: format::job_or_tasks(job.id, body.tasks.as_deref()),
             is_required: required.next().unwrap_or(true),
             job,
         }));

@@ -4,6 +4,7 @@
 use api_types::job_request::{PullPolicy, SecretRef, VolumeMount};
 
 use super::*;
+use crate::parse::update::Update;
 
 fn script(text: &str) -> Program {
     Program::Script {
@@ -69,11 +70,11 @@ fn typed_options_override_directives_and_later_lines_earlier_ones() {
     let typed = JobOptions {
         cpu: Some(8.0),
         env: vec![("B".into(), Some("2".into()))],
-        volumes: vec![VolumeMount {
+        volumes: vec![Update::Set(VolumeMount {
             name: "data".into(),
             read_only: true,
             sub_path: String::new(),
-        }],
+        })],
         ..JobOptions::default()
     };
     let request = build(script(text), typed);
@@ -216,7 +217,7 @@ fn typed_secrets_are_merged_with_directives() {
         file: file.into(),
     };
     let typed = JobOptions {
-        secrets: vec![one("other", "db")],
+        secrets: vec![Update::Set(one("other", "db"))],
         ..JobOptions::default()
     };
     let request = build(script(text), typed);
@@ -253,6 +254,7 @@ fn fields_in_errors_are_replaced_with_options() {
         ("volumes[0].name", "--volume"),
         ("env.HOME", "--env HOME"),
         ("tags[3]", "--tag"),
+        ("begin_delay_seconds", "--begin"),
         (IDEMPOTENCY_KEY, "--idempotency-key"),
         ("argv", "argv"),
     ];

@@ -144,6 +144,15 @@ pub fn state(state: JobState, more: &str, view: &View) -> String {
     format!("\u{1b}[{code}m{text}\u{1b}[0m")
 }
 
+/// Formats a job, or a list of its tasks, as a selector: `42`, `42_7`, `42_[1-5,9]`.
+pub fn job_or_tasks(job: u64, tasks: Option<&str>) -> String {
+    match tasks {
+        Some(index) if index.parse::<u32>().is_ok() => format!("{job}_{index}"),
+        Some(list) => format!("{job}_[{}]", sanitize(list)),
+        None => job.to_string(),
+    }
+}
+
 /// Formats licenses as `--license` takes them; `None` if there are none.
 pub fn licenses(counts: &std::collections::BTreeMap<String, u32>) -> Option<String> {
     let items = counts.iter().map(|(name, count)| format!("{name}:{count}"));

@@ -1,4 +1,7 @@
 //! Lists of task indices, such as `1-9:2,20`.
+//!
+//! `model` has a parser of the same syntax, but this package must not import it. The end-to-end
+//! tests check that both agree.
 
 /// The indices from `first` to at most `last`.
 #[derive(Clone, Copy, Debug)]
@@ -11,9 +14,10 @@ pub struct IndexRange {
 /// Parses a list; `None` if it is invalid.
 pub fn parse(text: &str) -> Option<Vec<IndexRange>> {
     let range = |text: &str| {
-        let (first, rest) = text.split_once('-').unwrap_or((text, text));
+        let (first, rest) = text.split_once(['-', ':']).unwrap_or((text, text));
         let (last, step) = rest.split_once(':').unwrap_or((rest, "1"));
-        let (first, last, step) = (first.parse().ok()?, last.parse().ok()?, step.parse().ok()?);
+        let number = |digits: &str| digits.trim().parse().ok();
+        let (first, last, step) = (number(first)?, number(last)?, number(step)?);
         (first <= last && step > 0).then_some(IndexRange { first, last, step })
     };
     text.split(',').map(range).collect()

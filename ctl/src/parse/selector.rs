@@ -72,7 +72,8 @@ impl FromStr for Selector {
             "@-" => return Ok(Selector::Stdin),
             _ => {}
         }
-        if let Some((kind, what)) = text.split_once(':') {
+        // A colon after a bracket is the step of a range of tasks.
+        if let Some((kind, what)) = text.split_once(':').filter(|(kind, _)| !kind.contains('[')) {
             return match (kind, what.is_empty()) {
                 (_, true) => Err(invalid()),
                 ("name", false) => Ok(Selector::Name(what.into())),
@@ -201,6 +202,7 @@ mod tests {
             ("tag:a:b", Selector::Tag("a:b".into())),
             ("42_7", Selector::Task(42, 7)),
             ("42_[1-5,9]", Selector::Tasks(42, "1-5,9".into())),
+            ("42_[1-9:4]", Selector::Tasks(42, "1-9:4".into())),
             ("all", Selector::All),
             ("@-", Selector::Stdin),
         ];

@@ -20,18 +20,44 @@ impl<T> Update<T> {
             Some(Update::Set(value)) => Some(value),
         }
     }
+
+    /// Applies the values of a repeatable option in order: `none` empties the list, and `add`
+    /// merges any other value into it.
+    pub fn apply_all<L: Default>(changes: Vec<Update<T>>, list: &mut L, add: impl Fn(&mut L, T)) {
+        for change in changes {
+            match change {
+                Update::Clear => *list = L::default(),
+                Update::Set(value) => add(list, value),
+            }
+        }
+    }
+}
+
+/// Creates a parser that also accepts `none`.
+pub fn clearable<T>(
+    value: fn(&str) -> Result<T, String>,
+) -> impl Fn(&str) -> Result<Update<T>, String> + Clone {
+    move |text| match text {
+        "none" => Ok(Update::Clear),
+        text => value(text).map(Update::Set),
+    }
+}
+
+/// Parses a text that the server checks, or `none`.
+pub fn text_or_none(text: &str) -> Result<Update<String>, String> {
+    match text {
+        "" => Err("must not be empty: use a value, or none".into()),
+        "none" => Ok(Update::Clear),
+        text => Ok(Update::Set(text.into())),
+    }
 }
 
 /// Creates a parser for a limit that also accepts `none`.
 pub fn or_none<T>(
     value: fn(&str) -> Result<T, String>,
 ) -> impl Fn(&str) -> Result<Update<T>, String> + Clone {
-    move |text| match text {
-        "none" => Ok(Update::Clear),
-        text => value(text)
-            .map(Update::Set)
-            .map_err(|invalid| format!("{invalid}; none removes the limit")),
-    }
+    let parse = clearable(value);
+    move |text| parse(text).map_err(|invalid| format!("{invalid}; none removes the limit"))
 }
 
 /// Parses a non-negative integer.

@@ -203,7 +203,7 @@ fn missing_job_is_named() {
     let output = home.run(&["cancel", "4", "5"]);
     assert_eq!(
         (output.code, output.stdout.as_str()),
-        (3, "job 4: cancelled before it started\n")
+        (3, "job 4: cancelled\n")
     );
     assert!(output.stderr.contains("job 5 not found"), "{output:?}");
     let range = home.run(&["cancel", "4-5"]);

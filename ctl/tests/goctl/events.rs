@@ -135,3 +135,15 @@ fn follow_ends_after_the_timeout() {
     let output = home.run(&["events", "-f", "--timeout", "1s"]);
     output.assert_exit(8, &["--timeout exceeded"]);
 }
+
+#[test]
+fn number_of_cancelled_tasks_is_not_a_range_of_jobs() {
+    let event =
+        json!({"index": 5, "time": "", "type": "job.cancel_requested", "job": 7, "count": 3});
+    let head = FakeHead::new(move |_, _| stream(&[format!("id: 5\ndata: {event}\n\n")]));
+    let output = Home::with_heads(&[&head.url()]).run(&["events", "--after", "4"]);
+    assert!(
+        output.success().ends_with("7, 3 of its tasks\n"),
+        "{output:?}"
+    );
+}

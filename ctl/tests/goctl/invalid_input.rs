@@ -13,7 +13,12 @@ type InvalidInput = (
     &'static [&'static str],
 );
 
-const ARGUMENTS: [InvalidInput; 49] = [
+const ARGUMENTS: [InvalidInput; 50] = [
+    (
+        &["admin", "policy", "set", "--license", "matlab"],
+        "--license",
+        &["matlab:10"],
+    ),
     (
         &["submit", "--output", "slurm-%j.out", "job.sh"],
         "--output",

@@ -3,6 +3,7 @@
 
 mod accounts;
 mod api_errors;
+mod batch;
 mod compatibility;
 mod config;
 mod events;
@@ -18,6 +19,7 @@ mod output;
 mod pending;
 mod policy;
 mod projects;
+mod rerun;
 mod scripts;
 mod secrets;
 mod selectors;

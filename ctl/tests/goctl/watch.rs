@@ -53,3 +53,14 @@ fn many_jobs_are_one_row_and_are_read_from_the_list() {
     assert_eq!(output.stderr.lines().count(), 4, "{output:?}");
     assert_eq!(head.calls().len(), 3 + 100);
 }
+
+#[test]
+fn suspension_of_tasks_is_shown_when_it_begins_and_ends() {
+    let head = FakeHead::new(|before, _| {
+        let state = ["suspended", "running", "succeeded"][before.min(2)];
+        let array = json!({"count": 2, "states": [{"state": state, "count": 2}]});
+        Response::json(200, &job(7, state, &json!({"array": array})))
+    });
+    let output = Home::with_heads(&[&head.url()]).run(&["watch", "7"]);
+    output.assert_exit(0, &["0% 2 suspended\n", "0% 2 running\n", "100% 2 done\n"]);
+}

@@ -270,6 +270,7 @@ mod tests {
                 started: None,
                 finished_at: Timestamp(0),
                 suspended_for: Millis(0),
+                extension: Millis(0),
                 outcome,
                 exit: ExitStatus::default(),
                 memory_limit: Bytes(0),

@@ -179,6 +179,8 @@ pub struct AttemptResult {
     pub finished_at: Timestamp,
     /// How long it was suspended between its start and its end.
     pub suspended_for: Millis,
+    /// The time that it was granted in addition to the time limit of its job.
+    pub extension: Millis,
     /// The outcome.
     pub outcome: Outcome,
     /// The exit status.

@@ -246,11 +246,13 @@ pub const DISK_USAGE_BYTES_MAX: Bytes = Bytes(1 << 49);
 
 /// Notifications that one message lists; others are only counted.
 pub const DIGEST_ITEMS_MAX: usize = 100;
-/// Bytes of the details in a notification.
+/// Bytes of the details in a notification, and of the reason why it was not delivered.
 pub const NOTIFICATION_TEXT_BYTES_MAX: usize = 256;
 /// Recipients of one user with recent or undelivered messages. Notifications for further
 /// recipients go to the address of the user's account.
 pub const OUTBOXES_PER_USER_MAX: usize = 16;
+/// Time for which an empty outbox stays, to show why its last message was dropped.
+pub const DELIVERY_FAILURE_RETENTION: Millis = Millis::seconds(24 * 3600);
 /// Messages to one recipient before the interval between messages applies.
 pub const MESSAGE_BURST_MAX: u64 = 5;
 /// Interval between the messages of one user to one webhook.

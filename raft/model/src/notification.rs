@@ -11,7 +11,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-pub use outbox::{Digest, Message, Outbox, OutboxKey, Recipient};
+pub use outbox::{DeliveryFailure, Digest, Message, Outbox, OutboxKey, Recipient};
 pub use policy::{NotificationPolicy, Smtp, SmtpSecurity};
 pub(crate) use policy::{mail_domain, webhook_url_error};
 
@@ -108,6 +108,8 @@ impl NotificationKind {
 pub struct UpdateNotifications {
     /// Outboxes to advance, each with the id of its message if that is delivered or given up.
     pub outboxes: Vec<(OutboxKey, Option<String>)>,
+    /// New reasons why messages were not delivered. Recorded before the outboxes advance.
+    pub failures: Vec<(OutboxKey, DeliveryFailure)>,
     /// Tasks that may have used a requested share of their time limit. `apply` checks them again.
     pub time_checks: Vec<TaskId>,
 }

@@ -58,6 +58,7 @@ fn usage_record(number: u64) -> UsageRecord {
             }),
             finished_at: at,
             suspended_for: Default::default(),
+            extension: Default::default(),
             outcome: if number.is_multiple_of(10) {
                 Outcome::Failed
             } else {

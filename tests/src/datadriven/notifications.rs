@@ -4,7 +4,8 @@ use std::fmt::Write;
 
 use anyhow::{Result, bail};
 use model::notification::{
-    Digest, NotificationPolicy, NotifyEvent, NotifySpec, Smtp, SmtpSecurity, UpdateNotifications,
+    DeliveryFailure, Digest, NotificationPolicy, NotifyEvent, NotifySpec, Smtp, SmtpSecurity,
+    UpdateNotifications,
 };
 use model::project::AccessList;
 use model::{Command, State};
@@ -21,19 +22,31 @@ pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option
     Ok(Some(match name {
         "notification-policy" => Command::SetNotificationPolicy(Box::new(policy(args))),
         // With `delivered`, every message is acknowledged; with `id=`, only the one with that id.
+        // `failure=` is the reason why every message is retried, or with `delivered` dropped.
         "advance-outboxes" => {
             let (is_delivered, id) = (args.flag("delivered"), args.option("id"));
             let outboxes = state.outboxes().map(|(key, outbox)| {
                 let own = outbox.message.as_ref().map(|message| message.id.clone());
                 (key.clone(), own.filter(|_| is_delivered).or(id.clone()))
             });
+            let reason = args.option("failure");
+            let failures = state.outboxes().filter_map(|(key, outbox)| {
+                let failure = DeliveryFailure {
+                    message: id.clone().or(Some(outbox.message.clone()?.id))?,
+                    reason: reason.clone()?,
+                    is_dropped: is_delivered,
+                };
+                Some((key.clone(), failure))
+            });
             Command::UpdateNotifications(UpdateNotifications {
                 outboxes: outboxes.collect(),
+                failures: failures.collect(),
                 time_checks: Vec::new(),
             })
         }
         "check-times" => Command::UpdateNotifications(UpdateNotifications {
             outboxes: Vec::new(),
+            failures: Vec::new(),
             time_checks: state.due_time_checks(world.now()),
         }),
         _ => return Ok(None),
@@ -95,6 +108,14 @@ pub(super) fn outboxes(state: &State) -> Result<String> {
         writeln!(out, "{user} to {to}")?;
         if let Some(message) = &outbox.message {
             write_digest(&mut out, &message.id, &message.digest)?;
+        }
+        if let Some((_, failure)) = &outbox.failure {
+            let state = if failure.is_dropped {
+                "dropped"
+            } else {
+                "retried"
+            };
+            writeln!(out, "  {state}: {}", failure.reason)?;
         }
         if outbox.next.total() > 0 {
             write_digest(&mut out, "next", &outbox.next)?;

@@ -121,6 +121,15 @@ impl Site {
         })
     }
 
+    /// Waits until `goctl show` prints all these texts for a job.
+    fn wait_for_page(&self, job: &str, texts: &[&str]) -> anyhow::Result<()> {
+        eventually("the failure is shown", || {
+            let page = self.goctl(&format!("show {job}"))?;
+            ensure!(texts.iter().all(|text| page.contains(text)), "{page}");
+            Ok(Some(()))
+        })
+    }
+
     /// Waits until the metrics of the first head contain a line that starts with a text.
     fn wait_for_metric(&self, text: &str) -> anyhow::Result<()> {
         let (runtime, client) = (
@@ -149,6 +158,11 @@ fn mail_is_sent_only_over_verified_tls_and_explains_the_failure() -> anyhow::Res
     site.use_mail_server("plain", "starttls")?;
     site.submit("--mail-type FAIL,TIME_LIMIT_80 -n größe", "exit 3")?;
     site.wait_for_log("STARTTLS is not supported")?;
+    let retried = "to ada@lab.org is being retried";
+    site.wait_for_page(
+        "1",
+        &["fail, time80 to the", retried, "administrators can see"],
+    )?;
     site.use_mail_server("starttls", "starttls")?;
     site.wait_for_log("UnknownIssuer")?;
     site.goctl("admin notifications set --ca-file ca.pem")?;
@@ -172,6 +186,7 @@ fn mail_is_sent_only_over_verified_tls_and_explains_the_failure() -> anyhow::Res
     site.wait_for_metric("notifications_pending 0")?;
     site.wait_for_metric(r#"notification_deliveries_total{channel="mail",result="sent"} 4"#)?;
     ensure!(site.received("plain").is_empty() && site.received("tls").len() == 3);
+    ensure!(!site.goctl("show 1")?.contains(retried));
     site.check_logs_have_no_secrets()
 }
 
@@ -186,11 +201,16 @@ fn webhook_reaches_internal_addresses_only_if_allowed() -> anyhow::Result<()> {
     }
     site.wait_for_metric(r#"notification_deliveries_total{channel="webhook",result="dropped"} 4"#)?;
     ensure!(!site.dir.path().join("received.jsonl").exists());
+    site.wait_for_page(
+        "2",
+        &["to webhook hook1 was dropped", "an internal address"],
+    )?;
+    ensure!(!site.goctl("show 2")?.contains("hook0"));
 
     site.goctl("admin notifications set --allowed-networks 127.0.0.1")?;
     site.set_webhook("redirect", "http", "127.0.0.1")?;
     site.submit("--webhook redirect", "true")?;
-    site.wait_for_log("307 Temporary Redirect")?;
+    site.wait_for_page("5", &["is being retried", "307 Temporary Redirect"])?;
     ensure!(site.received("/redirected").is_empty());
     eventually("the request is repeated", || {
         Ok(site.received("/redirect").get(1).map(drop))

@@ -15,9 +15,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent_core::backoff::Backoff;
-use model::limits::NOTIFICATION_UPDATES_MAX;
-use model::notification::{NotificationPolicy, UpdateNotifications};
+use model::limits::{NOTIFICATION_TEXT_BYTES_MAX, NOTIFICATION_UPDATES_MAX};
+use model::notification::{DeliveryFailure, NotificationPolicy, UpdateNotifications};
 use model::store::ReplicatedStore;
+use model::text::truncated_to;
 use model::{Command, Millis, State, Timestamp};
 use tokio::task::{JoinError, JoinSet, spawn_blocking};
 use transport::tls::SecretCipher;
@@ -81,6 +82,7 @@ pub(super) async fn deliver(ctx: LeaderContext, notifier: Notifier) {
         notifier,
         clients: None,
         statuses: BTreeMap::new(),
+        failures: BTreeMap::new(),
         tasks: JoinSet::new(),
     };
     let mut next_update = tokio::time::Instant::now();
@@ -138,25 +140,35 @@ struct Sender {
     clients: Option<Arc<Clients>>,
     /// By message id.
     statuses: BTreeMap<String, Status>,
+    /// The result of the last delivery of a message, if it failed. By message id.
+    failures: BTreeMap<String, DeliveryFailure>,
     tasks: JoinSet<(Delivery, Result<(), DeliveryError>)>,
 }
 
 impl Sender {
-    /// The outboxes that can advance. Forgets messages that have left theirs.
+    /// The outboxes that can advance or have a new failure. Forgets messages that have left theirs.
     fn update(&mut self, state: &State, now: Timestamp) -> UpdateNotifications {
         let messages = state.outboxes().filter_map(|(_, it)| it.message.as_ref());
         let ids: BTreeSet<&String> = messages.map(|message| &message.id).collect();
         self.statuses.retain(|id, _| ids.contains(id));
-        let outboxes = state.outboxes().filter_map(|(key, outbox)| {
+        self.failures.retain(|id, _| ids.contains(id));
+        let mut update = UpdateNotifications::default();
+        for (key, outbox) in state.outboxes() {
             let id = outbox.message.as_ref().map(|message| &message.id);
             let done = id.filter(|id| matches!(self.statuses.get(*id), Some(Status::Done)));
+            let recorded = outbox.failure.as_ref().map(|(_, failure)| failure);
+            let failure = id.and_then(|id| self.failures.get(id));
+            let failure = failure.filter(|failure| recorded != Some(failure));
             let can_advance = outbox.can_advance(&state.policy().notifications, now);
-            (done.is_some() || can_advance).then(|| (key.clone(), done.cloned()))
-        });
-        UpdateNotifications {
-            outboxes: outboxes.take(NOTIFICATION_UPDATES_MAX).collect(),
-            time_checks: Vec::new(),
+            if done.is_some() || failure.is_some() || can_advance {
+                update.outboxes.push((key.clone(), done.cloned()));
+                (update.failures).extend(failure.map(|failure| (key.clone(), failure.clone())));
+            }
+            if update.outboxes.len() == NOTIFICATION_UPDATES_MAX {
+                break;
+            }
         }
+        update
     }
 
     /// Starts as many deliveries as the limits allow, those with the fewest failures first.
@@ -229,6 +241,12 @@ impl Sender {
         let is_expired = now.since(delivery.message.created_at) >= MESSAGE_AGE_MAX;
         let to = delivery.recipient.key();
         *status = Status::Done;
+        match &result {
+            Ok(()) => self.failures.remove(id),
+            Err(error) => self
+                .failures
+                .insert(id.clone(), failure(delivery, error, is_expired)),
+        };
         let result = match result {
             Ok(()) => metrics::SENT,
             Err(DeliveryError::Retryable(reason)) if !is_expired => {
@@ -252,6 +270,22 @@ impl Sender {
             }
         };
         self.notifier.metrics.record(&delivery.recipient, result);
+    }
+}
+
+/// What the owner of a message learns of an error. Errors of the site's mail server that do not
+/// concern the address are only for administrators.
+fn failure(delivery: &Delivery, error: &DeliveryError, is_expired: bool) -> DeliveryFailure {
+    let reason = match error {
+        DeliveryError::Retryable(_) if !delivery.recipient.is_webhook() => {
+            "the mail server has not accepted it; administrators can see why"
+        }
+        DeliveryError::Retryable(reason) | DeliveryError::Permanent(reason) => reason,
+    };
+    DeliveryFailure {
+        message: delivery.message.id.clone(),
+        reason: truncated_to(reason.into(), NOTIFICATION_TEXT_BYTES_MAX),
+        is_dropped: is_expired || matches!(error, DeliveryError::Permanent(_)),
     }
 }
 

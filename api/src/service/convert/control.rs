@@ -1,9 +1,12 @@
-//! Converts what was changed about a running attempt.
+//! Converts what was changed about an attempt while it ran.
 
 use api_types::job::{Job, JobState};
-use model::attempt::Attempt;
+use model::attempt::{Attempt, AttemptResult, Outcome};
 use model::spec::JobSpec;
 use model::{Millis, Timestamp};
+
+/// An attempt that ends at most this long before its warning signal is due may have received it.
+const WARNING_MARGIN: Millis = Millis::seconds(2);
 
 /// Adds the suspension and the extension of the current attempt.
 pub(super) fn with_control(job: Job, spec: &JobSpec, attempt: &Attempt, now: Timestamp) -> Job {
@@ -37,6 +40,28 @@ pub(super) fn with_control(job: Job, spec: &JobSpec, attempt: &Attempt, now: Tim
         message: (!control.message.is_empty()).then(|| control.message.clone()),
         ..job
     }
+}
+
+/// Adds the extension of the last attempt of a finished task, and explains an end by the warning
+/// signal.
+pub(super) fn with_last_attempt(mut job: Job, spec: &JobSpec, last: &AttemptResult) -> Job {
+    let Some(limit) = spec.time_limit.map(|limit| limit.plus(last.extension)) else {
+        return job;
+    };
+    job.time_limit_seconds = Some(limit.0.div_ceil(1000));
+    let warning = spec.warning_signal.filter(|warning| {
+        let number = warning.signal.number();
+        last.outcome == Outcome::Failed
+            && (last.exit.signal == Some(number) || last.exit.code == Some(128 + i32::from(number)))
+            && last.elapsed().plus(warning.before).plus(WARNING_MARGIN) >= limit
+    });
+    if let Some(warning) = warning {
+        let name = warning.signal.as_str();
+        let text = format!("ended by {name}, the warning of its time limit (--signal {warning})");
+        let own = job.message.map(|own| format!("{own}; "));
+        job.message = Some(own.unwrap_or_default() + &text);
+    }
+    job
 }
 
 /// `None` if the attempt was never suspended.

@@ -15,7 +15,7 @@ use model::spec::JobSpec;
 use model::task::{Cancel, FinishedTask};
 use model::{JobRef, State, TaskId, Timestamp, image};
 
-use super::control::{suspended_seconds, with_control};
+use super::control::{suspended_seconds, with_control, with_last_attempt};
 use super::request::{cpu, request};
 use super::{convert_enum, time};
 
@@ -107,13 +107,14 @@ pub(crate) fn from_finished(job: &FinishedJob, index: Option<u32>, view: View) -
     };
     match (index, &job.spec.array, &job.array) {
         (None, Some(spec), Some(array)) => with_array(converted, spec, array, None, view),
-        _ => with_attempts(converted, job.id.task(), &job.attempts),
+        _ => with_attempts(converted, &job.spec, job.id.task(), &job.attempts),
     }
 }
 
 /// Adds the result of a finished task of an array. It has a `record` if it had an attempt.
 pub(crate) fn finished_task(
     task: api::Job,
+    spec: &JobSpec,
     array: &Array,
     index: u32,
     record: Option<&FinishedTask>,
@@ -133,26 +134,31 @@ pub(crate) fn finished_task(
         ..task
     };
     match record {
-        Some(record) => with_attempts(task, record.id, &record.attempts),
+        Some(record) => with_attempts(task, spec, record.id, &record.attempts),
         None => task,
     }
 }
 
 /// Adds the attempts of a finished task.
-fn with_attempts(job: api::Job, id: TaskId, attempts: &[AttemptResult]) -> api::Job {
-    let suspended_for = attempts.last().map(|result| result.suspended_for);
-    let results = attempts.last().and_then(|last| last.results.as_deref());
+fn with_attempts(
+    job: api::Job,
+    spec: &JobSpec,
+    id: TaskId,
+    attempts: &[AttemptResult],
+) -> api::Job {
+    let Some(last_result) = attempts.last() else {
+        return job;
+    };
+    let results = last_result.results.as_deref();
     let result = results.and_then(|results| serde_json::from_str(&results.json).ok());
     let attempts: Vec<_> = attempts
         .iter()
         .map(|result| finished_attempt(id, result))
         .collect();
-    let Some(last) = attempts.last().cloned() else {
-        return job;
-    };
-    api::Job {
+    let last = finished_attempt(id, last_result);
+    let job = api::Job {
         started_at: last.started_at,
-        suspended_seconds: suspended_for.and_then(suspended_seconds),
+        suspended_seconds: suspended_seconds(last_result.suspended_for),
         node: Some(last.node),
         attempt: Some(last.id),
         exit_code: last.exit_code,
@@ -165,7 +171,8 @@ fn with_attempts(job: api::Job, id: TaskId, attempts: &[AttemptResult]) -> api::
         has_summary: results.is_some_and(|results| results.has_summary),
         attempts,
         ..job
-    }
+    };
+    with_last_attempt(job, spec, last_result)
 }
 
 /// Adds the progress of an array. `active` is set unless it has finished.
@@ -187,10 +194,19 @@ fn with_array(
         let unsuccessful = unsuccessful.map(|(state, tasks)| (state, tasks.clone()));
         super::array::groups(spec, unsuccessful.chain(unfinished).collect())
     } else {
-        let unfinished = active.into_iter().flat_map(|(_, job)| {
+        let unfinished = active.into_iter().flat_map(|(state, job)| {
+            let suspended = job.tasks.iter().filter(|(index, task)| {
+                task.attempt().is_some_and(|it| it.suspension().is_some())
+                    && state.task_state(job, **index) == ActiveState::Suspended
+            });
+            let suspended = suspended.count() as u64;
             [
                 (JobState::Pending, job.pending_count()),
-                (JobState::Running, job.placed_count.into()),
+                (
+                    JobState::Running,
+                    u64::from(job.placed_count).saturating_sub(suspended),
+                ),
+                (JobState::Suspended, suspended),
             ]
         });
         let unsuccessful = unsuccessful.map(|(state, tasks)| (state, tasks.len()));
@@ -285,6 +301,7 @@ fn from_spec(
         usage: None,
         result: None,
         has_summary: false,
+        delivery_failures: Vec::new(),
         attempts: Vec::new(),
         spec: (view == View::Full).then(|| match id.task {
             Some(_) => request(&spec.for_task()),

@@ -2,12 +2,15 @@
 
 use api_types::job_request::JobRequest;
 use api_types::notification as api;
-use model::Millis;
+use model::account::UserName;
 use model::limits::SMTP_PASSWORD_BYTES_MAX;
-use model::notification::{NotificationPolicy, NotifyEvent, NotifySpec, Smtp, SmtpSecurity};
+use model::notification::{
+    NotificationPolicy, NotifyEvent, NotifySpec, Recipient, Smtp, SmtpSecurity,
+};
+use model::{Millis, State};
 
-use super::convert_enum;
 use super::policy::{access_list, access_list_from_api};
+use super::{convert_enum, time};
 use crate::backend::Backend;
 use crate::service::error::Error;
 
@@ -33,6 +36,37 @@ pub(super) fn with_request(request: JobRequest, notify: Option<&NotifySpec>) -> 
         webhook: notify.and_then(|notify| notify.webhook.clone()),
         ..request
     }
+}
+
+/// The failures of the last messages of `owner` to the recipients of a job.
+pub(crate) fn failures(
+    state: &State,
+    owner: &UserName,
+    notify: &NotifySpec,
+) -> Vec<api::DeliveryFailure> {
+    let own = state.user(&owner.0).map_or("", |user| &user.mail);
+    let mail = notify.mail_user.as_deref();
+    let mail = mail.or(notify.webhook.is_none().then_some(own));
+    let mail = |address: &str| {
+        let mail = mail.filter(|mail| mail.eq_ignore_ascii_case(address));
+        mail.map(str::to_owned)
+    };
+    let failures = state.outboxes_of(owner).filter_map(|outbox| {
+        let (at, failure) = outbox.failure.as_ref()?;
+        Some(api::DeliveryFailure {
+            recipient: match &outbox.recipient {
+                Recipient::Account => mail(own)?,
+                Recipient::Mail(address) => mail(address)?,
+                Recipient::Webhook(_, name) => {
+                    (notify.webhook.as_ref() == Some(name)).then(|| format!("webhook {name}"))?
+                }
+            },
+            time: time(*at),
+            reason: failure.reason.clone(),
+            dropped: failure.is_dropped,
+        })
+    });
+    failures.collect()
 }
 
 /// Converts the policy, without the password.

@@ -7,7 +7,7 @@ use api_types::policy::{QuotaExceededAction, RootVolumes};
 use clap::{Args, Subcommand};
 
 use super::project::{AccessArgs, QuotaLimits};
-use crate::args::gpus_and_licenses::license;
+use crate::args::gpus_and_licenses::license_count;
 use crate::parse;
 use crate::parse::enums::{network, quota_exceeded_action, root_volumes};
 use crate::parse::update::{Names, Update, count, hours, names, or_none};
@@ -112,7 +112,7 @@ pub struct JobPolicySet {
     pub default_network: Option<Network>,
     /// Number of licenses that jobs may use at once, for example matlab:10; 0 removes the name.
     /// Repeatable
-    #[arg(long = "license", value_name = "NAME:COUNT", value_parser = license)]
+    #[arg(long = "license", value_name = "NAME:COUNT", value_parser = license_count)]
     pub licenses: Vec<(String, u32)>,
     /// Who may use the bridge network.
     #[command(flatten)]

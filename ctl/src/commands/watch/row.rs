@@ -7,7 +7,7 @@ use api_types::job::{Job, JobState};
 use api_types::results::Progress;
 use jiff::Timestamp;
 
-use crate::commands::results;
+use crate::commands::{outcome, results};
 use crate::output::format;
 
 /// Without a terminal, a line is printed whenever this many percent more have finished.
@@ -47,8 +47,9 @@ pub(super) struct Row {
     samples: VecDeque<(Timestamp, u64)>,
     /// Tasks per second.
     rate: Option<f64>,
-    /// The last step: percent, whether a task has started or failed, and the state of a plain job.
-    step: Option<(u64, bool, bool, Option<JobState>)>,
+    /// The last step: percent, whether a task has started, has failed or is suspended, and the
+    /// state of a plain job.
+    step: Option<(u64, [bool; 3], Option<JobState>)>,
 }
 
 impl Counts {
@@ -133,8 +134,11 @@ impl Row {
         let counts = self.counts;
         let step = Some((
             self.percent() / STEP_PERCENT,
-            counts.pending < counts.total(),
-            counts.failed > 0,
+            [
+                counts.pending < counts.total(),
+                counts.failed > 0,
+                counts.suspended > 0,
+            ],
             plain.map(|job| job.state),
         ));
         std::mem::replace(&mut self.step, step) != step
@@ -199,7 +203,11 @@ impl Row {
         let counts = self.counts.parts().into_iter();
         let counts = counts.filter(|(count, ..)| *count > 0);
         let mut parts: Vec<_> = counts.map(|(n, name, _)| format!("{n} {name}")).collect();
-        if let Some(rate) = self.rate.filter(|_| self.counts.unfinished() > 0) {
+        let is_paused = self.counts.running == 0 && self.counts.suspended > 0;
+        if let Some(rate) = self
+            .rate
+            .filter(|_| self.counts.unfinished() > 0 && !is_paused)
+        {
             parts.push(format_rate(rate));
             parts.extend(time_left(self.counts.unfinished() as f64 / rate));
         }
@@ -210,9 +218,7 @@ impl Row {
 /// The state of a plain job, with its run time or the reason why it waits.
 fn status(job: &Job, now: Timestamp) -> String {
     let mut text = job.state.as_str().to_owned();
-    let started = job.started_at.as_deref();
-    let ran = started.and_then(|at| format::seconds_between(at, job.finished_at.as_deref(), now));
-    if let Some(seconds) = ran {
+    if let Some(seconds) = outcome::run_seconds(job, now) {
         text.push_str(&format!(" {}", format::duration(seconds)));
     }
     if let Some(reason) = &job.reason {
@@ -281,6 +287,21 @@ mod tests {
         }
         let expected = "7 a: 99% 100 done, 890 cancelled, 10 running, 30.0/min, ends in 00:20";
         assert_eq!(row.line(), expected);
+    }
+
+    #[test]
+    fn suspension_is_a_step_and_has_no_estimated_end() {
+        let mut row = Row::new("7 a");
+        row.update(&array(&[("succeeded", 5), ("running", 5)]), at(1));
+        assert!(row.update(&array(&[("succeeded", 5), ("suspended", 5)]), at(2)));
+        assert_eq!(row.bar(3, 80), "7 a [#####~~~~~]  50% 5 done, 5 suspended");
+    }
+
+    #[test]
+    fn run_time_stands_still_while_a_job_is_suspended() {
+        let [mut job] = array(&[]);
+        (job.array, job.state, job.suspended_seconds) = (None, JobState::Suspended, Some(50));
+        assert_eq!(status(&job, at(60)), "suspended 00:10");
     }
 
     #[test]

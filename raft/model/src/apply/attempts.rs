@@ -27,7 +27,7 @@ use crate::resource::{ResourceTime, Resources};
 use crate::state::State;
 use crate::table::RecordKey;
 use crate::task::{Task, TaskState};
-use crate::unit::Timestamp;
+use crate::unit::{Millis, Timestamp};
 
 impl State {
     /// Returns the current attempt that a status update is about; `None` if the update is late or
@@ -159,6 +159,10 @@ impl ApplyContext<'_> {
             suspended_for: attempt
                 .suspended_for(finished_at)
                 .min(since_start.unwrap_or_default()),
+            extension: attempt
+                .control
+                .as_ref()
+                .map_or(Millis(0), |it| it.extension),
             outcome: report.outcome,
             exit: report.status,
             memory_limit: requested.memory,

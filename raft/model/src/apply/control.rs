@@ -1,7 +1,7 @@
 //! Suspends, resumes and requeues attempts.
 //!
 //! The CPUs of an attempt are released only after its node has reported it frozen, and are
-//! allocated again before the node is told to thaw it.
+//! allocated again before the node is requested to thaw it.
 
 use alloc::format;
 use alloc::string::String;

@@ -13,8 +13,8 @@ use crate::id::{JobId, NodeId, TaskId};
 use crate::job::{FinishedJob, Job};
 use crate::limits::{NOTIFICATION_TEXT_BYTES_MAX, NOTIFICATION_UPDATES_MAX, OUTBOXES_PER_USER_MAX};
 use crate::notification::{
-    Notification, NotificationKind, NotificationPolicy, NotifyEvent, Outbox, OutboxKey, Recipient,
-    UpdateNotifications,
+    DeliveryFailure, Notification, NotificationKind, NotificationPolicy, NotifyEvent, Outbox,
+    OutboxKey, Recipient, UpdateNotifications,
 };
 use crate::spec::JobSpec;
 use crate::table::RecordKey;
@@ -45,12 +45,16 @@ impl ApplyContext<'_> {
         &mut self,
         update: UpdateNotifications,
     ) -> Result<Reply, Rejection> {
-        if update.outboxes.len().max(update.time_checks.len()) > NOTIFICATION_UPDATES_MAX {
+        let longest = update.outboxes.len().max(update.failures.len());
+        if longest.max(update.time_checks.len()) > NOTIFICATION_UPDATES_MAX {
             let name = "updates of notifications in one entry";
             return Err(limit_exceeded(name, NOTIFICATION_UPDATES_MAX));
         }
         for task in update.time_checks {
             self.notify_of_time(task);
+        }
+        for (key, failure) in update.failures {
+            self.record_delivery_failure(key, failure);
         }
         for (position, (key, delivered)) in update.outboxes.into_iter().enumerate() {
             // With the time, ids stay unique after a backup has been restored.
@@ -60,6 +64,19 @@ impl ApplyContext<'_> {
         Ok(Reply::Done)
     }
 
+    /// Ignores the failure of a message that has left its outbox.
+    fn record_delivery_failure(&mut self, key: OutboxKey, mut failure: DeliveryFailure) {
+        let now = self.now();
+        let outbox = self.state.outboxes.get_mut(&key).filter(|outbox| {
+            (outbox.message.as_ref()).is_some_and(|message| message.id == failure.message)
+        });
+        if let Some(outbox) = outbox {
+            failure.reason = truncated_to(failure.reason, NOTIFICATION_TEXT_BYTES_MAX);
+            outbox.failure = Some((now, failure));
+            self.mark_dirty(RecordKey::Outbox(key.0, key.1));
+        }
+    }
+
     /// Removes a delivered message. Then creates the next one, or removes the empty outbox.
     fn advance_outbox(&mut self, key: OutboxKey, delivered: Option<&String>, next_id: String) {
         let now = self.now();
@@ -67,7 +84,9 @@ impl ApplyContext<'_> {
             return;
         };
         let policy = &self.state.policy.notifications;
-        (outbox.message).take_if(|message| Some(&message.id) == delivered);
+        if let Some(done) = (outbox.message).take_if(|message| Some(&message.id) == delivered) {
+            (outbox.failure).take_if(|(_, it)| !it.is_dropped || it.message != done.id);
+        }
         if outbox.can_advance(policy, now) {
             if outbox.next.items.is_empty() {
                 self.state.outboxes.remove_mut(&key);
@@ -126,7 +145,7 @@ impl ApplyContext<'_> {
     fn add_notification(&mut self, owner: &UserName, spec: &JobSpec, notification: &Notification) {
         for mut recipient in self.state.recipients(owner, spec).into_iter().flatten() {
             let is_new = !(self.state.outboxes).contains_key(&(owner.clone(), recipient.key()));
-            if is_new && self.outbox_count(owner) >= OUTBOXES_PER_USER_MAX {
+            if is_new && self.state.outboxes_of(owner).count() >= OUTBOXES_PER_USER_MAX {
                 recipient = Recipient::Account;
             }
             let key = (owner.clone(), recipient.key());
@@ -138,11 +157,6 @@ impl ApplyContext<'_> {
             }
             self.mark_dirty(RecordKey::Outbox(key.0, key.1));
         }
-    }
-
-    fn outbox_count(&self, owner: &UserName) -> usize {
-        let from = self.state.outboxes.range((owner.clone(), String::new())..);
-        from.take_while(|((user, _), _)| user == owner).count()
     }
 }
 

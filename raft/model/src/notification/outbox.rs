@@ -13,7 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Notification, NotificationKind, NotificationPolicy};
 use crate::account::UserName;
-use crate::limits::{DIGEST_ITEMS_MAX, MESSAGE_BURST_MAX, WEBHOOK_INTERVAL};
+use crate::limits::{
+    DELIVERY_FAILURE_RETENTION, DIGEST_ITEMS_MAX, MESSAGE_BURST_MAX, WEBHOOK_INTERVAL,
+};
 use crate::quota::QuotaSubject;
 use crate::unit::{Millis, Timestamp};
 
@@ -42,6 +44,19 @@ pub struct Outbox {
     pub next: Digest,
     /// When the whole burst of messages is allowed again (generic cell rate algorithm).
     pub refilled_at: Timestamp,
+    /// The last failure and its time, until a message is delivered.
+    pub failure: Option<(Timestamp, DeliveryFailure)>,
+}
+
+/// Why a message was not delivered.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DeliveryFailure {
+    /// The id of the message.
+    pub message: String,
+    /// The reason, for users.
+    pub reason: String,
+    /// True if the message is given up, false if it is retried.
+    pub is_dropped: bool,
 }
 
 /// One mail, or one request to a webhook.
@@ -108,13 +123,16 @@ impl Outbox {
             message: None,
             next: Digest::default(),
             refilled_at: Timestamp(0),
+            failure: None,
         }
     }
 
     /// True if the next message can be created, or if the outbox is empty and can be removed.
     pub fn can_advance(&self, policy: &NotificationPolicy, now: Timestamp) -> bool {
         let interval = self.interval(policy);
+        let is_recent = |(at, _): &(Timestamp, _)| now.since(*at) < DELIVERY_FAILURE_RETENTION;
         let allowed = match self.next.items.is_empty() {
+            true if self.failure.as_ref().is_some_and(is_recent) => return false,
             true => 0,
             false => interval.0 * (MESSAGE_BURST_MAX - 1),
         };

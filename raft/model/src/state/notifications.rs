@@ -24,6 +24,13 @@ impl State {
         self.outboxes.iter()
     }
 
+    /// The outboxes of one user.
+    pub fn outboxes_of<'a>(&'a self, owner: &'a UserName) -> impl Iterator<Item = &'a Outbox> {
+        let from = self.outboxes.range((owner.clone(), String::new())..);
+        let own = from.take_while(move |((user, _), _)| user == owner);
+        own.map(|(_, outbox)| outbox)
+    }
+
     /// Tasks for [`crate::notification::UpdateNotifications::time_checks`], one of each job. Reads
     /// every task that is on a node.
     pub fn due_time_checks(&self, now: Timestamp) -> Vec<TaskId> {

@@ -326,6 +326,7 @@ pub(crate) fn attempt_result() -> AttemptResult {
         started: Some(start_info()),
         finished_at: Timestamp(1_700_000_000_090),
         suspended_for: Millis(20),
+        extension: Millis(1_000),
         outcome: Outcome::NodeFailed,
         exit: exit(),
         memory_limit: Bytes::mebi(64),

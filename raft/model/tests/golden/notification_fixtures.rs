@@ -2,8 +2,8 @@
 
 use model::attempt::{ExitStatus, Outcome};
 use model::notification::{
-    Digest, Message, Notification, NotificationKind, NotificationPolicy, NotifyEvent, Outbox,
-    Recipient, Smtp, SmtpSecurity, UpdateNotifications,
+    DeliveryFailure, Digest, Message, Notification, NotificationKind, NotificationPolicy,
+    NotifyEvent, Outbox, Recipient, Smtp, SmtpSecurity, UpdateNotifications,
 };
 use model::quota::QuotaSubject;
 use model::{Command, JobId, Millis, Timestamp};
@@ -46,11 +46,20 @@ pub(crate) fn policy() -> NotificationPolicy {
     }
 }
 
+fn failure() -> DeliveryFailure {
+    DeliveryFailure {
+        message: "msg_1_2_0".into(),
+        reason: "410 Gone".into(),
+        is_dropped: true,
+    }
+}
+
 pub(crate) fn commands() -> Vec<Command> {
     vec![
         Command::SetNotificationPolicy(Box::new(policy())),
         Command::UpdateNotifications(UpdateNotifications {
             outboxes: vec![(("alice".into(), "account".into()), Some("msg_1_2_0".into()))],
+            failures: vec![(("alice".into(), "account".into()), failure())],
             time_checks: vec![JobId(300).task_at(7)],
         }),
     ]
@@ -80,6 +89,7 @@ pub(crate) fn outbox(samples: &mut Samples, name: &str) {
         }),
         next: digest,
         refilled_at: Timestamp(1_700_000_600_000),
+        failure: Some((Timestamp(1_700_000_000_900), failure())),
     };
     samples.put(name, &outbox, &form());
     let recipients = [

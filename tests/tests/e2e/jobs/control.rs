@@ -29,6 +29,8 @@ fn suspended_task_stands_still(live: &mut LiveCluster) -> anyhow::Result<()> {
     wait_for_states(live, id, "running 0-2")?;
     live.cluster.goctl(&["suspend", &format!("{id}_[1-2]")])?;
     wait_for_states(live, id, "running 0; suspended 1-2")?;
+    let (listed, counts) = (live.cluster.goctl(&["ps"])?, "(1 running, 2 suspended");
+    ensure!(listed.contains(counts), "{listed}");
     wait_for_output(live, &running)?;
     let before = output_bytes(live, &resumed)?;
     for node in ["worker-1", "head-1"] {
@@ -66,6 +68,13 @@ fn check_control(mut live: LiveCluster) -> anyhow::Result<()> {
     let script = r#"trap 'echo 7200 > "$GO_EXTEND"' USR1
         until cat "$GO_EXTEND.granted" 2> /dev/null; do sleep 0.1; done"#;
     let extended = submit(&live, &["--time", "600", "--signal", "USR1@598"], script)?;
+    let warned = submit(
+        &live,
+        &["--time", "600", "--signal", "USR1@599"],
+        "exec sleep 600",
+    )?;
+    let script = r#"echo 30min > "$GO_EXTEND"; until cat "$GO_EXTEND.granted"; do sleep 0.1; done"#;
+    let invalid = submit(&live, &[], script)?;
     let requeued = submit(&live, &[], "test $GO_ATTEMPT = 2 || sleep 600")?;
     live.wait_running(requeued)?;
     live.cluster.goctl(&["requeue", &requeued.to_string()])?;
@@ -76,6 +85,16 @@ fn check_control(mut live: LiveCluster) -> anyhow::Result<()> {
     );
     live.wait_finished(extended)?;
     ensure!(live.logs(extended, &[])? == b"3600\n");
+    live.wait_finished(invalid)?;
+    ensure!(live.logs(invalid, &["--stdout"])? == b"0\n");
+    live.wait_finished(warned)?;
+    for (id, text) in [
+        (extended, "time limit 1:10:00, extended from 10:00"),
+        (warned, "ended by SIGUSR1, the warning of its time limit"),
+    ] {
+        let page = live.cluster.goctl(&["show", &id.to_string()])?;
+        ensure!(page.contains(text), "{page}");
+    }
     suspended_task_stands_still(&mut live)
 }
 

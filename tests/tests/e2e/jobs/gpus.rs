@@ -1,4 +1,4 @@
-//! GPUs and licenses. No test needs a GPU: they check what the engine and the job are told.
+//! GPUs and licenses. No test needs a GPU: they check what the engine and the job receive.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;

@@ -1,6 +1,7 @@
 //! Retries by cause, and memory that grows.
 
 use anyhow::ensure;
+use tests::cluster::eventually;
 use tests::live_cluster::LiveCluster;
 
 use super::arrays::{exit_code, submit, wait_for_states};
@@ -33,4 +34,31 @@ fn docker_retries_tasks_by_cause() -> anyhow::Result<()> {
 #[test]
 fn process_retries_tasks_by_cause() -> anyhow::Result<()> {
     check_retries(&LiveCluster::process()?)
+}
+
+#[test]
+fn job_is_cancelled_in_its_backoff_and_runs_again_without_retries() -> anyhow::Result<()> {
+    let live = LiveCluster::process()?;
+    let options = "--retry 3 --retry-delay 1h --retry-mem 2x --begin +0s --idempotency-key once";
+    let options: Vec<&str> = options.split(' ').collect();
+    let options = [&options[..], &["--name", "flaky"]].concat();
+    let id = submit(&live, &options, "exit 75")?;
+    ensure!(submit(&live, &options, "exit 75")? == id);
+    eventually("the job waits for its retry", || {
+        Ok((live.show(id)?["reason_code"] == "Backoff").then_some(()))
+    })?;
+    ensure!(live.cluster.goctl(&["cancel", "1"])? == "job 1: cancelled\n");
+    let page = live.cluster.goctl(&["show", "1"])?;
+    ensure!(
+        page.contains("1_0#1 failed on worker-1: exit code 75"),
+        "{page}"
+    );
+
+    ensure!(exit_code(&live, &["rerun", "--wait", "--retry", "0", "1"])? == 75);
+    let spec = &live.show(2)?["spec"];
+    ensure!(
+        spec["retry"].is_null() && spec["requeue"] == false,
+        "{spec}"
+    );
+    Ok(())
 }

@@ -159,6 +159,7 @@ mod tests {
                 started,
                 finished_at: Timestamp(10_500),
                 suspended_for: Default::default(),
+                extension: Default::default(),
                 outcome: Outcome::Failed,
                 exit: ExitStatus::default(),
                 usage: Usage {

@@ -7,7 +7,8 @@ use model::secret::{Secret, SecretKind};
 use transport::message::SecretBytes;
 use transport::tls::SecretCipher;
 
-/// Why a delivery failed. The text is logged, and contains no password, key or path of a URL.
+/// Why a delivery failed. The text is logged and shown to users. It contains no password, key or
+/// path of a URL.
 #[derive(Clone, Debug)]
 pub(super) enum DeliveryError {
     /// A later delivery may succeed.

@@ -39,9 +39,9 @@ pub(super) struct WebhookClient {
 /// Resolves host names, and fails if any address of a name is internal.
 struct CheckingResolver(Arc<NotificationPolicy>);
 
-/// The policy does not allow this address.
+/// The policy does not allow an address. Users see this error, so it does not name the address.
 #[derive(Debug)]
-struct InternalAddress(IpAddr);
+struct InternalAddress;
 
 impl WebhookClient {
     /// Creates a client. Blocks while it reads the system's CA certificates.
@@ -107,7 +107,7 @@ impl Resolve for CheckingResolver {
 
 impl fmt::Display for InternalAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} is an internal address", self.0)
+        f.write_str("the host has an internal address")
     }
 }
 
@@ -116,7 +116,7 @@ impl Error for InternalAddress {}
 fn check(policy: &NotificationPolicy, address: IpAddr) -> Result<(), InternalAddress> {
     match policy.allows_webhook_to(address) {
         true => Ok(()),
-        false => Err(InternalAddress(address)),
+        false => Err(InternalAddress),
     }
 }
 

@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const FILE_BYTES_MAX: u64 = 32;
 
 impl AttemptRunner {
-    /// Passes on the requests of a job with a time limit, and answers them. Never returns.
+    /// Passes on the valid requests of a job with a time limit, and answers all. Never returns.
     pub(super) fn serve_extension(&self) -> impl Future<Output = ()> + use<> {
         let (shared, assignment) = (self.shared.clone(), self.assignment.clone());
         let (desired, extension) = (self.control.desired.clone(), self.control.extension.clone());
@@ -33,43 +33,45 @@ impl AttemptRunner {
             }
             let meta = AttemptMeta::of(&assignment, shared.options.default_ids);
             let open = Arc::new(move || Root::open(&work, meta.ids().ok()?).ok());
-            let mut answered = None;
             loop {
                 sleep(POLL_INTERVAL).await;
-                let state = desired.borrow().unwrap_or_default();
-                if state.time_limit.or(assignment.spec.time_limit).is_none() {
-                    continue;
-                }
                 let open_dir = open.clone();
-                let Ok(Some(requested)) = spawn_blocking(move || read(&open_dir()?)).await else {
+                let Ok(Some(text)) = spawn_blocking(move || read(&open_dir()?, EXTEND_FILE)).await
+                else {
                     continue;
                 };
+                let state = desired.borrow().unwrap_or_default();
+                let has_limit = state.time_limit.or(assignment.spec.time_limit).is_some();
+                // Any other request is for nothing, and is answered like one for 0 seconds.
+                let seconds = text.trim().parse().ok().filter(|_| has_limit);
+                let requested = Millis::seconds(seconds.unwrap_or(0)).min(TIME_LIMIT_MAX);
                 extension
                     .send_if_modified(|current| std::mem::replace(current, requested) != requested);
-                let answer = Some((requested, state.extension));
-                if requested <= state.extension_requested && answered != answer {
+                if requested <= state.extension_requested {
                     let open_dir = open.clone();
-                    let written = spawn_blocking(move || write(&open_dir()?, state.extension));
-                    answered = written.await.ok().flatten().and(answer);
+                    // A failure is repeated at the next interval.
+                    let _ = spawn_blocking(move || answer(&open_dir()?, state.extension)).await;
                 }
             }
         }
     }
 }
 
-/// `None` if there is no such file, or it does not contain a number.
-fn read(dir: &Root) -> Option<Millis> {
-    let file = dir.open_file(Path::new(EXTEND_FILE)).ok()?.file;
-    let mut text = String::new();
-    file.take(FILE_BYTES_MAX).read_to_string(&mut text).ok()?;
-    Some(Millis::seconds(text.trim().parse().ok()?).min(TIME_LIMIT_MAX))
+/// `None` if there is no such file, or it is still empty.
+fn read(dir: &Root, name: &str) -> Option<String> {
+    let file = dir.open_file(Path::new(name)).ok()?.file;
+    let mut bytes = Vec::new();
+    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes).ok()?;
+    (!bytes.is_empty()).then(|| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn write(dir: &Root, granted: Millis) -> Option<u64> {
-    let (name, text) = (
-        format!("{EXTEND_FILE}.granted"),
-        format!("{}\n", granted.0 / 1000),
-    );
-    dir.write(Path::new(&name), text.as_bytes(), FILE_BYTES_MAX)
-        .ok()
+/// Writes the answer, unless the file contains it already.
+fn answer(dir: &Root, granted: Millis) -> Option<()> {
+    let name = format!("{EXTEND_FILE}.granted");
+    let text = format!("{}\n", granted.0 / 1000);
+    if read(dir, &name).as_ref() != Some(&text) {
+        dir.write(Path::new(&name), text.as_bytes(), FILE_BYTES_MAX)
+            .ok()?;
+    }
+    Some(())
 }
