@@ -66,15 +66,30 @@ part_security() {
     run_module security GODOCKER_BIN_DIR="$CARGO_TARGET_DIR/release" \
         EACH="${EACH:-1}" ATTACK_SECONDS="${ATTACK_SECONDS:-20}"
 }
-part_engine() {
+# Starts the shared Docker engine, unless it runs already.
+start_engine() {
     local engine
     engine=$(packaging/docker.sh start)
     eval "$engine"
     export DOCKER_HOST GODOCKER_TEST_DOCKER=$DOCKER_HOST
     packaging/images.sh godocker/busybox:1
+}
+part_engine() {
+    start_engine
     run_module engine \
         HANG_SECONDS="${HANG_SECONDS:-30}" KILLS="${KILLS:-50}" CRASHES="${CRASHES:-10}" \
         ATTEMPTS="${ATTEMPTS:-500}" TASKS_BETWEEN="${TASKS_BETWEEN:-20}"
+}
+part_arrays() {
+    start_engine
+    run_tests 'binary_id(tests::e2e) and test(/^jobs::arrays::/)' \
+        TASKS="${TASKS:-100}" MAX_RUNNING="${MAX_RUNNING:-20}" \
+        PAUSE_SECONDS="${PAUSE_SECONDS:-10}" WATCH_SECONDS="${WATCH_SECONDS:-60}"
+}
+part_dependencies() {
+    start_engine
+    run_tests 'binary_id(tests::e2e) and test(/^jobs::dependencies::/)' \
+        PARENTS="${PARENTS:-5000}" PARENT_SECONDS="${PARENT_SECONDS:-5}" PURGE_PARENTS=1
 }
 part_property() {
     run_tests 'package(simulation) and test(/any_stream|in_any_order/)' CASES="${CASES:-100000}"
@@ -108,8 +123,8 @@ build_commit() {
     echo "$target/debug"
 }
 
-PARTS=(crash pause partition packet_loss steady_state overload security engine property simulation
-    raft power_loss rolling_upgrade)
+PARTS=(crash pause partition packet_loss steady_state overload security engine arrays dependencies
+    property simulation raft power_loss rolling_upgrade)
 
 if [ "${1:-}" = --list ]; then
     printf '%s\n' "${PARTS[@]}"

@@ -131,6 +131,11 @@ impl LiveCluster {
         })
     }
 
+    /// True if the jobs run on a Docker engine.
+    pub fn is_docker(&self) -> bool {
+        self.docker
+    }
+
     /// True if the runtime reports a signal as such, and not as an exit code of 128 and more.
     pub fn reports_signals(&self) -> bool {
         !self.docker
