@@ -129,7 +129,10 @@ impl StateMachine {
         let db_dir = dir.join("state");
         let opened = load::open(&db_dir, env.kind(Kind::StateMachine), supported)?;
         let kind = env.kind(Kind::History);
-        let segments = SegmentStore::open(&dir.join("history"), kind, failpoints.clone())?;
+        let history = dir.join("history");
+        let segments = SegmentStore::open(&history, kind, failpoints.clone())?;
+        let verified = segments.verify(&opened.loaded.catalog);
+        verified.map_err(|error| crate::database::storage(&history, error))?;
         let (db, segments) = (opened.db.clone(), Arc::new(segments));
         let index = LogIndex(opened.loaded.applied.last.map_or(0, |last| last.index));
         let view = StateView {

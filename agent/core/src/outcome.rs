@@ -77,6 +77,7 @@ pub fn output_limit_exceeded(result: AttemptOutcome) -> AttemptOutcome {
         | Outcome::DependencyFailed
         | Outcome::InputFailed
         | Outcome::OutputFailed
+        | Outcome::Requeued
         | Outcome::OutputLimitExceeded
         | Outcome::DiskLimitExceeded => result,
     }
@@ -150,7 +151,7 @@ pub(crate) fn exited(
 }
 
 /// The outcome of an attempt that the node gave up: the task is requeued.
-pub(crate) fn not_started(reason: &str) -> AttemptOutcome {
+pub fn not_started(reason: &str) -> AttemptOutcome {
     AttemptOutcome {
         started: None,
         outcome: Outcome::NotStarted,
@@ -182,6 +183,7 @@ pub(crate) fn container_missing(
     }
 }
 
+/// `apply` decides whether a cancelled attempt was requeued: a cancellation may have followed.
 fn outcome_of(cause: StopCause) -> Outcome {
     match cause {
         StopCause::Cancel | StopCause::Orphaned | StopCause::Requeue => Outcome::Cancelled,

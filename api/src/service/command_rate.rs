@@ -1,9 +1,9 @@
 //! Rate limit for commands, per user.
 //!
-//! Every command is stored in the replicated log and in the audit log, which is never pruned, and
-//! heads store finished jobs permanently. No program may fill their disks by repeating a command in
-//! a loop. Submissions therefore cost the size of their jobs, all other commands a fixed amount,
-//! and rejected ones the most.
+//! Every command is stored in the replicated log and in the audit log, which is purged by age only,
+//! and heads store finished jobs. No program may fill their disks by repeating a command in a loop.
+//! Submissions therefore cost the size of their jobs, all other commands a fixed amount, and
+//! rejected ones the most.
 //!
 //! Each [kind](Kind) of command has its own limit: a program whose submissions are rejected does
 //! not prevent its user from cancelling jobs or logging in.
@@ -161,8 +161,9 @@ impl CommandRate {
 
 #[cfg(test)]
 mod tests {
-    use model::command::{CancelJobs, SubmitJobs};
+    use model::command::{CancelJobs, InitCluster, SubmitJobs, UpdateJobs};
     use model::spec::Program;
+    use model::{Bytes, ClusterId, EntryMeta, JobId, LogIndex, MilliCpus, Timestamp};
 
     use super::*;
 
@@ -203,7 +204,7 @@ mod tests {
     #[test]
     fn reason_of_a_cancellation_costs_its_size_for_each_job() {
         let cancel = Command::CancelJobs(CancelJobs {
-            jobs: (1..=100).map(model::JobId).collect(),
+            jobs: (1..=100).map(JobId).collect(),
             by: "ada".into(),
             reason: "x".repeat(1 << 10),
             grace: None,
@@ -222,7 +223,7 @@ mod tests {
         };
         let size = size_cost(&submit(spec));
         let reply = Reply::Submitted {
-            first: model::JobId(1),
+            first: JobId(1),
             count: 2,
             replayed: false,
         };
@@ -234,5 +235,42 @@ mod tests {
         }
         assert!(rate.check("ada", Kind::Cancel, now).is_ok());
         assert!(rate.check("bob", Kind::Submit, now).is_ok());
+    }
+
+    #[test]
+    fn update_costs_the_specs_that_it_rewrites() {
+        let init = Command::InitCluster(InitCluster {
+            cluster: ClusterId([7; 16]),
+            name: "test".into(),
+            head_name: "h1".into(),
+            head_key: [1; 32],
+            head_info: Default::default(),
+            admin: "ada".into(),
+            admin_password: String::new(),
+            timeouts: Default::default(),
+        });
+        let mut spec = JobSpec {
+            name: "large".into(),
+            program: Program::Exec(vec![text()]),
+            ..JobSpec::default()
+        };
+        (spec.resources.cpu, spec.resources.memory) = (MilliCpus(1_000), Bytes::mebi(64));
+        let mut state = State::default();
+        for (index, command) in (1..).zip([init, submit(spec)]) {
+            let (index, time) = (LogIndex(index), Timestamp(index));
+            let (reply, _) = state.apply(EntryMeta { index, time }, command);
+            assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
+        }
+        let cost = |nice, hold| {
+            let update = UpdateJobs {
+                jobs: (1..=3).map(JobId).collect(),
+                nice,
+                hold,
+                ..UpdateJobs::default()
+            };
+            rewrite_cost(&Command::UpdateJobs(update), &state)
+        };
+        assert!((200..=202).contains(&cost(Some(5), None)));
+        assert_eq!(cost(None, Some(true)), 0);
     }
 }

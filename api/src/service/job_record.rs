@@ -66,7 +66,7 @@ impl Caller {
                     let store = self.service.store();
                     record.finished_task = store.finished_task(id.job.task_at(index)).await?;
                     record.is_purged = record.finished_task.is_none()
-                        && record.submitted_at() < store.read().meta().purged.time
+                        && record.submitted_at() < store.read().meta().purged.jobs.time
                         && record
                             .array()
                             .is_some_and(|it| purged::may_have_run(it, index));

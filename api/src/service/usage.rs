@@ -46,7 +46,8 @@ impl Caller {
             Some(_) | None => since,
         };
         // The report shows that it begins later if earlier records are purged.
-        let since = since.max(self.service.state().meta().purged.time.min(until));
+        let purged = self.service.state().meta().purged.accounting;
+        let since = since.max(purged.time.min(until));
         let by = query.by.unwrap_or_default();
         let usage_query = UsageQuery {
             by: usage_by_from_api(by),

@@ -221,10 +221,12 @@ pub enum JobState {
     InputFailed,
     /// Exited with code 0, but an output could not be copied.
     OutputFailed,
+    /// Stopped because a user requeued the job. Only attempts have this state.
+    Requeued,
 }
 
 impl JobState {
-    /// Every state, active ones first.
+    /// Every state of a job or task, active ones first.
     pub const ALL: [JobState; 22] = [
         JobState::Pending,
         JobState::Held,
@@ -275,6 +277,7 @@ impl JobState {
             JobState::DependencyFailed => "dependency_failed",
             JobState::InputFailed => "input_failed",
             JobState::OutputFailed => "output_failed",
+            JobState::Requeued => "requeued",
         }
     }
 
@@ -328,11 +331,12 @@ pub enum ReasonCode {
 /// A cancellation request. It cannot be withdrawn.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Cancel {
-    /// User who requested the cancellation.
-    pub by: String,
+    /// User who requested the cancellation. Absent if an array has reached a limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
     /// Time of the request.
     pub time: String,
-    /// Reason given by the user. May be empty.
+    /// Reason given by the user, or the limit that was reached. May be empty.
     #[serde(default)]
     pub reason: String,
 }

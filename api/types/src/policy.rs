@@ -35,7 +35,8 @@ pub struct Retention {
     /// Age at which history is purged, in seconds; at least 3600. No limit if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_age_seconds: Option<u64>,
-    /// Size above which history is purged, in bytes; at least 8 segments. No limit if absent.
+    /// Size above which finished jobs and tasks are purged, in bytes; at least 8 segments. No limit
+    /// if absent. Accounting and the audit log are purged by age only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<u64>,
     /// Size of the segments in which history is stored, sent and purged, in bytes; 1 KiB to 8 MiB.

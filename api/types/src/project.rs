@@ -28,6 +28,12 @@ pub struct Quota {
     /// Memory of all running jobs together, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
+    /// GPUs of all running jobs together, of any model.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpus: Option<u32>,
+    /// Licenses of all running jobs together, of any name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub licenses: Option<u32>,
     /// Number of running jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running_jobs: Option<u32>,
@@ -52,6 +58,12 @@ pub struct QuotaUsage {
     pub cpu: f64,
     /// Memory of running jobs, in bytes.
     pub memory_bytes: u64,
+    /// GPUs of running jobs.
+    #[serde(default)]
+    pub gpus: u32,
+    /// Licenses of running jobs.
+    #[serde(default)]
+    pub licenses: u32,
     /// Number of running jobs.
     pub running_jobs: u32,
     /// Number of pending jobs; every task of an array counts.

@@ -87,7 +87,8 @@ pub struct UsageRow {
     pub io_read_bytes: u64,
     /// Bytes written to block devices.
     pub io_written_bytes: u64,
-    /// Total time that the attempts waited before they started, in hours.
+    /// Total time that the attempts waited before they started, in hours. Dependencies, holds,
+    /// begin times and backoffs do not count.
     pub wait_hours: f64,
     /// Total run time, in hours.
     pub elapsed_hours: f64,

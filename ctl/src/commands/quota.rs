@@ -76,6 +76,7 @@ enum Amount {
     Cpus(f64),
     Bytes(u64),
     Jobs(u32),
+    Count(u32),
     Hours(f64),
 }
 
@@ -85,7 +86,7 @@ impl Amount {
         match self {
             Amount::Cpus(count) => format::cpus(count),
             Amount::Bytes(count) => format::size(count),
-            Amount::Jobs(count) => count.to_string(),
+            Amount::Jobs(count) | Amount::Count(count) => count.to_string(),
             Amount::Hours(count) => format::hours(count),
         }
     }
@@ -95,7 +96,7 @@ impl Amount {
         match self {
             Amount::Cpus(count) | Amount::Hours(count) => format::number(count),
             Amount::Bytes(count) => count.to_string(),
-            Amount::Jobs(count) => count.to_string(),
+            Amount::Jobs(count) | Amount::Count(count) => count.to_string(),
         }
     }
 
@@ -104,6 +105,7 @@ impl Amount {
             Amount::Cpus(_) => "cpus",
             Amount::Bytes(_) => "bytes",
             Amount::Jobs(_) => "jobs",
+            Amount::Count(_) => "count",
             Amount::Hours(_) => "hours",
         }
     }
@@ -114,6 +116,7 @@ impl Amount {
             (Amount::Cpus(all), Amount::Cpus(part)) => Amount::Cpus((all - part).max(0.0)),
             (Amount::Bytes(all), Amount::Bytes(part)) => Amount::Bytes(all.saturating_sub(part)),
             (Amount::Jobs(all), Amount::Jobs(part)) => Amount::Jobs(all.saturating_sub(part)),
+            (Amount::Count(all), Amount::Count(part)) => Amount::Count(all.saturating_sub(part)),
             (Amount::Hours(all), Amount::Hours(part)) => Amount::Hours((all - part).max(0.0)),
             (all, _) => all,
         }
@@ -213,7 +216,7 @@ fn lines(view: &QuotaStatus) -> Vec<Line> {
     );
     let (core, gib) = (used.reserved_core_hours, used.reserved_memory_gib_hours);
     let disk = Amount::Bytes(used.disk_bytes);
-    vec![
+    let mut lines = vec![
         line("cpu", quota.cpu.map(Amount::Cpus), cpu),
         line("mem", quota.memory_bytes.map(Amount::Bytes), memory),
         line("running", quota.running_jobs.map(Amount::Jobs), running),
@@ -229,7 +232,21 @@ fn lines(view: &QuotaStatus) -> Vec<Line> {
             reserved: Some(Amount::Bytes(used.reserved_disk_bytes)),
             ..line("disk", quota.disk_bytes.map(Amount::Bytes), disk)
         },
-    ]
+    ];
+    // Many clusters have neither.
+    for (resource, limit, used) in [
+        ("gpus", quota.gpus, used.gpus),
+        ("licenses", quota.licenses, used.licenses),
+    ] {
+        if limit.is_some() || used > 0 {
+            lines.push(line(
+                resource,
+                limit.map(Amount::Count),
+                Amount::Count(used),
+            ));
+        }
+    }
+    lines
 }
 
 /// Formats a quota in one line, with the usage if it is known: `4/16 cpu, 2/10 running`. Hours
@@ -239,6 +256,10 @@ pub fn format_short(quota: &Quota, used: Option<&QuotaUsage>) -> String {
         let limit = limit?;
         let used = used.map_or_else(String::new, |used| format!("{used}/"));
         Some(format!("{used}{limit} {unit}"))
+    };
+    let count = |limit: Option<u32>, used: Option<u32>, unit| {
+        let text = |count: u32| count.to_string();
+        part(limit.map(text), used.map(text), unit)
     };
     let core = |used: &QuotaUsage| format::hours(used.core_hours + used.reserved_core_hours);
     let disk = |used: &QuotaUsage| format::size(used.disk_bytes + used.reserved_disk_bytes);
@@ -255,14 +276,14 @@ pub fn format_short(quota: &Quota, used: Option<&QuotaUsage>) -> String {
             used.map(|used| format::size(used.memory_bytes)),
             "mem",
         ),
-        part(
-            quota.running_jobs.map(|max| max.to_string()),
-            used.map(|used| used.running_jobs.to_string()),
+        count(
+            quota.running_jobs,
+            used.map(|it| it.running_jobs),
             "running",
         ),
-        part(
-            quota.pending_jobs.map(|max| max.to_string()),
-            used.map(|used| used.pending_jobs.to_string()),
+        count(
+            quota.pending_jobs,
+            used.map(|it| it.pending_jobs),
             "pending",
         ),
         part(
@@ -276,6 +297,8 @@ pub fn format_short(quota: &Quota, used: Option<&QuotaUsage>) -> String {
             "GiB-hours",
         ),
         part(quota.disk_bytes.map(format::size), used.map(disk), "disk"),
+        count(quota.gpus, used.map(|used| used.gpus), "gpu"),
+        count(quota.licenses, used.map(|used| used.licenses), "licenses"),
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     if parts.is_empty() {
@@ -289,6 +312,8 @@ pub fn apply_args(changes: &QuotaLimits, current: &Quota) -> Quota {
     Quota {
         cpu: Update::apply(changes.cpu, current.cpu),
         memory_bytes: Update::apply(changes.mem, current.memory_bytes),
+        gpus: Update::apply(changes.gpus, current.gpus),
+        licenses: Update::apply(changes.licenses, current.licenses),
         running_jobs: Update::apply(changes.running_jobs, current.running_jobs),
         pending_jobs: Update::apply(changes.pending_jobs, current.pending_jobs),
         core_hours: Update::apply(changes.core_hours, current.core_hours),

@@ -213,7 +213,8 @@ fn cancel(job: &Job, view: &View) -> Option<String> {
     let at = format::format_time(&cancel.time, view);
     Some(format::sanitize(&format!(
         "requested by {}, {at}{reason}{}",
-        cancel.by, cancel.reason
+        cancel.by.as_deref().unwrap_or("the scheduler"),
+        cancel.reason
     )))
 }
 

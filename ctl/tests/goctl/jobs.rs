@@ -422,3 +422,31 @@ fn wait_fails_after_the_timeout() {
     let home = Home::with_heads(&[&head.url()]);
     assert_eq!(home.run(&["wait", "7", "--timeout", "400ms"]).code, 8);
 }
+
+#[test]
+fn rerun_replaces_the_outputs_and_raises_the_maximum_memory() {
+    let outputs = |destination| json!([{"path": "a", "destination": destination}]);
+    let mut old = finished_job(7, "out_of_memory", 137);
+    old["spec"] = json!({
+        "argv": ["true"], "outputs": outputs("data/old"), "retry": "2:oom",
+        "retry_memory_factor": 2.0, "retry_memory_max_bytes": 1 << 20,
+    });
+    let head = FakeHead::new(move |_, request| match request.route().as_str() {
+        "POST /jobs" => Response::json(201, &json!({"id": 8, "name": "align", "replayed": false})),
+        _ => Response::json(200, &old),
+    });
+    let home = Home::with_heads(&[&head.url()]);
+    for (line, destination, max) in [
+        ("rerun -q 7", "data/old", 1 << 20),
+        (
+            "rerun -q 7 --output a:data/new --mem 4M",
+            "data/new",
+            4 << 20,
+        ),
+    ] {
+        home.run(&line.split(' ').collect::<Vec<_>>()).success();
+        let request = head.requests().last().unwrap().json();
+        assert_eq!(request["outputs"], outputs(destination));
+        assert_eq!(request["retry_memory_max_bytes"], max);
+    }
+}

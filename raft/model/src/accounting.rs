@@ -3,6 +3,7 @@
 use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::account::UserName;
@@ -15,6 +16,11 @@ use crate::unit::{Bytes, Millis, Timestamp};
 pub const USAGE_ROWS_MAX: usize = 10_000;
 /// The row for everything beyond [`USAGE_ROWS_MAX`]. Not a valid name of a user, project or queue.
 pub const OTHERS: &str = "(others)";
+/// Sums of one user in a segment of the history that keep their image and node. Changing it needs a
+/// new cluster version.
+pub const USER_SUMS_MAX: usize = 128;
+/// Milliseconds per hour.
+const HOUR_MS: u64 = 3_600_000;
 /// Milliseconds per day.
 const DAY_MS: u64 = 86_400_000;
 
@@ -37,12 +43,37 @@ pub struct UsageRecord {
     pub image: String,
     /// When the job was submitted.
     pub submitted_at: Timestamp,
-    /// When the task became pending for this attempt.
+    /// See [`crate::attempt::Attempt::eligible_at`].
     pub eligible_at: Timestamp,
     /// The cost: requested resources multiplied by runtime.
     pub charged: ResourceTime,
+    /// The time that is charged or suspended, multiplied by the number of GPUs.
+    pub gpu_time: Millis,
     /// The result of the attempt.
     pub result: AttemptResult,
+}
+
+/// The sum of usage records whose jobs are purged. They were written in the same hour.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct UsageSum {
+    /// When the first of them was written.
+    pub at: Timestamp,
+    /// What they have in common.
+    pub labels: UsageLabels<'static>,
+    /// The totals.
+    pub totals: UsageTotals,
+}
+
+/// The values of a usage record that reports filter and group by; see [`UsageBy`].
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct UsageLabels<'a> {
+    owner: Cow<'a, str>,
+    project: Cow<'a, str>,
+    queue: Cow<'a, str>,
+    image: Cow<'a, str>,
+    node: Cow<'a, str>,
+    outcome: Outcome,
+    day: u64,
 }
 
 /// An entry of the audit log: who requested what, from where, with which result.
@@ -133,15 +164,15 @@ pub struct UsageQuery {
 }
 
 /// One row of a usage report: sums over accounting records.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct UsageTotals {
     /// Number of attempts.
     pub attempts: u64,
-    /// Number of attempts that neither succeeded nor were cancelled.
+    /// Number of attempts that neither succeeded nor were cancelled or requeued.
     pub failed: u64,
     /// Total cost.
     pub charged: ResourceTime,
-    /// Total runtime multiplied by the number of GPUs.
+    /// Total [`UsageRecord::gpu_time`].
     pub gpu_time: Millis,
     /// CPU time used, in microseconds.
     pub cpu_micros: u64,
@@ -151,45 +182,110 @@ pub struct UsageTotals {
     pub io_read: Bytes,
     /// Bytes written to block devices.
     pub io_written: Bytes,
-    /// Total time from pending to start, or to the end for attempts that never started.
+    /// Total time from [`UsageRecord::eligible_at`] to the start, or to the end without one.
     pub wait_time: Millis,
     /// Total runtime.
     pub elapsed: Millis,
 }
 
-impl UsageQuery {
-    /// Adds a record to its row if it matches the query.
-    pub fn add(&self, totals: &mut BTreeMap<String, UsageTotals>, record: &UsageRecord) {
-        let owner_matches = self
-            .owner
-            .as_ref()
-            .is_none_or(|owner| *owner == record.owner);
-        let project_matches =
-            (self.project.as_ref()).is_none_or(|project| *project == record.project);
-        if owner_matches && project_matches {
-            let key = self.key(record);
-            let is_full = totals.len() >= USAGE_ROWS_MAX;
-            match totals.get_mut(&*key) {
-                Some(total) => total.add(record),
-                // Limits the number of rows, because users choose some of the keys.
-                None if is_full => {
-                    totals.entry(OTHERS.into()).or_default().add(record);
+impl UsageSum {
+    /// Sums usage records, each with the time at which it was written. Beyond [`USER_SUMS_MAX`],
+    /// the image and the node of a user's records become [`OTHERS`].
+    pub fn of<'a>(records: impl Iterator<Item = (Timestamp, &'a UsageRecord)>) -> Vec<UsageSum> {
+        let mut sums: BTreeMap<_, (Timestamp, UsageTotals)> = BTreeMap::new();
+        let mut counts: BTreeMap<&UserName, usize> = BTreeMap::new();
+        for (at, record) in records {
+            let mut key = (at.0 / HOUR_MS, UsageLabels::of(record));
+            if !sums.contains_key(&key) {
+                let count = counts.entry(&record.owner).or_default();
+                *count += 1;
+                if *count > USER_SUMS_MAX {
+                    (key.1.image, key.1.node) = (OTHERS.into(), OTHERS.into());
                 }
-                None => totals.entry(key.into_owned()).or_default().add(record),
             }
+            let (_, totals) = sums.entry(key).or_insert((at, UsageTotals::default()));
+            totals.add(record);
+        }
+        let sums = sums
+            .into_iter()
+            .map(|((_, labels), (at, totals))| UsageSum {
+                at,
+                labels: labels.into_owned(),
+                totals,
+            });
+        sums.collect()
+    }
+}
+
+impl<'a> UsageLabels<'a> {
+    fn of(record: &'a UsageRecord) -> UsageLabels<'a> {
+        UsageLabels {
+            owner: Cow::Borrowed(&record.owner.0),
+            project: Cow::Borrowed(&record.project),
+            queue: Cow::Borrowed(&record.queue),
+            image: Cow::Borrowed(&record.image),
+            node: Cow::Borrowed(&record.result.node_name),
+            outcome: record.result.outcome,
+            day: record.result.finished_at.0 / DAY_MS,
         }
     }
 
-    fn key<'a>(&self, record: &'a UsageRecord) -> Cow<'a, str> {
-        Cow::Borrowed(match self.by {
-            UsageBy::User => &record.owner.0,
-            UsageBy::Project => &record.project,
-            UsageBy::Queue => &record.queue,
-            UsageBy::Image => &record.image,
-            UsageBy::Node => &record.result.node_name,
-            UsageBy::State => record.result.outcome.as_str(),
-            UsageBy::Day => return Cow::Owned((record.result.finished_at.0 / DAY_MS).to_string()),
+    fn into_owned(self) -> UsageLabels<'static> {
+        let owned = |text: Cow<'a, str>| Cow::Owned(text.into_owned());
+        UsageLabels {
+            owner: owned(self.owner),
+            project: owned(self.project),
+            queue: owned(self.queue),
+            image: owned(self.image),
+            node: owned(self.node),
+            outcome: self.outcome,
+            day: self.day,
+        }
+    }
+
+    fn key(&self, by: UsageBy) -> Cow<'_, str> {
+        Cow::Borrowed(match by {
+            UsageBy::User => &self.owner,
+            UsageBy::Project => &self.project,
+            UsageBy::Queue => &self.queue,
+            UsageBy::Image => &self.image,
+            UsageBy::Node => &self.node,
+            UsageBy::State => self.outcome.as_str(),
+            UsageBy::Day => return Cow::Owned(self.day.to_string()),
         })
+    }
+}
+
+impl UsageQuery {
+    /// Adds a record to its row if it matches the query.
+    pub fn add(&self, totals: &mut BTreeMap<String, UsageTotals>, record: &UsageRecord) {
+        self.update_row(totals, &UsageLabels::of(record), |row| row.add(record));
+    }
+
+    /// Like [`UsageQuery::add`], for a sum of records.
+    pub fn add_sum(&self, totals: &mut BTreeMap<String, UsageTotals>, sum: &UsageSum) {
+        self.update_row(totals, &sum.labels, |row| *row = row.plus(&sum.totals));
+    }
+
+    fn update_row(
+        &self,
+        totals: &mut BTreeMap<String, UsageTotals>,
+        labels: &UsageLabels<'_>,
+        update: impl FnOnce(&mut UsageTotals),
+    ) {
+        let owner_matches = (self.owner.as_ref()).is_none_or(|owner| owner.0 == labels.owner);
+        let project_matches =
+            (self.project.as_ref()).is_none_or(|project| *project == labels.project);
+        if owner_matches && project_matches {
+            let key = labels.key(self.by);
+            let is_full = totals.len() >= USAGE_ROWS_MAX;
+            match totals.get_mut(&*key) {
+                Some(total) => update(total),
+                // Limits the number of rows, because users choose some of the keys.
+                None if is_full => update(totals.entry(OTHERS.into()).or_default()),
+                None => update(totals.entry(key.into_owned()).or_default()),
+            }
+        }
     }
 }
 
@@ -211,13 +307,13 @@ impl UsageTotals {
             .unwrap_or(result.finished_at)
             .since(record.eligible_at);
         self.attempts += 1;
-        let is_failure = !matches!(result.outcome, Outcome::Succeeded | Outcome::Cancelled);
+        let is_failure = !matches!(
+            result.outcome,
+            Outcome::Succeeded | Outcome::Cancelled | Outcome::Requeued
+        );
         self.failed += u64::from(is_failure);
         self.charged = self.charged.plus(&record.charged);
-        // A suspended attempt keeps its GPUs.
-        let allocated = result.elapsed().plus(result.suspended_for);
-        let gpu_time = allocated.0.saturating_mul(record.requested.gpus.into());
-        self.gpu_time = self.gpu_time.plus(Millis(gpu_time));
+        self.gpu_time = self.gpu_time.plus(record.gpu_time);
         self.cpu_micros = self.cpu_micros.saturating_add(usage.cpu_micros);
         self.memory_peak = self.memory_peak.max(usage.memory_peak);
         self.io_read = Bytes(self.io_read.0.saturating_add(usage.io_read.0));
@@ -261,6 +357,7 @@ mod tests {
             submitted_at: Timestamp(0),
             eligible_at: Timestamp(0),
             charged: ResourceTime::default(),
+            gpu_time: Millis(0),
             result: AttemptResult {
                 number: 1,
                 node: NodeId(2),
@@ -282,23 +379,36 @@ mod tests {
     }
 
     #[test]
-    fn gpu_time_is_runtime_times_gpus() {
-        let (mut record, mut totals) = (record(Outcome::Succeeded), BTreeMap::new());
-        record.requested.gpus = 2;
-        record.result.finished_at = Timestamp(1_000);
-        UsageQuery::default().add(&mut totals, &record);
-        record.result.started = Some(Default::default());
-        UsageQuery::default().add(&mut totals, &record);
-        assert_eq!(totals["ada"].plus(&totals["ada"]).gpu_time, Millis(4_000));
-    }
-
-    #[test]
-    fn cancelled_attempts_do_not_count_as_failed() {
+    fn cancelled_and_requeued_attempts_do_not_count_as_failed() {
         let mut totals = BTreeMap::new();
-        for outcome in [Outcome::Succeeded, Outcome::Cancelled, Outcome::TimedOut] {
+        for outcome in [
+            Outcome::Succeeded,
+            Outcome::Cancelled,
+            Outcome::Requeued,
+            Outcome::TimedOut,
+        ] {
             UsageQuery::default().add(&mut totals, &record(outcome));
         }
         let ada = &totals["ada"];
-        assert_eq!((ada.attempts, ada.failed), (3, 1));
+        assert_eq!((ada.attempts, ada.failed), (4, 1));
+    }
+
+    #[test]
+    fn sums_of_one_user_are_limited_and_lose_no_attempt() {
+        let mut records: Vec<_> = (0..1_000).map(|_| record(Outcome::Failed)).collect();
+        for (number, record) in records.iter_mut().enumerate() {
+            record.image = number.to_string();
+        }
+        records[999].owner = "bob".into();
+        let sums = UsageSum::of(records.iter().map(|record| (Timestamp(5), record)));
+        assert_eq!(sums.len(), USER_SUMS_MAX + 2);
+        let report = |by| {
+            let (mut query, mut totals) = (UsageQuery::default(), BTreeMap::new());
+            query.by = by;
+            sums.iter().for_each(|sum| query.add_sum(&mut totals, sum));
+            totals
+        };
+        assert_eq!(report(UsageBy::User)["ada"].failed, 999);
+        assert_eq!(report(UsageBy::Image)["999"].attempts, 1);
     }
 }

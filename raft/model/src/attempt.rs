@@ -26,6 +26,8 @@ pub struct Attempt {
     pub fencing_token: FencingToken,
     /// When it was placed.
     pub placed_at: Timestamp,
+    /// Since when its task had waited only for resources and quotas.
+    pub eligible_at: Timestamp,
     /// Whether the node has started it.
     pub phase: Phase,
     /// Its published ports, once they are bound.
@@ -105,6 +107,8 @@ pub enum Outcome {
     InputFailed,
     /// Exited with code 0, but an output could not be copied.
     OutputFailed,
+    /// Stopped because a user requeued its task. Only attempts have this outcome.
+    Requeued,
 }
 
 /// The exit status as the runtime reported it.
@@ -215,6 +219,7 @@ impl Outcome {
             Outcome::DependencyFailed => "dependency_failed",
             Outcome::InputFailed => "input_failed",
             Outcome::OutputFailed => "output_failed",
+            Outcome::Requeued => "requeued",
         }
     }
 }

@@ -5,7 +5,7 @@ use alloc::string::{String, ToString};
 use core::fmt;
 
 use crate::quota::{Quota, QuotaSubject};
-use crate::quota_usage::max_cost;
+use crate::quota_usage::{license_count, max_cost};
 use crate::resource::Resources;
 use crate::spec::JobSpec;
 use crate::unit::MilliCpus;
@@ -25,6 +25,10 @@ pub enum QuotaResource {
     MemoryTime,
     /// [`Quota::disk`].
     Disk,
+    /// [`Quota::gpus`].
+    Gpus,
+    /// [`Quota::licenses`].
+    Licenses,
 }
 
 /// Why a pending job cannot start, regardless of free resources.
@@ -89,9 +93,11 @@ impl BlockedReason {
 
 impl QuotaResource {
     /// All resources in the order in which they are checked.
-    pub(crate) const ALL: [QuotaResource; 6] = [
+    pub(crate) const ALL: [QuotaResource; 8] = [
         QuotaResource::Cpu,
         QuotaResource::Memory,
+        QuotaResource::Gpus,
+        QuotaResource::Licenses,
         QuotaResource::Running,
         QuotaResource::Disk,
         QuotaResource::CpuTime,
@@ -103,6 +109,8 @@ impl QuotaResource {
         match self {
             QuotaResource::Cpu => quota.cpu.map(|max| max.0),
             QuotaResource::Memory => quota.memory.map(|max| max.0),
+            QuotaResource::Gpus => quota.gpus.map(u64::from),
+            QuotaResource::Licenses => quota.licenses.map(u64::from),
             QuotaResource::Running => quota.running.map(u64::from),
             QuotaResource::Disk => quota.disk.map(|max| max.0),
             QuotaResource::CpuTime => quota.cpu_time,
@@ -115,6 +123,8 @@ impl QuotaResource {
         match self {
             QuotaResource::Cpu => Some(resources.cpu.0),
             QuotaResource::Memory => Some(resources.memory.0),
+            QuotaResource::Gpus => Some(resources.gpus.into()),
+            QuotaResource::Licenses => Some(license_count(spec)),
             QuotaResource::Running => Some(1),
             // Without a disk limit a job needs at least some space.
             QuotaResource::Disk => Some(spec.disk_limit.map_or(1, |max| max.0)),
@@ -128,6 +138,8 @@ impl QuotaResource {
         match self {
             QuotaResource::Cpu => "resources.cpu",
             QuotaResource::Memory => "resources.memory",
+            QuotaResource::Gpus => "gpus",
+            QuotaResource::Licenses => "licenses",
             QuotaResource::Running => "jobs",
             QuotaResource::Disk => "disk_limit",
             QuotaResource::CpuTime | QuotaResource::MemoryTime => "time_limit",
@@ -139,6 +151,8 @@ impl QuotaResource {
         match self {
             QuotaResource::Cpu => (MilliCpus(amount).to_string(), " cpu"),
             QuotaResource::Memory => (size(amount), " memory"),
+            QuotaResource::Gpus => (amount.to_string(), " gpu"),
+            QuotaResource::Licenses => (amount.to_string(), " licenses"),
             QuotaResource::Running => (amount.to_string(), " jobs"),
             QuotaResource::Disk => (size(amount), " disk"),
             QuotaResource::CpuTime => (hours(amount), " core-hours"),

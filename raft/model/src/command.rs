@@ -20,7 +20,7 @@ pub use reply::{CancelResult, ObjectKind, PlacementError, Rejection, Reply, Upda
 
 use crate::account::{IdentityProvider, Role, SshKey, Token, TokenId, UnixIds, User, UserName};
 use crate::disk_usage::DiskUsage;
-use crate::history::{PurgePoint, Retention};
+use crate::history::{PurgePoints, Retention};
 use crate::id::{ClusterId, NodeId};
 use crate::node::{DesiredRaftRole, NodeInfo, NodeRole, NodeStatus};
 use crate::notification::{NotificationPolicy, UpdateNotifications};
@@ -135,7 +135,7 @@ pub enum Command {
     /// Sets how much history the heads keep.
     SetRetention(Retention),
     /// Purges the history up to a point. Each head removes the records in the background.
-    PurgeHistory(PurgePoint),
+    PurgeHistory(PurgePoints),
 }
 
 impl Command {

@@ -49,6 +49,9 @@ pub struct Suspension {
     pub role: JobRole,
     /// The attempt is resumed after this time. `None` for suspensions by operators.
     pub max_length: Option<Millis>,
+    /// The length for which its memory is reserved in quotas. The attempt is resumed after this
+    /// time unless the reservation can be renewed. Ignored without `max_length`.
+    pub reserved: Millis,
     /// When the report that its processes are frozen was committed.
     pub frozen_at: Option<Timestamp>,
     /// True if other attempts may use its CPUs.
@@ -142,10 +145,10 @@ impl Control {
 }
 
 impl Suspension {
-    /// True if it has lasted for [`Suspension::max_length`].
+    /// True if it is limited, and has lasted for [`Suspension::reserved`].
     pub fn is_expired(&self, now: Timestamp) -> bool {
-        let times = self.frozen_at.zip(self.max_length);
-        times.is_some_and(|(at, max_length)| now.since(at) >= max_length)
+        let limited_since = self.max_length.and(self.frozen_at);
+        limited_since.is_some_and(|at| now.since(at) >= self.reserved)
     }
 }
 

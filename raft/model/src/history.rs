@@ -24,18 +24,28 @@ use crate::unit::{Bytes, Millis, Timestamp};
 pub struct Retention {
     /// A segment is purged when its newest record has this age; `None`: at no age.
     pub max_age: Option<Millis>,
-    /// Segments are purged while the history is larger; `None`: at no size.
+    /// Jobs and tasks are purged while their segments are larger; `None`: at no size. Accounting
+    /// and the audit log remain, so that no user can displace them.
     pub max_size: Option<Bytes>,
     /// The size at which a segment is closed.
     pub segment_size: Bytes,
 }
 
-/// The point up to which the history is purged.
+/// Up to where each part of the history is purged.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct PurgePoints {
+    /// Finished jobs and tasks. Their usage records are replaced by sums.
+    pub jobs: PurgePoint,
+    /// Accounting and the audit log. Never beyond `jobs`.
+    pub accounting: PurgePoint,
+}
+
+/// The point up to which a part of the history is purged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct PurgePoint {
     /// Segments that end before this log entry are purged.
     pub index: LogIndex,
-    /// The history is complete from this time on.
+    /// The part is complete from this time on.
     pub time: Timestamp,
 }
 

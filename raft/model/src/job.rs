@@ -32,6 +32,8 @@ pub struct Job {
     pub owner: UserName,
     /// When its submission was committed.
     pub submitted_at: Timestamp,
+    /// When its hold, its suspension or its wait last ended; at first `submitted_at`.
+    pub eligible_at: Timestamp,
     /// The spec. Stored in its own record because it rarely changes.
     #[serde(skip)]
     pub spec: Arc<JobSpec>,
@@ -79,6 +81,8 @@ pub struct FinishedJob {
     pub submitted_at: Timestamp,
     /// When its end was committed.
     pub finished_at: Timestamp,
+    /// When its first start was committed.
+    pub started_at: Option<Timestamp>,
     /// The spec.
     pub spec: Arc<JobSpec>,
     /// The cancellation request, if there was one.
@@ -209,13 +213,12 @@ impl Job {
         cancel.grace.unwrap_or(self.spec.grace_period)
     }
 
-    /// When the first attempt started.
+    /// When its first start was committed.
     pub fn started_at(&self) -> Option<Timestamp> {
         if let Some(array) = &self.array {
             return array.started_at;
         }
-        let task = self.tasks.get(&0)?;
-        first_start(&task.finished_attempts).or_else(|| Some(task.attempt()?.started()?.at))
+        self.tasks.get(&0)?.started_at
     }
 }
 
@@ -223,16 +226,9 @@ impl FinishedJob {
     /// What dependents need to know of the job.
     pub fn as_parent(&self) -> FinishedParent {
         let array = self.array.as_deref();
-        let started_at = array.map_or(first_start(&self.attempts), |array| array.started_at);
         FinishedParent {
-            started_at: started_at.unwrap_or(self.finished_at),
+            started_at: self.started_at.unwrap_or(self.finished_at),
             unsuccessful: array.map(Array::all_unsuccessful).unwrap_or_default(),
         }
     }
-}
-
-fn first_start(attempts: &[AttemptResult]) -> Option<Timestamp> {
-    attempts
-        .iter()
-        .find_map(|attempt| Some(attempt.started.as_ref()?.at))
 }

@@ -181,6 +181,8 @@ pub const QUEUE_GRACE_PERIOD_MIN: Millis = Millis::seconds(30);
 
 /// Default of [`crate::policy::JobPolicy::max_suspend_time`].
 pub const SUSPEND_TIME_DEFAULT: Millis = Millis::seconds(24 * 3600);
+/// For how long a suspension reserves its memory in quotas at a time.
+pub const SUSPEND_RESERVATION: Millis = Millis::seconds(600);
 /// Maximum grace period of a suspended attempt, whose CPUs others may be using.
 pub const SUSPENDED_GRACE_PERIOD_MAX: Millis = Millis::seconds(30);
 /// How often the owner may requeue one task. Operators and managers have twice this limit.

@@ -34,6 +34,10 @@ pub struct Quota {
     /// Disk space of job directories: what finished attempts use, plus the disk limits of placed
     /// jobs.
     pub disk: Option<Bytes>,
+    /// Number of GPUs of placed tasks, of any model.
+    pub gpus: Option<u32>,
+    /// Number of licenses of placed tasks, of any name.
+    pub licenses: Option<u32>,
 }
 
 impl Quota {
@@ -43,6 +47,8 @@ impl Quota {
             || self.memory.is_some()
             || self.running.is_some()
             || self.disk.is_some()
+            || self.gpus.is_some()
+            || self.licenses.is_some()
             || self.limits_usage_over_time()
     }
 

@@ -19,6 +19,8 @@ pub struct QuotaUsage {
     pub reserved: ResourceTime,
     /// Total disk limits of placed tasks. Jobs without one are not counted.
     pub disk: Bytes,
+    /// Number of licenses of placed tasks, of any name.
+    pub licenses: u64,
 }
 
 impl QuotaUsage {
@@ -41,6 +43,7 @@ impl QuotaUsage {
             }
             .plus(&job.control_totals().reserved),
             disk: Bytes(times(one.disk.0)),
+            licenses: times(one.licenses),
         }
         .plus(&QuotaUsage::of_extra_memory(job))
     }
@@ -65,6 +68,7 @@ impl QuotaUsage {
             pending: 0,
             reserved: max_cost(spec, resources).unwrap_or_default(),
             disk: spec.disk_limit.unwrap_or_default(),
+            licenses: license_count(spec),
         }
     }
 
@@ -76,6 +80,7 @@ impl QuotaUsage {
             pending: self.pending.saturating_add(other.pending),
             reserved: self.reserved.plus(&other.reserved),
             disk: Bytes(self.disk.0.saturating_add(other.disk.0)),
+            licenses: self.licenses.saturating_add(other.licenses),
         }
     }
 
@@ -87,6 +92,7 @@ impl QuotaUsage {
             pending: self.pending.saturating_sub(other.pending),
             reserved: self.reserved.minus(&other.reserved),
             disk: Bytes(self.disk.0.saturating_sub(other.disk.0)),
+            licenses: self.licenses.saturating_sub(other.licenses),
         }
     }
 }
@@ -102,6 +108,11 @@ pub struct UsageScopes<'a> {
     pub project: &'a QuotaUsage,
 }
 
+/// The number of licenses of a task, of any name.
+pub(crate) fn license_count(spec: &JobSpec) -> u64 {
+    spec.licenses.values().copied().map(u64::from).sum()
+}
+
 /// The maximum cost of an attempt: until its time limit and grace period have passed and its
 /// outputs are copied. `None` without a time limit.
 pub fn max_cost(spec: &JobSpec, resources: Resources) -> Option<ResourceTime> {
@@ -109,14 +120,8 @@ pub fn max_cost(spec: &JobSpec, resources: Resources) -> Option<ResourceTime> {
     Some(ResourceTime::of(&resources, max_runtime))
 }
 
-/// The cost of an attempt: requested resources multiplied by runtime, at most what was reserved,
-/// and its memory multiplied by the time for which it was suspended.
-pub fn cost(
-    spec: &JobSpec,
-    resources: Resources,
-    attempt: &Attempt,
-    result: &AttemptResult,
-) -> ResourceTime {
+/// The runtime that an attempt is charged for, without suspensions: at most what was reserved.
+pub(crate) fn charged_time(spec: &JobSpec, attempt: &Attempt, result: &AttemptResult) -> Millis {
     let max_runtime = attempt
         .longest_time_limit(spec)
         .map(|limit| limit.plus(spec.overtime()));
@@ -132,8 +137,7 @@ pub fn cost(
             .minus(result.suspended_for),
         false => result.elapsed(),
     };
-    let ran = max_runtime.map_or(ran, |max| max.min(ran));
-    cost_of(&resources, ran, result.suspended_for)
+    max_runtime.map_or(ran, |max| max.min(ran))
 }
 
 /// The cost of running and of being suspended for these times.

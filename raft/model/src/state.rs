@@ -29,7 +29,7 @@ use crate::account::{IdentityProvider, SshKey, Token, TokenId, User, UserName};
 use crate::class::JobClass;
 use crate::dependency::{FinishedParent, Trigger};
 use crate::disk_usage::DiskUsage;
-use crate::history::PurgePoint;
+use crate::history::PurgePoints;
 use crate::id::{ClusterId, JobId, NodeId, TaskId};
 use crate::job::Job;
 use crate::limits;
@@ -127,7 +127,7 @@ pub struct Meta {
     /// set it ahead by more than [`limits::CLOCK_SKEW_MAX`].
     pub now: Timestamp,
     /// Up to where the history is purged.
-    pub purged: PurgePoint,
+    pub purged: PurgePoints,
 }
 
 /// The jobs that were created with an idempotency key.

@@ -22,6 +22,8 @@ pub struct Task {
     pub state: TaskState,
     /// Attempts that finished before the current one, oldest first.
     pub finished_attempts: Vec<AttemptResult>,
+    /// When its first start was committed. Unlike the times of attempts, no node's clock sets it.
+    pub started_at: Option<Timestamp>,
     /// Replaces the memory of the job once it has grown for a retry.
     pub grown_memory: Option<Bytes>,
     /// The request to cancel this task but not its whole job.
@@ -58,11 +60,11 @@ pub struct FinishedTask {
 /// A committed cancellation request. It cannot be withdrawn.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Cancel {
-    /// The user who requested it.
-    pub by: UserName,
+    /// The user who requested it; `None` if an array has reached a limit.
+    pub by: Option<UserName>,
     /// When it was committed.
     pub at: Timestamp,
-    /// The reason that the user gave; may be empty.
+    /// The reason that the user gave, or the limit; may be empty.
     pub reason: String,
     /// Overrides the grace period of the job.
     pub grace: Option<Millis>,

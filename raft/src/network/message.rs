@@ -39,9 +39,9 @@ pub(crate) enum Request {
     /// Response: the head's uncorrected wall clock, in milliseconds since 1970 (`u64`).
     Clock,
     /// Requests a segment of the history by number. Response: `Option<Blob>` with the encoded
-    /// `Segment`, if the head has it.
+    /// `(Checksums, Segment)`, if the head has it.
     Segment(u64),
-    /// Response: how many segments before this number the head lacks (`u64`).
+    /// Response: the segments before this number that the head lacks (`Vec<Range<u64>>`).
     MissingSegments(u64),
 }
 

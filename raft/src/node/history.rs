@@ -3,10 +3,11 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::history::PurgePoint;
+use model::history::PurgePoints;
 use model::{NodeId, Timestamp};
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
@@ -23,14 +24,14 @@ use crate::status::{Member, RaftStatus};
 use crate::types::Blob;
 
 impl RaftNode {
-    /// The point up to which the history exceeds the retention policy; `None` if nothing does. Age
+    /// The points up to which the history exceeds the retention policy; `None` if nothing does. Age
     /// is ignored without `now`. The leader proposes it as [`model::Command::PurgeHistory`].
-    pub fn excess_history(&self, now: Option<Timestamp>) -> Option<PurgePoint> {
+    pub fn excess_history(&self, now: Option<Timestamp>) -> Option<PurgePoints> {
         let view = self.state_machine().view();
         view.catalog.excess(&view.state.policy().retention, now)
     }
 
-    /// True if a member responds and has more of the history than a majority of the other voters.
+    /// True if a member responds and has a segment that no majority of the other voters has.
     /// Disconnecting it could lose history.
     pub async fn is_history_source(&self, node: NodeId) -> bool {
         let end = self.state_machine().view().catalog.open().number;
@@ -39,10 +40,8 @@ impl RaftNode {
         };
         let members = self.metrics().membership_config;
         let voters = members.voter_ids().filter(|voter| *voter != node.0);
-        missing < end
-            && !self
-                .most_lack_at_most(missing, &voters.collect(), end)
-                .await
+        let of_voters = self.missing_on_each(&voters.collect(), end).await;
+        !is_replicated(end, &missing, &of_voters)
     }
 
     /// Starts the tasks of this file, which run until shutdown.
@@ -76,29 +75,35 @@ impl RaftNode {
         })
     }
 
-    /// True if a member may leave without loss of history: a majority of `voters` has all closed
-    /// segments. An unreachable member cannot help once its node is removed from the cluster.
+    /// True if a member may leave without loss of history: a majority of `voters` has each of its
+    /// closed segments. An unreachable member may have all of them, but cannot help once its node
+    /// is removed from the cluster.
     pub(super) async fn can_release(&self, leaving: u64, voters: &BTreeSet<u64>) -> bool {
         let view = self.state_machine().view();
         let end = view.catalog.open().number;
-        end == 0
-            || self.most_lack_at_most(0, voters, end).await
-            || view.state.node(NodeId(leaving)).is_none()
-                && self.missing_on(leaving, end).await.is_none()
+        if end == 0 {
+            return true;
+        }
+        let of_voters = self.missing_on_each(voters, end).await;
+        is_replicated(end, &[], &of_voters)
+            || match self.missing_on(leaving, end).await {
+                Some(missing) => is_replicated(end, &missing, &of_voters),
+                None => view.state.node(NodeId(leaving)).is_none(),
+            }
     }
 
-    /// True if a majority of `voters` lacks at most `max` segments before `end`.
-    async fn most_lack_at_most(&self, max: u64, voters: &BTreeSet<u64>, end: u64) -> bool {
-        let counts = voters.iter().map(|node| self.missing_on(*node, end));
-        let counts = futures_util::future::join_all(counts).await;
-        let counts = counts.into_iter().flatten();
-        counts.filter(|count| *count <= max).count() > voters.len() / 2
+    /// The segments before `end` that each member lacks; all if it does not respond.
+    async fn missing_on_each(&self, nodes: &BTreeSet<u64>, end: u64) -> Vec<Vec<Range<u64>>> {
+        let missing = nodes.iter().map(|node| self.missing_on(*node, end));
+        let missing = futures_util::future::join_all(missing).await.into_iter();
+        let all = || std::iter::once(0..end).collect();
+        missing.map(|ranges| ranges.unwrap_or_else(all)).collect()
     }
 
-    /// How many segments before `end` a member lacks; `None` if it does not respond.
-    async fn missing_on(&self, node: u64, end: u64) -> Option<u64> {
+    /// The segments before `end` that a member lacks; `None` if it does not respond.
+    async fn missing_on(&self, node: u64, end: u64) -> Option<Vec<Range<u64>>> {
         if node == self.me().0 {
-            return Some(self.state_machine().view().segments.missing_count(end));
+            return Some(self.state_machine().view().segments.missing_ranges(end));
         }
         let members = self.metrics().membership_config;
         let addr = &members.membership().get_node(&node)?.addr;
@@ -110,6 +115,23 @@ impl RaftNode {
         let response = peers.call(node, addr, Priority::Request, &request, timeout);
         response.await.ok()
     }
+}
+
+/// True if a majority of the voters has each segment before `end` that a member has. Both are given
+/// by the ascending ranges that they lack.
+fn is_replicated(end: u64, of_member: &[Range<u64>], of_voters: &[Vec<Range<u64>>]) -> bool {
+    let has = |missing: &[Range<u64>], number: u64| {
+        let next = missing.get(missing.partition_point(|range| range.end <= number));
+        next.is_none_or(|range| number < range.start)
+    };
+    // Who has a segment changes only at the bounds of ranges.
+    let ranges = of_voters.iter().flatten().chain(of_member);
+    let bounds = ranges.flat_map(|range| [range.start, range.end]).chain([0]);
+    let mut segments = bounds.filter(|number| *number < end && has(of_member, *number));
+    segments.all(|number| {
+        let copies = of_voters.iter().filter(|missing| has(missing, number));
+        copies.count() > of_voters.len() / 2
+    })
 }
 
 /// Fetches the segments that this head lacks, newest first and one at a time. The store says what
@@ -143,6 +165,7 @@ impl Fetcher {
     async fn fetch_missing(&mut self) {
         let view = self.state_machine.view();
         let (store, mut end) = (view.segments.clone(), view.catalog.open().number);
+        let catalog = view.catalog.clone();
         // A view keeps its database on disk.
         drop(view);
         while let Some(number) = store.newest_missing(end) {
@@ -155,13 +178,15 @@ impl Fetcher {
                 }
                 Err(error) => return tracing::debug!(%error, "cannot fetch history"),
             };
-            let store = store.clone();
+            let (store, catalog) = (store.clone(), catalog.clone());
             let put = self.peers.env().run(move || {
                 let segment = model::format::decode(&encoded.0).map_err(io_error)?;
-                store.put(number, &segment)
+                store.put(&catalog, number, &segment)
             });
             if let Err(error) = put.await {
                 tracing::warn!(%error, number, "cannot store a segment of the history");
+                // Another member may have a correct copy.
+                self.source += 1;
                 sleep(limits::HISTORY_INTERVAL).await;
             }
         }
@@ -193,10 +218,10 @@ async fn purge(state_machine: StateMachine, env: Env) {
     let store = state_machine.view().segments.clone();
     loop {
         sleep(limits::HISTORY_INTERVAL).await;
-        let (end, mut count) = (state_machine.view().catalog.first().number, 0);
-        while store.has_retained(end) {
-            let store = store.clone();
-            if let Err(error) = env.run(move || store.purge_oldest(end)).await {
+        let (catalog, mut count) = (state_machine.view().catalog.clone(), 0);
+        while store.needs_purge(&catalog) {
+            let (store, catalog) = (store.clone(), catalog.clone());
+            if let Err(error) = env.run(move || store.purge_next(&catalog)).await {
                 tracing::error!(%error, "cannot purge a segment of the history");
             }
             count += 1;
@@ -233,5 +258,24 @@ async fn compact_log(raft: Raft, state_machine: StateMachine, trailing: u64) {
         if built < wanted && trigger.snapshot().await.is_err() {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn segments_are_compared_by_number_and_not_by_count() {
+        let lacks = |numbers: &[u64]| numbers.iter().map(|at| *at..at + 1).collect::<Vec<_>>();
+        let check = |member: &[u64], voters: &[&[u64]]| {
+            let voters: Vec<_> = voters.iter().copied().map(lacks).collect();
+            is_replicated(9, &lacks(member), &voters)
+        };
+        assert!(!check(&[1, 2], &[&[5], &[5], &[]]), "it has segment 5");
+        assert!(!check(&[4], &[&[4, 5]]));
+        assert!(check(&[5], &[&[5], &[5], &[5]]), "segment 5 is lost anyway");
+        assert!(check(&[], &[&[1], &[2], &[3]]), "each has two copies");
+        assert!(!check(&[], &[]));
     }
 }

@@ -155,8 +155,8 @@ async fn handle(head: &RaftNode, mut stream: Stream) -> Result<(), TransportErro
             sender.send(&head.encoded_segment(number).await).await?;
         }
         Request::MissingSegments(end) => {
-            let count = head.state_machine().view().segments.missing_count(end);
-            sender.send(&count).await?;
+            let ranges = head.state_machine().view().segments.missing_ranges(end);
+            sender.send(&ranges).await?;
         }
     }
     sender.finish()

@@ -1,20 +1,19 @@
-//! Catalog of the history: a summary of each retained segment, and the records of the open one.
+//! Catalog of the history: a summary of each segment that is not purged, and the records of the
+//! open one.
 //!
 //! The catalog is in the state machine's database, so it is written with the applied index and sent
 //! with snapshots. Segments end at records that depend only on the log: all heads have the same
 //! segments, and can copy them from each other.
 
-use std::collections::VecDeque;
 use std::io;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
-use model::history::{PurgePoint, Retention};
+use model::history::{PurgePoint, PurgePoints, Retention};
 use model::{LogIndex, Millis, State, Timestamp};
-use rpds::VectorSync;
+use rpds::{RedBlackTreeMapSync, VectorSync};
 
 use super::keys;
-use super::segment::{self, Record, SegmentInfo};
+use super::segment::{self, Record, SegmentInfo, Stage};
 use super::segment_store::SegmentStore;
 use crate::database::{Database, WriteBatch};
 use crate::limits;
@@ -22,8 +21,10 @@ use crate::limits;
 /// The catalog after some log entry. Clones are cheap.
 #[derive(Clone, Default)]
 pub(crate) struct Catalog {
-    /// The closed segments that are not purged, oldest first.
-    closed: Arc<VecDeque<SegmentInfo>>,
+    /// The closed segments that are not purged, by number.
+    closed: RedBlackTreeMapSync<u64, SegmentInfo>,
+    /// The number of the oldest segment that has its jobs and tasks.
+    first_retained: u64,
     open: SegmentInfo,
     /// The records of the open segment.
     records: VectorSync<Record>,
@@ -36,13 +37,13 @@ impl Catalog {
     /// Loads the catalog. Records of the open segment that do not decode are skipped: all heads
     /// have the same ones, so an error would keep the cluster from starting.
     pub(crate) fn load(db: &Database) -> io::Result<Catalog> {
-        let mut closed = VecDeque::new();
+        let mut closed = Vec::new();
         let end = keys::prefix_end(&keys::CATALOG);
         db.scan(&keys::CATALOG, &end, |key, value| {
-            closed.push_back(segment::decode::<SegmentInfo>(key, value)?);
+            closed.push(segment::decode::<SegmentInfo>(key, value)?);
             Ok(ControlFlow::Continue(()))
         })?;
-        let open = closed.pop_back().unwrap_or_default();
+        let open = closed.pop().unwrap_or_default();
         let mut records = VectorSync::new_sync();
         let from = keys::open_records(open.number, 0);
         let to = keys::open_records(open.number + 1, 0);
@@ -53,8 +54,10 @@ impl Catalog {
             }
             Ok(ControlFlow::Continue(()))
         })?;
+        let first_retained = closed.iter().find(|info| !info.is_summarized);
         Ok(Catalog {
-            closed: Arc::new(closed),
+            first_retained: first_retained.unwrap_or(&open).number,
+            closed: closed.into_iter().map(|info| (info.number, info)).collect(),
             open,
             saved: records.len(),
             records,
@@ -71,39 +74,76 @@ impl Catalog {
         self.records.iter()
     }
 
-    /// The oldest segment that is not purged.
-    pub(crate) fn first(&self) -> &SegmentInfo {
-        self.closed.front().unwrap_or(&self.open)
+    /// The oldest segment that has its jobs and tasks.
+    pub(crate) fn first_retained(&self) -> &SegmentInfo {
+        self.closed.get(&self.first_retained).unwrap_or(&self.open)
+    }
+
+    /// How much of a segment is purged.
+    pub(crate) fn stage(&self, number: u64) -> Stage {
+        if number >= self.first_retained {
+            Stage::Retained
+        } else if self.closed.contains_key(&number) {
+            Stage::Summarized
+        } else {
+            Stage::Purged
+        }
+    }
+
+    /// The checksum after a closed segment; `None` if the one that follows it is purged.
+    pub(crate) fn checksum(&self, number: u64) -> Option<u64> {
+        let next = number.checked_add(1)?;
+        let open = Some(&self.open).filter(|open| open.number == next);
+        Some(self.closed.get(&next).or(open)?.checksums.before)
     }
 
     /// The segments that have records and are not purged, oldest first.
     pub(crate) fn segments(&self) -> impl DoubleEndedIterator<Item = &SegmentInfo> {
-        let open = Some(&self.open).filter(|open| open.records > 0);
-        self.closed.iter().chain(open)
+        self.segments_from(0)
     }
 
-    /// Bytes of the segments that are not purged.
+    /// Those of [`Catalog::segments`] that have their jobs and tasks.
+    pub(crate) fn retained(&self) -> impl Iterator<Item = &SegmentInfo> {
+        self.segments_from(self.first_retained)
+    }
+
+    /// Bytes of [`Catalog::retained`].
     pub(crate) fn bytes(&self) -> u64 {
-        self.open.end() - self.first().offset
+        self.open.end() - self.first_retained().offset
     }
 
-    /// The point up to which the history exceeds the retention; `None` if nothing does. Age is
-    /// ignored without `now`.
-    pub(crate) fn excess(&self, policy: &Retention, now: Option<Timestamp>) -> Option<PurgePoint> {
-        let exceeds = |info: &&SegmentInfo| {
+    /// The points up to which the history exceeds the retention; `None` if nothing does. Age is
+    /// ignored without `now`. Size never purges accounting or the audit log: users control it.
+    pub(crate) fn excess(&self, policy: &Retention, now: Option<Timestamp>) -> Option<PurgePoints> {
+        let is_too_old = |info: &&SegmentInfo| {
             let age = now.map(|now| now.since(info.latest));
-            let size = self.open.end() - info.offset;
-            let is_too_old = age.zip(policy.max_age).is_some_and(|(age, max)| age >= max);
-            let is_too_large = policy.max_size.is_some_and(|max| size > max.0);
-            is_too_old || is_too_large && info.number != self.open.number
+            age.zip(policy.max_age).is_some_and(|(age, max)| age >= max)
         };
-        let excess = self.segments().take_while(exceeds);
-        let last = excess.take(limits::PURGE_SEGMENTS_MAX).last()?;
-        Some(PurgePoint {
-            index: LogIndex(last.last_index.0 + 1),
-            time: last.latest.plus(Millis(1)),
-        })
+        let is_too_large = |info: &&SegmentInfo| {
+            let size = self.open.end() - info.offset;
+            policy.max_size.is_some_and(|max| size > max.0) && info.number != self.open.number
+        };
+        let points = PurgePoints {
+            jobs: point_after(self.retained().take_while(is_too_large)),
+            accounting: point_after(self.segments().take_while(is_too_old)),
+        };
+        (points != PurgePoints::default()).then_some(points)
     }
+
+    fn segments_from(&self, number: u64) -> impl DoubleEndedIterator<Item = &SegmentInfo> {
+        let open = Some(&self.open).filter(|open| open.records > 0);
+        let closed = self.closed.range(number..).map(|(_, info)| info);
+        closed.chain(open)
+    }
+}
+
+/// The point after as many of the segments as one log entry may purge.
+fn point_after<'a>(segments: impl Iterator<Item = &'a SegmentInfo>) -> PurgePoint {
+    let last = segments.take(limits::PURGE_SEGMENTS_MAX).last();
+    last.map_or_else(PurgePoint::default, |last| PurgePoint {
+        index: LogIndex(last.last_index.0 + 1),
+        time: last.latest.plus(Millis(1)),
+    })
 }
 
 /// Writing. A closed segment is durable in the store before the batch removes its records from the
@@ -126,13 +166,23 @@ impl Catalog {
             self.open.add(&record, index, now);
             self.records.push_back_mut(record);
         }
-        let is_purged = |info: &SegmentInfo| info.last_index < state.meta().purged.index;
-        if self.open.records > 0 && is_purged(&self.open) {
+        let PurgePoints { jobs, accounting } = state.meta().purged;
+        if self.open.records > 0 && self.open.last_index < jobs.index {
             self.close(store, batch)?;
         }
-        while let Some(info) = self.closed.front().filter(|info| is_purged(info)) {
-            batch.delete(keys::segment_info(info.number));
-            Arc::make_mut(&mut self.closed).pop_front();
+        while let Some(mut info) = self.closed.get(&self.first_retained).copied()
+            && info.last_index < jobs.index
+        {
+            info.is_summarized = true;
+            put_info(batch, &info);
+            self.closed.insert_mut(info.number, info);
+            self.first_retained += 1;
+        }
+        while let Some((&number, info)) = self.closed.first()
+            && info.last_index < accounting.index
+        {
+            batch.delete(keys::segment_info(number));
+            self.closed.remove_mut(&number);
         }
         Ok(())
     }
@@ -162,14 +212,15 @@ impl Catalog {
 
     fn close(&mut self, store: &SegmentStore, batch: &mut WriteBatch) -> io::Result<()> {
         let (closed, next) = (self.open, self.open.next());
-        store.put_records(closed.number, &self.records.iter().collect::<Vec<_>>())?;
+        let records: Vec<_> = self.records.iter().collect();
+        store.put_records(closed.number, closed.checksums, &records)?;
         if self.saved > 0 {
             let first_key = |info: SegmentInfo| keys::open_records(info.number, 0);
             batch.delete_range(first_key(closed), first_key(next));
         }
         put_info(batch, &closed);
         put_info(batch, &next);
-        Arc::make_mut(&mut self.closed).push_back(closed);
+        self.closed.insert_mut(closed.number, closed);
         (self.open, self.records, self.saved) = (next, VectorSync::new_sync(), 0);
         Ok(())
     }

@@ -56,7 +56,7 @@ pub(crate) fn purged_job(view: &StateView, id: JobId) -> io::Result<Option<Purge
     let (db, missing) = view.segments.database(view.catalog.open().number);
     let job = db.read(|reader| segment_layout::get(reader, &keys::purged_job(id)))?;
     match missing {
-        Some(number) if job.is_none() && number < view.catalog.first().number => {
+        Some(number) if job.is_none() && number < view.catalog.first_retained().number => {
             Err(MissingSegment(number).into())
         }
         Some(_) | None => Ok(job),
@@ -72,7 +72,7 @@ pub(crate) fn task(view: &StateView, id: TaskId) -> io::Result<Option<FinishedTa
     let (db, missing) = view.segments.database(view.catalog.open().number);
     let task = db.read(|reader| segment_layout::task(reader, id))?;
     match missing {
-        Some(number) if task.is_none() && number >= view.catalog.first().number => {
+        Some(number) if task.is_none() && number >= view.catalog.first_retained().number => {
             Err(MissingSegment(number).into())
         }
         Some(_) | None => Ok(task),
@@ -127,7 +127,7 @@ pub(crate) fn page_with_steps(
     add_open_jobs(view, query, &mut page);
     // The page covers the time from `oldest` on.
     let oldest = page.next.map(|(at, _)| at).max(query.since);
-    let segments = view.catalog.segments();
+    let segments = view.catalog.retained();
     let mut uncertain = segments.take_while(|info| Some(info.number) <= missing);
     match missing {
         Some(number) if uncertain.any(|info| Some(info.latest) >= oldest) => {

@@ -101,7 +101,8 @@ impl From<Timestamp> for UsageCursor {
     }
 }
 
-/// Up to `limit` usage records from a position on, and the position after the last one.
+/// Up to `limit` usage records from a position on, and the position after the last one. Those of
+/// purged jobs are skipped.
 pub(crate) fn usage_records(
     view: &StateView,
     cursor: &UsageCursor,
@@ -111,7 +112,7 @@ pub(crate) fn usage_records(
     let (mut page, mut next) = (Vec::new(), cursor.clone());
     let is_ahead =
         |info: &&SegmentInfo| info.number >= cursor.position.0 && info.latest >= cursor.since;
-    for info in view.catalog.segments().filter(is_ahead) {
+    for info in view.catalog.retained().filter(is_ahead) {
         with_records(view, info, Block::Usage, |records| {
             for (count, (at, record)) in (1..).zip(usage_of(records)) {
                 let position = (info.number, count);
@@ -144,16 +145,20 @@ pub(crate) fn usage(
                     query.add(&mut totals, record);
                 }
             }
+            for record in records {
+                if let Record::UsageSum(sum) = record
+                    && (query.since..query.until).contains(&sum.at)
+                {
+                    query.add_sum(&mut totals, sum);
+                }
+            }
         })?;
     }
     Ok(totals)
 }
 
 fn usage_of<'a>(records: &[&'a Record]) -> impl Iterator<Item = (Timestamp, &'a UsageRecord)> {
-    records.iter().filter_map(|record| match *record {
-        Record::Usage(at, record) => Some((*at, &**record)),
-        Record::Job(_) | Record::Task(_) | Record::Audit(..) => None,
-    })
+    records.iter().copied().filter_map(Record::as_usage)
 }
 
 /// Calls `visit` with the records of a block, or with all records of the open segment.

@@ -179,7 +179,7 @@ pub(crate) fn open_records(segment: u64, end: u32) -> Vec<u8> {
     [numbered(b'H', segment).as_slice(), &end.to_be_bytes()].concat()
 }
 
-/// Key that says that a segment is stored, and whether it is purged.
+/// Key that says that a segment is stored, with its stage and its checksums.
 pub(crate) fn segment(segment: u64) -> [u8; 9] {
     numbered(b'G', segment)
 }

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use model::accounting::{AuditEvent, UsageRecord};
+use model::accounting::{AuditEvent, UsageRecord, UsageSum};
 use model::history::PurgedJob;
 use model::job::FinishedJob;
 use model::task::FinishedTask;
@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::io_error;
 
+/// Enough for the encoding of most records, in bytes.
+const RECORD_CAPACITY: usize = 512;
+
 /// A record of the history. It never changes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Record {
@@ -20,6 +23,8 @@ pub(crate) enum Record {
     /// With the cluster time of its log entry.
     Usage(Timestamp, Box<UsageRecord>),
     Audit(LogIndex, AuditEvent),
+    /// Replaces usage records when the jobs of their segment are purged.
+    UsageSum(Box<UsageSum>),
 }
 
 /// The content of a closed segment.
@@ -29,6 +34,26 @@ pub(crate) enum Segment {
     Retained(Vec<Record>),
     /// What remains of its jobs.
     Purged(Vec<PurgedJob>),
+    /// What remains of its jobs, with its sums of usage and its audit events.
+    Summarized(Vec<PurgedJob>, Vec<Record>),
+}
+
+/// How much of a segment is purged. The stages follow each other in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    Retained,
+    Summarized,
+    Purged,
+}
+
+/// Sums of the CRC-32 of all records since the first segment, which identify a segment and those
+/// before it. They do not depend on the order of records, because the store groups them by kind.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Checksums {
+    /// Without the records of this segment.
+    pub(crate) before: u64,
+    /// With them.
+    pub(crate) after: u64,
 }
 
 /// Summary of a segment; the same on all heads.
@@ -53,6 +78,9 @@ pub(crate) struct SegmentInfo {
     pub(crate) earliest: Timestamp,
     /// The highest cluster time of a record.
     pub(crate) latest: Timestamp,
+    pub(crate) checksums: Checksums,
+    /// True once its jobs and tasks are purged.
+    pub(crate) is_summarized: bool,
 }
 
 /// This head does not have a segment that a query needs.
@@ -64,15 +92,41 @@ impl Record {
     pub(crate) fn as_job(&self) -> Option<&FinishedJob> {
         match self {
             Record::Job(job) => Some(job),
-            Record::Task(_) | Record::Usage(..) | Record::Audit(..) => None,
+            Record::Task(_) | Record::Usage(..) | Record::Audit(..) | Record::UsageSum(_) => None,
         }
     }
 
     pub(crate) fn as_task(&self) -> Option<&FinishedTask> {
         match self {
             Record::Task(task) => Some(task),
-            Record::Job(_) | Record::Usage(..) | Record::Audit(..) => None,
+            Record::Job(_) | Record::Usage(..) | Record::Audit(..) | Record::UsageSum(_) => None,
         }
+    }
+
+    pub(crate) fn as_usage(&self) -> Option<(Timestamp, &UsageRecord)> {
+        match self {
+            Record::Usage(at, record) => Some((*at, record)),
+            Record::Job(_) | Record::Task(_) | Record::Audit(..) | Record::UsageSum(_) => None,
+        }
+    }
+
+    /// The length and the CRC-32 of its encoding.
+    fn measure(&self) -> (u64, u64) {
+        // Postcard fails only on sequences of unknown length; no record has one.
+        let bytes = postcard::to_extend(self, Vec::with_capacity(RECORD_CAPACITY));
+        let bytes = bytes.unwrap_or_default();
+        (bytes.len() as u64, crc32fast::hash(&bytes).into())
+    }
+}
+
+impl Segment {
+    /// True if the checksums are those of its records. Purged records cannot be checked.
+    pub(crate) fn matches(&self, checksums: Checksums) -> bool {
+        let Segment::Retained(records) = self else {
+            return true;
+        };
+        let sums = records.iter().map(|record| record.measure().1);
+        sums.fold(checksums.before, u64::wrapping_add) == checksums.after
     }
 }
 
@@ -87,6 +141,10 @@ impl SegmentInfo {
         SegmentInfo {
             number: self.number + 1,
             offset: self.end(),
+            checksums: Checksums {
+                before: self.checksums.after,
+                after: self.checksums.after,
+            },
             ..SegmentInfo::default()
         }
     }
@@ -96,9 +154,9 @@ impl SegmentInfo {
         if self.records == 0 {
             (self.first_index, self.earliest) = (index, time);
         }
-        // Postcard fails only on sequences of unknown length; no record has one.
-        let bytes = postcard::serialize_with_flavor(record, postcard::ser_flavors::Size::default());
-        self.bytes += bytes.unwrap_or(0) as u64;
+        let (bytes, checksum) = record.measure();
+        self.bytes += bytes;
+        self.checksums.after = self.checksums.after.wrapping_add(checksum);
         self.records += 1;
         self.jobs += u32::from(matches!(record, Record::Job(_)));
         self.audit_events += u32::from(matches!(record, Record::Audit(..)));

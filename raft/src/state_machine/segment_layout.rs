@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use model::accounting::UsageSum;
 use model::history::PurgedJob;
 use model::task::FinishedTask;
 use model::{JobId, TaskId};
@@ -15,20 +16,23 @@ use serde::de::DeserializeOwned;
 
 use super::indexing;
 use super::keys::{self, Block};
-use super::segment::{MissingSegment, Record, Segment, decode};
+use super::segment::{Checksums, MissingSegment, Record, Segment, Stage, decode};
 use crate::database::{Reader, WriteBatch};
 use crate::error::io_error;
 use crate::types::Blob;
 
-/// The value of [`keys::segment`] for [`Segment::Retained`].
-pub(super) const RETAINED: &[u8] = b"R";
-/// The value of [`keys::segment`] for [`Segment::Purged`].
-const PURGED: &[u8] = b"P";
+/// The value of [`keys::segment`].
+pub(super) type Header = (Stage, Checksums);
 
 /// The value of [`keys::task_ranges`]: the first and last index of each range.
 type Ranges = Vec<(u32, u32)>;
 
-/// Writes a retained segment.
+/// Writes the header, without which a segment does not count as stored.
+pub(super) fn put_header(batch: &mut WriteBatch, number: u64, header: Header) {
+    batch.put(keys::segment(number), model::format::encode(&header));
+}
+
+/// Writes the blocks of a retained segment.
 pub(super) fn put_retained(batch: &mut WriteBatch, number: u64, records: &[&Record]) {
     let jobs: Vec<_> = records.iter().filter_map(|it| it.as_job()).collect();
     indexing::put(batch, &jobs);
@@ -42,65 +46,106 @@ pub(super) fn put_retained(batch: &mut WriteBatch, number: u64, records: &[&Reco
     for (key, ranges) in task_index(number, tasks) {
         batch.put(key, model::format::encode(&ranges));
     }
+    put_accounting(batch, number, records.iter().copied());
+}
+
+/// Writes the blocks of usage and of audit events.
+pub(super) fn put_accounting<'a>(
+    batch: &mut WriteBatch,
+    number: u64,
+    records: impl Iterator<Item = &'a Record>,
+) {
     let (mut usage, mut audit) = (Vec::new(), Vec::new());
     for record in records {
         match record {
-            Record::Usage(..) => usage.push(record),
+            Record::Usage(..) | Record::UsageSum(_) => usage.push(record),
             Record::Audit(..) => audit.push(record),
             Record::Job(_) | Record::Task(_) => {}
         }
     }
     put_block(batch, number, Block::Usage, &usage);
     put_block(batch, number, Block::Audit, &audit);
-    batch.put(keys::segment(number), RETAINED);
 }
 
-/// Writes a purged segment.
+/// Writes what remains of the purged jobs of a segment.
 pub(super) fn put_purged(batch: &mut WriteBatch, number: u64, jobs: &[PurgedJob]) {
     for job in jobs {
         batch.put(keys::purged_job(job.id), model::format::encode(job));
     }
     let ids: Vec<JobId> = jobs.iter().map(|job| job.id).collect();
     put_block(batch, number, Block::Jobs, &ids);
-    batch.put(keys::segment(number), PURGED);
 }
 
-/// Replaces a retained segment by a purged one.
-pub(super) fn purge(batch: &mut WriteBatch, number: u64, records: &[Record]) {
+/// Returns the writes that take a stored segment to a later stage.
+pub(super) fn purge(reader: &Reader<'_>, number: u64, stage: Stage) -> io::Result<WriteBatch> {
+    let mut batch = WriteBatch::default();
+    let Some((checksums, segment)) = segment(reader, number)? else {
+        return Ok(batch);
+    };
+    if let Segment::Retained(records) = segment {
+        summarize(&mut batch, number, &records);
+    }
+    if stage == Stage::Purged {
+        batch.delete(keys::block(number, Block::Usage));
+        batch.delete(keys::block(number, Block::Audit));
+    }
+    put_header(&mut batch, number, (stage, checksums));
+    Ok(batch)
+}
+
+/// Purges the jobs and tasks of a retained segment, and replaces its usage records by sums.
+fn summarize(batch: &mut WriteBatch, number: u64, records: &[Record]) {
     let jobs: Vec<_> = records.iter().filter_map(Record::as_job).collect();
     indexing::delete(batch, &jobs);
     for (key, _) in task_index(number, records.iter().filter_map(Record::as_task)) {
         batch.delete(key);
     }
-    for block in [Block::Tasks, Block::Usage, Block::Audit] {
-        batch.delete(keys::block(number, block));
-    }
+    batch.delete(keys::block(number, Block::Tasks));
     let purged: Vec<_> = jobs.into_iter().map(PurgedJob::from).collect();
     put_purged(batch, number, &purged);
+    let sums = UsageSum::of(records.iter().filter_map(Record::as_usage)).into_iter();
+    let sums: Vec<_> = sums.map(|sum| Record::UsageSum(Box::new(sum))).collect();
+    put_block(batch, number, Block::Usage, &sums);
 }
 
 /// Reads a whole segment; `None` if it is not stored.
-pub(super) fn segment(reader: &Reader<'_>, number: u64) -> io::Result<Option<Segment>> {
-    let Some(status) = reader.get(&keys::segment(number))? else {
+pub(super) fn segment(
+    reader: &Reader<'_>,
+    number: u64,
+) -> io::Result<Option<(Checksums, Segment)>> {
+    let Some((stage, checksums)) = get::<Header>(reader, &keys::segment(number))? else {
         return Ok(None);
     };
-    let ids = block::<JobId>(reader, number, Block::Jobs)?.into_iter();
-    if status != RETAINED {
-        let jobs = ids.map(|id| required(reader, &keys::purged_job(id)));
-        return Ok(Some(Segment::Purged(jobs.collect::<io::Result<_>>()?)));
-    }
+    let ids = block::<JobId>(reader, number, Block::Jobs)?;
+    let purged = || -> io::Result<Vec<PurgedJob>> {
+        let keys = ids.iter().map(|id| keys::purged_job(*id));
+        keys.map(|key| required(reader, &key)).collect()
+    };
+    let segment = match stage {
+        Stage::Retained => Segment::Retained(retained(reader, number, &ids)?),
+        Stage::Summarized => Segment::Summarized(purged()?, accounting(reader, number)?),
+        Stage::Purged => Segment::Purged(purged()?),
+    };
+    Ok(Some((checksums, segment)))
+}
+
+fn accounting(reader: &Reader<'_>, number: u64) -> io::Result<Vec<Record>> {
+    let mut records = block(reader, number, Block::Usage)?;
+    records.extend(block::<Record>(reader, number, Block::Audit)?);
+    Ok(records)
+}
+
+fn retained(reader: &Reader<'_>, number: u64, ids: &[JobId]) -> io::Result<Vec<Record>> {
     let mut records = Vec::new();
     for id in ids {
-        records.push(Record::Job(required(reader, &keys::finished_job(id))?));
+        records.push(Record::Job(required(reader, &keys::finished_job(*id))?));
     }
     let key = keys::block(number, Block::Tasks);
     for (_, task) in block::<(TaskId, Blob)>(reader, number, Block::Tasks)? {
         records.push(Record::Task(decode(&key, &task.0)?));
     }
-    for kind in [Block::Usage, Block::Audit] {
-        records.extend(block::<Record>(reader, number, kind)?);
-    }
-    Ok(Some(Segment::Retained(records)))
+    records.extend(accounting(reader, number)?);
+    Ok(records)
 }
 
 /// Reads one block of a segment.

@@ -2,15 +2,18 @@
 //!
 //! Each segment is written in one synced batch. The store may lack any of them: the head then
 //! fetches them from other heads. So a corrupted database does not stop the head. It is renamed,
-//! and the head continues with an empty one.
+//! and the head continues with an empty one. So is a database whose checksums are not those of the
+//! log, as after a restore from backups of different times.
 
 use std::collections::BTreeSet;
 use std::io;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::segment::{Record, Segment};
+use super::catalog::Catalog;
+use super::segment::{Checksums, Record, Segment, Stage, decode};
+use super::segment_layout::Header;
 use super::{keys, segment_layout};
 use crate::database::{Database, Kind, WriteBatch, storage};
 use crate::disk;
@@ -32,8 +35,10 @@ struct Contents {
     end: u64,
     /// The segments before `end` that are not stored.
     missing: BTreeSet<u64>,
-    /// The stored segments that are not purged.
+    /// The stored segments of [`Stage::Retained`].
     retained: BTreeSet<u64>,
+    /// The stored segments of [`Stage::Summarized`].
+    summarized: BTreeSet<u64>,
 }
 
 impl SegmentStore {
@@ -80,54 +85,110 @@ impl SegmentStore {
         (known - later) as u64 + end.saturating_sub(contents.end)
     }
 
+    /// The segments before `end` that are not stored, in ascending order.
+    pub(crate) fn missing_ranges(&self, end: u64) -> Vec<Range<u64>> {
+        let contents = self.lock();
+        let known = contents.missing.range(..end).map(|at| *at..at + 1);
+        let mut ranges: Vec<Range<u64>> = Vec::new();
+        for range in known.chain(Some(contents.end..end).filter(|it| !it.is_empty())) {
+            match ranges.last_mut() {
+                Some(last) if last.end == range.start => last.end = range.end,
+                Some(_) | None => ranges.push(range),
+            }
+        }
+        ranges
+    }
+
     /// Reads a segment; `None` if it is not stored. Blocks.
-    pub(crate) fn get(&self, number: u64) -> io::Result<Option<Segment>> {
+    pub(crate) fn get(&self, number: u64) -> io::Result<Option<(Checksums, Segment)>> {
         let db = self.lock().db.clone();
         db.read(|reader| segment_layout::segment(reader, number))
     }
 
-    /// Stores a segment durably, unless it is stored already. Blocks.
-    pub(crate) fn put(&self, number: u64, segment: &Segment) -> io::Result<()> {
+    /// Stores a segment of another head durably, unless it is stored already. Blocks.
+    ///
+    /// # Errors
+    /// Also if it is not the segment that the catalog has under this number.
+    pub(crate) fn put(
+        &self,
+        catalog: &Catalog,
+        number: u64,
+        (checksums, segment): &(Checksums, Segment),
+    ) -> io::Result<()> {
+        // The catalog does not know purged segments, but each successor has the checksum too.
+        let expected = match catalog.checksum(number) {
+            None => self
+                .checksums(number.saturating_add(1))?
+                .map(|it| it.before),
+            known => known,
+        };
+        if expected.is_some_and(|it| it != checksums.after) || !segment.matches(*checksums) {
+            return Err(io_error("the segment has a wrong checksum"));
+        }
         match segment {
             Segment::Retained(records) => {
-                self.put_records(number, &records.iter().collect::<Vec<_>>())
+                self.put_records(number, *checksums, &records.iter().collect::<Vec<_>>())
             }
-            Segment::Purged(jobs) => self.insert(number, false, |batch| {
+            Segment::Summarized(jobs, records) => {
+                self.insert(number, (Stage::Summarized, *checksums), |batch| {
+                    segment_layout::put_purged(batch, number, jobs);
+                    segment_layout::put_accounting(batch, number, records.iter());
+                })
+            }
+            Segment::Purged(jobs) => self.insert(number, (Stage::Purged, *checksums), |batch| {
                 segment_layout::put_purged(batch, number, jobs);
             }),
         }
     }
 
-    /// Like [`SegmentStore::put`], for a retained segment.
-    pub(crate) fn put_records(&self, number: u64, records: &[&Record]) -> io::Result<()> {
-        self.insert(number, true, |batch| {
+    /// Stores a retained segment durably, unless it is stored already. Blocks.
+    pub(crate) fn put_records(
+        &self,
+        number: u64,
+        checksums: Checksums,
+        records: &[&Record],
+    ) -> io::Result<()> {
+        self.discard_unless(number, checksums.after)?;
+        self.insert(number, (Stage::Retained, checksums), |batch| {
             segment_layout::put_retained(batch, number, records);
         })
     }
 
-    /// True if a segment before `end` is not purged yet.
-    pub(crate) fn has_retained(&self, end: u64) -> bool {
-        self.lock().retained.range(..end).next().is_some()
+    /// Starts with an empty database if the newest closed segment that is stored is not that of the
+    /// catalog. Its checksum covers the earlier ones. Blocks.
+    pub(crate) fn verify(&self, catalog: &Catalog) -> io::Result<()> {
+        let newest = {
+            let contents = self.lock();
+            let mut numbers = (0..contents.end.min(catalog.open().number)).rev();
+            numbers.find(|number| !contents.missing.contains(number))
+        };
+        match newest.and_then(|number| Some((number, catalog.checksum(number)?))) {
+            Some((number, checksum)) => self.discard_unless(number, checksum),
+            None => Ok(()),
+        }
     }
 
-    /// Purges the oldest retained segment if it is before `end`. Blocks.
+    /// True if the catalog has purged a segment further than the store.
+    pub(crate) fn needs_purge(&self, catalog: &Catalog) -> bool {
+        self.lock().next_to_purge(catalog).is_some()
+    }
+
+    /// Purges one segment as far as the catalog has. Blocks.
     ///
     /// # Errors
     /// The segment is then skipped until the next start, so that it does not block the later ones.
-    pub(crate) fn purge_oldest(&self, end: u64) -> io::Result<()> {
-        let (db, number) = {
+    pub(crate) fn purge_next(&self, catalog: &Catalog) -> io::Result<()> {
+        let (db, number, stage) = {
             let mut contents = self.lock();
-            let Some(number) = contents.retained.range(..end).next().copied() else {
+            let Some((number, stage)) = contents.next_to_purge(catalog) else {
                 return Ok(());
             };
             contents.retained.remove(&number);
-            (contents.db.clone(), number)
+            contents.summarized.remove(&number);
+            contents.add(number, stage);
+            (contents.db.clone(), number, stage)
         };
-        let segment = db.read(|reader| segment_layout::segment(reader, number))?;
-        let mut batch = WriteBatch::default();
-        if let Some(Segment::Retained(records)) = segment {
-            segment_layout::purge(&mut batch, number, &records);
-        }
+        let batch = db.read(|reader| segment_layout::purge(reader, number, stage))?;
         db.write(batch, true)
     }
 
@@ -143,10 +204,38 @@ impl SegmentStore {
         self.lock().db.close();
     }
 
+    /// The checksums of a segment; `None` if it is not stored.
+    fn checksums(&self, number: u64) -> io::Result<Option<Checksums>> {
+        let (db, missing) = self.database(number.saturating_add(1));
+        if missing == Some(number) {
+            return Ok(None);
+        }
+        let key = keys::segment(number);
+        let header = db.read(|reader| segment_layout::get::<Header>(reader, &key))?;
+        Ok(header.map(|(_, checksums)| checksums))
+    }
+
+    /// Replaces the database if it has this segment with another checksum, or cannot read it.
+    fn discard_unless(&self, number: u64, checksum: u64) -> io::Result<()> {
+        let error = match self.checksums(number) {
+            Ok(stored) if stored.is_none_or(|stored| stored.after == checksum) => return Ok(()),
+            Ok(_) => io_error(format!("segment {number} is of another history")),
+            Err(error) => error,
+        };
+        let error = storage(&self.dir, error);
+        if !is_damage(&error) {
+            return Err(io_error(error));
+        }
+        let mut contents = self.lock();
+        contents.db.close();
+        *contents = Contents::replace(&self.dir, self.kind, &error).map_err(io_error)?;
+        Ok(())
+    }
+
     fn insert(
         &self,
         number: u64,
-        is_retained: bool,
+        header: Header,
         fill: impl Fn(&mut WriteBatch),
     ) -> io::Result<()> {
         if self.newest_missing(number + 1) != Some(number) {
@@ -156,6 +245,7 @@ impl SegmentStore {
         let write = |db: &Database| {
             let mut batch = WriteBatch::default();
             fill(&mut batch);
+            segment_layout::put_header(&mut batch, number, header);
             db.write(batch, true)
         };
         let db = self.lock().db.clone();
@@ -173,7 +263,7 @@ impl SegmentStore {
             }
             Err(error) => return Err(io_error(error)),
         }
-        contents.add(number, is_retained);
+        contents.add(number, header.0);
         drop(contents);
         self.failpoints.hit(Failpoint::SegmentSynced)
     }
@@ -193,11 +283,12 @@ impl Contents {
             end: 0,
             missing: BTreeSet::new(),
             retained: BTreeSet::new(),
+            summarized: BTreeSet::new(),
         };
         let (from, to) = (keys::segment(0), keys::segment(u64::MAX));
-        let scanned = db.scan(&from, &to, |key, status| {
+        let scanned = db.scan(&from, &to, |key, header| {
             if let Some(number) = keys::parse_segment(key) {
-                contents.add(number, status == segment_layout::RETAINED);
+                contents.add(number, decode::<Header>(key, header)?.0);
             }
             Ok(ControlFlow::Continue(()))
         });
@@ -218,11 +309,25 @@ impl Contents {
         Contents::open(dir, kind)
     }
 
-    fn add(&mut self, number: u64, is_retained: bool) {
+    fn add(&mut self, number: u64, stage: Stage) {
         self.missing.extend(self.end..number);
         self.missing.remove(&number);
         self.end = self.end.max(number + 1);
-        self.retained.extend(is_retained.then_some(number));
+        if stage == Stage::Retained {
+            self.retained.insert(number);
+        } else if stage == Stage::Summarized {
+            self.summarized.insert(number);
+        }
+    }
+
+    /// The oldest segment that the catalog has purged further, and its stage there.
+    fn next_to_purge(&self, catalog: &Catalog) -> Option<(u64, Stage)> {
+        let oldest = |stored: &BTreeSet<u64>, stage| {
+            let number = *stored.first()?;
+            Some((number, catalog.stage(number))).filter(|(_, wanted)| *wanted > stage)
+        };
+        let retained = oldest(&self.retained, Stage::Retained);
+        retained.or_else(|| oldest(&self.summarized, Stage::Summarized))
     }
 
     fn missing(&self, end: u64) -> impl DoubleEndedIterator<Item = u64> {

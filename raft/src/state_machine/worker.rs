@@ -253,6 +253,7 @@ impl StateMachineWorker {
         self.applied = loaded.applied;
         self.events = EventLog::load(&self.db, loaded.first_event_index);
         self.catalog = loaded.catalog;
+        self.shared.segments.verify(&self.catalog)?;
         let is_inconsistent = &self.shared.is_inconsistent;
         is_inconsistent.store(loaded.is_inconsistent, Ordering::Release);
         self.publish();

@@ -32,6 +32,7 @@ fn job(id: u64, all: u64) -> FinishedJob {
         id: JobId(id),
         owner: text("user", 50).as_str().into(),
         submitted_at: Timestamp(id),
+        started_at: None,
         // Some jobs end in the same millisecond, and not in the order of their ids.
         finished_at: Timestamp(1_000_000 + (id ^ 5) / 4),
         spec: std::sync::Arc::new(JobSpec {

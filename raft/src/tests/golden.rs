@@ -24,7 +24,7 @@ use crate::log_store::recovery::StoreId;
 use crate::log_store::watermark::{AcknowledgedState, Watermark};
 use crate::state_machine::keys::{self as state_keys, Block, IndexedField};
 use crate::state_machine::load::AppliedState;
-use crate::state_machine::segment::{Record, Segment, SegmentInfo};
+use crate::state_machine::segment::{Checksums, Record, Segment, SegmentInfo, Stage};
 use crate::types::{Entry, LogId, Proposal, StoredMembership, Vote};
 use harness::{Codec, Samples, variants};
 
@@ -141,8 +141,16 @@ fn segments(samples: &mut Samples) {
         last_index: LogIndex(8),
         earliest: Timestamp(9),
         latest: Timestamp(10),
+        checksums: Checksums {
+            before: 11,
+            after: 12,
+        },
+        is_summarized: true,
     };
     samples.put("segment_info", &info, &form());
+    let stages = [Stage::Retained, Stage::Summarized, Stage::Purged];
+    let headers = stages.map(|stage| (stage, info.checksums));
+    samples.put("segment_headers", &headers, &form());
     let event = AuditEvent {
         time: Timestamp(9),
         actor: Actor::default(),
@@ -152,8 +160,13 @@ fn segments(samples: &mut Samples) {
     let segments = [
         Segment::Retained(vec![Record::Audit(LogIndex(7), event)]),
         Segment::Purged(Vec::new()),
+        Segment::Summarized(Vec::new(), Vec::new()),
     ];
-    samples.put_all(variants!(Segment: Retained, Purged), &segments, &form());
+    samples.put_all(
+        variants!(Segment: Retained, Purged, Summarized),
+        &segments,
+        &form(),
+    );
 }
 
 /// The keys of all databases.

@@ -1,6 +1,8 @@
 //! Segments of the history: queries do not depend on where they end, and they survive crashes,
 //! damage and retention.
 
+mod checksums_and_sums;
+
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -217,6 +219,13 @@ async fn close(state_machine: StateMachine) {
     stores::close(move || state_machine.close()).await;
 }
 
+/// Purges in the store what the catalog has purged.
+fn purge(view: &StateView) {
+    while view.segments.needs_purge(&view.catalog) {
+        view.segments.purge_next(&view.catalog).unwrap();
+    }
+}
+
 /// Number of keys of the closed segments.
 fn keys(view: &StateView) -> usize {
     let (mut count, (db, _)) = (0, view.segments.database(0));
@@ -309,7 +318,7 @@ async fn head_with_a_part_of_the_segments_gives_no_wrong_answer() {
     while let Some(number) = view.segments.newest_missing(view.catalog.open().number) {
         unanswered.push(log.check(&view));
         view.segments
-            .put(number, &store.get(number).unwrap().unwrap())
+            .put(&view.catalog, number, &store.get(number).unwrap().unwrap())
             .unwrap();
     }
     assert!(unanswered.len() > 5 && unanswered.is_sorted_by(|a, b| a >= b && *b > 0));
@@ -372,14 +381,12 @@ async fn retention_purges_the_oldest_segments_and_keeps_what_dependents_need() {
             view.catalog.bytes()
         );
         assert_eq!((excess(now), excess(Some(Timestamp(hour.0)))), (None, None));
-        while view.segments.has_retained(view.catalog.first().number) {
-            view.segments.purge_oldest(u64::MAX).unwrap();
-        }
+        purge(&view);
         for job in &log.expected.finished_jobs {
             let found = finished_jobs::job(&view, job.id).unwrap();
             let purged = finished_jobs::purged_job(&view, job.id).unwrap();
             assert_eq!(purged, found.is_none().then(|| PurgedJob::from(job)));
-            assert!(found.is_some() || job.finished_at < log.state.meta().purged.time);
+            assert!(found.is_some() || job.finished_at < log.state.meta().purged.jobs.time);
         }
     }
     close(state_machine).await;

@@ -44,6 +44,7 @@ fn usage_record(number: u64) -> UsageRecord {
         submitted_at: at,
         eligible_at: at,
         charged: ResourceTime::of(&requested, Millis::seconds(60)),
+        gpu_time: Millis(0),
         result: AttemptResult {
             memory_limit: Bytes(0),
             number: 1,

@@ -30,7 +30,7 @@ pub const INITIAL_RTT: Duration = Duration::from_millis(5);
 /// Status updates in one message of a worker.
 pub const STATUS_UPDATES_MAX: usize = 512;
 /// Attempts that a worker may report.
-pub const NODE_FAILURES_MAX: usize = 65_536;
+pub const ATTEMPTS_MAX: usize = 65_536;
 /// Timeout to connect, name resolution and handshake together.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Addresses tried per host name. They share [`HANDSHAKE_TIMEOUT`].

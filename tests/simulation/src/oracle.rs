@@ -315,9 +315,9 @@ impl Oracle {
         ensure!(ends || requeued, "a task must be requeued or finish");
         let is_cancelled = self.job_model(attempt.task.job)?.cancelled;
         ensure!(!requeued || !is_cancelled, "a cancelled task was requeued");
-        let was_stopped = usage.result.outcome == Outcome::Cancelled;
+        let was_stopped = usage.result.outcome == Outcome::Requeued;
         ensure!(
-            !requeued || !was_stopped || is_requested,
+            !was_stopped || requeued && is_requested,
             "nobody has requeued the task"
         );
         Ok(())

@@ -129,7 +129,7 @@ impl RetryOracle {
             false
         };
         // Requeues on request are checked by `crate::oracle`.
-        let requeued = requeued && result.outcome != Outcome::Cancelled;
+        let requeued = requeued && result.outcome != Outcome::Requeued;
         ensure!(is_allowed || !requeued, "the task must not be requeued");
         // An array cancels itself at its limit of failures.
         let may_cancel = spec.array.iter().any(|array| array.max_failures.is_some());

@@ -244,11 +244,23 @@ fn event_line(event: &Event) -> String {
 
 fn usage_record(line: &UsageRecord) -> String {
     let (attempt, owner, requested) = (line.attempt, &line.owner, line.requested);
-    format!(
+    let mut text = format!(
         "{attempt} {owner} {requested}, {}: {}",
         model::image::familiar(&line.image),
         end(&line.result)
-    )
+    );
+    if line.eligible_at != line.submitted_at {
+        text += &format!(", eligible {}", offset(line.eligible_at));
+    }
+    if line.gpu_time.0 > 0 {
+        text += &format!(", {} of GPUs", duration(line.gpu_time));
+    }
+    text
+}
+
+/// Who has cancelled a job.
+pub(super) fn canceller(cancel: &model::task::Cancel) -> &str {
+    cancel.by.as_ref().map_or("the scheduler", |user| &user.0)
 }
 
 /// Formats the result of an attempt on one line.
@@ -355,7 +367,7 @@ fn finished_job(job: &FinishedJob) -> String {
         job.attempts.len()
     );
     if let Some(cancel) = &job.cancel {
-        text += &format!(", cancelled by {} {}", cancel.by, offset(cancel.at));
+        text += &format!(", cancelled by {} {}", canceller(cancel), offset(cancel.at));
         if !cancel.reason.is_empty() {
             text += &format!(" ({})", shorten(&cancel.reason));
         }

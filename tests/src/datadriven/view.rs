@@ -88,7 +88,12 @@ fn jobs(world: &World) -> Result<String> {
             }
         }
         if let Some(cancel) = &job.cancel {
-            write!(line, ", {} cancels since {}", cancel.by, offset(cancel.at))?;
+            write!(
+                line,
+                ", {} cancels since {}",
+                print::canceller(cancel),
+                offset(cancel.at)
+            )?;
         }
         for end in job.tasks.values().flat_map(|task| &task.finished_attempts) {
             write!(line, "\n  #{} {}", end.number, print::end(end))?;

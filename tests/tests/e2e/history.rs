@@ -69,6 +69,8 @@ fn new_head_fetches_the_history_and_retention_purges_it() -> anyhow::Result<()> 
             Ok(error.filter(|error| error.to_string().contains("purged from the history")))
         })?;
     }
+    let report = cluster.goctl_json(&words("usage report"))?;
+    assert_eq!(report[0]["attempts"], TASKS + 3);
     for (condition, state) in [
         ("afterok", "succeeded"),
         ("afternotok", "dependency_failed"),

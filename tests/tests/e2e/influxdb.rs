@@ -8,6 +8,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use anyhow::ensure;
+use nix::sys::signal::Signal;
 use tests::cluster::{Cluster, Layout, eventually};
 
 /// A received write request.
@@ -255,5 +256,29 @@ fn new_leader_continues_the_pushes_without_new_duplicates() -> anyhow::Result<()
         .collect();
     ensure!(logins.first() == Some(&"Token first"), "{logins:?}");
     ensure!(logins.last() == Some(&"Token second"), "{logins:?}");
+    Ok(())
+}
+
+#[test]
+fn missing_history_does_not_stop_the_metrics() -> anyhow::Result<()> {
+    let server = Shared::default();
+    let url = serve(server.clone())?;
+    let env = [
+        ("GODOCKER_INFLUXDB__URL", url.as_str()),
+        ("GODOCKER_INFLUXDB__DATABASE", "god"),
+        ("GODOCKER_INFLUXDB__INTERVAL_SECONDS", "1"),
+    ];
+    let mut cluster = start(1, &env)?;
+    cluster.goctl(&["admin", "policy", "set", "--history-segment-size", "1K"])?;
+    run(&cluster, 8)?;
+    cluster.stop_node("head-1", Signal::SIGTERM)?;
+    fs::remove_dir_all(cluster.node("head-1")?.data_dir.join("history"))?;
+    server.lock().unwrap().ready = true;
+    cluster.restart("head-1")?;
+    eventually("the metrics were pushed", || {
+        Ok(lines(&server, "god_scheduler").pop())
+    })?;
+    let log = cluster.log_of("head-1");
+    ensure!(log.contains("cannot read usage records"), "{log}");
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::Command;
+use model::{Command, Timestamp};
 use tokio::time::Instant;
 
 use super::context::LeaderContext;
@@ -12,22 +12,70 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the wall clock must have been past the maximum age.
 const AGE_DELAY: Duration = Duration::from_secs(3_600);
 
+/// The lowest reading of the wall clock in the last complete period of [`AGE_DELAY`].
+struct DelayedClock {
+    /// When the current period began.
+    since: Instant,
+    /// The lowest reading in it.
+    lowest: Timestamp,
+    previous: Option<Timestamp>,
+}
+
 /// Purged history cannot be restored. So age counts only while the clocks of most heads agree, and
 /// only by a time that was read [`AGE_DELAY`] ago: a clock that is briefly wrong purges nothing.
 pub(super) async fn run(ctx: LeaderContext) {
-    let (mut reading, mut read_at, mut earlier) = (ctx.raft.now(), Instant::now(), None);
+    let mut clock = DelayedClock::new(ctx.raft.now(), Instant::now());
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        reading = reading.min(ctx.raft.now());
-        if read_at.elapsed() >= AGE_DELAY {
-            (earlier, reading, read_at) = (Some(reading), ctx.raft.now(), Instant::now());
-        }
+        let earlier = clock.read(ctx.raft.now(), Instant::now());
         if ctx.raft.excess_history(earlier).is_none() {
             continue;
         }
         let clocks_agree = ctx.raft.check_clock().await;
-        if let Some(point) = ctx.raft.excess_history(earlier.filter(|_| clocks_agree)) {
-            ctx.propose(Command::PurgeHistory(point)).await;
+        if let Some(points) = ctx.raft.excess_history(earlier.filter(|_| clocks_agree)) {
+            ctx.propose(Command::PurgeHistory(points)).await;
+        }
+    }
+}
+
+impl DelayedClock {
+    fn new(wall: Timestamp, now: Instant) -> DelayedClock {
+        DelayedClock {
+            since: now,
+            lowest: wall,
+            previous: None,
+        }
+    }
+
+    /// Records a reading and returns the delayed time; `None` in the first period.
+    fn read(&mut self, wall: Timestamp, now: Instant) -> Option<Timestamp> {
+        self.lowest = self.lowest.min(wall);
+        if now - self.since >= AGE_DELAY {
+            (self.previous, self.lowest, self.since) = (Some(self.lowest), wall, now);
+        }
+        self.previous
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clock_that_is_ahead_for_less_than_the_delay_is_never_used() {
+        let start = Instant::now();
+        // The clock is far ahead for 59 minutes, from any minute on.
+        for first in 0..130 {
+            let wall = |minute: u64| match (first..first + 59).contains(&minute) {
+                true => Timestamp(u64::MAX),
+                false => Timestamp(minute),
+            };
+            let mut clock = DelayedClock::new(wall(0), start);
+            for minute in 1..300 {
+                let time = clock.read(wall(minute), start + Duration::from_secs(minute * 60));
+                assert_eq!(time.is_some(), minute >= 60);
+                assert!(time.is_none_or(|time| time.0 < minute && minute < time.0 + 120));
+            }
         }
     }
 }

@@ -370,7 +370,7 @@ fn non_empty(text: &str) -> Option<String> {
 
 fn cancel(cancel: &Cancel) -> api::Cancel {
     api::Cancel {
-        by: cancel.by.0.clone(),
+        by: cancel.by.as_ref().map(|user| user.0.clone()),
         time: time(cancel.at),
         reason: cancel.reason.clone(),
     }
@@ -412,6 +412,7 @@ pub(crate) fn job_state(job_state: Outcome) -> JobState {
         Outcome::DependencyFailed => JobState::DependencyFailed,
         Outcome::InputFailed => JobState::InputFailed,
         Outcome::OutputFailed => JobState::OutputFailed,
+        Outcome::Requeued => JobState::Requeued,
     }
 }
 
@@ -440,5 +441,6 @@ pub(crate) fn state_from_api(state: JobState) -> Result<ActiveState, Outcome> {
         JobState::DependencyFailed => Err(Outcome::DependencyFailed),
         JobState::InputFailed => Err(Outcome::InputFailed),
         JobState::OutputFailed => Err(Outcome::OutputFailed),
+        JobState::Requeued => Err(Outcome::Requeued),
     }
 }

@@ -17,6 +17,8 @@ pub(crate) fn quota(quota: &Quota) -> api::Quota {
     api::Quota {
         cpu: quota.cpu.map(cpu),
         memory_bytes: quota.memory.map(|bytes| bytes.0),
+        gpus: quota.gpus,
+        licenses: quota.licenses,
         running_jobs: quota.running,
         pending_jobs: quota.pending,
         core_hours: quota.cpu_time.map(hours),
@@ -47,6 +49,8 @@ pub(crate) fn quota_from_api(request: &api::Quota, prefix: &str) -> Result<Quota
             })?),
         },
         memory: request.memory_bytes.map(Bytes),
+        gpus: request.gpus,
+        licenses: request.licenses,
         running: request.running_jobs,
         pending: request.pending_jobs,
         cpu_time: millis("core_hours", request.core_hours, HOUR)?,
@@ -75,6 +79,8 @@ pub(crate) fn usage(current: &QuotaUsage, used: &ResourceTime, disk: Bytes) -> a
     api::QuotaUsage {
         cpu: cpu(current.allocated.cpu),
         memory_bytes: current.allocated.memory.0,
+        gpus: current.allocated.gpus,
+        licenses: current.licenses.try_into().unwrap_or(u32::MAX),
         running_jobs: current.running,
         pending_jobs: current.pending.try_into().unwrap_or(u32::MAX),
         core_hours: hours(used.cpu),

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use model::accounting::{AuditEvent, UsageQuery, UsageRecord, UsageTotals};
 use model::change::EventBatch;
 use model::command::Command;
-use model::history::{PurgePoint, PurgedJob};
+use model::history::{PurgePoint, PurgePoints, PurgedJob};
 use model::job::FinishedJob;
 use model::store::{
     AuditPage, AuditQuery, BoxFuture, CommitResult, FinishedJobPage, FinishedJobQuery,
@@ -84,7 +84,9 @@ impl MemoryStore {
             index: LogIndex(u64::MAX),
             time: Timestamp(u64::MAX),
         };
-        self.propose(Command::PurgeHistory(point)).await.unwrap();
+        let (jobs, accounting) = (point, point);
+        let points = PurgePoints { jobs, accounting };
+        self.propose(Command::PurgeHistory(points)).await.unwrap();
         let mut inner = self.inner.lock().unwrap();
         let jobs = std::mem::take(&mut inner.finished);
         inner.purged.extend(jobs.iter().map(PurgedJob::from));

@@ -65,7 +65,7 @@ pub struct History {
     /// Purge finished jobs, accounting and audit log at this age, or none [initially: 400d]
     #[arg(long, value_name = "TIME", value_parser = or_none(parse::seconds))]
     pub history_max_age: Option<Update<u64>>,
-    /// Purge the oldest history above this size before compression, or none [initially: 8G]
+    /// Purge the oldest jobs above this size before compression, or none [initially: 8G]
     #[arg(long, value_name = "SIZE", value_parser = or_none(parse::size))]
     pub history_max_size: Option<Update<u64>>,
     /// Size of the segments in which history is stored and purged [initially: 2M]
@@ -155,6 +155,12 @@ pub struct UserQuotaLimits {
     /// Total memory of a user's running jobs, for example 64G, or none
     #[arg(long, value_name = "SIZE", value_parser = or_none(parse::size))]
     pub user_mem: Option<Update<u64>>,
+    /// Total GPUs of a user's running jobs, or none
+    #[arg(long, value_name = "COUNT", value_parser = or_none(count))]
+    pub user_gpus: Option<Update<u32>>,
+    /// Total licenses of a user's running jobs, of any name, or none
+    #[arg(long, value_name = "COUNT", value_parser = or_none(count))]
+    pub user_licenses: Option<Update<u32>>,
     /// Number of running jobs per user, or none
     #[arg(long, value_name = "COUNT", value_parser = or_none(count))]
     pub user_running_jobs: Option<Update<u32>>,
@@ -177,6 +183,8 @@ impl From<UserQuotaLimits> for QuotaLimits {
         QuotaLimits {
             cpu: user.user_cpu,
             mem: user.user_mem,
+            gpus: user.user_gpus,
+            licenses: user.user_licenses,
             running_jobs: user.user_running_jobs,
             pending_jobs: user.user_pending_jobs,
             core_hours: user.user_core_hours,

@@ -162,6 +162,12 @@ pub struct QuotaLimits {
     /// Total memory of running jobs, for example 64G
     #[arg(long, value_name = "SIZE", value_parser = or_none(parse::size))]
     pub mem: Option<Update<u64>>,
+    /// Total GPUs of running jobs
+    #[arg(long, value_name = "COUNT", value_parser = or_none(count))]
+    pub gpus: Option<Update<u32>>,
+    /// Total licenses of running jobs, of any name
+    #[arg(long, value_name = "COUNT", value_parser = or_none(count))]
+    pub licenses: Option<Update<u32>>,
     /// Number of running jobs
     #[arg(long, value_name = "COUNT", value_parser = or_none(count))]
     pub running_jobs: Option<Update<u32>>,

@@ -103,6 +103,7 @@ impl ApplyContext<'_> {
         if attempt.started().is_none() {
             started.at = started.at.min(self.now()).max(attempt.placed_at);
             attempt.phase = Phase::Running(started);
+            task.started_at.get_or_insert(self.now());
             self.announce_start(id.attempt(attempt.number), attempt.node);
         }
         self.put_task(task);
@@ -133,7 +134,11 @@ impl ApplyContext<'_> {
         let Some((job, task)) = self.state.task(id) else {
             return;
         };
-        let (requested, task) = (job.resources_of(Some(task)), task.clone());
+        let (requested, outcome) = (job.resources_of(Some(task)), outcome(job, task, &report));
+        let mut task = task.clone();
+        if report.start_info.is_some() {
+            task.started_at.get_or_insert(self.now());
+        }
         let Some(attempt) = task.attempt() else {
             return;
         };
@@ -163,7 +168,7 @@ impl ApplyContext<'_> {
                 .control
                 .as_ref()
                 .map_or(Millis(0), |it| it.extension),
-            outcome: report.outcome,
+            outcome,
             exit: report.status,
             memory_limit: requested.memory,
             usage: report.usage.clamped(requested, elapsed),
@@ -362,14 +367,28 @@ impl ApplyContext<'_> {
     }
 }
 
+/// The outcome of an attempt. One that was stopped on request is requeued unless it was cancelled
+/// too. If the program has ended by itself before, that result counts.
+fn outcome(job: &Job, task: &Task, report: &ExitReport) -> Outcome {
+    if !matches!(report.outcome, Outcome::Cancelled | Outcome::Requeued) {
+        return report.outcome;
+    }
+    let requeued_by = task.attempt().and_then(Attempt::requeued_by);
+    match requeued_by.is_some() && job.cancel_of(task).is_none() {
+        true => Outcome::Requeued,
+        false => Outcome::Cancelled,
+    }
+}
+
 fn usage_record(
     job: &Job,
     task: &Task,
     requested: Resources,
     result: &AttemptResult,
 ) -> UsageRecord {
-    let cost = |attempt| quota_usage::cost(&job.spec, requested, attempt, result);
-    let previous = task.finished_attempts.last();
+    let attempt = task.attempt();
+    let ran = attempt.map(|attempt| quota_usage::charged_time(&job.spec, attempt, result));
+    let (ran, suspended) = (ran.unwrap_or_default(), result.suspended_for);
     UsageRecord {
         attempt: task.id.attempt(result.number),
         owner: job.owner.clone(),
@@ -379,8 +398,10 @@ fn usage_record(
         requested,
         image: job.spec.image.clone(),
         submitted_at: job.submitted_at,
-        eligible_at: previous.map_or(job.submitted_at, |previous| previous.finished_at),
-        charged: task.attempt().map(cost).unwrap_or_default(),
+        eligible_at: attempt.map_or(job.eligible_at, |attempt| attempt.eligible_at),
+        charged: quota_usage::cost_of(&requested, ran, suspended),
+        // A suspended attempt keeps its GPUs.
+        gpu_time: Millis(ran.plus(suspended).0.saturating_mul(requested.gpus.into())),
         result: AttemptResult {
             results: None,
             ..result.clone()

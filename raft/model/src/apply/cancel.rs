@@ -31,7 +31,7 @@ impl ApplyContext<'_> {
         }
         let is_operator = self.has_role(self.user(&command.by)?, Role::Operator);
         let cancel = Cancel {
-            by: command.by.clone(),
+            by: Some(command.by.clone()),
             at: self.now(),
             reason: truncated(command.reason.clone()),
             grace: match command.signal == Signal::Kill {
@@ -123,10 +123,13 @@ impl ApplyContext<'_> {
     }
 
     fn announce_cancel(&mut self, job: &Job, cancel: &Cancel, tasks: Option<u64>) {
+        let Some(by) = cancel.by.clone() else {
+            return;
+        };
         self.emit(Event::CancelRequested {
             job: job.id,
             owner: job.owner.clone(),
-            by: cancel.by.clone(),
+            by,
             tasks,
         });
     }

@@ -100,6 +100,10 @@ impl ApplyContext<'_> {
             return Err(format!("{role} has suspended it; ask them to resume it"));
         }
         self.resume(selection)?;
+        if job.suspended_by().is_some() {
+            let now = self.now();
+            self.update_job(job.id, |job| job.eligible_at = now);
+        }
         self.update_array(job.id, |array| array.suspended_by = None);
         Ok(())
     }
@@ -113,15 +117,15 @@ impl ApplyContext<'_> {
                 Some(current) if current.role > role => continue,
                 Some(current) => current.clone(),
                 None if selection.role == JobRole::Operator => Suspension::default(),
-                None => Suspension {
-                    max_length: Some(self.suspend_time_left(selection, *id, attempt)?),
-                    ..Suspension::default()
-                },
+                None => self.limited_suspension(selection, *id, attempt)?,
             };
             if selection.role == JobRole::Operator {
                 suspension.max_length = None;
             }
-            suspension.resuming &= suspension.is_expired(self.now());
+            let count = selection.attempts.len();
+            if let Some(reserved) = self.renewed_reservation(job, *id, &suspension, count) {
+                (suspension.reserved, suspension.resuming) = (reserved, false);
+            }
             (suspension.by, suspension.role) = (command.by.clone(), role);
             suspensions.push((*id, suspension));
         }
@@ -136,13 +140,13 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    /// How long an attempt may be suspended, by the policy, its queue and the quotas of memory.
-    fn suspend_time_left(
+    /// A suspension for as long as the policy and the queue allow, with its first reservation.
+    fn limited_suspension(
         &self,
         selection: &Selection<'_>,
         id: TaskId,
         attempt: &Attempt,
-    ) -> Result<Millis, String> {
+    ) -> Result<Suspension, String> {
         let spec = &selection.job.spec;
         let of_policy = self.state.policy.jobs.max_suspend_time;
         let of_queue = self
@@ -151,22 +155,45 @@ impl ApplyContext<'_> {
             .and_then(|it| it.max_time_limit);
         let max = of_policy.min(of_queue.unwrap_or(of_policy));
         let left = max.minus(attempt.suspended_for(self.now()));
-        let resources = selection
-            .job
-            .resources_of(selection.job.tasks.get(&id.index));
-        let second = ResourceTime::of(&resources, Millis::seconds(1)).memory;
-        let second = second
-            .saturating_mul(selection.attempts.len() as u64)
-            .max(1);
-        let of_quotas = Millis::seconds(self.state.unreserved_quota(selection.job).memory / second);
+        let of_quotas = self.quota_time(selection.job, id, selection.attempts.len());
         match (left, of_quotas) {
             (Millis(0), _) => Err(format!(
                 "only an operator may suspend a task for more than {} s in total",
                 max.0 / 1000
             )),
             (_, Millis(0)) => Err("its memory would exceed a quota; see goctl quota".into()),
-            (left, of_quotas) => Ok(left.min(of_quotas)),
+            (left, of_quotas) => Ok(Suspension {
+                max_length: Some(left),
+                reserved: left.min(of_quotas).min(limits::SUSPEND_RESERVATION),
+                ..Suspension::default()
+            }),
         }
+    }
+
+    /// The reservation with which a suspension can continue; `None` if it must end. Reserving its
+    /// whole length at once would keep other jobs of the project from starting.
+    fn renewed_reservation(
+        &self,
+        job: &Job,
+        id: TaskId,
+        suspension: &Suspension,
+        count: usize,
+    ) -> Option<Millis> {
+        if !suspension.is_expired(self.now()) {
+            return Some(suspension.reserved);
+        }
+        let length = self.now().since(suspension.frozen_at?);
+        let of_quotas = suspension.reserved.plus(self.quota_time(job, id, count));
+        let wanted = length.plus(limits::SUSPEND_RESERVATION);
+        Some(wanted.min(of_quotas).min(suspension.max_length?)).filter(|time| *time > length)
+    }
+
+    /// For how long the quotas have room for the memory of `count` tasks like this one.
+    fn quota_time(&self, job: &Job, id: TaskId, count: usize) -> Millis {
+        let resources = job.resources_of(job.tasks.get(&id.index));
+        let second = ResourceTime::of(&resources, Millis::seconds(1)).memory;
+        let second = second.saturating_mul(count as u64).max(1);
+        Millis::seconds(self.state.unreserved_quota(job).memory / second)
     }
 
     fn resume(&mut self, selection: &Selection<'_>) -> Result<(), String> {
@@ -179,11 +206,23 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    /// Resumes those tasks of a plan that are still due.
+    /// Resumes those tasks of a plan that are still due, unless their suspension can be renewed.
     pub(super) fn resume_due_tasks(&mut self, tasks: &[TaskId]) {
         for id in tasks.iter().take(limits::PLAN_MAX) {
-            if self.state.is_due_to_resume(*id, self.now()) {
-                self.resume_when_free(*id);
+            if !self.state.is_due_to_resume(*id, self.now()) {
+                continue;
+            }
+            let renewed = self.state.task(*id).and_then(|(job, task)| {
+                let suspension = task.attempt()?.suspension().filter(|it| !it.resuming)?;
+                self.renewed_reservation(job, *id, suspension, 1)
+            });
+            match renewed {
+                Some(reserved) => self.update_control(*id, |control| {
+                    if let Some(suspension) = &mut control.suspension {
+                        suspension.reserved = reserved;
+                    }
+                }),
+                None => self.resume_when_free(*id),
             }
         }
     }
@@ -235,9 +274,7 @@ impl ApplyContext<'_> {
             .filter_map(|(id, _)| job.tasks.get(&id.index))
         {
             let (id, earlier) = (task.id, task.finished_attempts.iter());
-            let count = earlier
-                .filter(|it| it.outcome == Outcome::Cancelled)
-                .count();
+            let count = earlier.filter(|it| it.outcome == Outcome::Requeued).count();
             // The owner cannot use up the requeues of others.
             if count >= limits::REQUEUES_MAX * if *by == job.owner { 1 } else { 2 } {
                 return Err(format!(

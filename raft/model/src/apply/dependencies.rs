@@ -240,6 +240,15 @@ impl ApplyContext<'_> {
         let eligible = parents.fold(self.waiting_tasks(id), |tasks, parent| {
             tasks.difference(&parent.unfinished())
         });
+        if spec.array.is_none() || !eligible.is_empty() {
+            let now = self.now();
+            self.update_job(id, |job| {
+                // An array has one time for all tasks: that of those that have waited longest.
+                if job.eligible().next().is_none() {
+                    job.eligible_at = now;
+                }
+            });
+        }
         if !eligible.is_empty() {
             self.update_array(id, |array| {
                 array.waiting = array.waiting.difference(&eligible);

@@ -6,7 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::ApplyContext;
-use crate::attempt::{AttemptResult, Outcome};
+use crate::attempt::Outcome;
 use crate::change::Event;
 use crate::dependency::Trigger;
 use crate::id::JobId;
@@ -21,7 +21,7 @@ impl ApplyContext<'_> {
     pub(super) fn finish_placed_task(&mut self, task: Task, outcome: Outcome) {
         let id = task.id.job;
         let Some(spec) = self.state.job(id).and_then(|job| job.spec.array.clone()) else {
-            return self.finish_job(id, outcome, task.finished_attempts, String::new());
+            return self.finish_job(id, outcome, Some(task), String::new());
         };
         let exit = task
             .finished_attempts
@@ -57,8 +57,8 @@ impl ApplyContext<'_> {
             return;
         };
         let Some(spec) = job.spec.array.clone() else {
-            let attempts = job.tasks.get(&0).map(|task| task.finished_attempts.clone());
-            return self.finish_job(id, outcome, attempts.unwrap_or_default(), message);
+            let task = job.tasks.get(&0).cloned();
+            return self.finish_job(id, outcome, task, message);
         };
         let selected = only.unwrap_or(&spec.indices);
         let mut tasks = selected.subset(self.state.requeued_tasks_of(id).map(|task| task.index));
@@ -109,7 +109,7 @@ impl ApplyContext<'_> {
             return;
         };
         if array.unfinished == 0 {
-            return self.finish_job(id, array.outcome(spec), Vec::new(), array.message.clone());
+            return self.finish_job(id, array.outcome(spec), None, array.message.clone());
         }
         let reason = match spec.max_failures {
             _ if job.cancel.is_some() => return,
@@ -124,7 +124,7 @@ impl ApplyContext<'_> {
             Some(_) | None => return,
         };
         let cancel = Cancel {
-            by: job.owner.clone(),
+            by: None,
             at: self.now(),
             reason: reason.clone(),
             grace: None,
@@ -135,14 +135,8 @@ impl ApplyContext<'_> {
         self.finish_pending_tasks(id, None, Outcome::Cancelled, String::new());
     }
 
-    /// Moves a job from the state to disk.
-    fn finish_job(
-        &mut self,
-        id: JobId,
-        outcome: Outcome,
-        attempts: Vec<AttemptResult>,
-        message: String,
-    ) {
+    /// Moves a job from the state to disk. `task` is that of a plain job, if it was placed.
+    fn finish_job(&mut self, id: JobId, outcome: Outcome, task: Option<Task>, message: String) {
         self.set_wait(id, None);
         let Some(job) = self.state.remove_job(id) else {
             return;
@@ -151,15 +145,17 @@ impl ApplyContext<'_> {
         self.changes
             .dirty
             .extend(tasks.chain([RecordKey::Job(id), RecordKey::Spec(id)]));
+        let started_at = task.as_ref().and_then(|task| task.started_at);
         let finished = FinishedJob {
             id,
             owner: job.owner.clone(),
             submitted_at: job.submitted_at,
             finished_at: self.now(),
+            started_at: started_at.or_else(|| job.started_at()),
             spec: job.spec,
             cancel: job.cancel.map(|cancel| *cancel),
             outcome,
-            attempts,
+            attempts: task.map(|task| task.finished_attempts).unwrap_or_default(),
             message,
             array: job.array,
         };

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 
 use super::{ApplyContext, invalid};
 use crate::command::{Rejection, Reply};
-use crate::history::{PurgePoint, Retention};
+use crate::history::{PurgePoint, PurgePoints, Retention};
 use crate::limits::{RETAINED_SEGMENTS_MIN, RETENTION_AGE_MIN, SEGMENT_SIZE_MAX, SEGMENT_SIZE_MIN};
 use crate::table::RecordKey;
 use crate::unit::Bytes;
@@ -30,11 +30,17 @@ impl ApplyContext<'_> {
         Ok(Reply::Done)
     }
 
-    /// The point never moves back, and never beyond this entry.
-    pub(super) fn purge_history(&mut self, point: PurgePoint) -> Reply {
-        let (now, purged) = (self.now(), &mut self.state.meta.purged);
-        purged.index = purged.index.max(point.index.min(self.at.index));
-        purged.time = purged.time.max(point.time).min(now);
+    /// A point never moves back, and never beyond this entry.
+    pub(super) fn purge_history(&mut self, points: PurgePoints) -> Reply {
+        let (now, index) = (self.now(), self.at.index);
+        let advance = |current: &mut PurgePoint, to: PurgePoint| {
+            current.index = current.index.max(to.index.min(index));
+            current.time = current.time.max(to.time).min(now);
+        };
+        let purged = &mut self.state.meta.purged;
+        advance(&mut purged.accounting, points.accounting);
+        advance(&mut purged.jobs, points.accounting);
+        advance(&mut purged.jobs, points.jobs);
         self.mark_dirty(RecordKey::Meta);
         Reply::Done
     }

@@ -14,7 +14,7 @@ use crate::command::{
     ReportNodeCondition, SetRaftRole,
 };
 use crate::disk_usage::DiskUsage;
-use crate::history::PurgePoint;
+use crate::history::PurgePoints;
 use crate::id::{ClusterId, FIRST_HEAD_ID, NodeId};
 use crate::name::{is_printable_name, is_valid_name};
 use crate::node::{DesiredRaftRole, Node, NodeInfo, NodeRole, NodeStatus};
@@ -47,7 +47,7 @@ impl ApplyContext<'_> {
             cluster: init.cluster,
             name: init.name,
             next_job: 1,
-            purged: PurgePoint::default(),
+            purged: PurgePoints::default(),
             now,
         };
         self.state.policy = Arc::new(Policy {

@@ -132,7 +132,9 @@ impl ApplyContext<'_> {
 
     pub(super) fn notify_of_end(&mut self, job: &FinishedJob) {
         let is_failure = match job.outcome == Outcome::Cancelled {
-            true => (job.cancel.as_ref()).is_some_and(|cancel| cancel.by != job.owner),
+            true => {
+                (job.cancel.as_ref()).is_some_and(|cancel| cancel.by.as_ref() != Some(&job.owner))
+            }
             false => job.outcome != Outcome::Succeeded,
         };
         let spec = &job.spec;
@@ -212,10 +214,11 @@ impl Notification {
 /// Why a job has finished, beyond its outcome and exit status.
 fn end_message(job: &FinishedJob) -> String {
     let cancel = job.cancel.as_ref();
-    match cancel.filter(|_| job.outcome == Outcome::Cancelled) {
+    let cancel = cancel.filter(|_| job.outcome == Outcome::Cancelled);
+    match cancel.and_then(|cancel| Some((cancel.by.as_ref()?, &cancel.reason))) {
         _ if !job.message.is_empty() => job.message.clone(),
-        Some(cancel) if cancel.reason.is_empty() => format!("requested by {}", cancel.by),
-        Some(cancel) => format!("requested by {} ({})", cancel.by, cancel.reason),
+        Some((by, reason)) if reason.is_empty() => format!("requested by {by}"),
+        Some((by, reason)) => format!("requested by {by} ({reason})"),
         None => (job.attempts.last()).map_or_else(String::new, |last| last.message.clone()),
     }
 }

@@ -16,6 +16,7 @@ use crate::policy::QuotaExceededAction;
 use crate::quota_usage::UsageScopes;
 use crate::resource::Resources;
 use crate::task::{Task, TaskState};
+use crate::unit::Timestamp;
 
 impl ApplyContext<'_> {
     pub(super) fn commit_plan(&mut self, plan: &CommitPlan) -> Result<Reply, Rejection> {
@@ -82,6 +83,7 @@ impl ApplyContext<'_> {
                 node: node.id,
                 fencing_token: FencingToken(self.at.index.0),
                 placed_at: self.now(),
+                eligible_at: eligible_at(job, requeued).min(self.now()),
                 phase: Phase::Assigned,
                 ports: Vec::new(),
                 control: None,
@@ -90,6 +92,7 @@ impl ApplyContext<'_> {
             finished_attempts: requeued
                 .map(|task| task.finished_attempts.clone())
                 .unwrap_or_default(),
+            started_at: requeued.and_then(|task| task.started_at),
             grown_memory: requeued.and_then(|task| task.grown_memory),
             cancel: None,
         };
@@ -130,5 +133,13 @@ impl ApplyContext<'_> {
         if let Some(reason @ BlockedReason::Quota { .. }) = blocked {
             self.finish_pending_tasks(id, None, Outcome::QuotaExceeded, reason.to_string());
         }
+    }
+}
+
+/// When the last hold, wait or backoff of a pending task ended.
+fn eligible_at(job: &Job, task: Option<&Task>) -> Timestamp {
+    match task.map(|task| &task.state) {
+        Some(TaskState::Requeued { not_before, .. }) => job.eligible_at.max(*not_before),
+        Some(TaskState::Placed(_)) | None => job.eligible_at,
     }
 }

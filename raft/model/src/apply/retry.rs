@@ -25,9 +25,8 @@ impl State {
         if job.cancel_of(task).is_some() {
             return None;
         }
-        // If the program has ended by itself before it was stopped, that result counts.
-        if result.outcome == Outcome::Cancelled {
-            return task.attempt()?.requeued_by().map(|_| Millis(0));
+        if result.outcome == Outcome::Requeued {
+            return Some(Millis(0));
         }
         let backoff = job.spec.backoff(&task.finished_attempts, result)?;
         let growth = job.spec.retry.as_ref().and_then(|retry| retry.memory);

@@ -208,6 +208,7 @@ fn new_job(id: JobId, owner: &UserName, spec: &Arc<JobSpec>, now: Timestamp) -> 
         id,
         owner: owner.clone(),
         submitted_at: now,
+        eligible_at: now,
         spec: Arc::clone(spec),
         cancel: None,
         held_by: spec.hold.then(|| Box::new(owner.clone())),

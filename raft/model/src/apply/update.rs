@@ -58,7 +58,11 @@ impl ApplyContext<'_> {
             return UpdateResult::Denied(reason);
         }
         if let Some(hold) = update.hold {
+            let now = self.now();
             self.update_job(id, |job| {
+                if job.held_by.is_some() {
+                    job.eligible_at = now;
+                }
                 job.held_by = hold.then(|| Box::new(update.by.clone()))
             });
         }

@@ -48,7 +48,7 @@ impl Indexed {
         let resources = job.resources_of(Some(task));
         let longest = attempt.reserved_time_limit(spec);
         let runtime = longest.map_or(Millis(0), |limit| limit.plus(spec.overtime()));
-        let upcoming = suspension.and_then(|suspension| suspension.max_length);
+        let upcoming = suspension.and_then(|it| it.max_length.map(|_| it.reserved));
         let suspended = control.suspended_for.plus(upcoming.unwrap_or_default());
         let reserved = cost_of(&resources, runtime, suspended);
         Some(Indexed {
@@ -88,7 +88,7 @@ fn cpus(millis: u64) -> Resources {
 
 impl State {
     /// Suspended tasks for which a plan has something to do: their CPUs are free again, or their
-    /// suspension has expired.
+    /// suspension has expired and must be renewed or ended.
     pub fn tasks_to_resume(&self, now: Timestamp) -> impl Iterator<Item = TaskId> {
         let tasks = self.controls.tasks.iter();
         let frozen = tasks.filter(|(_, indexed)| indexed.totals.frozen > 0);

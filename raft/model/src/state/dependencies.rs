@@ -58,7 +58,7 @@ impl State {
                 let delay = Millis::seconds(u64::from(minutes) * 60);
                 let started_at = parent.map_or(finished, Job::started_at);
                 match started_at {
-                    // Without a delay, a start time from a wrong clock must not matter.
+                    // Without a delay, a start time from a leader's wrong clock must not matter.
                     Some(_) if minutes == 0 => SATISFIED,
                     Some(at) => DependencyStatus::Satisfied(at.plus(delay)),
                     None => undecided,

@@ -276,7 +276,7 @@ fn check_attempts(job: &Job, task: &Task) -> Result<(), String> {
     for (number, result) in (1..).zip(&task.finished_attempts) {
         let earlier = &task.finished_attempts[..number as usize - 1];
         let may_requeue =
-            result.outcome == Outcome::Cancelled || job.spec.backoff(earlier, result).is_some();
+            result.outcome == Outcome::Requeued || job.spec.backoff(earlier, result).is_some();
         if result.number != number || !may_requeue {
             return Err(format!(
                 "attempt {} of task {} is out of order",

@@ -101,6 +101,8 @@ impl State {
         exceeded(quota, &subject, request, |resource| match resource {
             QuotaResource::Cpu => usage.allocated.cpu.0,
             QuotaResource::Memory => usage.allocated.memory.0,
+            QuotaResource::Gpus => usage.allocated.gpus.into(),
+            QuotaResource::Licenses => usage.licenses,
             QuotaResource::Running => usage.running.into(),
             QuotaResource::Disk => self.disk_usage_by(&subject).0.saturating_add(usage.disk.0),
             QuotaResource::CpuTime => self.usage_history(&subject, now).plus(&usage.reserved).cpu,
@@ -127,6 +129,10 @@ fn exceeded(
         let Some(requested) = resource.requested(spec, resources) else {
             return Some(BlockedReason::TimeLimitRequired(subject.clone()));
         };
+        // A limit that was lowered below the usage must not block jobs that request none.
+        if requested == 0 && matches!(resource, QuotaResource::Gpus | QuotaResource::Licenses) {
+            continue;
+        }
         let used = used(resource);
         if used.saturating_add(requested) > limit {
             return Some(BlockedReason::Quota {

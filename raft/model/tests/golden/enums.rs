@@ -46,7 +46,8 @@ pub(crate) fn enums(samples: &mut Samples) {
 fn job_enums(samples: &mut Samples) {
     let all = variants!(Outcome: Succeeded, Failed, Cancelled, TimedOut, OutOfMemory,
         ImagePullFailed, StartFailed, SystemError, NodeFailed, NotStarted, QuotaExceeded,
-        OutputLimitExceeded, DiskLimitExceeded, DependencyFailed, InputFailed, OutputFailed);
+        OutputLimitExceeded, DiskLimitExceeded, DependencyFailed, InputFailed, OutputFailed,
+        Requeued);
     let outcomes = [
         Outcome::Succeeded,
         Outcome::Failed,
@@ -64,6 +65,7 @@ fn job_enums(samples: &mut Samples) {
         Outcome::DependencyFailed,
         Outcome::InputFailed,
         Outcome::OutputFailed,
+        Outcome::Requeued,
     ];
     samples.put_all(all, &outcomes, &part());
     let all = variants!(Program: Script, Exec);

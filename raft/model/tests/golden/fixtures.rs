@@ -268,7 +268,7 @@ pub(crate) fn exit_report() -> ExitReport {
 
 pub(crate) fn cancel() -> Cancel {
     Cancel {
-        by: "alice".into(),
+        by: Some("alice".into()),
         at: Timestamp(1_700_000_005_000),
         reason: "a mistake".into(),
         grace: Some(Millis(500)),
@@ -282,6 +282,7 @@ pub(crate) fn attempt() -> Attempt {
         node: NodeId(17),
         fencing_token: FencingToken(412),
         placed_at: Timestamp(1_700_000_000_100),
+        eligible_at: Timestamp(1_700_000_000_050),
         phase: Phase::Running(start_info()),
         ports: ports(),
         gpus: vec!["GPU-1f".into()],
@@ -302,6 +303,7 @@ fn control() -> Control {
             by: "bob".into(),
             role: JobRole::Manager,
             max_length: Some(Millis(60_000)),
+            reserved: Millis(30_000),
             frozen_at: Some(Timestamp(1_700_000_002_000)),
             cpu_released: true,
             resuming: true,

@@ -2,7 +2,7 @@
 
 use model::account::{IdentityProvider, Scope, SshKey, Token, TokenId};
 use model::accounting::Actor;
-use model::history::{PurgePoint, Retention};
+use model::history::{PurgePoint, PurgePoints, Retention};
 use model::policy::{ImageRule, JobPolicy, Network, QuotaExceededAction, RootVolumes, Volume};
 use model::project::{AccessList, Project, Queue};
 use model::quota::Quota;
@@ -37,6 +37,8 @@ pub(crate) fn quota() -> Quota {
         cpu_time: Some(70_002),
         memory_time: Some(70_003),
         disk: Some(Bytes(70_009)),
+        gpus: Some(302),
+        licenses: Some(303),
     }
 }
 
@@ -141,9 +143,13 @@ pub(crate) fn retention() -> Retention {
     }
 }
 
-pub(crate) fn purge_point() -> PurgePoint {
-    PurgePoint {
-        index: model::LogIndex(300),
-        time: Timestamp(1_600_000_000_000),
+pub(crate) fn purge_point() -> PurgePoints {
+    let point = |index| PurgePoint {
+        index: model::LogIndex(index),
+        time: Timestamp(1_600_000_000_000 + index),
+    };
+    PurgePoints {
+        jobs: point(300),
+        accounting: point(200),
     }
 }

@@ -32,6 +32,7 @@ fn job() -> Job {
         id: JobId(300),
         owner: "alice".into(),
         submitted_at: Timestamp(1_700_000_000_000),
+        eligible_at: Timestamp(1_700_000_000_050),
         cancel: Some(Box::new(cancel())),
         held_by: Some(Box::new("bob".into())),
         wait: Some(Box::new(Wait {
@@ -75,6 +76,7 @@ pub(crate) fn records(samples: &mut Samples) {
         owner: "alice".into(),
         submitted_at: Timestamp(1_700_000_000_000),
         finished_at: Timestamp(1_700_000_010_000),
+        started_at: Some(Timestamp(1_700_000_000_900)),
         spec: Arc::new(spec()),
         cancel: Some(cancel()),
         outcome: Outcome::Cancelled,
@@ -94,6 +96,7 @@ pub(crate) fn records(samples: &mut Samples) {
         image: "registry/bwa:1".into(),
         submitted_at: Timestamp(1_700_000_000_000),
         eligible_at: Timestamp(1_700_000_000_050),
+        gpu_time: model::Millis(70_007),
         charged: ResourceTime {
             cpu: 70_005,
             memory: 70_006,
@@ -101,6 +104,8 @@ pub(crate) fn records(samples: &mut Samples) {
         result: attempt_result(),
     };
     samples.put("usage_record", &record, &form());
+    let sums = model::accounting::UsageSum::of([(record.submitted_at, &record)].into_iter());
+    samples.put("usage_sums", &sums, &form());
     let record = AuditEvent {
         time: Timestamp(1_700_000_000_000),
         actor: actor(),
@@ -244,6 +249,7 @@ fn tasks(samples: &mut Samples, name: &str) {
             id,
             state,
             finished_attempts: vec![attempt_result()],
+            started_at: Some(Timestamp(1_700_000_000_900)),
             grown_memory: Some(model::Bytes::mebi(96)),
             cancel: cancel.clone(),
         };

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use model::history::PurgePoint;
+use model::history::{PurgePoint, PurgePoints};
 use model::store::{ReplicatedStore, StoreError};
 use model::{Command, JobId, NodeId, Reply};
 
@@ -108,13 +108,19 @@ async fn removed_head_stays_until_its_successor_has_the_history() {
     let (mut heads, allowance) = with_new_head(1).await;
     set_voters(&heads, 1, &[1, 2]).await.unwrap();
     // The first job only remains as a purged one, which must be fetched too.
-    let first = *heads.handle(1).state_machine().view().catalog.first();
+    let first = *heads
+        .handle(1)
+        .state_machine()
+        .view()
+        .catalog
+        .first_retained();
     let point = PurgePoint {
         index: model::LogIndex(first.last_index.0 + 1),
         time: first.latest,
     };
+    let (jobs, accounting) = (point, PurgePoint::default());
     heads
-        .propose(1, Command::PurgeHistory(point))
+        .propose(1, Command::PurgeHistory(PurgePoints { jobs, accounting }))
         .await
         .unwrap();
     heads.wait_converged().await;

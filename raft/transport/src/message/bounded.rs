@@ -22,7 +22,7 @@ pub(super) fn status_updates<'de, D: Deserializer<'de>>(
 }
 
 pub(super) fn attempts<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<AttemptRef>, D::Error> {
-    list(from, limits::NODE_FAILURES_MAX)
+    list(from, limits::ATTEMPTS_MAX)
 }
 
 /// Allows more names than a certificate can carry, so that a few too many get a proper error

@@ -130,6 +130,8 @@ impl CommandGenerator {
         Quota {
             cpu: self.rng.choose([None, None, Some(MilliCpus(1_500))]),
             memory: self.rng.choose([None, None, Some(Bytes(3 << 30))]),
+            gpus: self.rng.choose([None, None, Some(1)]),
+            licenses: self.rng.choose([None, None, Some(1)]),
             running: self.rng.choose([None, None, Some(1), Some(2)]),
             pending: self.rng.choose([None, None, None, Some(2)]),
             cpu_time: self.rng.choose([None, None, Some(2_000), Some(40_000)]),

@@ -188,6 +188,7 @@ impl World {
             | Outcome::DependencyFailed
             | Outcome::InputFailed
             | Outcome::OutputFailed
+            | Outcome::Requeued
             | Outcome::OutputLimitExceeded
             | Outcome::DiskLimitExceeded => false,
         };

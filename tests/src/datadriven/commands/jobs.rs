@@ -366,6 +366,7 @@ fn exit_report(world: &World, args: &mut Args) -> Result<ExitReport> {
         "succeeded" => Outcome::Succeeded,
         "failed" => Outcome::Failed,
         "cancelled" => Outcome::Cancelled,
+        "requeued" => Outcome::Requeued,
         "timed_out" => Outcome::TimedOut,
         "out_of_memory" => Outcome::OutOfMemory,
         "image_pull_failed" => Outcome::ImagePullFailed,

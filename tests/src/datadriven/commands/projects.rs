@@ -138,7 +138,7 @@ fn queue(args: &mut Args) -> Result<Queue> {
     })
 }
 
-/// Parses `cpu= mem= running= pending= core_hours= disk=`.
+/// Parses `cpu= mem= running= pending= core_hours= gib_hours= disk= max_gpus= max_licenses=`.
 fn quota(args: &mut Args) -> Result<Quota> {
     let requested = args.option("cpu").map(|cpu| (cpu, args.option("mem")));
     let amount = match requested {
@@ -156,7 +156,11 @@ fn quota(args: &mut Args) -> Result<Quota> {
         cpu_time: args
             .number("core_hours")?
             .map(|hours: u64| hours.saturating_mul(3_600_000)),
-        memory_time: None,
+        memory_time: args
+            .number("gib_hours")?
+            .map(|hours: u64| hours.saturating_mul(1_024 * 3_600_000)),
+        gpus: args.number("max_gpus")?,
+        licenses: args.number("max_licenses")?,
         disk: args.size("disk")?,
     })
 }

@@ -80,7 +80,7 @@ fn check_control(mut live: LiveCluster) -> anyhow::Result<()> {
     live.cluster.goctl(&["requeue", &requeued.to_string()])?;
     let job = live.wait_finished(requeued)?;
     ensure!(
-        job["state"] == "succeeded" && job["attempts"][0]["state"] == "cancelled",
+        job["state"] == "succeeded" && job["attempts"][0]["state"] == "requeued",
         "{job:#}"
     );
     live.wait_finished(extended)?;

@@ -149,6 +149,7 @@ mod tests {
             submitted_at: Timestamp(1_000),
             eligible_at: Timestamp(2_000),
             charged: ResourceTime::default(),
+            gpu_time: Default::default(),
             result: AttemptResult {
                 memory_limit: Bytes(0),
                 number: 1,

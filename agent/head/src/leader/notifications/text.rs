@@ -77,6 +77,7 @@ fn verb(kind: NotificationKind) -> String {
         Outcome::Succeeded => "succeeded",
         Outcome::Failed => "failed",
         Outcome::Cancelled => "was cancelled",
+        Outcome::Requeued => "was requeued",
         Outcome::TimedOut => "exceeded its time limit",
         Outcome::OutOfMemory => "ran out of memory",
         Outcome::ImagePullFailed => "failed to pull its image",
