@@ -2,13 +2,19 @@
 //! forwards signals and reaps orphans.
 //!
 //! `build.rs` compiles this file to a static executable, because the image may have no libraries.
-//! It uses the standard library only. It reports to the agent by appending lines to [`STATUS`]:
+//! It uses the standard library only. It reports to the agent with lines in [`STATUS`]:
 //!
 //! 1. `starting`. If the file is not empty, the container has run before, and nothing is started.
 //! 2. `started`, or `failed CODE REASON`.
 //! 3. After `started`: `lost REASON` if output was lost, then `complete`. Without `complete` this
 //!    process was killed while it copied output.
 //! 4. `oom` if the OOM killer has killed a process of the container, then `exit CODE`.
+//!
+//! The job can write to that file too. So each report replaces the whole content, and the last one
+//! follows the end of all other processes. The file stays open: the job can then neither lock this
+//! process out with its permissions, nor block the agent with a lease.
+//!
+//! Threads are started only after the program. The agent relies on that.
 //!
 //! The signal [`signals::KILL_JOB`] kills the job but leaves time to copy its remaining output.
 #![allow(
@@ -22,7 +28,8 @@ mod output;
 
 use std::ffi::{OsStr, OsString, c_int};
 use std::fs::File;
-use std::io::{self, Write};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
@@ -46,25 +53,37 @@ const INIT_FAILED: u8 = 125;
 /// Exit code of a second start. The agent then uses the code that the first has reported.
 const STARTED_BEFORE: u8 = 255;
 
+/// [`STATUS`], and the lines that were reported.
+struct Report {
+    file: File,
+    text: String,
+}
+
 /// Usage: `init BYTES PROGRAM [ARG…]`. `BYTES` is the output limit.
 fn main() -> ExitCode {
     if std::fs::metadata(STATUS).is_ok_and(|status| status.len() > 0) {
         return ExitCode::from(STARTED_BEFORE);
     }
-    let code = run().unwrap_or_else(|error| {
-        let _ = report(&format!("lost {error}"));
+    let Ok(file) = File::options().write(true).open(STATUS) else {
+        return ExitCode::from(INIT_FAILED);
+    };
+    let text = String::new();
+    let mut report = Report { file, text };
+    let code = run(&mut report).unwrap_or_else(|error| {
+        signals::kill_and_reap_others();
+        let _ = report.add(&format!("lost {error}"));
         INIT_FAILED
     });
     // The engine also observes both, unless it crashes.
     if has_oom_kills() {
-        let _ = report("oom");
+        let _ = report.add("oom");
     }
-    let _ = report(&format!("exit {code}"));
+    let _ = report.add(&format!("exit {code}"));
     ExitCode::from(code)
 }
 
-fn run() -> io::Result<u8> {
-    report("starting")?;
+fn run(report: &mut Report) -> io::Result<u8> {
+    report.add("starting")?;
     let mut args = std::env::args_os().skip(1);
     let limit = args.next().and_then(|arg| arg.to_str()?.parse().ok());
     let program = args.next().unwrap_or_default();
@@ -76,11 +95,11 @@ fn run() -> io::Result<u8> {
         Ok(child) => child,
         Err(error) => {
             let (code, reason) = exec_error::of(&program, &error, &path());
-            report(&format!("failed {code} {reason}"))?;
+            report.add(&format!("failed {code} {reason}"))?;
             return Ok(code);
         }
     };
-    report("started")?;
+    report.add("started")?;
     let output_limit = Arc::new(OutputLimit::new(limit.unwrap_or(u64::MAX)));
     let mut copiers = Vec::new();
     if let (Some(out), Some(err)) = (child.stdout.take(), child.stderr.take()) {
@@ -93,11 +112,11 @@ fn run() -> io::Result<u8> {
     let mut reported = Ok(());
     for copier in copiers {
         if let Err(reason) = copier.finish() {
-            reported = reported.and(report(&format!("lost {reason}")));
+            reported = reported.and(report.add(&format!("lost {reason}")));
         }
     }
     // An error means that the agent misses a line. The exit code is still the program's.
-    let _ = reported.and_then(|()| report("complete"));
+    let _ = reported.and_then(|()| report.add("complete"));
     Ok(exit_code(status))
 }
 
@@ -134,13 +153,14 @@ fn has_oom_kills() -> bool {
     })
 }
 
-fn report(line: &str) -> io::Result<()> {
-    let line: String = line
-        .chars()
-        .filter(|character| !character.is_control())
-        .collect();
-    let mut status = File::options().append(true).open(STATUS)?;
-    status.write_all(format!("{line}\n").as_bytes())
+impl Report {
+    fn add(&mut self, line: &str) -> io::Result<()> {
+        let printable = line.chars().filter(|character| !character.is_control());
+        self.text.extend(printable.chain(['\n']));
+        // Truncating first would lose the record of the start if this process is killed.
+        let written = self.file.write_all_at(self.text.as_bytes(), 0);
+        written.and(self.file.set_len(self.text.len() as u64))
+    }
 }
 
 /// The exit code in shell convention: 128 + signal number for a killed program.

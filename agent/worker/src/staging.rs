@@ -7,7 +7,8 @@ mod address;
 mod download;
 mod s3;
 
-use std::io;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use agent_core::error_chain::error_chain;
 use model::Bytes;
 use model::assignment::Assignment;
 use model::staging::{Input, Output, Source, StagingAccess};
+use nix::errno::Errno;
 use safepath::{CopyOptions, Credentials, PathError, Root};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
@@ -35,7 +37,26 @@ const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bytes of inputs after which the free disk space is checked again.
 const SPACE_CHECK_BYTES: u64 = 4 << 20;
 
-/// The inputs or the outputs of one attempt. Errors are messages for its user.
+/// Errors of the operating system that no job causes.
+const NODE_ERRORS: [Errno; 7] = [
+    Errno::ENOSPC,
+    Errno::EIO,
+    Errno::EROFS,
+    Errno::ESTALE,
+    Errno::EMFILE,
+    Errno::ENFILE,
+    Errno::ENOMEM,
+];
+
+/// Why a transfer has failed.
+pub(crate) struct TransferError {
+    /// For the user of the job.
+    pub(crate) message: String,
+    /// True if the node is at fault, so that another node may succeed.
+    pub(crate) is_node_fault: bool,
+}
+
+/// The inputs or the outputs of one attempt.
 pub(crate) struct Transfer {
     assignment: Arc<Assignment>,
     attempt_dir: AttemptDir,
@@ -49,8 +70,8 @@ pub(crate) async fn run<T: Send + 'static>(
     (assignment, attempt_dir, ids): (Arc<Assignment>, AttemptDir, Credentials),
     limit: Duration,
     stopped: impl Future<Output = ()>,
-    work: impl FnOnce(&Transfer) -> Result<T, String> + Send + 'static,
-) -> Option<Result<T, String>> {
+    work: impl FnOnce(&Transfer) -> Result<T, TransferError> + Send + 'static,
+) -> Option<Result<T, TransferError>> {
     let (abort_tx, abort) = watch::channel(None);
     let (result_tx, mut result) = oneshot::channel();
     let transfer = Transfer {
@@ -62,7 +83,7 @@ pub(crate) async fn run<T: Send + 'static>(
     let thread = std::thread::Builder::new().name("staging".into());
     // Sending fails if nobody waits any more.
     if let Err(error) = thread.spawn(move || drop(result_tx.send(work(&transfer)))) {
-        return Some(Err(format!("cannot start a thread: {error}")));
+        return Some(Err(node_fault(format!("cannot start a thread: {error}"))));
     }
     let timed_out = tokio::select! {
         result = &mut result => {
@@ -75,7 +96,7 @@ pub(crate) async fn run<T: Send + 'static>(
     let reason = format!("not complete within {seconds} s (--time includes inputs and outputs)");
     abort_tx.send_replace(Some(reason.clone()));
     let result = timeout(ABORT_TIMEOUT, result).await.ok();
-    timed_out.then(|| result.and_then(Result::ok).unwrap_or(Err(reason)))
+    timed_out.then(|| result.and_then(Result::ok).unwrap_or(Err(reason.into())))
 }
 
 impl Transfer {
@@ -85,14 +106,15 @@ impl Transfer {
         secrets: &[SecretFile],
         storage: &AttemptDirs,
         quota: &mut QuotaReservation,
-    ) -> Result<(), String> {
+    ) -> Result<(), TransferError> {
         let (mut total, mut next_check) = (0, 0);
         let mut reserve = |bytes| {
             self.count(&mut total, bytes)?;
             if total >= next_check {
                 next_check = total + SPACE_CHECK_BYTES;
                 if storage.is_low_on_space() {
-                    return Err(io::Error::other("the node is short of disk space"));
+                    let reason = "the node is short of disk space";
+                    return Err(io::Error::new(ErrorKind::StorageFull, reason));
                 }
             }
             quota.grow(bytes)
@@ -106,14 +128,15 @@ impl Transfer {
             let input = input.for_task(self.assignment.attempt.task);
             self.fetch(&input, secrets, &mut options).map_err(|cause| {
                 let source = input.source.split('?').next().unwrap_or_default();
-                format!("input {source}: {cause}")
+                let message = format!("input {source}: {}", cause.message);
+                TransferError { message, ..cause }
             })?;
         }
         Ok(())
     }
 
     /// Copies all outputs to their volumes, even if one fails. Returns the first error. Blocks.
-    pub(crate) fn copy_outputs(&self) -> Result<(), String> {
+    pub(crate) fn copy_outputs(&self) -> Result<(), TransferError> {
         let mut total = 0;
         let mut options = CopyOptions {
             temporary_name: &self.temporary_name(),
@@ -125,7 +148,8 @@ impl Transfer {
             let output = output.for_task(self.assignment.attempt.task);
             let copied = self.copy(&output, &mut options);
             let Output { path, destination } = output;
-            let copied = copied.map_err(|cause| format!("output {path}:{destination}: {cause}"));
+            let copied = copied
+                .map_err(|cause| format!("output {path}:{destination}: {}", cause.message).into());
             first_error = first_error.and(copied);
         }
         first_error
@@ -136,7 +160,7 @@ impl Transfer {
         input: &Input,
         secrets: &[SecretFile],
         options: &mut CopyOptions<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), TransferError> {
         let (work, to) = (self.work()?, Path::new(&input.path));
         let url = match Source::parse(&input.source)? {
             Source::Volume(found) => {
@@ -154,14 +178,14 @@ impl Transfer {
         work.copy_stream(download, to, options).map_err(describe)
     }
 
-    fn copy(&self, output: &Output, options: &mut CopyOptions<'_>) -> Result<(), String> {
+    fn copy(&self, output: &Output, options: &mut CopyOptions<'_>) -> Result<(), TransferError> {
         let (from, to) = (Path::new(&output.path), output.target());
         let volume = self.volume(output.volume(), true)?;
         let copied = volume.copy_from(&self.work()?, from, Path::new(&to), options);
         copied.map_err(describe)
     }
 
-    fn work(&self) -> Result<Root, String> {
+    fn work(&self) -> Result<Root, TransferError> {
         Root::open(&self.attempt_dir.work(), self.ids.clone()).map_err(describe)
     }
 
@@ -170,13 +194,16 @@ impl Transfer {
         access.ok_or("the assignment grants no access")
     }
 
-    fn volume(&self, name: &str, is_written: bool) -> Result<Root, String> {
+    fn volume(&self, name: &str, is_written: bool) -> Result<Root, TransferError> {
         let volume = self.access()?.volumes.get(name);
         let volume = volume.filter(|volume| volume.writable || !is_written);
         let volume = volume.ok_or_else(|| format!("access to volume {name} was revoked"))?;
-        // The error would reveal the path on the node.
-        Root::open_configured(Path::new(&volume.host_path), self.ids.clone())
-            .map_err(|_| format!("the directory of volume {name} does not exist on this node"))
+        let path = Path::new(&volume.host_path);
+        Root::open_configured(path, self.ids.clone()).map_err(|error| TransferError {
+            // The error would reveal the path on the node.
+            message: format!("the directory of volume {name} does not exist on this node"),
+            is_node_fault: matches!(error, PathError::System { .. }) && !is_up_to_a_user(path),
+        })
     }
 
     fn temporary_name(&self) -> String {
@@ -207,9 +234,43 @@ impl Transfer {
     }
 }
 
-fn describe(error: PathError) -> String {
-    match error {
-        PathError::Reader(cause) => cause.to_string(),
-        other => error_chain(&other),
+impl<T: Into<String>> From<T> for TransferError {
+    /// An error that the job has caused, or a server that it names.
+    fn from(message: T) -> TransferError {
+        TransferError {
+            message: message.into(),
+            is_node_fault: false,
+        }
+    }
+}
+
+fn node_fault(message: String) -> TransferError {
+    TransferError {
+        message,
+        is_node_fault: true,
+    }
+}
+
+/// True if the last part of a path that exists belongs to a user, as in `/home/$USER/data`. That
+/// user could otherwise make the node look faulty.
+fn is_up_to_a_user(path: &Path) -> bool {
+    let existing = path.ancestors().find_map(|it| it.symlink_metadata().ok());
+    let daemon = nix::unistd::geteuid().as_raw();
+    existing.is_some_and(|it| it.uid() != 0 && it.uid() != daemon)
+}
+
+fn describe(error: PathError) -> TransferError {
+    let is_of_node = |cause: &io::Error| {
+        let errno = cause.raw_os_error().map(Errno::from_raw);
+        cause.kind() == ErrorKind::StorageFull || errno.is_some_and(|it| NODE_ERRORS.contains(&it))
+    };
+    let (message, is_node_fault) = match error {
+        PathError::Reader(cause) => (cause.to_string(), is_of_node(&cause)),
+        PathError::System { ref source, .. } => (error_chain(&error), is_of_node(source)),
+        other => (error_chain(&other), false),
+    };
+    TransferError {
+        message,
+        is_node_fault,
     }
 }

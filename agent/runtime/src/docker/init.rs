@@ -1,8 +1,8 @@
 //! The host side of the container init (PID 1, `init/main.rs`): its executable, its bind
 //! mounts and its report.
 //!
-//! The job can write to these files too. Only its own user reads what they contain, and a reported
-//! start error counts only once the container has exited ([`InitReport::start_error`]).
+//! The job can write to these files too, until the init replaces the report at its exit. So a start
+//! error counts only then ([`InitReport::start_error`]), and nothing waits for the report alone.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read};
@@ -186,6 +186,19 @@ impl Init {
     }
 }
 
+/// True if this process of the host is an init that has started its program. A job can erase that
+/// from the report, but not the threads that copy its output.
+pub(super) fn has_started_program(pid: u32) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|text| is_copying_output(&text))
+}
+
+/// Before it executes the init, the process is the OCI runtime, which has threads too.
+fn is_copying_output(status: &str) -> bool {
+    let field = |name| status.lines().find_map(|line| line.strip_prefix(name));
+    let threads = field("Threads:").and_then(|count| count.trim().parse::<u32>().ok());
+    field("Name:").map(str::trim) == PATH.rsplit('/').next() && threads > Some(1)
+}
+
 impl InitReport {
     /// Why the program could not be started, if the container exited with the reported exit code.
     /// While the container is running the report proves nothing, because the job may have written
@@ -297,5 +310,13 @@ mod tests {
         assert!(missing_output_of("started\n").unwrap().contains("killed"));
         let disk_full = missing_output_of("started\nlost disk full\ncomplete\n");
         assert_eq!(disk_full.unwrap(), "disk full");
+    }
+
+    #[test]
+    fn only_threads_of_the_init_show_a_start() {
+        let status = |name, threads| format!("Name:\t{name}\nPid:\t7\nThreads:\t{threads}\n");
+        assert!(is_copying_output(&status("init", 3)));
+        assert!(!is_copying_output(&status("init", 1)));
+        assert!(!is_copying_output(&status("runc:[2:INIT]", 6)));
     }
 }

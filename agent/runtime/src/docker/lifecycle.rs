@@ -39,10 +39,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Bounds of the exponential backoff for polling the init's report after a start.
 const REPORT_POLL_MIN: Duration = Duration::from_millis(1);
 const REPORT_POLL_MAX: Duration = Duration::from_millis(100);
-/// After this time without a report a running container counts as started.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A container that has run for longer has started its program, whatever its report says. A job
-/// could otherwise forge a failed start, which is not charged.
+/// that gets its init killed could otherwise forge a failed start, which is not charged.
 const FAILED_START_MAX: Millis = Millis::seconds(2);
 /// Permissions of the output files of an exited attempt.
 const OUTPUT_MODE: u32 = 0o640;
@@ -302,11 +300,11 @@ impl DockerRuntime {
         }
     }
 
-    /// Waits until the init reports that it has executed the program, or failed to. A started
-    /// container alone does not show that.
+    /// Waits until the init has executed the program, or failed to. A started container alone does
+    /// not show that. Limits and stop requests wait meanwhile, so the job must not delay it.
     async fn wait_exec(&self, attempt_dir: &AttemptDir) -> Result<StartInfo, RuntimeError> {
         let mut interval = REPORT_POLL_MIN;
-        let started_at = Instant::now();
+        let deadline = Instant::now() + Duration::from_millis(FAILED_START_MAX.0);
         loop {
             // Inspect before reading the report: an init that has exited wrote its report before.
             let info = self.must_find(attempt_dir).await?;
@@ -320,7 +318,10 @@ impl DockerRuntime {
                         None => Ok(info.started),
                     };
                 }
-                if report.started || started_at.elapsed() >= REPORT_TIMEOUT {
+                if report.started
+                    || self.runs_program(attempt_dir, &info)
+                    || Instant::now() >= deadline
+                {
                     return Ok(info.started);
                 }
                 if Instant::now() >= next_inspect {
@@ -330,6 +331,15 @@ impl DockerRuntime {
                 interval = (interval * 2).min(REPORT_POLL_MAX);
             }
         }
+    }
+
+    /// True if the host shows that the program was started. False if the engine is on another host.
+    fn runs_program(&self, attempt_dir: &AttemptDir, info: &ContainerInfo) -> bool {
+        let ContainerPhase::Running { pid } = info.phase else {
+            return false;
+        };
+        let cgroup = || self.cgroup(attempt_dir);
+        init::has_started_program(pid) && cgroup().is_some_and(|it| it.pids().contains(&pid))
     }
 
     /// Waits for the container to exit. The engine's answer to a wait request is only a hint; the

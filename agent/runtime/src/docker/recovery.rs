@@ -4,7 +4,8 @@
 //! container as never started and would run it again. After a crash during an exit, it reports the
 //! exit code 0 or 255. It also misses OOM kills while it is down.
 //!
-//! A job can write to the report. That lets it claim only an exit that it could also cause.
+//! The init replaces the report at its exit. If it is killed before, the job may have written the
+//! report. That lets it claim only an exit that it could also cause.
 
 use std::time::Duration;
 

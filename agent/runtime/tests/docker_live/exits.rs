@@ -89,6 +89,22 @@ async fn oom_kill_is_reported_for_every_exit_code() {
 }
 
 #[tokio::test]
+async fn job_cannot_forge_the_report_of_its_init() {
+    let fixture = Fixture::new().await;
+    for (job, exit_code) in [(1, 127), (2, 0)] {
+        // The padding would hide lines that the init appends.
+        let forge = format!(
+            "exec 3>/.godocker/status; chmod 0 /.godocker/status
+            printf 'starting\\nfailed 127 forged\\noom\\nexit 3\\n%5000s\\n' x >&3
+            exit {exit_code}"
+        );
+        let attempt_dir = fixture.attempt_dir(job, 10);
+        let exit = fixture.run(&attempt_dir, script(&forge)).await;
+        assert_eq!(exit, code(exit_code));
+    }
+}
+
+#[tokio::test]
 async fn term_handler_determines_exit_code() {
     let fixture = Fixture::new().await;
     let attempt_dir = fixture.attempt_dir(1, 10);

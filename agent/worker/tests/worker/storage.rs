@@ -2,6 +2,7 @@
 //! collection, and what happens while the storage is not mounted.
 
 mod chown;
+mod inputs;
 mod retention;
 
 use std::collections::BTreeSet;

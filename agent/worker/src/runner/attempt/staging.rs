@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use agent_core::outcome::{AttemptOutcome, input_failed};
+use agent_core::outcome::{AttemptOutcome, input_failed, not_started};
 use agent_core::runtime_error::RuntimeError;
 use model::attempt::Outcome;
 use model::limits::OUTPUT_TIMEOUT_MIN;
@@ -18,7 +18,7 @@ use transport::message::SecretFile;
 use super::AttemptRunner;
 use crate::files::disk_usage::QuotaReservation;
 use crate::runner::prestart::create_dirs;
-use crate::staging::{self, TRANSFER_TIMEOUT, Transfer};
+use crate::staging::{self, TRANSFER_TIMEOUT, Transfer, TransferError};
 use crate::state_db::StateDbError;
 
 /// The inputs of an attempt, once they are in its directory.
@@ -81,7 +81,11 @@ impl AttemptRunner {
                 self.inputs = Some(FetchedInputs { duration, _quota });
                 Ok(())
             }
-            Some(Err(message)) => self.finalize(input_failed(message)).await,
+            // There is no container yet, so the task can be requeued.
+            Some(Err(error)) if error.is_node_fault => {
+                self.finalize(not_started(&error.message)).await
+            }
+            Some(Err(error)) => self.finalize(input_failed(error.message)).await,
             None => Ok(()),
         }
     }
@@ -108,8 +112,8 @@ impl AttemptRunner {
         let deadline = self.time_limit_deadline(self.assignment.spec.grace_period);
         let remaining = deadline.map_or(TRANSFER_TIMEOUT, |deadline| deadline - Instant::now());
         let limit = remaining.max(Duration::from_millis(OUTPUT_TIMEOUT_MIN.0));
-        if let Err(message) = self.transfer(limit, Transfer::copy_outputs).await? {
-            result.add_note(&message);
+        if let Err(error) = self.transfer(limit, Transfer::copy_outputs).await? {
+            result.add_note(&error.message);
             if result.outcome == Outcome::Succeeded {
                 result.outcome = Outcome::OutputFailed;
             }
@@ -142,11 +146,11 @@ impl AttemptRunner {
     async fn transfer<T: Send + 'static>(
         &self,
         limit: Duration,
-        work: impl FnOnce(&Transfer) -> Result<T, String> + Send + 'static,
-    ) -> Option<Result<T, String>> {
+        work: impl FnOnce(&Transfer) -> Result<T, TransferError> + Send + 'static,
+    ) -> Option<Result<T, TransferError>> {
         let ids = match AttemptMeta::of(&self.assignment, self.shared.options.default_ids).ids() {
             Ok(ids) => ids,
-            Err(error) => return Some(Err(error.to_string())),
+            Err(error) => return Some(Err(error.to_string().into())),
         };
         let attempt = (self.assignment.clone(), self.attempt_dir.clone(), ids);
         staging::run(
