@@ -32,7 +32,7 @@ pub(crate) const LOG_GROUP_MAX: usize = 512;
 /// Attempts to read entries from disk while the log is truncated or purged concurrently.
 pub(crate) const LOG_READS_MAX: usize = 8;
 /// Bytes of cached entries that are already on disk.
-pub(crate) const CACHE_BYTES_MAX: usize = 16 << 20;
+pub(crate) const CACHE_BYTES_MAX: usize = 4 << 20;
 /// Number of cached entries that are already on disk.
 pub(crate) const CACHE_ENTRIES_MAX: usize = 16_384;
 /// How long a watermark may stay unsynced.
