@@ -316,7 +316,7 @@ impl Runner {
 impl Shared {
     /// Spawns the task of an attempt. It ends when the attempt is removed.
     fn run(self: Arc<Self>, handle: AttemptHandle) {
-        // The future has about 3 KiB: boxed, so that it is moved only once.
+        // The future has some KiB: boxed, so that it is moved only once. Its rare steps are boxed too.
         tokio::spawn(Box::pin(attempt::AttemptRunner::new(self, handle).run()));
     }
 }

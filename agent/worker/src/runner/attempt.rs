@@ -155,7 +155,7 @@ impl AttemptRunner {
             let next = fail_if_container_missing(next, self.start_requested, cause);
             let next = wait_if_previous_remain(next, any_remaining(&self.previous_attempts));
             match fail_if_retries_exhausted(next, &self.tries) {
-                Action::Create if self.needs_inputs() => self.fetch_inputs().await?,
+                Action::Create if self.needs_inputs() => Box::pin(self.fetch_inputs()).await?,
                 Action::Create => self.create().await?,
                 Action::Start => self.start().await?,
                 Action::WaitForPrevious => self.wait_for_previous().await,

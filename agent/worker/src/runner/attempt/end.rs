@@ -41,7 +41,7 @@ impl AttemptRunner {
         }
         let results = self.read_results(&mut result).await;
         if self.assignment.spec.staging.is_some() {
-            match self.copy_outputs(result).await {
+            match Box::pin(self.copy_outputs(result)).await {
                 Some(copied) => (result, at) = (copied, clock::now()),
                 // The next action finalizes the attempt again, with the new stop request.
                 None => return Ok(()),
