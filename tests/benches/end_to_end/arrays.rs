@@ -1,13 +1,15 @@
 //! Job arrays: the throughput of one, and the time to submit and cancel a large one meanwhile.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use api_types::job_request::JobRequest;
+use nix::time::clock_getcpuclockid;
+use nix::unistd::Pid;
 use tests::cluster::Cluster;
 
 use crate::Bench;
 use crate::job_throughput::wait_idle;
-use crate::report::{Better, millis, percentile, print_times, rate};
+use crate::report::{Better, millis, percentile, print_line, print_times, rate};
 use crate::rest::{HeadClient, job};
 
 const TASKS: usize = 100_000;
@@ -20,14 +22,29 @@ fn array(indices: &str) -> JobRequest {
     }
 }
 
+/// Returns the CPU time that each node has used.
+fn cpu_times(cluster: &Cluster) -> anyhow::Result<Vec<(String, Duration)>> {
+    let nodes = cluster.heads().into_iter().chain(cluster.ready_nodes()?);
+    let times = nodes.map(|node| {
+        let clock = clock_getcpuclockid(Pid::from_raw(cluster.node(&node)?.pid))?;
+        Ok((node, clock.now()?.into()))
+    });
+    times.collect()
+}
+
 pub(crate) fn measure(bench: &mut Bench, cluster: &Cluster) -> anyhow::Result<()> {
     let client = HeadClient::of_leader(cluster)?;
     let (mut accepts, mut cancels) = (Vec::new(), Vec::new());
     let elapsed = bench.runtime.block_on(async {
+        let before = cpu_times(cluster)?;
         let began = Instant::now();
         client.submit(&array(&format!("1-{TASKS}"))).await?;
         wait_idle(&client).await?;
         let elapsed = began.elapsed();
+        for ((node, after), (_, before)) in cpu_times(cluster)?.into_iter().zip(before) {
+            let per_task = (after - before) / u32::try_from(TASKS)?;
+            print_line(&format!("{node}: {per_task:.0?} of CPU for each task"));
+        }
         let load = client.submit(&array("1-100000000%20")).await?;
         for _ in 0..ROUNDS {
             let began = Instant::now();
