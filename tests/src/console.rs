@@ -35,6 +35,11 @@ pub struct Step {
     pub expected: Vec<String>,
 }
 
+/// Splits a command line without quotes into its arguments.
+pub fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
 /// Parses the console blocks of a page.
 pub fn blocks(page: &str) -> Vec<Vec<Step>> {
     let fenced = page.split("\n```").enumerate();
@@ -96,12 +101,10 @@ pub fn line_matches(expected: &str, output: &str) -> bool {
 /// # Errors
 /// If it differs, with both texts.
 pub fn compare(step: &Step, output: &[String]) -> anyhow::Result<()> {
-    let is_relevant = |line: &&String| !is_progress(line) || step.expected.contains(line);
-    let output: Vec<&String> = output.iter().filter(is_relevant).collect();
+    let output = without_progress(output, &step.expected);
     let mut pairs = step.expected.iter().zip(&output);
     let matches = step.expected.len() == output.len()
         && pairs.all(|(expected, output)| line_matches(expected, output));
-    let output: Vec<&str> = output.iter().map(|line| line.as_str()).collect();
     ensure!(
         matches,
         "`{}` printed\n{}\nbut the page shows\n{}",
@@ -112,9 +115,15 @@ pub fn compare(step: &Step, output: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// True for a line that `goctl` prints only if a job starts slowly, whatever reason it gives.
-fn is_progress(line: &str) -> bool {
-    line_matches("job … is pending: …", line) || line_matches("job … is starting; …", line)
+/// Removes the lines that `goctl` prints only if a job starts slowly, unless they are expected.
+fn without_progress<'a>(output: &'a [String], expected: &[String]) -> Vec<&'a str> {
+    let is_progress = |line: &str| {
+        line_matches("job … is pending: …", line) || line_matches("job … is starting; …", line)
+    };
+    let relevant = output
+        .iter()
+        .filter(|line| !is_progress(line) || expected.contains(line));
+    relevant.map(String::as_str).collect()
 }
 
 /// Input for a prompt.
@@ -263,8 +272,7 @@ impl ConsoleSession {
                 answered_up_to = text.len();
                 terminal.write_all(format!("{}\n", answer.text).as_bytes())?;
             }
-            let is_relevant = |line: &&String| !is_progress(line) || expected.contains(line);
-            let printed = lines(&text).iter().filter(is_relevant).count();
+            let printed = without_progress(&lines(&text), expected).len();
             if interrupt.is_some_and(|above| printed >= above.len()) && text.ends_with('\n') {
                 interrupt = None;
                 terminal.write_all(b"\x03")?;

@@ -1,7 +1,6 @@
 //! Gives a cluster a large history, and adds a head to it.
 
-use std::hash::{BuildHasher, RandomState};
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::SocketAddr;
 use std::process::Command as Process;
 use std::sync::Arc;
 
@@ -23,6 +22,7 @@ use transport::tls::{Ca, NodeKey};
 use transport::{Endpoint, Identity};
 
 use crate::cluster::{Cluster, Layout, binary, eventually};
+use crate::ports::free_address;
 
 /// The only head of a [`layout`].
 pub const FIRST_HEAD: &str = "head-1";
@@ -143,21 +143,6 @@ impl NewHead {
             Ok((status.role == "follower" && status.applied == status.last_log).then_some(()))
         })
     }
-}
-
-/// Returns an address that is free for TCP and UDP. Its port is below those of `goagent dev` and
-/// the ephemeral ones, which other tests could take before a node binds it.
-///
-/// # Errors
-/// If there is none.
-pub fn free_address() -> anyhow::Result<SocketAddr> {
-    eventually("a port is free", || {
-        let offset = u16::try_from(RandomState::new().hash_one(0_u8) % 5_000)?;
-        let address = SocketAddr::from(([127, 0, 0, 1], 10_000 + offset));
-        TcpListener::bind(address)?;
-        UdpSocket::bind(address)?;
-        Ok(Some(address))
-    })
 }
 
 /// An endpoint for a head without peers.

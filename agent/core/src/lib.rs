@@ -23,3 +23,6 @@ pub mod session_state;
 pub mod status_updates;
 pub mod update_inbox;
 pub mod worker_view;
+
+/// The `User-Agent` header of all HTTP requests of the daemon.
+pub const USER_AGENT: &str = concat!("goagent/", env!("CARGO_PKG_VERSION"));

@@ -255,6 +255,8 @@ async fn policy_can_be_shown_and_changed() {
         .await
         .expect(200);
     // Only administrators see this part.
+    assert_eq!(policy.get("notifications"), None);
+    assert_eq!(changed["notifications"]["mail_interval_seconds"], 600);
     policy["notifications"] = changed["notifications"].clone();
     assert_eq!(changed, policy);
     assert_eq!(head.store.read().policy().timeouts.lease.0, 90_000);

@@ -1,5 +1,7 @@
-//! IP networks in CIDR notation, and which addresses are public.
+//! IP networks in CIDR notation, and which addresses the daemon may connect to for a user:
+//! protection against server-side request forgery.
 
+use alloc::string::String;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use core::str::FromStr;
 
@@ -71,8 +73,31 @@ impl FromStr for IpNetwork {
     }
 }
 
+/// True if the address is in one of the `networks`, or is public and `allow_public` is set.
+///
+/// An address of the node itself (`is_local`) and a link-local one, as the metadata services of
+/// clouds have, must be listed as a single address.
+pub fn is_allowed(
+    address: IpAddr,
+    is_local: bool,
+    networks: &[String],
+    allow_public: bool,
+) -> bool {
+    let address = address.to_canonical();
+    if is_local || matches!(address, IpAddr::V4(v4) if v4.is_link_local()) {
+        return networks.iter().any(|listed| listed.parse() == Ok(address));
+    }
+    any_contains(networks, address) || allow_public && is_public(address)
+}
+
+/// True if the address is in one of the networks. Ignores those that do not parse.
+pub(crate) fn any_contains(networks: &[String], address: IpAddr) -> bool {
+    let mut networks = networks.iter().flat_map(|text| text.parse::<IpNetwork>());
+    networks.any(|network| network.contains(address))
+}
+
 /// True for an address of the internet: not loopback, link-local, private, multicast or reserved.
-pub fn is_public(address: IpAddr) -> bool {
+fn is_public(address: IpAddr) -> bool {
     let is_in = |network: IpAddr, prefix| {
         let network = IpNetwork {
             address: network,
@@ -107,6 +132,24 @@ mod tests {
             for address in addresses.split(' ') {
                 assert_eq!(is_public(address.parse().unwrap()), expected, "{address}");
             }
+        }
+    }
+
+    #[test]
+    fn address_must_be_listed_or_public() {
+        let networks = ["10.1.0.0/16", "169.0.0.0/8", "10.1.0.2"].map(String::from);
+        for (address, is_local, allow_public, expected) in [
+            ("1.1.1.1", false, true, true),
+            ("1.1.1.1", false, false, false),
+            ("1.1.1.1", true, true, false),
+            ("10.1.2.3", false, false, true),
+            ("10.1.2.3", true, false, false),
+            ("10.1.0.2", true, false, true),
+            ("10.2.2.3", false, true, false),
+            ("169.254.169.254", false, true, false),
+        ] {
+            let actual = is_allowed(address.parse().unwrap(), is_local, &networks, allow_public);
+            assert_eq!(actual, expected, "{address} {is_local} {allow_public}");
         }
     }
 

@@ -139,7 +139,7 @@ fn write_digest(out: &mut String, name: &str, digest: &Digest) -> Result<()> {
 pub(super) fn reachable(state: &State, args: &mut Args) -> Result<String> {
     let mut out = String::from("reachable:");
     for address in args.rest() {
-        if (state.policy().notifications).allows_webhook_to(address.parse()?) {
+        if (state.policy().notifications).allows_webhook_to(address.parse()?, false) {
             write!(out, " {address}")?;
         }
     }

@@ -5,8 +5,9 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 use tests::cluster::{Cluster, Layout, binary, eventually};
 use tests::live_cluster::tolerate_stalls;
+use tests::ports::free_address;
 
-use crate::fixture::{free_address, wait_state};
+use crate::fixture::wait_state;
 
 /// Jobs before and after a failover.
 const JOBS: usize = 4;

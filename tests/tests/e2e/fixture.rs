@@ -1,8 +1,7 @@
-//! Waits for the states of jobs, and finds free ports.
+//! Waits for the states of jobs.
 
 use serde_json::Value;
 use tests::cluster::{Cluster, Permanent, eventually};
-pub(crate) use tests::large_history::free_address;
 
 /// Waits until a job has this state, and returns it. Fails at once if it finishes in another one.
 pub(crate) fn wait_state(cluster: &Cluster, id: u64, state: &str) -> anyhow::Result<Value> {

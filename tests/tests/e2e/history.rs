@@ -2,6 +2,7 @@
 
 use anyhow::ensure;
 use tests::cluster::{Cluster, eventually};
+use tests::console::words;
 use tests::large_history::{self, NEW_HEAD, NewHead};
 use tests::live_cluster::tolerate_stalls;
 
@@ -13,10 +14,6 @@ const ENV: [(&str, &str); 2] = [
     ("GODOCKER_RAFT__SNAPSHOT_THRESHOLD", "5"),
     ("GODOCKER_RAFT__TRAILING_LOGS", "1"),
 ];
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
 
 #[test]
 fn new_head_fetches_the_history_and_retention_purges_it() -> anyhow::Result<()> {

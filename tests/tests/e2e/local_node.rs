@@ -7,8 +7,7 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context, ensure};
 use tempfile::TempDir;
 use tests::cluster::{Permanent, binary, eventually};
-
-use crate::fixture::free_address;
+use tests::ports::free_address;
 
 /// The result of a `goagent` command.
 #[derive(Debug)]

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::client::Client;
 use tests::cluster::{Cluster, Layout, eventually};
+use tests::console::words;
 use tests::live_cluster::tolerate_stalls;
 
 use crate::ca::TestCa;
@@ -72,8 +73,7 @@ impl Site {
 
     /// Runs `goctl` in the directory of the servers.
     fn goctl(&self, line: &str) -> anyhow::Result<String> {
-        let args: Vec<&str> = line.split(' ').collect();
-        let mut command = self.cluster.goctl_command(&args)?;
+        let mut command = self.cluster.goctl_command(&words(line))?;
         let output = command.current_dir(self.dir.path()).output()?;
         ensure!(output.status.success(), "{line}: {output:?}");
         Ok(String::from_utf8(output.stdout)?)
@@ -176,8 +176,9 @@ fn mail_is_sent_only_over_verified_tls_and_explains_the_failure() -> anyhow::Res
 
     let shown = site.use_mail_server("tls", "tls")?;
     ensure!(!shown.contains(PASSWORD), "{shown}");
-    site.submit("--notify time50,fail --time 4s --grace 1s", "sleep 600")?;
+    site.submit("--notify time50,fail --time 24s --grace 1s", "sleep 600")?;
     site.wait_for("tls", "used 50% of its time limit")?;
+    site.goctl("update 2 --time 1s")?;
     site.wait_for("tls", "goctl rerun 2 --time TIME")?;
 
     let id = site.submit("--notify end --array 1-30", "true")?;

@@ -216,7 +216,7 @@ async fn start_that_the_engine_lost_is_not_repeated() {
     let deadline = Instant::now() + TEST_TIMEOUT;
     while !std::fs::read(running.work().join("runs")).is_ok_and(|runs| !runs.is_empty()) {
         assert!(Instant::now() < deadline, "the job does not start");
-        tokio::task::yield_now().await;
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
     engine.crash_and_restart(|| {
         for (state, file) in before_start {
@@ -243,10 +243,12 @@ async fn start_that_the_engine_lost_is_not_repeated() {
     assert!(cgroup.pids().is_empty());
     // Even a start that the agent did not request runs nothing.
     let ids = run(docker(&engine.socket).args(["ps", "--all", "--quiet"]));
-    let _ = docker(&engine.socket)
-        .args(["start", "--attach"])
-        .args(ids.lines().last())
-        .output();
+    assert_eq!(ids.lines().count(), 2);
+    for id in ids.lines() {
+        run(docker(&engine.socket).args(["start", id]));
+        run(docker(&engine.socket).args(["wait", id]));
+    }
+    assert_eq!(read_text(&running.work().join("runs")), "run\n");
     assert_eq!(fixture.runtime.wait(&exited).await.unwrap().code, Some(7));
     assert_eq!(read_text(&exited.work().join("runs")), "run\n");
     drop(fixture);

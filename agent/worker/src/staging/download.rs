@@ -134,7 +134,7 @@ async fn get(url: &Url, access: &StagingAccess) -> Result<Response, String> {
         .no_proxy()
         .redirect(Policy::none())
         .resolve_to_addrs(url.host_str().unwrap_or_default(), &addresses)
-        .user_agent(concat!("goagent/", env!("CARGO_PKG_VERSION")));
+        .user_agent(agent_core::USER_AGENT);
     if url.scheme() == "http" {
         // Skips loading the certificates of the system, which may have none.
         client = client.tls_certs_only([]);

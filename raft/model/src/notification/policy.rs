@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
+use crate::ip_network::{IpNetwork, any_contains, is_allowed};
 use crate::limits::{
     CA_BYTES_MAX, MAIL_ADDRESS_BYTES_MAX, MAIL_INTERVAL_MAX, MAIL_INTERVAL_MIN, NAME_BYTES_MAX,
     NOTIFICATION_LIST_MAX, WEBHOOK_URL_BYTES_MAX,
@@ -13,13 +14,6 @@ use crate::limits::{
 use crate::name::is_printable_name;
 use crate::project::AccessList;
 use crate::unit::Millis;
-
-/// Networks that are not globally reachable, from the IANA registries of special-purpose
-/// addresses. For IPv6: all outside `2000::/3`, and those in it that can embed an IPv4 address.
-const SPECIAL_NETWORKS: &str = "0.0.0.0/8 10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 169.254.0.0/16 \
-    172.16.0.0/12 192.0.0.0/24 192.0.2.0/24 192.88.99.0/24 192.168.0.0/16 198.18.0.0/15 \
-    198.51.100.0/24 203.0.113.0/24 224.0.0.0/3 \
-    ::/3 4000::/2 8000::/1 2001::/23 2001:db8::/32 2002::/16 3fff::/20";
 
 /// The cluster-wide policy for notifications. By default, nothing can be sent.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -96,17 +90,15 @@ impl NotificationPolicy {
         mail_domain(address).is_some_and(is_listed)
     }
 
-    /// True if webhooks may connect to this address.
-    pub fn allows_webhook_to(&self, address: IpAddr) -> bool {
-        let is_in = |network: &str| contains(network, address.to_canonical());
-        let internal = self.internal_networks.iter().map(String::as_str);
-        self.allowed_networks.iter().any(|network| is_in(network))
-            || !internal.chain(SPECIAL_NETWORKS.split(' ')).any(is_in)
+    /// True if webhooks may connect to this address. `is_local`: it is one of the sending node.
+    pub fn allows_webhook_to(&self, address: IpAddr, is_local: bool) -> bool {
+        let allow_public = !any_contains(&self.internal_networks, address);
+        is_allowed(address, is_local, &self.allowed_networks, allow_public)
     }
 
     /// The first invalid field, with what is wrong.
     pub(crate) fn error(&self) -> Option<(&'static str, String)> {
-        let is_network: fn(&str) -> bool = |text| parse_network(text).is_some();
+        let is_network: fn(&str) -> bool = |text| text.parse::<IpNetwork>().is_ok();
         let network = "a network such as 10.1.0.0/16";
         let lists = [
             (
@@ -205,35 +197,14 @@ pub(crate) fn webhook_url_error(url: &str) -> Option<String> {
 /// allowed, because mail servers may forward such addresses to another domain.
 pub(crate) fn mail_domain(address: &str) -> Option<&str> {
     let (local, domain) = address.split_once('@')?;
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_+-'".contains(&byte);
-    let is_atom = |atom: &str| !atom.is_empty() && atom.bytes().all(is_allowed);
+    let is_valid_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"_+-'".contains(&byte);
+    let is_atom = |atom: &str| !atom.is_empty() && atom.bytes().all(is_valid_byte);
     let is_valid = address.len() <= MAIL_ADDRESS_BYTES_MAX && local.split('.').all(is_atom);
     (is_valid && is_domain(domain)).then_some(domain)
 }
 
 fn is_domain(text: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-    let is_label = |label: &str| !label.is_empty() && label.bytes().all(is_allowed);
+    let is_valid_byte = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+    let is_label = |label: &str| !label.is_empty() && label.bytes().all(is_valid_byte);
     text.len() <= MAIL_ADDRESS_BYTES_MAX && text.split('.').all(is_label)
-}
-
-/// Parses `10.1.0.0/16`, or a single address.
-fn parse_network(text: &str) -> Option<(IpAddr, u32)> {
-    let (address, length) = text.split_once('/').unzip();
-    let address: IpAddr = address.unwrap_or(text).parse().ok()?;
-    let bits = if address.is_ipv4() { 32 } else { 128 };
-    let length = length.map_or(Ok(bits), str::parse).ok()?;
-    (length <= bits).then_some((address, length))
-}
-
-fn contains(network: &str, address: IpAddr) -> bool {
-    let Some((network, length)) = parse_network(network) else {
-        return false;
-    };
-    let same_bits = match (network, address) {
-        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => return false,
-    };
-    same_bits >= length
 }

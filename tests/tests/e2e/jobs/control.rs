@@ -65,9 +65,14 @@ fn suspended_task_stands_still(live: &mut LiveCluster) -> anyhow::Result<()> {
 fn check_control(mut live: LiveCluster) -> anyhow::Result<()> {
     live.cluster
         .goctl(&["admin", "policy", "set", "--max-extension", "1h"])?;
-    let script = r#"trap 'echo 7200 > "$GO_EXTEND"' USR1
+    let script = r#"trap 'echo 7200 > "$GO_EXTEND"' USR1; echo ready >&2
         until cat "$GO_EXTEND.granted" 2> /dev/null; do sleep 0.1; done"#;
-    let extended = submit(&live, &["--time", "600", "--signal", "USR1@598"], script)?;
+    let extended = submit(&live, &["--time", "1h", "--signal", "USR1@600"], script)?;
+    eventually("the job handles the signal", || {
+        Ok((live.logs(extended, &["--stderr"])? == b"ready\n").then_some(()))
+    })?;
+    live.cluster
+        .goctl(&["update", &extended.to_string(), "--time", "601"])?;
     let warned = submit(
         &live,
         &["--time", "600", "--signal", "USR1@599"],
@@ -84,12 +89,12 @@ fn check_control(mut live: LiveCluster) -> anyhow::Result<()> {
         "{job:#}"
     );
     live.wait_finished(extended)?;
-    ensure!(live.logs(extended, &[])? == b"3600\n");
+    ensure!(live.logs(extended, &["--stdout"])? == b"3600\n");
     live.wait_finished(invalid)?;
     ensure!(live.logs(invalid, &["--stdout"])? == b"0\n");
     live.wait_finished(warned)?;
     for (id, text) in [
-        (extended, "time limit 1:10:00, extended from 10:00"),
+        (extended, "time limit 1:10:01, extended from 10:01"),
         (warned, "ended by SIGUSR1, the warning of its time limit"),
     ] {
         let page = live.cluster.goctl(&["show", &id.to_string()])?;

@@ -6,6 +6,7 @@ use std::process::Command;
 use anyhow::ensure;
 use serde_json::{Value, json};
 use tests::cluster::eventually;
+use tests::console::words;
 use tests::live_cluster::{LiveCluster, shared_engine};
 
 use super::arrays::submit;
@@ -24,7 +25,7 @@ fn process_jobs_get_discovered_gpus_once_they_are_approved() -> anyhow::Result<(
     let path = format!("{}:{}", dir.path().display(), std::env::var("PATH")?);
     live.cluster.kill("worker-1")?;
     live.cluster.restart_with("worker-1", &[("PATH", &path)])?;
-    let goctl = |line: &str| live.cluster.goctl(&line.split(' ').collect::<Vec<_>>());
+    let goctl = |line: &str| live.cluster.goctl(&words(line));
     eventually("the node offers GPUs", || {
         Ok(goctl("nodes worker-1")?.contains("2 gpu; to").then_some(()))
     })?;

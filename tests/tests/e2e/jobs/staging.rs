@@ -12,14 +12,15 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tests::cluster::eventually;
+use tests::cluster::{TIMEOUT, eventually};
+use tests::console::words;
 use tests::live_cluster::LiveCluster;
 
 use super::arrays::{submit, wait_for_states};
 use super::secrets::set_secret;
 
-/// Longer than any step takes on a slow machine.
-const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+/// Less than the idle timeout of a download, which would also close its connection.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// A cluster with the writable volume `data`, and a web server that it may download from.
 struct Fixture {
@@ -83,10 +84,6 @@ impl Fixture {
     }
 }
 
-fn words(line: &str) -> Vec<&str> {
-    line.split_whitespace().collect()
-}
-
 /// Responds to one request. Returns the connection if the response is not complete.
 fn respond(mut connection: TcpStream) -> std::io::Result<Option<TcpStream>> {
     let lines = BufReader::new(&connection).lines().map_while(Result::ok);
@@ -142,16 +139,19 @@ fn result_files_are_shown(fixture: &Fixture) -> anyhow::Result<()> {
     eventually("the progress is shown", || {
         Ok(show()?.contains("25% first pass").then_some(()))
     })?;
-    let mut watch = live.cluster.goctl_command(&["watch", &id.to_string()])?;
-    let mut watch = watch.stderr(Stdio::piped()).spawn()?;
-    let mut watched = String::new();
-    BufReader::new(watch.stderr.as_mut().context("no stderr")?).read_line(&mut watched)?;
-    watch.kill()?;
-    watch.wait()?;
-    ensure!(
-        watched.contains("25% running") && watched.contains(": first pass"),
-        "{watched}"
-    );
+    eventually("goctl watch shows the progress", || {
+        let mut watch = live.cluster.goctl_command(&["watch", &id.to_string()])?;
+        let mut watch = watch.stderr(Stdio::piped()).spawn()?;
+        let mut line = String::new();
+        BufReader::new(watch.stderr.as_mut().context("no stderr")?).read_line(&mut line)?;
+        watch.kill()?;
+        watch.wait()?;
+        ensure!(
+            line.contains("25% running") && line.contains(": first pass"),
+            "{line}"
+        );
+        Ok(Some(()))
+    })?;
     let empty = tempfile::NamedTempFile::new()?;
     let put = format!("files put {id} {} work/go", empty.path().display());
     live.cluster.goctl(&words(&put))?;
@@ -246,13 +246,13 @@ fn failed_transfer_names_its_file_and_cause() -> anyhow::Result<()> {
 fn download_is_cancelled_or_repeated_without_partial_files() -> anyhow::Result<()> {
     let mut fixture = Fixture::new(LiveCluster::process()?)?;
     let cancelled = fixture.submit("--input URL/slow", "true")?;
-    let mut connection = fixture.slow.recv_timeout(STEP_TIMEOUT)?;
+    let mut connection = fixture.slow.recv_timeout(TIMEOUT)?;
     fixture
         .live
         .cluster
         .goctl(&["cancel", &cancelled.to_string()])?;
     fixture.expect(cancelled, "cancelled", "before it started")?;
-    connection.set_read_timeout(Some(STEP_TIMEOUT / 2))?;
+    connection.set_read_timeout(Some(CLOSE_TIMEOUT))?;
     ensure!(connection.read(&mut [0])? == 0, "the download continues");
     let files = fixture
         .live
@@ -261,13 +261,10 @@ fn download_is_cancelled_or_repeated_without_partial_files() -> anyhow::Result<(
     ensure!(files == json!([]), "{files:#}");
 
     let id = fixture.submit("--input URL/slow", "ls -A; cat slow")?;
-    let _interrupted = fixture.slow.recv_timeout(STEP_TIMEOUT)?;
+    let _interrupted = fixture.slow.recv_timeout(TIMEOUT)?;
     fixture.live.cluster.kill("worker-1")?;
     fixture.live.cluster.restart("worker-1")?;
-    fixture
-        .slow
-        .recv_timeout(STEP_TIMEOUT)?
-        .write_all(b"rest")?;
+    fixture.slow.recv_timeout(TIMEOUT)?.write_all(b"rest")?;
     fixture.expect(id, "succeeded", "")?;
     let output = String::from_utf8(fixture.live.logs(id, &[])?)?;
     ensure!(output == "cmd.sh\nslow\nhalfrest", "{output}");

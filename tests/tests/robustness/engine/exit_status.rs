@@ -22,6 +22,8 @@ use super::fixture::{attempts, submit};
 const ATTEMPTS: u64 = 15;
 /// Most tasks that start between two faults, unless `TASKS_BETWEEN` is set.
 const TASKS_BETWEEN_MAX: u64 = 5;
+/// The engine, the workers, and the leader are killed in turn.
+const FAULT_KINDS: u32 = 3;
 const WORKERS: [&str; 2] = ["worker-1", "worker-2"];
 
 /// Ends as [`expected`] says. In the last case, only the child process allocates memory, and it is
@@ -62,8 +64,9 @@ fn tasks_run_once_and_keep_their_exit_status() -> anyhow::Result<()> {
     let job = submit(&live, &["--array", &array, "--mem", "32M"], SCRIPT)?;
 
     let mut faults = 0;
-    while let Some(started) = wait_for_starts(&live, 1 + rng.below(between), count)? {
-        let (kills_engine, nodes) = match faults % 3 {
+    while faults < FAULT_KINDS || (started(&live)?.len() as u64) < count {
+        let mut affected = wait_for_starts(&live, 1 + rng.below(between), count)?;
+        let (kills_engine, nodes) = match faults % FAULT_KINDS {
             0 => (true, Vec::new()),
             1 => (rng.below(2) == 0, WORKERS.map(String::from).into()),
             _ => (false, vec![live.cluster.leader()?]),
@@ -73,7 +76,11 @@ fn tasks_run_once_and_keep_their_exit_status() -> anyhow::Result<()> {
             engine.kill()?;
         }
         eventually("the running tasks end during the fault", || {
-            let have_ended = started.iter().all(|dir| dir.join("ending").exists());
+            if kills_engine {
+                // A start may have been under way.
+                affected = started(&live)?;
+            }
+            let have_ended = affected.iter().all(|dir| dir.join("ending").exists());
             Ok(have_ended.then_some(()))
         })?;
         if kills_engine {
@@ -92,22 +99,13 @@ fn tasks_run_once_and_keep_their_exit_status() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until `more` further tasks have started, and returns the work directories of all that
-/// have; `None` if all `count` tasks had started before.
-fn wait_for_starts(
-    live: &LiveCluster,
-    more: u64,
-    count: u64,
-) -> anyhow::Result<Option<Vec<PathBuf>>> {
-    let before = started(live)?.len() as u64;
-    if before >= count {
-        return Ok(None);
-    }
-    let wanted = (before + more).min(count);
-    let dirs = eventually(&format!("{wanted} tasks have started"), || {
+/// Waits until `more` further tasks have started, or all `count`. Returns the work directories of
+/// all that have.
+fn wait_for_starts(live: &LiveCluster, more: u64, count: u64) -> anyhow::Result<Vec<PathBuf>> {
+    let wanted = (started(live)?.len() as u64 + more).min(count);
+    eventually(&format!("{wanted} tasks have started"), || {
         Ok(Some(started(live)?).filter(|dirs| dirs.len() as u64 >= wanted))
-    })?;
-    Ok(Some(dirs))
+    })
 }
 
 /// The work directories of all attempts whose program has started.

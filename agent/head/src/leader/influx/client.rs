@@ -49,7 +49,7 @@ impl Client {
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(WRITE_TIMEOUT)
             .redirect(Policy::none())
-            .user_agent(concat!("goagent/", env!("CARGO_PKG_VERSION")));
+            .user_agent(agent_core::USER_AGENT);
         if !config.ca_file.as_os_str().is_empty() {
             let pem = read("influxdb.ca_file", &config.ca_file)?;
             let ca =

@@ -54,7 +54,7 @@ impl WebhookClient {
             .dns_resolver(CheckingResolver(policy.clone()))
             .pool_max_idle_per_host(0)
             .tls_certs_merge(ca)
-            .user_agent(concat!("goagent/", env!("CARGO_PKG_VERSION")));
+            .user_agent(agent_core::USER_AGENT);
         let http = http.build().map_err(request_error)?;
         Ok(WebhookClient { http, policy })
     }
@@ -114,7 +114,7 @@ impl fmt::Display for InternalAddress {
 impl Error for InternalAddress {}
 
 fn check(policy: &NotificationPolicy, address: IpAddr) -> Result<(), InternalAddress> {
-    match policy.allows_webhook_to(address) {
+    match policy.allows_webhook_to(address, transport::is_local_address(address)) {
         true => Ok(()),
         false => Err(InternalAddress),
     }
