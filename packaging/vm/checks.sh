@@ -157,6 +157,44 @@ check_finish_without_goagent() {
         "$(field "$killed" .state)"
 }
 
+# A suspended job stays frozen while goagent restarts. It can be resumed, and cancelled.
+check_suspension() {
+    local job group
+    job=$(submit --wrap 'until [ -e go ]; do busybox sleep 0.2; done; exit 6')
+    wait_until is_in_state "$job" running
+    group=$(cgroup_of "$job")
+    goctl suspend "$job" >/dev/null
+    wait_until is_in_state "$job" suspended
+    signal_go "$job"
+    systemctl restart goagent
+    wait_for_service
+    expect "$KIND: suspended job after a restart" 'frozen 1' "$(grep frozen "$group/cgroup.events")"
+    goctl resume "$job" >/dev/null
+    wait_until has_finished "$job"
+    expect "$KIND: exit code of the resumed job" 6 "$(field "$job" .exit_code)"
+
+    job=$(submit --wrap 'trap "exit 9" TERM; echo ready; busybox sleep 1000 & wait')
+    wait_until has_output "$job"
+    goctl suspend "$job" >/dev/null
+    wait_until is_in_state "$job" suspended
+    goctl cancel "$job" >/dev/null
+    wait_until has_finished "$job"
+    expect "$KIND: suspended job handles the signal of its cancellation" 'cancelled 9' \
+        "$(field "$job" '"\(.state) \(.exit_code)"')"
+}
+
+has_output() { [ -n "$(goctl logs "$1")" ]; }
+
+# The second attempt has more memory than the first, which needed more than its limit.
+check_retry_with_more_memory() {
+    local job
+    job=$(submit --retry 1:oom --retry-mem 4x -- \
+        busybox dd if=/dev/zero of=/dev/null bs=50M count=1)
+    wait_until has_finished "$job"
+    expect "$KIND: attempts with growing memory" 'out_of_memory succeeded' \
+        "$(field "$job" '[.attempts[].state] | join(" ")')"
+}
+
 has_no_process() {
     local group
     group=$(cgroup_of "$1")
@@ -227,6 +265,8 @@ step_jobs() {
     check_out_of_memory
     check_restarts
     check_finish_without_goagent
+    check_suspension
+    check_retry_with_more_memory
     check_leftovers
 }
 
