@@ -14,7 +14,7 @@ fn main() -> io::Result<()> {
 }
 
 /// Links only the parts of the C++ library that RocksDB uses, if the compiler has the archive.
-/// Loading the shared library costs every node 2 MB, and ties the program to its version.
+/// The program then runs on distributions with an older version of that library.
 ///
 /// RocksDB's crate always asks for `-lstdc++`, so the archive is put first on the search path.
 fn link_cxx_library_statically() -> io::Result<()> {

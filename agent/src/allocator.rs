@@ -1,18 +1,30 @@
-//! Tuning of the memory allocator mimalloc.
-#![allow(unsafe_code, reason = "mimalloc's options have no safe wrapper")]
+//! Returns free memory to the kernel.
+#![allow(unsafe_code, reason = "these calls have no safe wrapper")]
 
-use std::ffi::c_long;
+use std::time::Duration;
+use std::{io, thread};
 
-use libmimalloc_sys::mi_option_t;
+/// Longer than a batch of jobs takes: the next one reuses its memory without page faults.
+const TRIM_INTERVAL: Duration = Duration::from_secs(2);
 
-/// `mi_option_purge_delay` in mimalloc.h; the crate has no constant for it.
-const PURGE_DELAY: mi_option_t = 15;
-const PURGE_DELAY_MS: c_long = 1_000;
-
-/// Keeps freed memory for one second before it is returned to the kernel. A head frees and
-/// allocates the same amount with every batch of jobs; with mimalloc's default delay the kernel
-/// would zero each page again. Must be called before any other thread starts.
-pub fn tune() {
-    // SAFETY: writes one number into the allocator's option table.
-    unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, PURGE_DELAY_MS) }
+/// Starts a thread that trims both allocators periodically. On their own, they release memory only
+/// during later calls, so a head that becomes idle would keep what its last requests needed.
+///
+/// # Errors
+/// If the thread cannot be created.
+pub fn trim_periodically() -> io::Result<()> {
+    let run = || {
+        loop {
+            thread::sleep(TRIM_INTERVAL);
+            // SAFETY: thread-safe, and touches only free memory.
+            unsafe { libmimalloc_sys::mi_collect(true) };
+            // SAFETY: the same. RocksDB uses the allocator of the C library.
+            #[cfg(target_env = "gnu")]
+            unsafe {
+                nix::libc::malloc_trim(0)
+            };
+        }
+    };
+    thread::Builder::new().name("trim".into()).spawn(run)?;
+    Ok(())
 }

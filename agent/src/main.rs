@@ -91,7 +91,6 @@ struct InitArgs {
 }
 
 fn main() -> ExitCode {
-    agent::allocator::tune();
     let cli = Cli::parse();
     match &cli.command {
         // Before any thread exists: the shim forks and changes namespaces.
@@ -203,6 +202,7 @@ async fn join(config: &Config, token: &str) -> anyhow::Result<ExitCode> {
 }
 
 async fn run(config: Config, ready_file: Option<PathBuf>) -> anyhow::Result<ExitReason> {
+    agent::allocator::trim_periodically().context("start the thread that trims memory")?;
     let ready = move || {
         if let Some(path) = ready_file
             && let Err(error) = std::fs::write(&path, "ready\n")
