@@ -187,7 +187,7 @@ impl AttemptTable {
         }
     }
 
-    /// Sets what the leader does not know yet of a running attempt. Returns true if it differs.
+    /// Sets the uncommitted control event of a running attempt. Returns true if it has changed.
     pub fn set_control_event(
         &mut self,
         attempt_ref: AttemptRef,

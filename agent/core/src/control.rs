@@ -18,9 +18,9 @@ pub const REFREEZE_INTERVAL: Millis = Millis::seconds(5);
 /// What to do next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Freeze the processes, then call [`Controller::on_freeze`].
+    /// Freeze the processes, then call [`AttemptReconciler::on_freeze`].
     Freeze,
-    /// Thaw the processes, then call [`Controller::on_thawed`].
+    /// Thaw the processes, then call [`AttemptReconciler::on_thawed`].
     Thaw,
     /// Send this signal, then call [`Running::on_warned`].
     Warn(Signal),
@@ -32,7 +32,7 @@ pub enum Step {
 
 /// What this process knows of the freezer of an attempt. It is lost in a restart.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Controller {
+pub struct AttemptReconciler {
     freezer: Freezer,
     /// The id of a suspension that was given up, and why.
     failure: Option<(u64, String)>,
@@ -47,7 +47,7 @@ enum Freezer {
     Frozen(Millis),
 }
 
-impl Controller {
+impl AttemptReconciler {
     /// Returns the next step. `is_stopping`: the attempt has a stop request.
     pub fn next_step(
         &mut self,
@@ -107,7 +107,7 @@ impl Controller {
         self.freezer = Freezer::Thawed;
     }
 
-    /// What the leader does not know yet. `extension`: the time that the job requests.
+    /// Returns the event that is not committed yet. `extension`: the time that the job requests.
     pub fn event(&self, running: &Running, extension: Millis) -> Option<ControlEvent> {
         let desired = running.control.desired.unwrap_or_default();
         let is_frozen = matches!(self.freezer, Freezer::Frozen(_));
@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     /// An attempt that started at 0 s, with a time limit of 100 s and a warning 10 s before.
-    struct Fixture(Controller, Running, JobSpec);
+    struct Fixture(AttemptReconciler, Running, JobSpec);
 
     impl Fixture {
         fn new() -> Fixture {
@@ -209,7 +209,7 @@ mod tests {
                 warning_signal: "USR1@10".parse().ok(),
                 ..JobSpec::default()
             };
-            Fixture(Controller::default(), running, spec)
+            Fixture(AttemptReconciler::default(), running, spec)
         }
 
         /// The revision is the time.
@@ -226,14 +226,14 @@ mod tests {
 
         /// Executes steps up to a wait or the time limit, and returns them.
         fn steps(&mut self, at: u64) -> Vec<Step> {
-            let (Fixture(controller, running, spec), now) = (self, Millis::seconds(at));
+            let (Fixture(reconciler, running, spec), now) = (self, Millis::seconds(at));
             let mut steps = Vec::new();
             loop {
-                let step = controller.next_step(running, spec, false, now);
+                let step = reconciler.next_step(running, spec, false, now);
                 steps.push(step);
                 match step {
-                    Step::Freeze => controller.on_freeze(running, Ok(()), now),
-                    Step::Thaw => controller.on_thawed(),
+                    Step::Freeze => reconciler.on_freeze(running, Ok(()), now),
+                    Step::Thaw => reconciler.on_thawed(),
                     Step::Warn(_) => running.on_warned(spec),
                     Step::TimeOut | Step::Wait(_) => return steps,
                 }
@@ -255,7 +255,7 @@ mod tests {
             attempt.0.event(&attempt.1, Millis(0)),
             Some(ControlEvent::Frozen(1))
         );
-        attempt.0 = Controller::default();
+        attempt.0 = AttemptReconciler::default();
         attempt.desire(20, None, 100);
         assert_eq!(attempt.steps(500), [Step::Freeze, wait(5)]);
         attempt.desire(1_000, None, 100);

@@ -54,8 +54,8 @@ pub struct Running {
 pub struct ControlProgress {
     /// The latest desired state.
     pub desired: Option<DesiredState>,
-    /// How long the attempt had run, within its time limit, when that was last changed. A shorter
-    /// limit expires then, so that the grace period is still whole.
+    /// Lower bound of the time limit: the run time at its last change. It preserves the grace
+    /// period if the limit is lowered.
     pub time_limit_min: Millis,
     /// Since when its processes are frozen.
     pub suspended_since: Option<Millis>,

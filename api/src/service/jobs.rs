@@ -42,7 +42,7 @@ impl Caller {
             }
         };
         let record = self.find_job(&snapshot, id).await?;
-        let view = match query.summary {
+        let view = match query.brief {
             Some(true) => View::Basic,
             Some(false) | None => View::Full,
         };

@@ -88,12 +88,12 @@ async fn empty_entries_and_expanding_batches_are_rejected() {
 }
 
 #[tokio::test]
-async fn summary_of_an_array_has_only_counts() {
+async fn brief_view_of_an_array_has_only_counts() {
     let head = TestHead::new().await;
     let body = r#"{"argv":["true"],"array":"1-100000000"}"#;
     let submitted = head.request("alice", "POST", "/jobs", body).await;
     submitted.expect(201);
-    let job = head.request("alice", "GET", "/jobs/1?summary=true", "");
+    let job = head.request("alice", "GET", "/jobs/1?brief=true", "");
     let job = job.await.expect(200);
     let states = json!([{"state": "pending", "count": 100_000_000}]);
     assert_eq!(

@@ -80,7 +80,7 @@ pub struct ReadQuery {
     pub consistency: Option<String>,
     /// Return the job as in lists: without its `spec` and without the indices of its tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub summary: Option<bool>,
+    pub brief: Option<bool>,
 }
 
 /// Query parameters of `GET /jobs/{id}/wait`.

@@ -94,7 +94,7 @@ async fn refresh(client: &Client, jobs: &mut [Job]) -> Result<(), CliError> {
         }
     }
     let query = &ReadQuery {
-        summary: Some(true),
+        brief: Some(true),
         ..ReadQuery::default()
     };
     let reads = stale.into_iter().map(|(id, job)| async move {

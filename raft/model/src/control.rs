@@ -197,12 +197,12 @@ impl Attempt {
         control.map_or(spec.time_limit, |control| control.longest_time_limit)
     }
 
-    /// The time limit that it reserves of quotas: the longest that it has had, or else the current.
+    /// The time limit that counts against quotas: the longest that it has had, or else the current.
     pub(crate) fn reserved_time_limit(&self, spec: &JobSpec) -> Option<Millis> {
         self.longest_time_limit(spec).or(self.time_limit(spec))
     }
 
-    /// What its node must know; `None` if the assignment says everything.
+    /// Its desired state; `None` if nothing has changed since its assignment.
     pub fn desired_state(&self, spec: &JobSpec) -> Option<DesiredState> {
         let control = self.control.as_ref()?;
         Some(DesiredState {

@@ -185,8 +185,10 @@ pub const SUSPEND_TIME_DEFAULT: Millis = Millis::seconds(24 * 3600);
 pub const SUSPEND_RESERVATION: Millis = Millis::seconds(600);
 /// Maximum grace period of a suspended attempt, whose CPUs others may be using.
 pub const SUSPENDED_GRACE_PERIOD_MAX: Millis = Millis::seconds(30);
-/// How often the owner may requeue one task. Operators and managers have twice this limit.
-pub const REQUEUES_MAX: usize = 5;
+/// How often users may requeue one task.
+pub const REQUEUES_MAX: usize = 10;
+/// Requeues of one task after which only operators and managers may requeue it.
+pub const OWNER_REQUEUES_MAX: usize = 5;
 /// Requests of one attempt for more time.
 pub const EXTENSION_REQUESTS_MAX: u32 = 100;
 /// How long before the time limit a warning signal is sent by default.

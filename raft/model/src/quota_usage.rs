@@ -116,7 +116,7 @@ pub(crate) fn license_count(spec: &JobSpec) -> u64 {
 /// The maximum cost of an attempt: until its time limit and grace period have passed and its
 /// outputs are copied. `None` without a time limit.
 pub fn max_cost(spec: &JobSpec, resources: Resources) -> Option<ResourceTime> {
-    let max_runtime = spec.time_limit?.plus(spec.overtime());
+    let max_runtime = spec.time_limit?.plus(spec.max_teardown_time());
     Some(ResourceTime::of(&resources, max_runtime))
 }
 
@@ -124,7 +124,7 @@ pub fn max_cost(spec: &JobSpec, resources: Resources) -> Option<ResourceTime> {
 pub(crate) fn charged_time(spec: &JobSpec, attempt: &Attempt, result: &AttemptResult) -> Millis {
     let max_runtime = attempt
         .longest_time_limit(spec)
-        .map(|limit| limit.plus(spec.overtime()));
+        .map(|limit| limit.plus(spec.max_teardown_time()));
     // The resources are allocated while the inputs are fetched, even if that fails.
     let ran = match spec
         .staging

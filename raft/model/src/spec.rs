@@ -208,7 +208,7 @@ impl JobSpec {
 
     /// How long an attempt can keep its resources after its time limit: for its grace period, and
     /// to copy its outputs.
-    pub fn overtime(&self) -> Millis {
+    pub fn max_teardown_time(&self) -> Millis {
         match self
             .staging
             .as_ref()

@@ -12,12 +12,12 @@ use model::{State, TaskId, Timestamp};
 
 /// The tasks in backoff that this leader has seen in its term.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Backoff {
+pub struct BackoffTracker {
     /// The next attempt number of each requeued task, and the monotonic end of its backoff.
     seen: BTreeMap<TaskId, (u32, Millis)>,
 }
 
-impl Backoff {
+impl BackoffTracker {
     /// Returns the tasks in backoff at `now` on the leader's monotonic clock, which is `wall` on
     /// its wall clock.
     pub fn in_backoff(&mut self, state: &State, now: Millis, wall: Timestamp) -> BTreeSet<TaskId> {

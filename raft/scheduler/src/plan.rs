@@ -17,7 +17,7 @@ use crate::capacity::Capacity;
 use crate::priority::PriorityQueue;
 use crate::quota_tracker::QuotaTracker;
 
-/// Places pending tasks, except those in backoff ([`crate::backoff::Backoff::in_backoff`]).
+/// Places pending tasks, except those in backoff ([`crate::backoff::BackoffTracker::in_backoff`]).
 /// `now` is the leader's wall clock, for begin times and for quotas over a window of days.
 pub fn plan(state: &State, in_backoff: &BTreeSet<TaskId>, now: Timestamp) -> CommitPlan {
     let mut plan = CommitPlan {

@@ -12,7 +12,7 @@ use model::{
     Caller, ChangeSet, ClusterId, Command, Credential, EntryMeta, LogIndex, Millis, NodeId, Reply,
     TaskId, Timestamp,
 };
-use scheduler::backoff::Backoff;
+use scheduler::backoff::BackoffTracker;
 use scheduler::failure_detector::FailureDetector;
 use simulation::invariants::Replica;
 
@@ -35,7 +35,7 @@ pub(super) struct World {
     /// Wall-clock error of the proposing head, in milliseconds.
     skew: i64,
     pub(super) failure_detector: Option<FailureDetector>,
-    backoff: Backoff,
+    backoff: BackoffTracker,
 }
 
 impl World {
@@ -117,7 +117,7 @@ impl World {
     /// Elects a new leader, whose failure detector starts anew.
     pub(super) fn elect_leader(&mut self) {
         self.failure_detector = Some(FailureDetector::new(self.monotonic()));
-        self.backoff = Backoff::default();
+        self.backoff = BackoffTracker::default();
         self.run_checks();
     }
 

@@ -78,7 +78,7 @@ pub(super) async fn check_time_limits(ctx: LeaderContext) {
 
 /// Delivers messages until dropped, or until a delivery panics.
 pub(super) async fn deliver(ctx: LeaderContext, notifier: Notifier) {
-    let mut sender = Sender {
+    let mut dispatcher = Dispatcher {
         notifier,
         clients: None,
         statuses: BTreeMap::new(),
@@ -88,7 +88,7 @@ pub(super) async fn deliver(ctx: LeaderContext, notifier: Notifier) {
     let mut next_update = tokio::time::Instant::now();
     loop {
         let state = ctx.raft.read();
-        if sender.start_deliveries(&state).await.is_err() {
+        if dispatcher.start_deliveries(&state).await.is_err() {
             return;
         }
         drop(state);
@@ -96,15 +96,15 @@ pub(super) async fn deliver(ctx: LeaderContext, notifier: Notifier) {
             biased;
             () = tokio::time::sleep_until(next_update) => {
                 let state = ctx.raft.read();
-                let update = sender.update(&state, cluster_time(&ctx, &state));
+                let update = dispatcher.update(&state, cluster_time(&ctx, &state));
                 if !update.outboxes.is_empty() {
                     ctx.propose(Command::UpdateNotifications(update)).await;
                 }
                 next_update = tokio::time::Instant::now() + CHECK_INTERVAL;
             }
-            Some(joined) = sender.tasks.join_next() => {
+            Some(joined) = dispatcher.tasks.join_next() => {
                 let Ok((delivery, result)) = joined else { return };
-                sender.record(&delivery, result, ctx.raft.now());
+                dispatcher.record(&delivery, result, ctx.raft.now());
             }
         }
     }
@@ -135,7 +135,7 @@ enum Status {
     Done,
 }
 
-struct Sender {
+struct Dispatcher {
     notifier: Notifier,
     clients: Option<Arc<Clients>>,
     /// By message id.
@@ -145,7 +145,7 @@ struct Sender {
     tasks: JoinSet<(Delivery, Result<(), DeliveryError>)>,
 }
 
-impl Sender {
+impl Dispatcher {
     /// The outboxes that can advance or have a new failure. Forgets messages that have left theirs.
     fn update(&mut self, state: &State, now: Timestamp) -> UpdateNotifications {
         let messages = state.outboxes().filter_map(|(_, it)| it.message.as_ref());

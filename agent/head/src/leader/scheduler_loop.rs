@@ -7,7 +7,7 @@ use agent_core::clock;
 use model::command::CommitPlan;
 use model::store::ReplicatedStore;
 use model::{Command, Reply, State, Timestamp};
-use scheduler::backoff::Backoff;
+use scheduler::backoff::BackoffTracker;
 
 use super::context::LeaderContext;
 
@@ -15,7 +15,7 @@ use super::context::LeaderContext;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(ctx: LeaderContext) {
-    let mut backoff = Backoff::default();
+    let mut backoff = BackoffTracker::default();
     loop {
         let index = ctx.raft.applied();
         let started = Instant::now();
@@ -46,7 +46,11 @@ pub(super) async fn run(ctx: LeaderContext) {
 }
 
 /// One scheduling pass. Blocks: it takes long if very many kinds of jobs are pending.
-fn plan(state: &Arc<State>, mut backoff: Backoff, now: Timestamp) -> (CommitPlan, Backoff) {
+fn plan(
+    state: &Arc<State>,
+    mut backoff: BackoffTracker,
+    now: Timestamp,
+) -> (CommitPlan, BackoffTracker) {
     let waiting = backoff.in_backoff(state, clock::monotonic(), now);
     (scheduler::plan(state, &waiting, now), backoff)
 }

@@ -276,7 +276,11 @@ impl ApplyContext<'_> {
             let (id, earlier) = (task.id, task.finished_attempts.iter());
             let count = earlier.filter(|it| it.outcome == Outcome::Requeued).count();
             // The owner cannot use up the requeues of others.
-            if count >= limits::REQUEUES_MAX * if *by == job.owner { 1 } else { 2 } {
+            let max = match *by == job.owner {
+                true => limits::OWNER_REQUEUES_MAX,
+                false => limits::REQUEUES_MAX,
+            };
+            if count >= max {
                 return Err(format!(
                     "task {id} was requeued {count} times; use goctl rerun"
                 ));

@@ -123,7 +123,7 @@ impl ApplyContext<'_> {
             let longest = attempt.reserved_time_limit(&job.spec);
             let added = match longest {
                 Some(longest) => limit.minus(longest),
-                None => limit.plus(job.spec.overtime()),
+                None => limit.plus(job.spec.max_teardown_time()),
             };
             sum.plus(&ResourceTime::of(&job.resources_of(Some(task)), added))
         });

@@ -47,7 +47,7 @@ impl Indexed {
         let released = suspension.filter(|suspension| suspension.cpu_released);
         let resources = job.resources_of(Some(task));
         let longest = attempt.reserved_time_limit(spec);
-        let runtime = longest.map_or(Millis(0), |limit| limit.plus(spec.overtime()));
+        let runtime = longest.map_or(Millis(0), |limit| limit.plus(spec.max_teardown_time()));
         let upcoming = suspension.and_then(|it| it.max_length.map(|_| it.reserved));
         let suspended = control.suspended_for.plus(upcoming.unwrap_or_default());
         let reserved = cost_of(&resources, runtime, suspended);
@@ -107,8 +107,8 @@ impl State {
         })
     }
 
-    /// True if the CPUs that a task has released are free. A node that has become too small for it
-    /// must be idle.
+    /// True if the CPUs that a task has released are free. If the node has shrunk below its
+    /// request, that is once the node is idle.
     pub(crate) fn has_cpus_to_resume(&self, id: TaskId) -> bool {
         self.controls.tasks.get(&id).is_none_or(|indexed| {
             let capacity = self

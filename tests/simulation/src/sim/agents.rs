@@ -69,7 +69,7 @@ pub(super) struct Process {
 /// An attempt in progress.
 struct AttemptRunner {
     handle: AttemptHandle,
-    controller: agent_core::control::Controller,
+    reconciler: agent_core::control::AttemptReconciler,
     retries: StartRetries,
     /// The start was requested, so the program may have run.
     start_requested: bool,
@@ -86,7 +86,7 @@ impl AttemptRunner {
     fn new(handle: AttemptHandle) -> (AttemptId, AttemptRunner) {
         let run = AttemptRunner {
             retries: StartRetries::default(),
-            controller: Default::default(),
+            reconciler: Default::default(),
             start_requested: false,
             not_before: 0,
             failures: 0,

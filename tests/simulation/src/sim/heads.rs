@@ -13,7 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 use model::assignment::StatusUpdate;
 use model::node::NodeStatus;
 use model::{ChangeSet, Command, EntryMeta, LogIndex, NodeId, Reply, State};
-use scheduler::backoff::Backoff;
+use scheduler::backoff::BackoffTracker;
 use scheduler::failure_detector::FailureDetector;
 
 use super::leader_tasks::LeaderTask;
@@ -80,7 +80,7 @@ pub(super) struct Head {
     /// The term in which it acts as leader.
     pub(super) leading_term: Option<u64>,
     pub(super) failure_detector: FailureDetector,
-    pub(super) retries: Backoff,
+    pub(super) retries: BackoffTracker,
     pub(super) inboxes: BTreeMap<NodeId, UpdateInbox>,
     /// Tasks that wait for a response.
     pub(super) pending_tasks: Vec<LeaderTask>,
@@ -122,7 +122,7 @@ impl Head {
             applied: 0,
             leading_term: None,
             failure_detector: FailureDetector::new(model::Millis(0)),
-            retries: Backoff::default(),
+            retries: BackoffTracker::default(),
             inboxes: BTreeMap::new(),
             pending_tasks: Vec::new(),
             pending_updates: Vec::new(),
@@ -360,7 +360,7 @@ impl World {
         self.heads[head].stop_leading();
         self.heads[head].leading_term = Some(term);
         self.heads[head].failure_detector = FailureDetector::new(now);
-        self.heads[head].retries = Backoff::default();
+        self.heads[head].retries = BackoffTracker::default();
         self.cover("a head became leader");
         for task in LeaderTask::ALL {
             self.schedule_in(1, 50, Event::RunTask(head, term, task));

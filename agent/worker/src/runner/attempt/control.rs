@@ -1,11 +1,11 @@
-//! Executes the steps of [`Controller`]: freezes and thaws a running attempt, and sends its warning
+//! Executes the steps of [`AttemptReconciler`]: freezes and thaws a running attempt, and sends its warning
 //! signal.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::clock;
-use agent_core::control::{Controller, Step};
+use agent_core::control::{AttemptReconciler, Step};
 use agent_core::progress::{AttemptProgress, ControlProgress, PersistedAttempt, Running};
 use agent_core::runtime_error::RuntimeError;
 use model::control::DesiredState;
@@ -20,7 +20,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The part of an [`AttemptRunner`] that follows the desired state.
 pub(super) struct ControlState {
-    controller: Controller,
+    reconciler: AttemptReconciler,
     pub(super) desired: watch::Receiver<Option<DesiredState>>,
     /// The extension that the job requests.
     pub(super) extension: watch::Sender<Millis>,
@@ -37,7 +37,7 @@ impl ControlState {
     ) -> ControlState {
         let saved = running(persisted).map(|it| it.control).unwrap_or_default();
         ControlState {
-            controller: Controller::default(),
+            reconciler: AttemptReconciler::default(),
             desired,
             extension: watch::Sender::new(Millis(0)),
             suspended: Arc::new(Mutex::new(saved.suspended_since.is_some())),
@@ -72,10 +72,10 @@ impl AttemptRunner {
             let AttemptProgress::Running(running) = &mut self.persisted.progress else {
                 return std::future::pending().await;
             };
-            let (controller, now) = (&mut self.control.controller, clock::boottime());
+            let (reconciler, now) = (&mut self.control.reconciler, clock::boottime());
             running.set_desired(*self.control.desired.borrow_and_update(), &spec, now);
-            let step = controller.next_step(running, &spec, is_stopping, now);
-            let event = controller.event(running, *extension.borrow_and_update());
+            let step = reconciler.next_step(running, &spec, is_stopping, now);
+            let event = reconciler.event(running, *extension.borrow_and_update());
             let progress = running.control;
             if progress != self.control.saved {
                 // The process then exits. Until it does, the limits are still enforced.
@@ -114,18 +114,18 @@ impl AttemptRunner {
         let AttemptProgress::Running(running) = &mut self.persisted.progress else {
             return;
         };
-        let controller = &mut self.control.controller;
+        let reconciler = &mut self.control.reconciler;
         match (step, result) {
             (Step::Freeze, result) => {
                 let result = result.map_err(|error| match error {
                     RuntimeError::Unavailable { reason, .. } => reason,
                     other => other.to_string(),
                 });
-                controller.on_freeze(running, result, clock::boottime());
+                reconciler.on_freeze(running, result, clock::boottime());
             }
             (_, Err(_)) => sleep(RETRY_INTERVAL).await,
             (Step::Warn(_), Ok(())) => running.on_warned(&self.assignment.spec),
-            (_, Ok(())) => controller.on_thawed(),
+            (_, Ok(())) => reconciler.on_thawed(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Carries out the decisions of `Controller` for a running attempt, and checks that an attempt
+//! Carries out the decisions of `AttemptReconciler` for a running attempt, and checks that an attempt
 //! whose CPUs are released does not use them.
 
 use agent_core::container::Signal;
@@ -24,9 +24,9 @@ impl World {
         let (spec, before) = (&assignment.spec, running.control);
         running.set_desired(*run.handle.desired.borrow(), spec, now);
         let step = run
-            .controller
+            .reconciler
             .next_step(running, spec, state.stop.is_some(), now);
-        let event = run.controller.event(running, Millis(0));
+        let event = run.reconciler.event(running, Millis(0));
         if running.control != before {
             self.save(agent, attempt);
         }
@@ -75,9 +75,9 @@ impl World {
             && let AttemptProgress::Running(running) = &mut run.handle.state.progress
         {
             match (frozen, fails) {
-                (false, _) => run.controller.on_thawed(),
-                (true, false) => run.controller.on_freeze(running, Ok(()), now),
-                (true, true) => run.controller.on_freeze(running, Err("busy".into()), now),
+                (false, _) => run.reconciler.on_thawed(),
+                (true, false) => run.reconciler.on_freeze(running, Ok(()), now),
+                (true, true) => run.reconciler.on_freeze(running, Err("busy".into()), now),
             }
         }
         self.save(agent, attempt);
