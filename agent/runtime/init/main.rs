@@ -11,8 +11,9 @@
 //! 4. `oom` if the OOM killer has killed a process of the container, then `exit CODE`.
 //!
 //! The job can write to that file too. So each report replaces the whole content, and the last one
-//! follows the end of all other processes. The file stays open: the job can then neither lock this
-//! process out with its permissions, nor block the agent with a lease.
+//! follows the end of all other processes. The file stays open, and the job cannot trace this
+//! process to close it. A job that lowers this process's resource limits can still make it fail,
+//! and then chooses its own exit code and OOM flag, as it can anyway.
 //!
 //! Threads are started only after the program. The agent relies on that.
 //!
@@ -90,6 +91,7 @@ fn run(report: &mut Report) -> io::Result<u8> {
     // Open the logs before the program starts: without them its output would be lost.
     let (stdout, stderr) = (open(STDOUT)?, open(STDERR)?);
     limits::limit_open_files()?;
+    limits::deny_tracing()?;
     signals::block();
     let mut child = match start(&program, args) {
         Ok(child) => child,
@@ -169,11 +171,14 @@ fn exit_code(status: ExitStatus) -> u8 {
     u8::try_from(status.code().unwrap_or_else(signal)).unwrap_or(u8::MAX)
 }
 
-/// Resource limits, through the C library.
+/// Resource limits and process attributes, through the C library.
 mod limits {
+    use std::ffi::c_ulong;
+
     use super::{c_int, io};
 
     const RLIMIT_NOFILE: c_int = 7;
+    const PR_SET_DUMPABLE: c_int = 4;
     /// Limit of open files. High enough for programs that sort with many temporary files, low
     /// enough for programs that close every possible descriptor at start.
     const OPEN_FILES_MAX: u64 = 65_536;
@@ -187,6 +192,18 @@ mod limits {
     unsafe extern "C" {
         fn getrlimit(resource: c_int, limit: *mut ResourceLimit) -> c_int;
         fn setrlimit(resource: c_int, limit: *const ResourceLimit) -> c_int;
+        fn prctl(option: c_int, ...) -> c_int;
+    }
+
+    /// Denies `ptrace` and `/proc/1/mem` to the job, which has the same user id. The program does
+    /// not inherit this.
+    pub(super) fn deny_tracing() -> io::Result<()> {
+        let disabled: c_ulong = 0;
+        // SAFETY: no pointers.
+        match unsafe { prctl(PR_SET_DUMPABLE, disabled) } {
+            0 => Ok(()),
+            _ => Err(io::Error::last_os_error()),
+        }
     }
 
     /// Lowers the engine's limit, which may be a billion. The program may raise it again.

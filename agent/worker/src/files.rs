@@ -18,12 +18,13 @@ pub(crate) mod summary;
 
 use std::fs::OpenOptions;
 use std::io;
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
 use model::Bytes;
+use nix::fcntl::OFlag;
 use transport::message::LogStream;
 
 /// Mode of an attempt's directory: set-group-ID, so that the job's group can read new files.
@@ -71,7 +72,7 @@ pub(crate) async fn wait_log_limit(attempt_dir: &AttemptDir, limit: Option<Bytes
 pub(crate) fn truncate_output(attempt_dir: &AttemptDir, limit: Option<Bytes>) -> io::Result<bool> {
     let mut logs = Vec::new();
     for path in [attempt_dir.stdout(), attempt_dir.stderr()] {
-        match OpenOptions::new().write(true).open(path) {
+        match log_options().write(true).open(path) {
             Ok(file) => logs.push((file.metadata()?.len(), file)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
@@ -89,6 +90,14 @@ pub(crate) fn truncate_output(attempt_dir: &AttemptDir, limit: Option<Bytes>) ->
         }
     }
     Ok(exceeded)
+}
+
+/// Options for opening a log. The job's user owns it, and could block a plain open with a lease
+/// (fcntl(2)).
+pub(crate) fn log_options() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.custom_flags((OFlag::O_NONBLOCK | OFlag::O_NOFOLLOW).bits());
+    options
 }
 
 /// Returns the path of one of the attempt's two logs.
@@ -133,5 +142,14 @@ mod tests {
             let contents = (read(attempt_dir.stdout()), read(attempt_dir.stderr()));
             assert_eq!((&*contents.0, &*contents.1), left);
         }
+    }
+
+    /// A named pipe blocks the same calls as a lease does.
+    #[test]
+    fn log_is_opened_without_blocking() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = dir.path().join("stdout");
+        nix::unistd::mkfifo(&log, nix::sys::stat::Mode::S_IRWXU).unwrap();
+        assert!(log_options().write(true).open(&log).is_err());
     }
 }

@@ -6,13 +6,14 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt, fchown};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::{RuntimeError, first_line};
 use model::spec::JobSpec;
+use nix::fcntl::OFlag;
 
 use super::accounts::ImageAccounts;
 use crate::atomic_file::replace_file;
@@ -165,10 +166,14 @@ impl Init {
     pub(super) fn report(attempt_dir: &AttemptDir) -> Result<InitReport, RuntimeError> {
         let path = attempt_dir.dir.join(REPORT);
         let mut text = Vec::new();
-        let result =
-            File::open(&path).and_then(|file| file.take(REPORT_BYTES_MAX).read_to_end(&mut text));
-        match result {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(disk(&path, error)),
+        // The job's user owns the file, and could block a plain open with a lease (fcntl(2)).
+        let mut options = File::options();
+        options.read(true).custom_flags(OFlag::O_NONBLOCK.bits());
+        let file = options.open(&path);
+        match file.and_then(|file| file.take(REPORT_BYTES_MAX).read_to_end(&mut text)) {
+            Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::WouldBlock) => {
+                Err(disk(&path, error))
+            }
             Err(_) | Ok(_) => Ok(InitReport::parse(&String::from_utf8_lossy(&text))),
         }
     }

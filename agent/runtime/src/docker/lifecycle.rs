@@ -41,7 +41,7 @@ const REPORT_POLL_MIN: Duration = Duration::from_millis(1);
 const REPORT_POLL_MAX: Duration = Duration::from_millis(100);
 /// A container that has run for longer has started its program, whatever its report says. A job
 /// that gets its init killed could otherwise forge a failed start, which is not charged.
-const FAILED_START_MAX: Millis = Millis::seconds(2);
+const FAILED_START_MAX: Millis = Millis::seconds(10);
 /// Permissions of the output files of an exited attempt.
 const OUTPUT_MODE: u32 = 0o640;
 /// Exit code of a container without a program, as for `docker run`.
@@ -306,6 +306,7 @@ impl DockerRuntime {
         let mut interval = REPORT_POLL_MIN;
         let deadline = Instant::now() + Duration::from_millis(FAILED_START_MAX.0);
         loop {
+            let is_overdue = Instant::now() >= deadline;
             // Inspect before reading the report: an init that has exited wrote its report before.
             let info = self.must_find(attempt_dir).await?;
             let next_inspect = Instant::now() + REPORT_POLL_MAX;
@@ -318,10 +319,7 @@ impl DockerRuntime {
                         None => Ok(info.started),
                     };
                 }
-                if report.started
-                    || self.runs_program(attempt_dir, &info)
-                    || Instant::now() >= deadline
-                {
+                if report.started || self.runs_program(attempt_dir, &info) || is_overdue {
                     return Ok(info.started);
                 }
                 if Instant::now() >= next_inspect {

@@ -104,6 +104,17 @@ async fn job_cannot_forge_the_report_of_its_init() {
     }
 }
 
+/// The kernel permits reading `environ` and tracing by the same check.
+#[tokio::test]
+async fn job_cannot_trace_its_init() {
+    let fixture = Fixture::new().await;
+    let read = script("cat /proc/$$/environ || exit 1; cat /proc/1/environ || exit 2");
+    assert_eq!(
+        fixture.run(&fixture.attempt_dir(1, 10), read).await,
+        code(2)
+    );
+}
+
 #[tokio::test]
 async fn term_handler_determines_exit_code() {
     let fixture = Fixture::new().await;

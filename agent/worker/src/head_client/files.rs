@@ -11,9 +11,7 @@ mod error;
 mod target;
 mod upload;
 
-use std::fs::File;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -21,7 +19,6 @@ use std::time::UNIX_EPOCH;
 use agent_core::attempt_dir::AttemptDir;
 use model::FencingToken;
 use model::assignment::AttemptRef;
-use nix::fcntl::OFlag;
 use safepath::{Entry, InvalidPath, Kind, PathError, escape};
 use transport::message::{
     FileEntry, FileError, FileKind, FileOperation, FilesRequest, FilesResponse,
@@ -177,10 +174,9 @@ fn remove(
     let is_target = |log: &PathBuf| log.file_name() == Some(target.path.as_os_str());
     match [dir.stdout(), dir.stderr()].into_iter().find(is_target) {
         Some(log) if !is_running => {
-            let emptied = File::options()
+            let emptied = crate::files::log_options()
                 .write(true)
                 .truncate(true)
-                .custom_flags(OFlag::O_NOFOLLOW.bits())
                 .open(log);
             emptied.map_err(|error| FileErrorResponse {
                 code: FileError::Failed,

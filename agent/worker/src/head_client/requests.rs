@@ -8,7 +8,7 @@ use std::time::Duration;
 use model::account::UserName;
 use model::assignment::AttemptRef;
 use model::{AttemptId, FencingToken};
-use tokio::fs::File;
+use tokio::fs::{File, OpenOptions};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 use tokio::sync::OwnedSemaphorePermit;
 use transport::limits::DATA_FRAME_MAX;
@@ -102,7 +102,7 @@ async fn send_log(
     };
     let path = files::log_path(&client.runner.attempt_dir(attempt_ref), request.stream);
     let running = || client.runner.is_running(request.attempt);
-    let log_file = match File::open(&path).await {
+    let log_file = match open_log(&path).await {
         Ok(file) => Some(file),
         Err(_) if running() => None,
         Err(_) => return sender.send(&LogResponse::Missing).await,
@@ -133,6 +133,11 @@ async fn send_log(
     .await
 }
 
+async fn open_log(path: &Path) -> std::io::Result<File> {
+    let mut options = OpenOptions::from(files::log_options());
+    options.read(true).open(path).await
+}
+
 /// Waits until a running attempt creates the file; `None` if it exits or the reader leaves.
 async fn wait_for_file(
     path: &Path,
@@ -142,7 +147,7 @@ async fn wait_for_file(
     loop {
         // Checked before opening: a file created before the exit is then always found.
         let was_running = running();
-        match File::open(path).await {
+        match open_log(path).await {
             Ok(file) => return Some(file),
             Err(_) if was_running => tokio::select! {
                 () = tokio::time::sleep(FOLLOW_INTERVAL) => {}
