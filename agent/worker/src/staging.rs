@@ -8,7 +8,6 @@ mod download;
 mod s3;
 
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,9 +36,9 @@ const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bytes of inputs after which the free disk space is checked again.
 const SPACE_CHECK_BYTES: u64 = 4 << 20;
 
-/// Errors of the operating system that no job causes.
-const NODE_ERRORS: [Errno; 7] = [
-    Errno::ENOSPC,
+/// Errors of the operating system that no job causes. A job can fill a disk, and a directory that
+/// is missing may be missing on all nodes.
+const NODE_ERRORS: [Errno; 6] = [
     Errno::EIO,
     Errno::EROFS,
     Errno::ESTALE,
@@ -107,13 +106,16 @@ impl Transfer {
         storage: &AttemptDirs,
         quota: &mut QuotaReservation,
     ) -> Result<(), TransferError> {
-        let (mut total, mut next_check) = (0, 0);
+        if storage.is_low_on_space() {
+            return Err(node_fault("the node is short of disk space".into()));
+        }
+        let (mut total, mut next_check) = (0, SPACE_CHECK_BYTES);
         let mut reserve = |bytes| {
             self.count(&mut total, bytes)?;
             if total >= next_check {
                 next_check = total + SPACE_CHECK_BYTES;
                 if storage.is_low_on_space() {
-                    let reason = "the node is short of disk space";
+                    let reason = "the inputs do not fit on the disk of the node";
                     return Err(io::Error::new(ErrorKind::StorageFull, reason));
                 }
             }
@@ -202,7 +204,7 @@ impl Transfer {
         Root::open_configured(path, self.ids.clone()).map_err(|error| TransferError {
             // The error would reveal the path on the node.
             message: format!("the directory of volume {name} does not exist on this node"),
-            is_node_fault: matches!(error, PathError::System { .. }) && !is_up_to_a_user(path),
+            ..describe(error)
         })
     }
 
@@ -251,18 +253,10 @@ fn node_fault(message: String) -> TransferError {
     }
 }
 
-/// True if the last part of a path that exists belongs to a user, as in `/home/$USER/data`. That
-/// user could otherwise make the node look faulty.
-fn is_up_to_a_user(path: &Path) -> bool {
-    let existing = path.ancestors().find_map(|it| it.symlink_metadata().ok());
-    let daemon = nix::unistd::geteuid().as_raw();
-    existing.is_some_and(|it| it.uid() != 0 && it.uid() != daemon)
-}
-
 fn describe(error: PathError) -> TransferError {
     let is_of_node = |cause: &io::Error| {
         let errno = cause.raw_os_error().map(Errno::from_raw);
-        cause.kind() == ErrorKind::StorageFull || errno.is_some_and(|it| NODE_ERRORS.contains(&it))
+        errno.is_some_and(|it| NODE_ERRORS.contains(&it))
     };
     let (message, is_node_fault) = match error {
         PathError::Reader(cause) => (cause.to_string(), is_of_node(&cause)),
