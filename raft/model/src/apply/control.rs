@@ -153,7 +153,13 @@ impl ApplyContext<'_> {
             .state
             .queue(&spec.queue)
             .and_then(|it| it.max_time_limit);
-        let max = of_policy.min(of_queue.unwrap_or(of_policy));
+        // GPUs and licenses stay taken, so a suspension may at most double the time that they are.
+        let is_exclusive = spec.resources.gpus > 0 || !spec.licenses.is_empty();
+        let of_job = spec.time_limit.filter(|_| is_exclusive);
+        let max = of_queue
+            .into_iter()
+            .chain(of_job)
+            .fold(of_policy, Millis::min);
         let left = max.minus(attempt.suspended_for(self.now()));
         let of_quotas = self.quota_time(selection.job, id, selection.attempts.len());
         match (left, of_quotas) {
