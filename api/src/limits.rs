@@ -232,6 +232,11 @@ pub const CHANGE_COST: u32 = 64;
 pub const REJECTED_COMMAND_COST: u32 = 640;
 /// Time after which a cost of 1 is forgotten: 5 changes or 320 KiB of jobs per second.
 pub const COMMAND_COST_INTERVAL: Duration = Duration::from_micros(3_125);
+/// Jobs that one user may submit in a burst; an array counts as one. Each leaves records that no
+/// limit of size purges.
+pub const SUBMITTED_JOBS_BURST: u32 = 1_000_000;
+/// After the burst, a user may submit one job per interval.
+pub const SUBMITTED_JOB_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maximum number of kinds of events in the audit buffer. Events of the same kind are aggregated.
 pub(crate) const AUDIT_BUFFER_CAPACITY: usize = 2_000;

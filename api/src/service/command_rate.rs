@@ -3,7 +3,8 @@
 //! Every command is stored in the replicated log and in the audit log, which is purged by age only,
 //! and heads store finished jobs. No program may fill their disks by repeating a command in a loop.
 //! Submissions therefore cost the size of their jobs, all other commands a fixed amount, and
-//! rejected ones the most.
+//! rejected ones the most. The number of jobs has a limit of its own, because a part of each job
+//! outlives the purge by size.
 //!
 //! Each [kind](Kind) of command has its own limit: a program whose submissions are rejected does
 //! not prevent its user from cancelling jobs or logging in.
@@ -15,15 +16,21 @@ use model::spec::JobSpec;
 use tokio::time::Instant;
 
 use super::error::Error;
-use crate::limits::{CHANGE_COST, COMMAND_COST_INTERVAL, COMMAND_COSTS_MAX, REJECTED_COMMAND_COST};
+use crate::limits::{
+    CHANGE_COST, COMMAND_COST_INTERVAL, COMMAND_COSTS_MAX, REJECTED_COMMAND_COST,
+    SUBMITTED_JOB_INTERVAL, SUBMITTED_JOBS_BURST,
+};
 use crate::rate_limit::RateLimit;
 
 /// Estimated size of the record of a task.
 const TASK_BYTES: usize = 256;
 
-/// Recent costs of each user's commands, by kind.
+/// What each user has recently sent.
 #[derive(Debug)]
-pub(crate) struct CommandRate(RateLimit<(String, Kind)>);
+pub(crate) struct CommandRate {
+    costs: RateLimit<(String, Kind)>,
+    jobs: RateLimit<String>,
+}
 
 /// Groups of commands with a common limit.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -88,7 +95,10 @@ pub(crate) fn rewrite_cost(command: &Command, state: &State) -> u32 {
 
 impl Default for CommandRate {
     fn default() -> Self {
-        CommandRate(RateLimit::new(COMMAND_COSTS_MAX, COMMAND_COST_INTERVAL))
+        CommandRate {
+            costs: RateLimit::new(COMMAND_COSTS_MAX, COMMAND_COST_INTERVAL),
+            jobs: RateLimit::new(SUBMITTED_JOBS_BURST, SUBMITTED_JOB_INTERVAL),
+        }
     }
 }
 
@@ -124,7 +134,14 @@ impl CommandRate {
     /// # Errors
     /// Contains the time to wait.
     pub(crate) fn check(&self, user: &str, kind: Kind, now: Instant) -> Result<(), Error> {
-        let wait = self.0.wait(&(user.to_owned(), kind), now);
+        let key = (user.to_owned(), kind);
+        let wait = self.jobs.wait(&key.0, now);
+        if kind == Kind::Submit && !wait.is_zero() {
+            let detail = format!("{user} has recently submitted {SUBMITTED_JOBS_BURST} jobs");
+            let error = Error::slow_down(detail, wait.as_secs() + 1);
+            return Err(error.with_hint("submit an array, which counts as one job"));
+        }
+        let wait = self.costs.wait(&key, now);
         if wait.is_zero() {
             return Ok(());
         }
@@ -152,9 +169,19 @@ impl CommandRate {
         (reply, size): (&Reply, u32),
         now: Instant,
     ) {
+        if kind == Kind::Submit {
+            // A submission without new jobs still has an audit event.
+            let jobs = match reply {
+                Reply::Submitted {
+                    count, replayed, ..
+                } if !replayed => *count,
+                _ => 1,
+            };
+            self.jobs.count(user.clone(), jobs, now);
+        }
         let cost = cost(kind, reply).saturating_add(size);
         if cost > 0 {
-            self.0.count((user, kind), cost, now);
+            self.costs.count((user, kind), cost, now);
         }
     }
 }
@@ -212,6 +239,24 @@ mod tests {
             tasks: None,
         });
         assert_eq!(size_cost(&cancel), 100);
+    }
+
+    #[test]
+    fn small_jobs_are_limited_in_number() {
+        let (rate, now) = (CommandRate::default(), Instant::now());
+        let reply = Reply::Submitted {
+            first: JobId(1),
+            count: 1_000,
+            replayed: false,
+        };
+        for _ in 0..SUBMITTED_JOBS_BURST / 1_000 {
+            assert!(rate.check("ada", Kind::Submit, now).is_ok());
+            rate.count("ada".into(), Kind::Submit, (&reply, 1), now);
+        }
+        assert!(rate.check("ada", Kind::Submit, now).is_err());
+        assert!(rate.check("ada", Kind::Cancel, now).is_ok());
+        let later = now + SUBMITTED_JOB_INTERVAL;
+        assert!(rate.check("ada", Kind::Submit, later).is_ok());
     }
 
     #[test]

@@ -236,6 +236,8 @@ pub const CIPHERTEXT_OVERHEAD_MAX: usize = 64;
 pub const JOB_SECRETS_MAX: usize = 32;
 /// Actions in one [`crate::Command::RecordActions`].
 pub const AUDITED_ACTIONS_MAX: usize = 1_000;
+/// Bytes of each text of an audit event; longer ones are truncated.
+pub const AUDIT_TEXT_BYTES_MAX: usize = 256;
 /// Minimum output limit of a job.
 pub const OUTPUT_LIMIT_MIN: Bytes = Bytes(4 << 10);
 /// Minimum disk limit of a job.

@@ -1,5 +1,5 @@
-//! Catalog of the history: a summary of each segment that is not purged, and the records of the
-//! open one.
+//! Catalog of the history: a summary of each segment that is not purged by age, and the records
+//! of the open one.
 //!
 //! The catalog is in the state machine's database, so it is written with the applied index and sent
 //! with snapshots. Segments end at records that depend only on the log: all heads have the same
@@ -21,7 +21,7 @@ use crate::limits;
 /// The catalog after some log entry. Clones are cheap.
 #[derive(Clone, Default)]
 pub(crate) struct Catalog {
-    /// The closed segments that are not purged, by number.
+    /// The closed segments that are not purged by age, by number.
     closed: RedBlackTreeMapSync<u64, SegmentInfo>,
     /// The number of the oldest segment that has its jobs and tasks.
     first_retained: u64,
@@ -34,8 +34,9 @@ pub(crate) struct Catalog {
 
 /// Reading.
 impl Catalog {
-    /// Loads the catalog. Records of the open segment that do not decode are skipped: all heads
-    /// have the same ones, so an error would keep the cluster from starting.
+    /// Loads the catalog. Records of the open segment that do not decode are replaced by
+    /// [`Record::Lost`]: all heads have the same ones, so an error would keep the cluster from
+    /// starting.
     pub(crate) fn load(db: &Database) -> io::Result<Catalog> {
         let mut closed = Vec::new();
         let end = keys::prefix_end(&keys::CATALOG);
@@ -44,17 +45,25 @@ impl Catalog {
             Ok(ControlFlow::Continue(()))
         })?;
         let open = closed.pop().unwrap_or_default();
-        let mut records = VectorSync::new_sync();
+        let mut records: VectorSync<Record> = VectorSync::new_sync();
+        let mut has_lost = false;
         let from = keys::open_records(open.number, 0);
         let to = keys::open_records(open.number + 1, 0);
         db.scan(&from, &to, |key, value| {
             match segment::decode::<Vec<Record>>(key, value) {
                 Ok(decoded) => records.extend(decoded),
-                Err(error) => tracing::error!(%error, "records are lost, please report this bug"),
+                Err(error) => {
+                    tracing::error!(%error, "records are lost, please report this bug");
+                    has_lost = true;
+                }
             }
             Ok(ControlFlow::Continue(()))
         })?;
-        let first_retained = closed.iter().find(|info| !info.is_summarized);
+        if has_lost {
+            let lost = open.checksums.remainder(records.iter());
+            records.push_back_mut(Record::Lost(lost));
+        }
+        let first_retained = closed.iter().find(|info| !info.are_jobs_purged);
         Ok(Catalog {
             first_retained: first_retained.unwrap_or(&open).number,
             closed: closed.into_iter().map(|info| (info.number, info)).collect(),
@@ -82,22 +91,22 @@ impl Catalog {
     /// How much of a segment is purged.
     pub(crate) fn stage(&self, number: u64) -> Stage {
         if number >= self.first_retained {
-            Stage::Retained
+            Stage::Complete
         } else if self.closed.contains_key(&number) {
-            Stage::Summarized
+            Stage::JobsPurged
         } else {
-            Stage::Purged
+            Stage::AllPurged
         }
     }
 
-    /// The checksum after a closed segment; `None` if the one that follows it is purged.
+    /// The checksum after a closed segment; `None` if the one that follows it is purged by age.
     pub(crate) fn checksum(&self, number: u64) -> Option<u64> {
         let next = number.checked_add(1)?;
         let open = Some(&self.open).filter(|open| open.number == next);
         Some(self.closed.get(&next).or(open)?.checksums.before)
     }
 
-    /// The segments that have records and are not purged, oldest first.
+    /// The segments that have records and are not purged by age, oldest first.
     pub(crate) fn segments(&self) -> impl DoubleEndedIterator<Item = &SegmentInfo> {
         self.segments_from(0)
     }
@@ -113,7 +122,8 @@ impl Catalog {
     }
 
     /// The points up to which the history exceeds the retention; `None` if nothing does. Age is
-    /// ignored without `now`. Size never purges accounting or the audit log: users control it.
+    /// ignored without `now`. Size never purges accounting or the audit log, because users
+    /// control the size.
     pub(crate) fn excess(&self, policy: &Retention, now: Option<Timestamp>) -> Option<PurgePoints> {
         let is_too_old = |info: &&SegmentInfo| {
             let age = now.map(|now| now.since(info.latest));
@@ -173,7 +183,7 @@ impl Catalog {
         while let Some(mut info) = self.closed.get(&self.first_retained).copied()
             && info.last_index < jobs.index
         {
-            info.is_summarized = true;
+            info.are_jobs_purged = true;
             put_info(batch, &info);
             self.closed.insert_mut(info.number, info);
             self.first_retained += 1;

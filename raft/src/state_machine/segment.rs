@@ -25,25 +25,27 @@ pub(crate) enum Record {
     Audit(LogIndex, AuditEvent),
     /// Replaces usage records when the jobs of their segment are purged.
     UsageSum(Box<UsageSum>),
+    /// Replaces records that did not decode: the sum of their checksums.
+    Lost(u64),
 }
 
 /// The content of a closed segment.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Segment {
     /// Records of the same kind are in log order.
-    Retained(Vec<Record>),
+    Complete(Vec<Record>),
     /// What remains of its jobs.
-    Purged(Vec<PurgedJob>),
+    AllPurged(Vec<PurgedJob>),
     /// What remains of its jobs, with its sums of usage and its audit events.
-    Summarized(Vec<PurgedJob>, Vec<Record>),
+    JobsPurged(Vec<PurgedJob>, Vec<Record>),
 }
 
 /// How much of a segment is purged. The stages follow each other in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) enum Stage {
-    Retained,
-    Summarized,
-    Purged,
+    Complete,
+    JobsPurged,
+    AllPurged,
 }
 
 /// Sums of the CRC-32 of all records since the first segment, which identify a segment and those
@@ -80,7 +82,7 @@ pub(crate) struct SegmentInfo {
     pub(crate) latest: Timestamp,
     pub(crate) checksums: Checksums,
     /// True once its jobs and tasks are purged.
-    pub(crate) is_summarized: bool,
+    pub(crate) are_jobs_purged: bool,
 }
 
 /// This head does not have a segment that a query needs.
@@ -92,26 +94,41 @@ impl Record {
     pub(crate) fn as_job(&self) -> Option<&FinishedJob> {
         match self {
             Record::Job(job) => Some(job),
-            Record::Task(_) | Record::Usage(..) | Record::Audit(..) | Record::UsageSum(_) => None,
+            Record::Task(_)
+            | Record::Usage(..)
+            | Record::Audit(..)
+            | Record::UsageSum(_)
+            | Record::Lost(_) => None,
         }
     }
 
     pub(crate) fn as_task(&self) -> Option<&FinishedTask> {
         match self {
             Record::Task(task) => Some(task),
-            Record::Job(_) | Record::Usage(..) | Record::Audit(..) | Record::UsageSum(_) => None,
+            Record::Job(_)
+            | Record::Usage(..)
+            | Record::Audit(..)
+            | Record::UsageSum(_)
+            | Record::Lost(_) => None,
         }
     }
 
     pub(crate) fn as_usage(&self) -> Option<(Timestamp, &UsageRecord)> {
         match self {
             Record::Usage(at, record) => Some((*at, record)),
-            Record::Job(_) | Record::Task(_) | Record::Audit(..) | Record::UsageSum(_) => None,
+            Record::Job(_)
+            | Record::Task(_)
+            | Record::Audit(..)
+            | Record::UsageSum(_)
+            | Record::Lost(_) => None,
         }
     }
 
     /// The length and the CRC-32 of its encoding.
     fn measure(&self) -> (u64, u64) {
+        if let Record::Lost(checksum) = self {
+            return (0, *checksum);
+        }
         // Postcard fails only on sequences of unknown length; no record has one.
         let bytes = postcard::to_extend(self, Vec::with_capacity(RECORD_CAPACITY));
         let bytes = bytes.unwrap_or_default();
@@ -122,11 +139,19 @@ impl Record {
 impl Segment {
     /// True if the checksums are those of its records. Purged records cannot be checked.
     pub(crate) fn matches(&self, checksums: Checksums) -> bool {
-        let Segment::Retained(records) = self else {
+        let Segment::Complete(records) = self else {
             return true;
         };
-        let sums = records.iter().map(|record| record.measure().1);
-        sums.fold(checksums.before, u64::wrapping_add) == checksums.after
+        checksums.remainder(records.iter()) == 0
+    }
+}
+
+impl Checksums {
+    /// What the records that are not among these add to the checksum; 0 if there are none.
+    pub(super) fn remainder<'a>(self, records: impl Iterator<Item = &'a Record>) -> u64 {
+        let sums = records.map(|record| record.measure().1);
+        let sum = sums.fold(self.before, u64::wrapping_add);
+        self.after.wrapping_sub(sum)
     }
 }
 

@@ -32,8 +32,8 @@ pub(super) fn put_header(batch: &mut WriteBatch, number: u64, header: Header) {
     batch.put(keys::segment(number), model::format::encode(&header));
 }
 
-/// Writes the blocks of a retained segment.
-pub(super) fn put_retained(batch: &mut WriteBatch, number: u64, records: &[&Record]) {
+/// Writes the blocks of a complete segment.
+pub(super) fn put_complete(batch: &mut WriteBatch, number: u64, records: &[&Record]) {
     let jobs: Vec<_> = records.iter().filter_map(|it| it.as_job()).collect();
     indexing::put(batch, &jobs);
     let ids: Vec<JobId> = jobs.iter().map(|job| job.id).collect();
@@ -59,7 +59,7 @@ pub(super) fn put_accounting<'a>(
     for record in records {
         match record {
             Record::Usage(..) | Record::UsageSum(_) => usage.push(record),
-            Record::Audit(..) => audit.push(record),
+            Record::Audit(..) | Record::Lost(_) => audit.push(record),
             Record::Job(_) | Record::Task(_) => {}
         }
     }
@@ -82,10 +82,10 @@ pub(super) fn purge(reader: &Reader<'_>, number: u64, stage: Stage) -> io::Resul
     let Some((checksums, segment)) = segment(reader, number)? else {
         return Ok(batch);
     };
-    if let Segment::Retained(records) = segment {
-        summarize(&mut batch, number, &records);
+    if let Segment::Complete(records) = segment {
+        purge_jobs(&mut batch, number, &records);
     }
-    if stage == Stage::Purged {
+    if stage == Stage::AllPurged {
         batch.delete(keys::block(number, Block::Usage));
         batch.delete(keys::block(number, Block::Audit));
     }
@@ -93,15 +93,40 @@ pub(super) fn purge(reader: &Reader<'_>, number: u64, stage: Stage) -> io::Resul
     Ok(batch)
 }
 
-/// Purges the jobs and tasks of a retained segment, and replaces its usage records by sums.
-fn summarize(batch: &mut WriteBatch, number: u64, records: &[Record]) {
+/// Returns the writes that delete a stored segment.
+pub(super) fn delete(reader: &Reader<'_>, number: u64) -> io::Result<WriteBatch> {
+    let mut batch = WriteBatch::default();
+    match segment(reader, number)? {
+        Some((_, Segment::Complete(records))) => delete_jobs(&mut batch, number, &records),
+        Some((_, Segment::JobsPurged(jobs, _) | Segment::AllPurged(jobs))) => {
+            for job in jobs {
+                batch.delete(keys::purged_job(job.id));
+            }
+        }
+        None => {}
+    }
+    for block in [Block::Jobs, Block::Usage, Block::Audit] {
+        batch.delete(keys::block(number, block));
+    }
+    batch.delete(keys::segment(number));
+    Ok(batch)
+}
+
+/// Deletes the jobs and tasks of a complete segment, with their index entries.
+fn delete_jobs(batch: &mut WriteBatch, number: u64, records: &[Record]) {
     let jobs: Vec<_> = records.iter().filter_map(Record::as_job).collect();
     indexing::delete(batch, &jobs);
     for (key, _) in task_index(number, records.iter().filter_map(Record::as_task)) {
         batch.delete(key);
     }
     batch.delete(keys::block(number, Block::Tasks));
-    let purged: Vec<_> = jobs.into_iter().map(PurgedJob::from).collect();
+}
+
+/// Purges the jobs and tasks of a complete segment, and replaces its usage records by sums.
+fn purge_jobs(batch: &mut WriteBatch, number: u64, records: &[Record]) {
+    delete_jobs(batch, number, records);
+    let jobs = records.iter().filter_map(Record::as_job);
+    let purged: Vec<_> = jobs.map(PurgedJob::from).collect();
     put_purged(batch, number, &purged);
     let sums = UsageSum::of(records.iter().filter_map(Record::as_usage)).into_iter();
     let sums: Vec<_> = sums.map(|sum| Record::UsageSum(Box::new(sum))).collect();
@@ -122,9 +147,9 @@ pub(super) fn segment(
         keys.map(|key| required(reader, &key)).collect()
     };
     let segment = match stage {
-        Stage::Retained => Segment::Retained(retained(reader, number, &ids)?),
-        Stage::Summarized => Segment::Summarized(purged()?, accounting(reader, number)?),
-        Stage::Purged => Segment::Purged(purged()?),
+        Stage::Complete => Segment::Complete(complete(reader, number, &ids)?),
+        Stage::JobsPurged => Segment::JobsPurged(purged()?, accounting(reader, number)?),
+        Stage::AllPurged => Segment::AllPurged(purged()?),
     };
     Ok(Some((checksums, segment)))
 }
@@ -135,7 +160,7 @@ fn accounting(reader: &Reader<'_>, number: u64) -> io::Result<Vec<Record>> {
     Ok(records)
 }
 
-fn retained(reader: &Reader<'_>, number: u64, ids: &[JobId]) -> io::Result<Vec<Record>> {
+fn complete(reader: &Reader<'_>, number: u64, ids: &[JobId]) -> io::Result<Vec<Record>> {
     let mut records = Vec::new();
     for id in ids {
         records.push(Record::Job(required(reader, &keys::finished_job(*id))?));

@@ -1,9 +1,11 @@
 //! Store of the closed segments of the history: a database of its own, which is in no snapshot.
 //!
 //! Each segment is written in one synced batch. The store may lack any of them: the head then
-//! fetches them from other heads. So a corrupted database does not stop the head. It is renamed,
-//! and the head continues with an empty one. So is a database whose checksums are not those of the
-//! log, as after a restore from backups of different times.
+//! fetches them from other heads. A corrupted database therefore does not stop the head. It is
+//! renamed, and the head continues with an empty one.
+//!
+//! After a restore from backups of different times, the store can have segments that are not those
+//! of the log. They are deleted; if no segment matches the log, the database is renamed too.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -35,10 +37,10 @@ struct Contents {
     end: u64,
     /// The segments before `end` that are not stored.
     missing: BTreeSet<u64>,
-    /// The stored segments of [`Stage::Retained`].
-    retained: BTreeSet<u64>,
-    /// The stored segments of [`Stage::Summarized`].
-    summarized: BTreeSet<u64>,
+    /// The stored segments of [`Stage::Complete`].
+    complete: BTreeSet<u64>,
+    /// The stored segments of [`Stage::JobsPurged`].
+    jobs_purged: BTreeSet<u64>,
 }
 
 impl SegmentStore {
@@ -126,46 +128,48 @@ impl SegmentStore {
             return Err(io_error("the segment has a wrong checksum"));
         }
         match segment {
-            Segment::Retained(records) => {
+            Segment::Complete(records) => {
                 self.put_records(number, *checksums, &records.iter().collect::<Vec<_>>())
             }
-            Segment::Summarized(jobs, records) => {
-                self.insert(number, (Stage::Summarized, *checksums), |batch| {
+            Segment::JobsPurged(jobs, records) => {
+                self.insert(number, (Stage::JobsPurged, *checksums), |batch| {
                     segment_layout::put_purged(batch, number, jobs);
                     segment_layout::put_accounting(batch, number, records.iter());
                 })
             }
-            Segment::Purged(jobs) => self.insert(number, (Stage::Purged, *checksums), |batch| {
-                segment_layout::put_purged(batch, number, jobs);
-            }),
+            Segment::AllPurged(jobs) => {
+                self.insert(number, (Stage::AllPurged, *checksums), |batch| {
+                    segment_layout::put_purged(batch, number, jobs);
+                })
+            }
         }
     }
 
-    /// Stores a retained segment durably, unless it is stored already. Blocks.
+    /// Stores a complete segment durably, unless it is stored already. Blocks.
     pub(crate) fn put_records(
         &self,
         number: u64,
         checksums: Checksums,
         records: &[&Record],
     ) -> io::Result<()> {
-        self.discard_unless(number, checksums.after)?;
-        self.insert(number, (Stage::Retained, checksums), |batch| {
-            segment_layout::put_retained(batch, number, records);
+        self.replace_if_damaged(self.delete_if_different(number, checksums))?;
+        self.insert(number, (Stage::Complete, checksums), |batch| {
+            segment_layout::put_complete(batch, number, records);
         })
     }
 
-    /// Starts with an empty database if the newest closed segment that is stored is not that of the
-    /// catalog. Its checksum covers the earlier ones. Blocks.
+    /// Deletes the segments that are not those of the catalog. Blocks.
+    ///
+    /// This includes all that the catalog has not closed: their checksums do not say whether the
+    /// log continues with them. If it does, as after a power loss, it yields them again. An empty
+    /// catalog deletes nothing, because a snapshot may be about to replace it.
     pub(crate) fn verify(&self, catalog: &Catalog) -> io::Result<()> {
-        let newest = {
-            let contents = self.lock();
-            let mut numbers = (0..contents.end.min(catalog.open().number)).rev();
-            numbers.find(|number| !contents.missing.contains(number))
-        };
-        match newest.and_then(|number| Some((number, catalog.checksum(number)?))) {
-            Some((number, checksum)) => self.discard_unless(number, checksum),
-            None => Ok(()),
+        let open = catalog.open();
+        if open.number == 0 && open.records == 0 {
+            return Ok(());
         }
+        let end = self.matching_end(catalog);
+        self.replace_if_damaged(end.and_then(|end| self.delete_from(end)))
     }
 
     /// True if the catalog has purged a segment further than the store.
@@ -183,8 +187,8 @@ impl SegmentStore {
             let Some((number, stage)) = contents.next_to_purge(catalog) else {
                 return Ok(());
             };
-            contents.retained.remove(&number);
-            contents.summarized.remove(&number);
+            contents.complete.remove(&number);
+            contents.jobs_purged.remove(&number);
             contents.add(number, stage);
             (contents.db.clone(), number, stage)
         };
@@ -215,12 +219,68 @@ impl SegmentStore {
         Ok(header.map(|(_, checksums)| checksums))
     }
 
-    /// Replaces the database if it has this segment with another checksum, or cannot read it.
-    fn discard_unless(&self, number: u64, checksum: u64) -> io::Result<()> {
-        let error = match self.checksums(number) {
-            Ok(stored) if stored.is_none_or(|stored| stored.after == checksum) => return Ok(()),
-            Ok(_) => io_error(format!("segment {number} is of another history")),
-            Err(error) => error,
+    /// The number from which on no stored segment is one of the catalog. The checksum of a segment
+    /// covers the earlier ones.
+    ///
+    /// # Errors
+    /// Also if segments differ from the catalog and none matches it.
+    fn matching_end(&self, catalog: &Catalog) -> io::Result<u64> {
+        let open = catalog.open().number;
+        let (stored_end, mut end) = (self.lock().end, open);
+        for number in (0..stored_end.min(open)).rev() {
+            let Some(expected) = catalog.checksum(number) else {
+                break;
+            };
+            match self.checksums(number)? {
+                Some(stored) if stored.after == expected => return Ok(end),
+                Some(_) => end = number,
+                None => {}
+            }
+        }
+        if end < open {
+            return Err(of_another_history(end));
+        }
+        Ok(end)
+    }
+
+    /// Deletes a segment and the later ones if it is stored with other checksums.
+    ///
+    /// # Errors
+    /// Also if no earlier segment is known to be right.
+    fn delete_if_different(&self, number: u64, checksums: Checksums) -> io::Result<()> {
+        match self.checksums(number)?.filter(|it| *it != checksums) {
+            None => Ok(()),
+            Some(it) if number > 0 && it.before == checksums.before => self.delete_from(number),
+            Some(_) => Err(of_another_history(number)),
+        }
+    }
+
+    /// Deletes the segments from `first` on. The oldest is deleted last, so that the difference is
+    /// found again after a crash.
+    fn delete_from(&self, first: u64) -> io::Result<()> {
+        let (db, end) = {
+            let contents = self.lock();
+            (contents.db.clone(), contents.end)
+        };
+        if first < end {
+            tracing::warn!(first, end, "deleting segments that the state does not have");
+        }
+        for number in (first..end).rev() {
+            let batch = db.read(|reader| segment_layout::delete(reader, number))?;
+            db.write(batch, true)?;
+            let mut contents = self.lock();
+            contents.end = number;
+            contents.missing.remove(&number);
+            contents.complete.remove(&number);
+            contents.jobs_purged.remove(&number);
+        }
+        Ok(())
+    }
+
+    /// Replaces the database after an error that is not one of the disk.
+    fn replace_if_damaged(&self, result: io::Result<()>) -> io::Result<()> {
+        let Err(error) = result else {
+            return Ok(());
         };
         let error = storage(&self.dir, error);
         if !is_damage(&error) {
@@ -282,8 +342,8 @@ impl Contents {
             db: db.clone(),
             end: 0,
             missing: BTreeSet::new(),
-            retained: BTreeSet::new(),
-            summarized: BTreeSet::new(),
+            complete: BTreeSet::new(),
+            jobs_purged: BTreeSet::new(),
         };
         let (from, to) = (keys::segment(0), keys::segment(u64::MAX));
         let scanned = db.scan(&from, &to, |key, header| {
@@ -313,10 +373,10 @@ impl Contents {
         self.missing.extend(self.end..number);
         self.missing.remove(&number);
         self.end = self.end.max(number + 1);
-        if stage == Stage::Retained {
-            self.retained.insert(number);
-        } else if stage == Stage::Summarized {
-            self.summarized.insert(number);
+        if stage == Stage::Complete {
+            self.complete.insert(number);
+        } else if stage == Stage::JobsPurged {
+            self.jobs_purged.insert(number);
         }
     }
 
@@ -326,13 +386,17 @@ impl Contents {
             let number = *stored.first()?;
             Some((number, catalog.stage(number))).filter(|(_, wanted)| *wanted > stage)
         };
-        let retained = oldest(&self.retained, Stage::Retained);
-        retained.or_else(|| oldest(&self.summarized, Stage::Summarized))
+        let complete = oldest(&self.complete, Stage::Complete);
+        complete.or_else(|| oldest(&self.jobs_purged, Stage::JobsPurged))
     }
 
     fn missing(&self, end: u64) -> impl DoubleEndedIterator<Item = u64> {
         self.missing.range(..end).copied().chain(self.end..end)
     }
+}
+
+fn of_another_history(number: u64) -> io::Error {
+    io_error(format!("segment {number} is of another history"))
 }
 
 /// True unless the error is one of the disk itself, which an empty database would have too.

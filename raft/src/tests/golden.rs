@@ -145,10 +145,10 @@ fn segments(samples: &mut Samples) {
             before: 11,
             after: 12,
         },
-        is_summarized: true,
+        are_jobs_purged: true,
     };
     samples.put("segment_info", &info, &form());
-    let stages = [Stage::Retained, Stage::Summarized, Stage::Purged];
+    let stages = [Stage::Complete, Stage::JobsPurged, Stage::AllPurged];
     let headers = stages.map(|stage| (stage, info.checksums));
     samples.put("segment_headers", &headers, &form());
     let event = AuditEvent {
@@ -158,12 +158,12 @@ fn segments(samples: &mut Samples) {
         result: AuditResult::Done,
     };
     let segments = [
-        Segment::Retained(vec![Record::Audit(LogIndex(7), event)]),
-        Segment::Purged(Vec::new()),
-        Segment::Summarized(Vec::new(), Vec::new()),
+        Segment::Complete(vec![Record::Audit(LogIndex(7), event)]),
+        Segment::AllPurged(Vec::new()),
+        Segment::JobsPurged(Vec::new(), Vec::new()),
     ];
     samples.put_all(
-        variants!(Segment: Retained, Purged, Summarized),
+        variants!(Segment: Complete, AllPurged, JobsPurged),
         &segments,
         &form(),
     );

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::{Command, Timestamp};
+use model::{Command, Reply, Timestamp};
 use tokio::time::Instant;
 
 use super::context::LeaderContext;
@@ -33,7 +33,14 @@ pub(super) async fn run(ctx: LeaderContext) {
         }
         let clocks_agree = ctx.raft.check_clock().await;
         if let Some(points) = ctx.raft.excess_history(earlier.filter(|_| clocks_agree)) {
-            ctx.propose(Command::PurgeHistory(points)).await;
+            let reply = ctx.propose(Command::PurgeHistory(points)).await;
+            if matches!(reply, Some(Reply::Done)) {
+                tracing::info!(
+                    jobs_before_ms = points.jobs.time.max(points.accounting.time).0,
+                    accounting_before_ms = points.accounting.time.0,
+                    "purged history"
+                );
+            }
         }
     }
 }

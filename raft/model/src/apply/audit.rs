@@ -9,7 +9,7 @@ use crate::accounting::{Actor, AuditEvent, AuditResult};
 use crate::caller::Credential;
 use crate::command::{AuditedAction, AuditedCommand, Rejection, Reply};
 use crate::limits;
-use crate::text::truncated;
+use crate::text::truncated_to;
 
 impl ApplyContext<'_> {
     pub(super) fn audited(&mut self, audited: AuditedCommand) -> Result<Reply, Rejection> {
@@ -27,7 +27,7 @@ impl ApplyContext<'_> {
         self.caller = None;
         let result = match &reply {
             Ok(_) => AuditResult::Done,
-            Err(rejection) => AuditResult::Rejected(truncated(rejection_message(rejection))),
+            Err(rejection) => AuditResult::Rejected(rejection_message(rejection)),
         };
         let token = match caller.credential {
             Credential::Token(id) => id.0,
@@ -57,25 +57,20 @@ impl ApplyContext<'_> {
             ));
         }
         for action in actions {
-            let result = match action.result {
-                AuditResult::Done => AuditResult::Done,
-                AuditResult::Rejected(reason) => AuditResult::Rejected(truncated(reason)),
-                AuditResult::Denied { reason, times } => AuditResult::Denied {
-                    reason: truncated(reason),
-                    times,
-                },
-                AuditResult::Repeated { times } => AuditResult::Repeated { times },
-                AuditResult::Failed { reason, times } => AuditResult::Failed {
-                    reason: truncated(reason),
-                    times,
-                },
-            };
-            self.push_event(action.actor, action.request, result);
+            self.push_event(action.actor, action.request, action.result);
         }
         Ok(Reply::Done)
     }
 
-    fn push_event(&mut self, actor: Actor, request: String, result: AuditResult) {
+    /// Truncates every text, because users choose parts of them and only age purges events.
+    fn push_event(&mut self, actor: Actor, request: String, mut result: AuditResult) {
+        let truncated = |text: String| truncated_to(text, limits::AUDIT_TEXT_BYTES_MAX);
+        match &mut result {
+            AuditResult::Rejected(reason)
+            | AuditResult::Denied { reason, .. }
+            | AuditResult::Failed { reason, .. } => *reason = truncated(core::mem::take(reason)),
+            AuditResult::Done | AuditResult::Repeated { .. } => {}
+        }
         let actor = Actor {
             user: truncated(actor.user),
             token: truncated(actor.token),

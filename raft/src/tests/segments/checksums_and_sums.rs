@@ -1,14 +1,18 @@
 //! What remains of a segment after a purge by size, and how heads recognize a wrong segment.
 
+use model::accounting::{Actor, AuditResult};
+use model::command::AuditedAction;
 use model::history::Retention;
+use model::limits::AUDIT_TEXT_BYTES_MAX;
 use model::{Bytes, ChangeSet, Command};
 use openraft::RaftSnapshotBuilder;
 use openraft::storage::RaftStateMachine;
 use tempfile::TempDir;
 
 use super::{Log, close, purge};
-use crate::state_machine::segment::{Segment, Stage};
-use crate::state_machine::{StateMachine, finished_jobs};
+use crate::database::WriteBatch;
+use crate::state_machine::segment::{Record, Segment, Stage};
+use crate::state_machine::{StateMachine, finished_jobs, keys};
 use crate::tests::stores::open_state_machine;
 
 /// A head with the snapshot of another, and no segments.
@@ -57,7 +61,7 @@ async fn purge_by_size_keeps_the_audit_log_and_the_usage() {
         ..log.expected
     };
     for view in [&old, &new] {
-        assert_eq!(view.catalog.stage(0), Stage::Summarized);
+        assert_eq!(view.catalog.stage(0), Stage::JobsPurged);
         assert_eq!(view.catalog.excess(&policy, None), None);
         assert_eq!(finished_jobs::job(view, first).unwrap(), None);
         assert_eq!(log.check(view), 0);
@@ -71,7 +75,7 @@ async fn fetched_segment_must_be_that_of_the_catalog() {
     let (_dir, new) = new_head(&mut source).await;
     let get = |head: &StateMachine, number| head.view().segments.get(number).unwrap().unwrap();
     let mut incomplete = get(&source, 2);
-    if let Segment::Retained(records) = &mut incomplete.1 {
+    if let Segment::Complete(records) = &mut incomplete.1 {
         records.pop();
     }
     let view = new.view();
@@ -106,4 +110,73 @@ async fn stored_segments_of_another_history_are_not_used() {
         assert!(dir.path().join("history.damaged-1").exists());
         assert_eq!(log.check(&state_machine.view()) > 0, applied > 0);
     }
+}
+
+#[tokio::test]
+async fn restore_with_a_later_history_keeps_only_the_common_segments() {
+    let mut old = Log::mixed();
+    old.run_array(60, 5);
+    old.run_array(60, 5);
+    let abandoned = old.expected.finished_jobs[old.expected.finished_jobs.len() - 2].id;
+    // The restored cluster has not yet closed another segment, or it has.
+    for tasks in [0, 30] {
+        let mut log = Log::mixed();
+        if tasks > 0 {
+            log.run_array(tasks, 2);
+        }
+        let (dir, state_machine) = log.applied(1_000).await;
+        close(state_machine).await;
+        let (old_dir, later) = old.applied(1_000).await;
+        close(later).await;
+        let history = dir.path().join("history");
+        std::fs::remove_dir_all(&history).unwrap();
+        std::fs::rename(old_dir.path().join("history"), history).unwrap();
+
+        let state_machine = open_state_machine(dir.path()).unwrap();
+        let view = state_machine.view();
+        assert!(!dir.path().join("history.damaged-1").exists());
+        assert_eq!(view.segments.newest_missing(10), None);
+        assert_eq!(view.missing_segments() > 0, tasks > 0);
+        assert_eq!(log.check(&view) > 0, tasks > 0);
+        if tasks == 0 {
+            assert_eq!(finished_jobs::job(&view, abandoned).unwrap(), None);
+        }
+    }
+}
+
+#[tokio::test]
+async fn segment_with_lost_records_can_be_fetched() {
+    let mut log = Log::mixed();
+    let (dir, state_machine) = log.applied(1_000).await;
+    let view = state_machine.view();
+    let open = *view.catalog.open();
+    let mut batch = WriteBatch::default();
+    batch.put(keys::open_records(open.number, open.records), [u8::MAX]);
+    view.db.write(batch, true).unwrap();
+    drop(view);
+    close(state_machine).await;
+
+    let mut restarted = open_state_machine(dir.path()).unwrap();
+    log.run_array(30, 5);
+    log.apply_to(&restarted, 1_000).await;
+    let (_dir, new) = new_head(&mut restarted).await;
+    let (old, new) = (restarted.view(), new.view());
+    let segment = old.segments.get(open.number).unwrap().unwrap();
+    let is_lost = |record: &Record| matches!(record, Record::Lost(_));
+    assert!(matches!(&segment.1, Segment::Complete(records) if records.iter().any(is_lost)));
+    let stored = new.segments.put(&new.catalog, open.number, &segment);
+    stored.unwrap();
+}
+
+#[test]
+fn texts_of_an_audit_event_are_truncated() {
+    let (mut log, text) = (Log::new(1 << 10), "ä".repeat(2_000));
+    log.push(Command::RecordActions(vec![AuditedAction {
+        actor: Actor::default(),
+        request: text.clone(),
+        result: AuditResult::Rejected(text),
+    }]));
+    let event = log.expected.audit_events.last().unwrap();
+    assert!(event.request.len() <= AUDIT_TEXT_BYTES_MAX);
+    assert_eq!(event.result, AuditResult::Rejected(event.request.clone()));
 }
