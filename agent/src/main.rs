@@ -114,6 +114,10 @@ fn main() -> ExitCode {
 }
 
 fn serve(cli: Cli) -> anyhow::Result<ExitCode> {
+    if matches!(cli.command, Command::Dev(_)) {
+        let inherited = std::env::var_os("GODOCKER_CONFIG").map(PathBuf::from);
+        dev::DevArgs::reject_config(cli.config.as_deref(), inherited.as_deref())?;
+    }
     let required = cli.config.is_some();
     let path = cli
         .config

@@ -6,6 +6,7 @@ use std::collections::HashSet;
 use std::io::Read;
 
 use api_types::job::{Job, JobPage, JobRef, JobState};
+use api_types::problem::code;
 use api_types::query::JobQuery;
 use futures_util::{StreamExt, stream};
 
@@ -250,6 +251,20 @@ pub async fn read(
     client: &Client,
     selection: Selection,
 ) -> Result<(Vec<Job>, Option<u64>), CliError> {
+    let mut purged = Vec::new();
+    let found = read_unpurged(client, selection, &mut purged).await?;
+    purged.into_iter().next().map_or(Ok(found), Err)
+}
+
+/// Like [`read`], but appends the errors for purged jobs to `purged`, and returns the other jobs.
+///
+/// # Errors
+/// Returns an error if a job selected by ID never existed, or no job is left.
+pub async fn read_unpurged(
+    client: &Client,
+    selection: Selection,
+    purged: &mut Vec<CliError>,
+) -> Result<(Vec<Job>, Option<u64>), CliError> {
     let mut index = selection.index;
     let first_id = selection.jobs.first().map(|selected| selected.id);
     let reads = selection.jobs.into_iter().map(|selected| async move {
@@ -267,10 +282,18 @@ pub async fn read(
     let mut reads = stream::iter(reads).buffered(CONCURRENT_REQUESTS_MAX);
     let mut jobs = Vec::new();
     while let Some(read) = reads.next().await {
-        if let Some((job, at)) = read? {
-            index = index.into_iter().chain(at).min();
-            jobs.push(job);
+        match read {
+            Ok(Some((job, at))) => {
+                index = index.into_iter().chain(at).min();
+                jobs.push(job);
+            }
+            Ok(None) => {}
+            Err(error) if error.has_code(code::PURGED) => purged.push(error),
+            Err(error) => return Err(error),
         }
+    }
+    if jobs.is_empty() && !purged.is_empty() {
+        return Err(purged.remove(0));
     }
     match first_id {
         Some(first) if jobs.is_empty() => {

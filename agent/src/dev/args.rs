@@ -1,6 +1,6 @@
 //! Options of `goagent dev`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 
@@ -48,6 +48,22 @@ pub struct DevArgs {
     pub mock_trace: String,
 }
 
+impl DevArgs {
+    /// Rejects `--config`, which the nodes would not read. `inherited` is `GODOCKER_CONFIG`, which
+    /// may be set for other commands.
+    ///
+    /// # Errors
+    /// If `config` is set and does not come from that variable.
+    pub fn reject_config(config: Option<&Path>, inherited: Option<&Path>) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            config.is_none() || config == inherited,
+            "--config does not apply to `goagent dev`, which configures its nodes itself: set \
+             variables instead, for example GODOCKER_RUNTIME__GPUS=0:a100 for runtime.gpus"
+        );
+        Ok(())
+    }
+}
+
 /// Container runtime of a development cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum DevRuntime {
@@ -59,4 +75,17 @@ pub enum DevRuntime {
     Process,
     /// Simulated jobs (only in builds with the cargo feature `mock`)
     Mock,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn config_is_rejected_unless_it_is_inherited() {
+        let file = Some(Path::new("g.toml"));
+        assert!(DevArgs::reject_config(file, None).is_err());
+        assert!(DevArgs::reject_config(file, file).is_ok());
+        assert!(DevArgs::reject_config(None, None).is_ok());
+    }
 }

@@ -29,6 +29,8 @@ pub(super) struct JobRecord<'a> {
     finished_task: Option<FinishedTask>,
     /// True for a finished task of an array whose attempts may have been purged.
     is_purged: bool,
+    /// True for the owner and operators: failures contain addresses and replies of servers.
+    can_view_delivery_failures: bool,
 }
 
 /// An attempt of a task. Until its start is reported, the node may not know the attempt.
@@ -58,7 +60,9 @@ impl Caller {
             id,
             finished_task: None,
             is_purged: false,
+            can_view_delivery_failures: self.can_view_all(),
         };
+        record.can_view_delivery_failures |= record.owner() == self.name();
         match (id.task, &record.spec().array) {
             (None, _) | (Some(0), None) => record.id.task = None,
             (Some(index), Some(array)) if array.tasks().contains(index) => {
@@ -151,7 +155,8 @@ impl JobRecord<'_> {
             }
             StoredJob::Finished(job) => convert::job::from_finished(job, self.id.task, view),
         };
-        if let Some(notify) = self.spec().notify.as_ref().filter(|_| view == View::Full) {
+        let has_failures = view == View::Full && self.can_view_delivery_failures;
+        if let Some(notify) = self.spec().notify.as_ref().filter(|_| has_failures) {
             job.delivery_failures = convert::notification::failures(state, self.owner(), notify);
         }
         match (self.id.task, self.array()) {

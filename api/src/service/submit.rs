@@ -8,7 +8,7 @@ use api_types::problem::FieldError;
 use model::command::{Command, IdempotencyKey, ObjectKind, Rejection, Reply, SubmitJobs};
 use model::limits::{NAME_BYTES_MAX, SUBMIT_BATCH_MAX, SUBMIT_CONDITIONS_MAX};
 use model::spec::JobSpec;
-use model::{Millis, Timestamp};
+use model::{Millis, State, Timestamp};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
@@ -66,6 +66,7 @@ impl Caller {
         prefix: fn(usize) -> String,
     ) -> Result<BatchSubmitResponse, Error> {
         let references = references(&specs, prefix);
+        let licenses = licenses_field(&self.service.state(), &specs, prefix);
         let command = SubmitJobs {
             by: self.name().clone(),
             key,
@@ -90,6 +91,10 @@ impl Caller {
                 count,
                 replayed,
             }),
+            Reply::Rejected(Rejection::Invalid { field, message }) if field == "licenses" => {
+                let hint = "see GET /api/v1/policy (`goctl admin policy show`) for the licenses";
+                Err(Error::invalid(licenses, message, hint))
+            }
             Reply::Rejected(rejection) => Err(rejected(rejection, &references)),
             Reply::Done
             | Reply::Cancelled(_)
@@ -187,6 +192,13 @@ fn check_sizes(specs: &[JobSpec], prefix: fn(usize) -> String) -> Result<(), Err
         ));
     }
     Ok(())
+}
+
+/// The field of the first job that requests more licenses than the cluster has.
+fn licenses_field(state: &State, specs: &[JobSpec], prefix: fn(usize) -> String) -> String {
+    let is_missing = |spec: &JobSpec| state.missing_license(spec, |_| 0).is_some();
+    let job = specs.iter().position(is_missing).map(prefix);
+    format!("{}licenses", job.unwrap_or_default())
 }
 
 /// The first field of a request that refers to each volume and secret.

@@ -1,5 +1,9 @@
 //! The policy for notifications, the keys of webhooks, and the recipients of jobs.
 
+use model::JobId;
+use model::account::UserName;
+use model::command::Command;
+use model::notification::{DeliveryFailure, UpdateNotifications};
 use model::store::ReplicatedStore;
 use serde_json::{Value, json};
 
@@ -82,5 +86,44 @@ async fn address_cannot_carry_headers() {
     ] {
         let response = submit(&head, json!({"mail_user": address})).await;
         response.expect(status);
+    }
+}
+
+#[tokio::test]
+async fn only_the_owner_and_operators_see_delivery_failures() {
+    let head = TestHead::new().await;
+    let policy = json!({"smtp": {"host": "mx", "from": "jobs@lab"}, "mail_domains": ["lab"]});
+    put(&head, &policy).await.expect(200);
+    let shared = json!({"members": ["alice", "bob"], "jobs_shared": true}).to_string();
+    let created = head.request("admin", "PUT", "/projects/lab", &shared).await;
+    created.expect(201);
+    let job = json!({"project": "lab", "mail_user": "a@lab"});
+    submit(&head, job).await.expect(201);
+    head.run(JobId(1), 0).await;
+    let alice = UserName("alice".into());
+    let outbox = || {
+        let state = head.store.read();
+        let outbox = state.outboxes_of(&alice).next();
+        outbox.unwrap().clone()
+    };
+    let key = (alice.clone(), outbox().recipient.key());
+    let advance = UpdateNotifications {
+        outboxes: vec![(key.clone(), None)],
+        ..UpdateNotifications::default()
+    };
+    head.apply(Command::UpdateNotifications(advance)).await;
+    let failure = DeliveryFailure {
+        message: outbox().message.unwrap().id,
+        reason: "550 mailbox is full".into(),
+        is_dropped: false,
+    };
+    let fail = UpdateNotifications {
+        failures: vec![(key, failure)],
+        ..UpdateNotifications::default()
+    };
+    head.apply(Command::UpdateNotifications(fail)).await;
+    for (user, is_shown) in [("alice", true), ("op", true), ("bob", false)] {
+        let job = head.request(user, "GET", "/jobs/1", "").await.expect(200);
+        assert_eq!(job.to_string().contains("mailbox"), is_shown, "{user}");
     }
 }

@@ -12,7 +12,8 @@ pub struct GpusAndLicenses {
     #[arg(long, value_name = "COUNT[:MODEL]", value_parser = gpus)]
     pub gpus: Option<(u32, Option<String>)>,
     /// Wait for licenses that the cluster counts, for example matlab or matlab:2. Repeatable
-    #[arg(long = "license", alias = "licenses", value_name = "NAME[:COUNT]")]
+    #[arg(short = 'L', long = "license", alias = "licenses")]
+    #[arg(value_name = "NAME[:COUNT]")]
     #[arg(value_delimiter = ',', value_parser = clearable(license))]
     pub licenses: Vec<Update<(String, u32)>>,
 }

@@ -28,7 +28,8 @@ use crate::{entries, parse};
 #[command(
     after_help = "A script can contain options in comment lines at its top:\n  \
     #GO --image debian:12 --cpu 2 --mem 4G --time 1h\nOptions on the command line take precedence, \
-    and the value none removes an option, as in --signal none. Sizes are binary: 8G is 8 GiB."
+    but repeatable ones such as --tag add to the list. The value none removes a list or a limit, \
+    as in --tag none or --time none. Sizes are binary: 8G is 8 GiB."
 )]
 pub struct Submit {
     /// Wait until the job finishes, and exit with its exit code
@@ -66,8 +67,9 @@ pub struct Run {
 #[command(
     after_help = "Tasks keep their indices, and the results of the old job stay. Omitted options \
     have the values of the old job. That includes its dependency and begin time, but not its \
-    hold. The value none removes an option, as in -d none, --signal none or --input none. \
-    --output replaces the old outputs; without it, they are written again."
+    hold. Repeatable options such as --tag and --input add to the old list; -d and --output \
+    replace it. Without --output, the old outputs are written again. The value none removes a \
+    list or a limit, as in -d none, --input none or --time none. --gpus replaces the model too."
 )]
 pub struct Rerun {
     /// Job or tasks: 42, 42_7, '42_[1-5,9]', last, name:NAME or tag:TAG
@@ -179,9 +181,9 @@ pub struct JobOptions {
     #[arg(short, long = "volume", value_name = "NAME[/SUB/PATH][:ro]")]
     #[arg(value_parser = clearable(parse::volume))]
     pub volumes: Vec<Update<VolumeMount>>,
-    /// Add a tag. Repeatable
-    #[arg(long = "tag", value_name = "TAG", value_parser = NonEmptyStringValueParser::new())]
-    pub tags: Vec<String>,
+    /// Add a tag; none removes all tags. Repeatable
+    #[arg(long = "tag", value_name = "TAG", value_parser = text_or_none)]
+    pub tags: Vec<Update<String>>,
     /// Project to charge the job to [default: default]
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub project: Option<String>,
@@ -352,9 +354,7 @@ impl JobOptions {
         Update::apply_all(self.inputs, &mut request.inputs, add_missing);
         Update::apply_all(self.outputs, &mut request.outputs, add_missing);
         Update::apply_all(self.ports, &mut request.ports, add_missing);
-        for tag in self.tags {
-            add_missing(&mut request.tags, tag);
-        }
+        Update::apply_all(self.tags, &mut request.tags, add_missing);
         Ok(())
     }
 

@@ -67,10 +67,7 @@ pub async fn efficiency(session: &Session, args: &Eff) -> Result<(), CliError> {
                     .output
                     .status(&format!("job {id} is an array: use goctl eff '{id}_*'"));
             }
-            None if named.contains(&job.reference()) => {
-                let message = format!("job {} has not finished or never ran", job.reference());
-                return Err(CliError::failed(message).hint("for a running job, use goctl show JOB"));
-            }
+            None if named.contains(&job.reference()) => return Err(no_usage(job)),
             None => {}
         }
     }
@@ -78,6 +75,20 @@ pub async fn efficiency(session: &Session, args: &Eff) -> Result<(), CliError> {
         session.output.status("none of these jobs has finished");
     }
     session.output.list(&rows, &columns())
+}
+
+/// The error for a job without usage. The message of a finished job says why, such as a purge.
+fn no_usage(job: &Job) -> CliError {
+    let id = job.reference();
+    match job.message.as_deref().filter(|_| job.state.is_finished()) {
+        Some(why) => {
+            let why = format::sanitize(why);
+            CliError::failed(format!("job {id} has no recorded usage: {why}"))
+                .hint(format!("see goctl show {id}"))
+        }
+        None => CliError::failed(format!("job {id} has not finished or never ran"))
+            .hint("for a running job, use goctl show JOB"),
+    }
 }
 
 /// Calculates the resource usage of a job; `None` if it never ran or is still running.

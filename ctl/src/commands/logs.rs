@@ -58,11 +58,18 @@ pub async fn logs(session: &Session, args: &Logs) -> Result<(), CliError> {
     let Selector::Tasks(job, indices) = &args.job else {
         return Box::pin(print(session, resolve::one(client, &args.job).await?, args)).await;
     };
+    let mut first_purged = None;
     for task in resolve::tasks(client, *job, indices).await? {
         session.output.status(&format!("==> {task} <=="));
-        Box::pin(print(session, task, args)).await?;
+        match Box::pin(print(session, task, args)).await {
+            Err(error) if error.has_code(code::PURGED) => {
+                print_stderr(&format!("warning: {}", error.message));
+                first_purged = first_purged.or(Some(error));
+            }
+            printed => printed?,
+        }
     }
-    Ok(())
+    first_purged.map_or(Ok(()), Err)
 }
 
 /// Prints the output of one job or task.

@@ -11,7 +11,7 @@ use crate::args::jobs::Ps;
 use crate::error::CliError;
 use crate::limits::LIST_LIMIT_DEFAULT;
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{Format, View, format};
+use crate::output::{Format, View, format, print_stderr};
 use crate::resolve::{self, JobList, Scope};
 use crate::session::Session;
 
@@ -37,7 +37,8 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
     columns.push(result_column(filter.is_some()));
     if !args.jobs.is_empty() {
         let selection = resolve::jobs(client, &args.jobs.concat(), &Scope::all()).await?;
-        let (mut jobs, _) = resolve::read(client, selection).await?;
+        let mut purged = Vec::new();
+        let (mut jobs, _) = resolve::read_unpurged(client, selection, &mut purged).await?;
         if let Some(filter) = &filter {
             // An array has no result, but its tasks do.
             jobs = resolve::with_finished_tasks(client, jobs).await?;
@@ -47,7 +48,11 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
         if jobs.is_empty() && !session.output.is_document() {
             session.output.status("no job matches");
         }
-        return Ok(());
+        let last = purged.pop();
+        for error in purged {
+            print_stderr(&format!("warning: {}", error.message));
+        }
+        return last.map_or(Ok(()), Err);
     }
     let max = match args.limit {
         None => LIST_LIMIT_DEFAULT,

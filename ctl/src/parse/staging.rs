@@ -16,6 +16,12 @@ pub fn input(text: &str) -> Result<Input, String> {
              VOLUME/PATH; the files of this computer are not available"
         ));
     }
+    if let Some((volume, "")) = source.split_once('/') {
+        return Err(format!(
+            "a whole volume cannot be an input: use {volume}/PATH, or mount it with --volume \
+             {volume}"
+        ));
+    }
     Ok(Input {
         source: source.into(),
         path: path.trim_start_matches("./").into(),
@@ -58,6 +64,8 @@ mod tests {
         for text in [
             "",
             "reads.fq",
+            "genomes/",
+            "genomes/:in",
             "./reads.fq",
             "/home/ada/reads.fq",
             "https://h:1",

@@ -49,3 +49,12 @@ fn missing_script_and_invalid_directive_are_named() {
             .assert_exit(2, &words);
     }
 }
+
+#[test]
+fn job_with_script_and_argv_is_named() {
+    let home = Home::new();
+    let batch = "jobs: [{argv: [a]}, {argv: [a], script: echo a}]";
+    home.write("all.yaml", batch);
+    home.run(&["submit", "--batch=all.yaml"])
+        .assert_exit(2, &["jobs[1]: ", "both a script and an argv"]);
+}

@@ -19,6 +19,7 @@ mod output;
 mod pending;
 mod policy;
 mod projects;
+mod purged;
 mod rerun;
 mod scripts;
 mod secrets;

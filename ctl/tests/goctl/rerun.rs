@@ -6,7 +6,7 @@ use crate::fake_head::{FakeHead, Response};
 use crate::support::{Home, job};
 
 /// Options, and the fields that they remove.
-const REMOVALS: [(&str, &str); 19] = [
+const REMOVALS: [(&str, &str); 20] = [
     (
         "--retry=0",
         "retry retry_delay_seconds retry_memory_factor retry_memory_max_bytes",
@@ -26,6 +26,7 @@ const REMOVALS: [(&str, &str); 19] = [
         "--webhook=none --mail-user=none",
         "webhook mail_user notify",
     ),
+    ("--tag=none", "tags"),
     ("--input=none", "inputs"),
     ("--output=none", "outputs"),
     ("--license=none", "licenses"),
@@ -46,7 +47,7 @@ fn spec() -> Value {
         "outputs": [{"path": "c", "destination": "a/c"}], "licenses": {"matlab": 1},
         "volumes": [{"name": "a", "read_only": true}], "secrets": [{"name": "key"}], "ports": [80],
         "max_failures": 1, "output_limit_bytes": 9, "disk_limit_bytes": 9, "gpus": 2,
-        "gpu_model": "a100",
+        "gpu_model": "a100", "tags": ["old"],
     })
 }
 
@@ -75,7 +76,7 @@ fn none_removes_an_inherited_option_and_no_other() {
 
 #[test]
 fn values_after_none_replace_the_inherited_ones() {
-    let sent = request("--license=none --license=ansys --gpus=none --notify=none --begin=+2h");
+    let sent = request("--license=none -L ansys --gpus=none --notify=none --begin=+2h");
     let fields = [
         "licenses",
         "gpus",

@@ -62,10 +62,12 @@ pub struct PolicySet {
 /// Retention of finished jobs, accounting and the audit log.
 #[derive(Args, Clone, Copy, PartialEq, Debug, Default)]
 pub struct History {
-    /// Purge finished jobs, accounting and audit log at this age, or none [initially: 400d]
+    /// Purge finished jobs, accounting and audit log at this age, or none. Purged history cannot be
+    /// restored [initially: 400d]
     #[arg(long, value_name = "TIME", value_parser = or_none(parse::seconds))]
     pub history_max_age: Option<Update<u64>>,
-    /// Purge the oldest jobs above this size before compression, or none [initially: 8G]
+    /// Purge the oldest jobs above this size before compression, or none. Purging begins at once
+    /// and cannot be undone [initially: 8G]
     #[arg(long, value_name = "SIZE", value_parser = or_none(parse::size))]
     pub history_max_size: Option<Update<u64>>,
     /// Size of the segments in which history is stored and purged [initially: 2M]

@@ -38,12 +38,11 @@ fn read(session: &Session, path: &Path, args: &Submit) -> Result<BatchSubmitRequ
             job = with_fields(script, &job)?;
         }
         let (program, options) = (Program::Description(job.into()), args.job.options.clone());
-        jobs.push(job_request::build_request(
-            program,
-            options,
-            false,
-            environment,
-        )?);
+        let request = job_request::build_request(program, options, false, environment);
+        jobs.push(request.map_err(|mut error| {
+            error.message = format!("jobs[{index}]: {}", error.message);
+            error
+        })?);
     }
     for warning in BTreeSet::from_iter(warnings) {
         print_stderr(&format!("warning: {warning}"));
