@@ -316,7 +316,7 @@ impl Runner {
 impl Shared {
     /// Spawns the task of an attempt. It ends when the attempt is removed.
     fn run(self: Arc<Self>, handle: AttemptHandle) {
-        // The future has some KiB: boxed, so that it is moved only once. Its rare steps are boxed too.
+        // The future has some KiB: boxed, so that it is moved only once.
         tokio::spawn(Box::pin(attempt::AttemptRunner::new(self, handle).run()));
     }
 }

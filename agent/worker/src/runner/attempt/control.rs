@@ -1,5 +1,5 @@
-//! Executes the steps of [`AttemptReconciler`]: freezes and thaws a running attempt, and sends its warning
-//! signal.
+//! Executes the steps of [`AttemptReconciler`]: freezes and thaws a running attempt, and sends its
+//! warning signal.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Carries out the decisions of `AttemptReconciler` for a running attempt, and checks that an attempt
-//! whose CPUs are released does not use them.
+//! Carries out the decisions of `AttemptReconciler` for a running attempt, and checks that an
+//! attempt whose CPUs are released does not use them.
 
 use agent_core::container::Signal;
 use agent_core::control::Step;
