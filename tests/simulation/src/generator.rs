@@ -92,12 +92,17 @@ impl CommandGenerator {
         if state.nodes().count() < 3 && self.rng.chance(80) {
             return self.populate(state, time);
         }
+        // Streams are short: without this, hardly any would reach a quota.
+        if state.jobs().next().is_none() && self.rng.chance(5) {
+            return Command::SetJobPolicy(self.job_policy());
+        }
         if let Some(command) = self.control_command(state) {
             return command;
         }
         match self.rng.below(100) {
             0..18 => Command::SubmitJobs(self.submit(state)),
-            18..34 => Command::CommitPlan(scheduler::plan(state, &BTreeSet::new(), time)),
+            18..30 => Command::CommitPlan(scheduler::plan(state, &BTreeSet::new(), time)),
+            30..34 => Command::CommitPlan(self.unchecked_plan(state)),
             34..39 => Command::CommitPlan(self.random_plan(state)),
             39..64 => Command::UpdateAttempts(self.update_attempts(state)),
             64..68 => Command::CancelJobs(self.cancel(state)),
@@ -189,6 +194,21 @@ impl CommandGenerator {
             queue: self.rng.choose(["", "", "", "night"]).into(),
             ..JobSpec::default()
         }
+    }
+
+    /// Returns a plan that places pending tasks without regard to resources and quotas.
+    fn unchecked_plan(&mut self, state: &State) -> CommitPlan {
+        let mut plan = CommitPlan::default();
+        for job in state.jobs() {
+            for task in state.placeable_tasks(job).take(3) {
+                let nodes = state.nodes().filter(|node| node.is_schedulable());
+                let mut nodes: Vec<NodeId> = nodes.map(|node| node.id).collect();
+                self.rng.shuffle(&mut nodes);
+                let placements = nodes.into_iter().map(|node| Placement { task, node });
+                plan.placements.extend(placements);
+            }
+        }
+        plan
     }
 
     /// Returns a plan that ignores most of the state.

@@ -105,7 +105,7 @@ impl CommandGenerator {
         QuotaSubject::Project(self.rng.choose(["lab", "default"]).into())
     }
 
-    fn job_policy(&mut self) -> JobPolicy {
+    pub(super) fn job_policy(&mut self) -> JobPolicy {
         JobPolicy {
             drain_after_failures: self.rng.choose([0, 1, 1, 2]),
             licenses: [("matlab".into(), self.rng.choose([1, 2]))].into(),
