@@ -105,7 +105,8 @@ for name in "${names[@]}"; do
     name=$(basename "$name" .patch)
     patch=$worktree/tests/mutants/$name.patch
     patch --quiet --strip 1 --input "$patch"
-    if test_mutant "$name" "$patch"; then
+    # Without the lock: a failed test may leave a container behind, which would hold it.
+    if test_mutant "$name" "$patch" 9>&-; then
         caught=$((caught + 1))
     else
         missed=$((missed + 1))
