@@ -42,14 +42,14 @@ impl AttemptRunner {
                 };
                 let state = desired.borrow().unwrap_or_default();
                 let has_limit = state.time_limit.or(assignment.spec.time_limit).is_some();
-                // Any other request is for nothing, and is answered like one for 0 seconds.
+                // An invalid request, or one without a time limit, counts as one for 0 seconds.
                 let seconds = text.trim().parse().ok().filter(|_| has_limit);
                 let requested = Millis::seconds(seconds.unwrap_or(0)).min(TIME_LIMIT_MAX);
                 extension
                     .send_if_modified(|current| std::mem::replace(current, requested) != requested);
                 if requested <= state.extension_requested {
                     let open_dir = open.clone();
-                    // A failure is repeated at the next interval.
+                    // A failed write is retried at the next interval.
                     let _ = spawn_blocking(move || answer(&open_dir()?, state.extension)).await;
                 }
             }
