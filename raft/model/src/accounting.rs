@@ -309,7 +309,7 @@ impl UsageTotals {
         self.attempts += 1;
         let is_failure = !matches!(
             result.outcome,
-            Outcome::Succeeded | Outcome::Cancelled | Outcome::Requeued
+            Outcome::Succeeded | Outcome::Cancelled | Outcome::Requeued | Outcome::Preempted
         );
         self.failed += u64::from(is_failure);
         self.charged = self.charged.plus(&record.charged);
@@ -370,6 +370,7 @@ mod tests {
                 extension: Millis(0),
                 outcome,
                 exit: ExitStatus::default(),
+                cpu_limit: Default::default(),
                 memory_limit: Bytes(0),
                 usage: Usage::default(),
                 message: String::new(),

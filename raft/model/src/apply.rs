@@ -21,10 +21,13 @@ mod history;
 mod join;
 mod node;
 mod notifications;
+mod outcome;
 mod plan;
 mod policy;
+mod preempt;
 mod project;
 mod retry;
+mod scheduling;
 mod secret;
 mod submit;
 mod update;
@@ -96,6 +99,10 @@ impl ApplyContext<'_> {
             };
             return Err(Rejection::FailedPrecondition { what: what.into() });
         }
+        self.execute(command)
+    }
+
+    fn execute(&mut self, command: Command) -> Result<Reply, Rejection> {
         match command {
             Command::InitCluster(init) => self.init_cluster(init),
             Command::SubmitJobs(submit) => self.submit_jobs(submit),
@@ -148,6 +155,11 @@ impl ApplyContext<'_> {
             Command::RevokeTokens(user) => self.revoke_tokens(&user),
             Command::SetNotificationPolicy(policy) => self.set_notification_policy(*policy),
             Command::UpdateNotifications(update) => self.update_notifications(update),
+            Command::SetSchedulerPolicy(policy) => self.set_scheduler_policy(*policy),
+            Command::LabelNode(label) => self.label_node(label),
+            Command::PutReservation(reservation) => self.put_reservation(reservation),
+            Command::RemoveReservation(name) => self.remove_reservation(&name),
+            Command::SetAlarm(set) => self.set_alarm(set),
         }
     }
 

@@ -5,12 +5,14 @@
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::num::NonZeroU32;
 use serde::{Deserialize, Serialize};
 
 use crate::attempt::Outcome;
 use crate::control::JobRole;
+use crate::gang::GangNode;
 use crate::index_set::IndexSet;
 use crate::limits;
 use crate::unit::Timestamp;
@@ -54,6 +56,8 @@ pub struct Array {
     /// Set while the whole array is suspended: the lowest role that may resume it. No task is
     /// placed meanwhile.
     pub suspended_by: Option<JobRole>,
+    /// The nodes of a gang's last placement, by index of the task. Empty for other arrays.
+    pub hosts: Arc<Vec<GangNode>>,
 }
 
 /// What a task knows about its array.
@@ -69,16 +73,26 @@ pub struct ArrayTask {
     pub step: u32,
     /// The task's element of [`ArraySpec::entries`].
     pub entry: Option<String>,
+    /// See [`Array::hosts`].
+    pub hosts: Arc<Vec<GangNode>>,
 }
 
 impl ArraySpec {
+    /// The array of a gang on this many nodes.
+    pub fn of_gang(nodes: u32) -> ArraySpec {
+        ArraySpec {
+            indices: IndexSet::below(nodes),
+            ..ArraySpec::default()
+        }
+    }
+
     /// The indices of the tasks to run.
     pub fn tasks(&self) -> &IndexSet {
         self.only.as_ref().unwrap_or(&self.indices)
     }
 
     /// What the task with this index knows about the array.
-    pub fn task(&self, index: u32) -> ArrayTask {
+    pub fn task(&self, index: u32, array: &Array) -> ArrayTask {
         let (min, max) = self.indices.bounds().unwrap_or_default();
         ArrayTask {
             count: self.indices.len(),
@@ -86,6 +100,7 @@ impl ArraySpec {
             max,
             step: self.indices.step(),
             entry: self.entries.get(index as usize).cloned(),
+            hosts: array.hosts.clone(),
         }
     }
 
@@ -129,8 +144,15 @@ impl Array {
     }
 
     /// The outcome of the finished array: that of its tasks if they agree, else `Failed` unless all
-    /// unsuccessful tasks were cancelled.
+    /// unsuccessful tasks were cancelled. A gang has the outcome for which the rest was cancelled.
     pub(crate) fn outcome(&self, spec: &ArraySpec) -> Outcome {
+        let mut causes = self
+            .unsuccessful
+            .keys()
+            .filter(|it| **it != Outcome::Cancelled);
+        if let (Some(cause), None, false) = (causes.next(), causes.next(), self.hosts.is_empty()) {
+            return *cause;
+        }
         let mut outcomes = self.unsuccessful.iter();
         match (outcomes.next(), outcomes.next()) {
             (None, _) => Outcome::Succeeded,

@@ -12,6 +12,7 @@ use crate::account::{UnixIds, UserName};
 use crate::array::ArrayTask;
 use crate::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use crate::control::ControlEvent;
+use crate::gang::{self, GangNode};
 use crate::gpu;
 use crate::id::{AttemptId, FencingToken};
 use crate::limits;
@@ -61,6 +62,11 @@ impl Assignment {
         self.ids.clone().unwrap_or_else(default_ids)
     }
 
+    /// The nodes of its gang by rank, which is the index of the task. Empty for other jobs.
+    pub fn hosts(&self) -> &[GangNode] {
+        self.array.as_ref().map_or(&[], |array| &array.hosts)
+    }
+
     /// Returns why a node must reject this assignment; `None` if it is valid. The node repeats the
     /// heads' checks as far as it can, in case a head is compromised or runs another version.
     pub fn invalid_reason(&self) -> Option<String> {
@@ -69,6 +75,10 @@ impl Assignment {
         }
         if self.attempt.number == 0 || self.owner.0.is_empty() {
             return Some("the attempt has no owner or number".into());
+        }
+        let (nodes, index) = (self.spec.placement().nodes, self.attempt.task.index);
+        if let Some(reason) = gang::invalid_reason(self.hosts(), nodes, index) {
+            return Some(reason);
         }
         let is_root = |ids: &UnixIds| ids.uid == 0 || ids.gid == 0 || ids.groups.contains(&0);
         if self.ids.as_ref().is_some_and(is_root) {
@@ -168,7 +178,7 @@ pub enum StopCause {
     OutputLimit,
     /// Reached its disk limit.
     DiskLimit,
-    /// A user has requeued the task.
+    /// The attempt has a [`crate::control::Stop`].
     Requeue,
 }
 

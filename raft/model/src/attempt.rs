@@ -13,7 +13,7 @@ use crate::port::PortBinding;
 use crate::resource::Resources;
 use crate::results::Results;
 use crate::text::truncated_to;
-use crate::unit::{Bytes, Millis, Timestamp};
+use crate::unit::{Bytes, MilliCpus, Millis, Timestamp};
 
 /// The current attempt of a task.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -36,6 +36,10 @@ pub struct Attempt {
     pub control: Option<Box<Control>>,
     /// The ids of its GPUs.
     pub gpus: Vec<String>,
+    /// The resources of an exclusive attempt, which replace those of its job.
+    pub whole_node: Option<Resources>,
+    /// See [`crate::command::Placement::deadline`].
+    pub deadline: Option<Timestamp>,
 }
 
 /// The phase of an attempt, as its node reported it.
@@ -107,8 +111,11 @@ pub enum Outcome {
     InputFailed,
     /// Exited with code 0, but an output could not be copied.
     OutputFailed,
-    /// Stopped because a user requeued its task. Only attempts have this outcome.
+    /// Stopped because a user requeued its task, or its gang starts again. Only attempts have this
+    /// outcome.
     Requeued,
+    /// Stopped for a job of a queue with a higher priority, or at the deadline of a drain.
+    Preempted,
 }
 
 /// The exit status as the runtime reported it.
@@ -189,6 +196,8 @@ pub struct AttemptResult {
     pub outcome: Outcome,
     /// The exit status.
     pub exit: ExitStatus,
+    /// The CPUs that it was given.
+    pub cpu_limit: MilliCpus,
     /// The memory that it was given.
     pub memory_limit: Bytes,
     /// The resource usage.
@@ -220,6 +229,7 @@ impl Outcome {
             Outcome::InputFailed => "input_failed",
             Outcome::OutputFailed => "output_failed",
             Outcome::Requeued => "requeued",
+            Outcome::Preempted => "preempted",
         }
     }
 }

@@ -89,6 +89,22 @@ impl BlockedReason {
             | BlockedReason::Denied(_) => false,
         }
     }
+
+    /// True if it ends when enough running attempts have ended.
+    pub fn is_transient(&self) -> bool {
+        let counts_running = match self {
+            BlockedReason::Quota { resource, .. } => !matches!(
+                resource,
+                QuotaResource::Disk | QuotaResource::CpuTime | QuotaResource::MemoryTime
+            ),
+            BlockedReason::QueueRunning { limit, .. } => *limit > 0,
+            BlockedReason::License { .. } => true,
+            BlockedReason::QueueStopped(_)
+            | BlockedReason::TimeLimitRequired(_)
+            | BlockedReason::Denied(_) => false,
+        };
+        counts_running && !self.is_unsatisfiable()
+    }
 }
 
 impl QuotaResource {
@@ -197,7 +213,7 @@ impl fmt::Display for BlockedReason {
                 let (max, unit) = resource.display(*limit);
                 let (requested_text, _) = resource.display(*requested);
                 let (used, _) = resource.display(*used);
-                if *resource == QuotaResource::Running {
+                if *resource == QuotaResource::Running && *requested == 1 {
                     return write!(f, "quota of {subject}: {used} of {max} jobs running");
                 }
                 if requested > limit {

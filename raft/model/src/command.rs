@@ -7,6 +7,7 @@ mod jobs;
 mod reply;
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use audit::{AuditedAction, AuditedCommand, Precondition};
 pub use jobs::{
     CancelJobs, CommitPlan, ControlAction, ControlJobs, IdempotencyKey, MarkJobLost, Placement,
-    SubmitJobs, UpdateAttempts, UpdateJobs,
+    Preemption, SubmitJobs, UpdateAttempts, UpdateJobs,
 };
 pub use reply::{CancelResult, ObjectKind, PlacementError, Rejection, Reply, UpdateResult};
 
@@ -27,6 +28,8 @@ use crate::notification::{NotificationPolicy, UpdateNotifications};
 use crate::policy::{JobPolicy, PreviousLeases, Timeouts, Volume};
 use crate::project::{Project, Queue};
 use crate::quota::{Quota, QuotaSubject};
+use crate::reservation::Reservation;
+use crate::scheduler_policy::SchedulerPolicy;
 use crate::secret::Secret;
 use crate::unit::Timestamp;
 
@@ -74,7 +77,7 @@ pub enum Command {
     RemoveVolume(String),
     /// Sets the timeouts of the failure detector.
     SetTimeouts(Timeouts),
-    /// Removes expired bearer tokens, join tokens and idempotency keys.
+    /// Removes expired bearer tokens, join tokens, idempotency keys and reservations.
     Expire,
     /// Revokes a join token.
     RevokeJoinToken(TokenId),
@@ -136,6 +139,16 @@ pub enum Command {
     SetRetention(Retention),
     /// Purges the history up to a point. Each head removes the records in the background.
     PurgeHistory(PurgePoints),
+    /// Sets the policy of the scheduler.
+    SetSchedulerPolicy(Box<SchedulerPolicy>),
+    /// Sets or removes labels of a node.
+    LabelNode(LabelNode),
+    /// Creates or updates a reservation.
+    PutReservation(Reservation),
+    /// Removes a reservation.
+    RemoveReservation(String),
+    /// Raises or clears an alarm.
+    SetAlarm(SetAlarm),
 }
 
 impl Command {
@@ -202,6 +215,26 @@ pub struct DrainNode {
     pub node: NodeId,
     /// The drain reason; `None` resumes the node.
     pub reason: Option<String>,
+    /// See [`crate::node::Node::drain_deadline`].
+    pub deadline: Option<Timestamp>,
+}
+
+/// See [`Command::LabelNode`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct LabelNode {
+    /// The node.
+    pub node: NodeId,
+    /// The new values by key; `None` removes a label. Other labels stay.
+    pub labels: BTreeMap<String, Option<String>>,
+}
+
+/// See [`Command::SetAlarm`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SetAlarm {
+    /// The name of the alarm.
+    pub name: String,
+    /// What is wrong; `None` clears the alarm.
+    pub message: Option<String>,
 }
 
 /// See [`Command::SetRaftRole`].

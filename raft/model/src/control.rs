@@ -1,4 +1,4 @@
-//! Changes to a placed attempt: suspension, another time limit, and the request to requeue it.
+//! Changes to a placed attempt: suspension, another time limit, and the request to stop it.
 //!
 //! The leader sends the node a [`DesiredState`]. The node repeats a [`ControlEvent`] until the
 //! desired state reflects it. Both may be lost, repeated and reordered.
@@ -9,7 +9,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::account::UserName;
-use crate::attempt::{Attempt, AttemptResult};
+use crate::attempt::{Attempt, AttemptResult, Outcome};
 use crate::resource::ResourceTime;
 use crate::spec::JobSpec;
 use crate::unit::{Millis, Timestamp};
@@ -32,10 +32,35 @@ pub struct Control {
     /// The longest time limit that it has had; `None` if it had none at some time. It stays
     /// reserved, because the node may not have received a shorter one.
     pub longest_time_limit: Option<Millis>,
-    /// The user who requested to stop the attempt and requeue its task.
-    pub requeued_by: Option<UserName>,
+    /// How often users other than operators have moved its end: by a longer time limit, an
+    /// extension or a suspension.
+    pub postponements: u32,
+    /// The request to stop the attempt without cancelling its task.
+    pub stop: Option<Stop>,
     /// Why the last suspension failed or the last extension was not granted in full; may be empty.
     pub message: String,
+}
+
+/// See [`Control::stop`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Stop {
+    /// Why it is stopped.
+    pub reason: StopReason,
+    /// When the request was committed.
+    pub at: Timestamp,
+}
+
+/// See [`Stop::reason`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum StopReason {
+    /// This user has requeued the task.
+    Requeue(UserName),
+    /// Another task of its gang was requeued.
+    GangRestart,
+    /// A job of a queue with a higher priority needs its resources.
+    Preemption,
+    /// Its node is drained, and the deadline has passed.
+    DrainDeadline,
 }
 
 /// See [`Control::suspension`].
@@ -134,7 +159,33 @@ impl fmt::Display for JobRole {
     }
 }
 
+impl StopReason {
+    /// The outcome of an attempt that was stopped for this reason.
+    pub(crate) fn outcome(&self) -> Outcome {
+        match self {
+            StopReason::Requeue(_) | StopReason::GangRestart => Outcome::Requeued,
+            StopReason::Preemption | StopReason::DrainDeadline => Outcome::Preempted,
+        }
+    }
+}
+
+impl fmt::Display for StopReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            StopReason::Requeue(user) => write!(f, "requeued by {user}"),
+            StopReason::GangRestart => f.write_str("requeued with another task of its gang"),
+            StopReason::Preemption => f.write_str("preempted by a queue with a higher priority"),
+            StopReason::DrainDeadline => f.write_str("preempted because its node is drained"),
+        }
+    }
+}
+
 impl Control {
+    /// Counts one of [`Control::postponements`].
+    pub(crate) fn postpone_if(&mut self, is_later: bool) {
+        self.postponements = self.postponements.saturating_add(is_later.into());
+    }
+
     /// The control of an attempt that is changed for the first time.
     pub fn new(spec: &JobSpec) -> Box<Control> {
         Box::new(Control {
@@ -186,9 +237,9 @@ impl Attempt {
         self.suspension()?.frozen_at
     }
 
-    /// See [`Control::requeued_by`].
-    pub fn requeued_by(&self) -> Option<&UserName> {
-        self.control.as_ref()?.requeued_by.as_ref()
+    /// See [`Control::stop`].
+    pub fn stop(&self) -> Option<&Stop> {
+        self.control.as_ref()?.stop.as_ref()
     }
 
     /// See [`Control::longest_time_limit`].

@@ -52,6 +52,19 @@ impl IndexSet {
         IndexSet { step, ranges }
     }
 
+    /// The indices from 0 until before `count`.
+    pub fn below(count: u32) -> IndexSet {
+        let range = count.checked_sub(1).map(|last| (0, last));
+        IndexSet::from_ranges(NonZeroU32::MIN, range.into_iter().collect())
+    }
+
+    /// Number of indices that are lower than `index`.
+    pub fn count_below(&self, index: u32) -> u64 {
+        let ranges = self.ranges.iter().take_while(|(first, _)| *first < index);
+        let lengths = ranges.map(|(first, last)| (*last.min(&(index - 1)) - first) / self.step + 1);
+        lengths.map(u64::from).sum()
+    }
+
     /// The distance between the indices of a range.
     pub fn step(&self) -> u32 {
         self.step.get()

@@ -21,7 +21,7 @@ use crate::limits::REQUEUED_TASKS_MAX;
 use crate::resource::Resources;
 use crate::spec::JobSpec;
 use crate::task::{Cancel, Task};
-use crate::unit::{Bytes, Millis, Timestamp};
+use crate::unit::{Millis, Timestamp};
 
 /// An unfinished job.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -32,7 +32,8 @@ pub struct Job {
     pub owner: UserName,
     /// When its submission was committed.
     pub submitted_at: Timestamp,
-    /// When its hold, its suspension or its wait last ended; at first `submitted_at`.
+    /// Since when it waits in the queue: its submission, or the last end of a hold, a suspension, a
+    /// wait or the attempt of a plain job.
     pub eligible_at: Timestamp,
     /// The spec. Stored in its own record because it rarely changes.
     #[serde(skip)]
@@ -58,9 +59,9 @@ pub struct Job {
     /// See [`Job::control_totals`]; `None` if all are zero. Derived.
     #[serde(skip)]
     pub control_totals: Option<Box<ControlTotals>>,
-    /// The memory that the tasks on nodes have beyond the request of the job. Derived.
+    /// See [`Job::extra_resources`]; `None` if there are none. Derived.
     #[serde(skip)]
-    pub extra_memory: Bytes,
+    pub extra_resources: Option<Box<Resources>>,
 }
 
 /// See [`Job::wait`].
@@ -98,6 +99,22 @@ pub struct FinishedJob {
 }
 
 impl Job {
+    /// Its owner and project.
+    pub fn association(&self) -> (&UserName, &str) {
+        (&self.owner, &self.spec.project)
+    }
+
+    /// See [`crate::placement::PlacementSpec::nodes`].
+    pub fn is_gang(&self) -> bool {
+        self.spec.placement().nodes.is_some()
+    }
+
+    /// True if it is a gang with a finished task, which therefore cannot start again.
+    pub fn is_incomplete_gang(&self) -> bool {
+        let gang = self.array.as_ref().zip(self.spec.placement().nodes);
+        gang.is_some_and(|(array, nodes)| array.unfinished < nodes.into())
+    }
+
     /// Number of unfinished tasks that are not on a node.
     pub fn pending_count(&self) -> u64 {
         let unfinished = self.array.as_ref().map_or(1, |array| array.unfinished);
@@ -167,22 +184,43 @@ impl Job {
 
     /// The resources of the current or next attempt of a task; `None` is one that was never placed.
     pub fn resources_of(&self, task: Option<&Task>) -> Resources {
+        if let Some(whole_node) = task.and_then(|task| task.attempt()?.whole_node) {
+            return whole_node;
+        }
         let mut resources = self.spec.resources;
         let grown = task.and_then(|task| task.grown_memory);
         resources.memory = grown.unwrap_or(resources.memory);
         resources
     }
 
-    /// What a task adds to [`Job::extra_memory`], in bytes.
-    pub(crate) fn extra_memory_of(&self, task: &Task) -> u64 {
-        let grown = task.attempt().and(task.grown_memory).unwrap_or_default();
-        grown.0.saturating_sub(self.spec.resources.memory.0)
+    /// What the tasks on nodes have beyond the request of the job.
+    pub fn extra_resources(&self) -> Resources {
+        self.extra_resources.as_deref().copied().unwrap_or_default()
+    }
+
+    /// What a task adds to [`Job::extra_resources`].
+    pub(crate) fn extra_resources_of(&self, task: &Task) -> Resources {
+        let placed = task.attempt().map(|_| self.resources_of(Some(task)));
+        placed.unwrap_or_default().minus(&self.spec.resources)
+    }
+
+    /// Adds a task to [`Job::extra_resources`], or subtracts it.
+    pub(crate) fn update_extra_resources(
+        &mut self,
+        task: &Task,
+        combine: fn(&Resources, &Resources) -> Resources,
+    ) {
+        let sum = combine(&self.extra_resources(), &self.extra_resources_of(task));
+        self.extra_resources = (sum != Resources::default()).then(|| Box::new(sum));
     }
 
     /// True if the scheduler may place a task.
     pub fn is_schedulable(&self) -> bool {
         let has_requeued = self.tasks.size() > self.placed_count as usize;
-        self.placements_left() > 0 && (has_requeued || self.eligible().next().is_some())
+        let is_restarting = self.placed_count > 0 && self.is_gang();
+        self.placements_left() > 0
+            && !is_restarting
+            && (has_requeued || self.eligible().next().is_some())
     }
 
     /// The cancellation that applies to a task: its own or the job's, whichever has the shorter
@@ -196,11 +234,10 @@ impl Job {
         cancels.min_by_key(|cancel| self.grace_period(cancel))
     }
 
-    /// True if a task is on a node, and was cancelled or is to be requeued.
+    /// True if a task is on a node, and was cancelled or has a [`crate::control::Stop`].
     pub fn is_stopping(&self, task: &Task) -> bool {
-        task.attempt().is_some_and(|attempt| {
-            attempt.requeued_by().is_some() || self.cancel_of(task).is_some()
-        })
+        task.attempt()
+            .is_some_and(|attempt| attempt.stop().is_some() || self.cancel_of(task).is_some())
     }
 
     /// Sums over the changes of its attempts.

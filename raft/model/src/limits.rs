@@ -17,14 +17,14 @@ pub const ACTIVE_SPEC_BYTES_MAX: usize = 1 << 30;
 pub const STRING_OVERHEAD_BYTES: usize = 32;
 /// Jobs in one submission.
 pub const SUBMIT_BATCH_MAX: usize = 10_000;
-/// Placements in one plan.
+/// Placements in one plan, and entries in each of its other lists.
 pub const PLAN_MAX: usize = 4_096;
 /// Status updates in one log entry.
 pub const STATUS_UPDATES_MAX: usize = 4_096;
 /// Jobs in one request to cancel or update them.
 pub const SELECTED_JOBS_MAX: usize = 10_000;
-/// Nodes, heads included.
-pub const NODES_MAX: usize = 10_000;
+/// Nodes, heads included: 10,000 workers and their heads.
+pub const NODES_MAX: usize = 10_100;
 /// User accounts.
 pub const USERS_MAX: usize = 100_000;
 /// Bearer tokens of one user.
@@ -196,11 +196,40 @@ pub const WARNING_TIME_DEFAULT: Millis = Millis::seconds(60);
 /// Memory of the specs that one request changes, unless it is only one; they are written again.
 pub const UPDATE_SPEC_BYTES_MAX: usize = 8 << 20;
 
+/// Equivalence classes among the unfinished jobs of one user. Each costs time in every pass.
+pub const CLASSES_PER_USER_MAX: usize = 10_000;
+/// Nodes of a gang.
+pub const GANG_NODES_MAX: u32 = 1_000;
+/// Labels of a node.
+pub const LABELS_MAX: usize = 64;
+/// Labels that a job requires, and that it prefers.
+pub const SELECTORS_MAX: usize = 16;
+/// Alternative values in a selector of labels.
+pub const SELECTOR_VALUES_MAX: usize = 16;
+/// Images that a node is known to have: those that it started last.
+pub const NODE_IMAGES_MAX: usize = 16;
+/// Reservations, including maintenance windows.
+pub const RESERVATIONS_MAX: usize = 256;
+/// Attempts of a task after which a preemption ends it.
+pub const PREEMPTED_ATTEMPTS_MAX: u32 = 50;
+/// Maximum grace period of an attempt that is preempted or requeued.
+pub const STOP_GRACE_PERIOD_MAX: Millis = Millis::seconds(120);
+/// Maximum of [`crate::scheduler_policy::SchedulerPolicy::backfill_depth`].
+pub const BACKFILL_DEPTH_MAX: u32 = 1_000;
+/// Range of [`crate::scheduler_policy::SchedulerPolicy::plugin_timeout`].
+pub const PLUGIN_TIMEOUTS: core::ops::RangeInclusive<Millis> = Millis(10)..=Millis::seconds(60);
+/// Runtimes that are kept of a user in a project.
+pub const RUNTIME_SAMPLES_MAX: usize = 8;
+/// Maximum shares of a project.
+pub const SHARES_MAX: u32 = 1_000_000;
+
 /// Projects.
 pub const PROJECTS_MAX: usize = 10_000;
 /// Members and managers of one project.
 pub const MEMBERS_MAX: usize = 10_000;
-/// Highest priority of a project.
+/// Priority of a project or queue, unless it is changed.
+pub const PRIORITY_DEFAULT: u8 = 50;
+/// Highest priority of a project or queue.
 pub const PRIORITY_MAX: u8 = 100;
 /// Queues.
 pub const QUEUES_MAX: usize = 1_000;

@@ -3,12 +3,14 @@
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::account::{TokenId, UserName};
 use crate::gpu::{self, Gpu};
 use crate::id::{LogIndex, NodeId};
+use crate::label::{LabelSelector, Labels};
 use crate::limits;
 use crate::resource::Resources;
 use crate::spec::JobSpec;
@@ -79,6 +81,8 @@ pub struct NodeInfo {
     pub peer_addr: String,
     /// The address of its REST API, `host:port`; empty for workers.
     pub api_addr: String,
+    /// The host name or IP address at which the tasks of a gang reach it.
+    pub address: String,
 }
 
 /// A node of the cluster.
@@ -100,6 +104,12 @@ pub struct Node {
     pub status_since: Timestamp,
     /// Why it is drained; `None` if it is not. Nothing new is placed on a drained node.
     pub drain_reason: Option<String>,
+    /// When the attempts of a drained node are preempted; `None`: they run to their end.
+    pub drain_deadline: Option<Timestamp>,
+    /// The labels that operators have set. A node cannot attract jobs with labels of its own.
+    pub labels: Labels,
+    /// The last images that it has started, oldest first. It probably still has them.
+    pub images: Arc<Vec<String>>,
     /// The Raft role that it should have.
     pub raft_role: DesiredRaftRole,
     /// SHA-256 of the public key in its certificate.
@@ -109,6 +119,19 @@ pub struct Node {
     pub approved_capacity: Option<Resources>,
     /// Attempts that the node has failed since its last successful one, by owner.
     pub failures: BTreeMap<UserName, FailureCount>,
+}
+
+/// Why a node cannot run a task even if it is idle, in the order of the checks.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Mismatch<'a> {
+    /// See [`Node::supports`].
+    Runtime,
+    /// It does not match this required selector.
+    Label(&'a LabelSelector),
+    /// It has too few GPUs of the model.
+    Gpus,
+    /// It has too few CPUs, or too little memory.
+    Size,
 }
 
 /// Attempts of one user that a node has failed in a row.
@@ -150,6 +173,7 @@ impl NodeInfo {
             ("version", &self.version, limits::NAME_BYTES_MAX),
             ("peer_addr", &self.peer_addr, limits::ADDR_BYTES_MAX),
             ("api_addr", &self.api_addr, limits::ADDR_BYTES_MAX),
+            ("address", &self.address, limits::ADDR_BYTES_MAX),
         ];
         let too_long = texts.into_iter().find(|(_, text, max)| text.len() > *max);
         too_long.map(|(field, _, max)| (field, format!("at most {max} bytes")))
@@ -206,7 +230,31 @@ impl Node {
 
     /// True if a task of the job with these resources could start on the node if it were idle.
     pub fn can_run(&self, spec: &JobSpec, requested: &Resources) -> bool {
-        self.supports(spec) && self.capacity().fits(requested) && self.has_gpus_for(spec)
+        self.mismatch(spec, requested).is_none()
+    }
+
+    /// The first reason why the node could not run such a task even if it were idle.
+    pub fn mismatch<'a>(&self, spec: &'a JobSpec, requested: &Resources) -> Option<Mismatch<'a>> {
+        if !self.supports(spec) {
+            return Some(Mismatch::Runtime);
+        }
+        if let Some(selector) = spec.placement().missing_label(&self.labels) {
+            return Some(Mismatch::Label(selector));
+        }
+        if spec.resources.gpus > 0 && !self.has_gpus_for(spec) {
+            return Some(Mismatch::Gpus);
+        }
+        (!self.capacity().fits(requested)).then_some(Mismatch::Size)
+    }
+
+    /// What an exclusive task with this request gets: all CPUs and all memory.
+    pub fn whole(&self, requested: &Resources) -> Resources {
+        let capacity = self.capacity();
+        Resources {
+            cpu: capacity.cpu.min(limits::CPU_MAX),
+            memory: capacity.memory.min(limits::MEMORY_MAX),
+            gpus: requested.gpus,
+        }
     }
 
     /// True if the node offers more than was accepted. An operator accepts it by resuming the node.

@@ -36,7 +36,10 @@ impl Command {
             Command::UpdateJobs(update) => own(Scope::Jobs, &update.by),
             Command::ControlJobs(control) => own(Scope::Jobs, &control.by),
             Command::MarkJobLost(mark) => (Scope::Admin, Role::Operator, Subject::Caller(&mark.by)),
-            Command::DrainNode(_) => (Scope::Admin, Role::Operator, Subject::Any),
+            Command::DrainNode(_)
+            | Command::LabelNode(_)
+            | Command::PutReservation(_)
+            | Command::RemoveReservation(_) => (Scope::Admin, Role::Operator, Subject::Any),
             Command::CreateJoinToken(create) => {
                 (Scope::Admin, Role::Admin, Subject::Caller(&create.by))
             }
@@ -68,6 +71,7 @@ impl Command {
             | Command::SetQuota(_)
             | Command::ResetUsage(_)
             | Command::SetJobPolicy(_)
+            | Command::SetSchedulerPolicy(_)
             | Command::PutIdentityProvider(_)
             | Command::SetNotificationPolicy(_)
             | Command::RemoveIdentityProvider(_) => admin(),
@@ -78,6 +82,7 @@ impl Command {
             | Command::UpdateNodeStatus(_)
             | Command::RedeemJoinToken(_)
             | Command::Expire
+            | Command::SetAlarm(_)
             | Command::PurgeHistory(_)
             | Command::ClearPreviousLeases(_)
             | Command::ReportNodeCondition(_)

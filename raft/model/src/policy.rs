@@ -11,6 +11,7 @@ use crate::limits;
 use crate::notification::NotificationPolicy;
 use crate::project::AccessList;
 use crate::quota::Quota;
+use crate::scheduler_policy::SchedulerPolicy;
 use crate::unit::{Bytes, Millis, Timestamp};
 
 /// Timeouts of the failure detector, measured on monotonic clocks.
@@ -135,12 +136,14 @@ pub struct JobPolicy {
     /// A node is drained when it has failed this many attempts in a row for each of
     /// [`limits::DRAIN_USERS_MIN`] users. 0: never.
     pub drain_after_failures: u32,
-    /// The network of jobs that request none.
+    /// The network of jobs that request none. Never [`Network::Host`].
     pub default_network: Network,
     /// How many licenses of each name the tasks of the cluster may use at once.
     pub licenses: BTreeMap<String, u32>,
     /// Who may request [`Network::Bridge`] if it is not the default.
     pub bridge_access: AccessList,
+    /// Who may request [`Network::Host`].
+    pub host_network_access: AccessList,
     /// Who may run jobs as root in the container.
     pub root_access: AccessList,
     /// How volumes are mounted into jobs that run as root.
@@ -161,7 +164,7 @@ pub struct JobPolicy {
     /// How much time a job may request in addition to its time limit.
     pub max_extension: Millis,
     /// Networks that the inputs of all jobs may come from ([`crate::ip_network::IpNetwork`]). Other
-    /// addresses must be public, and require the permission to use [`Network::Bridge`].
+    /// addresses must be public, and require the permission to use a network.
     pub input_networks: Vec<String>,
 }
 
@@ -175,6 +178,7 @@ impl Default for JobPolicy {
             default_network: Network::None,
             licenses: BTreeMap::new(),
             bridge_access: AccessList::default(),
+            host_network_access: AccessList::default(),
             root_access: AccessList::default(),
             root_volumes: RootVolumes::Denied,
             image_rules: Vec::new(),
@@ -207,6 +211,8 @@ pub enum Network {
     None,
     /// The engine's default bridge.
     Bridge,
+    /// The network of the node itself: its interfaces, ports and abstract sockets.
+    Host,
 }
 
 /// How volumes are mounted into jobs that run as root.
@@ -238,6 +244,8 @@ pub struct Policy {
     pub previous_leases: Option<PreviousLeases>,
     /// The policy for jobs.
     pub jobs: JobPolicy,
+    /// The settings of the scheduler.
+    pub scheduler: SchedulerPolicy,
     /// The policy for notifications.
     pub notifications: NotificationPolicy,
     /// How much history the heads keep.

@@ -5,7 +5,9 @@ use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
 use crate::account::UserName;
+use crate::limits::PRIORITY_DEFAULT;
 use crate::quota::Quota;
+use crate::resource::Resources;
 use crate::unit::{Bytes, MilliCpus, Millis, Timestamp};
 
 /// The name of the built-in project and of the built-in queue.
@@ -54,8 +56,10 @@ pub struct Project {
     pub jobs_shared: bool,
     /// New jobs are rejected.
     pub closed: bool,
-    /// 0 to 100, normally 50. Pending jobs of projects with a higher priority are placed first.
+    /// 0 to 100, normally 50. A factor of the priority of its jobs.
     pub priority: u8,
+    /// Its weight in fair share, relative to other projects; at least 1.
+    pub shares: u32,
     /// The quota of the project.
     pub quota: Quota,
     /// When it was created.
@@ -68,7 +72,8 @@ impl Project {
         Project {
             name: DEFAULT.into(),
             open_to_all: true,
-            priority: 50,
+            priority: PRIORITY_DEFAULT,
+            shares: 1,
             ..Project::default()
         }
     }
@@ -92,6 +97,10 @@ pub struct Queue {
     pub enabled: bool,
     /// Starts pending jobs.
     pub started: bool,
+    /// 0 to 100, normally 50. A factor of the priority of its jobs.
+    pub priority: u8,
+    /// Its attempts are stopped when jobs of a queue with a higher priority need their resources.
+    pub preemptible: bool,
     /// The maximum time limit. A job without one gets [`Queue::default_time_limit`].
     pub max_time_limit: Option<Millis>,
     /// The time limit of jobs that set none; `None`: [`Queue::max_time_limit`], if there is one.
@@ -114,8 +123,20 @@ impl Queue {
             access: AccessList::everyone(),
             enabled: true,
             started: true,
+            priority: PRIORITY_DEFAULT,
             ..Queue::default()
         }
+    }
+
+    /// True if jobs of this queue may preempt those of the other.
+    pub fn preempts(&self, other: &Queue) -> bool {
+        other.preemptible && other.priority < self.priority
+    }
+
+    /// True if one task may have these resources.
+    pub fn allows(&self, resources: &Resources) -> bool {
+        self.max_cpu.is_none_or(|max| resources.cpu <= max)
+            && self.max_memory.is_none_or(|max| resources.memory <= max)
     }
 
     /// The time limit of a job that sets none.

@@ -10,8 +10,8 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::name::UserName;
-use crate::resource::ResourceTime;
-use crate::unit::{Bytes, MilliCpus, Timestamp};
+use crate::resource::{ResourceTime, Resources};
+use crate::unit::{Bytes, MilliCpus, Millis, Timestamp};
 
 /// Milliseconds per day.
 const DAY_MS: u64 = 86_400_000;
@@ -62,7 +62,28 @@ impl Quota {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct UsageHistory {
     /// Day and usage; days without usage are omitted.
-    pub days: Vec<(u32, ResourceTime)>,
+    pub days: Vec<(u32, DailyUsage)>,
+}
+
+/// Sums over the attempts that finished on one day.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct DailyUsage {
+    /// Their cost.
+    pub charged: ResourceTime,
+    /// Their resources, regardless of how long they ran. The original's fair share uses this.
+    pub requested: Resources,
+    /// Their runtime.
+    pub elapsed: Millis,
+}
+
+impl DailyUsage {
+    fn plus(&self, other: &DailyUsage) -> DailyUsage {
+        DailyUsage {
+            charged: self.charged.plus(&other.charged),
+            requested: self.requested.plus(&other.requested),
+            elapsed: self.elapsed.plus(other.elapsed),
+        }
+    }
 }
 
 impl UsageHistory {
@@ -70,13 +91,22 @@ impl UsageHistory {
     pub fn within(&self, now: Timestamp, window_days: u32) -> ResourceTime {
         let start = first_day(now, window_days);
         let days = self.days.iter().filter(|(day, _)| *day >= start);
-        days.fold(ResourceTime::default(), |sum, (_, usage)| sum.plus(usage))
+        days.fold(ResourceTime::default(), |sum, (_, usage)| {
+            sum.plus(&usage.charged)
+        })
+    }
+
+    /// The sum from today back to the first day without usage, at most over the window.
+    pub fn since_last_gap(&self, now: Timestamp, window_days: u32) -> DailyUsage {
+        let days = (first_day(now, window_days)..=day(now)).rev();
+        let positions = days.map_while(|day| self.days.binary_search_by_key(&day, |it| it.0).ok());
+        positions.fold(DailyUsage::default(), |sum, at| sum.plus(&self.days[at].1))
     }
 
     /// Adds usage to the current day and removes days outside the window. Removes only as many days
     /// as exceed the length of the window, so that a temporarily wrong clock does not wipe the
     /// history.
-    pub(crate) fn add(&mut self, now: Timestamp, window_days: u32, usage: &ResourceTime) {
+    pub(crate) fn add(&mut self, now: Timestamp, window_days: u32, usage: &DailyUsage) {
         let (start, today) = (first_day(now, window_days), day(now));
         match self.days.binary_search_by_key(&today, |(day, _)| *day) {
             Ok(index) => self.days[index].1 = self.days[index].1.plus(usage),

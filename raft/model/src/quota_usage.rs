@@ -4,7 +4,7 @@ use crate::attempt::{Attempt, AttemptResult};
 use crate::job::Job;
 use crate::resource::{ResourceTime, Resources};
 use crate::spec::JobSpec;
-use crate::unit::{Bytes, MilliCpus, Millis};
+use crate::unit::{Bytes, Millis};
 
 /// Usage by the unfinished jobs of a user or project. Derived.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -30,11 +30,7 @@ impl QuotaUsage {
         let count = u64::from(job.placed_count);
         let times = |value: u64| value.saturating_mul(count);
         QuotaUsage {
-            allocated: Resources {
-                cpu: MilliCpus(times(one.allocated.cpu.0)),
-                memory: Bytes(times(one.allocated.memory.0)),
-                gpus: one.allocated.gpus.saturating_mul(job.placed_count),
-            },
+            allocated: one.allocated.times(job.placed_count),
             running: job.placed_count,
             pending: job.pending_count(),
             reserved: ResourceTime {
@@ -45,14 +41,11 @@ impl QuotaUsage {
             disk: Bytes(times(one.disk.0)),
             licenses: times(one.licenses),
         }
-        .plus(&QuotaUsage::of_extra_memory(job))
+        .plus(&QuotaUsage::of_extra_resources(job))
     }
 
-    fn of_extra_memory(job: &Job) -> QuotaUsage {
-        let allocated = Resources {
-            memory: job.extra_memory,
-            ..Resources::default()
-        };
+    fn of_extra_resources(job: &Job) -> QuotaUsage {
+        let allocated = job.extra_resources();
         QuotaUsage {
             allocated,
             reserved: max_cost(&job.spec, allocated).unwrap_or_default(),
@@ -116,8 +109,7 @@ pub(crate) fn license_count(spec: &JobSpec) -> u64 {
 /// The maximum cost of an attempt: until its time limit and grace period have passed and its
 /// outputs are copied. `None` without a time limit.
 pub fn max_cost(spec: &JobSpec, resources: Resources) -> Option<ResourceTime> {
-    let max_runtime = spec.time_limit?.plus(spec.max_teardown_time());
-    Some(ResourceTime::of(&resources, max_runtime))
+    Some(ResourceTime::of(&resources, spec.max_runtime()?))
 }
 
 /// The runtime that an attempt is charged for, without suspensions: at most what was reserved.

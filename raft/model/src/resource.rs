@@ -17,6 +17,20 @@ pub struct Resources {
 }
 
 impl Resources {
+    /// Millicpus, bytes of memory, and GPUs.
+    pub fn amounts(&self) -> [u64; 3] {
+        [self.cpu.0, self.memory.0, self.gpus.into()]
+    }
+
+    /// The saturating product with a count.
+    pub fn times(&self, count: u32) -> Resources {
+        Resources {
+            cpu: MilliCpus(self.cpu.0.saturating_mul(count.into())),
+            memory: Bytes(self.memory.0.saturating_mul(count.into())),
+            gpus: self.gpus.saturating_mul(count),
+        }
+    }
+
     /// True if `requested` fits into this amount in all dimensions.
     pub fn fits(&self, requested: &Resources) -> bool {
         requested.cpu <= self.cpu && requested.memory <= self.memory && requested.gpus <= self.gpus
@@ -28,6 +42,15 @@ impl Resources {
             cpu: self.cpu.min(other.cpu),
             memory: self.memory.min(other.memory),
             gpus: self.gpus.min(other.gpus),
+        }
+    }
+
+    /// The maximum of both amounts in each dimension.
+    pub fn max(&self, other: &Resources) -> Resources {
+        Resources {
+            cpu: self.cpu.max(other.cpu),
+            memory: self.memory.max(other.memory),
+            gpus: self.gpus.max(other.gpus),
         }
     }
 

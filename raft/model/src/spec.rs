@@ -3,6 +3,7 @@
 mod validate;
 mod validate_gpus_and_licenses;
 mod validate_notify;
+mod validate_placement;
 mod validate_retry;
 mod validate_staging;
 mod validate_tasks;
@@ -15,11 +16,13 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::array::ArraySpec;
-use crate::attempt::AttemptResult;
+use crate::attempt::{AttemptResult, Outcome};
 use crate::dependency::{After, Dependency};
+use crate::gang::GangNode;
 use crate::id::JobId;
 use crate::limits;
 use crate::notification::NotifySpec;
+use crate::placement::PlacementSpec;
 use crate::policy::Network;
 use crate::quota::QuotaSubject;
 use crate::resource::Resources;
@@ -49,6 +52,8 @@ pub struct JobSpec {
     pub gpu_model: String,
     /// How many licenses of each name a task uses while it is placed.
     pub licenses: BTreeMap<String, u32>,
+    /// Labels, exclusive nodes, strategy and gang; `None`: the defaults.
+    pub placement: Option<Arc<PlacementSpec>>,
     /// The job is stopped after running this long. `None`: no limit.
     pub time_limit: Option<Millis>,
     /// Time between SIGTERM and SIGKILL when the job is stopped.
@@ -58,7 +63,7 @@ pub struct JobSpec {
     /// True if the task is requeued when its node goes down, once the lease of the old attempt has
     /// expired. An agent without a connection stops such attempts before that. Otherwise the task
     /// runs at most once: it stays on the node in state `unknown` until the node returns or an
-    /// operator marks the job as lost.
+    /// operator marks the job as lost. A task is also requeued after a preemption only with this.
     pub requeue: bool,
     /// Which failed attempts are retried.
     pub retry: Option<Box<Retry>>,
@@ -84,7 +89,7 @@ pub struct JobSpec {
     pub disk_limit: Option<Bytes>,
     /// Inputs and outputs; `None` if there are none.
     pub staging: Option<Arc<Staging>>,
-    /// Subtracted from the priority of the project.
+    /// Subtracted from the priority of the job.
     pub nice: u16,
     /// The notifications to send.
     pub notify: Option<Box<NotifySpec>>,
@@ -188,7 +193,7 @@ impl JobSpec {
     /// they differ more often than names and are cheaper to compare.
     pub fn scheduling_key(&self) -> impl Ord + '_ {
         let resources = (self.resources.cpu, self.resources.memory, self.disk_limit);
-        let times = (self.time_limit, self.grace_period);
+        let times = (self.time_limit, self.grace_period, self.max_teardown_time());
         let subjects = (&self.project, &self.queue);
         let permissions = (&self.image, self.network, self.run_as_root, &self.ports);
         let volumes = self.volumes.iter().map(|volume| &volume.name);
@@ -203,7 +208,29 @@ impl JobSpec {
             permissions,
             volumes.collect::<Vec<_>>(),
             staging,
+            self.placement(),
         )
+    }
+
+    /// Its placement options.
+    pub fn placement(&self) -> &PlacementSpec {
+        self.placement.as_deref().unwrap_or(PlacementSpec::DEFAULT)
+    }
+
+    /// How many tasks must start together: those of a gang, otherwise one.
+    pub fn width(&self) -> u32 {
+        self.placement().nodes.unwrap_or(1)
+    }
+
+    /// How long an attempt can keep its resources; `None` without a time limit.
+    pub fn max_runtime(&self) -> Option<Millis> {
+        Some(self.time_limit?.plus(self.max_teardown_time()))
+    }
+
+    /// When an attempt that starts at `start` has ended; [`Timestamp::MAX`] without a time limit.
+    pub fn latest_end(&self, start: Timestamp) -> Timestamp {
+        let runtime = self.max_runtime();
+        runtime.map_or(Timestamp::MAX, |runtime| start.plus(runtime))
     }
 
     /// How long an attempt can keep its resources after its time limit: for its grace period, and
@@ -217,6 +244,18 @@ impl JobSpec {
             true => self.grace_period.plus(limits::OUTPUT_TIMEOUT_MIN),
             false => self.grace_period,
         }
+    }
+
+    /// The grace period after a [`crate::control::Stop`]. A requeue has the same limit as a
+    /// preemption, which it could otherwise delay.
+    pub fn stop_grace_period(&self) -> Millis {
+        self.grace_period.min(limits::STOP_GRACE_PERIOD_MAX)
+    }
+
+    /// How long an attempt can keep its resources after a [`crate::control::Stop`].
+    pub fn max_stop_time(&self) -> Millis {
+        let for_outputs = self.max_teardown_time().minus(self.grace_period);
+        self.stop_grace_period().plus(for_outputs)
     }
 
     /// The names of the volumes that are mounted or have inputs or outputs.
@@ -272,6 +311,7 @@ impl JobSpec {
             .chain(args);
         let strings = strings.chain(self.entrypoint.iter().flatten());
         let strings = strings.chain(self.licenses.keys());
+        let strings = strings.chain(self.placement().texts());
         let strings = strings.chain(Some(&self.gpu_model).filter(|model| !model.is_empty()));
         let strings = strings.chain(env).chain(volumes).chain(secrets);
         let strings = strings.chain(self.array.iter().flat_map(|array| &array.entries));
@@ -295,7 +335,9 @@ impl JobSpec {
 
     /// What an unfinished job counts against [`limits::ACTIVE_SPEC_BYTES_MAX`].
     pub fn reserved_bytes(&self) -> usize {
-        self.heap_bytes() + self.retry_bytes()
+        let host = size_of::<GangNode>() + limits::NAME_BYTES_MAX + limits::ADDR_BYTES_MAX;
+        let hosts = self.placement().nodes.unwrap_or_default() as usize * host;
+        self.heap_bytes() + self.retry_bytes() + hosts
     }
 
     /// Memory for the failed attempts of requeued tasks.
@@ -308,6 +350,10 @@ impl JobSpec {
 
     /// How long a task waits after the attempt `last`; `None` if it is not retried.
     pub fn backoff(&self, earlier: &[AttemptResult], last: &AttemptResult) -> Option<Millis> {
+        if last.outcome == Outcome::Preempted {
+            let is_requeued = self.requeue && last.number < limits::PREEMPTED_ATTEMPTS_MAX;
+            return is_requeued.then_some(Millis(0));
+        }
         retry::backoff(self.requeue, self.retry.as_deref(), earlier, last)
     }
 

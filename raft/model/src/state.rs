@@ -4,6 +4,7 @@
 //! [`crate::apply`] and the loader modify a state.
 
 mod admission;
+mod classes;
 mod controls;
 mod dependencies;
 mod disk_usage;
@@ -14,9 +15,11 @@ mod job_id_bitmap;
 mod job_indexes;
 mod job_invariants;
 mod jobs;
+mod node_changes;
 mod notifications;
 mod quotas;
 mod records;
+mod scheduling;
 mod secrets;
 mod staging;
 
@@ -26,6 +29,9 @@ use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
 use serde::{Deserialize, Serialize};
 
 use crate::account::{IdentityProvider, SshKey, Token, TokenId, User, UserName};
+use crate::alarm::Alarm;
+use crate::allocation::NodeAllocation;
+use crate::association::Association;
 use crate::class::JobClass;
 use crate::dependency::{FinishedParent, Trigger};
 use crate::disk_usage::DiskUsage;
@@ -39,13 +45,16 @@ use crate::policy::{Policy, Volume};
 use crate::project::{DEFAULT, Project, Queue};
 use crate::quota::{QuotaSubject, UsageHistory};
 use crate::quota_usage::QuotaUsage;
+use crate::reservation::Reservation;
 use crate::resource::Resources;
 use crate::secret::Secret;
 use crate::spec::JobSpec;
 use crate::unit::{Bytes, Timestamp};
 
 pub use dependencies::DependencyStatus;
+pub(crate) use indexes::entry;
 pub use job_id_bitmap::JobIdBitmap;
+pub use node_changes::NodeChanges;
 
 /// The state of the cluster after applying some log entry.
 #[derive(Clone, Default)]
@@ -74,11 +83,15 @@ pub struct State {
     pub(crate) finished_parents: Map<JobId, FinishedParent>,
     /// Disk usage of finished attempts, by node.
     pub(crate) disk_usages: Map<NodeId, DiskUsage>,
+    pub(crate) reservations: Map<String, Reservation>,
+    /// By user and project. No inner map is empty.
+    pub(crate) associations: Map<UserName, Map<String, Association>>,
+    pub(crate) alarms: Map<String, Alarm>,
     /// Specs that were loaded before their jobs; empty once loading is complete.
     pub(crate) loaded_specs: Map<JobId, Arc<JobSpec>>,
 
     /// Schedulable jobs by equivalence class. No set is empty.
-    pub(crate) pending: Map<JobClass, JobIdBitmap>,
+    pub(crate) pending: Map<JobClass, classes::ClassIndex>,
     pub(crate) requeued_tasks: Set<TaskId>,
     /// Waiting jobs by parent. No set is empty.
     pub(crate) dependents: Map<(JobId, Trigger), JobIdBitmap>,
@@ -88,6 +101,8 @@ pub struct State {
     /// waiting jobs. Heads may therefore differ in it, and only the scheduler may read it.
     pub(crate) unevaluated: JobIdBitmap,
     pub(crate) allocations: Map<NodeId, NodeAllocation>,
+    pub(crate) node_changes: NodeChanges,
+    pub(crate) drain_deadlines: Set<(Timestamp, NodeId)>,
     pub(crate) controls: controls::ControlIndex,
     /// Licenses in use by name. No count is zero.
     pub(crate) license_usages: Map<String, u64>,
@@ -102,6 +117,8 @@ pub struct State {
     /// The built-in project and queue, used until an administrator changes them.
     pub(crate) defaults: Arc<Defaults>,
     pub(crate) node_names: Map<String, NodeId>,
+    /// Nodes with a Raft role.
+    pub(crate) raft_members: Set<NodeId>,
     pub(crate) token_owners: Map<UserName, Set<TokenId>>,
     pub(crate) token_expiries: Set<(Timestamp, TokenId)>,
     pub(crate) join_token_expiries: Set<(Timestamp, TokenId)>,
@@ -150,6 +167,8 @@ pub struct UserIndex {
     pub jobs: JobIdBitmap,
     /// The jobs by name. No set is empty.
     pub names: Map<String, JobIdBitmap>,
+    /// Their number by class. No count is zero.
+    pub classes: Map<JobClass, usize>,
     /// Their total [`JobSpec::reserved_bytes`].
     pub spec_bytes: usize,
     /// Their total usage.
@@ -172,17 +191,6 @@ impl Default for Defaults {
             queue: Queue::default_queue(),
         }
     }
-}
-
-/// Resources allocated on one node. Derived.
-#[derive(Clone, Default)]
-pub struct NodeAllocation {
-    /// The sum of the resources of its attempts.
-    pub allocated: Resources,
-    /// The tasks of its attempts.
-    pub tasks: Set<TaskId>,
-    /// The ids of their GPUs.
-    pub gpus: Set<String>,
 }
 
 /// Read access.
@@ -220,6 +228,16 @@ impl State {
     /// All nodes by id.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         self.nodes.values()
+    }
+
+    /// The heads that should be voters or learners, by id.
+    pub fn raft_members(&self) -> impl Iterator<Item = &Node> {
+        self.raft_members.iter().filter_map(|id| self.node(*id))
+    }
+
+    /// The nodes that have tasks, by id.
+    pub fn nodes_with_tasks(&self) -> impl Iterator<Item = NodeId> {
+        self.allocations.keys().copied()
     }
 
     /// Why a node cannot start attempts, as its agent reported it; set while it is not ready.
@@ -409,6 +427,11 @@ impl State {
             .map(|record| record.at.plus(limits::IDEMPOTENCY_KEY_TTL));
         let expiries = [&self.token_expiries, &self.join_token_expiries];
         let earliest = expiries.into_iter().filter_map(|expiries| expiries.first());
-        oldest.is_some_and(|end| end <= now) || earliest.into_iter().any(|(end, _)| *end <= now)
+        let reservations = self.reservations().map(|reservation| reservation.ends_at);
+        let mut ends = earliest
+            .map(|(end, _)| *end)
+            .chain(oldest)
+            .chain(reservations);
+        ends.any(|end| end <= now)
     }
 }

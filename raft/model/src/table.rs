@@ -118,6 +118,12 @@ tables! {
     DiskUsage(node: NodeId) = b'D', "disk_usage";
     /// Undelivered notifications, by user and recipient.
     Outbox(user: UserName, recipient: String) = b'o', "outbox";
+    /// Reservations by name.
+    Reservation(name: String) = b'r', "reservation";
+    /// Associations by user and project.
+    Association(user: UserName, project: String) = b'a', "association";
+    /// Active alarms by name.
+    Alarm(name: String) = b'A', "alarm";
 }
 
 fn join(parts: &[&dyn KeyPart]) -> Vec<u8> {

@@ -81,6 +81,14 @@ impl Task {
         }
     }
 
+    /// The end of its backoff, if the task is requeued.
+    pub fn not_before(&self) -> Option<Timestamp> {
+        match self.state {
+            TaskState::Requeued { not_before, .. } => Some(not_before),
+            TaskState::Placed(_) => None,
+        }
+    }
+
     /// The id of the current attempt, if the task is placed on a node.
     pub fn attempt_id(&self) -> Option<AttemptId> {
         self.attempt()

@@ -31,6 +31,9 @@ pub struct MilliCpus(pub u64);
 pub struct Bytes(pub u64);
 
 impl Timestamp {
+    /// Later than any real time.
+    pub const MAX: Timestamp = Timestamp(u64::MAX);
+
     /// The time elapsed since `earlier`, or zero if `earlier` is later.
     pub fn since(self, earlier: Timestamp) -> Millis {
         Millis(self.0.saturating_sub(earlier.0))

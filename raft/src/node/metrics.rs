@@ -60,13 +60,15 @@ impl RaftNode {
 
     /// The current term.
     pub fn term(&self) -> u64 {
-        self.metrics().current_term
+        self.0.raft.metrics().borrow_watched().current_term
     }
 
     /// True if this head is leader and a quorum has responded within an election timeout. This
     /// limits how long two heads can both consider themselves leader.
     pub fn is_leading(&self) -> bool {
-        let metrics = self.metrics();
+        // Not cloned: this runs for each heartbeat of a worker.
+        let receiver = self.0.raft.metrics();
+        let metrics = receiver.borrow_watched();
         let fresh =
             since_quorum_ack(&metrics).is_some_and(|age| age <= self.0.config.election_timeout_max);
         self.is_running() && metrics.state == ServerState::Leader && fresh

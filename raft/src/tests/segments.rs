@@ -104,7 +104,14 @@ impl Log {
         let order: Vec<_> = order.map(|index| job.task_at(index)).collect();
         for ids in order.chunks(at_once) {
             let placed = self.push(Command::CommitPlan(CommitPlan {
-                placements: ids.iter().map(|&task| Placement { task, node }).collect(),
+                placements: ids
+                    .iter()
+                    .map(|&task| Placement {
+                        task,
+                        node,
+                        deadline: None,
+                    })
+                    .collect(),
                 ..CommitPlan::default()
             }));
             let exit = |task: &model::TaskId| StatusUpdate {

@@ -6,11 +6,13 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 
-use super::{ApplyContext, forbidden, invalid, not_found};
+use super::{ApplyContext, forbidden, invalid, limit_exceeded, not_found};
 use crate::account::UserName;
+use crate::array::ArraySpec;
+use crate::class::JobClass;
 use crate::command::{ObjectKind, Rejection};
 use crate::image;
-use crate::limits::QUEUE_GRACE_PERIOD_MIN;
+use crate::limits::{CLASSES_PER_USER_MAX, QUEUE_GRACE_PERIOD_MIN};
 use crate::project::{DEFAULT, Queue};
 use crate::secret::SecretKind;
 use crate::spec::{JobSpec, SecretRef};
@@ -50,6 +52,9 @@ impl ApplyContext<'_> {
             if name.is_empty() {
                 *name = DEFAULT.into();
             }
+        }
+        if let Some(nodes) = spec.placement().nodes {
+            spec.array = Some(Arc::new(ArraySpec::of_gang(nodes)));
         }
         self.check_project(by, spec)?;
         self.check_queue(by, spec)?;
@@ -129,6 +134,32 @@ impl ApplyContext<'_> {
             secret_ref.owner = Some(secret.owner.clone());
         }
         Ok(())
+    }
+
+    /// Enforces [`CLASSES_PER_USER_MAX`] for new jobs with these specs.
+    pub(super) fn check_class_limit(
+        &self,
+        by: &UserName,
+        specs: &[JobSpec],
+    ) -> Result<(), Rejection> {
+        let index = self.state.user_indexes.get(by);
+        let known = index.map(|it| it.classes.clone()).unwrap_or_default();
+        if known.size() + specs.len() <= CLASSES_PER_USER_MAX {
+            return Ok(());
+        }
+        let distinct: BTreeMap<_, _> = specs.iter().map(|it| (it.scheduling_key(), it)).collect();
+        let classes = distinct.into_values().map(|spec| JobClass {
+            owner: by.clone(),
+            spec: Arc::new(spec.clone()),
+        });
+        let new = classes.filter(|class| !known.contains_key(class)).count();
+        let name = format!(
+            "different requests (resources, time limit, image, queue) in unfinished jobs of {by}"
+        );
+        match known.size() + new <= CLASSES_PER_USER_MAX {
+            true => Ok(()),
+            false => Err(limit_exceeded(&name, CLASSES_PER_USER_MAX)),
+        }
     }
 
     /// Checks the limits of pending jobs for a submission.
@@ -220,6 +251,12 @@ pub(super) fn check_queue_limits(queue: &Queue, spec: &JobSpec) -> Result<(), Re
         .map(|max| Millis(max.0 / 10).max(QUEUE_GRACE_PERIOD_MIN));
     if let Some(max) = grace_max.filter(|max| spec.grace_period > *max) {
         return exceeded("grace_period", seconds(spec.grace_period), seconds(max));
+    }
+    if let Some(max) = queue
+        .max_running_per_user
+        .filter(|max| spec.width() > (*max).max(1))
+    {
+        return exceeded("nodes", format!("{}", spec.width()), format!("{max}"));
     }
     let requested = spec.resources;
     if let Some(max) = queue.max_cpu.filter(|max| requested.cpu > *max) {

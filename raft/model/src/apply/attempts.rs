@@ -12,16 +12,18 @@ use super::{ApplyContext, limit_exceeded, not_found};
 use crate::account::Role;
 use crate::accounting::UsageRecord;
 use crate::assignment::{AttemptEvent, ExitReport, StatusUpdate};
+use crate::association::RuntimeSample;
 use crate::attempt::{Attempt, AttemptResult, ExitStatus, Outcome, Phase, StartInfo, Usage};
 use crate::change::Event;
 use crate::command::{MarkJobLost, ObjectKind, Rejection, Reply, UpdateAttempts, UpdateNodeStatus};
+use crate::control::StopReason;
 use crate::dependency::Trigger;
-use crate::id::{AttemptId, NodeId, TaskId};
+use crate::id::{AttemptId, JobId, NodeId, TaskId};
 use crate::job::Job;
 use crate::limits;
 use crate::node::NodeStatus;
 use crate::port::PortBinding;
-use crate::quota::QuotaSubject;
+use crate::quota::{DailyUsage, QuotaSubject};
 use crate::quota_usage;
 use crate::resource::{ResourceTime, Resources};
 use crate::state::State;
@@ -115,6 +117,7 @@ impl ApplyContext<'_> {
             return;
         };
         let (id, owner, now) = (job.id, job.owner.clone(), self.now());
+        let spec = job.spec.clone();
         if job.started_at().is_none() {
             if job.array.is_some() {
                 self.update_array(id, |array| array.started_at = Some(now));
@@ -122,6 +125,7 @@ impl ApplyContext<'_> {
             self.notify_dependents(id, Trigger::Start);
             self.notify_of_start(id, node);
         }
+        self.record_image(node, &spec.image);
         self.emit(Event::AttemptStarted {
             attempt,
             owner,
@@ -134,7 +138,8 @@ impl ApplyContext<'_> {
         let Some((job, task)) = self.state.task(id) else {
             return;
         };
-        let (requested, outcome) = (job.resources_of(Some(task)), outcome(job, task, &report));
+        let requested = job.resources_of(Some(task));
+        self.state.correct_outcome(job, task, &mut report);
         let mut task = task.clone();
         if report.start_info.is_some() {
             task.started_at.get_or_insert(self.now());
@@ -168,8 +173,9 @@ impl ApplyContext<'_> {
                 .control
                 .as_ref()
                 .map_or(Millis(0), |it| it.extension),
-            outcome,
+            outcome: report.outcome,
             exit: report.status,
+            cpu_limit: requested.cpu,
             memory_limit: requested.memory,
             usage: report.usage.clamped(requested, elapsed),
             message: report.message,
@@ -218,6 +224,8 @@ impl ApplyContext<'_> {
         let (outcome, requested) = (result.outcome, job.resources_of(Some(&task)));
         let backoff = self.state.prepare_retry(job, &mut task, &mut result);
         let record = usage_record(job, &task, requested, &result);
+        let (time_limit, is_gang) = (job.spec.time_limit, job.is_gang());
+        let is_whole_job = is_gang || job.array.is_none();
         self.emit(Event::AttemptFinished {
             attempt: record.attempt,
             owner: record.owner.clone(),
@@ -227,6 +235,7 @@ impl ApplyContext<'_> {
             requeued: backoff.is_some(),
         });
         self.count_node_failure(&record);
+        self.release_share(&record, time_limit);
         self.record_usage(record);
         task.finished_attempts.push(result);
         if let Some(backoff) = backoff {
@@ -235,11 +244,50 @@ impl ApplyContext<'_> {
                 since: now,
                 not_before: now.plus(backoff),
             };
+            let id = task.id.job;
             self.put_task(task);
+            // The time that it has run must not count as waiting.
+            if is_whole_job {
+                self.update_job(id, |job| job.eligible_at = now);
+            }
+            if is_gang {
+                self.restart_gang(id);
+            }
         } else if outcome == Outcome::NotStarted {
             self.finish_placed_task(task, Outcome::SystemError);
+        } else if outcome == Outcome::Requeued {
+            // Another task of its gang has finished meanwhile.
+            self.finish_placed_task(task, Outcome::Cancelled);
         } else {
             self.finish_placed_task(task, outcome);
+        }
+    }
+
+    /// Stops the other tasks of a gang when the first one is requeued.
+    fn restart_gang(&mut self, id: JobId) {
+        let job = self.state.job(id).filter(|job| job.pending_count() == 1);
+        let tasks = job.iter().flat_map(|job| job.tasks.values());
+        for task in tasks.map(|task| task.id).collect::<Vec<_>>() {
+            self.stop_attempt(task, StopReason::GangRestart);
+        }
+    }
+
+    /// Ends the usage of an attempt in fair share, and keeps its runtime if it ran to its end.
+    fn release_share(&mut self, record: &UsageRecord, time_limit: Option<Millis>) {
+        let (key, result) = (
+            (record.owner.clone(), record.project.clone()),
+            &record.result,
+        );
+        let association = self.update_allocated(key, |sum| sum.minus(&record.requested));
+        if matches!(
+            result.outcome,
+            Outcome::Succeeded | Outcome::Failed | Outcome::TimedOut
+        ) {
+            let elapsed = result.finished_at.since(result.placed_at);
+            association.record_runtime(RuntimeSample {
+                time_limit,
+                elapsed: elapsed.minus(result.suspended_for),
+            });
         }
     }
 
@@ -251,16 +299,20 @@ impl ApplyContext<'_> {
             QuotaSubject::Project(record.project.clone()),
         ];
         self.track_disk_usage(record.result.node, &subjects);
-        let charged = record.charged;
+        let usage = DailyUsage {
+            charged: record.charged,
+            requested: record.requested,
+            elapsed: record.result.elapsed(),
+        };
         self.changes.usage_records.push(record);
-        if charged == ResourceTime::default() {
+        if usage.charged == ResourceTime::default() {
             return;
         }
         let (now, days) = (self.now(), self.state.policy.jobs.usage_window_days);
         for subject in subjects {
             let current = self.state.usage_histories.get(&subject).cloned();
             let mut history = current.unwrap_or_default();
-            history.add(now, days, &charged);
+            history.add(now, days, &usage);
             self.mark_dirty(RecordKey::UsageHistory(subject.clone()));
             self.state.usage_histories.insert_mut(subject, history);
         }
@@ -364,19 +416,6 @@ impl ApplyContext<'_> {
             results: None,
         };
         self.record_exit(id, report);
-    }
-}
-
-/// The outcome of an attempt. One that was stopped on request is requeued unless it was cancelled
-/// too. If the program has ended by itself before, that result counts.
-fn outcome(job: &Job, task: &Task, report: &ExitReport) -> Outcome {
-    if !matches!(report.outcome, Outcome::Cancelled | Outcome::Requeued) {
-        return report.outcome;
-    }
-    let requeued_by = task.attempt().and_then(Attempt::requeued_by);
-    match requeued_by.is_some() && job.cancel_of(task).is_none() {
-        true => Outcome::Requeued,
-        false => Outcome::Cancelled,
     }
 }
 

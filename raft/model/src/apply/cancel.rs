@@ -45,11 +45,12 @@ impl ApplyContext<'_> {
         let mut results = Vec::with_capacity(command.jobs.len());
         for id in &command.jobs {
             let job = self.controlled_job(*id, &command.by, is_operator).cloned();
-            let result = match (job, &command.tasks) {
-                (Some(job), Some(tasks)) => self.cancel_tasks(&job, tasks, &cancel)?,
-                (Some(job), None) => self.cancel_job(&job, &cancel),
+            let result = match (&job, &command.tasks) {
+                (Some(job), Some(tasks)) => self.cancel_tasks(job, tasks, &cancel)?,
+                (Some(job), None) => self.cancel_job(job, &cancel),
                 (None, _) => self.uncancellable(*id),
             };
+            job.inspect(|job| self.forfeit_promotion(job));
             results.push((*id, result));
         }
         Ok(Reply::Cancelled(results))

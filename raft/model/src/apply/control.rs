@@ -12,7 +12,7 @@ use crate::account::{Role, UserName};
 use crate::attempt::{Attempt, Outcome};
 use crate::change::Event;
 use crate::command::{ControlAction, ControlJobs, Rejection, Reply, UpdateResult};
-use crate::control::{Control, ControlEvent, JobRole, Suspension};
+use crate::control::{Control, ControlEvent, JobRole, StopReason, Suspension};
 use crate::id::{JobId, TaskId};
 use crate::job::Job;
 use crate::limits;
@@ -140,7 +140,7 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    /// A suspension for as long as the policy and the queue allow, with its first reservation.
+    /// A suspension for as long as policy, queue and node allow, with its first reservation.
     fn limited_suspension(
         &self,
         selection: &Selection<'_>,
@@ -161,6 +161,12 @@ impl ApplyContext<'_> {
             .chain(of_job)
             .fold(of_policy, Millis::min);
         let left = max.minus(attempt.suspended_for(self.now()));
+        let left = match self.state.time_until_node_is_needed(selection.job, attempt) {
+            Some(Millis(0)) => {
+                return Err("another job or a reservation needs its node next".into());
+            }
+            spare => spare.map_or(left, |time| time.min(left)),
+        };
         let of_quotas = self.quota_time(selection.job, id, selection.attempts.len());
         match (left, of_quotas) {
             (Millis(0), _) => Err(format!(
@@ -269,6 +275,9 @@ impl ApplyContext<'_> {
     fn requeue(&mut self, selection: &Selection<'_>) -> Result<(), String> {
         let (job, by) = (selection.job, &selection.command.by);
         selection.check_suspensions()?;
+        if job.is_incomplete_gang() {
+            return Err("a task of the gang has finished; use goctl rerun".into());
+        }
         if !job.spec.requeue && *by != job.owner {
             return Err(
                 "only its owner may requeue a job that was submitted without --requeue".into(),
@@ -293,7 +302,7 @@ impl ApplyContext<'_> {
             }
         }
         for (id, _) in &selection.attempts {
-            self.update_control(*id, |control| control.requeued_by = Some(by.clone()));
+            self.stop_attempt(*id, StopReason::Requeue(by.clone()));
         }
         Ok(())
     }
@@ -317,13 +326,22 @@ impl ApplyContext<'_> {
         let Some(attempt) = task.attempt() else {
             return;
         };
-        let (now, keeps_cpu) = (self.now(), self.state.policy.jobs.suspend_keeps_cpu);
+        let is_limited = attempt
+            .suspension()
+            .is_some_and(|it| it.max_length.is_some());
+        // Waiting for its CPUs could make the suspension outlast the time that the node can spare.
+        let must_end = is_limited && self.state.time_until_node_is_needed(job, attempt).is_some();
+        let (now, keeps_cpu) = (
+            self.now(),
+            must_end || self.state.policy.jobs.suspend_keeps_cpu,
+        );
         self.emit(Event::AttemptSuspended {
             attempt: id.attempt(attempt.number),
             owner: job.owner.clone(),
             node: attempt.node,
         });
         self.update_control(id, |control| {
+            control.postpone_if(is_limited);
             if let Some(suspension) = &mut control.suspension {
                 suspension.frozen_at = Some(now);
                 suspension.cpu_released = !keeps_cpu;

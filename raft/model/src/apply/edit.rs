@@ -60,7 +60,12 @@ impl ApplyContext<'_> {
                 other => rejection_message(&other),
             })?;
             if let Some(limit) = update.time_limit {
-                self.set_time_limit_of_attempts(job, limit, update.by == job.owner)?;
+                self.set_time_limit_of_attempts(job, limit, update.by == job.owner, is_operator)?;
+            }
+            // Otherwise a job could collect age where it is in nobody's way.
+            if spec.nice < job.spec.nice || spec.queue != job.spec.queue {
+                let now = self.now();
+                self.update_job(job.id, |job| job.eligible_at = now);
             }
             if spec != *job.spec {
                 self.mark_dirty(RecordKey::Spec(job.id));
@@ -101,9 +106,26 @@ impl ApplyContext<'_> {
         if spec.time_limit != old.time_limit && job.pending_count() > 0 {
             check_warning_signal(spec)?;
         }
+        self.check_class_limit(owner, core::slice::from_ref(spec))?;
         match spec.heap_bytes().saturating_sub(old.heap_bytes()) {
             0 => Ok(()),
             added => self.check_spec_bytes_limit(owner, added),
+        }
+    }
+
+    /// Otherwise a job could start with a short time limit, and then delay those it has passed.
+    fn check_node_is_not_needed(&self, job: &Job, limit: Millis) -> Result<(), String> {
+        let attempts = job.tasks.values().filter_map(|task| task.attempt());
+        let allowed = attempts.filter_map(|attempt| {
+            let left = self.state.time_until_node_is_needed(job, attempt)?;
+            Some(attempt.time_limit(&job.spec)?.plus(left))
+        });
+        match allowed.min().filter(|max| limit > *max) {
+            Some(max) => Err(format!(
+                "at most {} s, then another job or a reservation needs its node; ask an operator",
+                max.0 / 1000
+            )),
+            None => Ok(()),
         }
     }
 
@@ -114,7 +136,11 @@ impl ApplyContext<'_> {
         job: &Job,
         limit: Millis,
         is_by_owner: bool,
+        is_operator: bool,
     ) -> Result<(), String> {
+        if !is_operator {
+            self.check_node_is_not_needed(job, limit)?;
+        }
         let attempts = job
             .tasks
             .values()
@@ -137,6 +163,7 @@ impl ApplyContext<'_> {
             .filter(|previous| is_by_owner && *previous < limit);
         for id in ids {
             self.update_control(id, |control| {
+                control.postpone_if(!is_operator && job.spec.time_limit < Some(limit));
                 let granted = previous.map(|previous| previous.plus(control.extension));
                 control.extension = granted.unwrap_or_default().minus(limit);
                 control.longest_time_limit = control.longest_time_limit.map(|it| it.max(limit));

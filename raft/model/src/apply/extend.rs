@@ -13,7 +13,7 @@ use crate::resource::{ResourceTime, Resources};
 use crate::unit::Millis;
 
 impl ApplyContext<'_> {
-    /// Grants as much of the requested extension as policy, queue and quotas allow.
+    /// Grants as much of the requested extension as policy, queue, quotas and reservations allow.
     pub(super) fn extend(&mut self, id: TaskId, requested: Millis) {
         let Some((job, task)) = self.state.task(id) else {
             return;
@@ -24,6 +24,7 @@ impl ApplyContext<'_> {
         let (max, reason) = self.max_extension(job, job.resources_of(Some(task)), attempt);
         let time_limit = job.spec.time_limit.unwrap_or_default();
         self.update_control(id, |control| {
+            control.postpone_if(requested.min(max) > control.extension);
             control.extension = control.extension.max(requested.min(max));
             let limit = time_limit.plus(control.extension);
             control.longest_time_limit = control.longest_time_limit.map(|it| it.max(limit));
@@ -72,10 +73,14 @@ impl ApplyContext<'_> {
         let of_quotas = reserved.plus(Millis::seconds(seconds)).minus(limit);
         let of_policy = self.state.policy.jobs.max_extension;
         let of_queue = of_queue.unwrap_or(TIME_LIMIT_MAX).minus(limit);
+        let granted = attempt.time_limit(&job.spec).unwrap_or(limit).minus(limit);
+        let spare = self.state.time_until_node_is_needed(job, attempt);
+        let of_node = granted.plus(spare.unwrap_or(TIME_LIMIT_MAX));
         let limits = [
             (of_policy, "the cluster policy allows no more"),
             (of_queue, "the queue allows no more"),
             (of_quotas, "the quota allows no more"),
+            (of_node, "another job or a reservation needs the node"),
         ];
         let lowest = limits.into_iter().min_by_key(|(max, _)| *max);
         lowest.unwrap_or_default()

@@ -98,8 +98,7 @@ impl ApplyContext<'_> {
         });
     }
 
-    /// Finishes the array if no task is left, and cancels it if it has
-    /// reached a limit.
+    /// Finishes the array if no task is left. Cancels it at a limit, and a gang that lost a task.
     fn on_tasks_finished(&mut self, id: JobId) {
         self.notify_dependents(id, Trigger::TaskEnd);
         let Some(job) = self.state.job(id) else {
@@ -115,6 +114,9 @@ impl ApplyContext<'_> {
             _ if job.cancel.is_some() => return,
             Some(max) if array.failures >= max.get() => {
                 format!("reached the limit of failed tasks, {max}")
+            }
+            _ if job.is_gang() && !array.unsuccessful.is_empty() => {
+                "a task of the gang did not succeed".into()
             }
             _ if array.range_count() > ARRAY_RANGES_MAX => {
                 format!(

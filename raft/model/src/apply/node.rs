@@ -1,4 +1,5 @@
-//! Initializes the cluster; registers, drains and removes nodes; sets Raft roles and timeouts.
+//! Initializes the cluster; registers, labels, drains and removes nodes; sets Raft roles and
+//! timeouts.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -6,16 +7,18 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::{ApplyContext, invalid};
+use super::{ApplyContext, invalid, limit_exceeded};
 use crate::account::{Role, User};
 use crate::change::Event;
 use crate::command::{
-    ClearPreviousLeases, DrainNode, InitCluster, RegisterNode, Rejection, RemoveNode, Reply,
-    ReportNodeCondition, SetRaftRole,
+    ClearPreviousLeases, DrainNode, InitCluster, LabelNode, RegisterNode, Rejection, RemoveNode,
+    Reply, ReportNodeCondition, SetRaftRole,
 };
 use crate::disk_usage::DiskUsage;
 use crate::history::PurgePoints;
 use crate::id::{ClusterId, FIRST_HEAD_ID, NodeId};
+use crate::label::is_valid_label;
+use crate::limits;
 use crate::name::{is_printable_name, is_valid_name};
 use crate::node::{DesiredRaftRole, Node, NodeInfo, NodeRole, NodeStatus};
 use crate::policy::{Policy, Timeouts};
@@ -114,6 +117,9 @@ impl ApplyContext<'_> {
             status: NodeStatus::Initializing,
             status_since: now,
             drain_reason: None,
+            drain_deadline: None,
+            labels: BTreeMap::new(),
+            images: Arc::default(),
             raft_role,
             key_hash,
             approved_capacity: None,
@@ -163,6 +169,7 @@ impl ApplyContext<'_> {
                 if self.state.node_condition(node.id) != Some(reason.as_str()) {
                     self.mark_dirty(RecordKey::NodeCondition(node.id));
                     self.state.node_conditions.insert_mut(node.id, reason);
+                    self.state.node_changes.record(node.id);
                 }
                 if !is_not_ready {
                     self.set_status(&mut node, NodeStatus::NotReady);
@@ -181,6 +188,7 @@ impl ApplyContext<'_> {
     pub(super) fn drain_node(&mut self, drain: DrainNode) -> Result<Reply, Rejection> {
         let mut node = self.node(drain.node)?;
         node.drain_reason = drain.reason.map(truncated);
+        node.drain_deadline = drain.deadline.filter(|_| node.drain_reason.is_some());
         if node.drain_reason.is_none() {
             node.approved_capacity = node.info.capacity;
             node.failures.clear();
@@ -189,6 +197,40 @@ impl ApplyContext<'_> {
         self.put_node(node);
         self.emit(Event::NodeDrain { node: id, reason });
         Ok(Reply::Done)
+    }
+
+    pub(super) fn label_node(&mut self, label: LabelNode) -> Result<Reply, Rejection> {
+        let mut node = self.node(label.node)?;
+        for (key, value) in label.labels {
+            match value {
+                Some(value) if is_valid_label(&key, &value) => node.labels.insert(key, value),
+                Some(_) => {
+                    let max = limits::NAME_BYTES_MAX;
+                    let message = format!("letters, digits, `.`, `_` and `-`, at most {max} bytes");
+                    return Err(invalid("labels", message));
+                }
+                None => node.labels.remove(&key),
+            };
+        }
+        if node.labels.len() > limits::LABELS_MAX {
+            return Err(limit_exceeded("labels of a node", limits::LABELS_MAX));
+        }
+        self.put_node(node);
+        Ok(Reply::Done)
+    }
+
+    /// Records that a node has started an image.
+    pub(super) fn record_image(&mut self, id: NodeId, image: &String) {
+        let node = self.state.node(id);
+        let Some(node) = node.filter(|node| !image.is_empty() && !node.images.contains(image))
+        else {
+            return;
+        };
+        let mut node = node.clone();
+        let images = Arc::make_mut(&mut node.images);
+        images.push(image.clone());
+        images.drain(..images.len().saturating_sub(limits::NODE_IMAGES_MAX));
+        self.put_node(node);
     }
 
     pub(super) fn set_raft_role(&mut self, set: &SetRaftRole) -> Result<Reply, Rejection> {
@@ -258,6 +300,7 @@ impl ApplyContext<'_> {
             self.mark_dirty(RecordKey::NodeCondition(node.id));
         }
         self.set_disk_usage(node.id, DiskUsage::default());
+        self.update_reservations(|it| it.nodes.as_mut().is_some_and(|all| all.remove(&node.id)));
         self.state.remove_node(node.id);
         self.mark_dirty(RecordKey::Node(node.id));
         self.emit(Event::NodeRemoved {

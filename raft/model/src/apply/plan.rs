@@ -1,7 +1,9 @@
 //! Commits plans. Every placement is checked again, because the scheduler planned with a state that
 //! may be stale.
 
+use alloc::collections::BTreeSet;
 use alloc::string::ToString;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{ApplyContext, limit_exceeded};
@@ -9,9 +11,11 @@ use crate::attempt::{Attempt, Outcome, Phase};
 use crate::blocked::BlockedReason;
 use crate::change::Event;
 use crate::command::{CommitPlan, Placement, PlacementError, Rejection, Reply};
+use crate::gang::GangNode;
 use crate::id::{FencingToken, JobId};
 use crate::job::Job;
 use crate::limits;
+use crate::node::Mismatch;
 use crate::policy::QuotaExceededAction;
 use crate::quota_usage::UsageScopes;
 use crate::resource::Resources;
@@ -34,52 +38,96 @@ impl ApplyContext<'_> {
         for id in &plan.over_quota {
             self.fail_over_quota(*id);
         }
+        for preemption in plan.preemptions.iter().take(limits::PLAN_MAX) {
+            self.preempt(preemption);
+        }
         let (mut accepted, mut rejected) = (0, Vec::new());
-        for placement in &plan.placements {
-            match self.place(placement) {
-                Ok(()) => accepted += 1,
-                Err(error) => rejected.push((placement.task, error)),
+        let mut rest = plan.placements.as_slice();
+        while let Some(first) = rest.first() {
+            let width = self
+                .state
+                .job(first.task.job)
+                .map_or(1, |it| it.spec.width());
+            let same_job = rest.iter().take_while(|it| it.task.job == first.task.job);
+            let (unit, others) = rest.split_at(same_job.take(width as usize).count());
+            match self.place(unit, plan.promoted.contains(&first.task.job)) {
+                Ok(()) => accepted += width,
+                Err(error) => rejected.extend(unit.iter().map(|it| (it.task, error))),
             }
+            rest = others;
         }
         Ok(Reply::Planned { accepted, rejected })
     }
 
-    fn place(&mut self, placement: &Placement) -> Result<(), PlacementError> {
-        let id = placement.task;
-        let job = self.state.job(id.job).ok_or(PlacementError::NotPending)?;
-        let requeued = job
-            .tasks
-            .get(&id.index)
-            .filter(|task| task.attempt().is_none());
+    /// Places one task, or all tasks of a gang or none.
+    fn place(&mut self, unit: &[Placement], is_promoted: bool) -> Result<(), PlacementError> {
+        let job = unit.first().and_then(|it| self.state.job(it.task.job));
+        let job = job.ok_or(PlacementError::NotPending)?;
+        let tasks = unit.iter().map(|placement| self.new_task(job, placement));
+        let tasks = tasks.collect::<Result<Vec<Task>, _>>()?;
+        // Exclusive tasks of a gang can differ, so the quotas must allow the largest for each.
+        let sizes = tasks.iter().map(|task| job.resources_of(Some(task)));
+        let largest = sizes.fold(Resources::default(), |max, size| max.max(&size));
+        if job.placements_left() == 0 || self.blocked_by(job, largest).is_some() {
+            return Err(PlacementError::Blocked);
+        }
+        if job.is_gang() {
+            let nodes: BTreeSet<_> = unit.iter().map(|placement| placement.node).collect();
+            let indices = unit.iter().map(|placement| placement.task.index);
+            if nodes.len() != unit.len() || !indices.eq(0..job.spec.width()) {
+                return Err(PlacementError::IncompleteGang);
+            }
+            let hosts = unit.iter().zip(&tasks).filter_map(|(placement, task)| {
+                let cpu = job.resources_of(Some(task)).cpu;
+                Some(GangNode::new(self.state.node(placement.node)?, cpu))
+            });
+            let (id, hosts) = (job.id, Arc::new(hosts.collect()));
+            self.update_array(id, |array| array.hosts = hosts);
+        }
+        for task in tasks {
+            self.start_attempt(task, is_promoted);
+        }
+        Ok(())
+    }
+
+    /// Returns the task with its new attempt, if it is pending and the node can take it.
+    fn new_task(&self, job: &Job, placement: &Placement) -> Result<Task, PlacementError> {
+        let (id, spec) = (placement.task, &job.spec);
+        let requeued = job.tasks.get(&id.index).filter(|it| it.attempt().is_none());
         if requeued.is_none() && !job.is_eligible(id.index) {
             return Err(PlacementError::NotPending);
         }
-        let node = self
-            .node(placement.node)
-            .map_err(|_| PlacementError::NodeUnavailable)?;
-        if !node.is_schedulable() {
-            return Err(PlacementError::NodeUnavailable);
+        let node = self.state.node(placement.node);
+        let node = node.filter(|node| node.is_schedulable());
+        let node = node.ok_or(PlacementError::NodeUnavailable)?;
+        let requested = job.resources_of(requeued);
+        match node.mismatch(spec, &requested) {
+            Some(Mismatch::Runtime) => return Err(PlacementError::WrongRuntime),
+            Some(Mismatch::Label(_)) => return Err(PlacementError::MissingLabel),
+            Some(Mismatch::Gpus | Mismatch::Size) | None => {}
         }
-        if !node.supports(&job.spec) {
-            return Err(PlacementError::WrongRuntime);
-        }
-        let resources = job.resources_of(requeued);
-        if !self.state.available(&node).fits(&resources) {
-            return Err(PlacementError::InsufficientResources);
-        }
-        let gpus = self.state.select_gpus(&node, &job.spec);
+        let whole_node = spec.placement().exclusive.then(|| node.whole(&requested));
+        let needed = whole_node.map_or(requested, |whole| whole.max(&requested));
+        let gpus = self.state.select_gpus(node, spec);
+        let gpus = gpus.filter(|_| self.state.available(node).fits(&needed));
         let gpus = gpus.ok_or(PlacementError::InsufficientResources)?;
-        if job.placements_left() == 0 || self.blocked_by(job, resources).is_some() {
+        let period = (self.now(), spec.latest_end(self.now()));
+        let mut reservations = self.state.reservations_against(job, node.id, period);
+        // The time limit may have been raised since the plan was made.
+        if reservations.next().is_some() || placement.deadline.is_some_and(|it| it < period.1) {
+            return Err(PlacementError::Reserved);
+        }
+        let is_too_large =
+            |whole| (self.state.queue(&spec.queue)).is_some_and(|it| !it.allows(whole));
+        if whole_node.as_ref().is_some_and(is_too_large)
+            || requeued.is_none() && job.has_too_many_requeued()
+        {
             return Err(PlacementError::Blocked);
         }
-        if requeued.is_none() && job.has_too_many_requeued() {
-            return Err(PlacementError::Blocked);
-        }
-        let number = requeued.map_or(1, Task::next_attempt);
-        let task = Task {
+        Ok(Task {
             id,
             state: TaskState::Placed(Attempt {
-                number,
+                number: requeued.map_or(1, Task::next_attempt),
                 node: node.id,
                 fencing_token: FencingToken(self.at.index.0),
                 placed_at: self.now(),
@@ -88,6 +136,8 @@ impl ApplyContext<'_> {
                 ports: Vec::new(),
                 control: None,
                 gpus: gpus.iter().map(|gpu| gpu.id.clone()).collect(),
+                whole_node,
+                deadline: placement.deadline,
             }),
             finished_attempts: requeued
                 .map(|task| task.finished_attempts.clone())
@@ -95,21 +145,35 @@ impl ApplyContext<'_> {
             started_at: requeued.and_then(|task| task.started_at),
             grown_memory: requeued.and_then(|task| task.grown_memory),
             cancel: None,
+        })
+    }
+
+    fn start_attempt(&mut self, task: Task, is_promoted: bool) {
+        let (id, now) = (task.id, self.now());
+        let Some((job, attempt)) = self.state.job(id.job).zip(task.attempt()) else {
+            return;
         };
-        let (attempt, owner) = (id.attempt(number), job.owner.clone());
+        let event = Event::AttemptPlaced {
+            attempt: id.attempt(attempt.number),
+            owner: job.owner.clone(),
+            node: attempt.node,
+        };
+        let (key, resources) = (
+            (job.owner.clone(), job.spec.project.clone()),
+            job.resources_of(Some(&task)),
+        );
         if job.array.is_some() {
             self.update_array(id.job, |array| array.eligible.remove(id.index));
         }
+        let association = self.update_allocated(key, |sum| sum.plus(&resources));
+        if is_promoted {
+            association.promoted_at = Some(now);
+        }
         self.put_task(task);
-        self.emit(Event::AttemptPlaced {
-            attempt,
-            owner,
-            node: node.id,
-        });
-        Ok(())
+        self.emit(event);
     }
 
-    /// Returns what blocks a task with these resources from starting now.
+    /// Returns the first thing that blocks a task with these resources from starting now.
     fn blocked_by(&self, job: &Job, resources: Resources) -> Option<BlockedReason> {
         let usage = UsageScopes {
             user: &self.state.user_usage(&job.owner),
@@ -118,7 +182,8 @@ impl ApplyContext<'_> {
         };
         let in_use = |name: &str| self.state.licenses_in_use(name);
         let blocked = self.state.blocked_by(job, resources, usage, self.now());
-        blocked.or_else(|| self.state.missing_license(&job.spec, in_use))
+        let licenses = self.state.missing_licenses(&job.spec, in_use);
+        blocked.into_iter().chain(licenses).next()
     }
 
     /// Fails the pending tasks of a job if starting one would exceed a quota and the job policy is
@@ -138,8 +203,6 @@ impl ApplyContext<'_> {
 
 /// When the last hold, wait or backoff of a pending task ended.
 fn eligible_at(job: &Job, task: Option<&Task>) -> Timestamp {
-    match task.map(|task| &task.state) {
-        Some(TaskState::Requeued { not_before, .. }) => job.eligible_at.max(*not_before),
-        Some(TaskState::Placed(_)) | None => job.eligible_at,
-    }
+    let backoff_end = task.and_then(Task::not_before);
+    job.eligible_at.max(backoff_end.unwrap_or_default())
 }

@@ -11,7 +11,7 @@ use crate::ip_network::IpNetwork;
 use crate::limits;
 use crate::mount;
 use crate::name::is_valid_name;
-use crate::policy::{JobPolicy, Policy, Volume};
+use crate::policy::{JobPolicy, Network, Policy, Volume};
 use crate::table::RecordKey;
 
 impl ApplyContext<'_> {
@@ -60,7 +60,12 @@ impl ApplyContext<'_> {
                 return Err(invalid(field, format!("at most {max}")));
             }
         }
+        if policy.default_network == Network::Host {
+            let message = "must be `none` or `bridge`: each job must request `host` itself";
+            return Err(invalid("jobs.default_network", message));
+        }
         self.check_access_list(&policy.bridge_access)?;
+        self.check_access_list(&policy.host_network_access)?;
         self.check_access_list(&policy.root_access)?;
         self.check_access_list(&policy.publish_access)?;
         check_input_networks(&policy.input_networks)?;

@@ -16,9 +16,9 @@ use crate::text::truncated;
 impl ApplyContext<'_> {
     pub(super) fn put_project(&mut self, project: Project) -> Result<Reply, Rejection> {
         check_name(&project.name)?;
-        if project.priority > limits::PRIORITY_MAX {
-            let message = format!("0 to {}", limits::PRIORITY_MAX);
-            return Err(invalid("priority", message));
+        check_priority(project.priority)?;
+        if !(1..=limits::SHARES_MAX).contains(&project.shares) {
+            return Err(invalid("shares", format!("1 to {}", limits::SHARES_MAX)));
         }
         let users = project.members.iter().chain(&project.managers);
         if let Some(unknown) = users.clone().find(|user| !self.user_exists(user)) {
@@ -59,6 +59,7 @@ impl ApplyContext<'_> {
         self.state.projects.remove_mut(name);
         self.mark_dirty(RecordKey::Project(name.into()));
         self.remove_usage(QuotaSubject::Project(name.into()));
+        self.remove_associations(name);
         self.remove_secrets(&QuotaSubject::Project(name.into()));
         if name != DEFAULT {
             self.remove_from_access_lists(name);
@@ -83,11 +84,13 @@ impl ApplyContext<'_> {
             self.mark_dirty(RecordKey::Volume(volume.name.clone()));
             self.state.volumes.insert_mut(volume.name.clone(), volume);
         }
+        self.update_reservations(|reservation| reservation.access.projects.remove(project));
         let mut policy = (*self.state.policy).clone();
         let job_policy = &mut policy.jobs;
         let mut is_changed = false;
         for access in [
             &mut job_policy.bridge_access,
+            &mut job_policy.host_network_access,
             &mut job_policy.root_access,
             &mut job_policy.publish_access,
         ] {
@@ -134,6 +137,7 @@ impl ApplyContext<'_> {
 
     pub(super) fn put_queue(&mut self, queue: Queue) -> Result<Reply, Rejection> {
         check_name(&queue.name)?;
+        check_priority(queue.priority)?;
         self.check_access_list(&queue.access)?;
         let time_limits = [queue.max_time_limit, queue.default_time_limit];
         let is_invalid =
@@ -155,6 +159,7 @@ impl ApplyContext<'_> {
             return Err(limit_exceeded("queues", limits::QUEUES_MAX));
         }
         self.mark_dirty(RecordKey::Queue(queue.name.clone()));
+        self.state.node_changes.record_all();
         self.state.queues.insert_mut(
             queue.name.clone(),
             Queue {
@@ -175,6 +180,7 @@ impl ApplyContext<'_> {
             return Err(Rejection::Conflict { what });
         }
         self.state.queues.remove_mut(name);
+        self.state.node_changes.record_all();
         self.mark_dirty(RecordKey::Queue(name.into()));
         Ok(Reply::Done)
     }
@@ -199,6 +205,7 @@ impl ApplyContext<'_> {
             }
             QuotaSubject::User(_) | QuotaSubject::Project(_) => {}
         }
+        self.reset_associations(&subject);
         self.remove_usage(subject);
         Ok(Reply::Done)
     }
@@ -229,5 +236,15 @@ impl ApplyContext<'_> {
             Some(unknown) => Err(not_found(ObjectKind::Project, unknown)),
             None => Ok(()),
         }
+    }
+}
+
+fn check_priority(priority: u8) -> Result<(), Rejection> {
+    match priority <= limits::PRIORITY_MAX {
+        true => Ok(()),
+        false => Err(invalid(
+            "priority",
+            format!("0 to {}", limits::PRIORITY_MAX),
+        )),
     }
 }

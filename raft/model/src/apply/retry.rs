@@ -1,7 +1,9 @@
 //! Decides whether a task is requeued after an attempt, and with how much memory.
 
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use crate::attempt::{AttemptResult, Outcome};
 use crate::job::Job;
@@ -22,11 +24,14 @@ impl State {
         task: &mut Task,
         result: &mut AttemptResult,
     ) -> Option<Millis> {
-        if job.cancel_of(task).is_some() {
+        if job.cancel_of(task).is_some() || job.is_incomplete_gang() {
             return None;
         }
         if result.outcome == Outcome::Requeued {
             return Some(Millis(0));
+        }
+        if job.is_gang() {
+            return gang_backoff(job, result);
         }
         let backoff = job.spec.backoff(&task.finished_attempts, result)?;
         let growth = job.spec.retry.as_ref().and_then(|retry| retry.memory);
@@ -89,4 +94,26 @@ impl State {
         }
         Some(largest)
     }
+}
+
+/// The first task that ends decides whether a gang starts again. Each placement of the gang counts
+/// as one attempt, with the result of the task that failed first.
+fn gang_backoff(job: &Job, result: &AttemptResult) -> Option<Millis> {
+    if job.pending_count() > 0 {
+        return Some(Millis(0));
+    }
+    // The other tasks may have started.
+    if result.outcome == Outcome::NotStarted && !job.spec.requeue {
+        return None;
+    }
+    let mut failures = BTreeMap::new();
+    let results = job.tasks.values().flat_map(|task| &task.finished_attempts);
+    for earlier in results.filter(|it| job.spec.backoff(&[], it).is_some()) {
+        let first: &mut &AttemptResult = failures.entry(earlier.number).or_insert(earlier);
+        if earlier.finished_at < first.finished_at {
+            *first = earlier;
+        }
+    }
+    let failures: Vec<AttemptResult> = failures.into_values().cloned().collect();
+    job.spec.backoff(&failures, result)
 }

@@ -21,7 +21,7 @@ use crate::limits;
 use crate::spec::JobSpec;
 use crate::state::IdempotencyRecord;
 use crate::table::RecordKey;
-use crate::unit::{Bytes, Timestamp};
+use crate::unit::Timestamp;
 
 impl ApplyContext<'_> {
     pub(super) fn submit_jobs(&mut self, mut submit: SubmitJobs) -> Result<Reply, Rejection> {
@@ -51,6 +51,7 @@ impl ApplyContext<'_> {
             counts.add(spec);
         }
         self.check_pending_limits(&submit.by, &counts)?;
+        self.check_class_limit(&submit.by, &submit.specs)?;
         self.resolve_parents(&mut submit)?;
         Ok(self.create_jobs(submit))
     }
@@ -219,7 +220,7 @@ fn new_job(id: JobId, owner: &UserName, spec: &Arc<JobSpec>, now: Timestamp) -> 
         tasks: RedBlackTreeMapSync::default(),
         placed_count: 0,
         control_totals: None,
-        extra_memory: Bytes(0),
+        extra_resources: None,
     }
 }
 
@@ -236,7 +237,7 @@ mod tests {
     use crate::resource::Resources;
     use crate::spec::Program;
     use crate::state::State;
-    use crate::unit::MilliCpus;
+    use crate::unit::{Bytes, MilliCpus};
 
     fn apply(state: &mut State, index: u64, command: Command) -> Reply {
         let at = EntryMeta {
@@ -246,8 +247,8 @@ mod tests {
         state.apply(at, command).0
     }
 
-    fn submit(state: &mut State, index: u64) -> Reply {
-        let spec = JobSpec {
+    fn spec() -> JobSpec {
+        JobSpec {
             name: "small".into(),
             image: "busybox".into(),
             program: Program::Exec(vec!["true".into()]),
@@ -257,19 +258,20 @@ mod tests {
                 gpus: 0,
             },
             ..JobSpec::default()
-        };
+        }
+    }
+
+    fn submit(state: &mut State, index: u64, specs: Vec<JobSpec>) -> Reply {
         let submit = SubmitJobs {
             by: "root".into(),
             key: None,
-            specs: vec![spec],
+            specs,
             finished_parents: Default::default(),
         };
         apply(state, index, Command::SubmitJobs(submit))
     }
 
-    /// The large jobs share one spec, which counts for each of them.
-    #[test]
-    fn specs_of_one_user_take_at_most_half_of_their_memory() {
+    fn initialized() -> State {
         let mut state = State::default();
         let init = InitCluster {
             cluster: ClusterId([7; 16]),
@@ -282,6 +284,33 @@ mod tests {
             timeouts: Timeouts::default(),
         };
         apply(&mut state, 1, Command::InitCluster(init));
+        state
+    }
+
+    #[test]
+    fn user_at_the_limit_of_classes_can_submit_only_known_requests() {
+        let with_nice = |nice| JobSpec { nice, ..spec() };
+        let (mut state, specs) = (initialized(), (1..).map(with_nice));
+        let all = submit(
+            &mut state,
+            2,
+            specs.take(limits::CLASSES_PER_USER_MAX).collect(),
+        );
+        let known = submit(&mut state, 3, vec![with_nice(7); 2]);
+        let is_accepted = |reply: &Reply| matches!(reply, Reply::Submitted { .. });
+        assert!(
+            is_accepted(&all) && is_accepted(&known),
+            "{all:?} {known:?}"
+        );
+        assert!(!is_accepted(&submit(&mut state, 4, vec![with_nice(0)])));
+        state.remove_job(JobId(1));
+        assert!(is_accepted(&submit(&mut state, 5, vec![with_nice(0)])));
+    }
+
+    /// The large jobs share one spec, which counts for each of them.
+    #[test]
+    fn specs_of_one_user_take_at_most_half_of_their_memory() {
+        let mut state = initialized();
         let large = Arc::new(JobSpec {
             env: vec![("DATA".into(), "x".repeat(1 << 20))],
             ..JobSpec::default()
@@ -295,7 +324,7 @@ mod tests {
                 ..Job::default()
             });
         }
-        let rejected = submit(&mut state, 2);
+        let rejected = submit(&mut state, 2, vec![spec()]);
         assert!(
             matches!(
                 &rejected,
@@ -304,7 +333,7 @@ mod tests {
             "{rejected:?}"
         );
         state.remove_job(JobId(ids.start));
-        let accepted = submit(&mut state, 3);
+        let accepted = submit(&mut state, 3, vec![spec()]);
         assert!(matches!(accepted, Reply::Submitted { .. }), "{accepted:?}");
         for id in ids {
             state.remove_job(JobId(id));

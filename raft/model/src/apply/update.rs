@@ -48,14 +48,21 @@ impl ApplyContext<'_> {
         if update.max_running.is_some() && job.array.is_none() {
             return UpdateResult::NotArray;
         }
+        if update.max_running.is_some() && job.is_gang() {
+            return UpdateResult::Denied("all tasks of a gang run at once".into());
+        }
         if update.hold == Some(true) && job.pending_count() == 0 {
             return UpdateResult::NotPending;
         }
         if update.hold.is_some() && !is_operator && !self.may_change_hold(job, &update.by) {
             return UpdateResult::HeldByOther;
         }
-        if let Err(reason) = self.edit_job(&job.clone(), update, is_operator) {
+        let job = job.clone();
+        if let Err(reason) = self.edit_job(&job, update, is_operator) {
             return UpdateResult::Denied(reason);
+        }
+        if update.hold == Some(true) || update.nice.is_some() || update.queue.is_some() {
+            self.forfeit_promotion(&job);
         }
         if let Some(hold) = update.hold {
             let now = self.now();

@@ -8,11 +8,12 @@ use serde::{Deserialize, Serialize};
 use crate::account::UserName;
 use crate::assignment::StatusUpdate;
 use crate::dependency::FinishedParent;
-use crate::id::{JobId, JobRef, NodeId, TaskId};
+use crate::id::{AttemptId, JobId, JobRef, NodeId, TaskId};
 use crate::index_set::IndexSet;
+use crate::limits::{GANG_NODES_MAX, PLAN_MAX};
 use crate::signal::Signal;
 use crate::spec::{FieldError, JobSpec};
-use crate::unit::Millis;
+use crate::unit::{Millis, Timestamp};
 
 /// See [`super::Command::SubmitJobs`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -57,7 +58,8 @@ pub struct CancelJobs {
 /// See [`super::Command::CommitPlan`].
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct CommitPlan {
-    /// The placements, in the order in which the scheduler decided them.
+    /// The placements, in the order in which the scheduler decided them. Those of a gang are
+    /// consecutive and ordered by index.
     pub placements: Vec<Placement>,
     /// Pending jobs to fail because starting them would exceed a quota; see
     /// [`crate::policy::QuotaExceededAction::Fail`].
@@ -66,6 +68,11 @@ pub struct CommitPlan {
     pub evaluate: Vec<JobId>,
     /// Suspended tasks to resume; see [`crate::State::tasks_to_resume`].
     pub resume: Vec<TaskId>,
+    /// Attempts to stop.
+    pub preemptions: Vec<Preemption>,
+    /// Jobs that are placed ahead of their turn, because they have waited for
+    /// [`crate::scheduler_policy::SchedulerPolicy::max_wait`].
+    pub promoted: Vec<JobId>,
 }
 
 impl CommitPlan {
@@ -75,6 +82,13 @@ impl CommitPlan {
             && self.over_quota.is_empty()
             && self.evaluate.is_empty()
             && self.resume.is_empty()
+            && self.preemptions.is_empty()
+    }
+
+    /// False if the next plan may place more tasks although no time has passed.
+    pub fn is_final(&self) -> bool {
+        let has_room = self.placements.len() + GANG_NODES_MAX as usize <= PLAN_MAX;
+        has_room && self.over_quota.is_empty() && self.evaluate.is_empty()
     }
 }
 
@@ -85,6 +99,18 @@ pub struct Placement {
     pub task: TaskId,
     /// The node.
     pub node: NodeId,
+    /// From this time, backfill has planned the resources for a job with a higher priority. Only
+    /// operators can make the attempt run longer.
+    pub deadline: Option<Timestamp>,
+}
+
+/// Stops an attempt that is in the way.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Preemption {
+    /// The attempt.
+    pub attempt: AttemptId,
+    /// The pending job that needs its resources; `None` at the deadline of a drain.
+    pub by: Option<JobId>,
 }
 
 /// See [`super::Command::UpdateAttempts`].

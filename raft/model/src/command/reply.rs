@@ -87,6 +87,12 @@ pub enum PlacementError {
     WrongRuntime,
     /// A quota or the limit of the array would be exceeded, the queue is stopped, or the job held.
     Blocked,
+    /// The node lacks a label that the job requires.
+    MissingLabel,
+    /// The task would run into a reservation of the node, or past its deadline.
+    Reserved,
+    /// The plan does not place every task of the gang, each on another node.
+    IncompleteGang,
 }
 
 /// Why a command was rejected.
@@ -171,6 +177,8 @@ pub enum ObjectKind {
     User,
     /// A volume.
     Volume,
+    /// A reservation.
+    Reservation,
 }
 
 impl fmt::Display for ObjectKind {
@@ -188,6 +196,7 @@ impl fmt::Display for ObjectKind {
             ObjectKind::Token => "token",
             ObjectKind::User => "user",
             ObjectKind::Volume => "volume",
+            ObjectKind::Reservation => "reservation",
         })
     }
 }

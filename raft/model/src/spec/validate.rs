@@ -22,9 +22,11 @@ impl JobSpec {
         self.validate_resources(&mut errors);
         self.validate_options(&mut errors);
         self.validate_secrets(&mut errors);
-        self.validate_ports(&mut errors);
+        self.validate_network(&mut errors);
         errors.extend(self.gpu_error());
         errors.extend(self.license_error());
+        errors.extend(self.selector_error());
+        errors.extend(self.gang_error());
         errors.extend(self.retry_error());
         self.validate_notify(&mut errors);
         errors.extend(self.staging_error());
@@ -193,7 +195,7 @@ impl JobSpec {
         }
     }
 
-    fn validate_ports(&self, errors: &mut Vec<FieldError>) {
+    fn validate_network(&self, errors: &mut Vec<FieldError>) {
         if self.ports.len() > limits::JOB_PORTS_MAX {
             let (count, max) = (self.ports.len(), limits::JOB_PORTS_MAX);
             let message = format!("{count} ports, at most {max}");
@@ -209,6 +211,17 @@ impl JobSpec {
         if !self.ports.is_empty() && self.network == Some(Network::None) {
             let message = String::from("not allowed with the network `none`");
             errors.push(field_error("ports", message, "use the network `bridge`"));
+        }
+        if !self.ports.is_empty() && self.network == Some(Network::Host) {
+            let message = String::from("not allowed with the network `host`");
+            let hint = "leave it out: the job listens on the ports of the node";
+            errors.push(field_error("ports", message, hint));
+        }
+        // Services trust user id 0 on abstract sockets, and NFS servers trust ports below 1024.
+        if self.run_as_root && self.network == Some(Network::Host) {
+            let message = String::from("`host` is not allowed for jobs that run as root");
+            let hint = "run as your own user, or use the network `bridge`";
+            errors.push(field_error("network", message, hint));
         }
         if !self.ports.is_empty() && self.image.is_empty() {
             let message = String::from("not allowed without a container");

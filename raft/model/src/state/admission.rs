@@ -68,10 +68,15 @@ impl State {
         }
         let default = policy.default_network(spec);
         let network = spec.network.unwrap_or(default);
-        let allowed = network == default || network == Network::None;
-        if !allowed && !policy.bridge_access.allows(by, &spec.project) {
-            let what = "network bridge is not allowed: ask an administrator for access";
-            return forbidden(what.into());
+        let restricted = match network {
+            Network::None => None,
+            Network::Bridge if network == default => None,
+            Network::Bridge => Some(("bridge", &policy.bridge_access)),
+            Network::Host => Some(("host", &policy.host_network_access)),
+        };
+        if let Some((name, _)) = restricted.filter(|(_, list)| !list.allows(by, &spec.project)) {
+            let what = format!("network {name} is not allowed: ask an administrator for access");
+            return forbidden(what);
         }
         if spec.run_as_root && !policy.root_access.allows(by, &spec.project) {
             let what = "running as root is not allowed: ask an administrator for access";

@@ -43,7 +43,8 @@ impl State {
         status.unwrap_or(SATISFIED)
     }
 
-    fn condition_status(&self, job: &Job, condition: Condition) -> DependencyStatus {
+    /// The status of one condition of a job's dependency.
+    pub fn condition_status(&self, job: &Job, condition: Condition) -> DependencyStatus {
         let undecided = DependencyStatus::Undecided(condition);
         let Condition::After(Parent::Job(id), after) = condition else {
             let is_first = self.first_job_named(&job.owner, &job.spec.name) == Some(job.id);

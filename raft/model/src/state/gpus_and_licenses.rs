@@ -34,13 +34,14 @@ impl State {
         self.license_usages.get(name).copied().unwrap_or_default()
     }
 
-    /// Returns the first license of which too few are left for a task, if `used` are in use.
-    pub fn missing_license(
+    /// Returns the licenses of which too few are left for a task or gang, if `used` are in use.
+    pub fn missing_licenses(
         &self,
         spec: &JobSpec,
         used: impl Fn(&str) -> u64,
-    ) -> Option<BlockedReason> {
-        spec.licenses.iter().find_map(|(name, &requested)| {
+    ) -> impl Iterator<Item = BlockedReason> {
+        spec.licenses.iter().filter_map(move |(name, count)| {
+            let requested = count.saturating_mul(spec.width());
             let total = self.policy.jobs.licenses.get(name).copied().unwrap_or(0);
             let used = used(name);
             (used + u64::from(requested) > total.into()).then(|| BlockedReason::License {

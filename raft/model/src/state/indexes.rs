@@ -5,7 +5,7 @@ use alloc::string::String;
 use super::{IdempotencyRecord, State};
 use crate::account::{Token, TokenId, UserName};
 use crate::id::NodeId;
-use crate::node::{JoinToken, Node};
+use crate::node::{DesiredRaftRole, JoinToken, Node};
 use rpds::RedBlackTreeMapSync as Map;
 
 /// Write access, used by `apply` and the loader only.
@@ -13,7 +13,14 @@ impl State {
     pub(crate) fn put_node(&mut self, node: Node) {
         let id = node.id;
         let counts = self.counts_disk_usage(id);
+        self.unindex_node(id);
         self.node_names.insert_mut(node.name.clone(), id);
+        if node.raft_role != DesiredRaftRole::None {
+            self.raft_members.insert_mut(id);
+        }
+        if let Some(deadline) = node.drain_deadline {
+            self.drain_deadlines.insert_mut((deadline, id));
+        }
         self.nodes.insert_mut(id, node);
         if self.counts_disk_usage(id) != counts {
             self.recount_disk_usage(id);
@@ -21,9 +28,19 @@ impl State {
     }
 
     pub(crate) fn remove_node(&mut self, id: NodeId) {
-        if let Some(node) = self.nodes.get(&id) {
-            self.node_names.remove_mut(&node.name.clone());
-            self.nodes.remove_mut(&id);
+        self.unindex_node(id);
+        self.nodes.remove_mut(&id);
+    }
+
+    fn unindex_node(&mut self, id: NodeId) {
+        self.node_changes.record(id);
+        let Some(node) = self.nodes.get(&id) else {
+            return;
+        };
+        self.node_names.remove_mut(&node.name);
+        self.raft_members.remove_mut(&id);
+        if let Some(deadline) = node.drain_deadline {
+            self.drain_deadlines.remove_mut(&(deadline, id));
         }
     }
 
@@ -99,7 +116,7 @@ impl State {
 
 /// Returns a mutable reference to the value, inserting a default first if there is none. Changing
 /// it in place avoids copying what no other clone of the map shares.
-pub(super) fn entry<'a, K: Ord + Clone, V: Clone + Default>(
+pub(crate) fn entry<'a, K: Ord + Clone, V: Clone + Default>(
     map: &'a mut Map<K, V>,
     key: &K,
 ) -> &'a mut V {

@@ -16,7 +16,7 @@ use crate::quota::QuotaSubject;
 use crate::unit::{Bytes, Timestamp};
 
 /// Debug builds check the state after every entry as long as it has at most this many unfinished
-/// jobs, placed tasks and idempotency keys.
+/// jobs, placed tasks and idempotency keys, and at most this many nodes.
 #[cfg(debug_assertions)]
 const CHECK_RECORDS_MAX: usize = 256;
 
@@ -28,6 +28,7 @@ impl State {
     pub fn check(&self) -> Result<(), String> {
         self.check_jobs()?;
         self.check_nodes()?;
+        self.check_scheduling()?;
         self.check_accounts()?;
         self.check_secrets()?;
         self.check_disk_usage()
@@ -40,7 +41,8 @@ impl State {
             .values()
             .map(|node| node.tasks.size())
             .sum();
-        if self.active_jobs() + placed + self.idempotency_keys.size() <= CHECK_RECORDS_MAX {
+        let records = self.active_jobs() + placed + self.idempotency_keys.size();
+        if records.max(self.nodes.size()) <= CHECK_RECORDS_MAX {
             let result = self.check();
             assert!(result.is_ok(), "invariant violated: {result:?}");
         }
@@ -59,6 +61,13 @@ impl State {
         let is_voter = |node: &Node| node.raft_role == DesiredRaftRole::Voter;
         if self.is_initialized() && !self.nodes.values().any(is_voter) {
             return Err(String::from("the cluster has no voter"));
+        }
+        let is_member = |node: &&Node| node.raft_role != DesiredRaftRole::None;
+        let members = self.nodes.values().filter(is_member).map(|node| &node.id);
+        if !members.eq(self.raft_members.iter()) {
+            return Err(String::from(
+                "the index of Raft members differs from the nodes",
+            ));
         }
         let not_ready = |node: &&Node| node.status == NodeStatus::NotReady;
         let not_ready = self.nodes.values().filter(not_ready).map(|node| &node.id);

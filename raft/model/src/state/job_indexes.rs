@@ -2,8 +2,10 @@
 
 use alloc::string::String;
 
+use super::classes::Member;
 use super::indexes::entry;
 use super::{JobIdBitmap, Map, State};
+use crate::allocation::Allocation;
 use crate::class::JobClass;
 use crate::id::{JobId, TaskId};
 use crate::job::{Job, Wait};
@@ -16,7 +18,7 @@ use crate::task::Task;
 #[derive(Default, PartialEq)]
 struct Indexed {
     usage: QuotaUsage,
-    is_schedulable: bool,
+    in_class: Option<Member>,
     wait: Option<Wait>,
 }
 
@@ -24,7 +26,7 @@ impl Indexed {
     fn of(job: &Job) -> Indexed {
         Indexed {
             usage: QuotaUsage::of(job),
-            is_schedulable: job.is_schedulable(),
+            in_class: Member::of(job),
             wait: job.wait.as_deref().copied(),
         }
     }
@@ -42,6 +44,7 @@ impl State {
         let bytes = job.spec.reserved_bytes();
         let index = entry(&mut self.user_indexes, &job.owner);
         index.jobs.insert(job.id);
+        *entry(&mut index.classes, &JobClass::of(&job)) += 1;
         entry(&mut index.names, &job.spec.name).insert(job.id);
         index.spec_bytes += bytes;
         self.spec_bytes += bytes;
@@ -63,7 +66,7 @@ impl State {
         let result = change(job);
         let after = Indexed::of(job);
         if before != after {
-            let class = JobClass::of(job);
+            let class = JobClass::of(&*job);
             self.reindex(id, &class, &before, &after);
         }
         Some(result)
@@ -88,6 +91,12 @@ impl State {
         self.spec_bytes -= bytes;
         let index = entry(&mut self.user_indexes, &job.owner);
         index.jobs.remove(id);
+        let class = JobClass::of(&job);
+        let count = entry(&mut index.classes, &class);
+        *count -= 1;
+        if *count == 0 {
+            index.classes.remove_mut(&class);
+        }
         remove_from(&mut index.names, &spec.name, id);
         index.spec_bytes -= bytes;
         if index.jobs.is_empty() {
@@ -126,7 +135,7 @@ impl State {
         let node_of = |task: &Task| task.attempt().map(|attempt| attempt.node);
         let (id, resources, node) = (task.id, job.resources_of(Some(&task)), node_of(&task));
         let previous = job.tasks.get(&id.index).map(node_of);
-        let has_moved = previous != Some(node);
+        let (has_moved, allocation) = (previous != Some(node), Allocation::of(job, &task));
         if has_moved {
             let spec = job.spec.clone();
             self.remove_task(id);
@@ -134,15 +143,19 @@ impl State {
             if let Some(node) = node {
                 let allocation = entry(&mut self.allocations, &node);
                 allocation.allocated = allocation.allocated.plus(&resources);
-                allocation.tasks.insert_mut(id);
             } else {
                 self.requeued_tasks.insert_mut(id);
             }
         }
+        if let Some((node, allocation)) = node.zip(allocation) {
+            let tasks = &mut entry(&mut self.allocations, &node).tasks;
+            tasks.insert_mut(id, allocation);
+            self.node_changes.record(node);
+        }
         self.update_job(id.job, |job| {
             job.placed_count += u32::from(has_moved && node.is_some());
             if has_moved {
-                job.extra_memory.0 = job.extra_memory.0.wrapping_add(job.extra_memory_of(&task));
+                job.update_extra_resources(&task, Resources::plus);
             }
             job.tasks.insert_mut(id.index, task);
         });
@@ -158,7 +171,7 @@ impl State {
         self.unindex_task(&task, &resources);
         self.update_job(id.job, |job| {
             job.placed_count -= u32::from(task.attempt().is_some());
-            job.extra_memory.0 = job.extra_memory.0.wrapping_sub(job.extra_memory_of(&task));
+            job.update_extra_resources(&task, Resources::minus);
             job.tasks.remove_mut(&id.index);
         });
         self.reindex_control(id);
@@ -172,6 +185,7 @@ impl State {
         let allocation = entry(&mut self.allocations, &attempt.node);
         allocation.allocated = allocation.allocated.minus(resources);
         allocation.tasks.remove_mut(&task.id);
+        self.node_changes.record(attempt.node);
         if allocation.tasks.is_empty() {
             self.allocations.remove_mut(&attempt.node);
         }
@@ -183,10 +197,10 @@ impl State {
         index.usage = update(&index.usage);
         update_in(&mut index.queues, &class.spec.queue, update);
         update_in(&mut self.project_usages, &class.spec.project, update);
-        match (before.is_schedulable, after.is_schedulable) {
-            (false, true) => entry(&mut self.pending, class).insert(id),
-            (true, false) => remove_from(&mut self.pending, class, id),
-            (false, false) | (true, true) => {}
+        match after.in_class {
+            _ if before.in_class == after.in_class => {}
+            Some(member) => self.put_in_class(class, member),
+            None => self.remove_from_class(class, id),
         }
         if let Some(until) = before.wait.and_then(|wait| wait.until) {
             self.wait_timers.remove_mut(&(until, id));

@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 
 use super::State;
 use crate::account::UserName;
+use crate::allocation::Allocation;
 use crate::attempt::Outcome;
-use crate::class::JobClass;
 use crate::dependency::Trigger;
 use crate::id::{JobId, NodeId, TaskId};
 use crate::job::Job;
@@ -41,13 +41,13 @@ impl State {
             .map(|jobs| jobs.len())
             .sum();
         let requeued = self.tasks().filter(|(_, task)| task.attempt().is_none());
-        if [by_owner, by_name] != [self.jobs.size(); 2]
+        let by_class: usize = indexes().flat_map(|index| index.classes.values()).sum();
+        if [by_owner, by_name, by_class] != [self.jobs.size(); 3]
             || !requeued.map(|(_, task)| &task.id).eq(&self.requeued_tasks)
         {
             return Err(String::from("an index of the jobs differs from the jobs"));
         }
-        let schedulable = self.jobs().filter(|job| job.is_schedulable());
-        self.check_classes(&schedulable.map(|job| job.id).collect())?;
+        self.check_classes()?;
         self.check_waiting_jobs()?;
         self.check_spec_bytes()?;
         self.check_usage()?;
@@ -104,25 +104,6 @@ impl State {
         Err(String::from(
             "the indexed memory of specs differs from the unfinished jobs",
         ))
-    }
-
-    /// The equivalence classes contain exactly the schedulable jobs.
-    fn check_classes(&self, pending: &BTreeSet<JobId>) -> Result<(), String> {
-        let mut indexed = BTreeSet::new();
-        for (class, jobs) in &self.pending {
-            let in_class = |id| {
-                let job = self.jobs.get(&id);
-                job.is_some_and(|job| JobClass::of(job) == *class)
-            };
-            if jobs.is_empty() || !jobs.iter().all(in_class) {
-                return Err(String::from("a class is empty or contains a wrong job"));
-            }
-            indexed.extend(jobs.iter());
-        }
-        if indexed != *pending {
-            return Err(String::from("a pending job is missing from its class"));
-        }
-        Ok(())
     }
 
     /// The indexed usage of users, queues and projects matches the unfinished jobs, whose projects
@@ -186,12 +167,14 @@ impl State {
     /// return with less than before and keeps its attempts. `apply` places nothing beyond the
     /// capacity.
     fn check_allocations(&self) -> Result<(), String> {
-        let mut allocations: BTreeMap<NodeId, (Resources, BTreeSet<TaskId>)> = BTreeMap::new();
+        let mut allocations: BTreeMap<NodeId, (Resources, BTreeMap<TaskId, _>)> = BTreeMap::new();
         for (job, task) in self.tasks() {
             if let Some(attempt) = task.attempt() {
                 let entry = allocations.entry(attempt.node).or_default();
                 entry.0 = entry.0.plus(&job.resources_of(Some(task)));
-                entry.1.insert(task.id);
+                entry
+                    .1
+                    .extend(Allocation::of(job, task).map(|it| (task.id, it)));
             }
         }
         if allocations.len() != self.allocations.size() {
@@ -220,7 +203,7 @@ impl State {
                 NodeStatus::Initializing => {
                     return Err(format!("node {node} has attempts but never connected"));
                 }
-                NodeStatus::Down if tasks.iter().any(may_requeue) => {
+                NodeStatus::Down if tasks.keys().any(may_requeue) => {
                     return Err(format!(
                         "node {node} is down but has attempts that may be requeued"
                     ));
@@ -259,9 +242,13 @@ fn check_tasks(job: &Job) -> Result<(), String> {
             ));
         }
     }
-    let extra = job.tasks.values().map(|task| job.extra_memory_of(task));
-    if extra.fold(0, u64::wrapping_add) != job.extra_memory.0 {
-        return Err(format!("job {id} has a wrong sum of grown memory"));
+    let extra = job.tasks.values().map(|task| job.extra_resources_of(task));
+    if extra.fold(Resources::default(), |sum, it| sum.plus(&it)) != job.extra_resources() {
+        return Err(format!("job {id} has a wrong sum of extra resources"));
+    }
+    let runs_partly = |task: &Task| task.attempt().is_some_and(|it| it.stop().is_none());
+    if job.is_gang() && job.pending_count() > 0 && job.tasks.values().any(runs_partly) {
+        return Err(format!("gang {id} runs with only some of its tasks"));
     }
     let mut tasks = job.tasks.values();
     tasks.try_for_each(|task| check_attempts(job, task))
@@ -275,8 +262,9 @@ fn add(total: &mut QuotaUsage, usage: &QuotaUsage) {
 fn check_attempts(job: &Job, task: &Task) -> Result<(), String> {
     for (number, result) in (1..).zip(&task.finished_attempts) {
         let earlier = &task.finished_attempts[..number as usize - 1];
-        let may_requeue =
-            result.outcome == Outcome::Requeued || job.spec.backoff(earlier, result).is_some();
+        let may_requeue = job.is_gang()
+            || result.outcome == Outcome::Requeued
+            || job.spec.backoff(earlier, result).is_some();
         if result.number != number || !may_requeue {
             return Err(format!(
                 "attempt {} of task {} is out of order",

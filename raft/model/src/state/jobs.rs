@@ -2,9 +2,8 @@
 
 use core::ops::RangeInclusive;
 
-use super::{JobIdBitmap, State};
+use super::State;
 use crate::account::UserName;
-use crate::class::JobClass;
 use crate::id::{JobId, NodeId, TaskId};
 use crate::job::Job;
 use crate::quota_usage::QuotaUsage;
@@ -42,11 +41,6 @@ impl State {
     /// Jobs with pending tasks, in order of submission.
     pub fn pending(&self) -> impl Iterator<Item = &Job> {
         self.jobs().filter(|job| job.pending_count() > 0)
-    }
-
-    /// Equivalence classes of schedulable jobs, with their jobs.
-    pub fn pending_classes(&self) -> impl Iterator<Item = (&JobClass, &JobIdBitmap)> {
-        self.pending.iter()
     }
 
     /// Unfinished jobs of one user with an id in the range, by id.
@@ -90,10 +84,8 @@ impl State {
 
     /// The tasks on a node, by id.
     pub fn tasks_on(&self, node: NodeId) -> impl Iterator<Item = (&Job, &Task)> {
-        let allocation = self.allocations.get(&node).into_iter();
-        allocation
-            .flat_map(|allocation| &allocation.tasks)
-            .filter_map(|id| self.task(*id))
+        self.allocations_on(node)
+            .filter_map(|(id, _)| self.task(id))
     }
 
     /// True if a task of the job is on the node.

@@ -34,7 +34,7 @@ impl State {
     /// Tasks for [`crate::notification::UpdateNotifications::time_checks`], one of each job. Reads
     /// every task that is on a node.
     pub fn due_time_checks(&self, now: Timestamp) -> Vec<TaskId> {
-        let placed = self.nodes().flat_map(|node| self.tasks_on(node.id));
+        let placed = self.nodes_with_tasks().flat_map(|node| self.tasks_on(node));
         let due = placed.filter(|(job, task)| job.time_due(task, now).is_some());
         let by_job: BTreeMap<_, _> = due.map(|(job, task)| (job.id, task.id)).collect();
         let tasks = by_job.into_values();

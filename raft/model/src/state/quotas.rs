@@ -1,10 +1,13 @@
 //! Checks jobs against queues and quotas. The scheduler, `apply` and the pending reason share this
 //! comparison.
 
+use alloc::vec::Vec;
+
 use super::State;
 use crate::account::UserName;
 use crate::blocked::{BlockedReason, QuotaResource};
 use crate::job::Job;
+use crate::project::Project;
 use crate::quota::{Quota, QuotaSubject};
 use crate::quota_usage::{QuotaUsage, UsageScopes};
 use crate::resource::{ResourceTime, Resources};
@@ -12,38 +15,38 @@ use crate::spec::JobSpec;
 use crate::unit::Timestamp;
 
 impl State {
-    /// Returns what blocks a task with these resources from starting at the given usage. `now` is
-    /// ignored if it is behind the cluster time.
+    /// Returns everything that blocks a task with these resources from starting at the given usage,
+    /// except licenses. `now` is ignored if it is behind the cluster time.
     pub fn blocked_by(
         &self,
         job: &Job,
         resources: Resources,
         usage: UsageScopes<'_>,
         now: Timestamp,
-    ) -> Option<BlockedReason> {
-        let now = now.max(self.now());
-        let spec = &job.spec;
-        let denial = self.owner_denial(&job.owner, &spec.project);
-        if let Some(reason) = denial.or_else(|| self.spec_denial(&job.owner, spec)) {
-            return Some(BlockedReason::Denied(reason));
-        }
-        let queue = self.queue(&spec.queue)?;
-        if !queue.started {
-            return Some(BlockedReason::QueueStopped(queue.name.clone()));
-        }
-        let is_full = |limit: &u32| usage.in_queue.running >= *limit;
-        if let Some(limit) = queue.max_running_per_user.filter(is_full) {
-            let queue = queue.name.clone();
-            return Some(BlockedReason::QueueRunning { queue, limit });
+    ) -> Vec<BlockedReason> {
+        let (spec, now) = (&job.spec, now.max(self.now()));
+        let denials = self.owner_denial(&job.owner, &spec.project).into_iter();
+        let denials = denials.chain(self.spec_denial(&job.owner, spec));
+        let mut reasons: Vec<_> = denials.map(BlockedReason::Denied).collect();
+        if let Some(queue) = self.queue(&spec.queue) {
+            if !queue.started {
+                reasons.push(BlockedReason::QueueStopped(queue.name.clone()));
+            }
+            let is_full =
+                |limit: &u32| usage.in_queue.running.saturating_add(spec.width()) > *limit;
+            if let Some(limit) = queue.max_running_per_user.filter(is_full) {
+                let queue = queue.name.clone();
+                reasons.push(BlockedReason::QueueRunning { queue, limit });
+            }
         }
         let user = || QuotaSubject::User(job.owner.clone());
         let project = || QuotaSubject::Project(spec.project.clone());
-        let request = (&**spec, resources);
-        self.exceeded(&self.quota_of(&job.owner), user, usage.user, request, now)
-            .or_else(|| {
-                let quota = self.project(&spec.project)?.quota;
-                self.exceeded(&quota, project, usage.project, request, now)
-            })
+        let (request, of_user) = ((&**spec, resources), self.quota_of(&job.owner));
+        reasons.extend(self.exceeded(&of_user, user, usage.user, request, now));
+        if let Some(Project { quota, .. }) = self.project(&spec.project) {
+            reasons.extend(self.exceeded(quota, project, usage.project, request, now));
+        }
+        reasons
     }
 
     /// The quota of a user: their own, or the default.
@@ -67,13 +70,16 @@ impl State {
         spec: &JobSpec,
         resources: Resources,
     ) -> Option<(&'static str, BlockedReason)> {
-        let check = |quota: &Quota, subject| exceeded(quota, &subject, (spec, resources), |_| 0);
+        let check = |quota: &Quota, subject| {
+            let reasons = exceeded(quota, &subject, (spec, resources), |_| 0);
+            reasons.into_iter().next()
+        };
         let user = QuotaSubject::User(owner.clone());
         let blocked = check(&self.quota_of(owner), user).or_else(|| {
             let project = QuotaSubject::Project(spec.project.clone());
             check(&self.project(&spec.project)?.quota, project)
         });
-        let blocked = blocked.or_else(|| self.missing_license(spec, |_| 0))?;
+        let blocked = blocked.or_else(|| self.missing_licenses(spec, |_| 0).next())?;
         let field = match blocked {
             BlockedReason::Quota { resource, .. } => resource.field(),
             BlockedReason::TimeLimitRequired(_) => QuotaResource::CpuTime.field(),
@@ -85,7 +91,7 @@ impl State {
         Some((field, blocked))
     }
 
-    /// Returns the first limit of a quota that the job would exceed now.
+    /// Returns the limits of a quota that the job would exceed now.
     fn exceeded(
         &self,
         quota: &Quota,
@@ -93,9 +99,9 @@ impl State {
         usage: &QuotaUsage,
         request: (&JobSpec, Resources),
         now: Timestamp,
-    ) -> Option<BlockedReason> {
+    ) -> Vec<BlockedReason> {
         if !quota.applies_at_start() {
-            return None;
+            return Vec::new();
         }
         let subject = subject();
         exceeded(quota, &subject, request, |resource| match resource {
@@ -115,27 +121,33 @@ impl State {
     }
 }
 
-/// Returns the first limit that the job would exceed, given the current usage.
+/// Returns the limits that a task would exceed, given the current usage. The tasks of a gang count
+/// together.
 fn exceeded(
     quota: &Quota,
     subject: &QuotaSubject,
     (spec, resources): (&JobSpec, Resources),
     used: impl Fn(QuotaResource) -> u64,
-) -> Option<BlockedReason> {
+) -> Vec<BlockedReason> {
+    let mut reasons = Vec::new();
     for resource in QuotaResource::ALL {
         let Some(limit) = resource.limit(quota) else {
             continue;
         };
         let Some(requested) = resource.requested(spec, resources) else {
-            return Some(BlockedReason::TimeLimitRequired(subject.clone()));
+            reasons.push(BlockedReason::TimeLimitRequired(subject.clone()));
+            break;
         };
         // A limit that was lowered below the usage must not block jobs that request none.
         if requested == 0 && matches!(resource, QuotaResource::Gpus | QuotaResource::Licenses) {
             continue;
         }
-        let used = used(resource);
+        let (requested, used) = (
+            requested.saturating_mul(spec.width().into()),
+            used(resource),
+        );
         if used.saturating_add(requested) > limit {
-            return Some(BlockedReason::Quota {
+            reasons.push(BlockedReason::Quota {
                 subject: subject.clone(),
                 resource,
                 requested,
@@ -144,5 +156,5 @@ fn exceeded(
             });
         }
     }
-    None
+    reasons
 }

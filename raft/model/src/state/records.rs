@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::iter;
 
-use super::{Map, State};
+use super::{Map, State, entry};
 use crate::format::{FormatError, decode, encode};
 use crate::job::Job;
 use crate::spec::JobSpec;
@@ -47,6 +47,9 @@ impl State {
             RecordKey::Outbox(user, to) => {
                 self.outboxes.get(&(user.clone(), to.clone())).map(encode)
             }
+            RecordKey::Reservation(name) => self.reservations.get(name).map(encode),
+            RecordKey::Association(user, project) => self.association(user, project).map(encode),
+            RecordKey::Alarm(name) => self.alarms.get(name).map(encode),
         }
     }
 
@@ -100,6 +103,11 @@ impl State {
             RecordKey::FinishedParent(id) => self.finished_parents.insert_mut(id, decode(bytes)?),
             RecordKey::DiskUsage(id) => self.put_disk_usage(id, decode(bytes)?),
             RecordKey::Outbox(user, to) => self.outboxes.insert_mut((user, to), decode(bytes)?),
+            RecordKey::Reservation(name) => self.reservations.insert_mut(name, decode(bytes)?),
+            RecordKey::Association(user, project) => {
+                entry(&mut self.associations, &user).insert_mut(project, decode(bytes)?)
+            }
+            RecordKey::Alarm(name) => self.alarms.insert_mut(name, decode(bytes)?),
         }
         Ok(())
     }
@@ -140,6 +148,14 @@ impl State {
             Table::FinishedParent => keys(&self.finished_parents, RecordKey::FinishedParent),
             Table::DiskUsage => keys(&self.disk_usages, RecordKey::DiskUsage),
             Table::Outbox => keys(&self.outboxes, |(user, to)| RecordKey::Outbox(user, to)),
+            Table::Reservation => keys(&self.reservations, RecordKey::Reservation),
+            Table::Association => {
+                Box::new(self.associations.iter().flat_map(|(user, projects)| {
+                    let projects = projects.keys().cloned();
+                    projects.map(|project| RecordKey::Association(user.clone(), project))
+                }))
+            }
+            Table::Alarm => keys(&self.alarms, RecordKey::Alarm),
         }
     }
 }

@@ -81,11 +81,12 @@ impl State {
         })
     }
 
-    /// True if the job may use the network `bridge`, whether it does or not.
+    /// True if the job may use the network `bridge` or `host`, whether it does or not.
     fn may_use_network(&self, by: &UserName, spec: &JobSpec) -> bool {
         let policy = &self.policy.jobs;
         policy.default_network(spec) == Network::Bridge
             || policy.bridge_access.allows(by, &spec.project)
+            || policy.host_network_access.allows(by, &spec.project)
     }
 }
 

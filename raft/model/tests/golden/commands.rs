@@ -6,11 +6,11 @@ use model::assignment::AttemptEvent;
 use model::command::{
     AuditedAction, AuditedCommand, CancelJobs, CancelResult, ClearPreviousLeases, Command,
     CommitPlan, ControlAction, ControlJobs, CreateJoinToken, DrainNode, IdempotencyKey,
-    InitCluster, MarkJobLost, ObjectKind, Placement, PlacementError, Precondition, ProjectRole,
-    PutMember, PutUser, RedeemJoinToken, RegisterNode, Rejection, RemoveNode, RemoveSecret,
-    RemoveSshKey, Reply, ReportDiskUsage, ReportNodeCondition, RevokeToken, RotateToken,
-    SetPassword, SetQuota, SetRaftRole, SubmitJobs, SyncUser, UpdateAttempts, UpdateJobs,
-    UpdateNodeStatus, UpdateResult,
+    InitCluster, MarkJobLost, ObjectKind, Placement, PlacementError, Precondition, Preemption,
+    ProjectRole, PutMember, PutUser, RedeemJoinToken, RegisterNode, Rejection, RemoveNode,
+    RemoveSecret, RemoveSshKey, Reply, ReportDiskUsage, ReportNodeCondition, RevokeToken,
+    RotateToken, SetPassword, SetQuota, SetRaftRole, SubmitJobs, SyncUser, UpdateAttempts,
+    UpdateJobs, UpdateNodeStatus, UpdateResult,
 };
 use model::node::{DesiredRaftRole, NodeRole, NodeStatus};
 use model::policy::PreviousLeases;
@@ -39,7 +39,7 @@ pub(crate) fn commands(samples: &mut Samples) {
         PutSshKey, RemoveSshKey, RotateToken, Audited, PutSecret,
         RemoveSecret, ReportDiskUsage, RecordActions, SetClusterVersion, RevokeTokens,
         UpdateJobs, SetNotificationPolicy, UpdateNotifications, ControlJobs, SetRetention,
-        PurgeHistory);
+        PurgeHistory, SetSchedulerPolicy, LabelNode, PutReservation, RemoveReservation, SetAlarm);
     samples.put_all(all, &values(), &form());
 }
 
@@ -52,6 +52,7 @@ pub(crate) fn values() -> Vec<Command> {
         projects_and_identities(),
         requests(),
         crate::notification_fixtures::commands(),
+        crate::scheduling_fixtures::commands(),
     ]
     .concat()
 }
@@ -190,10 +191,16 @@ fn jobs() -> Vec<Command> {
             placements: vec![Placement {
                 task: JobId(300).task(),
                 node: NodeId(17),
+                deadline: Some(Timestamp(1_700_000_900_000)),
             }],
             over_quota: vec![JobId(302)],
             evaluate: vec![JobId(303)],
             resume: vec![JobId(304).task()],
+            preemptions: vec![Preemption {
+                attempt: JobId(305).task().attempt(2),
+                by: Some(JobId(306)),
+            }],
+            promoted: vec![JobId(300)],
         }),
         Command::UpdateAttempts(UpdateAttempts {
             updates: vec![
@@ -240,6 +247,7 @@ fn nodes() -> Vec<Command> {
         Command::DrainNode(DrainNode {
             node: NodeId(17),
             reason: Some("new fans".into()),
+            deadline: Some(Timestamp(1_700_000_900_000)),
         }),
         Command::SetRaftRole(SetRaftRole {
             node: NodeId(17),
@@ -302,7 +310,7 @@ fn accounts() -> Vec<Command> {
 
 fn object_kinds(samples: &mut Samples) {
     let all = variants!(ObjectKind: Attempt, IdentityProvider, Job, JoinToken, SshKey, Node,
-        Project, Queue, Secret, Token, User, Volume);
+        Project, Queue, Secret, Token, User, Volume, Reservation);
     let kinds = [
         ObjectKind::Attempt,
         ObjectKind::IdentityProvider,
@@ -316,12 +324,14 @@ fn object_kinds(samples: &mut Samples) {
         ObjectKind::Token,
         ObjectKind::User,
         ObjectKind::Volume,
+        ObjectKind::Reservation,
     ];
     samples.put_all(all, &kinds, &part());
 }
 
 pub(crate) fn replies(samples: &mut Samples) {
     object_kinds(samples);
+    placement_errors(samples);
     let all = variants!(Reply: Done, Submitted, Cancelled, Planned, Joined, Expired, Rejected,
         Updated);
     let replies = [
@@ -377,14 +387,20 @@ pub(crate) fn replies(samples: &mut Samples) {
         CancelResult::NotFound,
     ];
     samples.put_all(all, &results, &part());
+}
+
+fn placement_errors(samples: &mut Samples) {
     let all = variants!(PlacementError: NotPending, NodeUnavailable, InsufficientResources,
-        WrongRuntime, Blocked);
+        WrongRuntime, Blocked, MissingLabel, Reserved, IncompleteGang);
     let placement_errors = [
         PlacementError::NotPending,
         PlacementError::NodeUnavailable,
         PlacementError::InsufficientResources,
         PlacementError::WrongRuntime,
         PlacementError::Blocked,
+        PlacementError::MissingLabel,
+        PlacementError::Reserved,
+        PlacementError::IncompleteGang,
     ];
     samples.put_all(all, &placement_errors, &part());
 }

@@ -25,6 +25,7 @@ pub(crate) fn enums(samples: &mut Samples) {
     control_enums(samples);
     node_enums(samples);
     account_enums(samples);
+    crate::scheduling_fixtures::enums(samples);
     let all = variants!(AttemptEvent: Running, Exited, PortsBound, Control);
     let events = [
         AttemptEvent::Running(start_info()),
@@ -47,7 +48,7 @@ fn job_enums(samples: &mut Samples) {
     let all = variants!(Outcome: Succeeded, Failed, Cancelled, TimedOut, OutOfMemory,
         ImagePullFailed, StartFailed, SystemError, NodeFailed, NotStarted, QuotaExceeded,
         OutputLimitExceeded, DiskLimitExceeded, DependencyFailed, InputFailed, OutputFailed,
-        Requeued);
+        Requeued, Preempted);
     let outcomes = [
         Outcome::Succeeded,
         Outcome::Failed,
@@ -66,6 +67,7 @@ fn job_enums(samples: &mut Samples) {
         Outcome::InputFailed,
         Outcome::OutputFailed,
         Outcome::Requeued,
+        Outcome::Preempted,
     ];
     samples.put_all(all, &outcomes, &part());
     let all = variants!(Program: Script, Exec);
@@ -123,8 +125,9 @@ fn control_enums(samples: &mut Samples) {
 fn account_enums(samples: &mut Samples) {
     let all = variants!(Scope: Read, Jobs, Account, Admin);
     samples.put_all(all, &Scope::ALL, &part());
-    let all = variants!(Network: None, Bridge);
-    samples.put_all(all, &[Network::None, Network::Bridge], &part());
+    let all = variants!(Network: None, Bridge, Host);
+    let networks = [Network::None, Network::Bridge, Network::Host];
+    samples.put_all(all, &networks, &part());
     let all = variants!(QuotaExceededAction: Wait, Fail);
     samples.put_all(
         all,

@@ -9,11 +9,12 @@ use model::assignment::{
     Assignment, AttemptEvent, AttemptRef, ExitReport, Mount, StatusUpdate, StopCause, StopRequest,
 };
 use model::attempt::{Attempt, AttemptResult, ExitStatus, Outcome, Phase, StartInfo, Usage};
-use model::control::{Control, DesiredState, JobRole, Suspension};
+use model::control::{Control, DesiredState, JobRole, Stop, StopReason, Suspension};
 use model::dependency::FinishedParent;
 use model::disk_usage::DiskUsage;
 use model::node::{NodeInfo, RuntimeKind};
 use model::notification::{NotifyEvent, NotifySpec};
+use model::placement::{PlacementSpec, Strategy};
 use model::policy::{Network, Timeouts};
 use model::port::PortBinding;
 use model::quota::QuotaSubject;
@@ -52,6 +53,11 @@ pub(crate) fn array() -> Array {
         started_at: Some(Timestamp(1_700_000_000_800)),
         message: "stopped".into(),
         suspended_by: Some(JobRole::Manager),
+        hosts: Arc::new(vec![model::gang::GangNode {
+            name: "node17".into(),
+            address: "10.0.0.17".into(),
+            cpu: MilliCpus(1_500),
+        }]),
     }
 }
 
@@ -86,6 +92,7 @@ pub(crate) fn node_info() -> NodeInfo {
         version: "0.1.0".into(),
         peer_addr: "head1:8443".into(),
         api_addr: "head1:8444".into(),
+        address: "head1".into(),
         gpus: vec![model::gpu::Gpu {
             id: "GPU-1f".into(),
             model: "a100".into(),
@@ -107,6 +114,7 @@ pub(crate) fn spec() -> JobSpec {
         resources: resources(),
         gpu_model: "a100".into(),
         licenses: [("matlab".into(), 2)].into(),
+        placement: Some(Arc::new(placement())),
         time_limit: Some(Millis(3_600_000)),
         grace_period: Millis(10_000),
         requeue: true,
@@ -147,6 +155,16 @@ pub(crate) fn spec() -> JobSpec {
         begin_at: Some(Timestamp(1_700_000_000_700)),
         hold: true,
         warning_signal: "USR1@60".parse().ok(),
+    }
+}
+
+fn placement() -> PlacementSpec {
+    PlacementSpec {
+        required: vec!["rack!=r1|r2".parse().unwrap()],
+        preferred: vec!["ssd".parse().unwrap()],
+        exclusive: true,
+        strategy: Some(Strategy::Spread),
+        nodes: Some(2),
     }
 }
 
@@ -287,6 +305,8 @@ pub(crate) fn attempt() -> Attempt {
         ports: ports(),
         gpus: vec!["GPU-1f".into()],
         control: Some(Box::new(control())),
+        whole_node: Some(resources()),
+        deadline: Some(Timestamp(1_700_000_900_000)),
     }
 }
 
@@ -297,6 +317,7 @@ pub(crate) fn desired_state() -> DesiredState {
 
 fn control() -> Control {
     Control {
+        postponements: 2,
         revision: 9,
         suspension: Some(Suspension {
             id: 7,
@@ -313,7 +334,10 @@ fn control() -> Control {
         extension_requested: Millis(2_000),
         extension_requests: 3,
         longest_time_limit: Some(Millis(90_000)),
-        requeued_by: Some("alice".into()),
+        stop: Some(Stop {
+            reason: StopReason::Requeue("alice".into()),
+            at: Timestamp(1_700_000_003_000),
+        }),
         message: "no more".into(),
     }
 }
@@ -331,6 +355,7 @@ pub(crate) fn attempt_result() -> AttemptResult {
         extension: Millis(1_000),
         outcome: Outcome::NodeFailed,
         exit: exit(),
+        cpu_limit: model::MilliCpus(1_500),
         memory_limit: Bytes::mebi(64),
         usage: usage(),
         message: "gone".into(),
@@ -378,7 +403,7 @@ pub(crate) fn assignment() -> Assignment {
         }],
         staging: Some(Box::new(staging_access())),
         stop_on_lease_expiry: true,
-        array: Some(array_spec().task(1)),
+        array: Some(array_spec().task(1, &array())),
         gpus: vec!["GPU-1f".into()],
     }
 }

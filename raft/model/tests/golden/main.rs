@@ -9,6 +9,7 @@ mod notification_fixtures;
 mod permissions;
 mod policy_fixtures;
 mod records;
+mod scheduling_fixtures;
 
 use std::path::PathBuf;
 

@@ -19,6 +19,9 @@ const TABLE: &str = "
     ControlJobs jobs user
     MarkJobLost admin operator
     DrainNode admin operator
+    LabelNode admin operator
+    PutReservation admin operator
+    RemoveReservation admin operator
     SetRaftRole admin admin
     RemoveNode admin admin
     CreateJoinToken admin admin
@@ -43,6 +46,7 @@ const TABLE: &str = "
     SetQuota admin admin
     ResetUsage admin admin
     SetJobPolicy admin admin
+    SetSchedulerPolicy admin admin
     SetTimeouts admin admin
     SetNotificationPolicy admin admin
     SetRetention admin admin
@@ -55,6 +59,7 @@ const TABLE: &str = "
     UpdateNodeStatus - -
     RedeemJoinToken - -
     Expire - -
+    SetAlarm - -
     PurgeHistory - -
     ClearPreviousLeases - -
     ReportNodeCondition - -

@@ -51,6 +51,7 @@ pub(crate) fn job_policy() -> JobPolicy {
         default_network: Network::Bridge,
         licenses: [("matlab".into(), 10)].into(),
         bridge_access: access_list(),
+        host_network_access: access_list(),
         root_access: access_list(),
         root_volumes: RootVolumes::ReadOnly,
         image_rules: vec![ImageRule {
@@ -77,6 +78,7 @@ pub(crate) fn project() -> Project {
         jobs_shared: true,
         closed: true,
         priority: 60,
+        shares: 306,
         quota: quota(),
         created_at: Timestamp(1_700_000_000_000),
     }
@@ -89,6 +91,8 @@ pub(crate) fn queue() -> Queue {
         access: access_list(),
         enabled: true,
         started: true,
+        priority: 70,
+        preemptible: true,
         max_time_limit: Some(Millis(300)),
         default_time_limit: Some(Millis(301)),
         max_cpu: Some(MilliCpus(302)),

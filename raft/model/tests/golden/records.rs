@@ -10,7 +10,7 @@ use model::history::PurgedJob;
 use model::job::{FinishedJob, Job, Wait};
 use model::node::{DesiredRaftRole, JoinToken, Node, NodeRole, NodeStatus};
 use model::policy::{Policy, PreviousLeases};
-use model::quota::{QuotaSubject, UsageHistory};
+use model::quota::{DailyUsage, QuotaSubject, UsageHistory};
 use model::state::{IdempotencyRecord, Meta};
 use model::task::{FinishedTask, Task, TaskState};
 use model::unit::{Millis, Timestamp};
@@ -25,6 +25,7 @@ use crate::policy_fixtures::{
     actor, identity_provider, job_policy, project, purge_point, queue, quota, retention, ssh_key,
     token, volume,
 };
+use crate::scheduling_fixtures::{alarm, association, reservation};
 use crate::{form, part};
 
 fn job() -> Job {
@@ -59,6 +60,9 @@ fn node() -> Node {
         status: NodeStatus::Suspect,
         status_since: Timestamp(1_700_000_000_500),
         drain_reason: Some("new fans".into()),
+        drain_deadline: Some(Timestamp(1_700_000_900_000)),
+        labels: [("rack".into(), "r1".into())].into(),
+        images: Arc::new(vec!["registry/bwa:1".into()]),
         raft_role: DesiredRaftRole::Voter,
         key_hash: [7; 32],
         approved_capacity: node_info().capacity,
@@ -156,15 +160,11 @@ fn record(samples: &mut Samples, table: Table) {
         Table::DiskUsage => samples.put(name, &disk_usage(), &form()),
         Table::Outbox => crate::notification_fixtures::outbox(samples, name),
         Table::UsageHistory => {
-            let day = ResourceTime {
-                cpu: 70_005,
-                memory: 70_006,
-            };
-            let history = UsageHistory {
-                days: vec![(19_675, day)],
-            };
-            samples.put(name, &history, &form());
+            samples.put(name, &usage_history(), &form());
         }
+        Table::Reservation => samples.put(name, &reservation(), &form()),
+        Table::Association => samples.put(name, &association(), &form()),
+        Table::Alarm => samples.put(name, &alarm(), &form()),
         Table::Job => samples.put(name, &job(), &form()),
         Table::IdempotencyKey => {
             let record = IdempotencyRecord {
@@ -178,6 +178,20 @@ fn record(samples: &mut Samples, table: Table) {
     }
 }
 
+fn usage_history() -> UsageHistory {
+    let day = DailyUsage {
+        charged: ResourceTime {
+            cpu: 70_005,
+            memory: 70_006,
+        },
+        requested: resources(),
+        elapsed: Millis(70_007),
+    };
+    UsageHistory {
+        days: vec![(19_675, day)],
+    }
+}
+
 fn policy(samples: &mut Samples, name: &str) {
     let policy = Policy {
         timeouts: timeouts(),
@@ -186,6 +200,7 @@ fn policy(samples: &mut Samples, name: &str) {
             until: Timestamp(1_700_000_075_000),
         }),
         jobs: job_policy(),
+        scheduler: crate::scheduling_fixtures::policy(),
         notifications: crate::notification_fixtures::policy(),
         retention: retention(),
     };
@@ -268,7 +283,8 @@ fn tasks(samples: &mut Samples, name: &str) {
 pub(crate) fn keys(samples: &mut Samples) {
     let all = variants!(RecordKey: Meta, Policy, User, Token, JoinToken, Volume, Node, Spec, Job,
         IdempotencyKey, NodeCondition, Project, Queue, UsageHistory, IdentityProvider, SshKey,
-        Secret, Task, UnsuccessfulJobs, FinishedParent, DiskUsage, Outbox);
+        Secret, Task, UnsuccessfulJobs, FinishedParent, DiskUsage, Outbox, Reservation, Association,
+        Alarm);
     let keys = [
         RecordKey::Meta,
         RecordKey::Policy,
@@ -294,6 +310,9 @@ pub(crate) fn keys(samples: &mut Samples) {
         RecordKey::FinishedParent(JobId(299)),
         RecordKey::DiskUsage(NodeId(17)),
         RecordKey::Outbox("alice".into(), "account".into()),
+        RecordKey::Reservation("course".into()),
+        RecordKey::Association("alice".into(), "lab".into()),
+        RecordKey::Alarm("scheduler_plugin".into()),
     ];
     let form = Codec {
         encode: |key: &RecordKey| [key.table().name().as_bytes(), b"=", &key.bytes()].concat(),

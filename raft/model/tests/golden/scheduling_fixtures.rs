@@ -1,0 +1,109 @@
+//! Sample values of the scheduler's policy, reservations, associations and alarms.
+
+use model::alarm::Alarm;
+use model::association::{Association, RuntimeSample};
+use model::command::{LabelNode, SetAlarm};
+use model::control::StopReason;
+use model::decay::DecayedUsage;
+use model::placement::Strategy;
+use model::reservation::Reservation;
+use model::scheduler_policy::{PolicyKind, SchedulerPolicy, Weights};
+use model::{Command, Millis, NodeId, Timestamp};
+
+use crate::fixtures::resources;
+use crate::harness::{Samples, variants};
+use crate::part;
+use crate::policy_fixtures::access_list;
+
+pub(crate) fn policy() -> SchedulerPolicy {
+    SchedulerPolicy {
+        kind: PolicyKind::Exec("/opt/policy".into()),
+        weights: Weights {
+            fair_share: 300,
+            age: 301,
+            size: 302,
+            queue: 303,
+            project: 304,
+        },
+        half_life: Millis(70_001),
+        max_age: Millis(70_002),
+        backfill_depth: 305,
+        max_wait: Millis(70_003),
+        assumed_time_limit: Millis(70_004),
+        strategy: Strategy::Spread,
+        plugin_timeout: Millis(306),
+        user_priorities: [("alice".into(), 60)].into(),
+    }
+}
+
+pub(crate) fn reservation() -> Reservation {
+    Reservation {
+        name: "course".into(),
+        description: "first week".into(),
+        starts_at: Timestamp(1_700_000_000_000),
+        ends_at: Timestamp(1_700_000_900_000),
+        nodes: Some([NodeId(17)].into()),
+        access: access_list(),
+    }
+}
+
+/// Its average is computed, so the golden file also holds the arithmetic that all heads must share.
+pub(crate) fn association() -> Association {
+    let mut usage = DecayedUsage::default();
+    for now in [1_700_000_000_000, 1_700_000_100_000] {
+        usage.set_allocated(resources(), Timestamp(now), policy().half_life);
+    }
+    Association {
+        usage,
+        promoted_at: Some(Timestamp(1_700_000_000_500)),
+        runtimes: vec![RuntimeSample {
+            time_limit: Some(Millis(70_005)),
+            elapsed: Millis(70_006),
+        }],
+    }
+}
+
+pub(crate) fn alarm() -> Alarm {
+    Alarm {
+        name: "scheduler_plugin".into(),
+        since: Timestamp(1_700_000_000_000),
+        message: "no answer".into(),
+    }
+}
+
+pub(crate) fn commands() -> Vec<Command> {
+    vec![
+        Command::SetSchedulerPolicy(Box::new(policy())),
+        Command::LabelNode(LabelNode {
+            node: NodeId(17),
+            labels: [("rack".into(), Some("r1".into())), ("ssd".into(), None)].into(),
+        }),
+        Command::PutReservation(reservation()),
+        Command::RemoveReservation("course".into()),
+        Command::SetAlarm(SetAlarm {
+            name: alarm().name,
+            message: Some(alarm().message),
+        }),
+    ]
+}
+
+pub(crate) fn enums(samples: &mut Samples) {
+    let all = variants!(PolicyKind: Multifactor, Fifo, FairshareOriginal, Exec);
+    let kinds = [
+        PolicyKind::Multifactor,
+        PolicyKind::Fifo,
+        PolicyKind::FairshareOriginal,
+        policy().kind,
+    ];
+    samples.put_all(all, &kinds, &part());
+    let all = variants!(Strategy: Pack, Spread);
+    samples.put_all(all, &[Strategy::Pack, Strategy::Spread], &part());
+    let all = variants!(StopReason: Requeue, GangRestart, Preemption, DrainDeadline);
+    let reasons = [
+        StopReason::Requeue("alice".into()),
+        StopReason::GangRestart,
+        StopReason::Preemption,
+        StopReason::DrainDeadline,
+    ];
+    samples.put_all(all, &reasons, &part());
+}
