@@ -10,6 +10,11 @@ use model::task::TaskState;
 use model::unit::Millis;
 use model::{State, TaskId, Timestamp};
 
+/// The tasks in backoff by the wall clock alone, for explanations and simulations.
+pub(crate) fn by_wall_clock(state: &State, now: Timestamp) -> BTreeSet<TaskId> {
+    BackoffTracker::default().in_backoff(state, Millis(0), now)
+}
+
 /// The tasks in backoff that this leader has seen in its term.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct BackoffTracker {

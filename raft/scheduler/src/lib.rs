@@ -1,19 +1,29 @@
 //! The scheduler: the leader's decisions as pure functions of state and time.
 //!
-//! A plan is proposed to the log and checked again when it is applied. There is no I/O, no clock
-//! and no state between calls except what the caller passes in. Time is the leader's monotonic
-//! clock, because wall clocks jump and differ between heads.
+//! A plan is proposed to the log and checked again when it is applied. There is no I/O and no
+//! clock. Floating point is allowed here, because only decisions are replicated.
+//!
+//! To follow a job, start at [`plan`](mod@plan): a pass takes jobs in the order of a [`policy`],
+//! and places them, plans their later start, or preempts others.
 #![no_std]
 
 extern crate alloc;
 
 pub mod backoff;
-mod capacity;
+mod cluster;
+pub mod estimate;
 pub mod failure_detector;
+pub mod fair_share;
+mod pass;
+mod pending_queue;
 pub mod pending_reason;
 pub mod plan;
-mod priority;
+pub mod policy;
+mod position;
 mod quota_tracker;
 pub mod reconcile;
+mod request;
+pub mod simulation;
+pub mod why;
 
-pub use plan::plan;
+pub use plan::{Scheduler, plan};

@@ -1,6 +1,8 @@
-//! Explains why a job is pending, with the same comparisons as the plan.
+//! The reasons why a job is pending, as far as they are known without a pass. Lists show the first
+//! one; [`crate::why`] reports all.
 
-use alloc::string::String;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 use core::fmt;
 
 use model::account::UserName;
@@ -9,12 +11,19 @@ use model::blocked::BlockedReason;
 use model::dependency::{After, Condition, Parent};
 use model::job::Job;
 use model::limits::REQUEUED_TASKS_MAX;
+use model::node::{Mismatch, Node};
 use model::state::DependencyStatus;
 use model::task::{Task, TaskState};
 use model::unit::{Millis, Timestamp};
 use model::{Resources, State};
 
 use crate::quota_tracker::QuotaTracker;
+use crate::request::Request;
+
+/// Conditions of a dependency among the reasons of one job.
+const NAMED_CONDITIONS_MAX: usize = 20;
+
+const NODES_TOO_LARGE: &str = "a whole node would exceed a quota or a limit of the queue";
 
 /// Why a job is pending.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -38,6 +47,8 @@ pub enum PendingReason {
     },
     /// Its array starts no new tasks while [`REQUEUED_TASKS_MAX`] are requeued.
     TooManyRequeued,
+    /// Its gang starts again once its other tasks have stopped.
+    GangRestart,
     /// Blocked by a quota, its queue, a license or a permission.
     Blocked(BlockedReason),
     /// No node is schedulable.
@@ -50,6 +61,8 @@ pub enum PendingReason {
         /// True if the job has an image.
         image: bool,
     },
+    /// No schedulable node matches this required selector together with the others.
+    MissingLabel(String),
     /// No schedulable node has this many GPUs of the model.
     MissingGpus {
         /// The requested number.
@@ -64,15 +77,35 @@ pub enum PendingReason {
         /// The maximum CPU and the maximum memory of these nodes, which may be different nodes.
         largest: Resources,
     },
-    /// All nodes that are large enough are busy.
-    Resources {
-        /// The requested resources.
-        requested: Resources,
-        /// Number of nodes that are large enough.
-        large_enough: usize,
+    /// Fewer schedulable nodes can run it than its gang needs.
+    TooFewNodes {
+        /// The size of the gang.
+        needed: usize,
+        /// Number of nodes that can run it.
+        found: usize,
     },
-    /// It fits on a node now and is placed when it is its turn.
+    /// It is exclusive, and its queue or a quota allows too few of the nodes as a whole. With
+    /// `true`, that holds even if nothing else runs.
+    NodesTooLarge(bool),
+    /// It would run into the reservation with this name, on the nodes that are large enough.
+    Reservation(String),
+    /// Too many of the nodes that are large enough are busy.
+    Resources(BusyNodes),
+    /// It starts once attempts have stopped, of which it has yet to preempt this many.
+    Preempting(usize),
+    /// It fits now, and is placed unless jobs with a higher priority need the resources.
     Priority,
+}
+
+/// See [`PendingReason::Resources`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BusyNodes {
+    /// The resources on each node; `None`: all of them.
+    pub requested: Option<Resources>,
+    /// Number of nodes that the job needs.
+    pub needed: usize,
+    /// Number of nodes that are large enough.
+    pub large_enough: usize,
 }
 
 /// Explains why a task is pending, or without an index the next task of a job; `None` if it is not.
@@ -82,105 +115,182 @@ pub fn explain(
     index: Option<u32>,
     now: Timestamp,
 ) -> Option<PendingReason> {
+    let index = pending_index(state, job, index)?;
+    let request = Request::new(job, index);
+    let own = own_reasons(state, job, index, now).into_iter().next();
+    let reason = own.or_else(|| quota_reasons(state, &request, now).next());
+    Some(reason.unwrap_or_else(|| node_reason(state, &request, now)))
+}
+
+/// The given task if it is pending, or without an index the task that stands for the job.
+pub(crate) fn pending_index(state: &State, job: &Job, index: Option<u32>) -> Option<u32> {
     // A requeued task has reasons of its own, so it represents an array only if no other can.
     let index = index.or_else(|| job.eligible().next());
     let index = index.or_else(|| Some(state.placeable_tasks(job).next()?.index));
-    let task = index.and_then(|index| job.tasks.get(&index));
-    if job.pending_count() == 0 || task.and_then(Task::attempt).is_some() {
-        return None;
-    }
-    if let Some(user) = job.held_by.as_deref() {
-        return Some(PendingReason::Held(user.clone()));
-    }
-    if job.suspended_by().is_some() {
-        return Some(PendingReason::Suspended);
-    }
-    if index.is_none_or(|index| job.is_waiting(index)) {
-        return Some(explain_wait(state, job, now));
-    }
-    if let Some(TaskState::Requeued { since, not_before }) = task.map(|task| &task.state)
-        && *not_before > now.max(*since)
-    {
-        return Some(PendingReason::Backoff {
-            outcome: task?.finished_attempts.last()?.outcome,
-            left: not_before.since(now.max(*since)),
-        });
-    }
-    if task.is_none() && job.has_too_many_requeued() {
-        return Some(PendingReason::TooManyRequeued);
-    }
-    if job.placements_left() == 0 {
-        return Some(PendingReason::ArrayLimit(
-            job.array.as_ref()?.max_running?.get(),
-        ));
-    }
-    Some(explain_request(state, job, job.resources_of(task), now))
+    let first_waiting = || job.array.as_ref()?.waiting.iter().next();
+    let index = index.or_else(first_waiting).unwrap_or_default();
+    let is_placed = job.tasks.get(&index).and_then(Task::attempt).is_some();
+    (job.pending_count() > 0 && !is_placed).then_some(index)
 }
 
-fn explain_wait(state: &State, job: &Job, now: Timestamp) -> PendingReason {
-    let until = match state.dependency_status(job) {
-        DependencyStatus::Satisfied(from) => from.max(job.spec.begin_at.unwrap_or(from)),
-        DependencyStatus::Undecided(condition) | DependencyStatus::Failed(condition) => {
-            return PendingReason::Dependency(condition);
-        }
-    };
-    let mut parents = job.spec.parents();
-    match parents.find(|(id, after)| *after == After::Corresponding && state.job(*id).is_some()) {
-        _ if until > now => PendingReason::BeginTime(until.since(now)),
-        Some((id, after)) => PendingReason::Dependency(Condition::After(Parent::Job(id), after)),
-        None => PendingReason::Priority,
-    }
-}
-
-/// Explains what keeps every task of the job's class pending that requests these resources.
-fn explain_request(
+/// What keeps a task out of the queue.
+pub(crate) fn own_reasons(
     state: &State,
     job: &Job,
-    requested: Resources,
+    index: u32,
     now: Timestamp,
-) -> PendingReason {
-    if let Some(reason) = QuotaTracker::of(state, now).blocked_by(job, requested) {
-        return PendingReason::Blocked(reason);
+) -> Vec<PendingReason> {
+    let (mut reasons, task) = (Vec::new(), job.tasks.get(&index));
+    reasons.extend(job.held_by.as_deref().cloned().map(PendingReason::Held));
+    reasons.extend(job.suspended_by().map(|_| PendingReason::Suspended));
+    if job.is_waiting(index) {
+        reasons.extend(wait_reasons(state, job, now));
     }
-    let schedulable = || state.nodes().filter(|node| node.is_schedulable());
-    if schedulable().next().is_none() {
-        let total = state
-            .nodes()
-            .filter(|node| node.info.capacity.is_some())
-            .count();
-        return PendingReason::NodesUnavailable { total };
+    let backoffs = match job.is_gang() {
+        true => job.tasks.values().find_map(|task| backoff(task, now)),
+        false => task.and_then(|task| backoff(task, now)),
+    };
+    reasons.extend(backoffs);
+    if job.is_gang() && job.placed_count > 0 {
+        reasons.push(PendingReason::GangRestart);
     }
-    let (mut largest, mut large_enough, mut fits_now) = (Resources::default(), 0, false);
-    let mut supported = schedulable()
-        .filter(|node| node.supports(&job.spec))
-        .peekable();
-    if supported.peek().is_none() {
-        let image = !job.spec.image.is_empty();
-        return PendingReason::WrongRuntime { image };
+    if task.is_none() && job.has_too_many_requeued() {
+        reasons.push(PendingReason::TooManyRequeued);
     }
-    let mut supported = supported
-        .filter(|node| node.has_gpus_for(&job.spec))
-        .peekable();
-    if supported.peek().is_none() {
-        let (count, model) = (requested.gpus, job.spec.gpu_model.clone());
-        return PendingReason::MissingGpus { count, model };
+    let limit = job.array.as_ref().and_then(|array| array.max_running);
+    let limit = limit.filter(|limit| job.placed_count >= limit.get());
+    reasons.extend(limit.map(|limit| PendingReason::ArrayLimit(limit.get())));
+    reasons
+}
+
+fn backoff(task: &Task, now: Timestamp) -> Option<PendingReason> {
+    let TaskState::Requeued { since, not_before } = task.state else {
+        return None;
+    };
+    let outcome = task.finished_attempts.last()?.outcome;
+    let left = not_before.since(now.max(since));
+    (left > Millis(0)).then_some(PendingReason::Backoff { outcome, left })
+}
+
+fn wait_reasons(state: &State, job: &Job, now: Timestamp) -> impl Iterator<Item = PendingReason> {
+    let mut parents = job.spec.parents();
+    let corresponding =
+        parents.find(|(id, after)| *after == After::Corresponding && state.job(*id).is_some());
+    let corresponding = corresponding.map(|(id, after)| Condition::After(Parent::Job(id), after));
+    let (condition, from) = match state.dependency_status(job) {
+        DependencyStatus::Satisfied(from) => (corresponding, Some(from)),
+        DependencyStatus::Undecided(condition) | DependencyStatus::Failed(condition) => {
+            (Some(condition), None)
+        }
+    };
+    let until = from.max(job.spec.begin_at).filter(|until| *until > now);
+    let begin_time = until.map(|until| PendingReason::BeginTime(until.since(now)));
+    let required = job.spec.dependency.iter().filter(|it| !it.any);
+    let others = required.flat_map(|it| it.conditions.iter().copied());
+    let others = others.filter(move |other| {
+        let status = state.condition_status(job, *other);
+        Some(*other) != condition && !matches!(status, DependencyStatus::Satisfied(_))
+    });
+    let conditions = condition
+        .into_iter()
+        .chain(others)
+        .take(NAMED_CONDITIONS_MAX);
+    conditions.map(PendingReason::Dependency).chain(begin_time)
+}
+
+/// The quotas, limits, licenses and permissions that block a task.
+pub(crate) fn quota_reasons(
+    state: &State,
+    request: &Request<'_>,
+    now: Timestamp,
+) -> impl Iterator<Item = PendingReason> {
+    let reasons = QuotaTracker::of(state, now).blocked_by(request.job, request.resources);
+    reasons.into_iter().map(PendingReason::Blocked)
+}
+
+/// Why the nodes have no room for a task: the check at which too few of them are left.
+pub(crate) fn node_reason(state: &State, request: &Request<'_>, now: Timestamp) -> PendingReason {
+    let (job, requested, needed) = (request.job, request.resources, request.width());
+    let schedulable = state.nodes().filter(|node| node.is_schedulable());
+    let mut nodes: Vec<&Node> =
+        (schedulable.filter(|it| it.can_run(&job.spec, &requested))).collect();
+    let large_enough = nodes.len();
+    if large_enough == 0 {
+        return mismatch_reason(state, request);
+    } else if large_enough < needed {
+        return PendingReason::TooFewNodes {
+            needed,
+            found: large_enough,
+        };
+    }
+    let is_exclusive = job.spec.placement().exclusive;
+    let size = |node: &Node| {
+        if is_exclusive {
+            node.whole(&requested)
+        } else {
+            requested
+        }
+    };
+    let mut quotas = QuotaTracker::of(state, now);
+    if is_exclusive && quotas.blocked_by(job, requested).is_empty() {
+        nodes.retain(|node| quotas.ever_allows_whole_node(job, size(node)));
+        let is_permanent = nodes.len() < needed;
+        nodes.retain(|node| quotas.allows_whole_node(job, size(node)));
+        if nodes.len() < needed {
+            return PendingReason::NodesTooLarge(is_permanent);
+        }
+    }
+    let (period, mut reservation) = ((now, request.latest_end(now)), None);
+    nodes.retain(|node| {
+        let against = state.reservations_against(job, node.id, period);
+        let first = against.min_by_key(|it| it.starts_at);
+        reservation = reservation.or(first);
+        first.is_none()
+    });
+    if let Some(reservation) = reservation.filter(|_| nodes.len() < needed) {
+        return PendingReason::Reservation(reservation.name.clone());
+    }
+    let has_room = |node: &&Node| {
+        state.available(node).fits(&size(node)) && state.select_gpus(node, &job.spec).is_some()
+    };
+    match nodes.into_iter().filter(has_room).nth(needed - 1) {
+        Some(_) => PendingReason::Priority,
+        None => PendingReason::Resources(BusyNodes {
+            requested: (!is_exclusive).then_some(requested),
+            needed,
+            large_enough,
+        }),
+    }
+}
+
+/// Why no schedulable node can run a task: the mismatch of the nodes that come closest.
+fn mismatch_reason(state: &State, request: &Request<'_>) -> PendingReason {
+    let (spec, requested) = (&request.job.spec, request.resources);
+    let (mut closest, mut largest) = (None, Resources::default());
+    for node in state.nodes().filter(|node| node.is_schedulable()) {
+        let mismatch = node.mismatch(spec, &requested);
+        if mismatch == Some(Mismatch::Size) {
+            largest = largest.max(&node.capacity());
+        }
+        closest = closest.max(mismatch);
     }
     largest.gpus = requested.gpus;
-    for node in supported {
-        let capacity = node.capacity();
-        largest.cpu = largest.cpu.max(capacity.cpu);
-        largest.memory = largest.memory.max(capacity.memory);
-        large_enough += usize::from(capacity.fits(&requested));
-        fits_now |=
-            state.available(node).fits(&requested) && state.select_gpus(node, &job.spec).is_some();
-    }
-    match (large_enough, fits_now) {
-        (0, _) => PendingReason::Unsatisfiable { requested, largest },
-        (_, false) => PendingReason::Resources {
-            requested,
-            large_enough,
+    match closest {
+        None => {
+            let nodes = state.nodes().filter(|node| node.info.capacity.is_some());
+            PendingReason::NodesUnavailable {
+                total: nodes.count(),
+            }
+        }
+        Some(Mismatch::Runtime) => PendingReason::WrongRuntime {
+            image: !spec.image.is_empty(),
         },
-        (_, true) => PendingReason::Priority,
+        Some(Mismatch::Label(selector)) => PendingReason::MissingLabel(selector.to_string()),
+        Some(Mismatch::Gpus) => PendingReason::MissingGpus {
+            count: requested.gpus,
+            model: spec.gpu_model.clone(),
+        },
+        Some(Mismatch::Size) => PendingReason::Unsatisfiable { requested, largest },
     }
 }
 
@@ -200,11 +310,10 @@ impl fmt::Display for PendingReason {
                 write!(f, "last attempt: {outcome}; retrying in {seconds} s")
             }
             PendingReason::TooManyRequeued => {
-                write!(
-                    f,
-                    "{REQUEUED_TASKS_MAX} tasks of the array wait for a retry"
-                )
+                let count = REQUEUED_TASKS_MAX;
+                write!(f, "{count} tasks of the array wait for a retry")
             }
+            PendingReason::GangRestart => f.write_str("waiting for the rest of its gang to stop"),
             PendingReason::Blocked(reason) => reason.fmt(f),
             PendingReason::NodesUnavailable { total: 0 } => write!(f, "no node runs jobs"),
             PendingReason::NodesUnavailable { total } => {
@@ -216,38 +325,45 @@ impl fmt::Display for PendingReason {
             PendingReason::WrongRuntime { image: false } => {
                 write!(f, "has no image, but all ready nodes require one")
             }
+            PendingReason::MissingLabel(selector) => {
+                write!(f, "no ready node matches the constraint {selector}")
+            }
             PendingReason::MissingGpus { count, model } => {
                 let colon = if model.is_empty() { "" } else { ":" };
-                write!(
-                    f,
-                    "requests {count} gpu{colon}{model}; no ready node has that"
-                )
-            }
-            PendingReason::Unsatisfiable { requested, largest } if largest.fits(requested) => {
-                write!(f, "requests {requested}; no ready node has both")
+                write!(f, "requests {count} gpu{colon}{model}; ")?;
+                f.write_str("no ready node has that")
             }
             PendingReason::Unsatisfiable { requested, largest } => {
-                write!(
-                    f,
-                    "requests {requested}; ready nodes have at most {largest}"
-                )
+                write!(f, "requests {requested}; ")?;
+                match largest.fits(requested) {
+                    true => f.write_str("no ready node has both"),
+                    false => write!(f, "ready nodes have at most {largest}"),
+                }
             }
-            PendingReason::Resources {
-                requested,
-                large_enough: 1,
-            } => {
-                write!(
-                    f,
-                    "waiting for {requested} on the only node that is large enough"
-                )
+            PendingReason::TooFewNodes { needed, found } => {
+                write!(f, "requests {needed} nodes; ")?;
+                write!(f, "ready nodes that can run it: {found}")
             }
-            PendingReason::Resources {
-                requested,
-                large_enough,
-            } => {
-                write!(f, "waiting for {requested} on one of {large_enough} nodes")
-            }
-            PendingReason::Priority => write!(f, "about to be placed"),
+            PendingReason::NodesTooLarge(_) => f.write_str(NODES_TOO_LARGE),
+            PendingReason::Reservation(name) => write!(f, "would run into reservation {name}"),
+            PendingReason::Resources(busy) => busy.fmt(f),
+            PendingReason::Preempting(0) => f.write_str("waiting for attempts to stop"),
+            PendingReason::Preempting(count) => write!(f, "attempts to preempt first: {count}"),
+            PendingReason::Priority => f.write_str("waiting for its turn"),
+        }
+    }
+}
+
+impl fmt::Display for BusyNodes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.requested {
+            Some(requested) => write!(f, "waiting for {requested} on ")?,
+            None => f.write_str("waiting for exclusive use of ")?,
+        }
+        match (self.needed, self.large_enough) {
+            (1, 1) => f.write_str("the only node that is large enough"),
+            (1, count) => write!(f, "one of {count} nodes"),
+            (needed, count) => write!(f, "{needed} of {count} nodes"),
         }
     }
 }

@@ -1,71 +1,165 @@
-//! Plans which pending tasks start now, and on which nodes.
+//! Plans which pending tasks start now and where, and which attempts are preempted.
 //!
-//! Jobs are considered in the order of [`crate::priority`]. A job that cannot start is skipped, so
-//! that smaller jobs behind it can start first. During a plan free resources only shrink and usage
-//! only grows: what blocks one job blocks its whole equivalence class ([`model::class::JobClass`]),
-//! which is then skipped. The length of the queue therefore needs no limit. A task whose memory has
-//! grown requests more than its class, so if it cannot start, only that task is skipped.
+//! A pass takes the next task of the class with the highest priority. If nodes and quotas have
+//! room, the task is placed. Otherwise it preempts attempts if its queue may, or else the first
+//! blocked tasks get a planned start. Later tasks may use the resources that it needs only if
+//! they end before (backfill).
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 
-use model::blocked::BlockedReason;
-use model::command::{CommitPlan, Placement};
+use model::class::JobClass;
+use model::command::{CommitPlan, Preemption};
+use model::limits::PLAN_MAX;
 use model::policy::QuotaExceededAction;
-use model::{State, TaskId, Timestamp, limits};
+use model::{NodeId, State, TaskId, Timestamp};
 
-use crate::capacity::Capacity;
-use crate::priority::PriorityQueue;
-use crate::quota_tracker::QuotaTracker;
+use crate::cluster::{Cluster, RESOURCES_MIN, Slot};
+use crate::pass::Pass;
+use crate::pending_queue::{ClassCursor, Ranking};
+use crate::policy::{self, Fifo, Policy};
+use crate::request::Request;
 
-/// Places pending tasks, except those in backoff ([`crate::backoff::BackoffTracker::in_backoff`]).
-/// `now` is the leader's wall clock, for begin times and for quotas over a window of days.
+/// Makes plans. It keeps its view of the nodes between them, and reads only what has changed, so
+/// each call must get the state of the call before or a later one of the same head.
+///
+/// In all methods, `in_backoff` is from [`crate::backoff::BackoffTracker::in_backoff`], and `now`
+/// is the leader's wall clock.
+#[derive(Default)]
+pub struct Scheduler {
+    cluster: Cluster,
+}
+
+/// A placement that a policy has decided itself: the next task of a class, or its next gang.
+#[derive(Clone, Debug)]
+pub struct Choice {
+    /// The class.
+    pub class: JobClass,
+    /// One node, or for a gang one for each task.
+    pub nodes: Vec<NodeId>,
+}
+
+/// Makes one plan with a new [`Scheduler`]. The result is the same as with a used one.
 pub fn plan(state: &State, in_backoff: &BTreeSet<TaskId>, now: Timestamp) -> CommitPlan {
-    let mut plan = CommitPlan {
-        evaluate: state.jobs_to_evaluate(now).take(limits::PLAN_MAX).collect(),
-        resume: state.tasks_to_resume(now).take(limits::PLAN_MAX).collect(),
-        ..CommitPlan::default()
-    };
-    let mut capacity = Capacity::new(state);
-    if capacity.is_full() {
-        return plan;
+    Scheduler::default().plan(state, in_backoff, now)
+}
+
+impl Scheduler {
+    /// Plans with the cluster's policy; if that is a program, with `multifactor`.
+    pub fn plan(
+        &mut self,
+        state: &State,
+        in_backoff: &BTreeSet<TaskId>,
+        now: Timestamp,
+    ) -> CommitPlan {
+        if !self.has_work(state, now) {
+            return with_timed_changes(CommitPlan::default(), state, now);
+        }
+        let mut policy = policy::configured(state, now, self.cluster.capacity());
+        self.plan_with(state, in_backoff, now, &mut *policy)
     }
-    let mut quotas = QuotaTracker::of(state, now);
-    // Jobs over quota fail as soon as any node has free capacity, even if too little for them.
-    let fail_over_quota = state.policy().jobs.on_quota_exceeded == QuotaExceededAction::Fail;
-    let mut queue = PriorityQueue::new(state, |class| {
-        fail_over_quota || capacity.may_fit(&class.spec, class.spec.resources)
-    });
-    'classes: while !capacity.is_full() && plan.placements.len() < limits::PLAN_MAX {
-        let Some(candidate) = queue.pop() else { break };
-        let Some(job) = state.job(candidate.job) else {
-            continue;
-        };
-        let tasks = state
-            .placeable_tasks(job)
-            .filter(|task| !in_backoff.contains(task));
-        let room = (job.placements_left() as usize).min(limits::PLAN_MAX - plan.placements.len());
-        let end = plan.placements.len() + room;
-        for task in tasks {
-            if plan.placements.len() == end {
+
+    /// Plans with the order of another policy.
+    pub fn plan_with(
+        &mut self,
+        state: &State,
+        in_backoff: &BTreeSet<TaskId>,
+        now: Timestamp,
+        policy: &mut dyn Policy,
+    ) -> CommitPlan {
+        self.cluster.update(state, now);
+        let ranking = Ranking::new(state, policy);
+        let mut pass = Pass::new((state, in_backoff, now), &mut self.cluster, ranking);
+        pass.run();
+        with_timed_changes(pass.plan, state, now)
+    }
+
+    /// Plans only the given placements, without backfill and preemption. Also returns the indices
+    /// of the choices that are not possible, with the reasons.
+    pub fn plan_choices(
+        &mut self,
+        state: &State,
+        in_backoff: &BTreeSet<TaskId>,
+        now: Timestamp,
+        choices: &[Choice],
+    ) -> (CommitPlan, Vec<(usize, String)>) {
+        self.cluster.update(state, now);
+        let (mut policy, mut rejected) = (Fifo, Vec::new());
+        let ranking = Ranking::new(state, &mut policy);
+        let mut pass = Pass::new((state, in_backoff, now), &mut self.cluster, ranking);
+        let mut cursors = BTreeMap::new();
+        for (index, Choice { class, nodes }) in choices.iter().enumerate() {
+            if pass.plan.placements.len() + nodes.len().min(PLAN_MAX) > PLAN_MAX {
                 break;
             }
-            let requeued = job.tasks.get(&task.index);
-            let resources = job.resources_of(requeued);
-            let blocked = quotas.blocked_by(job, resources);
-            if blocked.is_none()
-                && let Some(node) = capacity.take(job, requeued)
-            {
-                plan.placements.push(Placement { task, node });
-                quotas.add(job, resources);
-            } else if resources == job.spec.resources {
-                if fail_over_quota && matches!(blocked, Some(BlockedReason::Quota { .. })) {
-                    let remaining = limits::PLAN_MAX - plan.over_quota.len();
-                    plan.over_quota.extend(candidate.rest().take(remaining));
+            let first = || state.class_head(class).map(ClassCursor::new);
+            let cursor = cursors.entry(class).or_insert_with(first).as_mut();
+            let next = cursor.and_then(|cursor| Some((cursor.peek(state, in_backoff)?, cursor)));
+            let Some((request, cursor)) = next else {
+                rejected.push((index, "the class has no task that may start".into()));
+                continue;
+            };
+            match check_choice(&mut pass, &request, nodes) {
+                Ok(slots) => {
+                    pass.place(&request, &slots);
+                    cursor.advance();
                 }
-                continue 'classes;
+                Err(reason) => rejected.push((index, reason)),
             }
         }
-        queue.resume(&candidate);
+        (with_timed_changes(pass.plan, state, now), rejected)
     }
+
+    /// False if no policy could place, preempt or fail a job now. Much cheaper than a pass.
+    pub fn has_work(&mut self, state: &State, now: Timestamp) -> bool {
+        let mut classes = state.pending_classes().peekable();
+        if classes.peek().is_none() {
+            return false;
+        }
+        self.cluster.update(state, now);
+        // Jobs over quota fail as soon as any node has room, even if too little for them.
+        let fails_jobs = state.policy().jobs.on_quota_exceeded == QuotaExceededAction::Fail;
+        self.cluster.has_reclaimable_nodes()
+            || self.cluster.may_fit(&RESOURCES_MIN)
+                && (fails_jobs || classes.any(|(it, _)| self.cluster.may_fit(&it.spec.resources)))
+    }
+}
+
+fn check_choice<'a>(
+    pass: &mut Pass<'a>,
+    request: &Request<'a>,
+    nodes: &[NodeId],
+) -> Result<Vec<Slot>, String> {
+    let (job, width) = (request.job, request.width());
+    if nodes.len() != width || nodes.iter().collect::<BTreeSet<_>>().len() != width {
+        return Err(format!("job {} needs {width} different nodes", job.id));
+    }
+    if let Some(reason) = pass.quotas.blocked_by(job, request.resources).first() {
+        return Err(reason.to_string());
+    }
+    let slots = nodes.iter().map(|id| {
+        let node = (pass.state.node(*id)).ok_or_else(|| format!("node {id} does not exist"))?;
+        let allows = &mut |whole| pass.quotas.allows_whole_node(job, whole);
+        let slot = pass.cluster.check(node, request, allows);
+        slot.map_err(|obstacle| format!("node {}: {obstacle}", node.name))
+    });
+    slots.collect()
+}
+
+/// Adds what is due regardless of the policy: ends of waits, suspensions and drains.
+fn with_timed_changes(mut plan: CommitPlan, state: &State, now: Timestamp) -> CommitPlan {
+    plan.evaluate = state.jobs_to_evaluate(now).take(PLAN_MAX).collect();
+    plan.resume = state.tasks_to_resume(now).take(PLAN_MAX).collect();
+    let drained = state.nodes_past_deadline(now);
+    let attempts = drained.flat_map(|node| state.allocations_on(node));
+    let attempts = attempts.filter(|(_, allocation)| !allocation.is_stopping);
+    let preemptions = attempts.map(|(task, allocation)| Preemption {
+        attempt: task.attempt(allocation.number),
+        by: None,
+    });
+    let room = PLAN_MAX - plan.preemptions.len();
+    plan.preemptions.extend(preemptions.take(room));
     plan
 }

@@ -1,10 +1,12 @@
 //! Tracks quota usage while a plan is being made: usage in the state plus what the plan has placed.
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 
 use model::account::UserName;
 use model::blocked::BlockedReason;
 use model::job::Job;
+use model::quota::QuotaSubject;
 use model::quota_usage::{QuotaUsage, UsageScopes};
 use model::{Resources, State, Timestamp};
 
@@ -12,6 +14,7 @@ use model::{Resources, State, Timestamp};
 type Scope<'a> = (&'a UserName, &'a str, &'a str);
 
 /// Quota usage during one scheduling pass, read from the state on first use.
+#[derive(Clone)]
 pub(crate) struct QuotaTracker<'a> {
     state: &'a State,
     now: Timestamp,
@@ -37,27 +40,35 @@ impl<'a> QuotaTracker<'a> {
         }
     }
 
-    /// Returns what blocks a task with these resources from starting now.
-    pub(crate) fn blocked_by(
-        &mut self,
-        job: &'a Job,
-        resources: Resources,
-    ) -> Option<BlockedReason> {
-        self.blocked_by_policy(job, resources).or_else(|| {
-            let taken = |name: &str| self.licenses.get(name).copied().unwrap_or_default();
-            let in_use = |name: &str| self.state.licenses_in_use(name) + taken(name);
-            self.state.missing_license(&job.spec, in_use)
-        })
+    /// Returns everything that blocks a task with these resources, or its gang, from starting now.
+    pub(crate) fn blocked_by(&mut self, job: &'a Job, resources: Resources) -> Vec<BlockedReason> {
+        let mut reasons = self.blocked_by_policy(job, resources);
+        let taken = |name: &str| self.licenses.get(name).copied().unwrap_or_default();
+        let in_use = |name: &str| self.state.licenses_in_use(name) + taken(name);
+        reasons.extend(self.state.missing_licenses(&job.spec, in_use));
+        reasons
     }
 
-    fn blocked_by_policy(&mut self, job: &'a Job, resources: Resources) -> Option<BlockedReason> {
+    /// True if the queue and the quotas let an exclusive task have a node of this size now.
+    pub(crate) fn allows_whole_node(&mut self, job: &'a Job, whole: Resources) -> bool {
+        let queue = self.state.queue(&job.spec.queue);
+        queue.is_some_and(|queue| queue.allows(&whole)) && self.blocked_by(job, whole).is_empty()
+    }
+
+    /// Like [`QuotaTracker::allows_whole_node`], if nothing else ran.
+    pub(crate) fn ever_allows_whole_node(&self, job: &Job, whole: Resources) -> bool {
+        let (state, spec) = (self.state, &job.spec);
+        state.queue(&spec.queue).is_some_and(|it| it.allows(&whole))
+            && state.exceeds_alone(&job.owner, spec, whole).is_none()
+    }
+
+    fn blocked_by_policy(&mut self, job: &'a Job, resources: Resources) -> Vec<BlockedReason> {
         let (state, spec) = (self.state, &*job.spec);
         let scope: Scope<'a> = (&job.owner, &spec.project, &spec.queue);
         let unlimited = || is_unlimited(state, scope);
         if *self.unlimited.entry(scope).or_insert_with(unlimited) {
-            return state
-                .spec_denial(&job.owner, spec)
-                .map(BlockedReason::Denied);
+            let denial = state.spec_denial(&job.owner, spec);
+            return denial.map(BlockedReason::Denied).into_iter().collect();
         }
         let user = self.users.entry(&job.owner);
         let queue = self.queues.entry((&job.owner, &spec.queue));
@@ -72,17 +83,61 @@ impl<'a> QuotaTracker<'a> {
 
     /// Adds a task that this pass has placed.
     pub(crate) fn add(&mut self, job: &'a Job, resources: Resources) {
+        self.add_up_to(Extent::Cluster, job, resources);
+    }
+
+    /// Keeps room for a task that starts later. While its owner's or project's limits block it, it
+    /// keeps none in what it shares with others beyond these.
+    pub(crate) fn keep_room(&mut self, job: &'a Job, resources: Resources) {
+        let blockers = self.blocked_by(job, resources);
+        let extent = blockers.iter().map(Extent::of).min();
+        for _ in 0..job.spec.width() {
+            self.add_up_to(extent.unwrap_or(Extent::Cluster), job, resources);
+        }
+    }
+
+    fn add_up_to(&mut self, extent: Extent, job: &'a Job, resources: Resources) {
         let (usage, spec) = (QuotaUsage::started(&job.spec, resources), &*job.spec);
-        let scopes = [
-            self.users.get_mut(&job.owner),
-            self.queues.get_mut(&(&job.owner, spec.queue.as_str())),
-            self.projects.get_mut(spec.project.as_str()),
+        let (state, queue) = (self.state, spec.queue.as_str());
+        let user = self.users.entry(&job.owner);
+        let in_queue = self.queues.entry((&job.owner, queue));
+        let project = self.projects.entry(&spec.project);
+        let totals = [
+            Some(user.or_insert_with(|| state.user_usage(&job.owner))),
+            Some(in_queue.or_insert_with(|| state.queue_usage(&job.owner, queue))),
+            (extent >= Extent::Project)
+                .then(|| project.or_insert_with(|| state.project_usage(&spec.project))),
         ];
-        for total in scopes.into_iter().flatten() {
+        for total in totals.into_iter().flatten() {
             *total = total.plus(&usage);
         }
-        for (name, count) in &spec.licenses {
+        for (name, count) in spec.licenses.iter().filter(|_| extent == Extent::Cluster) {
             *self.licenses.entry(name).or_default() += u64::from(*count);
+        }
+    }
+}
+
+/// Who shares a limit.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Extent {
+    User,
+    Project,
+    Cluster,
+}
+
+impl Extent {
+    fn of(reason: &BlockedReason) -> Extent {
+        match reason {
+            BlockedReason::License { .. } => Extent::Cluster,
+            BlockedReason::Quota {
+                subject: QuotaSubject::Project(_),
+                ..
+            } => Extent::Project,
+            BlockedReason::Quota { .. }
+            | BlockedReason::QueueRunning { .. }
+            | BlockedReason::QueueStopped(_)
+            | BlockedReason::TimeLimitRequired(_)
+            | BlockedReason::Denied(_) => Extent::User,
         }
     }
 }

@@ -45,8 +45,11 @@ pub fn reconcile(state: &State, node: NodeId, running: &BTreeSet<AttemptRef>) ->
         if running.next_if_eq(&&expected).is_none() {
             let spec = specs.entry(job.id).or_insert_with(|| job.spec.for_task());
             let mut spec = Arc::clone(spec);
-            if let Some(memory) = task.grown_memory {
-                Arc::make_mut(&mut spec).resources.memory = memory;
+            let resources = job.resources_of(Some(task));
+            if resources != spec.resources {
+                let spec = Arc::make_mut(&mut spec);
+                // The node would reject a maximum for retries below the memory of a whole node.
+                (spec.resources, spec.retry) = (resources, None);
             }
             actions.assign.push(Assignment {
                 gpus: attempt.gpus.clone(),
@@ -57,10 +60,15 @@ pub fn reconcile(state: &State, node: NodeId, running: &BTreeSet<AttemptRef>) ->
         actions
             .control
             .extend(desired.map(|desired| (expected, desired)));
+        let stop_grace = attempt.stop().map(|_| job.spec.stop_grace_period());
         let stop = match job.cancel_of(task) {
-            Some(cancel) => Some((StopCause::Cancel, job.grace_period(cancel), cancel.signal)),
-            None => (attempt.requeued_by())
-                .map(|_| (StopCause::Requeue, job.spec.grace_period, Signal::Term)),
+            Some(cancel) => {
+                let grace = stop_grace
+                    .into_iter()
+                    .fold(job.grace_period(cancel), Millis::min);
+                Some((StopCause::Cancel, grace, cancel.signal))
+            }
+            None => stop_grace.map(|grace| (StopCause::Requeue, grace, Signal::Term)),
         };
         if let Some((cause, grace, signal)) = stop {
             actions.stop.push(StopRequest {
@@ -118,11 +126,8 @@ fn assignment(
         mounts: mounts.collect(),
         staging: state.staging_access(job, node).map(Box::new),
         stop_on_lease_expiry: job.spec.requeue,
-        array: job
-            .spec
-            .array
-            .as_ref()
-            .map(|array| array.task(placed.attempt.task.index)),
+        array: (job.spec.array.as_ref().zip(job.array.as_ref()))
+            .map(|(spec, array)| spec.task(placed.attempt.task.index, array)),
         gpus: Vec::new(),
     }
 }

@@ -1,0 +1,170 @@
+//! What the scheduler knows of one schedulable node.
+
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+
+use model::allocation::Allocation;
+use model::gpu::{self, Gpu};
+use model::node::Node;
+use model::{AttemptId, Millis, NodeId, Resources, State, Timestamp};
+
+use super::obstacle::Obstacle;
+use super::timeline::Timeline;
+use crate::request::Request;
+
+/// How much longer an attempt is expected to run when it has just passed its latest end.
+const OVERRUN_TIME: Millis = Millis::seconds(60);
+
+/// A schedulable node.
+#[derive(Clone)]
+pub(super) struct NodeView {
+    pub(super) id: NodeId,
+    pub(super) timeline: Timeline,
+    pub(super) images: Arc<Vec<String>>,
+    /// When the attempts that are being stopped have ended; 0 if there are none.
+    pub(super) stops_end: Timestamp,
+    /// The attempts in preemptible queues, in the order in which they are preempted.
+    pub(super) victims: Vec<Victim>,
+    free_gpus: Vec<Gpu>,
+    /// Start, expected end and resources of the attempts whose end is not known.
+    unlimited: Vec<(Timestamp, Timestamp, Resources)>,
+}
+
+/// An attempt that can be preempted.
+#[derive(Clone, Copy)]
+pub(super) struct Victim {
+    pub(super) attempt: AttemptId,
+    pub(super) cost: VictimCost,
+    pub(super) resources: Resources,
+    pub(super) expected_end: Timestamp,
+    pub(super) teardown_time: Millis,
+}
+
+/// Orders victims by the harm that a preemption does, least first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct VictimCost {
+    pub(super) queue_priority: u8,
+    /// A gang loses the work on all its nodes.
+    width: u32,
+    since: Reverse<Timestamp>,
+}
+
+impl NodeView {
+    /// Reads a node. Without `has_preemption`, no queue is preemptible.
+    pub(super) fn read(state: &State, node: &Node, now: Timestamp, has_preemption: bool) -> Self {
+        let assumed = state.policy().scheduler.assumed_time_limit;
+        let (mut ends, mut victims, mut stops_end) = (Vec::new(), Vec::new(), Timestamp(0));
+        let mut unlimited = Vec::new();
+        for (task, allocation) in state.allocations_on(node.id) {
+            let (spec, end) = (&allocation.spec, expected_end(allocation, assumed, now));
+            ends.push((end, allocation.resources));
+            if allocation.ends_at.is_none() {
+                unlimited.push((allocation.since, end, allocation.resources));
+            }
+            if allocation.is_stopping {
+                // Nobody waits for a container that does not die.
+                if allocation
+                    .ends_at
+                    .is_some_and(|at| end <= at.plus(OVERRUN_TIME))
+                {
+                    stops_end = stops_end.max(end);
+                }
+            } else if has_preemption
+                && let Some(queue) = state.queue(&spec.queue).filter(|it| it.preemptible)
+            {
+                victims.push(Victim {
+                    attempt: task.attempt(allocation.number),
+                    cost: VictimCost {
+                        queue_priority: queue.priority,
+                        width: spec.width(),
+                        since: Reverse(allocation.since),
+                    },
+                    resources: allocation.resources,
+                    expected_end: end,
+                    teardown_time: spec.max_stop_time(),
+                });
+            }
+        }
+        victims.sort_unstable_by_key(|victim| (victim.cost, Reverse(victim.attempt)));
+        let has_gpus = !node.info.gpus.is_empty();
+        let free_gpus = has_gpus.then(|| state.free_gpus(node).cloned().collect());
+        NodeView {
+            id: node.id,
+            timeline: Timeline::new(node.capacity(), ends),
+            images: Arc::clone(&node.images),
+            stops_end,
+            victims,
+            free_gpus: free_gpus.unwrap_or_default(),
+            unlimited,
+        }
+    }
+
+    /// The timeline if attempts without a time limit run for at least `runtime`, and for as long
+    /// again as they have run; `None` if there are no such attempts.
+    pub(super) fn cautious_timeline(&self, runtime: Millis, now: Timestamp) -> Option<Timeline> {
+        let mut timeline = (!self.unlimited.is_empty()).then(|| self.timeline.clone())?;
+        for (since, expected, resources) in &self.unlimited {
+            let end = since.plus(runtime).max(now.plus(now.since(*since)));
+            timeline.extend(resources, (*expected, end));
+        }
+        Some(timeline)
+    }
+
+    /// True if an attempt is preemptible or being stopped.
+    pub(super) fn is_reclaimable(&self) -> bool {
+        !self.victims.is_empty() || self.stops_end > Timestamp(0)
+    }
+
+    /// Checks that a task can start here now. Returns [`model::command::Placement::deadline`].
+    pub(super) fn check(
+        &self,
+        request: &Request<'_>,
+        needed: &Resources,
+        now: Timestamp,
+    ) -> Result<Option<Timestamp>, Obstacle<'static>> {
+        let (free, model) = (self.timeline.free(), &request.job.spec.gpu_model);
+        if needed.gpus > 0 && gpu::select(&self.free_gpus, needed.gpus, model).is_none() {
+            return Err(Obstacle::BusyGpus);
+        }
+        if !free.fits(needed) {
+            return Err(match (free.cpu < needed.cpu, free.memory < needed.memory) {
+                (true, true) => Obstacle::BusyCpuAndMemory,
+                (true, false) => Obstacle::BusyCpu,
+                (false, true) => Obstacle::BusyMemory,
+                (false, false) => Obstacle::BusyGpus,
+            });
+        }
+        let end = request.latest_end(now);
+        match self.timeline.planned_from(needed) {
+            Some(start) if start < end => Err(Obstacle::Planned),
+            // Later tasks are planned as if it ends on time, even where it could run on.
+            Some(_) | None => Ok(self.timeline.next_planned_start(end)),
+        }
+    }
+
+    /// Adds an attempt for which [`NodeView::check`] has succeeded.
+    pub(super) fn allocate(&mut self, resources: &Resources, gpu_model: &str, end: Timestamp) {
+        self.timeline.allocate(resources, end);
+        let mut left = resources.gpus;
+        self.free_gpus.retain(|gpu| {
+            let is_taken = left > 0 && gpu::is_model(&gpu.model, gpu_model);
+            left -= u32::from(is_taken);
+            !is_taken
+        });
+    }
+}
+
+/// The end to plan with, which is after `now`. Each time that an attempt outlasts the expectation,
+/// the next one is twice as far. A blocked job is therefore planned on another node in the end.
+fn expected_end(allocation: &Allocation, assumed: Millis, now: Timestamp) -> Timestamp {
+    let (mut end, mut step) = match allocation.ends_at {
+        Some(end) => (end, OVERRUN_TIME),
+        None => (allocation.since.plus(assumed), assumed),
+    };
+    while end <= now && end < Timestamp::MAX {
+        (end, step) = (end.plus(step), step.plus(step));
+    }
+    end
+}

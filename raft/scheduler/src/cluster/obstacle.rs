@@ -1,0 +1,69 @@
+//! Why a task cannot start on a node now. The plan and `goctl why` get it from the same checks.
+
+use core::fmt;
+
+use model::node::Mismatch;
+
+/// The first thing that keeps a task from a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Obstacle<'a> {
+    /// The node is not ready.
+    Unavailable,
+    Drained,
+    Mismatch(Mismatch<'a>),
+    /// The task is exclusive, and the whole node exceeds a limit of its queue or a quota.
+    TooLarge,
+    /// The task would run into the reservation with this name.
+    Reserved(&'a str),
+    BusyCpu,
+    BusyMemory,
+    BusyCpuAndMemory,
+    BusyGpus,
+    /// The task would delay a job whose start backfill has planned.
+    Planned,
+}
+
+impl Obstacle<'_> {
+    /// The name in the API.
+    pub(crate) fn as_str(&self) -> &'static str {
+        match self {
+            Obstacle::Unavailable => "unavailable",
+            Obstacle::Drained => "drained",
+            Obstacle::Mismatch(Mismatch::Runtime) => "runtime",
+            Obstacle::Mismatch(Mismatch::Label(_)) => "label",
+            Obstacle::Mismatch(Mismatch::Gpus | Mismatch::Size) => "too_small",
+            Obstacle::TooLarge => "too_large",
+            Obstacle::Reserved(_) => "reserved",
+            Obstacle::BusyCpu
+            | Obstacle::BusyMemory
+            | Obstacle::BusyCpuAndMemory
+            | Obstacle::BusyGpus => "busy",
+            Obstacle::Planned => "planned",
+        }
+    }
+}
+
+impl fmt::Display for Obstacle<'_> {
+    /// Follows a count: `3 nodes: not ready`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Obstacle::Unavailable => "not ready",
+            Obstacle::Drained => "drained",
+            Obstacle::Mismatch(Mismatch::Runtime) => "another runtime",
+            Obstacle::Mismatch(Mismatch::Label(selector)) => {
+                return write!(f, "no match for the constraint {selector}");
+            }
+            Obstacle::Mismatch(Mismatch::Gpus) => "too few GPUs of the requested model",
+            Obstacle::Mismatch(Mismatch::Size) => "too small",
+            Obstacle::TooLarge => "the whole node exceeds a quota or a limit of the queue",
+            Obstacle::Reserved(name) => {
+                return write!(f, "the job would run into reservation {name}");
+            }
+            Obstacle::BusyCpu => "not enough free CPUs",
+            Obstacle::BusyMemory => "not enough free memory",
+            Obstacle::BusyCpuAndMemory => "not enough free CPUs and memory",
+            Obstacle::BusyGpus => "not enough free GPUs",
+            Obstacle::Planned => "free, but the job would delay one with a higher priority",
+        })
+    }
+}

@@ -1,0 +1,160 @@
+//! Selects the nodes on which a task or a gang starts now.
+
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+
+use model::placement::Strategy;
+use model::spec::JobSpec;
+use model::{NodeId, Resources, Timestamp};
+
+use super::group::NodeGroup;
+use super::node_view::NodeView;
+use super::{Cluster, Match, Slot};
+use crate::request::Request;
+
+/// Nodes with room that are compared for their images, besides those that are needed. They are the
+/// first by the strategy, from all groups together.
+const SCORED_NODES_MAX: usize = 64;
+/// Entries of [`NodeGroup::misses`].
+const MISSES_MAX: usize = 64;
+
+/// Orders nodes with room, best first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Score {
+    /// A requeued task tries other nodes first.
+    was_tried: bool,
+    preferred_labels: Reverse<usize>,
+    /// Jobs with access to a reservation leave the other nodes to everyone else.
+    is_reserved: Reverse<bool>,
+    gpus_left: u32,
+    /// Millionths of the CPUs in use, for [`Strategy::Spread`].
+    allocated_share: u64,
+    has_image: Reverse<bool>,
+    /// What is left, for [`Strategy::Pack`].
+    left: [u64; 3],
+    node: NodeId,
+}
+
+impl Cluster {
+    /// False if no task of a class can start now. That holds for the rest of the pass.
+    pub(crate) fn may_start(&self, spec: &JobSpec) -> bool {
+        let (requested, end) = (&spec.resources, spec.latest_end(self.now));
+        self.groups.values().any(|group| {
+            let needed = match spec.placement().exclusive {
+                true => group.sample.whole(requested),
+                false => *requested,
+            };
+            group.may_have_room(&needed, end) && group.sample.can_run(spec, requested)
+        })
+    }
+
+    /// Returns one slot for each task of the request; `None` if too few nodes have room.
+    pub(crate) fn select(
+        &mut self,
+        request: &Request<'_>,
+        matches: &[Match],
+        strategy: Strategy,
+    ) -> Option<Vec<Slot>> {
+        let (now, width) = (self.now, request.width());
+        let for_images = match request.job.spec.image.is_empty() {
+            true => 0,
+            false => SCORED_NODES_MAX / matches.len().max(1),
+        };
+        let count = width + for_images + request.previous_nodes().count();
+        let mut candidates = Vec::new();
+        for Match { group, needed } in matches {
+            let group = self.groups.get_mut(group)?;
+            let is_reserved = group.reservation_against(request, now).is_some();
+            if is_reserved || !group.may_have_room(needed, request.latest_end(now)) {
+                continue;
+            }
+            let before = candidates.len();
+            let nodes = group.with_room(request, *needed, strategy, now).take(count);
+            candidates.extend(nodes.map(|(node, slot)| {
+                let score = group.score(request, node, needed, strategy, now);
+                (score, slot)
+            }));
+            if candidates.len() == before {
+                group.record_miss(request, *needed, now);
+            }
+        }
+        let last = width
+            .checked_sub(1)
+            .filter(|last| *last < candidates.len())?;
+        candidates.select_nth_unstable_by(last, |one, other| one.0.cmp(&other.0));
+        let mut slots: Vec<Slot> = candidates[..width].iter().map(|(_, slot)| *slot).collect();
+        slots.sort_unstable_by_key(|slot| slot.node);
+        Some(slots)
+    }
+}
+
+impl NodeGroup {
+    fn may_have_room(&self, needed: &Resources, end: Timestamp) -> bool {
+        let is_covered = |(missed, until): &(Resources, _)| needed.fits(missed) && end >= *until;
+        self.free.may_fit(needed) && !self.misses.iter().any(is_covered)
+    }
+
+    /// The nodes on which the task can start now, in the order of the strategy.
+    fn with_room(
+        &self,
+        request: &Request<'_>,
+        resources: Resources,
+        strategy: Strategy,
+        now: Timestamp,
+    ) -> impl Iterator<Item = (&NodeView, Slot)> {
+        let fullest = (strategy == Strategy::Pack).then(|| self.free.fullest(resources));
+        let emptiest = (strategy == Strategy::Spread).then(|| self.free.emptiest(resources));
+        let ids = fullest.into_iter().flatten();
+        ids.chain(emptiest.into_iter().flatten())
+            .filter_map(move |id| {
+                let node = self.nodes.get(&id)?;
+                let slot = Slot {
+                    node: id,
+                    resources,
+                    deadline: node.check(request, &resources, now).ok()?,
+                };
+                Some((node, slot))
+            })
+    }
+
+    /// Spares the following tasks a search that cannot succeed.
+    fn record_miss(&mut self, request: &Request<'_>, needed: Resources, now: Timestamp) {
+        self.free.update_frontier();
+        if request.job.spec.gpu_model.is_empty() && self.misses.len() < MISSES_MAX {
+            self.misses.push((needed, request.latest_end(now)));
+        }
+    }
+
+    fn score(
+        &self,
+        request: &Request<'_>,
+        node: &NodeView,
+        needed: &Resources,
+        strategy: Strategy,
+        now: Timestamp,
+    ) -> Score {
+        let (spec, left) = (&request.job.spec, node.timeline.free().minus(needed));
+        let preferred = spec.placement().preferred.iter();
+        let preferred = preferred.filter(|selector| selector.matches(&self.sample.labels));
+        let used = node.timeline.used_at(now).cpu.0;
+        Score {
+            was_tried: request.previous_nodes().any(|tried| tried == node.id),
+            preferred_labels: Reverse(preferred.count()),
+            is_reserved: Reverse(self.is_reserved(now)),
+            // Spreading over GPUs must not pack by them.
+            gpus_left: match strategy == Strategy::Spread && needed.gpus > 0 {
+                true => 0,
+                false => left.gpus,
+            },
+            allocated_share: match strategy {
+                Strategy::Pack => 0,
+                Strategy::Spread => {
+                    used.saturating_mul(1_000_000) / self.sample.capacity().cpu.0.max(1)
+                }
+            },
+            has_image: Reverse(node.images.contains(&spec.image)),
+            left: left.amounts(),
+            node: node.id,
+        }
+    }
+}

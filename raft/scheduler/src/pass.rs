@@ -1,0 +1,342 @@
+//! One pass over the pending classes.
+//!
+//! During a pass, free resources only shrink and usage only grows. What blocks one task therefore
+//! blocks the rest of its class ([`model::class::JobClass`]), which is skipped, and the length of
+//! the queue needs no limit.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::mem;
+
+use model::account::UserName;
+use model::blocked::BlockedReason;
+use model::command::{CommitPlan, Placement, Preemption};
+use model::limits::PLAN_MAX;
+use model::policy::QuotaExceededAction;
+use model::{JobId, State, TaskId, Timestamp};
+
+use crate::cluster::{Cluster, Match, RESOURCES_MIN, Slot};
+use crate::pending_queue::{ClassCursor, PendingQueue, Rank, Ranking, request_indices};
+use crate::quota_tracker::QuotaTracker;
+use crate::request::Request;
+
+/// The state of a pass.
+pub(crate) struct Pass<'a> {
+    pub(crate) state: &'a State,
+    pub(crate) now: Timestamp,
+    pub(crate) cluster: &'a mut Cluster,
+    pub(crate) quotas: QuotaTracker<'a>,
+    pub(crate) ranking: Ranking<'a>,
+    pub(crate) plan: CommitPlan,
+    /// The number of planned starts, and the users who have one.
+    planned: (u32, BTreeSet<&'a UserName>),
+    in_backoff: &'a BTreeSet<TaskId>,
+    /// Blocked classes whose start is planned only once a later job might be placed.
+    blocked: Vec<ClassCursor<'a>>,
+    /// Requests with a planned start and their tiers, until [`Pass::keep_quotas_from`] counts them.
+    awaiting_quota: Vec<(usize, Request<'a>, Vec<Match>)>,
+}
+
+/// What becomes of a class after one of its requests.
+enum Next {
+    /// Its next request is considered at its turn.
+    Continue,
+    /// It is blocked, and may get a planned start.
+    Wait,
+    /// The pass is done with it.
+    Drop,
+}
+
+impl<'a> Pass<'a> {
+    /// `cluster` must be updated to `state` and `now`.
+    pub(crate) fn new(
+        (state, in_backoff, now): (&'a State, &'a BTreeSet<TaskId>, Timestamp),
+        cluster: &'a mut Cluster,
+        ranking: Ranking<'a>,
+    ) -> Pass<'a> {
+        Pass {
+            state,
+            now,
+            cluster,
+            quotas: QuotaTracker::of(state, now),
+            ranking,
+            plan: CommitPlan::default(),
+            planned: (0, BTreeSet::new()),
+            in_backoff,
+            blocked: Vec::new(),
+            awaiting_quota: Vec::new(),
+        }
+    }
+
+    /// Considers classes in order, until nothing more can start.
+    pub(crate) fn run(&mut self) {
+        let (classes, has_preemption) = (self.classes(), self.cluster.has_reclaimable_nodes());
+        self.run_while(classes, |pass, _| {
+            has_preemption || pass.cluster.may_fit(&RESOURCES_MIN)
+        });
+    }
+
+    /// Considers classes in order while `proceed` accepts their rank.
+    pub(crate) fn run_while(
+        &mut self,
+        classes: Vec<ClassCursor<'a>>,
+        proceed: impl Fn(&Pass<'a>, Rank) -> bool,
+    ) {
+        let mut queue = PendingQueue::new(classes, &self.ranking);
+        while let Some((rank, mut class)) = queue.pop(&self.ranking)
+            && proceed(self, rank)
+        {
+            if self.only_waits(&class) {
+                self.blocked.push(class);
+                continue;
+            }
+            let job = class.job.id;
+            let Some(request) = class.peek(self.state, self.in_backoff) else {
+                continue;
+            };
+            if self.plan.placements.len() + request.width() > PLAN_MAX {
+                break;
+            }
+            // If all tasks of the job are in backoff, a later job has taken its place.
+            let next = match request.job.id == job {
+                true => self.consider(&mut class, &request),
+                false => Next::Continue,
+            };
+            match next {
+                Next::Continue if class.peek(self.state, self.in_backoff).is_some() => {
+                    queue.push(class, &self.ranking);
+                }
+                Next::Wait => self.blocked.push(class),
+                Next::Continue | Next::Drop => {}
+            }
+        }
+    }
+
+    /// True if it is known without a look at its jobs that a class can only wait for resources.
+    fn only_waits(&self, class: &ClassCursor<'a>) -> bool {
+        let may_preempt = self.ranking.preemption_priority(class.job).is_some();
+        let may_act = class.is_promoted || may_preempt || self.fails_over_quota();
+        !may_act && !self.cluster.may_start(class.job.spec)
+    }
+
+    /// All classes. Of each user, the oldest that has waited too long and can start once enough
+    /// attempts have ended is promoted.
+    pub(crate) fn classes(&mut self) -> Vec<ClassCursor<'a>> {
+        let (state, policy) = (self.state, &self.state.policy().scheduler);
+        let mut classes: Vec<_> = state.class_heads().map(ClassCursor::new).collect();
+        let mut overdue: BTreeMap<&UserName, Vec<&mut ClassCursor<'a>>> = BTreeMap::new();
+        for class in classes
+            .iter_mut()
+            .filter(|it| policy.is_overdue(it.job, self.now))
+        {
+            overdue.entry(class.job.owner).or_default().push(class);
+        }
+        for (user, mut classes) in overdue {
+            let promotions = state.associations_of(user);
+            let last = promotions.filter_map(|(_, it)| it.promoted_at).max();
+            if last.is_some_and(|at| at <= self.now && self.now.since(at) < policy.max_wait) {
+                continue;
+            }
+            classes.sort_unstable_by_key(|class| class.job.id);
+            if let Some(class) = classes
+                .into_iter()
+                .find(|it| self.can_start_later(it.job.id))
+            {
+                class.is_promoted = true;
+            }
+        }
+        classes
+    }
+
+    /// Places the next request of a class, or plans for it.
+    fn consider(&mut self, class: &mut ClassCursor<'a>, request: &Request<'a>) -> Next {
+        if self.cluster.may_fit(&request.resources) {
+            self.plan_blocked_starts();
+            if let Some(slots) = self.select(request) {
+                self.place(request, &slots);
+                self.plan
+                    .promoted
+                    .extend(class.is_promoted.then_some(request.job.id));
+                class.advance();
+                return Next::Continue;
+            }
+        }
+        let has_grown = request.has_grown();
+        if !has_grown && self.must_fail(request) {
+            let room = PLAN_MAX - self.plan.over_quota.len();
+            self.plan.over_quota.extend(class.rest().take(room));
+        } else if !self.preempt(class) {
+            if !has_grown && !class.is_promoted {
+                return Next::Wait;
+            }
+            self.plan_blocked_starts();
+            self.plan_start(request, class.is_promoted);
+            class.skip();
+        }
+        // A task whose memory has grown says nothing about the rest of its class.
+        if has_grown {
+            Next::Continue
+        } else {
+            Next::Drop
+        }
+    }
+
+    /// The groups on which a request can run if the quotas allow it now, otherwise none.
+    pub(crate) fn matches(&mut self, request: &Request<'a>) -> Vec<Match> {
+        self.keep_quotas_from(request);
+        self.cluster.allowed_matches(request, &mut self.quotas)
+    }
+
+    /// Keeps room in the quotas and licenses for the planned starts of higher tiers than a request.
+    /// A preemptible job could otherwise take their license, and be preempted again and again.
+    pub(crate) fn keep_quotas_from(&mut self, request: &Request<'a>) {
+        let tier = self.ranking.tier(request.job.into());
+        let count = self.awaiting_quota.partition_point(|it| it.0 > tier);
+        for (_, planned, matches) in self.awaiting_quota.drain(..count).collect::<Vec<_>>() {
+            self.keep_quota(&planned, &matches);
+        }
+    }
+
+    fn select(&mut self, request: &Request<'a>) -> Option<Vec<Slot>> {
+        let strategy = request.job.spec.placement().strategy;
+        let strategy = strategy.unwrap_or(self.state.policy().scheduler.strategy);
+        let matches = self.matches(request);
+        self.cluster.select(request, &matches, strategy)
+    }
+
+    /// Adds the tasks of a request to the plan.
+    pub(crate) fn place(&mut self, request: &Request<'a>, slots: &[Slot]) {
+        for (task, slot) in request.tasks().zip(slots) {
+            self.cluster.allocate(request, slot);
+            self.quotas.add(request.job, slot.resources);
+            (self.ranking.policy).record_placement(request.job, &slot.resources);
+            self.plan.placements.push(Placement {
+                task,
+                node: slot.node,
+                deadline: slot.deadline,
+            });
+        }
+    }
+
+    /// True if a start may be planned for another job of this user. The depth of backfill limits
+    /// their number, but as many users get one each, so that no user can take all.
+    pub(crate) fn is_within_depth(&self, user: &UserName) -> bool {
+        let (depth, (count, users)) = (self.state.policy().scheduler.backfill_depth, &self.planned);
+        *count < depth || users.len() < depth as usize && !users.contains(user)
+    }
+
+    /// Plans the starts of the blocked classes so far.
+    pub(crate) fn plan_blocked_starts(&mut self) {
+        for mut class in mem::take(&mut self.blocked) {
+            if self.is_within_depth(class.job.owner)
+                && let Some(request) = class.peek(self.state, self.in_backoff)
+            {
+                self.plan_start(&request, false);
+            }
+        }
+    }
+
+    /// Plans the start of a request, up to the depth of backfill. Requests that no node can run or
+    /// that a quota blocks do not count. A promoted one also keeps room in its quotas and licenses,
+    /// which smaller jobs could otherwise use for ever.
+    fn plan_start(&mut self, request: &Request<'a>, is_promoted: bool) {
+        if !self.is_within_depth(&request.job.owner) {
+            return;
+        }
+        let matches = self.matches(request);
+        if !matches.is_empty() {
+            self.planned.0 += 1;
+            self.planned.1.insert(&request.job.owner);
+        }
+        let start = match is_promoted {
+            true => self.cluster.promoted_start(request, &matches),
+            false => self.cluster.earliest_start(request, &matches),
+        };
+        let is_planned = start.is_some();
+        if let Some(start) = start {
+            self.cluster.set_aside(request, &start);
+        }
+        if is_promoted {
+            self.keep_quota(request, &self.idle_matches(request));
+        } else if is_planned {
+            let tier = self.ranking.tier(request.job.into());
+            self.awaiting_quota.push((tier, *request, matches));
+        }
+    }
+
+    fn keep_quota(&mut self, request: &Request<'a>, matches: &[Match]) {
+        let resources = Match::largest(matches).max(&request.resources);
+        self.quotas.keep_room(request.job, resources);
+    }
+
+    /// How many attempts a request would preempt now; `None` if that cannot make room for it.
+    pub(crate) fn count_victims(&mut self, request: &Request<'a>) -> Option<usize> {
+        let priority = self.ranking.preemption_priority(request.job.into())?;
+        let matches = self.matches(request);
+        let mut candidates = (self.cluster).preemption_candidates(request, &matches, priority);
+        let victims = self.cluster.preempt(request, &matches, &mut candidates)?;
+        Some(victims.len())
+    }
+
+    /// Preempts attempts for as many requests of the class as possible. Returns false if for none.
+    fn preempt(&mut self, class: &mut ClassCursor<'a>) -> bool {
+        let priority = self.ranking.preemption_priority(class.job);
+        let Some(priority) = priority.filter(|_| self.cluster.has_reclaimable_nodes()) else {
+            return false;
+        };
+        let Some(first) = class.peek(self.state, self.in_backoff) else {
+            return false;
+        };
+        self.plan_blocked_starts();
+        let matches = self.matches(&first);
+        let mut candidates = (self.cluster).preemption_candidates(&first, &matches, priority);
+        let mut count = 0;
+        while let Some(request) = class.peek(self.state, self.in_backoff)
+            && count < PLAN_MAX
+            && request.resources == first.resources
+            && (self
+                .quotas
+                .blocked_by(request.job, Match::largest(&matches)))
+            .is_empty()
+            && let Some(victims) = self.cluster.preempt(&request, &matches, &mut candidates)
+        {
+            let (by, room) = (Some(request.job.id), PLAN_MAX - self.plan.preemptions.len());
+            let victims = victims.into_iter().take(room);
+            (self.plan.preemptions).extend(victims.map(|attempt| Preemption { attempt, by }));
+            self.keep_quota(&request, &matches);
+            class.advance();
+            count += 1;
+        }
+        count > 0
+    }
+
+    /// True if the job exceeds a quota, and the policy is to fail such jobs.
+    fn must_fail(&self, request: &Request<'a>) -> bool {
+        let is_quota = |reason: &BlockedReason| matches!(reason, BlockedReason::Quota { .. });
+        let mut quotas = QuotaTracker::of(self.state, self.now);
+        self.fails_over_quota()
+            && (quotas.blocked_by(request.job, request.resources).first()).is_some_and(is_quota)
+    }
+
+    fn fails_over_quota(&self) -> bool {
+        self.state.policy().jobs.on_quota_exceeded == QuotaExceededAction::Fail
+    }
+
+    fn can_start_later(&mut self, id: JobId) -> bool {
+        let Some(job) = self.state.job(id) else {
+            return false;
+        };
+        let Some(index) = request_indices(self.state, job, self.in_backoff).next() else {
+            return false;
+        };
+        let request = Request::new(job, index);
+        let blocked = self.quotas.blocked_by(job, request.resources);
+        blocked.iter().all(BlockedReason::is_transient) && !self.idle_matches(&request).is_empty()
+    }
+
+    /// The groups on which a request could run if nothing else did.
+    fn idle_matches(&self, request: &Request<'a>) -> Vec<Match> {
+        let allows = &mut |whole| self.quotas.ever_allows_whole_node(request.job, whole);
+        self.cluster.matches(request, allows)
+    }
+}

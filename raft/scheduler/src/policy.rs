@@ -1,0 +1,62 @@
+//! Scheduling policies: the order in which pending jobs are considered.
+//!
+//! A policy only orders. Quotas, fit, backfill and preemption are the same for all of them. For a
+//! program that also chooses the nodes, see [`crate::Scheduler::plan_choices`].
+
+pub mod multifactor;
+pub mod original;
+
+use alloc::boxed::Box;
+
+use model::account::UserName;
+use model::class::PendingJob;
+use model::job::Job;
+use model::scheduler_policy::PolicyKind;
+use model::{Resources, State, Timestamp};
+
+use crate::fair_share::FairShare;
+use multifactor::Multifactor;
+use original::OriginalFairShare;
+
+/// A scheduling policy, for one pass.
+///
+/// The priority of a job is the sum of both parts; higher goes first, then the lower job id. A pass
+/// asks only for the next job of each [`model::class::JobClass`], whose jobs start in the order of
+/// their submission.
+pub trait Policy {
+    /// The part of the priority that does not change during the pass.
+    fn job_priority(&self, job: PendingJob<'_>) -> f64;
+
+    /// The part that all jobs of a user in a project have in common. A placement may lower it.
+    fn association_priority(&self, _owner: &UserName, _project: &str) -> f64 {
+        0.0
+    }
+
+    /// Called for each task that the pass places.
+    fn record_placement(&mut self, _job: &Job, _resources: &Resources) {}
+}
+
+/// First in, first out, except that jobs with a higher nice value come later.
+pub struct Fifo;
+
+impl Policy for Fifo {
+    fn job_priority(&self, job: PendingJob<'_>) -> f64 {
+        0.0 - f64::from(job.spec.nice)
+    }
+}
+
+/// The policy that the cluster is set to. For a program, that is its fallback.
+pub(crate) fn configured(
+    state: &State,
+    now: Timestamp,
+    capacity: Resources,
+) -> Box<dyn Policy + '_> {
+    match state.policy().scheduler.kind {
+        PolicyKind::Fifo => Box::new(Fifo),
+        PolicyKind::FairshareOriginal => Box::new(OriginalFairShare::new(state, now)),
+        PolicyKind::Multifactor | PolicyKind::Exec(_) => {
+            let shares = FairShare::with_capacity(state, now, capacity);
+            Box::new(Multifactor::with_shares(state, now, shares))
+        }
+    }
+}
