@@ -7,7 +7,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .PHONY: help setup build demo test test-vm mutants fuzz-api test-robustness bench dist docs \
-    reference lint fmt images engine stop clean
+    compare-policies reference lint fmt images engine stop clean
 
 # Arguments for the script, e.g. make test ARGS='-E "package(raft)"', or make demo ARGS=--keep
 ARGS ?=
@@ -57,6 +57,10 @@ bench: ## measure throughput, failover and memory; writes target/bench/report.js
 	export DOCKER_HOST GODOCKER_TEST_DOCKER=$$DOCKER_HOST; packaging/images.sh godocker/busybox:1; \
 	export GODOCKER_BIN_DIR=$$CARGO_TARGET_DIR/$(PROFILE:dev=debug) TMPDIR=$$GODOCKER_CACHE; \
 	IDLE_HOST=1 $$GODOCKER_BIN_DIR/end_to_end
+
+compare-policies: ## replay traces under each scheduling policy; writes the plots of the docs
+	@packaging/setup.sh build
+	@packaging/compare-policies.sh $(ARGS)
 
 dist: ## build optimised binaries and stage a package's files in dist/ (slow)
 	@packaging/setup.sh build
