@@ -282,6 +282,7 @@ pub fn node_info(config: &Config, role: NodeRole) -> NodeInfo {
         } else {
             String::new()
         },
+        address: host,
         ..NodeInfo::default()
     }
 }

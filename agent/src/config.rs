@@ -44,13 +44,17 @@ pub struct NodeConfig {
     pub peer_listen: SocketAddr,
     /// Address of the REST API (HTTPS over TCP); heads only.
     pub api_listen: SocketAddr,
-    /// Host name or address that others connect to, if it differs from the listen address.
+    /// Host name or address that others connect to, if it differs from the listen address. Jobs on
+    /// several nodes find it in their host file.
     pub advertise: String,
     /// Additional host names and addresses in the node's certificate, besides `advertise`.
     pub tls_names: Vec<String>,
     /// Directory of the programs and PAM services that identity providers may use. They run as root
     /// on heads, so only root may add them, not a cluster administrator.
     pub identity_programs: PathBuf,
+    /// Directory of the programs that the scheduling policy `exec:PATH` may name. They run on the
+    /// leader as `nobody`. Only root may add them, not a cluster administrator.
+    pub scheduler_programs: PathBuf,
 }
 
 /// `[runtime]`: container runtime and capacity.
@@ -178,6 +182,7 @@ impl Default for NodeConfig {
             advertise: String::new(),
             tls_names: Vec::new(),
             identity_programs: "/etc/godocker/identity".into(),
+            scheduler_programs: "/etc/godocker/scheduler".into(),
         }
     }
 }

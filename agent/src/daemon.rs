@@ -264,7 +264,8 @@ async fn start_head(
     let raft = raft::RaftNode::start(settings, endpoint).await?;
     let sessions = Sessions::new();
     let influx = config.influxdb.clone();
-    let leader = LeaderLoop::new(raft.clone(), sessions.clone(), ca.secret_cipher(), influx);
+    let (cipher, programs) = (ca.secret_cipher(), config.node.scheduler_programs.clone());
+    let leader = LeaderLoop::new(raft.clone(), sessions.clone(), cipher, influx, programs);
     let ca = Arc::new(ca);
     Ok(Head {
         joins: Joins::new(Arc::new(raft.clone()), ca.clone()),

@@ -1,5 +1,7 @@
 //! Changes of the replicated records of nodes: status after silence, condition and info.
 
+use std::collections::BTreeMap;
+
 use model::command::{RegisterNode, ReportNodeCondition};
 use model::node::{Node, NodeInfo, NodeStatus};
 use model::{Command, NodeId, State};
@@ -18,7 +20,8 @@ pub fn still_overdue(
     before: Vec<(NodeId, NodeStatus)>,
     after: &[(NodeId, NodeStatus)],
 ) -> Vec<(NodeId, NodeStatus)> {
-    let is_overdue = |node: &(NodeId, NodeStatus)| after.contains(node);
+    let after: BTreeMap<NodeId, NodeStatus> = after.iter().copied().collect();
+    let is_overdue = |(node, status): &(NodeId, NodeStatus)| after.get(node) == Some(status);
     before.into_iter().filter(is_overdue).collect()
 }
 

@@ -78,6 +78,7 @@ pub fn output_limit_exceeded(result: AttemptOutcome) -> AttemptOutcome {
         | Outcome::InputFailed
         | Outcome::OutputFailed
         | Outcome::Requeued
+        | Outcome::Preempted
         | Outcome::OutputLimitExceeded
         | Outcome::DiskLimitExceeded => result,
     }
@@ -183,7 +184,8 @@ pub(crate) fn container_missing(
     }
 }
 
-/// `apply` decides whether a cancelled attempt was requeued: a cancellation may have followed.
+/// `apply` decides whether a stopped attempt was cancelled, requeued or preempted: only the state
+/// has the reason, and a cancellation may have followed.
 fn outcome_of(cause: StopCause) -> Outcome {
     match cause {
         StopCause::Cancel | StopCause::Orphaned | StopCause::Requeue => Outcome::Cancelled,

@@ -122,7 +122,9 @@ fn to_messages(assignments: Vec<Assignment>) -> Vec<WorkerCommand> {
     let (mut message, mut bytes) = (Vec::new(), 0);
     for assignment in assignments {
         let access = assignment.staging.as_ref().map(model::format::encode);
-        let size = assignment.spec.text_bytes() + access.map_or(0, |access| access.len());
+        let array = assignment.array.as_ref().map(model::format::encode);
+        let encoded = [access, array].into_iter().flatten();
+        let size = assignment.spec.text_bytes() + encoded.map(|part| part.len()).sum::<usize>();
         let full = bytes + size > BYTES_PER_MESSAGE || message.len() >= COMMANDS_PER_MESSAGE;
         if full && !message.is_empty() {
             messages.push(WorkerCommand::Assign(std::mem::take(&mut message)));
@@ -141,6 +143,8 @@ fn to_messages(assignments: Vec<Assignment>) -> Vec<WorkerCommand> {
 mod tests {
     use std::sync::Arc;
 
+    use model::array::ArrayTask;
+    use model::gang::GangNode;
     use model::spec::{JobSpec, Program, VolumeMount};
     use model::{FencingToken, JobId, limits};
 
@@ -165,6 +169,29 @@ mod tests {
             gpus: Vec::new(),
             stop_on_lease_expiry: false,
             array: None,
+        }
+    }
+
+    fn task_of_largest_gang() -> Option<ArrayTask> {
+        let host = GangNode {
+            name: "x".repeat(limits::NAME_BYTES_MAX),
+            address: "x".repeat(limits::ADDR_BYTES_MAX),
+            cpu: limits::CPU_MAX,
+        };
+        Some(ArrayTask {
+            hosts: vec![host; limits::GANG_NODES_MAX as usize].into(),
+            ..ArrayTask::default()
+        })
+    }
+
+    #[test]
+    fn messages_with_long_host_lists_fit_a_frame() {
+        let rank = |job| Assignment {
+            array: task_of_largest_gang(),
+            ..assignment(job, 10)
+        };
+        for message in to_messages((1..=12).map(rank).collect()) {
+            assert!(model::format::encode(&message).len() < transport::limits::FRAME_MAX);
         }
     }
 
@@ -244,6 +271,7 @@ mod tests {
         };
         largest.mounts = (0..limits::JOB_VOLUMES_MAX).map(mount).collect();
         largest.spec = Arc::new(spec);
+        largest.array = task_of_largest_gang();
         let bytes = model::format::encode(&WorkerCommand::Assign(vec![largest])).len();
         assert!(bytes < transport::limits::FRAME_MAX, "{bytes} bytes");
     }

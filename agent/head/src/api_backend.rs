@@ -119,7 +119,7 @@ impl Backend for ApiBackend {
             placements: scheduler.placed,
             planned_at: scheduler.last_plan_at,
             deliveries: self.delivery_metrics.read(),
-            sessions: self.sessions.all().len(),
+            sessions: self.sessions.count(),
             is_inconsistent: log.is_inconsistent,
         }
     }

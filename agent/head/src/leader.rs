@@ -1,9 +1,9 @@
 //! Leader loops: scheduling, dispatch, status updates, node lifecycle and Raft membership; besides,
 //! notifications and the InfluxDB export.
 //!
-//! Each loop is notified only that the state has changed. It then reads the whole state again and
-//! keeps nothing from an earlier leader. The loops run while this head is leader with a quorum, and
-//! stop together.
+//! Each loop begins with the whole state and all sessions, and keeps nothing from an earlier
+//! leader. It is then notified of changes. The loops run while this head is leader with a quorum,
+//! and stop together.
 
 mod context;
 mod dispatch;
@@ -18,6 +18,7 @@ mod secrets;
 mod status_updates;
 mod supervisor;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -46,6 +47,7 @@ pub struct LeaderLoop {
     delivery_metrics: Arc<DeliveryMetrics>,
     influx: Arc<InfluxConfig>,
     scheduler_metrics: Arc<SchedulerMetrics>,
+    scheduler_programs: PathBuf,
     /// The term in which the loops run; 0 while they are stopped.
     term: AtomicU64,
 }
@@ -57,6 +59,7 @@ impl LeaderLoop {
         sessions: Arc<Sessions>,
         cipher: Option<SecretCipher>,
         influx: InfluxConfig,
+        scheduler_programs: PathBuf,
     ) -> Arc<LeaderLoop> {
         Arc::new(LeaderLoop {
             raft,
@@ -65,6 +68,7 @@ impl LeaderLoop {
             delivery_metrics: Arc::default(),
             influx: Arc::new(influx),
             scheduler_metrics: Arc::default(),
+            scheduler_programs,
             term: AtomicU64::new(0),
         })
     }
@@ -112,7 +116,9 @@ impl LeaderLoop {
             term,
         };
         let mut loops = JoinSet::new();
-        loops.spawn(supervise("scheduler", ctx.clone(), scheduler_loop::run));
+        let programs = self.scheduler_programs.clone();
+        let schedule = move |ctx| scheduler_loop::run(ctx, programs.clone());
+        loops.spawn(supervise("scheduler", ctx.clone(), schedule));
         loops.spawn(supervise("dispatch", ctx.clone(), dispatch::run));
         loops.spawn(supervise(
             "status updates",

@@ -10,4 +10,4 @@ mod sessions;
 pub use api_backend::ApiBackend;
 pub use leader::influx::config::InfluxConfig;
 pub use leader::{LeaderLoop, head_addresses};
-pub use sessions::{LeaderStatus, Sessions};
+pub use sessions::{ChangedNodes, LeaderStatus, Sessions};

@@ -4,6 +4,8 @@
 //! A session ends with its connection, and a node that reconnects replaces its session. Sessions
 //! make no decisions; the leader loops read them and send through them.
 
+mod changes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,7 +19,7 @@ use model::disk_usage::DiskUsage;
 use model::node::{NodeInfo, NodeRole};
 use model::text::truncated;
 use model::{NodeId, State, unit::Millis};
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use transport::limits::SESSION_PRIORITY;
 use transport::message::{
@@ -25,6 +27,9 @@ use transport::message::{
     ToHead, ToWorker, WorkerCommand,
 };
 use transport::{Connection, FrameReceiver, FrameSender, Stream, TransportError};
+
+pub use changes::ChangedNodes;
+use changes::Subscribers;
 
 /// Maximum number of commands queued for a slow worker; beyond it the session is closed.
 const OUTGOING_CAPACITY: usize = 1_024;
@@ -48,9 +53,9 @@ pub trait LeaderStatus: Send + Sync {
 /// All sessions of this head.
 pub struct Sessions {
     open: Mutex<BTreeMap<NodeId, Arc<Session>>>,
-    changed: watch::Sender<u64>,
+    changed: Subscribers,
     /// Notified when a worker has sent status updates.
-    updates_received: Notify,
+    updates_received: Subscribers,
     opened: AtomicU64,
     /// Time of the last message of each node. Outlives the session, as the node's lease does.
     last_heartbeats: Mutex<BTreeMap<NodeId, Arc<AtomicU64>>>,
@@ -82,8 +87,8 @@ impl Sessions {
     pub fn new() -> Arc<Sessions> {
         Arc::new(Sessions {
             open: Mutex::default(),
-            changed: watch::Sender::new(0),
-            updates_received: Notify::new(),
+            changed: Subscribers::default(),
+            updates_received: Subscribers::default(),
             opened: AtomicU64::new(0),
             last_heartbeats: Mutex::default(),
             suspended: Mutex::default(),
@@ -147,13 +152,14 @@ impl Sessions {
     }
 
     fn insert(&self, session: Arc<Session>) {
-        let previous = self.sessions().insert(session.node, session);
+        let node = session.node;
+        let previous = self.sessions().insert(node, session);
         if let Some(previous) = previous {
             previous
                 .connection
                 .close("replaced by a new session of the node");
         }
-        self.notify();
+        self.changed.notify(node);
     }
 
     fn remove(&self, session: &Session) {
@@ -165,12 +171,7 @@ impl Sessions {
             sessions.remove(&session.node);
         }
         drop(sessions);
-        self.notify();
-    }
-
-    fn notify(&self) {
-        self.changed
-            .send_modify(|count| *count = count.wrapping_add(1));
+        self.changed.notify(session.node);
     }
 
     fn sessions(&self) -> MutexGuard<'_, BTreeMap<NodeId, Arc<Session>>> {
@@ -191,9 +192,14 @@ impl Sessions {
             .collect()
     }
 
-    /// Returns all open sessions.
-    pub fn all(&self) -> Vec<Arc<Session>> {
-        self.sessions().values().cloned().collect()
+    /// Returns the nodes with an open session.
+    pub fn nodes(&self) -> Vec<NodeId> {
+        self.sessions().keys().copied().collect()
+    }
+
+    /// Returns the number of open sessions.
+    pub fn count(&self) -> usize {
+        self.sessions().len()
     }
 
     /// Returns a node's session.
@@ -208,9 +214,11 @@ impl Sessions {
             .suspended
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        *suspended = nodes.into_iter().collect();
+        let previous = std::mem::replace(&mut *suspended, nodes.into_iter().collect());
         drop(suspended);
-        self.notify();
+        for node in previous {
+            self.changed.notify(node);
+        }
     }
 
     /// True if the node gets no lease and no commands.
@@ -222,14 +230,21 @@ impl Sessions {
         suspended.contains(&node)
     }
 
-    /// Waits until a worker has sent status updates since the last call.
-    pub async fn wait_updates(&self) {
-        self.updates_received.notified().await;
+    /// Subscribes to the nodes that send status updates. It begins with all open sessions.
+    pub fn updates(&self) -> Arc<ChangedNodes> {
+        self.subscribe(&self.updates_received)
     }
 
-    /// Notifies when a session opens, closes, or reports attempts, condition or disk usage.
-    pub fn changes(&self) -> watch::Receiver<u64> {
-        self.changed.subscribe()
+    /// Subscribes to the nodes whose session opens, closes, reports attempts, condition or disk
+    /// usage, or whose lease is no longer suspended. It begins with all open sessions.
+    pub fn changes(&self) -> Arc<ChangedNodes> {
+        self.subscribe(&self.changed)
+    }
+
+    fn subscribe(&self, subscribers: &Subscribers) -> Arc<ChangedNodes> {
+        let reader = subscribers.subscribe();
+        self.nodes().into_iter().for_each(|node| reader.add(node));
+        reader
     }
 
     async fn read(
@@ -256,19 +271,19 @@ impl Sessions {
                 }
                 ToHead::Attempts { term, attempts } => {
                     session.view().reset(term, attempts);
-                    self.notify();
+                    self.changed.notify(session.node);
                 }
                 ToHead::Condition(reason) => {
                     *session.current_condition() = reason.map(truncated);
-                    self.notify();
+                    self.changed.notify(session.node);
                 }
                 ToHead::DiskUsage(usage) => {
                     *session.current_disk_usage() = Some(Arc::new(usage.bounded()));
-                    self.notify();
+                    self.changed.notify(session.node);
                 }
                 ToHead::StatusUpdates(updates) => {
                     session.pending_updates().put(updates);
-                    self.updates_received.notify_one();
+                    self.updates_received.notify(session.node);
                 }
             }
         }

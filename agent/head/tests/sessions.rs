@@ -1,6 +1,7 @@
 //! Tests of a head's sessions with overloaded and hostile nodes.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -138,9 +139,10 @@ async fn long_messages_of_nodes_are_truncated() {
     let fixture = Fixture::new();
     let (_connection, mut stream, _endpoint) = fixture.open(2, NodeInfo::default()).await;
     let long_update = ToHead::StatusUpdates(vec![exit_update(7, "denied ".repeat(500_000))]);
+    let senders = fixture.sessions.updates();
     let delivery = async {
         stream.sender.send(&long_update).await.unwrap();
-        fixture.sessions.wait_updates().await;
+        senders.wait().await;
     };
     tokio::time::timeout(TEST_TIMEOUT, delivery).await.unwrap();
     let session = fixture.sessions.get(NodeId(2)).unwrap();
@@ -173,10 +175,50 @@ async fn last_heartbeat_outlives_the_session() {
     stream.sender.send(&ToHead::Heartbeat(1)).await.unwrap();
     stream.receiver.receive::<ToWorker>().await.unwrap();
     let time = fixture.sessions.get(node).unwrap().last_heartbeat();
-    let mut changes = fixture.sessions.changes();
+    let changes = fixture.sessions.changes();
     connection.close("test");
     while fixture.sessions.get(node).is_some() {
-        changes.changed().await.unwrap();
+        changes.wait().await;
+        changes.take();
     }
     assert_eq!(fixture.sessions.last_heartbeats(), [(node, time)]);
+}
+
+/// The leader loops read only the sessions that they are told about.
+#[tokio::test]
+async fn subscriber_gets_all_sessions_and_then_only_those_that_change() {
+    let fixture = Fixture::new();
+    let (_first, mut idle, _first_endpoint) = fixture.open(2, NodeInfo::default()).await;
+    let (_second, mut busy, _second_endpoint) = fixture.open(3, NodeInfo::default()).await;
+    let send = async |stream: &mut Stream, message: ToHead| {
+        stream.sender.send(&message).await.unwrap();
+        // The response shows that the head has read everything before the heartbeat.
+        stream.sender.send(&ToHead::Heartbeat(1)).await.unwrap();
+        stream.receiver.receive::<ToWorker>().await.unwrap();
+    };
+    send(&mut idle, ToHead::Condition(None)).await;
+    send(&mut busy, ToHead::Condition(None)).await;
+    let (changes, updates) = (fixture.sessions.changes(), fixture.sessions.updates());
+    let take = || [changes.take(), updates.take()];
+    let (all, one) = (
+        BTreeSet::from([2, 3].map(NodeId)),
+        BTreeSet::from([NodeId(3)]),
+    );
+    assert_eq!(take(), [all.clone(), all]);
+
+    let attempts = Vec::new();
+    for report in [
+        ToHead::Attempts { term: 1, attempts },
+        ToHead::Condition(Some("no engine".into())),
+        ToHead::DiskUsage(model::disk_usage::DiskUsage::default()),
+    ] {
+        send(&mut busy, report).await;
+        assert_eq!(take(), [one.clone(), BTreeSet::new()]);
+    }
+    let exit = exit_update(1, String::new());
+    send(&mut busy, ToHead::StatusUpdates(vec![exit])).await;
+    assert_eq!(take(), [BTreeSet::new(), one.clone()]);
+    fixture.sessions.suspend_leases(vec![NodeId(3)]);
+    fixture.sessions.suspend_leases(Vec::new());
+    assert_eq!(take(), [one, BTreeSet::new()]);
 }

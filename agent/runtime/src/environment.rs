@@ -7,6 +7,8 @@ use model::array::ArrayTask;
 use model::assignment::Assignment;
 use model::results;
 
+use crate::gang;
+
 /// Mount path of the volume with the user's home directory.
 const HOME_MOUNT: &str = "/mnt/home";
 /// Variables with the path of a file in the job directory.
@@ -35,8 +37,7 @@ pub(crate) fn variables(
     // Programs write caches and settings to the home directory.
     let writable = home_volume.is_some_and(|mount| mount.writable);
     let home = if writable { HOME_MOUNT } else { work };
-    // Whole CPUs, rounded up, because tools take a thread count: `make -j$GO_CPUS`.
-    let cpus = resources.cpu.0.div_ceil(1_000).max(1).to_string();
+    let cpus = gang::whole_cpus(resources.cpu).to_string();
 
     let image_sets = |name: &str| {
         let name_of = |line: &String| line.split('=').next() == Some(name);
@@ -88,6 +89,7 @@ pub(crate) fn variables(
     if let Some(array) = &assignment.array {
         vars.extend(array_variables(task.index, array));
     }
+    vars.extend(gang::variables(assignment, work));
     vars
 }
 
@@ -122,8 +124,9 @@ mod tests {
     use std::sync::Arc;
 
     use model::assignment::Mount;
+    use model::gang::GangNode;
     use model::spec::JobSpec;
-    use model::{FencingToken, JobId, MilliCpus, Resources};
+    use model::{FencingToken, JobId, MilliCpus, Resources, limits};
 
     use super::*;
 
@@ -176,6 +179,55 @@ mod tests {
         let vars = variables(&assignment(1_000, &env), "/w", &[]);
         let values = ["HOME", "GO_JOB_ID", "A"].map(|name| vars[name].as_str());
         assert_eq!(values, ["/h", "12", "c"]);
+    }
+
+    fn rank(index: u32, hosts: Vec<GangNode>) -> Assignment {
+        let mut assignment = assignment(1_000, &[]);
+        assignment.attempt.task.index = index;
+        assignment.array = Some(ArrayTask {
+            hosts: hosts.into(),
+            ..ArrayTask::default()
+        });
+        assignment
+    }
+
+    fn host(name: &str, address: &str, cpu: u64) -> GangNode {
+        GangNode {
+            name: name.into(),
+            address: address.into(),
+            cpu: MilliCpus(cpu),
+        }
+    }
+
+    #[test]
+    fn only_tasks_of_gangs_get_a_host_list() {
+        let hosts = vec![host("b", "10.0.0.2", 1_500), host("a", "a.lab", 8_000)];
+        let file = gang::host_file(&hosts);
+        assert_eq!(file.as_deref(), Some("10.0.0.2 slots=2\na.lab slots=8\n"));
+        let vars = variables(&rank(1, hosts), "/w", &[]);
+        let in_array = variables(&rank(1, Vec::new()), "/w", &[]);
+        for (name, value) in [
+            ("GO_RANK", "1"),
+            ("GO_NODE_COUNT", "2"),
+            ("GO_NODE_LIST", "b,a"),
+            ("GO_FIRST_NODE_ADDR", "10.0.0.2"),
+            ("GO_HOSTFILE", "/w/.go-hostfile"),
+        ] {
+            assert_eq!(vars.get(name).map(String::as_str), Some(value), "{name}");
+            assert_eq!(in_array.get(name), None, "{name}");
+        }
+        assert_eq!(gang::host_file(&[]), None);
+    }
+
+    /// Linux starts no program with a longer variable (`MAX_ARG_STRLEN`).
+    #[test]
+    fn variables_of_the_largest_gang_fit_the_limit_of_the_kernel() {
+        let [name, address] =
+            [limits::NAME_BYTES_MAX, limits::ADDR_BYTES_MAX].map(|bytes| "x".repeat(bytes));
+        let hosts = vec![host(&name, &address, 1_000); limits::GANG_NODES_MAX as usize];
+        for (name, value) in variables(&rank(0, hosts), "/w", &[]) {
+            assert!(format!("{name}={value}").len() < 128 << 10, "{name}");
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@ pub mod disabled;
 pub mod docker;
 mod environment;
 pub mod force;
+mod gang;
 pub mod kernel;
 #[cfg(any(test, feature = "mock"))]
 pub mod mock;

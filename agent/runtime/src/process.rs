@@ -4,7 +4,7 @@
 //! Each attempt has its own shim process ([`crate::shim`]) that outlives the agent. This side only
 //! sends commands and reads records, so a restarted agent continues where the last one stopped.
 //! Attempts see the host's files as an unprivileged user without capabilities. They have only a
-//! loopback network, unless the configuration gives them the host's. Needs root.
+//! loopback network, unless the job or the configuration asks for the host's. Needs root.
 
 pub(crate) mod cgroup;
 mod cleanup;

@@ -1,7 +1,7 @@
-//! Writes the job's script into the job directory and removes old output files.
+//! Writes the job's script and host file into the job directory and removes old output files.
 //!
-//! The job owns the directory and may put anything there. To follow no links, the script is always
-//! created as a new file (`O_EXCL`).
+//! The job owns the directory and may put anything there. To follow no links, they are always
+//! created as new files (`O_EXCL`).
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -10,23 +10,31 @@ use std::path::Path;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
+use model::assignment::Assignment;
 use model::spec::Program;
 
 use crate::blocking::blocking;
+use crate::gang;
 
 /// File name of the script in the job directory.
 const SCRIPT: &str = "cmd.sh";
 
-/// Writes the script, if the job has one, and removes the output of an earlier container.
-pub(crate) async fn write_script(
+/// Writes the script and the host file, if the job has them, and removes the output of an earlier
+/// container. The script belongs to `ids`; the host file to the agent, and is read-only.
+pub(crate) async fn write_files(
     attempt_dir: &AttemptDir,
-    program: &Program,
+    assignment: &Assignment,
     ids: (u32, u32),
 ) -> Result<(), RuntimeError> {
-    let text = match program {
+    let script = match &assignment.spec.program {
         Program::Script { text, .. } => Some(text.clone()),
         Program::Exec(_) => None,
     };
+    let host_file = gang::host_file(assignment.hosts());
+    let files = [
+        (SCRIPT, script, 0o755, Some(ids)),
+        (gang::HOST_FILE, host_file, 0o444, None),
+    ];
     let attempt_dir = attempt_dir.clone();
     blocking("create", move || {
         let disk_error = |path: &Path, source| RuntimeError::Io {
@@ -44,12 +52,13 @@ pub(crate) async fn write_script(
         for output in [attempt_dir.stdout(), attempt_dir.stderr()] {
             remove_if_exists(&output).map_err(|error| disk_error(&output, error))?;
         }
-        if let Some(text) = text {
-            let path = work.join(SCRIPT);
-            write_script_file(&path, &text, ids).map_err(|error| match error.kind() {
+        for (name, text, mode, owner) in files {
+            let Some(text) = text else { continue };
+            let path = work.join(name);
+            write_file(&path, &text, mode, owner).map_err(|error| match error.kind() {
                 // The user has created it, so it must not count as a failure of the node.
                 io::ErrorKind::IsADirectory | io::ErrorKind::AlreadyExists => {
-                    let reason = format!("{SCRIPT} already exists in the working directory");
+                    let reason = format!("{name} already exists in the working directory");
                     RuntimeError::InvalidRequest { reason }
                 }
                 _ => disk_error(&path, error),
@@ -67,7 +76,7 @@ fn remove_if_exists(path: &Path) -> io::Result<()> {
     }
 }
 
-fn write_script_file(path: &Path, text: &str, (uid, gid): (u32, u32)) -> io::Result<()> {
+fn write_file(path: &Path, text: &str, mode: u32, owner: Option<(u32, u32)>) -> io::Result<()> {
     remove_if_exists(path)?;
     let mut file: File = OpenOptions::new()
         .write(true)
@@ -75,9 +84,9 @@ fn write_script_file(path: &Path, text: &str, (uid, gid): (u32, u32)) -> io::Res
         .mode(0o700)
         .open(path)?;
     file.write_all(text.as_bytes())?;
-    file.set_permissions(fs::Permissions::from_mode(0o755))?;
+    file.set_permissions(fs::Permissions::from_mode(mode))?;
     // Only root may change a file's owner. An agent without root runs jobs as its own user.
-    if nix::unistd::geteuid().is_root() {
+    if let Some((uid, gid)) = owner.filter(|_| nix::unistd::geteuid().is_root()) {
         fchown(&file, Some(uid), Some(gid))?;
     }
     Ok(())

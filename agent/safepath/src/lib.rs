@@ -5,9 +5,9 @@
 //! the file descriptor, never the path, so concurrent renames have no effect. This crate knows
 //! nothing about jobs, container engines or permissions of users.
 //!
-//! [`resolve`] finds a directory below one that an administrator configured. [`BindMounts`] mounts
-//! it where users cannot reach it, so that the path can be passed to another daemon. [`Root`]
-//! lists, reads, writes, copies, archives and removes files below one directory.
+//! [`resolve()`] finds a directory below one that an administrator configured. [`BindMounts`]
+//! mounts it where users cannot reach it, so that the path can be passed to another daemon.
+//! [`Root`] lists, reads, writes, copies, archives and removes files below one directory.
 //!
 //! All functions block. Call them on a thread that may block.
 

@@ -34,6 +34,9 @@ pub struct DevArgs {
         default_value = "unix:///var/run/docker.sock"
     )]
     pub docker_socket: String,
+    /// Directory of the programs that the scheduling policy exec:PATH may name
+    #[arg(long, value_name = "DIR", value_parser = |dir: &str| std::fs::canonicalize(dir))]
+    pub scheduler_programs: Option<PathBuf>,
     /// Log filter of the nodes, which log to DIR/NAME.log
     #[arg(long, default_value = "info")]
     pub log: String,

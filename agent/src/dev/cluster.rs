@@ -307,7 +307,10 @@ fn new_nodes(dir: &Path, args: &DevArgs) -> anyhow::Result<Vec<Node>> {
         nodes.push(Node::new(dir, &format!("head-{number}"), true)?);
     }
     for number in 1..=args.workers {
-        nodes.push(Node::new(dir, &format!("worker-{number}"), false)?);
+        let mut node = Node::new(dir, &format!("worker-{number}"), false)?;
+        // With an address of its own, each task of a gang can listen on the same port.
+        node.config.node.advertise = format!("127.0.1.{number}");
+        nodes.push(node);
     }
     for node in &mut nodes {
         configure(node, args);
@@ -319,6 +322,9 @@ fn configure(node: &mut Node, args: &DevArgs) {
     let runs_jobs = !node.head || args.workers == 0;
     let config = &mut node.config;
     config.log.filter = args.log.clone();
+    if let Some(dir) = &args.scheduler_programs {
+        config.node.scheduler_programs.clone_from(dir);
+    }
     config.runtime.docker_socket = args.docker_socket.clone();
     config.runtime.mock_trace = args.mock_trace.clone();
     config.runtime.cpus = args.cpus;

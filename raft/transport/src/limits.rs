@@ -12,8 +12,11 @@ pub const FRAME_MAX: usize = 4 << 20;
 pub const RAFT_FRAME_MAX: usize = 32 << 20;
 /// Maximum bytes of a frame on the join protocol.
 pub const JOIN_FRAME_MAX: usize = 256 << 10;
-/// Concurrent streams per authenticated peer.
+/// Concurrent streams that a head may open on one connection.
 pub const STREAMS_MAX: u32 = 1_024;
+/// Concurrent streams that a worker may open: its session, and requests for secrets. A head needs
+/// memory for each, also while it is not open.
+pub const WORKER_STREAMS_MAX: u32 = 96;
 /// Concurrent streams per joining node.
 pub const JOIN_STREAMS_MAX: u32 = 1;
 /// Concurrent join connections. A new one closes the oldest.
@@ -22,8 +25,11 @@ pub const JOINS_MAX: usize = 64;
 pub const JOINS_PER_NETWORK_MAX: usize = 32;
 /// A connection that receives nothing for this long is closed.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Interval of QUIC keep-alive packets.
-pub const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(750);
+/// A QUIC keep-alive packet is sent after nothing was received for this long. Longer than the
+/// default heartbeat interval, so that the sessions of workers need none.
+pub const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(1_250);
+/// The same for the side that opens a connection between heads.
+pub const RAFT_KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(750);
 /// Round-trip time assumed until one is measured. Nodes are close to each other, and with QUIC's
 /// default a lost first packet would cost a second.
 pub const INITIAL_RTT: Duration = Duration::from_millis(5);

@@ -1,6 +1,11 @@
 //! Dispatch: sends each worker the difference between its node's assignments and the attempts that
 //! it is known to have. Only committed assignments are sent.
+//!
+//! There can be a difference only if one side is not empty, so a pass does not visit idle nodes.
 
+use std::collections::BTreeSet;
+
+use model::NodeId;
 use model::store::ReplicatedStore;
 use tokio::time::{Instant, sleep};
 
@@ -11,23 +16,30 @@ use super::context::LeaderContext;
 const PAUSE_FACTOR: u32 = 2;
 
 pub(super) async fn run(ctx: LeaderContext) {
-    let mut changes = ctx.sessions.changes();
+    let changes = ctx.sessions.changes();
+    // Between passes: the workers that are known to have attempts.
+    let mut nodes = BTreeSet::new();
     loop {
-        changes.borrow_and_update();
         let started = Instant::now();
         let index = ctx.raft.applied();
-        for session in ctx.sessions.all() {
-            if ctx.sessions.lease_suspended(session.node) {
-                continue;
-            }
-            session.dispatch(ctx.term, || ctx.raft.read());
-        }
+        nodes.extend(changes.take());
+        nodes.extend(ctx.raft.read().nodes_with_tasks());
+        nodes.retain(|node| dispatch(&ctx, *node));
         sleep(started.elapsed() * PAUSE_FACTOR).await;
         tokio::select! {
             _ = ctx.raft.wait_applied(index) => {}
-            changed = changes.changed() => if changed.is_err() {
-                return;
-            },
+            () = changes.wait() => {}
         }
     }
+}
+
+/// Sends a worker its commands. Returns true if it is known to have attempts.
+fn dispatch(ctx: &LeaderContext, node: NodeId) -> bool {
+    let Some(session) = ctx.sessions.get(node) else {
+        return false;
+    };
+    if !ctx.sessions.lease_suspended(node) {
+        session.dispatch(ctx.term, || ctx.raft.read());
+    }
+    session.is_synced(ctx.term) && !session.is_idle(ctx.term)
 }

@@ -35,7 +35,7 @@ pub(super) async fn run(ctx: LeaderContext) {
 }
 
 fn desired_members(state: &State, role: DesiredRaftRole) -> BTreeMap<NodeId, String> {
-    let heads = state.nodes().filter(|node| node.raft_role == role);
+    let heads = state.raft_members().filter(|node| node.raft_role == role);
     heads
         .map(|node| (node.id, node.info.peer_addr.clone()))
         .collect()
@@ -43,10 +43,8 @@ fn desired_members(state: &State, role: DesiredRaftRole) -> BTreeMap<NodeId, Str
 
 /// Addresses of all heads.
 pub fn addresses(state: &State) -> Vec<HeadAddr> {
-    let heads = state
-        .nodes()
-        .filter(|node| node.raft_role != DesiredRaftRole::None);
-    heads
+    state
+        .raft_members()
         .map(|node| HeadAddr {
             node: node.id,
             addr: node.info.peer_addr.clone(),

@@ -1,16 +1,17 @@
 //! Node lifecycle: registers connected nodes, records conditions that they report, marks silent
 //! nodes as suspect or down, and removes expired records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent_core::clock;
 use agent_core::node_lifecycle::{newly_down, node_changes, still_overdue};
 use agent_core::session_state::NODE_REMOVED;
+use futures_util::{StreamExt, stream};
 use model::command::{ReportDiskUsage, UpdateNodeStatus};
 use model::disk_usage::DiskUsage;
-use model::node::NodeStatus;
+use model::node::{Node, NodeInfo, NodeStatus};
 use model::store::ReplicatedStore;
 use model::unit::Millis;
 use model::{Command, NodeId, State};
@@ -18,8 +19,12 @@ use scheduler::failure_detector::FailureDetector;
 
 use super::context::LeaderContext;
 
-/// Interval of the check for silent nodes.
+/// Interval of the loop while no session changes.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// Upper limit of [`detection_interval`].
+const DETECTION_INTERVAL_MAX: Millis = Millis(1_000);
+/// Nodes whose updates are proposed concurrently, so that they share the writes to the log.
+const CONCURRENT_UPDATES_MAX: usize = 64;
 /// Interval of the check for expired records.
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(30);
 /// Minimum time between two committed updates of one node. Otherwise a node whose report changes
@@ -28,15 +33,31 @@ const NODE_UPDATE_INTERVAL: Millis = Millis(1_000);
 
 pub(super) async fn run(ctx: LeaderContext) {
     let mut failure_detector = FailureDetector::new(clock::monotonic());
+    let mut next_detection = Millis(0);
     let mut updates = Updates::default();
-    let mut changes = ctx.sessions.changes();
+    let mut revision = ctx.raft.read().node_changes().revision();
+    let changes = ctx.sessions.changes();
+    // The nodes whose record may differ from their session.
+    let mut nodes = BTreeSet::new();
     loop {
-        changes.borrow_and_update();
         let started = Instant::now();
+        nodes.extend(changes.take());
         let state = ctx.raft.read();
-        sync_nodes(&ctx, &state, &mut updates).await;
+        match state.node_changes().since(revision) {
+            Some(changed) => nodes.extend(changed),
+            None => nodes.extend(ctx.sessions.nodes()),
+        }
+        revision = state.node_changes().revision();
+        let commands = node_updates(&ctx, &state, &mut nodes, &mut updates);
+        let interval = detection_interval(state.policy().timeouts.heartbeat);
         drop(state);
-        mark_unreachable(&ctx, &mut failure_detector).await;
+        stream::iter(commands)
+            .for_each_concurrent(CONCURRENT_UPDATES_MAX, |list| propose_in_order(&ctx, list))
+            .await;
+        if clock::monotonic() >= next_detection {
+            next_detection = clock::monotonic().plus(interval);
+            mark_unreachable(&ctx, &mut failure_detector).await;
+        }
         let expired = failure_detector.expired_leases(&ctx.raft.read(), clock::monotonic());
         if let Some(expired) = expired {
             ctx.propose(Command::ClearPreviousLeases(expired)).await;
@@ -45,8 +66,20 @@ pub(super) async fn run(ctx: LeaderContext) {
         tokio::time::sleep(started.elapsed()).await;
         tokio::select! {
             () = tokio::time::sleep(CHECK_INTERVAL) => {}
-            _ = changes.changed() => {}
+            () = changes.wait() => {}
         }
+    }
+}
+
+/// Minimum time between two checks for silent nodes. A check reads every node; twice per heartbeat
+/// interval, that is a constant amount of work for each heartbeat.
+fn detection_interval(heartbeat: Millis) -> Millis {
+    Millis(heartbeat.0 / 2).min(DETECTION_INTERVAL_MAX)
+}
+
+async fn propose_in_order(ctx: &LeaderContext, commands: Vec<Command>) {
+    for command in commands {
+        ctx.propose(command).await;
     }
 }
 
@@ -95,51 +128,59 @@ fn overdue_now(
     failure_detector.overdue(&ctx.raft.read(), clock::monotonic())
 }
 
-/// Updates the replicated record of each connected node: status, condition, info and disk usage.
-/// Proposes only differences.
-async fn sync_nodes(ctx: &LeaderContext, state: &State, updates: &mut Updates) {
-    updates.retain(|node, _| state.node(*node).is_some());
-    let suspect_after = state.policy().timeouts.suspect_after;
-    for session in ctx.sessions.all() {
-        let heartbeat_age = Millis(
-            clock::monotonic()
-                .0
-                .saturating_sub(session.last_heartbeat().0),
-        );
-        let Some(node) = state.node(session.node) else {
+/// Compares the records of nodes with their sessions: status, condition, info and disk usage.
+/// Returns the commands to propose now, node by node. Only nodes that differ remain in `nodes`.
+fn node_updates(
+    ctx: &LeaderContext,
+    state: &State,
+    nodes: &mut BTreeSet<NodeId>,
+    updates: &mut Updates,
+) -> Vec<Vec<Command>> {
+    let (now, mut due) = (clock::monotonic(), Vec::new());
+    updates.retain(|_, last| now < last.plus(NODE_UPDATE_INTERVAL));
+    nodes.retain(|id| {
+        let Some(session) = ctx.sessions.get(*id) else {
+            return false;
+        };
+        let Some(node) = state.node(*id) else {
             // A removed node: `dispatch` stops its attempts first, as the state assigns it none.
             if session.is_idle(ctx.term) {
                 session.connection.close(NODE_REMOVED);
             }
-            continue;
+            return true;
         };
-        let ready = heartbeat_age < suspect_after && session.is_synced(ctx.term);
+        let heartbeat_age = now.minus(session.last_heartbeat());
+        let ready =
+            heartbeat_age < state.policy().timeouts.suspect_after && session.is_synced(ctx.term);
         let condition = session.unhealthy_reason();
         let commands = node_changes(state, node, &session.info, condition.as_deref());
         let commands = commands.chain(disk_usage_change(state, node.id, session.disk_usage()));
         let commands: Vec<Command> = commands.collect();
-        if !ready || commands.is_empty() || !is_due(updates, node.id, clock::monotonic()) {
-            continue;
+        let differs = !commands.is_empty();
+        if differs && ready && is_due(updates, node.id, now) {
+            warn_if_grown(node, &session.info);
+            due.push(commands);
         }
-        let capacity = session.info.capacity.unwrap_or_default();
-        if node
-            .approved_capacity
-            .is_some_and(|approved| !approved.fits(&capacity))
-        {
-            let name = &node.name;
-            tracing::warn!(
-                name,
-                %capacity,
-                "node capacity has grown: undrain the node to use all of it"
-            );
-        }
-        for command in commands {
-            ctx.propose(command).await;
-        }
+        differs
+    });
+    due
+}
+
+fn warn_if_grown(node: &Node, info: &NodeInfo) {
+    let (name, capacity) = (&node.name, info.capacity.unwrap_or_default());
+    if node
+        .approved_capacity
+        .is_some_and(|approved| !approved.fits(&capacity))
+    {
+        tracing::warn!(
+            name,
+            %capacity,
+            "node capacity has grown: undrain the node to use all of it"
+        );
     }
 }
 
-/// Time of the last update of each node.
+/// Time of the last update of each node that was updated recently.
 type Updates = BTreeMap<NodeId, Millis>;
 
 /// Applies [`NODE_UPDATE_INTERVAL`]: returns true if the node may be updated now, and records it.

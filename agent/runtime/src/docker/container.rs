@@ -277,17 +277,21 @@ fn device_requests(gpus: &[String]) -> Option<Vec<DeviceRequest>> {
 /// Docker's network mode without a network.
 const NO_NETWORK: &str = "none";
 
+/// Docker's network mode without a network namespace.
+const HOST_NETWORK: &str = "host";
+
 /// The Docker network mode of the job.
 pub(super) fn network(config: &DockerConfig, assignment: &Assignment) -> String {
     match assignment.spec.network.unwrap_or_default() {
         Network::None => NO_NETWORK.into(),
         Network::Bridge => config.network.clone(),
+        Network::Host => HOST_NETWORK.into(),
     }
 }
 
 /// True if a container with this network mode uses the host name of the host or another container.
 fn shares_hostname(network: &str) -> bool {
-    network == "host" || network.starts_with("container:")
+    network == HOST_NETWORK || network.starts_with("container:")
 }
 
 /// Disables the engine's log: the container init writes the output to the job's files.

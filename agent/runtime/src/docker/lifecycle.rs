@@ -199,7 +199,7 @@ impl DockerRuntime {
         image: &Image,
     ) -> Result<Vec<InitMount>, RuntimeError> {
         let ids = assignment.runs_as(self.config.default_ids);
-        script::write_script(attempt_dir, &assignment.spec.program, (ids.uid, ids.gid)).await?;
+        script::write_files(attempt_dir, assignment, (ids.uid, ids.gid)).await?;
         let ids = container::runs_as(&self.config, assignment);
         let user = (assignment.owner.0.as_str(), &ids);
         let accounts = self.accounts(image, assignment.attempt, user).await?;

@@ -21,7 +21,7 @@ pub struct ProcessConfig {
     pub scopes: bool,
     /// User and group id of jobs whose owner has no Unix account.
     pub default_ids: (u32, u32),
-    /// Attempts share the host's network. Otherwise each has only a loopback interface.
+    /// Attempts with the network `bridge` share the host's. Otherwise they have only loopback.
     pub host_network: bool,
     /// Maximum number of processes and threads of an attempt.
     pub pids_max: u32,

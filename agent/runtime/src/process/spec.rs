@@ -119,7 +119,7 @@ pub(super) async fn write_spec(
         return Ok(());
     }
     let ids = assignment.runs_as(config.default_ids);
-    script::write_script(attempt_dir, &assignment.spec.program, (ids.uid, ids.gid)).await?;
+    script::write_files(attempt_dir, assignment, (ids.uid, ids.gid)).await?;
     let (config, state) = (config.clone(), state.clone());
     let (assignment, attempt_dir) = (assignment.clone(), attempt_dir.clone());
     blocking("create", move || {
@@ -151,11 +151,17 @@ fn process_spec(
         other => (data_dir, other),
     };
     let output = |path: std::path::PathBuf| dir.join(path.file_name().unwrap_or_default());
+    let (host_network, hostname) = match assignment.spec.network.unwrap_or_default() {
+        Network::None => (false, attempt_dir.name()),
+        Network::Bridge => (config.host_network, attempt_dir.name()),
+        // As with Docker. Programs resolve their host name, and send it to their peers.
+        Network::Host => (true, nix::unistd::gethostname()?.to_string_lossy().into()),
+    };
     Ok(ProcessSpec {
         version: SPEC_VERSION,
         attempt: attempt_dir.attempt,
         fencing_token: attempt_dir.fencing_token,
-        hostname: attempt_dir.name(),
+        hostname,
         cgroup: config.cgroup_path(attempt_dir),
         limits: assignment.spec.resources,
         processes: config.pids_max,
@@ -171,7 +177,7 @@ fn process_spec(
         mounts: assignment.mounts.clone(),
         job_root,
         other_root,
-        host_network: config.host_network && assignment.spec.network == Some(Network::Bridge),
+        host_network,
     })
 }
 

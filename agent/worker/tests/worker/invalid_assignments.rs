@@ -12,6 +12,9 @@ use agent_core::session_state::SessionState;
 use model::account::UnixIds;
 use model::assignment::{Assignment, AttemptEvent, Mount};
 use model::attempt::Outcome;
+use model::gang::GangNode;
+use model::placement::PlacementSpec;
+use model::policy::Network;
 use model::spec::{JobSpec, Program, SecretRef, VolumeMount};
 use model::{Bytes, ClusterId, FencingToken, JobId, MilliCpus, Millis, Resources};
 use runtime::mock::MockRuntime;
@@ -24,7 +27,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 type InvalidCase = (&'static str, fn(&mut Assignment, &mut JobSpec));
 
 /// An expected part of the error message, and the change that makes an assignment invalid.
-const CASES: [InvalidCase; 56] = [
+const CASES: [InvalidCase; 68] = [
     ("as root on the node", |a, _| ids(a).uid = 0),
     ("as root on the node", |a, _| ids(a).gid = 0),
     ("as root on the node", |a, _| ids(a).groups = vec![100, 0]),
@@ -111,7 +114,50 @@ const CASES: [InvalidCase; 56] = [
     ("grace_period", |_, spec| {
         spec.grace_period = Millis(u64::MAX)
     }),
+    ("network: `host`", |a, spec| {
+        a.mounts[0].writable = false;
+        (spec.network, spec.run_as_root) = (Some(Network::Host), true);
+    }),
+    ("ports: not allowed", |_, spec| {
+        (spec.network, spec.ports) = (Some(Network::Host), vec![80])
+    }),
+    ("requires 2 hosts, got 0", |a, spec| gang(a, spec).clear()),
+    ("requires 2 hosts, got 3", |a, spec| {
+        gang(a, spec).push(GangNode::default())
+    }),
+    ("requires 0 hosts", |a, _| {
+        gang(a, &mut JobSpec::default());
+    }),
+    ("not one of 2 ranks", |a, spec| {
+        gang(a, spec);
+        a.attempt.task.index = 2;
+    }),
+    ("host 1", |a, spec| gang(a, spec)[1].name = "a,b".into()),
+    ("host 1", |a, spec| gang(a, spec)[1].address.clear()),
+    ("host 1", |a, spec| gang(a, spec)[1].address = "a\nb".into()),
+    ("host 1", |a, spec| gang(a, spec)[1].address = "$(a)".into()),
+    ("host 1", |a, spec| gang(a, spec)[1].address = "-v".into()),
+    ("host 1", |a, spec| {
+        gang(a, spec)[1].address = "a".repeat(301)
+    }),
 ];
+
+/// Makes it a valid task of a gang on two nodes, and returns them.
+fn gang<'a>(assignment: &'a mut Assignment, spec: &mut JobSpec) -> &'a mut Vec<GangNode> {
+    spec.placement = Some(Arc::new(PlacementSpec {
+        nodes: Some(2),
+        ..PlacementSpec::default()
+    }));
+    let hosts = Arc::make_mut(&mut assignment.array.get_or_insert_default().hosts);
+    hosts.extend(
+        [("n1", "n1.lab"), ("n2", "fd00::2")].map(|(name, address)| GangNode {
+            name: name.into(),
+            address: address.into(),
+            cpu: MilliCpus(1_000),
+        }),
+    );
+    hosts
+}
 
 fn ids(assignment: &mut Assignment) -> &mut UnixIds {
     assignment.ids.as_mut().unwrap()
@@ -200,6 +246,8 @@ fn start(dir: &Path) -> Runner {
 #[test]
 fn valid_assignment_is_accepted() {
     assert_eq!(valid(1).invalid_reason(), None);
+    let rank = invalid(1, |assignment, spec| _ = gang(assignment, spec));
+    assert_eq!(rank.invalid_reason(), None);
 }
 
 #[tokio::test]

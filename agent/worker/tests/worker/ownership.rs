@@ -145,6 +145,7 @@ fn node(dir: &Path, identity: &Identity, head: String) -> (Arc<Runner>, Arc<Head
             version: "1".into(),
             peer_addr: String::new(),
             api_addr: String::new(),
+            address: String::new(),
             gpus: Vec::new(),
         },
         runner: runner.clone(),

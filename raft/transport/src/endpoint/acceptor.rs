@@ -128,7 +128,7 @@ impl Acceptor {
         };
         let accepted = self.check(&quic).and_then(|(protocol, peer)| {
             if peer.is_some() {
-                connection::raise_limits(&quic);
+                connection::raise_limits(&quic, protocol);
             }
             let connection = Connection::new(quic.clone(), protocol, peer);
             self.register(&connection).map(|()| connection)

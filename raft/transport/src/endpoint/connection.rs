@@ -164,8 +164,13 @@ impl WeakConnection {
 }
 
 /// Replaces the limits of a joining node by those of an authenticated peer.
-pub(super) fn raise_limits(quic: &quinn::Connection) {
-    quic.set_max_concurrent_bi_streams(limits::STREAMS_MAX.into());
+pub(super) fn raise_limits(quic: &quinn::Connection, protocol: Protocol) {
+    let streams = match protocol {
+        Protocol::Raft => limits::STREAMS_MAX,
+        Protocol::Worker => limits::WORKER_STREAMS_MAX,
+        Protocol::Join => limits::JOIN_STREAMS_MAX,
+    };
+    quic.set_max_concurrent_bi_streams(streams.into());
     quic.set_receive_window(limits::CONNECTION_WINDOW.into());
     quic.set_send_window(u64::from(limits::CONNECTION_WINDOW));
 }

@@ -35,7 +35,12 @@ pub(crate) async fn dial(
     let crypto = QuicClientConfig::try_from(verified.config)
         .map_err(|error| TransportError::Certificate(error.to_string()))?;
     let mut config = quinn::ClientConfig::new(Arc::new(crypto));
-    config.transport_config(transport(limits::STREAMS_MAX, limits::CONNECTION_WINDOW));
+    let keep_alive = match protocol {
+        Protocol::Raft => limits::RAFT_KEEP_ALIVE_INTERVAL,
+        Protocol::Worker | Protocol::Join => limits::KEEP_ALIVE_INTERVAL,
+    };
+    let (streams, window) = (limits::STREAMS_MAX, limits::CONNECTION_WINDOW);
+    config.transport_config(transport(streams, window, keep_alive));
     let connected = async {
         let targets = resolve(quic, addr).await.map_err(&unreachable)?;
         let timeout = limits::HANDSHAKE_TIMEOUT / u32::try_from(targets.len()).unwrap_or(u32::MAX);
@@ -115,13 +120,14 @@ pub(super) fn server_config(identity: &Identity) -> Result<quinn::ServerConfig, 
     let crypto = QuicServerConfig::try_from(tls::server_config(identity)?)
         .map_err(|error| TransportError::Certificate(error.to_string()))?;
     let mut config = quinn::ServerConfig::with_crypto(Arc::new(crypto));
-    config.transport_config(transport(limits::JOIN_STREAMS_MAX, limits::JOIN_WINDOW));
+    let (streams, window) = (limits::JOIN_STREAMS_MAX, limits::JOIN_WINDOW);
+    config.transport_config(transport(streams, window, limits::KEEP_ALIVE_INTERVAL));
     Ok(config)
 }
 
-fn transport(streams: u32, window: u32) -> Arc<TransportConfig> {
+fn transport(streams: u32, window: u32, keep_alive: Duration) -> Arc<TransportConfig> {
     let mut transport = TransportConfig::default();
-    transport.keep_alive_interval(Some(limits::KEEP_ALIVE_INTERVAL));
+    transport.keep_alive_interval(Some(keep_alive));
     transport.max_idle_timeout(limits::IDLE_TIMEOUT.try_into().ok());
     transport.max_concurrent_bidi_streams(streams.into());
     transport.max_concurrent_uni_streams(0_u32.into());

@@ -179,6 +179,7 @@ fn node_info() -> NodeInfo {
         version: "1".into(),
         peer_addr: String::new(),
         api_addr: String::new(),
+        address: String::new(),
         gpus: Vec::new(),
     }
 }

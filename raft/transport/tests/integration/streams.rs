@@ -200,7 +200,7 @@ async fn dropped_receiver_stops_the_sender() {
 async fn silent_streams_count_toward_the_limit() {
     let pair = worker_and_head().await;
     let mut open = Vec::new();
-    for _ in 0..limits::STREAMS_MAX {
+    for _ in 0..limits::WORKER_STREAMS_MAX {
         open.push(timeout(pair.client.open()).await.unwrap());
     }
     assert!(

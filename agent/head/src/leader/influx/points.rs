@@ -151,6 +151,7 @@ mod tests {
             charged: ResourceTime::default(),
             gpu_time: Default::default(),
             result: AttemptResult {
+                cpu_limit: Default::default(),
                 memory_limit: Bytes(0),
                 number: 1,
                 node: NodeId(2),

@@ -78,6 +78,7 @@ fn verb(kind: NotificationKind) -> String {
         Outcome::Failed => "failed",
         Outcome::Cancelled => "was cancelled",
         Outcome::Requeued => "was requeued",
+        Outcome::Preempted => "was preempted",
         Outcome::TimedOut => "exceeded its time limit",
         Outcome::OutOfMemory => "ran out of memory",
         Outcome::ImagePullFailed => "failed to pull its image",

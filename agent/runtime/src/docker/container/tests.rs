@@ -163,6 +163,18 @@ fn root_job_has_few_capabilities_and_no_groups() {
 }
 
 #[test]
+fn host_network_adds_no_privileges() {
+    let mut assignment = assignment(Program::default());
+    let mut expected = request_json(&assignment);
+    Arc::make_mut(&mut assignment.spec).network = Some(Network::Host);
+    expected.as_object_mut().unwrap().remove("Hostname");
+    let host = expected["HostConfig"].as_object_mut().unwrap();
+    host.remove("ExtraHosts");
+    host["NetworkMode"] = "host".into();
+    assert_eq!(request_json(&assignment), expected);
+}
+
+#[test]
 fn cpu_limit_is_capped_at_host_cpus() {
     let mut assignment = assignment(Program::default());
     Arc::make_mut(&mut assignment.spec).resources.cpu = MilliCpus(64_000);
