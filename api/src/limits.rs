@@ -134,6 +134,16 @@ pub const REPORTS_PER_USER_MAX: usize = 4;
 pub const SCANS_MAX: usize = 2;
 /// Number of days of accounting records that a report reads at once.
 pub const SCAN_DAYS: u64 = 31;
+/// Maximum number of requests in progress that explain a job or report fair share.
+pub const SIMULATIONS_MAX: usize = 32;
+/// Maximum number of such requests in progress per user. They run one after the other.
+pub const SIMULATIONS_PER_USER_MAX: usize = 4;
+/// Maximum number of such requests that are computed concurrently.
+pub const SIMULATION_THREADS_MAX: usize = 2;
+/// Milliseconds that one user's requests may be computed in a burst.
+pub const SIMULATION_MILLIS_BURST: u32 = 20_000;
+/// After the burst, they may take one millisecond per interval: a tenth of a core.
+pub const SIMULATION_MILLI_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Timeout for proposing a command. Afterwards its outcome is unknown.
 pub const PROPOSE_TIMEOUT: Duration = Duration::from_secs(20);

@@ -17,6 +17,7 @@ mod audit_buffer;
 mod command_rate;
 mod concurrency;
 mod identity_clients;
+mod simulation_limits;
 mod throttle;
 
 pub(crate) mod audit;
@@ -41,10 +42,12 @@ mod nodes;
 mod pagination;
 mod parents;
 mod policy;
+mod priority;
 mod projects;
 mod purged;
 mod queues;
 mod raft;
+mod reservations;
 mod results;
 mod secrets;
 mod submit;
@@ -52,6 +55,7 @@ mod tokens;
 mod usage;
 mod users;
 mod volumes;
+mod why;
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex};
@@ -68,6 +72,7 @@ use self::command_rate::CommandRate;
 use self::concurrency::ConcurrencyLimits;
 use self::error::Error;
 use self::identity_clients::IdentityClients;
+use self::simulation_limits::SimulationLimits;
 use self::throttle::LoginThrottle;
 use crate::backend::Backend;
 use crate::limits::{
@@ -81,6 +86,7 @@ pub(crate) struct Service(Arc<Inner>);
 pub(crate) struct Inner {
     backend: Arc<dyn Backend>,
     concurrency: ConcurrencyLimits,
+    simulations: SimulationLimits,
     throttle: Mutex<LoginThrottle>,
     command_rate: CommandRate,
     audit_buffer: AuditBuffer,
@@ -128,6 +134,7 @@ impl Service {
         Service(Arc::new(Inner {
             backend,
             concurrency: ConcurrencyLimits::default(),
+            simulations: SimulationLimits::default(),
             throttle: Mutex::default(),
             command_rate: CommandRate::default(),
             audit_buffer: AuditBuffer::default(),

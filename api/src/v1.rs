@@ -28,12 +28,14 @@ mod policy;
 mod projects;
 mod queues;
 mod raft;
+mod reservations;
 mod results;
 mod secrets;
 mod tokens;
 mod usage;
 mod users;
 mod volumes;
+mod why;
 
 use std::sync::OnceLock;
 
@@ -140,9 +142,14 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(jobs::show_job))
         .routes(routes!(jobs::cancel_job))
         .routes(routes!(jobs::mark_job_lost))
+        .routes(routes!(why::explain_job))
+        .routes(routes!(why::check_job))
+        .routes(routes!(why::job_priority))
+        .routes(routes!(why::fair_share))
         .routes(routes!(nodes::list_nodes))
         .routes(routes!(nodes::show_node, nodes::remove_node))
         .routes(routes!(nodes::drain_node, nodes::resume_node))
+        .routes(routes!(nodes::label_node))
         .routes(routes!(volumes::list_volumes))
         .routes(routes!(
             volumes::show_volume,
@@ -220,6 +227,13 @@ fn cluster_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(raft::put_raft_member))
         .routes(routes!(raft::transfer_leadership))
         .routes(routes!(policy::show_policy, policy::put_policy))
+        .routes(routes!(policy::list_licenses))
+        .routes(routes!(reservations::list_reservations))
+        .routes(routes!(
+            reservations::show_reservation,
+            reservations::put_reservation,
+            reservations::remove_reservation
+        ))
 }
 
 /// Routes whose responses wait for events or for a node.

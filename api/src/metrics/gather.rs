@@ -29,6 +29,7 @@ pub(crate) fn gather(service: &Service, requests: &RequestMetrics) -> Vec<Family
     families.extend(nodes(&state));
     families.extend(log(&state, &raft, &counters));
     families.extend(scheduler(&counters));
+    families.push(alarms(&state));
     families.extend(notifications(&state, &counters));
     families.push(gauge(
         "api_streams",
@@ -265,6 +266,19 @@ fn scheduler(counters: &Counters) -> [Family; 3] {
             last.into_iter().collect(),
         ),
     ]
+}
+
+fn alarms(state: &State) -> Family {
+    let mut values = BTreeMap::from([(model::alarm::SCHEDULER_PLUGIN, 0.0)]);
+    values.extend(state.alarms().map(|alarm| (alarm.name.as_str(), 1.0)));
+    let values = values.into_iter();
+    let values = values.map(|(name, value)| (label("alarm", name), value));
+    labelled(
+        "alarm",
+        "1 while the alarm is active.",
+        None,
+        values.collect(),
+    )
 }
 
 fn notifications(state: &State, counters: &Counters) -> [Family; 2] {

@@ -85,17 +85,7 @@ impl Caller {
         rate.check(user, kind, Instant::now())?;
         let rewritten = rewrite_cost(&command, &self.service.state());
         let size = size_cost(&command).saturating_add(rewritten);
-        let command = Command::Audited(AuditedCommand {
-            caller: model::Caller {
-                user: self.name().clone(),
-                credential: self.credential.clone(),
-            },
-            source_ip: self.request.source_ip.to_string(),
-            request: self.request.text.clone(),
-            precondition: self.precondition.clone(),
-            command: Box::new(command),
-        });
-        let result = self.service.propose_internal(command).await;
+        let result = self.service.propose_internal(self.audited(command)).await;
         let reply = match &result {
             Ok(committed) => Some(&committed.reply),
             // The command may still be committed.
@@ -106,6 +96,20 @@ impl Caller {
             rate.count(user.clone(), kind, (reply, size), Instant::now());
         }
         result
+    }
+
+    /// Adds the caller and the request to a command.
+    pub(super) fn audited(&self, command: Command) -> Command {
+        Command::Audited(AuditedCommand {
+            caller: model::Caller {
+                user: self.name().clone(),
+                credential: self.credential.clone(),
+            },
+            source_ip: self.request.source_ip.to_string(),
+            request: self.request.text.clone(),
+            precondition: self.precondition.clone(),
+            command: Box::new(command),
+        })
     }
 
     /// Proposes a command. Waits for a limited time until this head has applied it.

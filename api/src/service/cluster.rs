@@ -1,7 +1,6 @@
 //! Public information about the cluster, and its readiness.
 
 use api_types::cluster::{ClusterInfo, Head, ReadyResponse};
-use model::node::{DesiredRaftRole, NodeRole};
 
 use super::Service;
 use super::error::public_text;
@@ -12,12 +11,8 @@ impl Service {
     pub(crate) fn show_cluster(&self) -> ClusterInfo {
         let (store, ca) = (self.store(), self.backend().cluster_ca());
         let (state, leader) = (store.read(), store.leader());
-        let is_member = |node: &&model::node::Node| {
-            node.role == NodeRole::Head
-                && node.raft_role != DesiredRaftRole::None
-                && !node.info.api_addr.is_empty()
-        };
-        let heads = state.nodes().filter(is_member).map(|node| Head {
+        let has_api = |node: &&model::node::Node| !node.info.api_addr.is_empty();
+        let heads = state.raft_members().filter(has_api).map(|node| Head {
             id: node.id.0,
             name: node.name.clone(),
             url: format!("https://{}", node.info.api_addr),

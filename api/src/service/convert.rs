@@ -9,13 +9,16 @@ pub(crate) mod event;
 pub(crate) mod job;
 pub(crate) mod node;
 pub(crate) mod notification;
+mod placement;
 pub(crate) mod policy;
 pub(crate) mod project;
 pub(crate) mod quota;
 mod reason;
 pub(crate) mod request;
 mod retry;
+pub(crate) mod scheduler_policy;
 mod staging;
+pub(crate) mod why;
 
 use model::Timestamp;
 use model::limits::TEXT_BYTES_MAX;

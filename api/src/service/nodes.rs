@@ -1,17 +1,21 @@
-//! Nodes: list, show, drain, resume and remove them.
+//! Nodes: list, show, label, drain, resume and remove them.
 
-use api_types::node::{DrainRequest, Node, NodeList};
+use std::collections::BTreeMap;
+
+use api_types::node::{DrainRequest, LabelRequest, Node, NodeList};
 use model::account::{Role, Scope};
-use model::command::{Command, DrainNode, RemoveNode};
+use model::command::{Command, DrainNode, LabelNode, RemoveNode};
+use model::label::is_valid_label;
+use model::limits::{LABELS_MAX, NAME_BYTES_MAX};
 use model::node::DesiredRaftRole;
-use model::{NodeId, State, node};
+use model::{NodeId, State, Timestamp, node};
 
 use super::caller::Caller;
 use super::error::Error;
 use super::{Service, Snapshot, convert};
 
 impl Caller {
-    /// Lists all nodes.
+    /// Lists all nodes, and the alarms of the cluster.
     pub(crate) fn list_nodes(&self) -> Result<Snapshot<NodeList>, Error> {
         self.require(Scope::Read, Role::User)?;
         let snapshot = Snapshot {
@@ -25,6 +29,7 @@ impl Caller {
             .map(|node| convert::node::node(&snapshot.data, node, leader));
         let list = NodeList {
             items: nodes.collect(),
+            alarms: convert::node::alarms(&snapshot.data, self.can_view_all()),
         };
         Ok(snapshot.with(list))
     }
@@ -36,7 +41,21 @@ impl Caller {
         self.service.node(&state, id)
     }
 
-    /// Drains a node: schedule no new jobs on it. Running jobs continue. For operators.
+    /// Sets and removes labels of a node. For operators.
+    pub(crate) async fn label_node(
+        &self,
+        name: String,
+        request: LabelRequest,
+    ) -> Result<Node, Error> {
+        let labels = label_changes(request)?;
+        let node = find_node(&self.service.state(), &name)?.id;
+        let command = Command::LabelNode(LabelNode { node, labels });
+        let state = self.apply_and_read(command).await?;
+        self.service.node(&state, node)
+    }
+
+    /// Drains a node: schedule no new jobs on it. Running jobs continue until the deadline, if
+    /// there is one. For operators.
     pub(crate) async fn drain_node(
         &self,
         name: String,
@@ -46,18 +65,30 @@ impl Caller {
             "" => format!("drained by {}", self.name()),
             reason => convert::checked_reason(reason.into())?,
         };
-        self.set_drain(&name, Some(reason)).await
+        let deadline = request.deadline.as_deref();
+        let deadline = deadline.map(|text| convert::parse_time("deadline", text));
+        self.set_drain(&name, Some(reason), deadline.transpose()?)
+            .await
     }
 
     /// Resumes a drained node: schedule jobs on it again. For operators.
     pub(crate) async fn resume_node(&self, name: String) -> Result<Node, Error> {
-        self.set_drain(&name, None).await
+        self.set_drain(&name, None, None).await
     }
 
-    async fn set_drain(&self, name: &str, reason: Option<String>) -> Result<Node, Error> {
+    async fn set_drain(
+        &self,
+        name: &str,
+        reason: Option<String>,
+        deadline: Option<Timestamp>,
+    ) -> Result<Node, Error> {
         let node = find_node(&self.service.state(), name)?.id;
         let state = self
-            .apply_and_read(Command::DrainNode(DrainNode { node, reason }))
+            .apply_and_read(Command::DrainNode(DrainNode {
+                node,
+                reason,
+                deadline,
+            }))
             .await?;
         self.service.node(&state, node)
     }
@@ -86,6 +117,39 @@ impl Service {
             .ok_or_else(|| Error::not_found(format!("node {id}")))?;
         Ok(convert::node::node(state, node, self.store().leader()))
     }
+}
+
+/// The new values by key; `None` removes a label.
+fn label_changes(request: LabelRequest) -> Result<BTreeMap<String, Option<String>>, Error> {
+    let set = request.set.into_iter();
+    let set = set.map(|(key, value)| ("set", key, Some(value)));
+    let remove = request.remove.into_iter().map(|key| ("remove", key, None));
+    if let Some((field, _)) = [("set", set.len()), ("remove", remove.len())]
+        .into_iter()
+        .find(|(_, count)| *count > LABELS_MAX)
+    {
+        let message = format!("at most {LABELS_MAX} labels");
+        return Err(Error::invalid(field, message, "use fewer labels"));
+    }
+    let mut changes = BTreeMap::new();
+    for (field, key, value) in set.chain(remove) {
+        let shown: String = key.chars().take(NAME_BYTES_MAX).collect();
+        if !is_valid_label(&key, value.as_deref().unwrap_or_default()) {
+            let hint = format!(
+                "for a key or value, use at most {NAME_BYTES_MAX} letters, digits, `.`, `_` and `-`"
+            );
+            return Err(Error::invalid(
+                field,
+                format!("the label `{shown}` is not valid"),
+                hint,
+            ));
+        }
+        if changes.insert(key, value).flatten().is_some() {
+            let message = format!("the label `{shown}` is also set");
+            return Err(Error::invalid(field, message, "either set or remove it"));
+        }
+    }
+    Ok(changes)
 }
 
 /// Finds a node by name or ID.

@@ -47,7 +47,8 @@ impl Caller {
         }
     }
 
-    async fn finished_parents(
+    /// What the state machine needs of the finished parents of these jobs.
+    pub(super) async fn finished_parents(
         &self,
         specs: &[JobSpec],
     ) -> Result<BTreeMap<JobId, FinishedParent>, Error> {

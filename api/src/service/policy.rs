@@ -1,9 +1,13 @@
 //! The cluster-wide policy.
 
+use api_types::license::{License, LicenseList};
 use api_types::notification::NotificationPolicy;
 use api_types::policy::{Policy, Timeouts};
+use api_types::project::AccessList;
+use model::State;
 use model::account::Role;
 use model::command::Command;
+use model::scheduler_policy::PolicyKind;
 
 use super::caller::Caller;
 use super::convert;
@@ -19,15 +23,40 @@ impl Caller {
         if let Some(job_policy) = response.jobs.as_mut().filter(|_| !self.can_view_all()) {
             for access_list in [
                 &mut job_policy.bridge_access,
+                &mut job_policy.host_network_access,
                 &mut job_policy.root_access,
                 &mut job_policy.publish_access,
             ] {
-                access_list.users.retain(|user| *user == self.name().0);
-                let projects = &mut access_list.projects;
-                projects.retain(|project| self.can_submit(&state, project));
+                self.retain_own(&state, access_list);
+            }
+        }
+        if let Some(scheduler) = response.scheduler.as_mut().filter(|_| !self.can_view_all()) {
+            (scheduler.user_priorities).retain(|user, _| *user == self.name().0);
+            if let PolicyKind::Exec(_) = state.policy().scheduler.kind {
+                scheduler.policy = Some("exec".into());
             }
         }
         Ok(response)
+    }
+
+    /// Removes other users, and projects that are not the caller's, from an access list.
+    pub(super) fn retain_own(&self, state: &State, access: &mut AccessList) {
+        access.users.retain(|user| *user == self.name().0);
+        (access.projects).retain(|project| self.can_submit(state, project));
+    }
+
+    /// Lists the licenses of the cluster, and how many are in use.
+    pub(crate) fn list_licenses(&self) -> Result<LicenseList, Error> {
+        let state = self.read()?;
+        let licenses = state.policy().jobs.licenses.iter();
+        let licenses = licenses.map(|(name, total)| License {
+            name: name.clone(),
+            total: *total,
+            used: state.licenses_in_use(name),
+        });
+        Ok(LicenseList {
+            items: licenses.collect(),
+        })
     }
 
     /// Updates the cluster policy. For administrators.
@@ -36,7 +65,15 @@ impl Caller {
             .jobs
             .map(convert::policy::job_policy_from_api)
             .transpose()?;
+        let scheduler = request
+            .scheduler
+            .map(convert::scheduler_policy::policy_from_api);
+        let scheduler = scheduler.transpose()?.map(Box::new);
         let mut caller = self.clone();
+        if let Some(scheduler) = scheduler {
+            caller.apply(Command::SetSchedulerPolicy(scheduler)).await?;
+            caller.precondition = None;
+        }
         if let Some(policy) = request.notifications {
             caller.set_notification_policy(policy).await?;
             caller.precondition = None;

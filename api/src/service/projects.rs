@@ -105,7 +105,7 @@ impl Caller {
         Ok(convert::quota::quota_status(&state, &subject))
     }
 
-    /// Resets the core-hours and GiB-hours that a project has used. For administrators.
+    /// Resets the core-hours, GiB-hours and fair share usage of a project. For administrators.
     pub(crate) async fn reset_project_usage(&self, name: String) -> Result<(), Error> {
         self.apply(Command::ResetUsage(QuotaSubject::Project(name)))
             .await

@@ -7,6 +7,7 @@ use api_types::job_request::{BatchSubmitRequest, BatchSubmitResponse, JobRequest
 use api_types::problem::FieldError;
 use model::command::{Command, IdempotencyKey, ObjectKind, Rejection, Reply, SubmitJobs};
 use model::limits::{NAME_BYTES_MAX, SUBMIT_BATCH_MAX, SUBMIT_CONDITIONS_MAX};
+use model::project::DEFAULT;
 use model::spec::JobSpec;
 use model::{Millis, State, Timestamp};
 use serde::Serialize;
@@ -24,6 +25,12 @@ const BATCH_RANGES_MAX: usize = 100_000;
 /// Maximum of [`JobRequest::begin_delay_seconds`]: ten years.
 const BEGIN_DELAY_SECONDS_MAX: u64 = 3_650 * 86_400;
 
+/// The fields of a request that a rejection may refer to.
+pub(super) struct ErrorFields {
+    references: References,
+    licenses: String,
+}
+
 impl Caller {
     /// Submits a job.
     ///
@@ -35,10 +42,8 @@ impl Caller {
         request: JobRequest,
     ) -> Result<SubmitResponse, Error> {
         let key = idempotency_key(key, "job", &request)?;
-        let spec = to_spec(request, "", self.service.now()).map_err(Error::invalid_fields)?;
+        let spec = self.single_spec(request)?;
         let (name, specs) = (spec.name.clone(), vec![spec]);
-        let no_prefix: fn(usize) -> String = |_| String::new();
-        check_sizes(&specs, no_prefix)?;
         let submission = self.submit_specs(key, specs, no_prefix).await?;
         Ok(SubmitResponse {
             id: submission.first,
@@ -54,8 +59,9 @@ impl Caller {
         batch: BatchSubmitRequest,
     ) -> Result<BatchSubmitResponse, Error> {
         let large = batch.jobs.len() >= LARGE_BATCH_JOBS;
-        let now = self.service.now();
-        let (key, specs) = blocking::run_if(large, move || prepare(key, batch, now)).await??;
+        let (state, now) = (self.service.state(), self.service.now());
+        let convert = move || prepare(key, batch, (&state, now));
+        let (key, specs) = blocking::run_if(large, convert).await??;
         self.submit_specs(key, specs, prefix).await
     }
 
@@ -65,14 +71,8 @@ impl Caller {
         specs: Vec<JobSpec>,
         prefix: fn(usize) -> String,
     ) -> Result<BatchSubmitResponse, Error> {
-        let references = references(&specs, prefix);
-        let licenses = licenses_field(&self.service.state(), &specs, prefix);
-        let command = SubmitJobs {
-            by: self.name().clone(),
-            key,
-            specs,
-            finished_parents: BTreeMap::new(),
-        };
+        let fields = ErrorFields::new(&self.service.state(), &specs, prefix);
+        let command = self.submission(key, specs);
         let committed = match command
             .specs
             .iter()
@@ -81,7 +81,43 @@ impl Caller {
             true => Box::pin(self.propose_with_parents(command)).await?,
             false => self.propose(Command::SubmitJobs(command)).await?,
         };
-        match committed.reply {
+        fields.response(committed.reply)
+    }
+
+    /// Validates and converts the request for one job.
+    pub(super) fn single_spec(&self, request: JobRequest) -> Result<JobSpec, Error> {
+        let spec = to_spec(request, "", (&self.service.state(), self.service.now()));
+        let spec = spec.map_err(Error::invalid_fields)?;
+        check_sizes(std::slice::from_ref(&spec), no_prefix)?;
+        Ok(spec)
+    }
+
+    /// The command that submits jobs, without their finished parents.
+    pub(super) fn submission(
+        &self,
+        key: Option<IdempotencyKey>,
+        specs: Vec<JobSpec>,
+    ) -> SubmitJobs {
+        SubmitJobs {
+            by: self.name().clone(),
+            key,
+            specs,
+            finished_parents: BTreeMap::new(),
+        }
+    }
+}
+
+impl ErrorFields {
+    pub(super) fn new(state: &State, specs: &[JobSpec], prefix: fn(usize) -> String) -> Self {
+        ErrorFields {
+            references: references(specs, prefix),
+            licenses: licenses_field(state, specs, prefix),
+        }
+    }
+
+    /// Converts the reply to a submission.
+    pub(super) fn response(self, reply: Reply) -> Result<BatchSubmitResponse, Error> {
+        match reply {
             Reply::Submitted {
                 first,
                 count,
@@ -93,9 +129,9 @@ impl Caller {
             }),
             Reply::Rejected(Rejection::Invalid { field, message }) if field == "licenses" => {
                 let hint = "see GET /api/v1/policy (`goctl admin policy show`) for the licenses";
-                Err(Error::invalid(licenses, message, hint))
+                Err(Error::invalid(self.licenses, message, hint))
             }
-            Reply::Rejected(rejection) => Err(rejected(rejection, &references)),
+            Reply::Rejected(rejection) => Err(rejected(rejection, &self.references)),
             Reply::Done
             | Reply::Cancelled(_)
             | Reply::Planned { .. }
@@ -110,7 +146,7 @@ impl Caller {
 fn prepare(
     key: Option<String>,
     batch: BatchSubmitRequest,
-    now: Timestamp,
+    received: (&State, Timestamp),
 ) -> Result<(Option<IdempotencyKey>, Vec<JobSpec>), Error> {
     let key = idempotency_key(key, "batch", &batch)?;
     if batch.jobs.is_empty() || batch.jobs.len() > SUBMIT_BATCH_MAX {
@@ -120,7 +156,7 @@ fn prepare(
     let (mut specs, mut invalid_fields) = (Vec::with_capacity(batch.jobs.len()), Vec::new());
     let mut ranges = 0;
     for (index, request) in batch.jobs.into_iter().enumerate() {
-        match to_spec(request, &prefix(index), now) {
+        match to_spec(request, &prefix(index), received) {
             Ok(spec) => {
                 ranges += spec.array.as_ref().map_or(0, |array| array.range_count());
                 specs.push(spec);
@@ -146,8 +182,12 @@ fn prepare(
 fn to_spec(
     mut request: JobRequest,
     prefix: &str,
-    now: Timestamp,
+    (state, now): (&State, Timestamp),
 ) -> Result<JobSpec, Vec<FieldError>> {
+    let queue = state.queue(request.queue.as_deref().unwrap_or(DEFAULT));
+    if queue.is_some_and(|queue| queue.preemptible) {
+        request.requeue.get_or_insert(true);
+    }
     if let Some(delay) = request.begin_delay_seconds {
         if delay > BEGIN_DELAY_SECONDS_MAX || request.begin_at.is_some() {
             return Err(vec![FieldError {
@@ -159,6 +199,11 @@ fn to_spec(
         request.begin_at = Some(convert::time(now.plus(Millis::seconds(delay))));
     }
     convert::request::spec(request, prefix)
+}
+
+/// The prefix of the fields of a job that is not in a batch.
+pub(super) fn no_prefix(_index: usize) -> String {
+    String::new()
 }
 
 fn prefix(index: usize) -> String {
@@ -196,7 +241,7 @@ fn check_sizes(specs: &[JobSpec], prefix: fn(usize) -> String) -> Result<(), Err
 
 /// The field of the first job that requests more licenses than the cluster has.
 fn licenses_field(state: &State, specs: &[JobSpec], prefix: fn(usize) -> String) -> String {
-    let is_missing = |spec: &JobSpec| state.missing_license(spec, |_| 0).is_some();
+    let is_missing = |spec: &JobSpec| state.missing_licenses(spec, |_| 0).next().is_some();
     let job = specs.iter().position(is_missing).map(prefix);
     format!("{}licenses", job.unwrap_or_default())
 }

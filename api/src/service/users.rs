@@ -170,7 +170,7 @@ impl Caller {
         Ok(convert::quota::quota_status(&state, &subject))
     }
 
-    /// Resets the core-hours and GiB-hours that a user has used. For administrators.
+    /// Resets the core-hours, GiB-hours and fair share usage of a user. For administrators.
     pub(crate) async fn reset_user_usage(&self, name: String) -> Result<(), Error> {
         let subject = QuotaSubject::User(UserName(name));
         self.apply(Command::ResetUsage(subject)).await

@@ -1,6 +1,6 @@
-//! Conditional requests (RFC 9110, section 13) for projects, queues, volumes, accounts, identity
-//! providers and the policy. `GET` returns the version as `ETag`; `PUT` and `DELETE` with
-//! `If-Match` fail if the object has changed since.
+//! Conditional requests (RFC 9110, section 13) for projects, queues, reservations, volumes,
+//! accounts, identity providers and the policy. `GET` returns the version as `ETag`; `PUT` and
+//! `DELETE` with `If-Match` fail if the object has changed since.
 //!
 //! The version is a hash of the stored record. `apply` compares the record itself, so of two
 //! concurrent changes one fails.
@@ -66,6 +66,7 @@ fn record_of(path: &str) -> Option<RecordKey> {
         ["policy"] => RecordKey::Policy,
         ["projects", name] => RecordKey::Project(name.into()),
         ["queues", name] => RecordKey::Queue(name.into()),
+        ["reservations", name] => RecordKey::Reservation(name.into()),
         ["volumes", name] => RecordKey::Volume(name.into()),
         ["identity-providers", name] => RecordKey::IdentityProvider(name.into()),
         ["users", name] | ["users", name, "quota"] => RecordKey::User(name.into()),

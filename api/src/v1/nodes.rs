@@ -1,14 +1,14 @@
-//! Nodes: list, show, drain, resume and remove them.
+//! Nodes: list, show, label, drain, resume and remove them.
 
-use api_types::node::{DrainRequest, Node, NodeList};
+use api_types::node::{DrainRequest, LabelRequest, Node, NodeList};
 use axum::http::StatusCode;
 
-use super::extract::{OptionalJson, PathName};
+use super::extract::{Json, OptionalJson, PathName};
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
-/// List all nodes.
+/// List all nodes, and the alarms of the cluster.
 #[utoipa::path(
     get, path = "/nodes", tag = "nodes",
     responses((status = 200, body = NodeList, headers(("GoDocker-Index" = u64)))),
@@ -30,7 +30,25 @@ pub(crate) async fn show_node(
     Ok(axum::Json(caller.show_node(&name)?))
 }
 
-/// Drain a node: schedule no new jobs on it. Running jobs continue. For operators.
+/// Set and remove labels of a node. Running jobs continue. For operators.
+#[utoipa::path(
+    post, path = "/nodes/{node}/labels", tag = "nodes",
+    params(("node" = String, Path, description = "Node name or ID")),
+    request_body = LabelRequest,
+    responses((status = 200, body = Node)),
+)]
+pub(crate) async fn label_node(
+    caller: Caller,
+    PathName(name): PathName,
+    Json(request): Json<LabelRequest>,
+) -> Result<axum::Json<Node>, Error> {
+    Ok(axum::Json(caller.label_node(name, request).await?))
+}
+
+/// Drain a node: schedule no new jobs on it. For operators.
+///
+/// Running jobs continue until the deadline, if there is one. The request replaces the reason and
+/// the deadline of an earlier one.
 #[utoipa::path(
     post, path = "/nodes/{node}/drain", tag = "nodes",
     params(("node" = String, Path, description = "Node name or ID")),

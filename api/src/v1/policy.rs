@@ -1,5 +1,6 @@
 //! The cluster-wide policy.
 
+use api_types::license::LicenseList;
 use api_types::policy::Policy;
 
 use super::extract::Json;
@@ -24,4 +25,12 @@ pub(crate) async fn put_policy(
     Json(request): Json<Policy>,
 ) -> Result<axum::Json<Policy>, Error> {
     Ok(axum::Json(caller.put_policy(request).await?))
+}
+
+/// List the licenses of the cluster, and how many are in use.
+#[utoipa::path(
+    get, path = "/licenses", tag = "policy", responses((status = 200, body = LicenseList)),
+)]
+pub(crate) async fn list_licenses(caller: Caller) -> Result<axum::Json<LicenseList>, Error> {
+    Ok(axum::Json(caller.list_licenses()?))
 }

@@ -108,7 +108,7 @@ pub(crate) async fn project_quota(
     Ok(axum::Json(caller.project_quota(&name)?))
 }
 
-/// Reset the core-hours and GiB-hours that a project has used. For administrators.
+/// Reset the core-hours, GiB-hours and fair share usage of a project. For administrators.
 #[utoipa::path(
     delete, path = "/projects/{name}/quota/usage", tag = "projects",
     params(("name" = String, Path, description = "Project name")),

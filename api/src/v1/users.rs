@@ -111,7 +111,7 @@ pub(crate) async fn remove_quota(
     Ok(axum::Json(caller.remove_quota(name).await?))
 }
 
-/// Reset the core-hours and GiB-hours that a user has used. For administrators.
+/// Reset the core-hours, GiB-hours and fair share usage of a user. For administrators.
 #[utoipa::path(
     delete, path = "/users/{name}/quota/usage", tag = "users",
     params(("name" = String, Path, description = "User name")),

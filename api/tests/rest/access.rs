@@ -30,7 +30,7 @@ enum Access {
 use Access::{Admins, Operators, Public, Users};
 
 /// Alice has the pending job 1 and the finished job 2, bob the pending jobs 3 and 4.
-const ROWS: [Row; 85] = [
+const ROWS: [Row; 97] = [
     ("GET", "/cluster", "/cluster", "", Public),
     ("GET", "/livez", "/livez", "", Public),
     ("GET", "/readyz", "/readyz", "", Public),
@@ -61,6 +61,24 @@ const ROWS: [Row; 85] = [
     ("POST", "/jobs:suspend", "/jobs:suspend", IDS, Users),
     ("GET", "/jobs/{id}", "/jobs/1", "", Users),
     ("GET", "/jobs/{id}", "/jobs/3", "", Operators),
+    ("GET", "/jobs/{id}/why", "/jobs/1/why", "", Users),
+    ("GET", "/jobs/{id}/why", "/jobs/3/why", "", Operators),
+    ("GET", "/jobs/{id}/priority", "/jobs/6/priority", "", Users),
+    (
+        "POST",
+        "/jobs:check",
+        "/jobs:check",
+        r#"{"argv":["true"]}"#,
+        Users,
+    ),
+    ("GET", "/fairshare", "/fairshare", "", Users),
+    (
+        "GET",
+        "/fairshare",
+        "/fairshare?project=secret",
+        "",
+        Operators,
+    ),
     ("GET", "/jobs/{id}/wait", "/jobs/2/wait", "", Users),
     ("GET", "/jobs/{id}/logs", "/jobs/2/logs", "", Users),
     ("GET", "/jobs/{id}/files", "/jobs/2/files", "", Users),
@@ -106,6 +124,30 @@ const ROWS: [Row; 85] = [
         "",
         Operators,
     ),
+    (
+        "POST",
+        "/nodes/{node}/labels",
+        "/nodes/n1/labels",
+        "{}",
+        Operators,
+    ),
+    (
+        "PUT",
+        "/reservations/{name}",
+        "/reservations/r",
+        r#"{"all_nodes":true,"duration_seconds":60}"#,
+        Operators,
+    ),
+    ("GET", "/reservations", "/reservations", "", Users),
+    ("GET", "/reservations/{name}", "/reservations/r", "", Users),
+    (
+        "DELETE",
+        "/reservations/{name}",
+        "/reservations/r",
+        "",
+        Operators,
+    ),
+    ("GET", "/licenses", "/licenses", "", Users),
     ("DELETE", "/nodes/{node}", "/nodes/n2", "", Admins),
     ("GET", "/volumes", "/volumes", "", Users),
     (
@@ -407,6 +449,8 @@ async fn job_of_another_user_is_not_found() {
         ("PUT", "/files/content?path=work/a"),
         ("DELETE", "/files/content?path=work/a"),
         ("GET", "/usage"),
+        ("GET", "/why"),
+        ("GET", "/priority"),
         ("POST", "/cancel"),
     ];
     for (method, suffix) in tested {

@@ -59,6 +59,9 @@ fn valid_bodies() -> Vec<(&'static str, &'static str, Value)> {
         "heartbeat_ms": 1000, "suspect_after_ms": 15000, "lease_ms": 60000,
         "lease_margin_ms": 15000,
     });
+    let labels = json!({"set": {"a": "b"}, "remove": ["c"]});
+    let reserve = json!({"selector": ["!c"], "duration_seconds": 60, "access": {"users": ["bob"]}});
+    let scheduler = json!({"policy": "fifo", "half_life_seconds": 60});
     vec![
         ("POST", "/jobs", job.clone()),
         ("POST", "/jobs", json!({"argv": ["true"], "cpu": 0.1})),
@@ -74,6 +77,9 @@ fn valid_bodies() -> Vec<(&'static str, &'static str, Value)> {
             json!({"reason": "r", "grace_period_seconds": 1}),
         ),
         ("POST", "/nodes/n1/drain", json!({"reason": "r"})),
+        ("POST", "/nodes/n1/labels", labels),
+        ("PUT", "/reservations/r", reserve),
+        ("PUT", "/policy", json!({ "scheduler": scheduler })),
         ("PUT", "/raft/members/head1", json!({"raft_role": "voter"})),
         ("POST", "/raft/transfer", json!({"to": "head1"})),
         ("PUT", "/policy", json!({ "timeouts": timeouts })),

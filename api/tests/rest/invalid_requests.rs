@@ -1,5 +1,6 @@
-//! Table-driven tests of invalid requests: `invalid_requests.txt`, and `privileged_jobs.txt` with
-//! jobs that ask for more privileges than allowed. One paragraph is one case.
+//! Table-driven tests of invalid requests: `invalid_requests.txt`, `invalid_scheduling.txt`, and
+//! `privileged_jobs.txt` with jobs that ask for more privileges than allowed. One paragraph is one
+//! case.
 //!
 //! Each case must return the expected code and field with a hint, leave the state unchanged, and
 //! leave the server responsive.
@@ -14,8 +15,9 @@ use model::store::ReplicatedStore;
 
 use crate::support::{NOW, TestHead, request};
 
-const TABLES: [&str; 2] = [
+const TABLES: [&str; 3] = [
     include_str!("invalid_requests.txt"),
+    include_str!("invalid_scheduling.txt"),
     include_str!("privileged_jobs.txt"),
 ];
 

@@ -77,7 +77,7 @@ fn check_labels(labels: &str, line: &str) {
     while !rest.is_empty() {
         let (name, tail) = rest.split_once("=\"").unwrap();
         let known = [
-            "state", "queue", "head", "method", "route", "status", "le", "version",
+            "state", "queue", "head", "method", "route", "status", "le", "version", "alarm",
         ];
         assert!(
             known.contains(&name),
@@ -112,7 +112,7 @@ fn check_buckets(samples: &BTreeMap<String, f64>) {
     }
 }
 
-async fn metrics(head: &TestHead) -> BTreeMap<String, f64> {
+pub async fn metrics(head: &TestHead) -> BTreeMap<String, f64> {
     let response = head.request("op", "GET", "/metrics", "").await;
     response.expect_status(200);
     let kind = response.header("content-type");

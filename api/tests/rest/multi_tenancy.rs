@@ -230,6 +230,36 @@ async fn policy_for_images_root_and_network_is_enforced() {
 }
 
 #[tokio::test]
+async fn host_network_has_its_own_access_list() {
+    let head = TestHead::new().await;
+    let everyone = json!({"everyone": true});
+    let mut policy = json!({"jobs": {
+        "default_network": "bridge", "host_network_access": {"users": ["alice"]},
+        "bridge_access": everyone, "root_access": everyone, "publish_access": everyone,
+    }});
+    put(&head, "/policy", &policy).await;
+    let host = json!({"network": "host"});
+    (submit(&head, "bob", host.clone()).await).problem(403, "FORBIDDEN");
+    submit(&head, "alice", host).await.expect(201);
+    for (field, options) in [
+        ("network", json!({"network": "host", "run_as_root": true})),
+        ("ports", json!({"network": "host", "ports": [80]})),
+    ] {
+        let rejected = submit(&head, "alice", options).await;
+        let rejected = rejected.problem(422, "INVALID");
+        assert_eq!(rejected.field.as_deref(), Some(field));
+    }
+    let shown = head.request("bob", "GET", "/policy", "").await.expect(200);
+    assert!(!shown.to_string().contains("alice"), "{shown}");
+
+    policy["jobs"]["default_network"] = json!("host");
+    let body = policy.to_string();
+    let rejected = head.request("admin", "PUT", "/policy", &body).await;
+    let field = rejected.problem(422, "INVALID").field;
+    assert_eq!(field.as_deref(), Some("jobs.default_network"));
+}
+
+#[tokio::test]
 async fn token_is_limited_to_its_scopes_and_can_be_rotated() {
     let head = TestHead::new().await;
     let body = json!({"scopes": ["read"], "label": "robot"}).to_string();

@@ -337,6 +337,7 @@ impl TestHead {
         let placement = Placement {
             task: job.task(),
             node: self.node,
+            deadline: None,
         };
         let plan = CommitPlan {
             placements: vec![placement],

@@ -1,5 +1,7 @@
 //! Jobs, their attempts and their resource usage.
 
+mod state;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -7,6 +9,8 @@ use utoipa::ToSchema;
 
 use crate::job_request::JobRequest;
 use crate::notification::DeliveryFailure;
+
+pub use state::{JobState, ReasonCode};
 
 /// A job, or one task of an array.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
@@ -43,9 +47,10 @@ pub struct Job {
     /// Container image. Empty if the job runs without a container.
     #[serde(default)]
     pub image: String,
-    /// Requested CPU cores.
+    /// Requested CPU cores. While an exclusive task is on a node: all of that node.
     pub cpu: f64,
-    /// Requested memory in bytes. For a task that is retried, it may have grown.
+    /// Requested memory in bytes. For a task that is retried, it may have grown. An exclusive task
+    /// gets all memory of its node.
     pub memory_bytes: u64,
     /// Requested GPUs. Absent if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -79,7 +84,7 @@ pub struct Job {
     /// True if the kernel's OOM killer killed a process of the last attempt.
     #[serde(default)]
     pub oom_killed: bool,
-    /// Why the job is pending or suspended, or why its state is unknown, as text.
+    /// Why the job is pending, suspended or stopping, or why its state is unknown, as text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Why the job is pending, as a code for programs.
@@ -159,6 +164,9 @@ pub struct ArrayStatus {
     /// One entry for each state that has tasks. In lists, all unfinished tasks count as `pending`,
     /// `running` or `suspended`.
     pub states: Vec<TaskGroup>,
+    /// The nodes on which a gang last started, by index of the task. Absent in lists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<String>,
 }
 
 /// The tasks of an array that are in one state.
@@ -171,161 +179,6 @@ pub struct TaskGroup {
     /// Their indices, for example `7,47,90-99`. Absent in lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub indices: Option<String>,
-}
-
-/// State of a job or task. The first seven states are active, the others are final.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum JobState {
-    /// Waiting to be scheduled.
-    Pending,
-    /// Not scheduled until it is released.
-    Held,
-    /// Assigned to a node, not running yet.
-    Starting,
-    /// Running.
-    Running,
-    /// Its processes are frozen until it is resumed.
-    Suspended,
-    /// Being cancelled or requeued; the container has not stopped yet.
-    Stopping,
-    /// The node is down, so it is not known whether the job still runs.
-    Unknown,
-    /// Exited with code 0.
-    Succeeded,
-    /// Exited with another code, or was terminated by a signal.
-    Failed,
-    /// Cancelled on request.
-    Cancelled,
-    /// Stopped at its time limit.
-    TimedOut,
-    /// Failed after the kernel's OOM killer killed one of its processes.
-    OutOfMemory,
-    /// The container image could not be pulled.
-    ImagePullFailed,
-    /// The program could not be started.
-    StartFailed,
-    /// The node or its container engine failed, not the job.
-    SystemError,
-    /// The node went down, and the job may not be requeued.
-    NodeFailed,
-    /// Never started, because it would have exceeded a quota.
-    QuotaExceeded,
-    /// Stopped because it exceeded its output limit.
-    OutputLimitExceeded,
-    /// Stopped because it exceeded the disk limit of its job directory.
-    DiskLimitExceeded,
-    /// Never started, because its dependency can no longer be satisfied.
-    DependencyFailed,
-    /// Never started, because an input could not be fetched.
-    InputFailed,
-    /// Exited with code 0, but an output could not be copied.
-    OutputFailed,
-    /// Stopped because a user requeued the job. Only attempts have this state.
-    Requeued,
-}
-
-impl JobState {
-    /// Every state of a job or task, active ones first.
-    pub const ALL: [JobState; 22] = [
-        JobState::Pending,
-        JobState::Held,
-        JobState::Starting,
-        JobState::Running,
-        JobState::Suspended,
-        JobState::Stopping,
-        JobState::Unknown,
-        JobState::Succeeded,
-        JobState::Failed,
-        JobState::Cancelled,
-        JobState::TimedOut,
-        JobState::OutOfMemory,
-        JobState::ImagePullFailed,
-        JobState::StartFailed,
-        JobState::SystemError,
-        JobState::NodeFailed,
-        JobState::QuotaExceeded,
-        JobState::OutputLimitExceeded,
-        JobState::DiskLimitExceeded,
-        JobState::DependencyFailed,
-        JobState::InputFailed,
-        JobState::OutputFailed,
-    ];
-
-    /// Name of the state in JSON.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            JobState::Pending => "pending",
-            JobState::Held => "held",
-            JobState::Starting => "starting",
-            JobState::Running => "running",
-            JobState::Suspended => "suspended",
-            JobState::Stopping => "stopping",
-            JobState::Unknown => "unknown",
-            JobState::Succeeded => "succeeded",
-            JobState::Failed => "failed",
-            JobState::Cancelled => "cancelled",
-            JobState::TimedOut => "timed_out",
-            JobState::OutOfMemory => "out_of_memory",
-            JobState::ImagePullFailed => "image_pull_failed",
-            JobState::StartFailed => "start_failed",
-            JobState::SystemError => "system_error",
-            JobState::NodeFailed => "node_failed",
-            JobState::QuotaExceeded => "quota_exceeded",
-            JobState::OutputLimitExceeded => "output_limit_exceeded",
-            JobState::DiskLimitExceeded => "disk_limit_exceeded",
-            JobState::DependencyFailed => "dependency_failed",
-            JobState::InputFailed => "input_failed",
-            JobState::OutputFailed => "output_failed",
-            JobState::Requeued => "requeued",
-        }
-    }
-
-    /// Parses the name of a state in JSON.
-    pub fn from_name(name: &str) -> Option<JobState> {
-        JobState::ALL
-            .into_iter()
-            .find(|state| state.as_str() == name)
-    }
-
-    /// True if the state is final.
-    pub fn is_finished(self) -> bool {
-        self >= JobState::Succeeded
-    }
-}
-
-/// Why a pending job has not started. Later versions may add codes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
-pub enum ReasonCode {
-    /// Every node that is large enough is busy.
-    Resources,
-    /// Jobs with a higher priority are scheduled first.
-    Priority,
-    /// The job waits for other jobs.
-    Dependency,
-    /// The job is held, or the array is suspended.
-    Held,
-    /// The begin time, or the end of the delay of an `after` condition, has not been reached.
-    BeginTime,
-    /// The array runs as many tasks at once as it may.
-    ArrayLimit,
-    /// A quota of the user, project or queue is used up.
-    Quota,
-    /// Other jobs use the licenses that the job requests.
-    Licenses,
-    /// The queue starts no jobs.
-    QueueStopped,
-    /// The nodes that could run the job are down or drained.
-    NodesUnavailable,
-    /// The job requests more than any node has, or more than its quotas allow. It cannot start.
-    Unsatisfiable,
-    /// The owner may no longer run the job: the account is disabled, or access was revoked.
-    Denied,
-    /// The last attempt failed. The job waits before the next attempt.
-    Backoff,
-    /// A code that this client does not know.
-    #[serde(other)]
-    Other,
 }
 
 /// A cancellation request. It cannot be withdrawn.
@@ -452,42 +305,4 @@ pub struct JobPage {
     /// the owner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub active_total: Option<u64>,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn state_names_match_their_json() {
-        for state in JobState::ALL {
-            let json = serde_json::to_string(&state).unwrap();
-            assert_eq!(json, format!("\"{}\"", state.as_str()));
-            assert_eq!(JobState::from_name(state.as_str()), Some(state));
-        }
-        assert_eq!(JobState::from_name("done"), None);
-    }
-
-    #[test]
-    fn active_states_are_not_final() {
-        let finished: Vec<_> = JobState::ALL
-            .into_iter()
-            .filter(|s| s.is_finished())
-            .collect();
-        let active = [
-            "pending",
-            "held",
-            "starting",
-            "running",
-            "suspended",
-            "stopping",
-            "unknown",
-        ];
-        assert_eq!(finished.len(), JobState::ALL.len() - active.len());
-        assert!(
-            active
-                .iter()
-                .all(|name| !JobState::from_name(name).unwrap().is_finished())
-        );
-    }
 }

@@ -55,6 +55,23 @@ pub struct JobRequest {
     /// Number of licenses of each name that a task uses.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub licenses: BTreeMap<String, u32>,
+    /// Labels that a node must match, all of them: `ssd`, `!ssd`, `arch=arm64|amd64`, `rack!=r1`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub constraints: Vec<String>,
+    /// Labels in the same form. Of the nodes with room, one that matches the most is used.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub preferences: Vec<String>,
+    /// Give each task a whole node, and charge for it. `cpu` and `memory_bytes` are then the
+    /// minimum size of the node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exclusive: bool,
+    /// Which of several nodes with room gets a task. Default: set by the cluster policy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement: Option<Placement>,
+    /// Run a gang: one task on each of this many nodes, all started together. The job becomes an
+    /// array with indices from 0, and the requested resources are those of each task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nodes: Option<u32>,
     /// Time limit in seconds, after which the job is stopped. Default: the queue's, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_limit_seconds: Option<u64>,
@@ -64,8 +81,8 @@ pub struct JobRequest {
     /// Signal that announces the time limit, for example `USR1@60`: SIGUSR1, 60 seconds before it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signal: Option<String>,
-    /// Requeue the job if its node goes down, once the node has certainly stopped it. Default:
-    /// `false`, unless `retry` has the cause `node`.
+    /// Requeue the job if it is preempted, or if its node goes down and has certainly stopped it.
+    /// Default: `false`, unless the queue is preemptible or `retry` has the cause `node`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requeue: Option<bool>,
     /// How often each task is retried, and optionally after which failures: `3` or
@@ -121,7 +138,7 @@ pub struct JobRequest {
     /// Files to copy to volumes when the job ends, with the same placeholders.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outputs: Vec<Output>,
-    /// Lowers the priority of the job by this number, from 0 to 10000, so that other jobs start
+    /// Points to subtract from the priority of the job, from 0 to 10000, so that other jobs start
     /// first. Default: 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nice: Option<i64>,
@@ -185,6 +202,18 @@ pub enum Network {
     None,
     /// Bridge network of the container engine.
     Bridge,
+    /// Network of the node, in which the tasks of a job on several nodes reach each other.
+    Host,
+}
+
+/// Which of several nodes with room gets a task.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Placement {
+    /// The fullest, which keeps other nodes free for large jobs.
+    Pack,
+    /// The one with the smallest part of its CPUs in use.
+    Spread,
 }
 
 /// Default CPU cores of a job.

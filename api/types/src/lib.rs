@@ -11,9 +11,11 @@ pub mod job;
 pub mod job_request;
 pub mod job_update;
 pub mod notification;
+pub mod priority;
 pub mod query;
 pub mod results;
 pub mod staging;
+pub mod why;
 
 pub mod event;
 pub mod file;
@@ -31,7 +33,10 @@ pub mod audit;
 pub mod cluster;
 pub mod identity_provider;
 pub mod join_token;
+pub mod license;
 pub mod policy;
+pub mod reservation;
+pub mod scheduler_policy;
 pub mod secret;
 pub mod volume;
 

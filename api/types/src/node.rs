@@ -1,5 +1,7 @@
 //! Nodes of the cluster.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -24,6 +26,13 @@ pub struct Node {
     /// Why the node is drained. Absent if it is not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain_reason: Option<String>,
+    /// Time at which the attempts of the drained node are preempted. Absent if they run to their
+    /// end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drain_deadline: Option<String>,
+    /// Labels that operators have set. A value may be empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
     /// Desired Raft role, as set by an administrator.
     pub raft_role: DesiredRaftRole,
     /// True if the node is the leader, as far as the responding head knows.
@@ -123,6 +132,21 @@ pub enum DesiredRaftRole {
 pub struct NodeList {
     /// All nodes, ordered by ID.
     pub items: Vec<Node>,
+    /// Active alarms of the cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alarms: Vec<Alarm>,
+}
+
+/// A condition of the cluster that needs an administrator. The leader raises and clears it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct Alarm {
+    /// Name of the alarm, for example `scheduler_plugin`.
+    pub name: String,
+    /// Time at which it was raised.
+    pub since: String,
+    /// What is wrong. Only operators see it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
 }
 
 /// Request body of `POST /nodes/{node}/drain`.
@@ -131,6 +155,22 @@ pub struct NodeList {
 pub struct DrainRequest {
     /// Reason, visible to all users.
     pub reason: String,
+    /// Time at which attempts that are still on the node are preempted. If absent, they run to
+    /// their end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deadline: Option<String>,
+}
+
+/// Request body of `POST /nodes/{node}/labels`. Other labels stay unchanged.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LabelRequest {
+    /// Labels to add or replace. A value may be empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub set: BTreeMap<String, String>,
+    /// Keys of labels to remove.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remove: Vec<String>,
 }
 
 /// Request body of `PUT /raft/members/{node}`.

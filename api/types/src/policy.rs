@@ -8,6 +8,7 @@ use utoipa::ToSchema;
 use crate::job_request::Network;
 use crate::notification::NotificationPolicy;
 use crate::project::{AccessList, Quota};
+use crate::scheduler_policy::SchedulerPolicy;
 
 /// Cluster-wide policy.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -19,6 +20,9 @@ pub struct Policy {
     /// Policy for jobs. Unchanged if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jobs: Option<JobPolicy>,
+    /// Settings of the scheduler. Unchanged if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scheduler: Option<SchedulerPolicy>,
     /// Policy for mail and webhooks. Unchanged if absent. Only administrators see it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notifications: Option<NotificationPolicy>,
@@ -60,7 +64,7 @@ pub struct JobPolicy {
     /// never. Default: 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain_after_failures: Option<u32>,
-    /// Network of jobs that request none.
+    /// Network of jobs that request none: `none` or `bridge`.
     #[serde(default)]
     pub default_network: Network,
     /// Number of licenses of each name that the jobs of the cluster may use at once.
@@ -69,6 +73,9 @@ pub struct JobPolicy {
     /// Who may use the `bridge` network, if it is not the default.
     #[serde(default)]
     pub bridge_access: AccessList,
+    /// Who may use the `host` network.
+    #[serde(default)]
+    pub host_network_access: AccessList,
     /// Who may run jobs as root inside the container.
     #[serde(default)]
     pub root_access: AccessList,

@@ -117,8 +117,11 @@ pub struct Project {
     pub jobs_shared: bool,
     /// True if the project accepts no new jobs.
     pub closed: bool,
-    /// Priority from 0 to 100. Pending jobs of projects with a higher priority are scheduled first.
+    /// Priority from 0 to 100. A factor of the priority of its jobs.
     pub priority: u8,
+    /// Weight in fair share, relative to other projects.
+    #[serde(default)]
+    pub shares: u32,
     /// Quota of the project.
     pub quota: Quota,
 }
@@ -153,10 +156,12 @@ pub struct ProjectRequest {
     /// Reject new jobs.
     #[serde(default)]
     pub closed: bool,
-    /// Priority from 0 to 100. Pending jobs of projects with a higher priority are scheduled first.
-    /// Default: 50.
+    /// Priority from 0 to 100. A factor of the priority of its jobs. Default: 50.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<u8>,
+    /// Weight in fair share, relative to other projects; 1 to 1000000. Default: 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shares: Option<u32>,
     /// Quota of the project.
     #[serde(default)]
     pub quota: Quota,
@@ -207,6 +212,12 @@ pub struct QueueRequest {
     /// Start no jobs.
     #[serde(default)]
     pub stopped: bool,
+    /// Priority from 0 to 100. A factor of the priority of its jobs. Default: 50.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub priority: Option<u8>,
+    /// Stop its attempts when jobs of a queue with a higher priority need their resources.
+    #[serde(default)]
+    pub preemptible: bool,
     /// Maximum time limit of a job, in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_time_limit_seconds: Option<u64>,

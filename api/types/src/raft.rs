@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::node::DesiredRaftRole;
+use crate::node::{Alarm, DesiredRaftRole};
 
 /// Response of `GET /raft`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -39,6 +39,9 @@ pub struct RaftStatus {
     pub missing_segments: u64,
     /// Members of the Raft group, ordered by ID.
     pub members: Vec<Member>,
+    /// Active alarms of the cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alarms: Vec<Alarm>,
 }
 
 /// A member of the Raft group.

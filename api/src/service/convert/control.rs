@@ -13,13 +13,13 @@ pub(super) fn with_control(job: Job, spec: &JobSpec, attempt: &Attempt, now: Tim
     let Some(control) = &attempt.control else {
         return job;
     };
-    let reason = match (attempt.requeued_by(), attempt.suspension()) {
-        (Some(user), _) if job.cancel.is_none() => Some(format!("requeued by {user}")),
+    let reason = match (attempt.stop(), attempt.suspension()) {
+        (Some(stop), _) if job.cancel.is_none() => Some(stop.reason.to_string()),
         _ if job.state == JobState::Stopping => None,
         (_, None) => None,
         (_, Some(suspension)) if suspension.resuming => Some(format!(
             "resumes when {} cpu are free on its node",
-            spec.resources.cpu
+            attempt.whole_node.unwrap_or(spec.resources).cpu
         )),
         (_, Some(suspension)) => Some(match (suspension.frozen_at, suspension.max_length) {
             (None, _) => format!("being suspended by {}", suspension.by),

@@ -75,7 +75,9 @@ pub(crate) fn from_active(
         .finished_attempts
         .iter()
         .map(|result| finished_attempt(task.id, result));
-    converted.memory_bytes = job.resources_of(Some(task)).memory.0;
+    let resources = job.resources_of(Some(task));
+    (converted.cpu, converted.memory_bytes) = (cpu(resources.cpu), resources.memory.0);
+    converted.gpus = Some(resources.gpus).filter(|gpus| *gpus > 0);
     let current = task
         .attempt()
         .map(|attempt| current_attempt(state, task.id, attempt, &converted));
@@ -165,6 +167,7 @@ fn with_attempts(
         signal: last.signal,
         oom_killed: last.oom_killed,
         message: job.message.or(last.message),
+        cpu: cpu(last_result.cpu_limit),
         memory_bytes: last.memory_bytes,
         usage: last.usage,
         result: result.filter(serde_json::Value::is_object),
@@ -194,12 +197,8 @@ fn with_array(
         let unsuccessful = unsuccessful.map(|(state, tasks)| (state, tasks.clone()));
         super::array::groups(spec, unsuccessful.chain(unfinished).collect())
     } else {
-        let unfinished = active.into_iter().flat_map(|(state, job)| {
-            let suspended = job.tasks.iter().filter(|(index, task)| {
-                task.attempt().is_some_and(|it| it.suspension().is_some())
-                    && state.task_state(job, **index) == ActiveState::Suspended
-            });
-            let suspended = suspended.count() as u64;
+        let unfinished = active.into_iter().flat_map(|(_, job)| {
+            let suspended = u64::from(job.control_totals().frozen);
             [
                 (JobState::Pending, job.pending_count()),
                 (
@@ -221,6 +220,10 @@ fn with_array(
             count: spec.tasks().len(),
             max_running: array.max_running.map(u32::from),
             states,
+            hosts: match view {
+                View::Full => array.hosts.iter().map(|host| host.name.clone()).collect(),
+                View::Minimal | View::Basic => Vec::new(),
+            },
         }),
         started_at: array.started_at.map(time),
         exit_code,
@@ -412,6 +415,7 @@ pub(crate) fn job_state(job_state: Outcome) -> JobState {
         Outcome::DependencyFailed => JobState::DependencyFailed,
         Outcome::InputFailed => JobState::InputFailed,
         Outcome::OutputFailed => JobState::OutputFailed,
+        Outcome::Preempted => JobState::Preempted,
         Outcome::Requeued => JobState::Requeued,
     }
 }
@@ -441,6 +445,7 @@ pub(crate) fn state_from_api(state: JobState) -> Result<ActiveState, Outcome> {
         JobState::DependencyFailed => Err(Outcome::DependencyFailed),
         JobState::InputFailed => Err(Outcome::InputFailed),
         JobState::OutputFailed => Err(Outcome::OutputFailed),
+        JobState::Preempted => Err(Outcome::Preempted),
         JobState::Requeued => Err(Outcome::Requeued),
     }
 }

@@ -1,4 +1,4 @@
-//! Converts nodes and the status of the Raft group.
+//! Converts nodes, alarms and the status of the Raft group.
 
 use api_types::node as api;
 use api_types::raft::{Member, RaftStatus, StateHash};
@@ -21,6 +21,8 @@ pub(crate) fn node(state: &State, node: &Node, leader: Option<NodeId>) -> api::N
         schedulable: node.is_schedulable(),
         status_reason: state.node_condition(node.id).map(Into::into),
         drain_reason: node.drain_reason.clone(),
+        drain_deadline: node.drain_deadline.map(time),
+        labels: node.labels.clone(),
         raft_role: raft_role(node.raft_role),
         leader: leader == Some(node.id),
         runtime: match node.info.runtime {
@@ -43,6 +45,16 @@ pub(crate) fn node(state: &State, node: &Node, leader: Option<NodeId>) -> api::N
         api_addr: node.info.api_addr.clone(),
         joined_at: time(node.joined_at),
     }
+}
+
+/// Converts the active alarms. Only operators may see their messages.
+pub(crate) fn alarms(state: &State, show_messages: bool) -> Vec<api::Alarm> {
+    let alarms = state.alarms().map(|alarm| api::Alarm {
+        name: alarm.name.clone(),
+        since: time(alarm.since),
+        message: show_messages.then(|| alarm.message.clone()),
+    });
+    alarms.collect()
 }
 
 fn gpus(state: &State, node: &Node) -> Vec<api::Gpu> {
@@ -127,6 +139,7 @@ pub(crate) fn raft(state: &State, status: &backend::RaftStatus) -> RaftStatus {
         history_bytes: status.history_bytes,
         missing_segments: status.missing_segments,
         members: members.collect(),
+        alarms: alarms(state, true),
     }
 }
 

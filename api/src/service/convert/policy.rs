@@ -24,6 +24,7 @@ pub(crate) fn policy(policy: &Policy) -> api::Policy {
             lease_margin_ms: timeouts.lease_margin.0,
         }),
         jobs: Some(job_policy(&policy.jobs)),
+        scheduler: Some(super::scheduler_policy::policy(&policy.scheduler)),
         notifications: Some(super::notification::policy(&policy.notifications)),
         history: Some(api::Retention {
             max_age_seconds: policy.retention.max_age.map(|age| age.0 / 1000),
@@ -59,6 +60,7 @@ fn job_policy(job_policy: &JobPolicy) -> api::JobPolicy {
         default_network: network(job_policy.default_network),
         licenses: job_policy.licenses.clone(),
         bridge_access: access_list(&job_policy.bridge_access),
+        host_network_access: access_list(&job_policy.host_network_access),
         root_access: access_list(&job_policy.root_access),
         root_volumes: root_volumes(job_policy.root_volumes),
         image_rules: job_policy
@@ -97,6 +99,7 @@ pub(crate) fn job_policy_from_api(request: api::JobPolicy) -> Result<JobPolicy, 
         default_network: network_from_api(request.default_network),
         licenses: request.licenses,
         bridge_access: access_list_from_api(request.bridge_access),
+        host_network_access: access_list_from_api(request.host_network_access),
         root_access: access_list_from_api(request.root_access),
         root_volumes: root_volumes_from_api(request.root_volumes),
         image_rules: rules.collect(),

@@ -2,6 +2,7 @@
 
 use api_types::project as api;
 use model::account::UserName;
+use model::limits::PRIORITY_DEFAULT;
 use model::project::{AccessList, Project, Queue};
 use model::{Bytes, Millis, State};
 
@@ -23,6 +24,7 @@ pub(crate) fn project(project: &Project) -> api::Project {
         jobs_shared: project.jobs_shared,
         closed: project.closed,
         priority: project.priority,
+        shares: project.shares,
         quota: quota(&project.quota),
     }
 }
@@ -53,6 +55,7 @@ pub(crate) fn project_from_api(
         jobs_shared: request.jobs_shared,
         closed: request.closed,
         priority: request.priority.unwrap_or(defaults.priority),
+        shares: request.shares.unwrap_or(defaults.shares),
         quota: quota_from_api(&request.quota, "quota.")?,
         created_at: defaults.created_at,
     })
@@ -68,6 +71,8 @@ pub(crate) fn queue(state: &State, queue: &Queue, show_access: bool) -> api::Que
             access: show_access.then(|| access_list(&queue.access)),
             closed: !queue.enabled,
             stopped: !queue.started,
+            priority: Some(queue.priority),
+            preemptible: queue.preemptible,
             max_time_limit_seconds: queue.max_time_limit.map(seconds),
             default_time_limit_seconds: queue.default_time_limit.map(seconds),
             max_cpu: queue.max_cpu.map(cpu),
@@ -95,6 +100,8 @@ pub(crate) fn queue_from_api(name: String, request: api::QueueRequest) -> Result
             .map_or_else(AccessList::everyone, access_list_from_api),
         enabled: !request.closed,
         started: !request.stopped,
+        priority: request.priority.unwrap_or(PRIORITY_DEFAULT),
+        preemptible: request.preemptible,
         max_time_limit: request.max_time_limit_seconds.map(Millis::seconds),
         default_time_limit: request.default_time_limit_seconds.map(Millis::seconds),
         max_cpu,

@@ -13,14 +13,20 @@ pub(super) fn code(state: &State, job: &Job, reason: &PendingReason) -> ReasonCo
         PendingReason::Dependency(_) => ReasonCode::Dependency,
         PendingReason::BeginTime(_) => ReasonCode::BeginTime,
         PendingReason::ArrayLimit(_) => ReasonCode::ArrayLimit,
-        PendingReason::Backoff { .. } | PendingReason::TooManyRequeued => ReasonCode::Backoff,
+        PendingReason::Backoff { .. }
+        | PendingReason::TooManyRequeued
+        | PendingReason::GangRestart => ReasonCode::Backoff,
         PendingReason::Blocked(blocked) => blocked_code(blocked),
         PendingReason::NodesUnavailable { .. } => ReasonCode::NodesUnavailable,
-        PendingReason::WrongRuntime { .. } | PendingReason::MissingGpus { .. } => {
-            no_node_code(state, job, &job.spec.resources)
-        }
+        PendingReason::WrongRuntime { .. }
+        | PendingReason::MissingLabel(_)
+        | PendingReason::MissingGpus { .. }
+        | PendingReason::TooFewNodes { .. } => no_node_code(state, job, &job.spec.resources),
         PendingReason::Unsatisfiable { requested, .. } => no_node_code(state, job, requested),
-        PendingReason::Resources { .. } => ReasonCode::Resources,
+        PendingReason::NodesTooLarge(true) => ReasonCode::Unsatisfiable,
+        PendingReason::NodesTooLarge(false) => ReasonCode::Quota,
+        PendingReason::Reservation(_) => ReasonCode::Reservation,
+        PendingReason::Resources(_) | PendingReason::Preempting(_) => ReasonCode::Resources,
         PendingReason::Priority => ReasonCode::Priority,
     }
 }
@@ -38,10 +44,13 @@ fn blocked_code(blocked: &BlockedReason) -> ReasonCode {
     }
 }
 
-/// The code for a request that no ready node can run. It depends on the nodes that are not ready.
+/// The code for a request that too few ready nodes can run. It depends on the other nodes.
 fn no_node_code(state: &State, job: &Job, requested: &Resources) -> ReasonCode {
-    let mut nodes = state.nodes();
-    match nodes.any(|node| node.can_run(&job.spec, requested)) {
+    let nodes = state
+        .nodes()
+        .filter(|node| node.can_run(&job.spec, requested));
+    let needed = job.spec.width() as usize;
+    match nodes.take(needed).count() == needed {
         true => ReasonCode::NodesUnavailable,
         false => ReasonCode::Unsatisfiable,
     }

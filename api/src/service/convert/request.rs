@@ -13,7 +13,7 @@ use model::project::DEFAULT;
 use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
 use model::{Bytes, MilliCpus, Millis, Resources, image};
 
-use super::{array, convert_enum, notification, parse_time, retry, staging, time};
+use super::{array, convert_enum, notification, parse_time, placement, retry, staging, time};
 
 /// Maximum nice value of a job.
 pub(crate) const NICE_MAX: u16 = 10_000;
@@ -89,8 +89,8 @@ pub(crate) fn spec(mut request: JobRequest, prefix: &str) -> Result<JobSpec, Vec
     }
 }
 
-/// Converts the fields that say which tasks a job has, when they may start, and how they are warned
-/// of their end.
+/// Converts the fields that say which tasks a job has, when and where they may start, and how they
+/// are warned of their end.
 fn scheduling(request: &mut JobRequest) -> Result<JobSpec, FieldError> {
     let dependency = request.dependency.as_deref().map(str::parse).transpose();
     let dependency = dependency.map_err(|message: String| {
@@ -116,6 +116,7 @@ fn scheduling(request: &mut JobRequest) -> Result<JobSpec, FieldError> {
     let mut spec = JobSpec {
         array: array::spec(request)?.map(Arc::new),
         dependency: dependency.map(Arc::new),
+        placement: placement::spec(request)?,
         begin_at,
         hold: request.hold,
         warning_signal: signal?,
@@ -227,6 +228,7 @@ pub(crate) fn request(spec: &JobSpec) -> JobRequest {
     };
     let array = spec.array.as_deref().map(array::request);
     let rest = retry::to_request(spec, array.unwrap_or_default());
+    let rest = placement::with_request(rest, spec.placement());
     JobRequest {
         name: Some(spec.name.clone()),
         tags: spec.tags.clone(),
@@ -360,7 +362,7 @@ fn secret(secret: api::SecretRef) -> SecretRef {
 
 convert_enum! {
     network, network_from_api: Network => api::Network,
-    [None, Bridge]
+    [None, Bridge, Host]
 }
 
 /// Converts the name of a field of the job specification to its name in the API.
@@ -386,101 +388,4 @@ fn field_error(prefix: &str, field: &str, message: &str, hint: &str) -> FieldErr
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn name_of(request: JobRequest) -> String {
-        spec(request, "").map(|spec| spec.name).unwrap_or_default()
-    }
-
-    #[test]
-    fn default_name_comes_from_the_program() {
-        let script = Some("#!/bin/bash\n#GO --cpu 2\n\n  /usr/bin/bwa mem x\n".into());
-        assert_eq!(
-            name_of(JobRequest {
-                script,
-                ..JobRequest::default()
-            }),
-            "bwa"
-        );
-        let argv = vec!["/bin/sleep".into(), "1".into()];
-        assert_eq!(
-            name_of(JobRequest {
-                argv,
-                ..JobRequest::default()
-            }),
-            "sleep"
-        );
-        let image = Some("registry.lab/tools/samtools:1.2".into());
-        assert_eq!(
-            name_of(JobRequest {
-                image,
-                ..JobRequest::default()
-            }),
-            "samtools:1.2"
-        );
-        let argv = vec!["é".repeat(200)];
-        assert!(
-            name_of(JobRequest {
-                argv,
-                ..JobRequest::default()
-            })
-            .len()
-                <= NAME_BYTES_MAX
-        );
-    }
-
-    #[test]
-    fn specification_converts_back_to_the_same_request() {
-        let original = JobRequest {
-            image: Some("debian:12".into()),
-            script: Some("#!/bin/sh\ntrue\n".into()),
-            args: vec!["a b".into()],
-            env: [("A".into(), "1".into())].into(),
-            cpu: Some(0.25),
-            time_limit_seconds: Some(60),
-            nice: Some(100),
-            array: Some("1:10:4%2".into()),
-            only_tasks: Some("2-9".into()),
-            dependency: Some("afterok:3:2".into()),
-            begin_at: Some("2027-01-01T00:00:00Z".into()),
-            ..JobRequest::default()
-        };
-        let converted = spec(original, "").unwrap();
-        assert_eq!(converted.resources.cpu, MilliCpus(250));
-        assert_eq!(converted.nice, 100);
-        assert_eq!(spec(request(&converted), ""), Ok(converted));
-    }
-
-    #[test]
-    fn nice_can_only_lower_the_priority() {
-        assert_eq!(
-            [None, Some(0), Some(10_000)].map(nice),
-            [Some(0), Some(0), Some(10_000)]
-        );
-        for wrong in [-1, 10_001, 65_536, i64::MIN, i64::MAX] {
-            let request = JobRequest {
-                argv: vec!["true".into()],
-                nice: Some(wrong),
-                ..JobRequest::default()
-            };
-            let errors = spec(request, "jobs[3].").unwrap_err();
-            let expected = field_error(
-                "jobs[3].",
-                "nice",
-                "must be 0 to 10000",
-                "use a number in this range: priorities can only be lowered",
-            );
-            assert_eq!(errors, [expected], "{wrong}");
-        }
-    }
-
-    #[test]
-    fn cpu_is_rounded_to_thousandths() {
-        assert_eq!(milli_cpus(1.5), Some(MilliCpus(1500)));
-        assert_eq!(milli_cpus(0.1), Some(MilliCpus(100)));
-        assert_eq!(milli_cpus(-0.1), None);
-        assert_eq!(milli_cpus(f64::NAN), None);
-        assert_eq!(milli_cpus(f64::INFINITY), None);
-    }
-}
+mod tests;
