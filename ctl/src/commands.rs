@@ -14,13 +14,17 @@ pub mod show;
 pub mod update;
 pub mod wait;
 pub mod watch;
+pub mod why;
 
 pub mod admin;
 pub mod events;
+pub mod licenses;
 pub mod nodes;
+pub mod reservations;
 pub mod volumes;
 
 pub mod access_list;
+pub mod fairshare;
 pub mod project;
 pub mod queue;
 pub mod quota;
@@ -36,6 +40,7 @@ pub mod secret;
 pub mod token;
 
 pub mod about;
+pub mod simulate;
 
 use crate::args::Command;
 use crate::error::CliError;
@@ -62,6 +67,7 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::Requeue(args) => update::control(session, &args, "requeue", "requeuing").await,
         Command::Ps(args) => ps::ps(session, args).await,
         Command::Show(args) => show::show(session, &args).await,
+        Command::Why(args) => why::why(session, &args).await,
         Command::Logs(args) => {
             let client = session.client()?;
             Box::pin(client.with_timeout(logs::logs(session, &args))).await
@@ -71,6 +77,8 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
             Box::pin(client.with_timeout(files::run(session, args))).await
         }
         Command::Nodes(args) => nodes::nodes(session, &args).await,
+        Command::Reservations { name } => reservations::run(session, name.as_deref()).await,
+        Command::Licenses => licenses::list(session).await,
         Command::Volumes => volumes::list(session).await,
         Command::Events(args) => events::events(session, &args).await,
         Command::Projects => project::list(session).await,
@@ -79,6 +87,7 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::Queue(args) => queue::run(session, args).await,
         Command::Quota(args) => quota::quota(session, &args).await,
         Command::Usage(args) => usage::run(session, args).await,
+        Command::Fairshare(args) => fairshare::fairshare(session, args).await,
         Command::Eff(args) => eff::efficiency(session, &args).await,
         Command::Admin(args) => admin::run(session, args).await,
         Command::Login(args) => Box::pin(login::login(session, &args)).await,
@@ -90,6 +99,7 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::Secret(args) => secret::run(session, args.action).await,
         Command::Context(args) => context::context(session, args),
         Command::Config(args) => context::config(session, &args),
+        Command::Simulate(args) => Box::pin(simulate::simulate(session, &args)).await,
         Command::Completions { shell } => about::completions(shell),
         Command::Man { dir } => about::man(session, &dir),
         Command::Version => about::version(session).await,

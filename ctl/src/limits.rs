@@ -106,6 +106,10 @@ pub const EVENTS_HISTORY_DEFAULT: u64 = 1_000;
 pub const EVENTS_DOCUMENT_MAX: usize = 100_000;
 /// Number of recently finished jobs that the selector `last` considers.
 pub const RECENT_FINISHED_MAX: u32 = 500;
+/// Maximum number of jobs that `simulate` replays.
+pub const SIMULATED_JOBS_MAX: u32 = 2_000_000;
+/// Maximum number of nodes that `simulate` creates.
+pub const SIMULATED_NODES_MAX: u32 = 10_000;
 /// Exit code of a failure of goctl in a command that propagates the exit code of a job.
 pub const EXIT_CLI_ERROR: u8 = 125;
 /// Exit code of `wait` if at least one of several jobs did not succeed.

@@ -71,6 +71,30 @@ pub fn positive_seconds(text: &str) -> Result<u64, String> {
     }
 }
 
+/// Parses a duration with a unit to whole seconds.
+pub fn seconds_with_unit(text: &str) -> Result<u64, String> {
+    match lacks_unit(text) {
+        true => Err(format!("`{text}` has no unit: use 90m or 4h")),
+        false => seconds(text),
+    }
+}
+
+/// True for durations such as `10` and `18:00`, which are easily meant as something else.
+fn lacks_unit(text: &str) -> bool {
+    millis(text).is_ok() && !text.contains(|c: char| c.is_ascii_alphabetic())
+}
+
+/// Parses a percentage greater than 0.
+pub fn percent(text: &str) -> Result<u16, String> {
+    let percent = text.parse::<u16>().ok().filter(|percent| *percent > 0);
+    percent.ok_or_else(|| {
+        format!(
+            "must be a whole percentage from 1 to {}: use 90 for 90%",
+            u16::MAX
+        )
+    })
+}
+
 /// Parses `[Dd]H:MM:SS` or `M:SS` to milliseconds.
 fn clock(text: &str) -> Option<u64> {
     let (days, rest) = match text.split_once(['d', '-']) {
@@ -184,6 +208,42 @@ pub fn parse_time(text: &str, now: Timestamp, zone: &TimeZone) -> Result<Timesta
         .or_else(|_| text.parse::<Date>().map(DateTime::from));
     let zoned = civil.and_then(|civil| civil.to_zoned_datetime(zone.clone()));
     zoned.map(|zoned| zoned.timestamp()).map_err(|_| invalid())
+}
+
+/// Parses a time like [`parse_time`], but counts durations forward: `now`, `2h`, `+2h`, `now+2h`.
+/// A duration needs a unit.
+pub fn future_time(text: &str, now: Timestamp, zone: &TimeZone) -> Result<Timestamp, String> {
+    let invalid = || format!("`{text}` is not a time: use now, +2h, 2026-11-01T12:00 or RFC 3339");
+    let delay = text.strip_prefix("now+").or(text.strip_prefix('+'));
+    let delay = delay.unwrap_or(text);
+    if lacks_unit(delay) {
+        return Err(format!(
+            "`{text}` is ambiguous: use a date with a time, such as 2026-11-01T18:00, or a \
+             duration with a unit, such as +10m"
+        ));
+    }
+    match millis(delay) {
+        Ok(length) => {
+            let length = std::time::Duration::from_millis(length);
+            now.checked_add(length).map_err(|_| invalid())
+        }
+        Err(_) if text == "now" => Ok(now),
+        Err(_) if text.starts_with('-') => Err(invalid()),
+        Err(_) => parse_time(text, now, zone).map_err(|_| invalid()),
+    }
+}
+
+/// Parses a change of a label as `kubectl label` does: `KEY=VALUE`, `KEY`, or `KEY-` to remove it.
+pub fn label(text: &str) -> Result<(String, Option<String>), String> {
+    let (key, value) = match (text.split_once('='), text.strip_suffix('-')) {
+        (Some((key, value)), _) => (key, Some(value.into())),
+        (None, Some(key)) => (key, None),
+        (None, None) => (text, Some(String::new())),
+    };
+    match key {
+        "" => Err("use KEY=VALUE or KEY, or KEY- to remove a label".into()),
+        key => Ok((key.into(), value)),
+    }
 }
 
 /// Parses a volume mount: `NAME` or `NAME/SUB/PATH`, with `:ro` for read-only.

@@ -100,12 +100,33 @@ impl Session {
     /// # Errors
     /// Returns a usage error if the time is invalid.
     pub fn timestamp(&self, option: &str, text: Option<&str>) -> Result<Option<String>, CliError> {
+        self.timestamp_with(parse::parse_time, option, text)
+    }
+
+    /// Like [`Session::timestamp`], but a duration counts forward from now.
+    ///
+    /// # Errors
+    /// Returns a usage error if the time is invalid.
+    pub fn future_timestamp(
+        &self,
+        option: &str,
+        text: Option<&str>,
+    ) -> Result<Option<String>, CliError> {
+        self.timestamp_with(parse::future_time, option, text)
+    }
+
+    fn timestamp_with(
+        &self,
+        parse: fn(&str, jiff::Timestamp, &TimeZone) -> Result<jiff::Timestamp, String>,
+        option: &str,
+        text: Option<&str>,
+    ) -> Result<Option<String>, CliError> {
         let view = self.output.view;
         let zone = match view.utc {
             true => TimeZone::UTC,
             false => TimeZone::system(),
         };
-        let at = text.map(|text| parse::parse_time(text, view.now, &zone));
+        let at = text.map(|text| parse(text, view.now, &zone));
         let at = at.transpose();
         at.map(|at| at.map(|at| at.to_string()))
             .map_err(|message| CliError::usage(message).field(option))

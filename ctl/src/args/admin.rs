@@ -4,6 +4,8 @@ pub mod identity_provider;
 pub mod notifications;
 pub mod policy;
 pub mod project;
+pub mod reservation;
+pub mod scheduler;
 
 use std::path::PathBuf;
 
@@ -26,9 +28,12 @@ pub enum Admin {
     /// Manage the heads, the members of the Raft cluster
     #[command(subcommand, visible_alias = "heads")]
     Head(Head),
-    /// Drain, undrain and remove nodes
+    /// Label, drain, undrain and remove nodes
     #[command(subcommand)]
     Node(Node),
+    /// Manage reservations of nodes, and maintenance windows
+    #[command(subcommand)]
+    Reservation(reservation::Reservation),
     /// Manage join tokens, which allow nodes to join the cluster
     #[command(subcommand)]
     JoinToken(JoinToken),
@@ -50,7 +55,7 @@ pub enum Admin {
     /// Manage limits of users
     #[command(subcommand)]
     Quota(project::Quota),
-    /// Manage the cluster policy: default limits, networks, root, images, output, timeouts
+    /// Manage the cluster policy: scheduler, default limits, networks, root, images, timeouts
     Policy(policy::Policy),
     /// Manage the policy for notifications: mail server, allowed addresses, webhooks
     #[command(subcommand)]
@@ -109,7 +114,15 @@ pub enum Head {
 /// `goctl admin node …`.
 #[derive(Subcommand, Debug)]
 pub enum Node {
-    /// Stop scheduling jobs on a node; running jobs continue
+    /// Set or remove labels of a node, which jobs can require or prefer
+    Label {
+        /// Name or ID of the node
+        node: String,
+        /// KEY=VALUE or KEY sets a label, KEY- removes it
+        #[arg(required = true, value_name = "LABEL", value_parser = parse::label)]
+        labels: Vec<(String, Option<String>)>,
+    },
+    /// Stop scheduling jobs on a node; running jobs continue, until the deadline if there is one
     Drain {
         /// Name or ID of the node
         node: String,
@@ -121,6 +134,9 @@ pub enum Node {
             hide_default_value = true
         )]
         reason: String,
+        /// Preempt the jobs that still run at this time, for example now, 2h or 2027-03-01T08:00
+        #[arg(long, value_name = "TIME")]
+        deadline: Option<String>,
     },
     /// Schedule jobs on a node again
     #[command(visible_alias = "resume")]

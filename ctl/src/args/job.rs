@@ -13,6 +13,7 @@ use jiff::tz::TimeZone;
 
 use super::gpus_and_licenses::GpusAndLicenses;
 use super::notify::NotifyOptions;
+use super::placement::PlacementOptions;
 use super::retry::RetryOptions;
 use crate::error::CliError;
 use crate::parse::enums::{network, pull};
@@ -35,9 +36,12 @@ pub struct Submit {
     /// Wait until the job finishes, and exit with its exit code
     #[arg(long, conflicts_with = "dry_run")]
     pub wait: bool,
-    /// Print the job request without submitting it
+    /// Print the job request without contacting the cluster
     #[arg(long)]
     pub dry_run: bool,
+    /// Ask the cluster whether it would accept the job and when it would start; submit nothing
+    #[arg(long, conflicts_with_all = ["wait", "dry_run", "batch", "idempotency_key"])]
+    pub check: bool,
     /// Submit all jobs in the list `jobs` of this file, or none; `afterok:@0` names its first job.
     /// A `script` of one word is a file beside it. Job options apply to every job
     #[arg(long, value_name = "FILE")]
@@ -159,6 +163,9 @@ pub struct JobOptions {
     /// GPUs and licenses.
     #[command(flatten)]
     pub gpus_and_licenses: GpusAndLicenses,
+    /// Labels, whole nodes and gangs.
+    #[command(flatten)]
+    pub placement: PlacementOptions,
     /// Time limit, for example 90s, 2h or 1h30m [default: none]
     #[arg(long = "time", value_name = "TIME", value_parser = or_none(parse::positive_seconds))]
     pub time_limit_seconds: Option<Update<u64>>,
@@ -195,7 +202,7 @@ pub struct JobOptions {
         value_parser = NonEmptyStringValueParser::new()
     )]
     pub queue: Option<String>,
-    /// Connect the container to a network: none, bridge [default: set by the administrators]
+    /// Connect the container to a network: none, bridge, host [default: set by the administrators]
     #[arg(long, value_name = "MODE", hide_possible_values = true, value_parser = network())]
     pub network: Option<Network>,
     /// Run as root in the container, if permitted
@@ -225,7 +232,7 @@ pub struct JobOptions {
     #[arg(long = "output", value_name = "PATH:VOLUME/PATH")]
     #[arg(value_parser = clearable(parse::staging::output))]
     pub outputs: Vec<Update<Output>>,
-    /// Lower the priority of the job by 0 to 10000, so that other jobs start first [default: 0]
+    /// Subtract 0 to 10000 points from the priority, so that other jobs start first [default: 0]
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     pub nice: Option<i64>,
     /// Notifications.
@@ -267,13 +274,14 @@ pub struct Begin {
     delay_seconds: Option<u64>,
 }
 
-/// Whether the job is requeued if its node goes down. The last option given applies.
+/// Whether the job is requeued if it is preempted or its node goes down. The last option applies.
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub struct Requeue {
-    /// Requeue the job if its node goes down; only for jobs that may run more than once
+    /// Requeue the job if it is preempted or its node goes down; only for jobs that may run more
+    /// than once (default in preemptible queues)
     #[arg(long, overrides_with = "no_requeue")]
     pub requeue: bool,
-    /// Never requeue the job; wait for its node to return (default)
+    /// Never requeue the job; wait for its node to return (default in other queues)
     #[arg(long, overrides_with = "requeue")]
     pub no_requeue: bool,
 }
@@ -310,6 +318,7 @@ impl JobOptions {
         self.apply_scheduling(request)?;
         self.retry.apply(request);
         self.gpus_and_licenses.apply(request);
+        self.placement.apply(request);
         for (name, value) in self.env {
             let value = value.or_else(|| variables.get(&name).cloned());
             let value = value.ok_or_else(|| {

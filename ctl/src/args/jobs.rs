@@ -257,7 +257,7 @@ pub struct Update {
     /// Time limit, also of running tasks, for example 2h
     #[arg(long, value_name = "TIME", value_parser = parse::positive_seconds)]
     pub time: Option<u64>,
-    /// Lower the priority by 0 to 10000
+    /// Subtract 0 to 10000 points from the priority
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     pub nice: Option<i64>,
     /// Move jobs that have not started to this queue

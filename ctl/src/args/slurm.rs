@@ -3,14 +3,24 @@
 use clap::error::ErrorKind;
 
 /// Options of `sbatch` and the hint for each.
-const HINTS: [(&[&str], &str); 7] = [
+const HINTS: [(&[&str], &str); 11] = [
     (&["-c"], "use --cpu COUNT"),
     (&["-J"], "use --name NAME or -n NAME"),
     (&["-A", "--account"], "use --project NAME"),
     (
-        &["-N", "--nodes", "--ntasks", "--ntasks-per-node"],
-        "jobs run on a single node: use --cpu COUNT",
+        &["--ntasks", "--ntasks-per-node"],
+        "a job has one task on each node: use --cpu COUNT, and --nodes COUNT for several nodes",
     ),
+    (
+        &["-w", "--nodelist", "-x", "--exclude"],
+        "choose nodes by their labels: use --constraint LABEL",
+    ),
+    (&["--test-only"], "use goctl submit --check"),
+    (
+        &["--reservation"],
+        "reservations apply by themselves to their users and projects: see goctl reservations",
+    ),
+    (&["--qos"], "use --queue NAME"),
     (&["-G", "--gres"], "use --gpus COUNT or --gpus COUNT:MODEL"),
     (
         &["--mem-per-cpu"],
@@ -40,5 +50,20 @@ pub(super) fn hint(kind: ErrorKind, option: &str, text: &str) -> Option<&'static
         }
         // clap's kinds are non-exhaustive.
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reservations_need_no_option() {
+        let hint = hint(
+            ErrorKind::UnknownArgument,
+            "--reservation",
+            "Usage: goctl submit",
+        );
+        assert!(hint.is_some_and(|hint| hint.contains("apply by themselves")));
     }
 }

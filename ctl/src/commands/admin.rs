@@ -9,6 +9,8 @@ pub mod policy;
 pub mod project;
 pub mod quota;
 pub mod raft;
+pub mod reservation;
+mod scheduler;
 pub mod user;
 pub mod volume;
 
@@ -30,6 +32,7 @@ pub async fn run(session: &Session, args: Admin) -> Result<(), CliError> {
         Admin::Raft(args) => raft::run(session, args).await,
         Admin::Head(args) => node::head(session, args).await,
         Admin::Node(args) => node::node(session, args).await,
+        Admin::Reservation(args) => reservation::run(session, args).await,
         Admin::JoinToken(args) => join_token::run(session, args).await,
         Admin::User(args) => user::run(session, args).await,
         Admin::Volume(args) => volume::run(session, args).await,

@@ -1,6 +1,6 @@
 //! `nodes`: list the nodes of the cluster, or show the details of one.
 
-use api_types::node::{Amount, DesiredRaftRole, Node, NodeList, NodeRole, NodeStatus};
+use api_types::node::{Alarm, Amount, DesiredRaftRole, Node, NodeList, NodeRole, NodeStatus};
 
 use crate::args::jobs::Nodes;
 use crate::client::{Request, percent_encode};
@@ -17,7 +17,11 @@ pub async fn nodes(session: &Session, args: &Nodes) -> Result<(), CliError> {
     let client = session.client()?;
     if args.nodes.is_empty() {
         let list: NodeList = client.request_json(&Request::get("/nodes")).await?;
-        return print(session, &list.items);
+        print(session, &list.items)?;
+        for it in &list.alarms {
+            session.output.status(&alarm(it, &session.output.view));
+        }
+        return Ok(());
     }
     let mut selected = Vec::new();
     for name in &args.nodes {
@@ -47,7 +51,46 @@ pub fn print(session: &Session, nodes: &[Node]) -> Result<(), CliError> {
     })
     .csv("gpus_allocated", |node, _| node.allocated.gpus.to_string())
     .csv("gpus", |node, _| node.gpus.len().to_string());
-    session.output.list(nodes, &columns(gpu))
+    let mut columns = columns(gpu);
+    columns.extend(optional_columns(nodes));
+    session.output.list(nodes, &columns)
+}
+
+/// Formats an alarm of the cluster as one line.
+pub fn alarm(alarm: &Alarm, view: &View) -> String {
+    let since = format::clock(&alarm.since, view);
+    let message = alarm
+        .message
+        .as_deref()
+        .unwrap_or("operators see the cause");
+    format::sanitize(&format!("alarm {} since {since}: {message}", alarm.name))
+}
+
+/// Columns that are shown by default only if a node has a value for them.
+fn optional_columns(nodes: &[Node]) -> [Column<Node>; 2] {
+    let priority = |has_value: fn(&Node) -> bool| match nodes.iter().any(has_value) {
+        true => ColumnPriority::Normal,
+        false => ColumnPriority::Wide,
+    };
+    let deadlines = priority(|node| node.drain_deadline.is_some());
+    let labelled = priority(|node| !node.labels.is_empty());
+    [
+        Column::left("deadline", deadlines, |node: &Node, view| {
+            let deadline = node.drain_deadline.as_deref();
+            deadline.map_or_else(String::new, |at| format::format_time(at, view))
+        })
+        .csv_name("drain_deadline"),
+        Column::left("labels", labelled, |node, _| labels(node)),
+    ]
+}
+
+/// Formats the labels of a node: `rack=r1,ssd`.
+pub fn labels(node: &Node) -> String {
+    let labels = node.labels.iter().map(|(key, value)| match value.as_str() {
+        "" => key.clone(),
+        value => format!("{key}={value}"),
+    });
+    format::sanitize(&labels.collect::<Vec<_>>().join(","))
 }
 
 fn columns(gpu: Column<Node>) -> Vec<Column<Node>> {
@@ -220,6 +263,13 @@ fn page(node: &Node, view: &View) -> String {
             "drained",
             node.drain_reason.as_deref().map(format::sanitize),
         ),
+        (
+            "deadline",
+            node.drain_deadline
+                .as_deref()
+                .map(|at| format::clock(at, view)),
+        ),
+        ("labels", some(&labels(node))),
         ("role", Some(role(node))),
         ("jobs", capacity.or(Some("runs no jobs".into()))),
         ("gpus", gpus(node)),

@@ -133,6 +133,7 @@ fn describe_state(state: JobState) -> &'static str {
         JobState::DependencyFailed => "did not run",
         JobState::InputFailed => "failed to fetch an input",
         JobState::OutputFailed => "failed to copy an output",
+        JobState::Preempted => "was preempted",
         JobState::Requeued => "was requeued",
     }
 }

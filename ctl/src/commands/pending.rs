@@ -31,11 +31,9 @@ pub async fn explain(session: &Session, client: &Client, id: JobRef) -> CliError
                 let reason = job
                     .reason
                     .filter(|_| job.reason_code != Some(ReasonCode::Priority));
-                reason.map(|reason| format!("is pending: {reason}"))
+                reason.map(|reason| pending(id, &reason))
             }
-            JobState::Pending | JobState::Held => {
-                job.reason.map(|reason| format!("is pending: {reason}"))
-            }
+            JobState::Pending | JobState::Held => job.reason.map(|reason| pending(id, &reason)),
             JobState::Starting => {
                 Some("is starting; fetching its image or inputs may take a while".into())
             }
@@ -49,6 +47,10 @@ pub async fn explain(session: &Session, client: &Client, id: JobRef) -> CliError
         }
         pause = (pause * 2).min(PENDING_CHECK_MAX);
     }
+}
+
+fn pending(id: JobRef, reason: &str) -> String {
+    format!("is pending: {reason} (see goctl why {id})")
 }
 
 /// Prints the size of a new array, and warns if a new job can never start. Skipped with `--quiet`,

@@ -128,7 +128,7 @@ pub async fn print(session: &Session, project: Project) -> Result<(), CliError> 
     session.output.print_one(&row, |_| page(&row))
 }
 
-fn columns() -> [Column<ProjectUsage>; 7] {
+fn columns() -> [Column<ProjectUsage>; 8] {
     [
         Column::left("project", ColumnPriority::Always, |row, _| {
             format::sanitize(&row.project.name)
@@ -155,6 +155,9 @@ fn columns() -> [Column<ProjectUsage>; 7] {
         }),
         Column::right("priority", ColumnPriority::Wide, |row, _| {
             row.project.priority.to_string()
+        }),
+        Column::right("shares", ColumnPriority::Wide, |row, _| {
+            row.project.shares.to_string()
         }),
         Column::left("quota", ColumnPriority::Normal, |row: &ProjectUsage, _| {
             quota::format_short(&row.project.quota, row.used.as_ref())
@@ -219,6 +222,7 @@ fn page(row: &ProjectUsage) -> String {
         ("jobs", Some(visibility.into())),
         ("state", Some(state(project).into())),
         ("priority", Some(project.priority.to_string())),
+        ("shares", Some(project.shares.to_string())),
         (
             "running",
             row.used.map(|used| used.running_jobs.to_string()),

@@ -19,7 +19,15 @@ pub async fn list(session: &Session) -> Result<(), CliError> {
         .client()?
         .request_json(&Request::get("/queues"))
         .await?;
-    session.output.list(&list.items, &columns())
+    // Priorities and preemption only matter where they are used.
+    let mut pairs = list.items.windows(2);
+    let is_used = pairs.any(|pair| pair[0].spec.priority != pair[1].spec.priority)
+        || list.items.iter().any(|queue| queue.spec.preemptible);
+    let priorities = match is_used {
+        true => ColumnPriority::Normal,
+        false => ColumnPriority::Wide,
+    };
+    session.output.list(&list.items, &columns(priorities))
 }
 
 /// `goctl queue …`.
@@ -49,7 +57,7 @@ pub fn print(session: &Session, queue: &Queue) -> Result<(), CliError> {
     session.output.print_one(queue, |_| page(queue))
 }
 
-fn columns() -> [Column<Queue>; 11] {
+fn columns(priorities: ColumnPriority) -> [Column<Queue>; 13] {
     [
         Column::left("queue", ColumnPriority::Always, |queue, _| {
             format::sanitize(&queue.name)
@@ -60,6 +68,13 @@ fn columns() -> [Column<Queue>; 11] {
         Column::right("jobs", ColumnPriority::Normal, |queue, _| {
             queue.jobs.to_string()
         }),
+        Column::right("priority", priorities, |queue, _| {
+            format::or_empty(queue.spec.priority)
+        }),
+        Column::left("preemptible", priorities, |queue: &Queue, _| {
+            if queue.spec.preemptible { "yes" } else { "no" }.into()
+        })
+        .csv("preemptible", |queue, _| queue.spec.preemptible.to_string()),
         Column::right("time-max", ColumnPriority::Normal, |queue: &Queue, _| {
             or_dash(queue.spec.max_time_limit_seconds.map(format::duration))
         })
@@ -155,6 +170,12 @@ fn page(queue: &Queue) -> String {
         (
             "open to",
             spec.access.as_ref().map(access_list::format_access),
+        ),
+        ("priority", spec.priority.map(|it| it.to_string())),
+        (
+            "preemptible",
+            spec.preemptible
+                .then(|| "by queues with a higher priority".into()),
         ),
         ("time", time(spec)),
         ("cpu", spec.max_cpu.map(format::cpus).map(max)),

@@ -49,24 +49,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     request.retry_memory_max_bytes = request
         .retry_memory_max_bytes
         .map(|max| max.max(raised.unwrap_or(0)));
-    if args.failed || args.cancelled {
-        if selected.is_some() {
-            return Err(
-                CliError::usage("--failed and --cancelled apply to a whole job").field("JOB"),
-            );
-        }
-        request.only_tasks = tasks_by_state(&job, &args)?;
-    } else if let Some(indices) = selected {
-        if resolve::task_indices(&job, &indices, |state| !state.is_finished())
-            .next()
-            .is_some()
-        {
-            return Err(unfinished(&format!("a selected task of job {id}")));
-        }
-        request.only_tasks = Some(indices);
-    } else if !job.state.is_finished() {
-        return Err(unfinished(&format!("job {id}")));
-    }
+    select_tasks(&job, selected, &args, &mut request)?;
     check_selection(&job, &request, &args)?;
     args.options
         .apply(&mut request, &session.environment.variables)?;
@@ -81,6 +64,44 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
         args.wait,
     ))
     .await
+}
+
+/// Restricts the request to the tasks that run again. They must have finished.
+fn select_tasks(
+    job: &Job,
+    selected: Option<String>,
+    args: &Rerun,
+    request: &mut JobRequest,
+) -> Result<(), CliError> {
+    let id = job.reference();
+    let is_gang = request.nodes.is_some();
+    if is_gang && selected.is_some() {
+        let message = format!("the tasks of job {id} run only together");
+        let hint = format!("use goctl rerun {id}");
+        return Err(CliError::usage(message).field("JOB").hint(hint));
+    }
+    if args.failed || args.cancelled {
+        if selected.is_some() {
+            return Err(
+                CliError::usage("--failed and --cancelled apply to a whole job").field("JOB"),
+            );
+        }
+        request.only_tasks = tasks_by_state(job, args)?.filter(|_| !is_gang);
+        if is_gang && !job.state.is_finished() {
+            return Err(unfinished(&format!("job {id}")));
+        }
+    } else if let Some(indices) = selected {
+        if resolve::task_indices(job, &indices, |state| !state.is_finished())
+            .next()
+            .is_some()
+        {
+            return Err(unfinished(&format!("a selected task of job {id}")));
+        }
+        request.only_tasks = Some(indices);
+    } else if !job.state.is_finished() {
+        return Err(unfinished(&format!("job {id}")));
+    }
+    Ok(())
 }
 
 /// Rejects tasks whose dependency would fail again, and warns of tasks that are left out.
@@ -98,7 +119,8 @@ fn check_selection(job: &Job, request: &JobRequest, args: &Rerun) -> Result<(), 
         let hint = "name the job that replaces its parent, as in -d afterok:JOB, or use -d none";
         return Err(CliError::usage(message).field("--dependency").hint(hint));
     }
-    if args.failed && !args.cancelled && has(JobState::Cancelled, ALL_INDICES) {
+    let is_partial = request.only_tasks.is_some() && args.failed && !args.cancelled;
+    if is_partial && has(JobState::Cancelled, ALL_INDICES) {
         print_stderr("warning: cancelled tasks are left out; to run them, use --cancelled");
     }
     Ok(())

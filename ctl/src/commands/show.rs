@@ -1,7 +1,10 @@
 //! `show`: print the details of a job, or its job file.
 
+mod scheduling;
+
 use api_types::job::{ArrayStatus, Attempt, Job, JobState, LiveUsage, Usage};
 use api_types::job_request::{DEFAULT_GRACE_SECONDS, JobRequest, Network, PullPolicy};
+use api_types::priority::Priority;
 use api_types::results::{Progress, Summary};
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -51,6 +54,8 @@ struct Details<'a> {
     progress: Option<Progress>,
     #[serde(skip_serializing_if = "Option::is_none")]
     summary: Option<Summary>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    priority: Option<Priority>,
     #[serde(skip)]
     usage_error: Option<String>,
     #[serde(skip)]
@@ -99,12 +104,14 @@ pub async fn show(session: &Session, args: &Show) -> Result<(), CliError> {
         job: &job,
         progress,
         summary: summary.clone().and_then(Result::ok),
+        priority: scheduling::read_priority(client, &job).await,
         usage_error,
         summary_error: summary.and_then(Result::err),
     };
     session.output.print_one(&details, |view| {
         let mut lines = job_fields(&job, details.usage_error.as_deref(), view);
         lines.extend(result_fields(&details));
+        lines.extend(scheduling::fields(&job, details.priority.as_ref()));
         fields::format_fields(&lines)
     })
 }

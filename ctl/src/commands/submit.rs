@@ -11,7 +11,7 @@ use reqwest::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{logs, outcome, pending, wait};
+use super::{logs, outcome, pending, wait, why};
 use crate::args::job::{JobArgs, Run, Submit};
 use crate::client::{Client, Request, new_idempotency_key};
 use crate::error::{CliError, ErrorKind};
@@ -31,6 +31,11 @@ pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
     let request = build_request(session, &args.job)?;
     if args.dry_run {
         return session.output.print_document(&request).map(|()| 0);
+    }
+    if args.check {
+        let check = Request::new(Method::POST, "/jobs:check").body(&request)?;
+        let checked = session.client()?.request_json(&check.idempotent()).await;
+        return why::print_check(session, &with_option_names(&args.job, checked)?).map(|()| 0);
     }
     Box::pin(submit_request(session, &args.job, &request, args.wait)).await
 }
@@ -78,7 +83,8 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
     let request = build_request(session, &args.job)?;
     if is_array(&request) {
         let hint = "use goctl submit --wait, then goctl logs 'JOB_*'";
-        return Err(CliError::usage("goctl run cannot follow an array").hint(hint));
+        let what = request.nodes.map_or("an array", |_| "a job with --nodes");
+        return Err(CliError::usage(format!("goctl run cannot follow {what}")).hint(hint));
     }
     let client = session.client()?;
     let submitted = send(client, &args.job, &request).await?;
@@ -126,7 +132,7 @@ async fn interrupts(client: &Client, id: JobRef) -> CliError {
 }
 
 fn is_array(request: &JobRequest) -> bool {
-    request.array.is_some() || !request.entries.is_empty()
+    request.array.is_some() || !request.entries.is_empty() || request.nodes.is_some()
 }
 
 fn build_request(session: &Session, job: &JobArgs) -> Result<JobRequest, CliError> {
@@ -148,15 +154,19 @@ fn build_request(session: &Session, job: &JobArgs) -> Result<JobRequest, CliErro
     )
 }
 
-/// Submits one job. Errors name options instead of fields, unless the job is from a job file.
+/// Submits one job.
 async fn send(
     client: &Client,
     job: &JobArgs,
     request: &JobRequest,
 ) -> Result<SubmitResponse, CliError> {
+    with_option_names(job, post(client, "/jobs", job, request).await)
+}
+
+/// Makes an error name options instead of fields, unless the job is from a job file.
+fn with_option_names<T>(job: &JobArgs, result: Result<T, CliError>) -> Result<T, CliError> {
     let from_file = job_request::job_file(job)?.is_some();
-    let submitted = post(client, "/jobs", job, request).await;
-    submitted.map_err(|error| match from_file {
+    result.map_err(|error| match from_file {
         true => error,
         false => job_request::name_options(error),
     })

@@ -241,7 +241,7 @@ fn every_option_is_named_after_the_field_that_it_sets() {
         };
         assert_eq!(
             unknown,
-            ["no_requeue", "from_json"].contains(&field),
+            ["no_requeue", "no_exclusive", "from_json"].contains(&field),
             "{field}"
         );
     }

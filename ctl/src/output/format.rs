@@ -42,6 +42,23 @@ pub fn duration(seconds: u64) -> String {
     }
 }
 
+/// Formats whole days as `7d`, and other durations as [`duration`] does.
+pub fn days(seconds: u64) -> String {
+    match (seconds / 86_400, seconds % 86_400) {
+        (days, 0) => format!("{days}d"),
+        _ => duration(seconds),
+    }
+}
+
+/// Formats a short duration as options accept it: `2s`, `250ms`.
+pub fn millis(millis: u64) -> String {
+    if millis.is_multiple_of(1_000) {
+        format!("{}s", millis / 1_000)
+    } else {
+        format!("{millis}ms")
+    }
+}
+
 /// Formats a size in binary units with at most one decimal place: `8G`, `1.5G`, `512M`.
 pub fn size(bytes: u64) -> String {
     let units = [(40, 'T'), (30, 'G'), (20, 'M'), (10, 'K')];

@@ -1,6 +1,6 @@
 //! Parsers for options whose value is an enum of the API.
 
-use api_types::job_request::{Network, PullPolicy};
+use api_types::job_request::{Network, Placement, PullPolicy};
 use api_types::node::NodeRole;
 use api_types::notification::SmtpSecurity;
 use api_types::policy::{QuotaExceededAction, RootVolumes};
@@ -15,7 +15,11 @@ pub(crate) fn pull() -> impl TypedValueParser<Value = PullPolicy> {
 }
 
 pub(crate) fn network() -> impl TypedValueParser<Value = Network> {
-    one_of(["none", "bridge"])
+    one_of(["none", "bridge", "host"])
+}
+
+pub(crate) fn placement() -> impl TypedValueParser<Value = Placement> {
+    one_of(["pack", "spread"])
 }
 
 pub(crate) fn usage_by() -> impl TypedValueParser<Value = UsageBy> {
@@ -74,6 +78,7 @@ mod tests {
     fn every_name_is_a_variant() {
         check(&pull());
         check(&network());
+        check(&placement());
         check(&usage_by());
         check(&node_role());
         check(&role());

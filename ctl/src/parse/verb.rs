@@ -1,12 +1,14 @@
 //! Verbs of `goctl can-i` and the requests that they check.
 
 /// Verbs with the method and path that they check.
-const VERBS: [(&str, &str, &str); 18] = [
+const VERBS: [(&str, &str, &str); 20] = [
     ("submit", "POST", "/jobs"),
     ("list-jobs", "GET", "/jobs"),
     ("cancel", "POST", "/jobs:cancel"),
     ("mark-lost", "POST", "/jobs/1/mark-lost"),
     ("drain", "POST", "/nodes/1/drain"),
+    ("label-nodes", "POST", "/nodes/1/labels"),
+    ("reserve-nodes", "PUT", "/reservations/x"),
     ("remove-nodes", "DELETE", "/nodes/1"),
     ("add-nodes", "POST", "/join-tokens"),
     ("manage-heads", "PUT", "/raft/members/1"),

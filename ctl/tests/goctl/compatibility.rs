@@ -44,9 +44,9 @@ fn slurm_options_have_hints() {
         .assert_exit(3, &["context `4` not found", "--cpu 4"]);
     home.run(&["submit", "-J", "align", "job.sh"])
         .assert_exit(2, &["'-J'", "hint: use --name NAME"]);
-    home.write("job.sh", "#GO -N 2\ntrue\n");
+    home.write("job.sh", "#GO --ntasks 2\ntrue\n");
     home.run(&["submit", "job.sh"])
-        .assert_exit(2, &["job.sh:1", "hint: jobs run on a single node"]);
+        .assert_exit(2, &["job.sh:1", "hint: a job has one task on each node"]);
     let output = home.run(&["ps", "-J", "align"]);
     assert!(!output.stderr.contains("--name NAME"), "{output:?}");
 }

@@ -277,7 +277,7 @@ const SCRIPTS: [InvalidScript; 17] = [
         &["missing, always, never"],
     ),
     ("#GO -e 'A B=1'\n", 1, "--env", &["`A B`"]),
-    ("#GO --network host\n", 1, "--network", &["none, bridge"]),
+    ("#GO --network lan\n", 1, "--network", &["none, bridge"]),
     ("#GO -v data/./x\n", 1, "--volume", &["`./x`"]),
     (
         "#GO --output-limit 1Q\n",

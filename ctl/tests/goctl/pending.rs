@@ -54,7 +54,7 @@ fn pending_reason_is_printed_once() {
     assert_eq!(output.code, 0, "{output:?}");
     let count = output
         .stderr
-        .matches("job 7 is pending: waiting for 1 cpu")
+        .matches("job 7 is pending: waiting for 1 cpu on one of 3 nodes (see goctl why 7)")
         .count();
     assert_eq!(count, 1, "{output:?}");
 }
@@ -64,7 +64,7 @@ fn unknown_reason_codes_are_accepted() {
     let shown: Value = job(
         7,
         "pending",
-        &json!({"reason": "r", "reason_code": "Reservation"}),
+        &json!({"reason": "r", "reason_code": "Weather"}),
     );
     let head = FakeHead::new(move |_, _| Response::json(200, &shown));
     let home = Home::with_heads(&[&head.url()]);

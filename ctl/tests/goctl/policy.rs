@@ -13,6 +13,7 @@ fn policy() -> Value {
             "user_quota": {"running_jobs": 10, "core_hours": 100.0}, "usage_window_days": 30,
             "on_quota_exceeded": "wait", "default_network": "none",
             "bridge_access": {"everyone": false, "users": ["ada"], "projects": ["lab"]},
+            "host_network_access": {"everyone": false, "users": ["ada"]},
             "root_access": {"everyone": true}, "root_volumes": "read_only",
             "image_rules": [{"allow": true, "pattern": "docker.io/*"},
                 {"allow": false, "pattern": "*"}],
@@ -42,6 +43,7 @@ window             30 days, including today
 on-quota-exceeded  wait: the job stays pending
 network            none
 bridge             users ada; projects lab
+host-network       users ada
 root               everyone
 root-volumes       read-only
 images             2 rules: goctl admin policy images
@@ -70,7 +72,7 @@ fn omitted_policy_options_stay_unchanged() {
     let line = "admin policy set --user-running-jobs none --user-mem 64G --usage-window-days 7 \
         --on-quota-exceeded fail --default-network bridge --bridge-projects none --root-users ada \
         --root-volumes denied --output-limit none --disk-limit 1G --publish-users ada \
-        --user-disk 5G";
+        --user-disk 5G --host-network-users bob";
     let args: Vec<&str> = line.split_whitespace().collect();
     home.run(&args).success();
     let mut expected = policy();
@@ -85,6 +87,7 @@ fn omitted_policy_options_stay_unchanged() {
     rules["on_quota_exceeded"] = json!("fail");
     rules["default_network"] = json!("bridge");
     rules["bridge_access"] = json!({"everyone": false, "users": ["ada"]});
+    rules["host_network_access"] = json!({"everyone": false, "users": ["bob"]});
     rules["root_access"] = json!({"everyone": false, "users": ["ada"]});
     rules["root_volumes"] = json!("denied");
     rules.as_object_mut().unwrap().remove("output_limit_bytes");

@@ -7,7 +7,7 @@ use crate::support::Home;
 
 fn lab() -> Value {
     json!({"name": "lab", "description": "wet lab", "open_to_all": false, "members": ["ada", "bob"],
-        "managers": ["eve"], "jobs_shared": true, "closed": false, "priority": 60,
+        "managers": ["eve"], "jobs_shared": true, "closed": false, "priority": 60, "shares": 3,
         "quota": {"cpu": 16.0, "core_hours": 100.0}})
 }
 
@@ -25,7 +25,8 @@ fn queue() -> Value {
     let spec = json!({"description": "an hour", "closed": false, "stopped": true,
         "access": {"everyone": false, "users": ["ada"], "projects": ["lab"]},
         "max_time_limit_seconds": 3_600, "default_time_limit_seconds": 600, "max_cpu": 8.0,
-        "max_memory_bytes": 17_179_869_184_u64, "max_running_per_user": 4});
+        "max_memory_bytes": 17_179_869_184_u64, "max_running_per_user": 4,
+        "priority": 20, "preemptible": true});
     json!({"name": "short", "spec": spec, "jobs": 3})
 }
 
@@ -82,6 +83,7 @@ members      ada, bob
 jobs         visible to all members
 state        open
 priority     60
+shares       3
 running      2
 pending      5
 quota        4.5/16 cpu, 28.25/100 core-hours
@@ -169,8 +171,10 @@ fn queues_are_listed_with_their_limits() {
     let head = FakeHead::new(cluster);
     let home = Home::with_heads(&[&head.url()]);
     let expected = "\
-QUEUE  STATE    JOBS  TIME-MAX  CPU-MAX  MEM-MAX  RUNNING/USER  PENDING/USER  DESCRIPTION
-short  stopped     3   1:00:00        8      16G             4             -  an hour
+QUEUE  STATE    JOBS  PRIORITY  PREEMPTIBLE  TIME-MAX  CPU-MAX  MEM-MAX  RUNNING/USER  \
+PENDING/USER  DESCRIPTION
+short  stopped     3        20  yes           1:00:00        8      16G             4  \
+\x20          -  an hour
 ";
     assert_eq!(home.run(&["queues"]).success(), expected);
     let page = "\
@@ -179,6 +183,8 @@ description  an hour
 state        stopped: accepts new jobs, starts none
 jobs         3
 open to      users ada; projects lab
+priority     20
+preemptible  by queues with a higher priority
 time         at most 1:00:00 per job, default 10:00
 cpu          at most 8 per job
 mem          at most 16G per job
@@ -205,13 +211,13 @@ fn put(args: &str) -> Value {
 #[test]
 fn omitted_project_options_stay_unchanged() {
     let known = json!({"description": "wet lab", "open_to_all": false, "jobs_shared": true,
-        "closed": false, "priority": 60, "quota": {"cpu": 16.0, "core_hours": 100.0}});
+        "closed": false, "priority": 60, "shares": 3, "quota": {"cpu": 16.0, "core_hours": 100.0}});
     assert_eq!(put("admin project set lab"), known);
     let changed = json!({"description": "dry", "open_to_all": true, "jobs_shared": false,
-        "closed": true, "priority": 7,
+        "closed": true, "priority": 7, "shares": 2,
         "quota": {"memory_bytes": 1_073_741_824, "core_hours": 0.5}});
     let line = "admin project set lab --description dry --open-to-all --jobs-shared=no --close \
-        --priority 7 --cpu none --mem 1G --core-hours 0.5";
+        --priority 7 --shares 2 --cpu none --mem 1G --core-hours 0.5";
     assert_eq!(put(line), changed);
     let new = json!({"open_to_all": false, "jobs_shared": false, "closed": false, "quota": {}});
     assert_eq!(put("admin project set new"), new);
@@ -237,15 +243,16 @@ fn omitted_queue_options_stay_unchanged() {
     assert_eq!(put("admin queue set short"), queue()["spec"]);
     let line = "admin queue set short --start --close --users bob,eve --max-time none \
         --default-time 5m --max-cpu 2 --max-mem none --max-running-per-user none \
-        --max-pending-per-user 9";
+        --max-pending-per-user 9 --priority 90 --preemptible=no";
     let changed = json!({"description": "an hour", "closed": true, "stopped": false,
         "access": {"everyone": false, "users": ["bob", "eve"], "projects": ["lab"]},
-        "default_time_limit_seconds": 300, "max_cpu": 2.0, "max_pending_per_user": 9});
+        "default_time_limit_seconds": 300, "max_cpu": 2.0, "max_pending_per_user": 9,
+        "priority": 90, "preemptible": false});
     assert_eq!(put(line), changed);
     let everyone = json!({"everyone": true});
     let put_access = put("admin queue set short --everyone")["access"].clone();
     assert_eq!(put_access, everyone);
-    let new = json!({"access": everyone, "closed": false, "stopped": false});
+    let new = json!({"access": everyone, "closed": false, "stopped": false, "preemptible": false});
     assert_eq!(put("admin queue set new"), new);
 }
 

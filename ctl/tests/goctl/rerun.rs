@@ -88,3 +88,37 @@ fn values_after_none_replace_the_inherited_ones() {
     let expected = json!([{"ansys": 1}, 0, null, [], null, 7_200]);
     assert_eq!(json!(fields.map(|field| &sent[field])), expected);
 }
+
+#[test]
+fn gang_runs_again_as_a_whole() {
+    let spec = json!({"argv": ["true"], "nodes": 2, "constraints": ["ssd"], "exclusive": true});
+    let states = json!([
+        {"state": "failed", "count": 1, "indices": "0"},
+        {"state": "cancelled", "count": 1, "indices": "1"},
+    ]);
+    let gang = job(
+        7,
+        "failed",
+        &json!({"spec": spec, "array": {"count": 2, "states": states}}),
+    );
+    let head = FakeHead::new(move |_, request| match request.route().as_str() {
+        "GET /jobs/7" => Response::json(200, &gang),
+        _ => Response::json(201, &json!({"id": 8, "name": "x", "replayed": false})),
+    });
+    let home = Home::with_heads(&[&head.url()]);
+    let output = home.run(&["rerun", "-q", "7", "--failed"]);
+    assert_eq!((output.success(), output.stderr.as_str()), ("8\n", ""));
+    assert_eq!(head.requests()[1].json(), spec);
+    let plain = [
+        "rerun",
+        "-q",
+        "7",
+        "--nodes=none",
+        "--constraint=none",
+        "--no-exclusive",
+    ];
+    home.run(&plain).success();
+    assert_eq!(head.requests()[3].json(), json!({"argv": ["true"]}));
+    home.run(&["rerun", "7_1"])
+        .assert_exit(2, &["run only together"]);
+}

@@ -7,6 +7,7 @@ use api_types::policy::{QuotaExceededAction, RootVolumes};
 use clap::{Args, Subcommand};
 
 use super::project::{AccessArgs, QuotaLimits};
+use super::scheduler::SchedulerSet;
 use crate::args::gpus_and_licenses::license_count;
 use crate::parse;
 use crate::parse::enums::{network, quota_exceeded_action, root_volumes};
@@ -57,6 +58,9 @@ pub struct PolicySet {
     /// Retention of the history.
     #[command(flatten)]
     pub history: History,
+    /// Settings of the scheduler.
+    #[command(flatten)]
+    pub scheduler: SchedulerSet,
 }
 
 /// Retention of finished jobs, accounting and the audit log.
@@ -119,6 +123,9 @@ pub struct JobPolicySet {
     /// Who may use the bridge network.
     #[command(flatten)]
     pub bridge: Bridge,
+    /// Who may use the host network.
+    #[command(flatten)]
+    pub host_network: HostNetwork,
     /// Who may run as root in the container.
     #[command(flatten)]
     pub root: Root,
@@ -216,6 +223,30 @@ impl From<Bridge> for AccessArgs {
             everyone: bridge.bridge_everyone,
             users: bridge.bridge_users,
             projects: bridge.bridge_projects,
+        }
+    }
+}
+
+/// Who may use the host network.
+#[derive(Args, Clone, PartialEq, Debug, Default)]
+pub struct HostNetwork {
+    /// Allow all users to use the host network
+    #[arg(long, conflicts_with_all = ["host_network_users", "host_network_projects"])]
+    pub host_network_everyone: bool,
+    /// Allow only these users to use the host network, or none
+    #[arg(long, value_name = "A,B", value_parser = names)]
+    pub host_network_users: Option<Names>,
+    /// Allow only jobs of these projects to use the host network, or none
+    #[arg(long, value_name = "A,B", value_parser = names)]
+    pub host_network_projects: Option<Names>,
+}
+
+impl From<HostNetwork> for AccessArgs {
+    fn from(host: HostNetwork) -> AccessArgs {
+        AccessArgs {
+            everyone: host.host_network_everyone,
+            users: host.host_network_users,
+            projects: host.host_network_projects,
         }
     }
 }

@@ -25,7 +25,7 @@ pub enum Project {
         #[arg(short, long)]
         yes: bool,
     },
-    /// Reset the core hours and GiB hours used by a project
+    /// Reset the core hours and GiB hours used by a project, and its usage in fair share
     ResetUsage {
         /// Name of the project
         name: String,
@@ -55,9 +55,12 @@ pub struct ProjectSet {
     /// Accept new jobs
     #[arg(long)]
     pub open: bool,
-    /// Priority from 0 to 100; jobs of projects with a higher one start first [initially: 50]
+    /// Priority from 0 to 100; a factor of the priority of its jobs [initially: 50]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(0..=100))]
     pub priority: Option<u8>,
+    /// Weight in fair share, relative to other projects [initially: 1]
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+    pub shares: Option<u32>,
     /// Limits of the project.
     #[command(flatten)]
     pub limits: QuotaLimits,
@@ -106,6 +109,13 @@ pub struct QueueSet {
     /// Start jobs again
     #[arg(long)]
     pub start: bool,
+    /// Priority from 0 to 100; a factor of the priority of its jobs [initially: 50]
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(0..=100))]
+    pub priority: Option<u8>,
+    /// Stop its jobs when those of a queue with a higher priority need their resources; =no: never
+    #[arg(long, value_name = "yes|no", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "yes", value_parser = parse::yes_no)]
+    pub preemptible: Option<bool>,
     /// Maximum time limit of a job, for example 24h, or none
     #[arg(long, value_name = "TIME", value_parser = or_none(parse::positive_seconds))]
     pub max_time: Option<Update<u64>>,
@@ -137,7 +147,7 @@ pub enum Quota {
         #[command(flatten)]
         limits: QuotaLimits,
     },
-    /// Reset the core hours and GiB hours used by a user
+    /// Reset the core hours and GiB hours used by a user, and their usage in fair share
     ResetUsage {
         /// User name
         user: String,

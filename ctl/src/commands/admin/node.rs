@@ -1,6 +1,11 @@
-//! `admin head` and `admin node`: manage Raft members, and drain or remove nodes.
+//! `admin head` and `admin node`: manage Raft members, and label, drain or remove nodes.
 
-use api_types::node::{DesiredRaftRole, DrainRequest, Node, NodeList, NodeRole, RaftMemberRequest};
+use std::collections::BTreeMap;
+
+use api_types::node::{
+    DesiredRaftRole, DrainRequest, LabelRequest, Node, NodeList, NodeRole, RaftMemberRequest,
+};
+use jiff::Timestamp;
 use reqwest::Method;
 
 use crate::args::admin::{Head, Node as NodeArgs};
@@ -65,10 +70,16 @@ pub async fn node(session: &Session, args: NodeArgs) -> Result<(), CliError> {
     let path = |name: &str| format!("/nodes/{}", percent_encode(name));
     let drain = |name: &str| format!("{}/drain", path(name));
     let (request, result) = match args {
-        NodeArgs::Drain { node, reason } => {
-            // Draining a drained node has no effect.
-            let request =
-                Request::new(Method::POST, drain(&node)).body(&DrainRequest { reason })?;
+        NodeArgs::Label { node, labels } => return label(session, &path(&node), labels).await,
+        NodeArgs::Drain {
+            node,
+            reason,
+            deadline,
+        } => {
+            let deadline = drain_deadline(session, deadline.as_deref())?;
+            // Repeating the request has no effect.
+            let request = Request::new(Method::POST, drain(&node))
+                .body(&DrainRequest { reason, deadline })?;
             (request.idempotent(), "drained")
         }
         NodeArgs::Undrain { node } => (Request::new(Method::DELETE, drain(&node)), "undrained"),
@@ -82,15 +93,55 @@ pub async fn node(session: &Session, args: NodeArgs) -> Result<(), CliError> {
         }
     };
     let node: Node = client.request_json(&request).await?;
+    session.output.print_one(&node, |view| {
+        let mut line = format!("{} {result}", format::sanitize(&node.name));
+        if node.drain_reason.is_some() && node.jobs > 0 {
+            line.push_str(&format!("; jobs still running: {}", node.jobs));
+        }
+        if let Some(deadline) = &node.drain_deadline {
+            line.push_str(&format!("; deadline: {}", format::clock(deadline, view)));
+        }
+        line + "\n"
+    })
+}
+
+/// Refuses a deadline in the past: it is probably mistyped, and would preempt the jobs at once.
+fn drain_deadline(session: &Session, text: Option<&str>) -> Result<Option<String>, CliError> {
+    let deadline = session.future_timestamp("--deadline", text)?;
+    let at = deadline
+        .as_ref()
+        .and_then(|at| at.parse::<Timestamp>().ok());
+    if let Some(at) = at.filter(|at| *at < session.output.view.now) {
+        return Err(CliError::usage(format!("the deadline {at} is in the past"))
+            .field("--deadline")
+            .hint("to preempt the jobs at once, use --deadline now"));
+    }
+    Ok(deadline)
+}
+
+async fn label(
+    session: &Session,
+    path: &str,
+    changes: Vec<(String, Option<String>)>,
+) -> Result<(), CliError> {
+    let mut body = LabelRequest::default();
+    // The last change of a key counts.
+    for (key, value) in BTreeMap::from_iter(changes) {
+        match value {
+            Some(value) => body.set.extend([(key, value)]),
+            None => body.remove.push(key),
+        }
+    }
+    let request = Request::new(Method::POST, format!("{path}/labels")).body(&body)?;
+    let node: Node = session
+        .client()?
+        .request_json(&request.idempotent())
+        .await?;
+    let name = format::sanitize(&node.name);
     session
         .output
-        .print_one(&node, |_| match (node.drain_reason.is_some(), node.jobs) {
-            (true, jobs) if jobs > 0 => {
-                format!(
-                    "{} {result}; jobs still running: {jobs}\n",
-                    format::sanitize(&node.name)
-                )
-            }
-            (true | false, _) => format!("{} {result}\n", format::sanitize(&node.name)),
+        .print_one(&node, |_| match node.labels.len() {
+            0 => format!("{name} has no labels\n"),
+            1.. => format!("{name} has the labels {}\n", nodes::labels(&node)),
         })
 }

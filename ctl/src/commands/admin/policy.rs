@@ -6,9 +6,11 @@ use api_types::job_request::Network;
 use api_types::policy::{JobPolicy, Policy, QuotaExceededAction, Retention, RootVolumes, Timeouts};
 use reqwest::Method;
 
+use super::scheduler;
 use crate::args::admin::policy::{
     History, JobPolicySet, PolicyAction, PolicySet, Timeouts as TimeoutArgs,
 };
+use crate::args::admin::scheduler::SchedulerSet;
 use crate::client::{Client, Request};
 use crate::commands::{access_list, quota};
 use crate::error::CliError;
@@ -33,8 +35,21 @@ pub async fn run(session: &Session, action: Option<PolicyAction>) -> Result<(), 
                     .field("--user-cpu")
                     .hint("for example --user-running-jobs 10; see goctl help admin policy set"));
             }
+            let kind = args.scheduler.scheduler.as_deref();
+            if kind == Some("easy") {
+                return Err(CliError::usage("only goctl simulate has the policy easy")
+                    .field("--scheduler")
+                    .hint("use --scheduler fifo --backfill-depth 1"));
+            }
+            let is_program = kind.is_some_and(|kind| kind.starts_with("exec:"));
             let changes = changes(*args, get(client).await?)?;
-            print(session, &put(client, &changes).await?)
+            print(session, &put(client, &changes).await?)?;
+            if is_program {
+                session.output.status(
+                    "the leader starts the program now; goctl nodes shows an alarm if that fails",
+                );
+            }
+            Ok(())
         }
         Some(PolicyAction::Images { file: None, clear }) => {
             let mut jobs = job_policy(get(client).await?)?;
@@ -93,6 +108,7 @@ fn changes(args: PolicySet, current: Policy) -> Result<Policy, CliError> {
         jobs,
         timeouts,
         history,
+        scheduler,
     } = args;
     let mut changes = Policy::default();
     if timeouts != TimeoutArgs::default() {
@@ -109,8 +125,12 @@ fn changes(args: PolicySet, current: Policy) -> Result<Policy, CliError> {
                 .unwrap_or(current.segment_bytes),
         });
     }
+    if scheduler != SchedulerSet::default() {
+        let current = received(current.scheduler, "scheduler policy")?;
+        changes.scheduler = Some(scheduler::changed(scheduler, current));
+    }
     if jobs != JobPolicySet::default() {
-        changes.jobs = Some(changed_jobs(jobs, job_policy(current)?));
+        changes.jobs = Some(changed_jobs(jobs, received(current.jobs, "job policy")?));
     }
     Ok(changes)
 }
@@ -137,6 +157,10 @@ fn changed_jobs(changes: JobPolicySet, current: JobPolicy) -> JobPolicy {
         drain_after_failures: (changes.drain_after_failures).or(current.drain_after_failures),
         default_network: changes.default_network.unwrap_or(current.default_network),
         bridge_access: access_list::apply_args(changes.bridge.into(), current.bridge_access),
+        host_network_access: access_list::apply_args(
+            changes.host_network.into(),
+            current.host_network_access,
+        ),
         root_access: access_list::apply_args(changes.root.into(), current.root_access),
         root_volumes: changes.root_volumes.unwrap_or(current.root_volumes),
         image_rules: current.image_rules,
@@ -196,6 +220,7 @@ fn print(session: &Session, policy: &Policy) -> Result<(), CliError> {
                 .map_or_else(Vec::new, timeout_fields),
         );
         lines.extend(policy.history.iter().flat_map(history_fields));
+        lines.extend(policy.scheduler.iter().flat_map(scheduler::fields));
         fields::format_fields(&lines)
     })
 }
@@ -214,12 +239,14 @@ fn job_fields(jobs: &JobPolicy) -> Vec<(&'static str, Option<String>)> {
     let network = match jobs.default_network {
         Network::None => "none",
         Network::Bridge => "bridge",
+        Network::Host => "host",
     };
     let root_volumes = match jobs.root_volumes {
         RootVolumes::ReadOnly => "read-only",
         RootVolumes::Denied => "denied",
     };
     let networks = format::sanitize(&jobs.input_networks.join(", "));
+    let access = |list| Some(access_list::format_access(list));
     let size = |limit: Option<u64>| Some(limit.map_or_else(|| "-".into(), format::size));
     vec![
         (
@@ -233,20 +260,15 @@ fn job_fields(jobs: &JobPolicy) -> Vec<(&'static str, Option<String>)> {
         ("on-quota-exceeded", Some(on_quota_exceeded.into())),
         ("drain-after", jobs.drain_after_failures.map(drain_after)),
         ("network", Some(network.into())),
-        (
-            "bridge",
-            Some(access_list::format_access(&jobs.bridge_access)),
-        ),
-        ("root", Some(access_list::format_access(&jobs.root_access))),
+        ("bridge", access(&jobs.bridge_access)),
+        ("host-network", access(&jobs.host_network_access)),
+        ("root", access(&jobs.root_access)),
         ("root-volumes", Some(root_volumes.into())),
         ("images", Some(images)),
         ("licenses", format::licenses(&jobs.licenses)),
         ("output-limit", size(jobs.output_limit_bytes)),
         ("disk-limit", size(jobs.disk_limit_bytes)),
-        (
-            "publish",
-            Some(access_list::format_access(&jobs.publish_access)),
-        ),
+        ("publish", access(&jobs.publish_access)),
         (
             "suspend-keeps-cpu",
             Some(if jobs.suspend_keeps_cpu { "yes" } else { "no" }.into()),
@@ -272,32 +294,25 @@ fn drain_after(failures: u32) -> String {
 
 fn timeout_fields(timeouts: &Timeouts) -> Vec<(&'static str, Option<String>)> {
     vec![
-        ("heartbeat", Some(duration(timeouts.heartbeat_ms))),
-        ("suspect-after", Some(duration(timeouts.suspect_after_ms))),
-        ("lease", Some(duration(timeouts.lease_ms))),
-        ("lease-margin", Some(duration(timeouts.lease_margin_ms))),
+        ("heartbeat", Some(format::millis(timeouts.heartbeat_ms))),
+        (
+            "suspect-after",
+            Some(format::millis(timeouts.suspect_after_ms)),
+        ),
+        ("lease", Some(format::millis(timeouts.lease_ms))),
+        (
+            "lease-margin",
+            Some(format::millis(timeouts.lease_margin_ms)),
+        ),
     ]
 }
 
 fn history_fields(history: &Retention) -> [(&'static str, Option<String>); 3] {
     let limit = |text: Option<String>| text.or_else(|| Some("-".into()));
-    let days = |seconds: u64| match (seconds / 86_400, seconds % 86_400) {
-        (days, 0) => format!("{days}d"),
-        _ => format::duration(seconds),
-    };
     let (age, size) = (history.max_age_seconds, history.max_bytes);
     [
-        ("history-max-age", limit(age.map(days))),
+        ("history-max-age", limit(age.map(format::days))),
         ("history-max-size", limit(size.map(format::size))),
         ("history-segment", Some(format::size(history.segment_bytes))),
     ]
-}
-
-/// Formats a duration as accepted by `policy set`.
-fn duration(millis: u64) -> String {
-    if millis.is_multiple_of(1_000) {
-        format!("{}s", millis / 1_000)
-    } else {
-        format!("{millis}ms")
-    }
 }

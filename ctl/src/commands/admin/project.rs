@@ -44,13 +44,13 @@ pub async fn run(session: &Session, args: Project) -> Result<(), CliError> {
         }
         Project::ResetUsage { name, yes } => {
             let shown = format::sanitize(&name);
-            let prompt = format!("Reset the core and GiB hours used by project {shown}?");
+            let prompt = format!("Reset the hours and fair share usage of project {shown}?");
             session.confirm(&prompt, yes)?;
             let path = format!("/projects/{}/quota/usage", percent_encode(&name));
             client.execute(&Request::new(Method::DELETE, path)).await?;
             let name = format::sanitize(&name);
             session.output.stdout(&format!(
-                "core and GiB hours used by project {name} reset\n"
+                "hours and fair share usage of project {name} reset\n"
             ))
         }
     }
@@ -78,6 +78,7 @@ fn optional<T>(result: Result<T, CliError>) -> Result<Option<T>, CliError> {
 /// Applies options to a project. Members are omitted, which leaves them unchanged.
 fn changed(changes: ProjectSet, current: Option<ApiProject>) -> ProjectRequest {
     let priority = current.as_ref().map(|current| current.priority);
+    let shares = current.as_ref().map(|current| current.shares);
     let current = current.unwrap_or_default();
     ProjectRequest {
         description: changes.description.unwrap_or(current.description),
@@ -87,6 +88,7 @@ fn changed(changes: ProjectSet, current: Option<ApiProject>) -> ProjectRequest {
         jobs_shared: changes.jobs_shared.unwrap_or(current.jobs_shared),
         closed: changes.close || (current.closed && !changes.open),
         priority: changes.priority.or(priority),
+        shares: changes.shares.or(shares),
         quota: quota::apply_args(&changes.limits, &current.quota),
     }
 }
@@ -140,6 +142,8 @@ fn changed_queue(changes: QueueSet, current: Option<QueueRequest>) -> QueueReque
         )),
         closed: changes.close || (current.closed && !changes.open),
         stopped: changes.stop || (current.stopped && !changes.start),
+        priority: changes.priority.or(current.priority),
+        preemptible: changes.preemptible.unwrap_or(current.preemptible),
         max_time_limit_seconds: Update::apply(changes.max_time, current.max_time_limit_seconds),
         default_time_limit_seconds: Update::apply(
             changes.default_time,

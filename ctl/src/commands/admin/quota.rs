@@ -32,14 +32,14 @@ pub async fn run(session: &Session, args: Quota) -> Result<(), CliError> {
         }
         Quota::ResetUsage { user, yes } => {
             let shown = format::sanitize(&user);
-            let prompt = format!("Reset the core and GiB hours used by {shown}?");
+            let prompt = format!("Reset the hours and fair share usage of {shown}?");
             session.confirm(&prompt, yes)?;
             let path = format!("/users/{}/quota/usage", percent_encode(&user));
             client.execute(&Request::new(Method::DELETE, path)).await?;
             let user = format::sanitize(&user);
             session
                 .output
-                .stdout(&format!("core and GiB hours used by {user} reset\n"))
+                .stdout(&format!("hours and fair share usage of {user} reset\n"))
         }
         Quota::Clear { user } => {
             let clear = Request::new(Method::DELETE, path(&user));

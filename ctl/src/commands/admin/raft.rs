@@ -9,6 +9,7 @@ use reqwest::Method;
 
 use crate::args::admin::Raft;
 use crate::client::{Client, Request};
+use crate::commands::nodes;
 use crate::error::{CliError, ErrorKind};
 use crate::output::table::{Column, ColumnPriority, Layout};
 use crate::output::{View, format};
@@ -97,7 +98,10 @@ fn print(session: &Session, status: &RaftStatus) -> Result<(), CliError> {
         view: output.view,
     };
     let table = layout.table(&rows, &columns())?;
-    output.print_one(status, |_| format!("{}\n{table}", summary(status)))
+    output.print_one(status, |view| {
+        let alarms = status.alarms.iter().map(|it| nodes::alarm(it, view) + "\n");
+        format!("{}{}\n{table}", summary(status), alarms.collect::<String>())
+    })
 }
 
 /// Formats the status of the whole log.

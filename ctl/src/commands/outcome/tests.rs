@@ -46,6 +46,7 @@ fn exit_code_of_the_job_takes_precedence() {
         (JobState::Cancelled, None, None, 125),
         (JobState::ImagePullFailed, None, None, 125),
         (JobState::NodeFailed, Some(0), None, 125),
+        (JobState::Preempted, None, Some(15), 125),
         (JobState::SystemError, Some(4), None, 125),
         (JobState::QuotaExceeded, None, None, 125),
         (JobState::OutputLimitExceeded, None, None, 153),

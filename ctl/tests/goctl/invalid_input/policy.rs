@@ -29,7 +29,7 @@ pub(super) const ARGUMENTS: [InvalidInput; 38] = [
         &["10 bytes: use 10M"],
     ),
     (
-        &["submit", "--network", "host", "--", "true"],
+        &["submit", "--network", "lan", "--", "true"],
         "--network",
         &["none, bridge"],
     ),
