@@ -86,6 +86,11 @@ part_arrays() {
         TASKS="${TASKS:-100}" MAX_RUNNING="${MAX_RUNNING:-20}" \
         PAUSE_SECONDS="${PAUSE_SECONDS:-10}" WATCH_SECONDS="${WATCH_SECONDS:-60}"
 }
+part_priority() {
+    run_tests 'binary_id(tests::e2e) and test(/^jobs::priority::/)' \
+        JOBS="${JOBS:-2000}" JOB_SECONDS="${JOB_SECONDS:-5}" PROJECTS="${PROJECTS:-10}" \
+        RUN_SECONDS="${RUN_SECONDS:-60}"
+}
 part_dependencies() {
     start_engine
     run_tests 'binary_id(tests::e2e) and test(/^jobs::dependencies::/)' \
@@ -93,6 +98,7 @@ part_dependencies() {
 }
 part_property() {
     run_tests 'package(simulation) and test(/any_stream|in_any_order/)' CASES="${CASES:-100000}"
+    run_tests 'binary_id(simulation::scheduler) and not test(/starvation|fair_share/)' CASES=5000
 }
 part_simulation() {
     run_tests 'test(faults_break_no_invariant_and_every_job_finishes)' SEEDS="${SEEDS:-3000}"
@@ -124,7 +130,7 @@ build_commit() {
 }
 
 PARTS=(crash pause partition packet_loss steady_state overload security engine arrays dependencies
-    property simulation raft power_loss rolling_upgrade)
+    priority property simulation raft power_loss rolling_upgrade)
 
 if [ "${1:-}" = --list ]; then
     printf '%s\n' "${PARTS[@]}"

@@ -10,6 +10,7 @@ mod args;
 mod commands;
 mod notifications;
 mod print;
+mod scheduling;
 mod view;
 mod world;
 

@@ -210,7 +210,14 @@ async fn submit(raft: &RaftNode, like: &FinishedJob, specs: Vec<JobSpec>) -> any
 async fn run(raft: &RaftNode, result: &AttemptResult, tasks: Vec<TaskId>) -> anyhow::Result<()> {
     let node = result.node;
     let plan = CommitPlan {
-        placements: tasks.iter().map(|&task| Placement { task, node }).collect(),
+        placements: tasks
+            .iter()
+            .map(|&task| Placement {
+                task,
+                node,
+                deadline: None,
+            })
+            .collect(),
         ..CommitPlan::default()
     };
     let CommitResult { index, reply } = raft.propose(Command::CommitPlan(plan)).await?;

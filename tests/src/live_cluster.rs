@@ -108,7 +108,15 @@ impl LiveCluster {
     /// # Errors
     /// If the cluster does not start.
     pub fn process() -> anyhow::Result<LiveCluster> {
-        LiveCluster::start("process", 1, 1, Vec::new())
+        LiveCluster::processes(1)
+    }
+
+    /// Starts a cluster with several workers on the `process` runtime.
+    ///
+    /// # Errors
+    /// If the cluster does not start.
+    pub fn processes(workers: u32) -> anyhow::Result<LiveCluster> {
+        LiveCluster::start("process", 1, workers, Vec::new())
     }
 
     fn start(

@@ -1,4 +1,5 @@
 //! Runs every script in `tests/scripts`. A new text file there is a new test case.
+//! `SCRIPTS=gang` runs only those whose names begin with `gang`.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::path::Path;
@@ -19,6 +20,9 @@ fn scripts_have_the_expected_trace() {
         dir.display(),
         paths.len()
     );
+    let prefix = std::env::var("SCRIPTS").unwrap_or_default();
+    paths.retain(|path| (path.file_name().unwrap().to_string_lossy()).starts_with(&prefix));
+    assert!(!paths.is_empty(), "no script begins with `{prefix}`");
     let mut failures = Vec::new();
     for path in paths {
         assert_eq!(

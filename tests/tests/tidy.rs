@@ -18,7 +18,7 @@ const LINE_CHARS_MAX: usize = 100;
 const VAGUE_NAMES: [&str; 6] = ["utils", "util", "common", "helpers", "helper", "misc"];
 
 /// External crates, and the packages that may depend on them.
-const RESTRICTED_CRATES: [(&[&str], &[&str]); 19] = [
+const RESTRICTED_CRATES: [(&[&str], &[&str]); 20] = [
     (&["openraft", "rocksdb"], &["raft"]),
     (&["turmoil"], &["raft"]),
     (&["quinn", "ring", "x509-parser"], &["transport"]),
@@ -51,6 +51,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 19] = [
             "worker",
             "agent",
             "identity",
+            "plugin",
             "raft",
             "tests",
         ],
@@ -70,6 +71,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 19] = [
     // In `head` for InfluxDB and webhooks, in `worker` for the inputs of jobs.
     (&["reqwest"], &["head", "worker", "ctl", "tests"]),
     (&["lettre", "mail-builder"], &["head"]),
+    (&["plotters"], &["lab"]),
     (&["rusty-s3"], &["worker"]),
     (
         &["rustls"],
@@ -193,14 +195,10 @@ fn pure_packages_have_no_io_clocks_or_unordered_maps() {
             if file.path == dir.join("lib.rs") && !file.code.contains("#![no_std]") {
                 violations.push(format!("{path}: {name} must be pure: add #![no_std]"));
             }
-            for word in [
-                "std::",
-                "extern crate std",
-                "HashMap",
-                "f32",
-                "f64",
-                "static mut",
-            ] {
+            // Only decisions of the scheduler are replicated, so it may use floating point.
+            let floats = ["f32", "f64"].into_iter().filter(|_| name == "model");
+            let words = ["std::", "extern crate std", "HashMap", "static mut"];
+            for word in words.into_iter().chain(floats) {
                 if let Some(line) = line_with_word(file, word) {
                     violations.push(format!("{path}:{line}: `{word}` is not allowed in {name}"));
                 }

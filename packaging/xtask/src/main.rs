@@ -243,9 +243,10 @@ mod tests {
             let Ok(page) = file.strip_prefix("docs/src") else {
                 continue;
             };
+            let is_picture = page.extension().is_some_and(|it| it == "svg");
             let is_listed = summary.contains(&format!("]({})", page.display()));
             assert!(
-                is_listed || page == Path::new("SUMMARY.md"),
+                is_listed || is_picture || page == Path::new("SUMMARY.md"),
                 "docs/src/SUMMARY.md does not list {}",
                 page.display()
             );

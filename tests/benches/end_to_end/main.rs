@@ -8,6 +8,7 @@
 //!     make bench PROFILE=dev                  the profile that tests use
 //!     BENCH=submit,failover make bench        only these benchmarks, without a report
 //!     HISTORY_TASKS=100000 make bench         a smaller history than 5,000,000 tasks
+//!     WORKERS=1000 make bench                 fewer simulated workers than 10,000
 //!
 //! The results are printed. A full run also writes them to `target/bench/report.json`.
 
@@ -18,17 +19,20 @@ mod history;
 mod host;
 mod job_throughput;
 mod memory;
+mod plan;
 mod report;
 mod rest;
 mod start_latency;
 mod submissions;
+mod workers;
 
 use report::Report;
 use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 8] = [
+const PARTS: [&str; 10] = [
+    "plan",
     "start",
     "throughput",
     "arrays",
@@ -37,6 +41,7 @@ const PARTS: [&str; 8] = [
     "failover",
     "history",
     "engine",
+    "workers",
 ];
 
 /// State shared by all benchmarks.
@@ -61,6 +66,10 @@ fn main() -> anyhow::Result<()> {
         report: Report::default(),
     };
     host::print_host()?;
+    // First, because it measures the growth of this process.
+    if is_selected("plan") {
+        plan::measure(&mut bench.report)?;
+    }
     if ["start", "throughput", "arrays", "submit"]
         .into_iter()
         .any(is_selected)
@@ -78,6 +87,9 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("engine") {
         engine::measure(&mut bench)?;
+    }
+    if is_selected("workers") {
+        workers::measure(&mut bench)?;
     }
     if selected.is_empty() {
         bench.report.write()?;

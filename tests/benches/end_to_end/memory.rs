@@ -48,7 +48,8 @@ pub(crate) fn measure(bench: &mut Bench) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn resident_mib(cluster: &Cluster, node: &str) -> anyhow::Result<f64> {
+/// Returns the resident memory of a node.
+pub(crate) fn resident_mib(cluster: &Cluster, node: &str) -> anyhow::Result<f64> {
     let bytes = resident(cluster.node(node)?.pid.cast_unsigned())?;
     Ok(f64::from(u32::try_from(bytes >> 10)?) / 1024.0)
 }

@@ -56,7 +56,21 @@ impl HeadClient {
         })
     }
 
-    async fn post<T: DeserializeOwned>(
+    /// Sends a GET request and returns the response.
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
+        let request = self.http.get(format!("{}{path}", self.url));
+        read(request.bearer_auth(&self.token).send().await?).await
+    }
+
+    /// Sends a DELETE request.
+    pub(crate) async fn delete(&self, path: &str) -> anyhow::Result<()> {
+        let request = self.http.delete(format!("{}{path}", self.url));
+        let response = request.bearer_auth(&self.token).send().await?;
+        Ok(response.error_for_status().map(drop)?)
+    }
+
+    /// Sends a POST request with a new idempotency key, and returns the response.
+    pub(crate) async fn post<T: DeserializeOwned>(
         &self,
         path: &str,
         body: &impl serde::Serialize,
@@ -95,10 +109,7 @@ impl HeadClient {
 
     /// True if any job is active.
     pub(crate) async fn has_active_jobs(&self) -> anyhow::Result<bool> {
-        let request = self
-            .http
-            .get(format!("{}/jobs?all_users=true&limit=1", self.url));
-        let page: Value = read(request.bearer_auth(&self.token).send().await?).await?;
+        let page: Value = self.get("/jobs?all_users=true&limit=1").await?;
         Ok(!page["items"]
             .as_array()
             .context("the response has no items")?

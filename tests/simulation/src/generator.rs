@@ -3,7 +3,9 @@
 
 mod cluster;
 mod control;
+mod progress;
 mod projects;
+mod scheduling;
 
 use std::collections::BTreeSet;
 
@@ -26,7 +28,7 @@ use crate::retry_oracle::with_random_retry;
 use crate::rng::Rng;
 
 /// How an attempt may end. Node errors are more frequent than in production.
-const OUTCOMES: [Outcome; 12] = [
+const OUTCOMES: [Outcome; 13] = [
     Outcome::Succeeded,
     Outcome::Failed,
     Outcome::Cancelled,
@@ -39,12 +41,15 @@ const OUTCOMES: [Outcome; 12] = [
     Outcome::NodeFailed,
     Outcome::NotStarted,
     Outcome::DiskLimitExceeded,
+    Outcome::Preempted,
 ];
 
 /// Generates commands from a seed and the current state.
 #[derive(Clone, Debug)]
 pub struct CommandGenerator {
     pub(crate) rng: Rng,
+    /// Whether it helps the stream to get attempts running; true for one seed in five.
+    makes_progress: bool,
     index: u64,
     now: Timestamp,
     /// Updates already sent, some of which are sent again.
@@ -56,6 +61,7 @@ impl CommandGenerator {
     pub fn new(seed: u64) -> CommandGenerator {
         CommandGenerator {
             rng: Rng::new(seed),
+            makes_progress: seed.is_multiple_of(5),
             index: 1,
             now: Timestamp(1_000),
             sent_updates: Vec::new(),
@@ -86,6 +92,11 @@ impl CommandGenerator {
     }
 
     fn command(&mut self, state: &State, time: Timestamp) -> Command {
+        if self.makes_progress
+            && let Some(command) = self.progress_command(state, time)
+        {
+            return command;
+        }
         if !state.is_initialized() && self.rng.chance(95) {
             return self.init();
         }
@@ -111,7 +122,8 @@ impl CommandGenerator {
                 let (job, by) = (self.job(state).into(), self.user());
                 Command::MarkJobLost(MarkJobLost { job, by })
             }
-            73..88 => self.node_command(state),
+            73..85 => self.node_command(state),
+            85..88 => self.scheduling_command(state),
             88..93 => self.project_command(time),
             _ => self.account_command(state, time),
         }
@@ -131,6 +143,7 @@ impl CommandGenerator {
             let spec = self.spec();
             let mut spec = with_random_retry(&mut self.rng, spec);
             add_random_requests(&mut self.rng, state, &mut spec);
+            self.add_placement(&mut spec);
             if self.rng.chance(25) {
                 spec.dependency = Some(random_tasks::dependency(&mut self.rng, &spec, &parents));
             }
@@ -199,12 +212,18 @@ impl CommandGenerator {
     /// Returns a plan that places pending tasks without regard to resources and quotas.
     fn unchecked_plan(&mut self, state: &State) -> CommitPlan {
         let mut plan = CommitPlan::default();
+        let nodes = state.nodes().filter(|node| node.is_schedulable());
+        let mut nodes: Vec<NodeId> = nodes.map(|node| node.id).collect();
         for job in state.jobs() {
             for task in state.placeable_tasks(job).take(3) {
-                let nodes = state.nodes().filter(|node| node.is_schedulable());
-                let mut nodes: Vec<NodeId> = nodes.map(|node| node.id).collect();
                 self.rng.shuffle(&mut nodes);
-                let placements = nodes.into_iter().map(|node| Placement { task, node });
+                // The tasks of a gang get one node each, perhaps the same.
+                let count = if job.is_gang() { 1 } else { nodes.len() };
+                let placements = nodes.iter().take(count).map(|node| Placement {
+                    task,
+                    node: *node,
+                    deadline: None,
+                });
                 plan.placements.extend(placements);
             }
         }
@@ -222,6 +241,7 @@ impl CommandGenerator {
             Placement {
                 task,
                 node: self.node(state),
+                deadline: self.rng.chance(30).then_some(self.now.plus(Millis(60_000))),
             }
         });
         let placements = placements.collect();
@@ -230,6 +250,8 @@ impl CommandGenerator {
             over_quota: (0..self.rng.below(2)).map(|_| self.job(state)).collect(),
             evaluate: vec![self.job(state)],
             resume: vec![self.job(state).task()],
+            preemptions: Vec::new(),
+            promoted: vec![self.job(state)],
         }
     }
 

@@ -18,6 +18,7 @@ use sha2::{Digest, Sha256};
 
 use crate::gpu_and_license_oracle;
 use crate::oracle::Oracle;
+use crate::placement_oracle::PlacementOracle;
 use crate::quota_oracle::QuotaOracle;
 use crate::retry_oracle::RetryOracle;
 use crate::task_oracle::TaskOracle;
@@ -37,6 +38,7 @@ pub struct Replica {
     /// Accounting records, in order.
     pub usage_records: Vec<UsageRecord>,
     oracle: Oracle,
+    placements: PlacementOracle,
     quotas: QuotaOracle,
     retries: RetryOracle,
     tasks: TaskOracle,
@@ -81,9 +83,11 @@ impl Replica {
         self.write(&changes)?;
         self.oracle.observe(at, command, &reply, &changes)?;
         self.oracle.record_memory(&self.state);
+        self.oracle.record_kept_cpus(&self.state, &changes.events);
         self.oracle.compare(&self.state)?;
         self.quotas.observe(&self.state, command, &changes)?;
         gpu_and_license_oracle::check(&self.state, &changes)?;
+        (self.placements).observe(&self.state, command, &reply, &changes)?;
         self.retries.observe(&self.state, command, &changes)?;
         self.tasks
             .observe(self.state.now(), command, &reply, &changes)?;

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, bail, ensure};
 use model::assignment::AttemptEvent;
 use model::attempt::Outcome;
-use model::node::{NodeInfo, NodeStatus};
+use model::node::NodeStatus;
 use model::{
     AttemptId, Bytes, ChangeSet, Command, EntryMeta, Event, FencingToken, JobId, NodeId, Reply,
     Resources, State,
@@ -35,6 +35,8 @@ pub struct Oracle {
 struct JobModel {
     requested: Resources,
     requeueable: bool,
+    exclusive: bool,
+    is_gang: bool,
     cancelled: bool,
     /// Unfinished tasks that have been placed.
     tasks: BTreeMap<u32, TaskModel>,
@@ -48,11 +50,16 @@ struct TaskModel {
     control: control::ControlModel,
     /// Copied from the state; [`crate::retry_oracle`] checks it.
     grown_memory: Option<Bytes>,
+    /// The capacity of its node at the placement, which an exclusive task has.
+    node_capacity: Resources,
 }
 
 #[derive(Clone, Default)]
 struct NodeModel {
-    capacity: Resources,
+    /// What it offers.
+    capacity: Option<Resources>,
+    /// What it offered when it first registered, or was last resumed.
+    approved: Option<Resources>,
     ready: bool,
     drained: bool,
 }
@@ -113,7 +120,14 @@ impl Oracle {
         }
         if let Command::RegisterNode(register) = command {
             let tracked_node = self.nodes.entry(register.node).or_default();
-            tracked_node.capacity = capacity(&register.info);
+            tracked_node.capacity = register.info.capacity;
+            tracked_node.approved = tracked_node.approved.or(register.info.capacity);
+        }
+        if let Command::DrainNode(drain) = command
+            && let Some(node) = self.nodes.get_mut(&drain.node)
+            && drain.reason.is_none()
+        {
+            node.approved = node.capacity;
         }
     }
 
@@ -180,7 +194,7 @@ impl Oracle {
             bail!("a node joined without a join command")
         };
         let tracked_node = NodeModel {
-            capacity: capacity(info),
+            capacity: info.capacity,
             ..NodeModel::default()
         };
         self.nodes.insert(node, tracked_node);
@@ -201,6 +215,8 @@ impl Oracle {
             let tracked = JobModel {
                 requested: spec.resources,
                 requeueable: spec.requeue,
+                exclusive: spec.placement().exclusive,
+                is_gang: spec.placement().nodes.is_some(),
                 cancelled: false,
                 tasks: BTreeMap::new(),
             };
@@ -210,7 +226,9 @@ impl Oracle {
     }
 
     fn placed(&mut self, at: EntryMeta, attempt: AttemptId, node: NodeId) -> Result<()> {
+        let capacity = self.node_model(node)?.usable();
         let tracked = self.task_model(attempt)?;
+        tracked.node_capacity = capacity;
         ensure!(
             tracked.active.is_none(),
             "the task already has an active attempt"
@@ -227,7 +245,6 @@ impl Oracle {
             tracked_node.ready && !tracked_node.drained,
             "placed on a node that is not ready or is drained"
         );
-        let capacity = tracked_node.capacity;
         ensure!(
             capacity.fits(&allocated_now),
             "the node has a capacity of {capacity}, and {allocated_now} are allocated"
@@ -315,7 +332,9 @@ impl Oracle {
         ensure!(ends || requeued, "a task must be requeued or finish");
         let is_cancelled = self.job_model(attempt.task.job)?.cancelled;
         ensure!(!requeued || !is_cancelled, "a cancelled task was requeued");
-        let was_stopped = usage.result.outcome == Outcome::Requeued;
+        // The tasks of a gang are also stopped for each other.
+        let is_gang = self.job_model(attempt.task.job)?.is_gang;
+        let was_stopped = usage.result.outcome == Outcome::Requeued && !is_gang;
         ensure!(
             !was_stopped || requeued && is_requested,
             "nobody has requeued the task"
@@ -381,6 +400,10 @@ impl Oracle {
             for task in job.tasks.values().filter(placed_on) {
                 let mut requested = job.requested;
                 requested.memory = task.grown_memory.unwrap_or(requested.memory);
+                if job.exclusive {
+                    requested.cpu = task.node_capacity.cpu;
+                    requested.memory = task.node_capacity.memory;
+                }
                 sum = sum.plus(&task.control.allocated(requested));
             }
         }
@@ -447,8 +470,11 @@ impl Oracle {
     }
 }
 
-fn capacity(info: &NodeInfo) -> Resources {
-    info.capacity.unwrap_or_default()
+impl NodeModel {
+    fn usable(&self) -> Resources {
+        let offered = self.capacity.unwrap_or_default();
+        self.approved.map_or(offered, |it| it.min(&offered))
+    }
 }
 
 /// True if the command contains a matching report of this node about exactly this attempt.

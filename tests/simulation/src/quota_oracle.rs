@@ -34,6 +34,8 @@ pub(crate) struct QuotaOracle {
 struct Allocated {
     cpu: u64,
     memory: u64,
+    gpus: u64,
+    licenses: u64,
     running: u64,
     reserved: [u128; 2],
     disk: u64,
@@ -256,8 +258,12 @@ impl QuotaOracle {
         let cpu = exceeds(quota.cpu.map(|limit| limit.0), sum.cpu);
         let memory = exceeds(quota.memory.map(|limit| limit.0), sum.memory);
         let running = exceeds(quota.running.map(u64::from), sum.running);
+        // A limit that was lowered does not block jobs that request none.
+        let gpus = spec.resources.gpus > 0 && exceeds(quota.gpus.map(u64::from), sum.gpus);
+        let licenses =
+            !spec.licenses.is_empty() && exceeds(quota.licenses.map(u64::from), sum.licenses);
         ensure!(
-            !cpu && !memory && !running,
+            !cpu && !memory && !running && !gpus && !licenses,
             "{subject} exceeds {quota:?} by a placement"
         );
         let disk = self.disk_usage_of(state, subject) + sum.disk;
@@ -353,8 +359,11 @@ fn sum(state: &State, matches: impl Fn(&Job) -> bool) -> Allocated {
         .filter(|(job, task)| task.attempt().is_some() && matches(job))
     {
         let spec = &job.spec;
-        sum.cpu += spec.resources.cpu.0;
-        let memory = task.grown_memory.unwrap_or(spec.resources.memory);
+        // `crate::oracle` checks these against the requests and the nodes.
+        let model::Resources { cpu, memory, gpus } = job.resources_of(Some(task));
+        sum.gpus += u64::from(gpus);
+        sum.licenses += u64::from(spec.licenses.values().sum::<u32>());
+        sum.cpu += cpu.0;
         sum.memory += memory.0;
         sum.running += 1;
         sum.disk += spec.disk_limit.map_or(0, |limit| limit.0);
@@ -362,7 +371,7 @@ fn sum(state: &State, matches: impl Fn(&Job) -> bool) -> Allocated {
             continue;
         };
         let max_runtime = u128::from(time_limit.0 + spec.grace_period.0);
-        sum.reserved[0] += u128::from(spec.resources.cpu.0) * max_runtime / 1000;
+        sum.reserved[0] += u128::from(cpu.0) * max_runtime / 1000;
         sum.reserved[1] += u128::from(memory.0) * max_runtime / (1 << 20);
     }
     sum

@@ -3,14 +3,15 @@
 //! Checked: a task is requeued only for a cause that its job names and no more often than it says;
 //! such a failure is retried unless a cancellation or the memory prevents it; memory grows only
 //! after it ran out, and within the limits of the job; a node drains itself only after failures of
-//! two users, and never as the last one.
+//! two users, and never as the last one. A preempted task is requeued exactly if its job allows it.
+//! The first task of a gang that ends decides for all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use model::account::UserName;
 use model::accounting::UsageRecord;
-use model::attempt::Outcome;
+use model::attempt::{AttemptResult, Outcome};
 use model::retry::{Cause, MemoryGrowth, Retry};
 use model::spec::JobSpec;
 use model::{Bytes, ChangeSet, Command, Event, JobId, Millis, NodeId, State, TaskId, limits};
@@ -23,6 +24,8 @@ pub(crate) struct RetryOracle {
     specs: BTreeMap<JobId, JobSpec>,
     cancelled: BTreeSet<JobId>,
     tasks: BTreeMap<TaskId, TaskModel>,
+    /// For each attempt number of a gang, whether the first task that ended was requeued.
+    gangs: BTreeMap<(JobId, u32), bool>,
     /// Users who had a system error on each node.
     affected: BTreeMap<NodeId, BTreeSet<UserName>>,
 }
@@ -98,24 +101,25 @@ impl RetryOracle {
     fn finished(&mut self, record: &UsageRecord, requeued: bool) -> Result<()> {
         let (id, result) = (record.attempt.task, &record.result);
         let spec = self.specs.get(&id.job).context("the job is unknown")?;
-        let task = self.tasks.entry(id).or_default();
-        check_memory(spec, task.last, record.requested.memory)?;
+        let is_gang = spec.placement().nodes.is_some();
+        let key = if is_gang { id.job.task() } else { id };
+        let task = self.tasks.entry(key).or_default();
+        if !spec.placement().exclusive {
+            check_memory(spec, task.last, record.requested.memory)?;
+        }
         task.last = Some((record.requested.memory, result.outcome));
         if matches!(result.outcome, Outcome::SystemError | Outcome::NotStarted) {
             let users = self.affected.entry(result.node).or_default();
             users.insert(record.owner.clone());
         }
-        let code = result.exit.signal.map(|signal| 128 + i32::from(signal));
-        let code = code.or(result.exit.code).unwrap_or(0);
-        let causes = match result.outcome {
-            Outcome::SystemError | Outcome::NodeFailed | Outcome::NotStarted => vec![Cause::Node],
-            Outcome::ImagePullFailed => vec![Cause::Image],
-            Outcome::InputFailed => vec![Cause::Input],
-            Outcome::OutOfMemory => vec![Cause::Oom],
-            Outcome::TimedOut => vec![Cause::Timeout],
-            Outcome::Failed => vec![Cause::Exit, Cause::ExitCode(code.try_into().unwrap_or(0))],
-            _ => Vec::new(),
-        };
+        let is_cancelled = self.cancelled.contains(&id.job);
+        if is_gang && let Some(first) = self.gangs.get(&(id.job, result.number)) {
+            let is_same = requeued == *first || !requeued && is_cancelled;
+            ensure!(is_same, "the task does not end like the first of its gang");
+            return Ok(());
+        }
+        (self.gangs).extend(is_gang.then_some(((id.job, result.number), requeued)));
+        let causes = causes(result);
         let never_started = result.outcome == Outcome::NotStarted && result.started.is_none();
         let retry = spec.retry.as_ref();
         let retry = retry.filter(|retry| causes.iter().any(|cause| retry.causes.contains(cause)));
@@ -125,22 +129,42 @@ impl RetryOracle {
         } else if never_started || spec.requeue && causes == [Cause::Node] {
             task.requeues += 1;
             task.requeues < limits::NODE_FAILURES_MAX
+        } else if result.outcome == Outcome::Preempted {
+            spec.requeue && result.number < limits::PREEMPTED_ATTEMPTS_MAX
         } else {
             false
         };
+        // The other tasks may have started.
+        let is_allowed = is_allowed && (!is_gang || !never_started || spec.requeue);
         // Requeues on request are checked by `crate::oracle`.
         let requeued = requeued && result.outcome != Outcome::Requeued;
         ensure!(is_allowed || !requeued, "the task must not be requeued");
         // An array cancels itself at its limit of failures.
         let may_cancel = spec.array.iter().any(|array| array.max_failures.is_some());
         let may_end = may_cancel
-            || self.cancelled.contains(&id.job)
+            || is_cancelled
+            // The failure of another task can count too, while the gang is being requeued.
+            || is_gang && result.number > 1
             || result.message.starts_with("not retried: more memory");
         ensure!(
             requeued || !is_allowed || may_end,
             "the task must be requeued"
         );
         Ok(())
+    }
+}
+
+fn causes(result: &AttemptResult) -> Vec<Cause> {
+    let code = result.exit.signal.map(|signal| 128 + i32::from(signal));
+    let code = code.or(result.exit.code).unwrap_or(0);
+    match result.outcome {
+        Outcome::SystemError | Outcome::NodeFailed | Outcome::NotStarted => vec![Cause::Node],
+        Outcome::ImagePullFailed => vec![Cause::Image],
+        Outcome::InputFailed => vec![Cause::Input],
+        Outcome::OutOfMemory => vec![Cause::Oom],
+        Outcome::TimedOut => vec![Cause::Timeout],
+        Outcome::Failed => vec![Cause::Exit, Cause::ExitCode(code.try_into().unwrap_or(0))],
+        _ => Vec::new(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Simulates a whole cluster in one thread, with fault injection from a seed.
 //!
 //! Production code makes the decisions: `State::apply` (on every head, and once more checked by
-//! [`crate::oracle`]), `scheduler::plan` and the failure detector, the leader's view of each
+//! [`crate::oracle`]), the scheduler and the failure detector, the leader's view of each
 //! worker, its acknowledgements and registrations, and on the worker the lease, the terms, the
 //! attempt table and `next_action`.
 //!

@@ -201,6 +201,8 @@ impl TaskOracle {
 impl JobModel {
     fn has_task(&self, index: u32) -> bool {
         let array = self.spec.array.as_ref();
-        array.map_or(index == 0, |array| array.tasks().contains(index))
+        array.map_or(index < self.spec.width(), |array| {
+            array.tasks().contains(index)
+        })
     }
 }

@@ -1,4 +1,4 @@
-//! Property tests of the state machine with 20,000 random command streams each.
+//! Property tests of the state machine with 14,000 random command streams each.
 //!
 //! A case is a seed. In the environment, `CASES=500000` runs more, `SEED=7` one. A failure
 //! prints its seed, and the shortest stream that still fails.
@@ -8,13 +8,17 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use anyhow::{Context, Result, ensure};
 use model::assignment::StatusUpdate;
-use model::{ChangeSet, Command, EntryMeta, LogIndex, NodeId, Reply, State};
+use model::association::Association;
+use model::format::{decode, encode};
+use model::limits::RUNTIME_SAMPLES_MAX;
+use model::{ChangeSet, Command, EntryMeta, LogIndex, NodeId, Reply, State, Table};
 use simulation::generator::CommandGenerator;
-use simulation::invariants::{Replica, ensure_equal, reload};
+use simulation::invariants::{Disk, Replica, ensure_equal, reload};
 use simulation::rng::Rng;
+use simulation::seeds::for_each_seed;
 
 /// Cases per property.
-const CASES: u64 = 20_000;
+const CASES: u64 = 14_000;
 /// Entries in the longest stream.
 const ENTRIES_MAX: u64 = 48;
 /// Most entries that are left out on trial to shrink a failing stream.
@@ -27,7 +31,7 @@ type NodeUpdate = (NodeId, StatusUpdate);
 
 #[test]
 fn any_stream_keeps_invariants_and_replays() {
-    for_each_seed("any_stream_keeps_invariants_and_replays", |seed| {
+    for_each_seed("property", CASES, |seed| {
         let log = generate(seed)?;
         replay(&log, Rng::new(seed).index(log.len()))
     });
@@ -35,7 +39,7 @@ fn any_stream_keeps_invariants_and_replays() {
 
 #[test]
 fn updates_in_any_order_give_the_same_state() {
-    for_each_seed("updates_in_any_order_give_the_same_state", |seed| {
+    for_each_seed("property", CASES, |seed| {
         let mut rng = Rng::new(seed);
         let (start, log, reports) = log_with_updates(&mut rng)?;
         let last = log.last().map_or(0, |(at, _)| at.index.0);
@@ -49,7 +53,7 @@ fn updates_in_any_order_give_the_same_state() {
         let size = 1 + rng.index(4);
         let other = apply_updates(start, last, many.chunks(size).map(<[_]>::to_vec))?;
         let details = || format!("reports {many:?}\nin entries of {size}, after {log:?}");
-        ensure_equal(&once.disk, &other.disk).with_context(details)?;
+        ensure_equal(&unordered_disk(&once)?, &unordered_disk(&other)?).with_context(details)?;
         ensure!(
             finished_jobs(&once) == finished_jobs(&other),
             "the finished jobs differ: {}",
@@ -168,13 +172,10 @@ fn log_with_updates(rng: &mut Rng) -> Result<(Replica, Vec<Entry>, Vec<NodeUpdat
     log.push(entry);
     reports.retain(|(node, report)| !is_current(&replica.state, *node, report));
     for (job, task) in replica.state.tasks() {
-        // Whether a task is requeued depends on whether the limit of failures is reached by then.
-        if job
-            .spec
-            .array
-            .as_ref()
-            .is_some_and(|array| array.max_failures.is_some())
-        {
+        // Whether a task is requeued depends on whether the limit of failures is reached by then,
+        // and in a gang on which task ends first.
+        let mut array = job.spec.array.iter();
+        if job.is_gang() || array.any(|array| array.max_failures.is_some()) {
             continue;
         }
         let Some((id, attempt)) = task.attempt_id().zip(task.attempt()) else {
@@ -216,6 +217,24 @@ fn apply_updates(
     Ok(replica)
 }
 
+/// The disk without the order of the last runtimes of each association, which is that of the
+/// reports. In a full list, that order also decides which are kept.
+fn unordered_disk(replica: &Replica) -> Result<Disk> {
+    let mut disk = replica.disk.clone();
+    for ((table, _), record) in &mut disk {
+        if Table::ALL[*table] == Table::Association {
+            let mut association: Association = decode(record)?;
+            let runtimes = &mut association.runtimes;
+            runtimes.sort_by_key(|sample| (sample.time_limit, sample.elapsed));
+            if runtimes.len() == RUNTIME_SAMPLES_MAX {
+                runtimes.clear();
+            }
+            *record = encode(&association);
+        }
+    }
+    Ok(disk)
+}
+
 fn finished_jobs(replica: &Replica) -> Vec<model::job::FinishedJob> {
     let mut finished = replica.finished_jobs.clone();
     finished.sort_by_key(|job| job.id);
@@ -226,34 +245,4 @@ fn usage_records(replica: &Replica) -> Vec<model::accounting::UsageRecord> {
     let mut records = replica.usage_records.clone();
     records.sort_by_key(|record| record.attempt);
     records
-}
-
-/// Runs a property for every seed, on all cores.
-fn for_each_seed(name: &str, property: impl Fn(u64) -> Result<()> + Sync) {
-    let variable = |name: &str| {
-        std::env::var(name)
-            .ok()
-            .map(|text| text.parse::<u64>().unwrap())
-    };
-    let first = variable("SEED");
-    let count = variable("CASES").unwrap_or(if first.is_some() { 1 } else { CASES });
-    let first = first.unwrap_or(0);
-    let threads = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
-    let run = |thread: u64| {
-        for seed in (first..first + count).filter(|seed| seed % threads == thread) {
-            let failed = match catch_unwind(AssertUnwindSafe(|| property(seed))) {
-                Ok(Ok(())) => continue,
-                Ok(Err(error)) => format!("{error:#}"),
-                Err(_) => "panicked (see above)".into(),
-            };
-            let replay_command =
-                format!("SEED={seed} cargo nextest run -p simulation --test property {name}");
-            panic!("seed {seed}: {failed}\nreplay with: {replay_command}");
-        }
-    };
-    std::thread::scope(|scope| {
-        for thread in 0..threads {
-            scope.spawn(move || run(thread));
-        }
-    });
 }

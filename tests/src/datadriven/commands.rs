@@ -2,6 +2,7 @@
 
 mod jobs;
 mod projects;
+mod scheduling;
 
 use std::collections::BTreeSet;
 
@@ -33,6 +34,9 @@ pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option
         return Ok(Some(command));
     }
     if let Some(command) = projects::parse(name, args)? {
+        return Ok(Some(command));
+    }
+    if let Some(command) = scheduling::parse(world, name, args)? {
         return Ok(Some(command));
     }
     if let Some(command) = super::notifications::parse(world, name, args)? {
@@ -86,11 +90,13 @@ fn node(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>> {
         "drain" => Command::DrainNode(DrainNode {
             node: world.node(&args.next("node")?)?,
             reason: Some(expand(&args.next("reason")?)),
+            deadline: args.length("deadline")?.map(|time| world.now().plus(time)),
         }),
-        "undrain" => {
-            let node = world.node(&args.next("node")?)?;
-            Command::DrainNode(DrainNode { node, reason: None })
-        }
+        "undrain" => Command::DrainNode(DrainNode {
+            node: world.node(&args.next("node")?)?,
+            reason: None,
+            deadline: None,
+        }),
         "raft-role" => Command::SetRaftRole(SetRaftRole {
             node: world.node(&args.next("node")?)?,
             raft_role: raft_role(&args.next("Raft role")?)?,
@@ -208,6 +214,7 @@ pub(super) fn node_info(args: &mut Args) -> Result<NodeInfo> {
         version,
         peer_addr,
         api_addr,
+        address: args.option_or("address", ""),
         gpus,
     })
 }

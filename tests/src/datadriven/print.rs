@@ -116,6 +116,9 @@ fn placement_error(error: PlacementError) -> &'static str {
         PlacementError::InsufficientResources => "insufficient resources",
         PlacementError::WrongRuntime => "wrong runtime",
         PlacementError::Blocked => "blocked",
+        PlacementError::MissingLabel => "missing label",
+        PlacementError::Reserved => "reserved",
+        PlacementError::IncompleteGang => "incomplete gang",
     }
 }
 
@@ -329,6 +332,9 @@ pub(super) fn control(job: &Job, attempt: &Attempt, now: Timestamp) -> String {
             ""
         };
     }
+    if let Some(stop) = &control.stop {
+        text += &format!(", {} {}", stop.reason, offset(stop.at));
+    }
     if !control.message.is_empty() {
         text += &format!(" ({})", control.message);
     }
@@ -392,6 +398,8 @@ fn record(key: &RecordKey) -> String {
         RecordKey::Volume(name)
         | RecordKey::Project(name)
         | RecordKey::Queue(name)
+        | RecordKey::Reservation(name)
+        | RecordKey::Alarm(name)
         | RecordKey::IdentityProvider(name) => format!("{} {name}", table.name()),
         RecordKey::Secret(owner, name) => format!("{} {owner}/{name}", table.name()),
         RecordKey::UsageHistory(subject) => format!("{} {subject}", table.name()),
@@ -403,6 +411,7 @@ fn record(key: &RecordKey) -> String {
         }
         RecordKey::IdempotencyKey(user, key)
         | RecordKey::SshKey(user, key)
+        | RecordKey::Association(user, key)
         | RecordKey::Outbox(user, key) => {
             format!("{} {user}/{key}", table.name())
         }
@@ -418,7 +427,7 @@ fn ids(first: u64, count: u64) -> String {
 }
 
 /// Cuts a long text to its beginning and its length.
-fn shorten(text: &str) -> String {
+pub(super) fn shorten(text: &str) -> String {
     if text.len() <= TEXT_SHOWN_MAX {
         return text.into();
     }

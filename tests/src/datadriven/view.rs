@@ -22,7 +22,6 @@ pub(super) fn run(world: &mut World, name: &str, args: &mut Args) -> Result<Opti
         "jobs" => jobs(world)?,
         "nodes" => nodes(world)?,
         "explain" => explain(world, args)?,
-        "planned" => planned(world)?,
         "reconcile" => commands(world, args)?,
         "validate" => spec_errors(args)?,
         "policy" => policy(world)?,
@@ -31,7 +30,7 @@ pub(super) fn run(world: &mut World, name: &str, args: &mut Args) -> Result<Opti
         "reachable" => super::notifications::reachable(&world.replica.state, args)?,
         "expired" => format!("{}\n", world.replica.state.has_expired(world.now())),
         "reload" => {
-            world.replica.check_disk()?;
+            world.reload()?;
             let (records, digest) = (world.replica.disk.len(), world.replica.digest());
             format!("{records} records, digest {digest}\n")
         }
@@ -42,7 +41,7 @@ pub(super) fn run(world: &mut World, name: &str, args: &mut Args) -> Result<Opti
         "expire-leases" => expire_leases(world)?,
         "heartbeat" => heartbeat(world, args)?,
         "overdue" => overdue(world, args)?,
-        _ => return Ok(None),
+        _ => return super::scheduling::run(world, name, args),
     }))
 }
 
@@ -134,6 +133,12 @@ fn nodes(world: &World) -> Result<String> {
         if let Some(reason) = &node.drain_reason {
             write!(out, ", drained: {reason}")?;
         }
+        if let Some(deadline) = node.drain_deadline {
+            write!(out, ", deadline {}", offset(deadline))?;
+        }
+        for (key, value) in &node.labels {
+            write!(out, ", {key}={value}")?;
+        }
         let jobs: Vec<String> = state
             .tasks_on(node.id)
             .map(|(job, _)| job.id.to_string())
@@ -164,17 +169,6 @@ fn explain(world: &World, args: &mut Args) -> Result<String> {
         }
     }
     Ok(out)
-}
-
-fn planned(world: &World) -> Result<String> {
-    let plan = scheduler::plan(&world.replica.state, &world.in_backoff(), world.now());
-    let item = |place: &model::command::Placement| format!("{} → node {}", place.task, place.node);
-    let text = print::list(plan.placements.iter().map(item));
-    Ok(if text.is_empty() {
-        "nothing\n".into()
-    } else {
-        format!("{text}\n")
-    })
 }
 
 /// `reconcile n1 1_0#1/7 …`: prints the commands for a node that has these attempts.

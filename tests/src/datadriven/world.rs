@@ -5,19 +5,20 @@ use std::fmt::Write;
 
 use anyhow::{Context, Result, ensure};
 use model::account::TokenId;
-use model::command::{AuditedCommand, InitCluster, PutUser, RedeemJoinToken};
+use model::command::{AuditedCommand, CommitPlan, InitCluster, PutUser, RedeemJoinToken};
 use model::node::{NodeInfo, NodeRole};
 use model::policy::Timeouts;
 use model::{
     Caller, ChangeSet, ClusterId, Command, Credential, EntryMeta, LogIndex, Millis, NodeId, Reply,
     TaskId, Timestamp,
 };
+use scheduler::Scheduler;
 use scheduler::backoff::BackoffTracker;
 use scheduler::failure_detector::FailureDetector;
 use simulation::invariants::Replica;
 
 use super::args::{Args, length};
-use super::{commands, print, view};
+use super::{commands, print, scheduling, view};
 
 /// Start of the scripts' clock: 2026-01-01T00:00:00Z.
 const START: Timestamp = Timestamp(1_767_225_600_000);
@@ -36,6 +37,8 @@ pub(super) struct World {
     skew: i64,
     pub(super) failure_detector: Option<FailureDetector>,
     backoff: BackoffTracker,
+    /// Kept between plans, as by a leader.
+    scheduler: Scheduler,
 }
 
 impl World {
@@ -47,6 +50,21 @@ impl World {
             "repeat" => return self.repeat(line),
             // Runs a command without its trace.
             "quietly" => return self.run(&line[name.len()..]).map(|_| String::new()),
+            // Prints only the reply, without the index of the entry.
+            "reply" => {
+                let trace = self.run(&line[name.len()..])?;
+                let reply = trace.lines().next().and_then(|it| it.split_once(' '));
+                return Ok(format!("{}\n", reply.context("no reply")?.1));
+            }
+            // Prints only the events.
+            "events" => {
+                let trace = self.run(&line[name.len()..])?;
+                let lines = trace.split_inclusive('\n');
+                return Ok(lines
+                    .filter_map(|it| it.strip_prefix("  event: "))
+                    .collect());
+            }
+            "schedule" => return finish(args, self.schedule()),
             "cluster" => return finish(args, self.cluster()),
             "node" => return self.join_and_register(args),
             "clock" => return self.clock(args),
@@ -60,7 +78,10 @@ impl World {
             return finish(args, Ok(output));
         }
         let via = args.option("via");
-        let command = commands::parse(self, &name, &mut args)?;
+        let command = match name.as_str() {
+            "plan" => Some(Command::CommitPlan(self.plan()?)),
+            _ => commands::parse(self, &name, &mut args)?,
+        };
         let command = command.with_context(|| format!("unknown command `{name}`"))?;
         args.finish()?;
         self.propose(&match via {
@@ -71,7 +92,7 @@ impl World {
 
     /// `repeat 100 token t% user=ada` runs a command repeatedly, and prints only the last trace.
     fn repeat(&mut self, line: &str) -> Result<String> {
-        let mut parts = line.splitn(3, ' ').skip(1);
+        let mut parts = line.trim_start().splitn(3, ' ').skip(1);
         let count: u64 = parts.next().context("missing count")?.parse()?;
         let pattern = parts.next().context("missing command")?;
         let mut last = String::new();
@@ -108,16 +129,47 @@ impl World {
         }
     }
 
+    /// Makes a plan, and checks that a new scheduler would make the same.
+    pub(super) fn plan(&mut self) -> Result<CommitPlan> {
+        let (state, in_backoff, now) = (&self.replica.state, self.in_backoff(), self.now());
+        let plan = self.scheduler.plan(state, &in_backoff, now);
+        let cold = scheduler::plan(state, &in_backoff, now);
+        ensure!(plan == cold, "a new scheduler plans {cold:?}, not {plan:?}");
+        Ok(plan)
+    }
+
+    /// Commits a plan, which must be accepted in full, and starts its attempts. Prints the plan.
+    fn schedule(&mut self) -> Result<String> {
+        let plan = self.plan()?;
+        let reply = self.apply(&Command::CommitPlan(plan.clone()))?;
+        ensure!(
+            matches!(&reply, Reply::Planned { rejected, .. } if rejected.is_empty()),
+            "{}",
+            print::reply(&reply)
+        );
+        for TaskId { job, index } in plan.placements.iter().map(|it| it.task) {
+            self.run(&format!("running {job} task={index}"))?;
+        }
+        Ok(scheduling::planned(&plan))
+    }
+
+    /// Checks that the disk holds the state. A head that restarts has a new scheduler.
+    pub(super) fn reload(&mut self) -> Result<()> {
+        self.scheduler = Scheduler::default();
+        self.replica.check_disk()
+    }
+
     /// Returns the jobs in retry backoff.
-    pub(super) fn in_backoff(&self) -> BTreeSet<TaskId> {
+    fn in_backoff(&self) -> BTreeSet<TaskId> {
         let mut backoff = self.backoff.clone();
         backoff.in_backoff(&self.replica.state, self.monotonic(), self.now())
     }
 
-    /// Elects a new leader, whose failure detector starts anew.
+    /// Elects a new leader, whose failure detector and scheduler start anew.
     pub(super) fn elect_leader(&mut self) {
         self.failure_detector = Some(FailureDetector::new(self.monotonic()));
         self.backoff = BackoffTracker::default();
+        self.scheduler = Scheduler::default();
         self.run_checks();
     }
 

@@ -91,6 +91,7 @@ impl Observation {
             | JobState::DependencyFailed
             | JobState::InputFailed
             | JobState::OutputFailed
+            | JobState::Preempted
             | JobState::Requeued
             | JobState::OutputLimitExceeded
             | JobState::DiskLimitExceeded => (ENDED, ENDED),

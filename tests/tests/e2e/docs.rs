@@ -4,7 +4,9 @@
 
 mod guides;
 
+use std::fs::Permissions;
 use std::io::{BufRead, BufReader};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -13,6 +15,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tests::cluster::binary;
 use tests::console::{ConsoleSession, Step, blocks, compare};
+
+/// A page of the administrator guide that starts a cluster of its own.
+const PLUGINS: &str = "admin/scheduler-plugins.md";
 
 /// Returns the text of a page.
 fn page(name: &str) -> anyhow::Result<String> {
@@ -89,6 +94,32 @@ fn readme_session_works_as_shown() -> anyhow::Result<()> {
 #[test]
 fn quick_start_works_as_shown() -> anyhow::Result<()> {
     run_session("docs/src/quick-start.md")
+}
+
+#[test]
+fn scheduler_plugin_tutorial_works_as_shown() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    // The program runs as `nobody`.
+    std::fs::set_permissions(dir.path(), Permissions::from_mode(0o755))?;
+    let mut reader = ConsoleSession::new(dir.path());
+    let repository = format!("{}/..", env!("CARGO_MANIFEST_DIR"));
+    reader.names = vec![("/usr/share/doc/godocker".into(), repository)];
+    let mut serving = None;
+    for step in blocks(&page(&format!("docs/src/{PLUGINS}"))?).concat() {
+        match step.command.starts_with("goagent ") {
+            true => serving = Some(serve(dir.path(), &step)?),
+            false => reader.run_step(&step)?,
+        }
+    }
+    serving.map(drop).context("the page starts no cluster")
+}
+
+#[test]
+fn scheduling_lab_works_as_shown() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let mut reader = ConsoleSession::new(dir.path());
+    let steps = blocks(&page("docs/src/concepts/scheduling-lab.md")?).concat();
+    steps.iter().try_for_each(|step| reader.run_step(step))
 }
 
 /// Runs the examples between the session markers of a page. The first block starts a cluster, the

@@ -15,6 +15,8 @@ mod metrics;
 mod misconfiguration;
 mod notifications;
 mod peer_protocol;
+mod scheduler_plugin;
+mod simulate;
 
 #[allow(dead_code, reason = "shared with the tests of the identity package")]
 #[path = "../../../api/identity/tests/providers/ldap/ca.rs"]

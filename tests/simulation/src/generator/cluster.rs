@@ -21,8 +21,12 @@ const JOIN_TOKENS: u64 = 6;
 
 impl CommandGenerator {
     pub(super) fn init(&mut self) -> Command {
+        Command::InitCluster(self.init_cluster())
+    }
+
+    pub(super) fn init_cluster(&mut self) -> InitCluster {
         let cluster = ClusterId(self.rng.choose([[7; 16], [7; 16], [7; 16], [0; 16]]));
-        Command::InitCluster(InitCluster {
+        InitCluster {
             cluster,
             name: "test".into(),
             head_name: "h1".into(),
@@ -31,7 +35,7 @@ impl CommandGenerator {
             admin: "root".into(),
             admin_password: "once".into(),
             timeouts: Timeouts::default(),
-        })
+        }
     }
 
     /// Returns the next command that brings a new cluster to three ready nodes.
@@ -72,7 +76,11 @@ impl CommandGenerator {
             }
             8 => {
                 let reason = self.rng.chance(40).then(|| "because".into());
-                Command::DrainNode(DrainNode { node, reason })
+                Command::DrainNode(DrainNode {
+                    node,
+                    reason,
+                    deadline: self.rng.chance(50).then_some(self.now),
+                })
             }
             9 => Command::RemoveNode(RemoveNode { node }),
             12..15 => {

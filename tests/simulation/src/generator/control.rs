@@ -1,4 +1,4 @@
-//! Random commands that change, suspend, resume and requeue jobs, and the reports about them.
+//! Random commands that change, suspend, resume, requeue and preempt jobs, and reports about them.
 
 use model::assignment::{AttemptEvent, StatusUpdate};
 use model::attempt::StartInfo;
@@ -57,6 +57,10 @@ impl CommandGenerator {
                     time_limit: Some(Millis(self.rng.choose([500, 60_000, 7_200_000]))),
                     ..UpdateJobs::default()
                 }));
+            }
+            (11..14, _) => {
+                let id = task.attempt(attempt.number);
+                return Some(self.preemption_command(state, id, attempt.node));
             }
             (number @ (0..4 | 10), _) => {
                 let action = match (number, suspension) {

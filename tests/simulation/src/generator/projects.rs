@@ -19,6 +19,7 @@ impl CommandGenerator {
                 closed: self.rng.chance(20),
                 members: (0..self.rng.below(2)).map(|_| self.user()).collect(),
                 quota: self.quota(),
+                shares: self.rng.choose([1, 1, 1, 1, 1, 3, 3, 0]),
                 ..Project::default_project()
             }),
             3 => Command::RemoveProject(self.rng.choose(["lab", "closed", "default"]).into()),

@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use model::assignment::AttemptEvent;
 use model::command::{ControlAction, UpdateResult};
 use model::control::ControlEvent;
-use model::{AttemptId, Command, MilliCpus, NodeId, Reply, Resources};
+use model::{AttemptId, Command, Event, MilliCpus, NodeId, Reply, Resources, State};
 
 use super::{Oracle, reported};
 
@@ -28,6 +28,22 @@ impl ControlModel {
 }
 
 impl Oracle {
+    /// Accepts that a suspension by a user has kept its CPUs. The model does not know whether the
+    /// node is needed soon, and keeping them can never overcommit it.
+    pub fn record_kept_cpus(&mut self, state: &State, events: &[Event]) {
+        for event in events {
+            if let Event::AttemptSuspended { attempt, .. } = event
+                && let Some(placed) = state.task(attempt.task).and_then(|(_, it)| it.attempt())
+                && (placed.deadline.is_some() || state.reservations().next().is_some())
+                && (placed.suspension())
+                    .is_some_and(|it| it.max_length.is_some() && !it.cpu_released)
+                && let Ok(task) = self.task_model(*attempt)
+            {
+                task.control.cpu_released = false;
+            }
+        }
+    }
+
     /// Records accepted requests, which have no events.
     pub(super) fn record_requests(&mut self, command: &Command, reply: &Reply) {
         if let (Command::SetJobPolicy(policy), Reply::Done) = (command, reply) {
@@ -89,7 +105,7 @@ impl Oracle {
         let is_reported = matches!(command, Command::UpdateAttempts(_));
         let (allocated, capacity) = (
             self.allocated(node).cpu,
-            self.node_model(node)?.capacity.cpu,
+            self.node_model(node)?.usable().cpu,
         );
         ensure!(
             allocated <= capacity || others == MilliCpus(0) || !had_released || is_reported,

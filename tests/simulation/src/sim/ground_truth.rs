@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, ensure};
 use model::accounting::UsageRecord;
 use model::attempt::Outcome;
+use model::control::StopReason;
 use model::{AttemptId, ChangeSet, Command, EntryMeta, Event, FencingToken, JobId, NodeId, TaskId};
 use transport::message::WorkerCommand;
 
@@ -142,10 +143,32 @@ impl World {
             if job.is_some_and(|job| job.spec.resources.memory < record.requested.memory) {
                 self.cover("a task ran with more memory");
             }
+            self.cover_scheduling(command, record);
             self.attempt_finished(command, record)
                 .with_context(|| format!("{:?}", record.result))?;
         }
         Ok(())
+    }
+
+    fn cover_scheduling(&mut self, command: &Command, record: &UsageRecord) {
+        let (state, result) = (self.log.state(), &record.result);
+        let job = state.job(record.attempt.task.job);
+        let is_restarting = job.is_some_and(|job| job.spec.width() > 1 && job.pending_count() > 0);
+        let is_exclusive = job.is_some_and(|job| job.spec.placement().exclusive);
+        let is_lost = matches!(command, Command::UpdateNodeStatus(_));
+        let is_preempted = result.outcome == Outcome::Preempted;
+        let is_drained = result.message == StopReason::DrainDeadline.to_string();
+        let marks = [
+            (is_preempted && !is_drained, "an attempt was preempted"),
+            (is_drained, "a drain reached its deadline"),
+            (is_restarting && is_preempted, "a gang was preempted"),
+            (is_restarting && is_lost, "a gang lost a node"),
+            (is_exclusive && is_lost, "an exclusive job lost its node"),
+            (is_preempted && is_lost, "a node failed during a preemption"),
+        ];
+        for (_, mark) in marks.into_iter().filter(|(applies, _)| *applies) {
+            self.cover(mark);
+        }
     }
 
     /// Checks that an attempt that ended in the log has really ended.
@@ -189,6 +212,7 @@ impl World {
             | Outcome::InputFailed
             | Outcome::OutputFailed
             | Outcome::Requeued
+            | Outcome::Preempted
             | Outcome::OutputLimitExceeded
             | Outcome::DiskLimitExceeded => false,
         };

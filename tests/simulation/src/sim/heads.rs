@@ -13,6 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 use model::assignment::StatusUpdate;
 use model::node::NodeStatus;
 use model::{ChangeSet, Command, EntryMeta, LogIndex, NodeId, Reply, State};
+use scheduler::Scheduler;
 use scheduler::backoff::BackoffTracker;
 use scheduler::failure_detector::FailureDetector;
 
@@ -81,6 +82,7 @@ pub(super) struct Head {
     pub(super) leading_term: Option<u64>,
     pub(super) failure_detector: FailureDetector,
     pub(super) retries: BackoffTracker,
+    pub(super) scheduler: Scheduler,
     pub(super) inboxes: BTreeMap<NodeId, UpdateInbox>,
     /// Tasks that wait for a response.
     pub(super) pending_tasks: Vec<LeaderTask>,
@@ -123,6 +125,7 @@ impl Head {
             leading_term: None,
             failure_detector: FailureDetector::new(model::Millis(0)),
             retries: BackoffTracker::default(),
+            scheduler: Scheduler::default(),
             inboxes: BTreeMap::new(),
             pending_tasks: Vec::new(),
             pending_updates: Vec::new(),
@@ -361,6 +364,7 @@ impl World {
         self.heads[head].leading_term = Some(term);
         self.heads[head].failure_detector = FailureDetector::new(now);
         self.heads[head].retries = BackoffTracker::default();
+        self.heads[head].scheduler = Scheduler::default();
         self.cover("a head became leader");
         for task in LeaderTask::ALL {
             self.schedule_in(1, 50, Event::RunTask(head, term, task));

@@ -45,7 +45,7 @@ impl World {
             return Ok(());
         }
         match task {
-            LeaderTask::Schedule => self.place(head, term),
+            LeaderTask::Schedule => self.place(head, term)?,
             LeaderTask::Dispatch => self.dispatch(head, term)?,
             LeaderTask::CommitUpdates => self.commit_updates(head, term),
             LeaderTask::RegisterNodes => self.register(head, term),
@@ -84,12 +84,19 @@ impl World {
         }
     }
 
-    fn place(&mut self, head: usize, term: u64) {
+    fn place(&mut self, head: usize, term: u64) -> anyhow::Result<()> {
         let leader = &mut self.heads[head];
         let now = leader.clock.monotonic(self.now);
         let wall = leader.clock.wall(self.now);
         let in_backoff = leader.retries.in_backoff(&leader.state, now, wall);
-        let mut plan = scheduler::plan(&leader.state, &in_backoff, leader.state.now());
+        let mut plan = leader
+            .scheduler
+            .plan(&leader.state, &in_backoff, leader.state.now());
+        let fresh = || scheduler::plan(&leader.state, &in_backoff, leader.state.now());
+        anyhow::ensure!(
+            plan.is_empty() || plan == fresh(),
+            "a new scheduler does not make the plan {plan:?}"
+        );
         // Sometimes retries a task on the node where it failed, as in a cluster with no other node.
         for placement in &mut plan.placements {
             let task = leader.state.task(placement.task);
@@ -101,6 +108,7 @@ impl World {
         if !plan.is_empty() {
             self.propose_task(head, term, LeaderTask::Schedule, &Command::CommitPlan(plan));
         }
+        Ok(())
     }
 
     fn dispatch(&mut self, head: usize, term: u64) -> anyhow::Result<()> {

@@ -136,7 +136,13 @@ impl World {
     fn drain(&mut self, agent: usize, stop: bool) {
         let node = self.agents[agent].node;
         let reason = stop.then(|| "fault injection".into());
-        let command = Command::DrainNode(DrainNode { node, reason });
+        let deadline = self.users.has_preemption && self.rng.chance(70);
+        let deadline = deadline.then(|| self.log.state().now().plus(Millis(500)));
+        let command = Command::DrainNode(DrainNode {
+            node,
+            reason,
+            deadline,
+        });
         self.call(&command, Waiter::None);
     }
 

@@ -6,6 +6,7 @@ use anyhow::{Result, bail};
 use model::account::{Role, TokenId, UserName};
 use model::command::{CreateJoinToken, InitCluster, PutUser, RedeemJoinToken};
 use model::node::{NodeInfo, NodeRole, RuntimeKind};
+use model::project::Queue;
 use model::{
     Bytes, ClusterId, Command, EntryMeta, MilliCpus, Millis, NodeId, Reply, Resources, Timestamp,
 };
@@ -14,7 +15,7 @@ use super::agents::Agent;
 use super::ground_truth::GroundTruth;
 use super::heads::{Head, Log};
 use super::nemesis::timeouts;
-use super::workload::Workload;
+use super::workload::{PREEMPTIBLE_QUEUE, Workload};
 use super::{Clock, Event, START_TIME, World};
 use crate::rng::Rng;
 
@@ -36,7 +37,7 @@ impl World {
             heads: clocks.map(Head::new).into(),
             agents: Vec::new(),
             links: BTreeMap::new(),
-            users: Workload::new(seed % 2 == 1),
+            users: Workload::new(seed),
             ground_truth: GroundTruth::default(),
             coverage: BTreeMap::new(),
             trace,
@@ -94,6 +95,14 @@ impl World {
                 name: UserName::from(name),
                 role: Role::User,
                 ..PutUser::default()
+            }))?;
+        }
+        if self.users.has_preemption {
+            self.append_command(Command::PutQueue(Queue {
+                name: PREEMPTIBLE_QUEUE.into(),
+                priority: 10,
+                preemptible: true,
+                ..Queue::default_queue()
             }))?;
         }
         for name in ["h1", "h2", "h3"] {

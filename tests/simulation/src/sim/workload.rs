@@ -12,11 +12,14 @@ use model::{Bytes, Command, JobId, MilliCpus, Millis, Rejection, Reply, Resource
 
 use super::heads::Waiter;
 use super::{Event, World};
+use crate::placement_oracle::add_random_placement;
 use crate::random_tasks;
 use crate::retry_oracle::with_random_retry;
 
 /// Users submit no more jobs while so many are active.
 const ACTIVE_JOBS_MAX: usize = 12;
+/// The queue whose jobs those of the default queue preempt.
+pub(super) const PREEMPTIBLE_QUEUE: &str = "spare";
 
 /// All requests of all users.
 #[derive(Default)]
@@ -27,12 +30,16 @@ pub(super) struct Workload {
     /// Whether there are arrays, dependencies, `--retry` and changes of running jobs. Only odd
     /// seeds have them, because some races of retries are too rare with them.
     has_workflows: bool,
+    /// Whether there are also gangs, exclusive jobs, preemption and drains with a deadline. Half of
+    /// the odd seeds have them.
+    pub(super) has_preemption: bool,
 }
 
 impl Workload {
-    pub(super) fn new(has_workflows: bool) -> Workload {
+    pub(super) fn new(seed: u64) -> Workload {
         Workload {
-            has_workflows,
+            has_workflows: seed % 2 == 1,
+            has_preemption: seed % 4 == 3,
             ..Workload::default()
         }
     }
@@ -155,6 +162,7 @@ impl World {
         if has_workflows && !never_exits {
             spec = with_random_retry(&mut self.rng, spec);
         }
+        self.add_placement(&mut spec);
         if has_workflows && self.rng.chance(20) {
             let recent = self.users.requests.iter().rev().take(5);
             let parents = recent.filter_map(|request| {
@@ -183,6 +191,14 @@ impl World {
             cancel,
         });
         self.submit(number);
+    }
+
+    fn add_placement(&mut self, spec: &mut JobSpec) {
+        if self.users.has_preemption {
+            let width = self.agents.len().min(self.rng.choose([2, 2, 3]));
+            add_random_placement(&mut self.rng, spec, u32::try_from(width).unwrap_or(1), 30);
+            spec.queue = self.rng.choose(["", PREEMPTIBLE_QUEUE]).into();
+        }
     }
 
     /// Retries a submission or a cancellation that has no response yet.

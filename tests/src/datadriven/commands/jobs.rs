@@ -44,17 +44,21 @@ pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option
             signal: parsed(args, "signal")?.unwrap_or_default(),
             tasks: parsed(args, "tasks")?,
         }),
-        "plan" => Command::CommitPlan(scheduler::plan(
-            &world.replica.state,
-            &world.in_backoff(),
-            world.now(),
-        )),
         "place" => Command::CommitPlan(CommitPlan {
             placements: placements(world, args)?,
-            over_quota: Vec::new(),
-            evaluate: Vec::new(),
-            resume: Vec::new(),
+            ..CommitPlan::default()
         }),
+        "mark-lost" => Command::MarkJobLost(MarkJobLost {
+            job: args.next("job id")?.parse()?,
+            by: user(args, "by", "ops"),
+        }),
+        _ => return status_updates(world, name, args),
+    }))
+}
+
+/// Parses the reports of nodes.
+fn status_updates(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>> {
+    Ok(Some(match name {
         "report" => {
             let times = args.number("times")?.unwrap_or(1);
             let line = args.next("quoted status updates")?;
@@ -83,10 +87,17 @@ pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option
             let updates = updates.collect::<Result<_>>()?;
             Command::UpdateAttempts(UpdateAttempts { updates })
         }
-        "mark-lost" => Command::MarkJobLost(MarkJobLost {
-            job: args.next("job id")?.parse()?,
-            by: user(args, "by", "ops"),
-        }),
+        // The nodes report the end of every attempt that they were told to stop.
+        "stopped" => {
+            let tasks = world.replica.state.tasks();
+            let stopping = tasks.filter(|(job, task)| job.is_stopping(task));
+            let updates = stopping.map(|(job, task)| {
+                let line = format!("finished {} task={} cancelled", job.id, task.id.index);
+                status_update(world, &mut Args::parse(&line)?)
+            });
+            let updates = updates.collect::<Result<_>>()?;
+            Command::UpdateAttempts(UpdateAttempts { updates })
+        }
         _ => return Ok(None),
     }))
 }
@@ -167,6 +178,9 @@ pub(in crate::datadriven) fn spec(args: &mut Args) -> Result<JobSpec> {
         secrets: secrets.collect(),
         env: env.collect(),
         program,
+        // Flags are taken before the name, which is any other word.
+        requeue: args.flag("requeue"),
+        placement: super::scheduling::placement(args)?.map(Arc::new),
         name: expand(&args.maybe_next().unwrap_or_else(|| "job".into())),
         tags: list(args.option("tags")),
         image: args.option_or("image", "debian"),
@@ -176,7 +190,6 @@ pub(in crate::datadriven) fn spec(args: &mut Args) -> Result<JobSpec> {
         licenses: args.pairs("licenses")?.into_iter().collect(),
         time_limit: args.length("time")?,
         grace_period: length(&args.option_or("grace", "10s"))?,
-        requeue: args.flag("requeue"),
         warning_signal: parsed(args, "signal")?,
         retry: retry(args)?.map(Box::new),
         project: args.option_or("project", ""),
@@ -238,12 +251,14 @@ fn placements(world: &World, args: &mut Args) -> Result<Vec<Placement>> {
             placements.push(Placement {
                 task: tasks.parse()?,
                 node,
+                deadline: None,
             });
             continue;
         }
         placements.extend(range(tasks)?.map(|job| Placement {
             task: JobId(job).task(),
             node,
+            deadline: None,
         }));
     }
     Ok(placements)
@@ -367,6 +382,7 @@ fn exit_report(world: &World, args: &mut Args) -> Result<ExitReport> {
         "failed" => Outcome::Failed,
         "cancelled" => Outcome::Cancelled,
         "requeued" => Outcome::Requeued,
+        "preempted" => Outcome::Preempted,
         "timed_out" => Outcome::TimedOut,
         "out_of_memory" => Outcome::OutOfMemory,
         "image_pull_failed" => Outcome::ImagePullFailed,

@@ -44,6 +44,7 @@ pub(super) fn parse(name: &str, args: &mut Args) -> Result<Option<Command>> {
             let by = user(args, "by", "root");
             Command::RemoveSecret(RemoveSecret { owner, name, by })
         }
+        "reset-user" => Command::ResetUsage(QuotaSubject::User(UserName(args.next("user name")?))),
         "reset-usage" => Command::ResetUsage(QuotaSubject::Project(args.next("project")?)),
         "set-policy" => Command::SetJobPolicy(JobPolicy {
             on_quota_exceeded: match args.option_or("on_quota_exceeded", "wait").as_str() {
@@ -58,6 +59,7 @@ pub(super) fn parse(name: &str, args: &mut Args) -> Result<Option<Command>> {
             image_rules: image_rules(args),
             user_quota: quota(args)?,
             bridge_access: access_list(args.option("bridge")),
+            host_network_access: access_list(args.option("host_network")),
             input_networks: names(args.option("input_networks")).collect(),
             publish_access: access_list(args.option("publish")),
             suspend_keeps_cpu: args.flag("suspend_keeps_cpu"),
@@ -114,6 +116,7 @@ fn project(args: &mut Args) -> Result<Project> {
         jobs_shared: args.flag("shared"),
         closed: args.flag("closed"),
         priority: args.number("priority")?.unwrap_or(50),
+        shares: args.number("shares")?.unwrap_or(1),
         quota: quota(args)?,
         name,
         ..Project::default_project()
@@ -129,6 +132,8 @@ fn queue(args: &mut Args) -> Result<Queue> {
         },
         enabled: !args.flag("closed"),
         started: !args.flag("stopped"),
+        priority: args.number("priority")?.unwrap_or(50),
+        preemptible: args.flag("preemptible"),
         max_time_limit: args.length("max_time")?,
         default_time_limit: args.length("default_time")?,
         max_memory: args.size("max_mem")?,
@@ -186,7 +191,7 @@ pub(super) fn access_list(text: Option<String>) -> AccessList {
     access_list
 }
 
-fn names(text: Option<String>) -> impl Iterator<Item = String> {
+pub(super) fn names(text: Option<String>) -> impl Iterator<Item = String> {
     let text = text.unwrap_or_default();
     let names: Vec<String> = text.split(',').map(str::to_owned).collect();
     names.into_iter().filter(|name| !name.is_empty())

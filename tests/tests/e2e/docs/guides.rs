@@ -10,16 +10,20 @@ use tests::cluster::{Cluster, Layout};
 use tests::console::{ConsoleSession, PromptReply, Step, blocks};
 use tests::live_cluster::{IMAGE, shared_engine, tolerate_stalls};
 
-use super::page;
+use super::{PLUGINS, page};
 use crate::slapd::{READER_PASSWORD, Slapd};
+
+/// The page whose examples need a cluster of their own.
+const MULTI_NODE: &str = "user/multi-node.md";
 
 /// Returns the text of all pages in a directory of the book, in the order of its table of contents.
 fn guide(dir: &str) -> anyhow::Result<String> {
     let contents = page("docs/src/SUMMARY.md")?;
     let links = contents.split("](").skip(1);
     let links = links.filter_map(|link| link.split(')').next());
-    let pages = links.filter(|link| link.starts_with(dir));
+    let pages = links.filter(|link| link.starts_with(dir) && *link != MULTI_NODE);
     let pages: anyhow::Result<Vec<String>> = pages
+        .filter(|link| *link != PLUGINS)
         .map(|link| page(&format!("docs/src/{link}")))
         .collect();
     Ok(pages?.join("\n"))
@@ -83,8 +87,8 @@ fn prepare(cluster: &Cluster, dir: &Path) -> anyhow::Result<String> {
 
 /// Tags the test image on the shared engine with the name used in the guide. Any image with a
 /// shell works.
-fn provide_image(engine: &str) -> anyhow::Result<()> {
-    let tag = ["tag", IMAGE, "debian:12"];
+fn provide_image(engine: &str, name: &str) -> anyhow::Result<()> {
+    let tag = ["tag", IMAGE, name];
     let status = Command::new("docker")
         .env("DOCKER_HOST", engine)
         .args(tag)
@@ -136,13 +140,28 @@ fn session(
 #[test]
 fn user_guide_examples_work_as_shown() -> anyhow::Result<()> {
     let engine = shared_engine()?;
-    provide_image(&engine)?;
+    provide_image(&engine, "debian:12")?;
     let cluster = start(1, 1, "docker", &["--docker-socket", &engine])?;
     let dir = tempfile::tempdir()?;
     let password = prepare(&cluster, dir.path())?;
     let mut session = session(&cluster, dir.path(), &password)?;
     let pages = guide("user/")? + &page("docs/src/reference/rest-api.md")?;
     run_all(&mut session, &blocks(&pages))
+}
+
+#[test]
+fn multi_node_examples_work_as_shown() -> anyhow::Result<()> {
+    let engine = shared_engine()?;
+    provide_image(&engine, "busybox:1.37")?;
+    let cluster = start(1, 3, "docker", &["--docker-socket", &engine])?;
+    cluster.goctl(&["admin", "policy", "set", "--host-network-everyone"])?;
+    let dir = tempfile::tempdir()?;
+    let mut session = ConsoleSession::new(dir.path());
+    let config = cluster.path().join("goctl.toml").display().to_string();
+    session.variables = vec![("GOCTL_CONFIG".into(), config)];
+    let steps = blocks(&page(&format!("docs/src/{MULTI_NODE}"))?).concat();
+    ensure!(steps.len() > 5, "{} commands were found", steps.len());
+    steps.iter().try_for_each(|step| session.run_step(step))
 }
 
 #[test]

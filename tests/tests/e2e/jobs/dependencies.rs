@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use model::limits::CONDITIONS_MAX;
 use serde_json::{Value, json};
-use tests::cluster::eventually;
+use tests::cluster::{Cluster, eventually};
 use tests::live_cluster::{LiveCluster, Program, TestJob, shared_engine};
 use tests::robustness::env_or;
 use tests::user::User;
@@ -104,10 +104,10 @@ fn failure_ends_the_chain(live: &LiveCluster) -> anyhow::Result<()> {
 }
 
 /// Creates the user `bob`, and logs him in.
-fn other_user(live: &LiveCluster) -> anyhow::Result<User> {
-    let created = live.cluster.goctl(&["admin", "user", "create", "bob"])?;
+pub(super) fn other_user(cluster: &Cluster) -> anyhow::Result<User> {
+    let created = cluster.goctl(&["admin", "user", "create", "bob"])?;
     let once = created.lines().next().context("no password was printed")?;
-    let head = live.cluster.node("head-1")?;
+    let head = cluster.node("head-1")?;
     let url = head.api.as_deref().context("the head has no API address")?;
     let ca = format!("--ca-file={}", head.data_dir.join("tls/ca.crt").display());
     let (bob, login) = (
@@ -133,7 +133,7 @@ fn parents_are_named_as_scripts_write_them(live: &LiveCluster) -> anyhow::Result
             "{job:#}"
         );
     }
-    let bob = other_user(live)?;
+    let bob = other_user(&live.cluster)?;
     let rejected = |parents: &str| {
         let args = ["submit", "-d", &format!("afterok:{parents}"), "--", "true"];
         let output = bob.run_with_input(&args, "")?;
