@@ -9,7 +9,7 @@ import json
 import math
 import sys
 
-# What the scheduler has told us. Each maps an id to a record.
+# What the scheduler has sent. Each maps an id to a record.
 classes, attempts, nodes, shares = {}, {}, {}, {}
 
 

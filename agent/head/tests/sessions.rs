@@ -184,7 +184,7 @@ async fn last_heartbeat_outlives_the_session() {
     assert_eq!(fixture.sessions.last_heartbeats(), [(node, time)]);
 }
 
-/// The leader loops read only the sessions that they are told about.
+/// The leader loops read only the sessions that have changed.
 #[tokio::test]
 async fn subscriber_gets_all_sessions_and_then_only_those_that_change() {
     let fixture = Fixture::new();

@@ -39,7 +39,7 @@ fn column(list: &Value, field: &str) -> Value {
     items.map(|item| item[field].clone()).collect()
 }
 
-/// What a node reports of an attempt that it was told to stop.
+/// What a node reports of an attempt that it was requested to stop.
 fn stopped() -> AttemptEvent {
     AttemptEvent::Exited(ExitReport {
         start_info: None,

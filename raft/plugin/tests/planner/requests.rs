@@ -1,4 +1,4 @@
-//! What a program is told.
+//! The requests that a program receives.
 
 use std::collections::BTreeMap;
 

@@ -87,7 +87,7 @@ fn status_updates(world: &World, name: &str, args: &mut Args) -> Result<Option<C
             let updates = updates.collect::<Result<_>>()?;
             Command::UpdateAttempts(UpdateAttempts { updates })
         }
-        // The nodes report the end of every attempt that they were told to stop.
+        // The nodes report the end of every attempt that they were requested to stop.
         "stopped" => {
             let tasks = world.replica.state.tasks();
             let stopping = tasks.filter(|(job, task)| job.is_stopping(task));
