@@ -5,10 +5,8 @@ use alloc::sync::Arc;
 use core::cmp::Ordering;
 
 use crate::account::UserName;
-use crate::id::JobId;
 use crate::job::Job;
 use crate::spec::JobSpec;
-use crate::unit::Timestamp;
 
 /// An equivalence class, represented by the owner and spec of one of its jobs.
 #[derive(Clone, Debug)]
@@ -19,41 +17,12 @@ pub struct JobClass {
     pub spec: Arc<JobSpec>,
 }
 
-/// What decides the priority of a job. The state has it at hand for the first job of each class,
-/// because looking up a job among a million takes longer than all else that a pass does with it.
-#[derive(Clone, Copy, Debug)]
-pub struct PendingJob<'a> {
-    /// The job id.
-    pub id: JobId,
-    /// The user who submitted it.
-    pub owner: &'a UserName,
-    /// The spec of a job of its class.
-    pub spec: &'a Arc<JobSpec>,
-    /// See [`Job::submitted_at`].
-    pub submitted_at: Timestamp,
-    /// See [`Job::eligible_at`].
-    pub eligible_at: Timestamp,
-}
-
-impl<'a> From<&'a Job> for PendingJob<'a> {
-    fn from(job: &'a Job) -> PendingJob<'a> {
-        PendingJob {
-            id: job.id,
-            owner: &job.owner,
-            spec: &job.spec,
-            submitted_at: job.submitted_at,
-            eligible_at: job.eligible_at,
-        }
-    }
-}
-
 impl JobClass {
     /// Returns the class of a job.
-    pub fn of<'a>(job: impl Into<PendingJob<'a>>) -> JobClass {
-        let job = job.into();
+    pub fn of(job: &Job) -> JobClass {
         JobClass {
             owner: job.owner.clone(),
-            spec: Arc::clone(job.spec),
+            spec: Arc::clone(&job.spec),
         }
     }
 

@@ -18,7 +18,7 @@ pub const STRING_OVERHEAD_BYTES: usize = 32;
 /// Jobs in one submission.
 pub const SUBMIT_BATCH_MAX: usize = 10_000;
 /// Placements in one plan, and entries in each of its other lists.
-pub const PLAN_MAX: usize = 4_096;
+pub const PLAN_MAX: usize = 2_048;
 /// Status updates in one log entry.
 pub const STATUS_UPDATES_MAX: usize = 4_096;
 /// Jobs in one request to cancel or update them.

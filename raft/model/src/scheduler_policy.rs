@@ -8,10 +8,9 @@ use core::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::account::UserName;
-use crate::class::PendingJob;
 use crate::limits;
 use crate::placement::Strategy;
-use crate::unit::{Millis, Timestamp};
+use crate::unit::Millis;
 
 const DAY: Millis = Millis::seconds(24 * 3600);
 
@@ -97,8 +96,8 @@ impl Default for SchedulerPolicy {
 
 impl SchedulerPolicy {
     /// True if a job has waited long enough to be promoted to the head of the queue.
-    pub fn is_overdue(&self, job: PendingJob<'_>, now: Timestamp) -> bool {
-        self.backfill_depth > 0 && job.spec.nice == 0 && now.since(job.eligible_at) >= self.max_wait
+    pub fn is_overdue(&self, nice: u16, waited: Millis) -> bool {
+        self.backfill_depth > 0 && nice == 0 && waited >= self.max_wait
     }
 
     /// Returns the first invalid field by its name in the API, with its limit.

@@ -15,7 +15,7 @@ mod job_id_bitmap;
 mod job_indexes;
 mod job_invariants;
 mod jobs;
-mod node_changes;
+mod journal;
 mod notifications;
 mod quotas;
 mod records;
@@ -54,7 +54,7 @@ use crate::unit::{Bytes, Timestamp};
 pub use dependencies::DependencyStatus;
 pub(crate) use indexes::entry;
 pub use job_id_bitmap::JobIdBitmap;
-pub use node_changes::NodeChanges;
+pub use journal::Journal;
 
 /// The state of the cluster after applying some log entry.
 #[derive(Clone, Default)]
@@ -91,7 +91,8 @@ pub struct State {
     pub(crate) loaded_specs: Map<JobId, Arc<JobSpec>>,
 
     /// Schedulable jobs by equivalence class. No set is empty.
-    pub(crate) pending: Map<JobClass, classes::ClassIndex>,
+    pub(crate) pending: Map<JobClass, JobIdBitmap>,
+    pub(crate) class_changes: Journal<JobId>,
     pub(crate) requeued_tasks: Set<TaskId>,
     /// Waiting jobs by parent. No set is empty.
     pub(crate) dependents: Map<(JobId, Trigger), JobIdBitmap>,
@@ -101,7 +102,7 @@ pub struct State {
     /// waiting jobs. Heads may therefore differ in it, and only the scheduler may read it.
     pub(crate) unevaluated: JobIdBitmap,
     pub(crate) allocations: Map<NodeId, NodeAllocation>,
-    pub(crate) node_changes: NodeChanges,
+    pub(crate) node_changes: Journal<NodeId>,
     pub(crate) drain_deadlines: Set<(Timestamp, NodeId)>,
     pub(crate) controls: controls::ControlIndex,
     /// Licenses in use by name. No count is zero.

@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use model::class::{JobClass, PendingJob};
+use model::class::JobClass;
 use model::command::CommitPlan;
 use model::text::truncated_to;
 use model::{Millis, NodeId, Resources, State, Timestamp};
 use scheduler::Scheduler;
 use scheduler::plan::Choice;
-use scheduler::policy::Policy;
+use scheduler::policy::{PendingJob, PriorityPolicy};
 
 use crate::error::PluginError;
 use crate::mirror::{self, Input, Mirror};
@@ -37,9 +37,9 @@ pub(crate) struct Session {
 /// An order of classes, as their priorities. Other classes have 0.
 struct Order(BTreeMap<JobClass, f64>);
 
-impl Policy for Order {
+impl PriorityPolicy for Order {
     fn job_priority(&self, job: PendingJob<'_>) -> f64 {
-        self.0.get(&JobClass::of(job)).copied().unwrap_or(0.0)
+        self.0.get(&job.class()).copied().unwrap_or(0.0)
     }
 }
 
@@ -63,9 +63,9 @@ impl Session {
     ) -> Result<CommitPlan, PluginError> {
         let answer = self.request(input, timeout)?;
         let plan = match (answer.order, answer.placements) {
-            (Some(order), None) => self.order(&order).map(|mut order| {
+            (Some(order), None) => self.order(&order).map(|order| {
                 self.stalled = None;
-                scheduler.plan_with(input.state, input.in_backoff, input.now, &mut order)
+                scheduler.plan_with(input.state, input.in_backoff, input.now, order)
             }),
             (None, Some(placements)) => self.place(scheduler, input, &placements),
             (None, None) | (Some(_), Some(_)) => {

@@ -1,11 +1,13 @@
 //! The scheduler's view of the schedulable nodes, in groups of equal nodes.
 //!
-//! The view is kept between passes, and reads only the nodes that have changed. A pass adds its
+//! The view lasts between passes, and reads only the nodes that have changed. A pass adds its
 //! placements and planned starts to it; the next [`Cluster::update`] takes them back.
 
 mod backfill;
 mod free_index;
 mod group;
+mod lower_bounds;
+mod misses;
 mod node_view;
 mod obstacle;
 mod preempt;
@@ -34,7 +36,7 @@ type GroupId = u64;
 pub(crate) struct Cluster {
     /// No group is empty. Their order depends on history, so no decision may depend on it.
     groups: BTreeMap<GroupId, NodeGroup>,
-    group_ids: BTreeMap<GroupKey, GroupId>,
+    group_ids: BTreeMap<GroupKey<'static>, GroupId>,
     group_of: BTreeMap<NodeId, GroupId>,
     /// The nodes that the last pass has changed, as they were before.
     originals: BTreeMap<NodeId, NodeView>,
@@ -71,38 +73,32 @@ impl Match {
 impl Cluster {
     /// Makes the view that of `state`, which must be the state of the last call or a later one.
     pub(crate) fn update(&mut self, state: &State, now: Timestamp) {
-        let journal = self.revision.filter(|_| now >= self.now);
-        let journal = journal.and_then(|revision| state.node_changes().since(revision));
-        let changed: BTreeSet<NodeId> = match journal {
-            Some(changed) => {
-                self.restore_originals();
-                // Attempts that have outlasted their expected ends get new ones.
-                let overdue = self.groups.values().flat_map(|group| {
-                    (group.next_changes.iter()).take_while(|(time, _)| *time <= now)
-                });
-                changed.chain(overdue.map(|(_, node)| *node)).collect()
-            }
-            None => {
-                *self = Cluster::default();
-                state.nodes().map(|node| node.id).collect()
+        let journal = state.node_changes();
+        let revision = self.revision.filter(|_| now >= self.now);
+        let has_preemption = state.queues().any(|queue| queue.preemptible);
+        let insert = |cluster: &mut Cluster, node: &Node| {
+            if node.is_schedulable() {
+                let view = NodeView::read(state, node, now, has_preemption);
+                cluster.insert(state, node, view);
             }
         };
-        (self.now, self.revision) = (now, Some(state.node_changes().revision()));
-        self.assumed_time_limit = state.policy().scheduler.assumed_time_limit;
-        let has_preemption = state.queues().any(|queue| queue.preemptible);
-        for id in changed {
-            let previous_group = self.remove(id);
-            if let Some(node) = state.node(id).filter(|node| node.is_schedulable()) {
-                self.insert(
-                    state,
-                    node,
-                    NodeView::read(state, node, now, has_preemption),
-                );
+        if let Some(changed) = revision.and_then(|revision| journal.since(revision)) {
+            self.restore_originals();
+            for id in changed.chain(self.overdue(now)).collect::<BTreeSet<_>>() {
+                let previous_group = self.remove(id);
+                if let Some(node) = state.node(id) {
+                    insert(self, node);
+                }
+                if let Some(group) = previous_group {
+                    self.remove_group_if_empty(group);
+                }
             }
-            if let Some(group) = previous_group {
-                self.remove_group_if_empty(group);
-            }
+        } else {
+            *self = Cluster::default();
+            state.nodes().for_each(|node| insert(self, node));
         }
+        (self.now, self.revision) = (now, Some(journal.revision()));
+        self.assumed_time_limit = state.policy().scheduler.assumed_time_limit;
         for group in self.groups.values_mut() {
             group.free.update_frontier();
             group.misses.clear();
@@ -206,23 +202,26 @@ impl Cluster {
 
     /// Changes a node until the next update.
     fn change(&mut self, id: NodeId, change: impl FnOnce(&mut NodeView)) {
-        let Some(group) = self.group_mut(id) else {
-            return;
-        };
-        let Some(mut node) = group.remove(id) else {
-            return;
-        };
-        self.originals.entry(id).or_insert_with(|| node.clone());
-        change(&mut node);
-        if let Some(group) = self.group_mut(id) {
-            group.insert(node);
+        let group = self.group_of.get(&id);
+        if let Some(group) = group.and_then(|group| self.groups.get_mut(group)) {
+            group.change(id, |node| {
+                self.originals.entry(id).or_insert_with(|| node.clone());
+                change(node);
+            });
         }
     }
 
+    /// The nodes with attempts that have outlasted their expected ends, and need new ones.
+    fn overdue(&self, now: Timestamp) -> impl Iterator<Item = NodeId> {
+        let groups = self.groups.values();
+        let changes = groups.flat_map(move |it| it.next_changes.range(..=(now, NodeId(u64::MAX))));
+        changes.map(|((_, node), _)| *node)
+    }
+
     fn restore_originals(&mut self) {
-        for (id, node) in mem::take(&mut self.originals) {
+        for (id, original) in mem::take(&mut self.originals) {
             if let Some(group) = self.group_mut(id) {
-                group.insert(node);
+                group.change(id, |node| *node = original);
             }
         }
     }
@@ -233,14 +232,23 @@ impl Cluster {
 
     fn insert(&mut self, state: &State, node: &Node, view: NodeView) {
         let key = GroupKey::of(state, node);
-        let unused = || self.groups.last_key_value().map_or(0, |(id, _)| id + 1);
-        let id = self.group_ids.get(&key).copied().unwrap_or_else(unused);
-        let group = self.groups.entry(id).or_insert_with(|| {
+        let id = self.group_id(&key).unwrap_or_else(|| {
+            let (id, key) = (self.groups.last_key_value(), key.into_owned());
+            let id = id.map_or(0, |(id, _)| id + 1);
             self.group_ids.insert(key.clone(), id);
-            NodeGroup::new(state, key, node)
+            self.groups.insert(id, NodeGroup::new(state, key, node));
+            id
         });
         self.group_of.insert(node.id, id);
-        group.insert(view);
+        if let Some(group) = self.groups.get_mut(&id) {
+            group.insert(view);
+        }
+    }
+
+    /// Looks up a key that borrows its labels, which needs a shorter lifetime of the stored keys.
+    fn group_id(&self, key: &GroupKey<'_>) -> Option<GroupId> {
+        let ids: &BTreeMap<GroupKey<'_>, _> = &self.group_ids;
+        ids.get(key).copied()
     }
 
     /// Returns the group that the node was in.

@@ -10,6 +10,7 @@ use model::node::NodeStatus;
 use model::{Millis, State, TaskId, Timestamp};
 
 use crate::Scheduler;
+use crate::class_cache::ClassCache;
 use crate::fair_share::FairShare;
 use crate::pending_queue::Ranking;
 use crate::simulation::Simulation;
@@ -142,8 +143,9 @@ fn extrapolate(
 ) -> Option<Timestamp> {
     let tasks_ahead = |state: &State, now| {
         let job = state.job(task.job).filter(|job| job.is_schedulable())?;
-        let mut policy = policy::configured(state, now, FairShare::capacity_of(state));
-        let ranking = Ranking::new(state, &mut *policy);
+        let classes = ClassCache::of(state);
+        let policy = policy::configured(state, &classes, FairShare::capacity_of(state), now);
+        let ranking = Ranking::new(state, policy);
         Some(position::ahead_of(state, &ranking, job, task.index).tasks)
     };
     let left = tasks_ahead(simulation.state(), simulation.now())?;

@@ -13,8 +13,10 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::f64::consts::LN_2;
+use core::iter;
 
 use model::account::UserName;
+use model::association::Association;
 use model::decay::FRACTION_BITS;
 use model::{Millis, Resources, State, Timestamp};
 
@@ -66,7 +68,10 @@ pub struct Standing {
 impl<'a> FairShare<'a> {
     /// Computes the shares. Takes time in proportion to the nodes, classes and users with jobs.
     pub fn of(state: &'a State, now: Timestamp) -> FairShare<'a> {
-        FairShare::with_capacity(state, now, FairShare::capacity_of(state))
+        let classes = state.pending_classes();
+        let pending = classes.map(|(class, _)| (&class.owner, class.spec.project.as_str()));
+        let pending = pending.collect::<BTreeSet<_>>().into_iter();
+        FairShare::new(state, now, FairShare::capacity_of(state), pending)
     }
 
     /// The total capacity of the schedulable nodes.
@@ -75,7 +80,13 @@ impl<'a> FairShare<'a> {
         nodes.fold(Resources::default(), |sum, node| sum.plus(&node.capacity()))
     }
 
-    pub(crate) fn with_capacity(state: &'a State, now: Timestamp, capacity: Resources) -> Self {
+    /// `pending` are the owners and projects of all classes, ordered by owner.
+    pub(crate) fn new(
+        state: &'a State,
+        now: Timestamp,
+        capacity: Resources,
+        pending: impl Iterator<Item = (&'a UserName, &'a str)>,
+    ) -> FairShare<'a> {
         let mut shares = FairShare {
             state,
             now,
@@ -85,17 +96,13 @@ impl<'a> FairShare<'a> {
             total_shares: 0.0,
             total_usage: 0.0,
         };
-        shares.total_usage = shares.charge_weight();
-        for (class, _) in state.pending_classes() {
-            shares.activate(&class.owner, &class.spec.project);
-        }
+        let mut pending = pending.peekable();
         for user in state.users_with_jobs() {
-            for (project, association) in state.associations_of(user) {
-                if association.usage.allocated() != Resources::default() {
-                    shares.activate(user, project);
-                }
-            }
+            let projects = iter::from_fn(|| pending.next_if(|(owner, _)| *owner == user));
+            shares.add_user(user, projects.map(|(_, project)| project).collect());
         }
+        let usages = shares.users.values().map(|user| user.usage);
+        shares.total_usage = shares.charge_weight() + usages.sum::<f64>();
         shares.assign_main_projects();
         shares
     }
@@ -104,7 +111,7 @@ impl<'a> FairShare<'a> {
     pub fn standing(&self, user: &UserName, project: &str) -> Standing {
         let (member, active) = (self.users.get(user), self.projects.get(project));
         let is_active = member.is_some_and(|member| member.projects.contains(project));
-        let shares = active.map_or_else(|| self.shares_of(project), |active| active.shares);
+        let shares = active.map_or_else(|| shares_of(self.state, project), |active| active.shares);
         let (users, main_users) = active.map_or((0, 0), |it| (it.users, it.main_users));
         let users = match member {
             Some(member) if member.main_project == project => main_users,
@@ -129,7 +136,7 @@ impl<'a> FairShare<'a> {
     /// The part of the cluster that a project is entitled to, or would be if it were active.
     pub fn project_share(&self, project: &str) -> f64 {
         let is_counted = (self.projects.get(project)).is_some_and(|it| it.main_users > 0);
-        let shares = self.shares_of(project);
+        let shares = shares_of(self.state, project);
         shares / (self.total_shares + if is_counted { 0.0 } else { shares })
     }
 
@@ -141,11 +148,8 @@ impl<'a> FairShare<'a> {
 
     /// The decayed average of what a user has had in a project: millicpus, bytes and GPUs.
     pub fn average(&self, user: &UserName, project: &str) -> [f64; 3] {
-        let half_life = self.state.policy().scheduler.half_life;
         let association = self.state.association(user, project);
-        let average = association.map(|it| it.usage.average(self.now, half_life));
-        let one = (1_u64 << FRACTION_BITS) as f64;
-        average.unwrap_or_default().map(|value| value as f64 / one)
+        association.map_or([0.0; 3], |it| self.average_of(it))
     }
 
     /// The largest part of the cluster that these resources are in any dimension.
@@ -161,23 +165,33 @@ impl<'a> FairShare<'a> {
         }
     }
 
-    fn activate(&mut self, name: &'a UserName, project: &'a str) {
-        if !self.users.contains_key(name) {
-            let user = ActiveUser {
-                usage: self.usage_of(name),
-                projects: BTreeSet::new(),
-                main_project: project,
-            };
-            self.total_usage += user.usage;
-            self.users.insert(name, user);
+    /// Adds a user if they are active. `projects` are those in which they have pending jobs.
+    fn add_user(&mut self, name: &'a UserName, mut projects: BTreeSet<&'a str>) {
+        let associations = self.state.associations_of(name).inspect(|(project, it)| {
+            if it.usage.allocated() != Resources::default() {
+                projects.insert(project);
+            }
+        });
+        let usage = self.usage_in(associations);
+        for project in &projects {
+            let state = self.state;
+            let active = self
+                .projects
+                .entry(project)
+                .or_insert_with(|| ActiveProject {
+                    shares: shares_of(state, project),
+                    users: 0,
+                    main_users: 0,
+                });
+            active.users += 1;
         }
-        if (self.users.get_mut(name)).is_some_and(|user| user.projects.insert(project)) {
-            let new = ActiveProject {
-                shares: self.shares_of(project),
-                users: 0,
-                main_users: 0,
+        if let Some(&main_project) = projects.first() {
+            let user = ActiveUser {
+                usage,
+                projects,
+                main_project,
             };
-            self.projects.entry(project).or_insert(new).users += 1;
+            self.users.insert(name, user);
         }
     }
 
@@ -201,18 +215,22 @@ impl<'a> FairShare<'a> {
         }
     }
 
-    fn shares_of(&self, project: &str) -> f64 {
-        let project = self.state.project(project);
-        project.map_or(1, |project| project.shares).into()
-    }
-
     /// The part of the cluster that a user has had on average.
     fn usage_of(&self, user: &UserName) -> f64 {
-        let projects = self.state.associations_of(user);
-        let averages = projects.map(|(project, _)| self.average(user, project));
+        self.usage_in(self.state.associations_of(user))
+    }
+
+    fn usage_in(&self, associations: impl Iterator<Item = (&'a str, &'a Association)>) -> f64 {
+        let averages = associations.map(|(_, association)| self.average_of(association));
         self.dominant(averages.fold([0.0; 3], |sum, average| {
             core::array::from_fn(|index| sum[index] + average[index])
         }))
+    }
+
+    fn average_of(&self, association: &Association) -> [f64; 3] {
+        let half_life = self.state.policy().scheduler.half_life;
+        let average = association.usage.average(self.now, half_life);
+        average.map(|value| value as f64 / (1_u64 << FRACTION_BITS) as f64)
     }
 
     fn dominant(&self, amounts: [f64; 3]) -> f64 {
@@ -228,4 +246,8 @@ impl<'a> FairShare<'a> {
         let half_life = self.state.policy().scheduler.half_life;
         (LN_2 * PLACEMENT_CHARGE.0 as f64 / half_life.0 as f64).min(1.0)
     }
+}
+
+fn shares_of(state: &State, project: &str) -> f64 {
+    state.project(project).map_or(1, |it| it.shares).into()
 }

@@ -10,6 +10,7 @@
 extern crate alloc;
 
 pub mod backoff;
+mod class_cache;
 mod cluster;
 pub mod estimate;
 pub mod failure_detector;

@@ -4,9 +4,11 @@
 //! blocks the rest of its class ([`model::class::JobClass`]), which is skipped, and the length of
 //! the queue needs no limit.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::mem;
+use core::ops::ControlFlow;
 
 use model::account::UserName;
 use model::blocked::BlockedReason;
@@ -15,8 +17,11 @@ use model::limits::PLAN_MAX;
 use model::policy::QuotaExceededAction;
 use model::{JobId, State, TaskId, Timestamp};
 
+use crate::Scheduler;
+use crate::class_cache::ClassCache;
 use crate::cluster::{Cluster, Match, RESOURCES_MIN, Slot};
-use crate::pending_queue::{ClassCursor, PendingQueue, Rank, Ranking, request_indices};
+use crate::pending_queue::{ClassCursor, PendingQueue, Ranking, request_indices};
+use crate::policy::{self, JobSummary, PriorityPolicy};
 use crate::quota_tracker::QuotaTracker;
 use crate::request::Request;
 
@@ -28,6 +33,7 @@ pub(crate) struct Pass<'a> {
     pub(crate) quotas: QuotaTracker<'a>,
     pub(crate) ranking: Ranking<'a>,
     pub(crate) plan: CommitPlan,
+    classes: &'a ClassCache,
     /// The number of planned starts, and the users who have one.
     planned: (u32, BTreeSet<&'a UserName>),
     in_backoff: &'a BTreeSet<TaskId>,
@@ -48,12 +54,18 @@ enum Next {
 }
 
 impl<'a> Pass<'a> {
-    /// `cluster` must be updated to `state` and `now`.
+    /// Begins a pass in the order of `policy`, or else of the cluster's policy.
     pub(crate) fn new(
-        (state, in_backoff, now): (&'a State, &'a BTreeSet<TaskId>, Timestamp),
-        cluster: &'a mut Cluster,
-        ranking: Ranking<'a>,
+        scheduler: &'a mut Scheduler,
+        state: &'a State,
+        in_backoff: &'a BTreeSet<TaskId>,
+        now: Timestamp,
+        policy: Option<Box<dyn PriorityPolicy + 'a>>,
     ) -> Pass<'a> {
+        scheduler.update(state, now);
+        let Scheduler { cluster, classes } = scheduler;
+        let configured = || policy::configured(state, classes, cluster.capacity(), now);
+        let ranking = Ranking::new(state, policy.unwrap_or_else(configured));
         Pass {
             state,
             now,
@@ -61,6 +73,7 @@ impl<'a> Pass<'a> {
             quotas: QuotaTracker::of(state, now),
             ranking,
             plan: CommitPlan::default(),
+            classes,
             planned: (0, BTreeSet::new()),
             in_backoff,
             blocked: Vec::new(),
@@ -69,66 +82,81 @@ impl<'a> Pass<'a> {
     }
 
     /// Considers classes in order, until nothing more can start.
-    pub(crate) fn run(&mut self) {
-        let (classes, has_preemption) = (self.classes(), self.cluster.has_reclaimable_nodes());
-        self.run_while(classes, |pass, _| {
-            has_preemption || pass.cluster.may_fit(&RESOURCES_MIN)
-        });
+    pub(crate) fn run(mut self) -> CommitPlan {
+        let has_preemption = self.cluster.has_reclaimable_nodes();
+        let mut queue = PendingQueue::new(self.classes(), &self.ranking);
+        while (has_preemption || self.cluster.may_fit(&RESOURCES_MIN))
+            && queue.has_remaining(|class| self.may_act(class))
+            && let Some((_, class)) = queue.pop(&self.ranking)
+            && self.visit(class, &mut queue).is_continue()
+        {}
+        self.plan
     }
 
-    /// Considers classes in order while `proceed` accepts their rank.
-    pub(crate) fn run_while(
+    /// Plans for everything of these classes that goes before a request.
+    pub(crate) fn run_until(
         &mut self,
         classes: Vec<ClassCursor<'a>>,
-        proceed: impl Fn(&Pass<'a>, Rank) -> bool,
+        request: &Request<'a>,
+        is_promoted: bool,
     ) {
         let mut queue = PendingQueue::new(classes, &self.ranking);
-        while let Some((rank, mut class)) = queue.pop(&self.ranking)
-            && proceed(self, rank)
-        {
-            if self.only_waits(&class) {
-                self.blocked.push(class);
-                continue;
-            }
-            let job = class.job.id;
-            let Some(request) = class.peek(self.state, self.in_backoff) else {
-                continue;
-            };
-            if self.plan.placements.len() + request.width() > PLAN_MAX {
-                break;
-            }
-            // If all tasks of the job are in backoff, a later job has taken its place.
-            let next = match request.job.id == job {
-                true => self.consider(&mut class, &request),
-                false => Next::Continue,
-            };
-            match next {
-                Next::Continue if class.peek(self.state, self.in_backoff).is_some() => {
-                    queue.push(class, &self.ranking);
-                }
-                Next::Wait => self.blocked.push(class),
-                Next::Continue | Next::Drop => {}
-            }
-        }
+        while let Some((rank, class)) = queue.pop(&self.ranking)
+            && rank > self.ranking.rank(request.job.into(), is_promoted)
+            && self.visit(class, &mut queue).is_continue()
+        {}
+        self.plan_blocked_starts();
+        self.keep_quotas_from(request);
     }
 
-    /// True if it is known without a look at its jobs that a class can only wait for resources.
-    fn only_waits(&self, class: &ClassCursor<'a>) -> bool {
-        let may_preempt = self.ranking.preemption_priority(class.job).is_some();
-        let may_act = class.is_promoted || may_preempt || self.fails_over_quota();
-        !may_act && !self.cluster.may_start(class.job.spec)
+    /// Handles the class whose turn it is. Breaks if the plan is full.
+    fn visit(
+        &mut self,
+        mut class: ClassCursor<'a>,
+        queue: &mut PendingQueue<'a>,
+    ) -> ControlFlow<()> {
+        let job = class.job.id;
+        let next = if !self.may_act(&class) {
+            Next::Wait
+        } else {
+            match class.peek(self.state, self.in_backoff) {
+                None => Next::Drop,
+                Some(request) if self.plan.placements.len() + request.width() > PLAN_MAX => {
+                    return ControlFlow::Break(());
+                }
+                // If all tasks of the job are in backoff, a later job has taken its place.
+                Some(request) if request.job.id != job => Next::Continue,
+                Some(request) => self.consider(&mut class, &request),
+            }
+        };
+        match next {
+            Next::Continue if class.peek(self.state, self.in_backoff).is_some() => {
+                queue.put_back(class, &self.ranking);
+            }
+            Next::Wait if self.is_within_depth(class.job.owner) => self.blocked.push(class),
+            Next::Continue | Next::Wait | Next::Drop => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// False if it is known without a look at its jobs that a class can only wait for resources.
+    fn may_act(&self, class: &ClassCursor<'a>) -> bool {
+        class.is_promoted
+            || self.ranking.preemption_priority(class.job).is_some()
+            || self.fails_over_quota()
+            || self.cluster.may_start(class.job)
     }
 
     /// All classes. Of each user, the oldest that has waited too long and can start once enough
     /// attempts have ended is promoted.
     pub(crate) fn classes(&mut self) -> Vec<ClassCursor<'a>> {
         let (state, policy) = (self.state, &self.state.policy().scheduler);
-        let mut classes: Vec<_> = state.class_heads().map(ClassCursor::new).collect();
+        let mut classes = Vec::with_capacity(self.classes.len());
+        classes.extend(self.classes.first_jobs().map(ClassCursor::new));
+        let is_overdue =
+            |it: &JobSummary| policy.is_overdue(it.nice, self.now.since(it.eligible_at));
         let mut overdue: BTreeMap<&UserName, Vec<&mut ClassCursor<'a>>> = BTreeMap::new();
-        for class in classes
-            .iter_mut()
-            .filter(|it| policy.is_overdue(it.job, self.now))
-        {
+        for class in classes.iter_mut().filter(|it| is_overdue(&it.job.summary)) {
             overdue.entry(class.job.owner).or_default().push(class);
         }
         for (user, mut classes) in overdue {
@@ -164,7 +192,9 @@ impl<'a> Pass<'a> {
         let has_grown = request.has_grown();
         if !has_grown && self.must_fail(request) {
             let room = PLAN_MAX - self.plan.over_quota.len();
-            self.plan.over_quota.extend(class.rest().take(room));
+            self.plan
+                .over_quota
+                .extend(class.rest(self.state).take(room));
         } else if !self.preempt(class) {
             if !has_grown && !class.is_promoted {
                 return Next::Wait;
@@ -189,7 +219,7 @@ impl<'a> Pass<'a> {
 
     /// Keeps room in the quotas and licenses for the planned starts of higher tiers than a request.
     /// A preemptible job could otherwise take their license, and be preempted again and again.
-    pub(crate) fn keep_quotas_from(&mut self, request: &Request<'a>) {
+    fn keep_quotas_from(&mut self, request: &Request<'a>) {
         let tier = self.ranking.tier(request.job.into());
         let count = self.awaiting_quota.partition_point(|it| it.0 > tier);
         for (_, planned, matches) in self.awaiting_quota.drain(..count).collect::<Vec<_>>() {
@@ -209,7 +239,7 @@ impl<'a> Pass<'a> {
         for (task, slot) in request.tasks().zip(slots) {
             self.cluster.allocate(request, slot);
             self.quotas.add(request.job, slot.resources);
-            (self.ranking.policy).record_placement(request.job, &slot.resources);
+            self.ranking.record_placement(request.job, &slot.resources);
             self.plan.placements.push(Placement {
                 task,
                 node: slot.node,
@@ -226,7 +256,7 @@ impl<'a> Pass<'a> {
     }
 
     /// Plans the starts of the blocked classes so far.
-    pub(crate) fn plan_blocked_starts(&mut self) {
+    fn plan_blocked_starts(&mut self) {
         for mut class in mem::take(&mut self.blocked) {
             if self.is_within_depth(class.job.owner)
                 && let Some(request) = class.peek(self.state, self.in_backoff)

@@ -5,18 +5,16 @@
 //! of all jobs of its association: the classes of each association, and the associations.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use alloc::collections::{BTreeSet, BinaryHeap};
 use alloc::vec::Vec;
 use core::cmp::{Ordering, Reverse};
 use core::iter::Peekable;
 
-use model::account::UserName;
-use model::class::PendingJob;
 use model::job::Job;
 use model::state::JobIdBitmap;
-use model::{JobId, State, TaskId};
+use model::{JobId, Resources, State, TaskId};
 
-use crate::policy::Policy;
+use crate::policy::{PendingJob, PriorityPolicy};
 use crate::request::Request;
 
 /// The place of a job in the queue; higher goes first.
@@ -35,7 +33,8 @@ pub(crate) struct Ranking<'a> {
     state: &'a State,
     /// The priorities of the preemptible queues.
     preemptible: BTreeSet<u8>,
-    pub(crate) policy: &'a mut dyn Policy,
+    policy: Box<dyn PriorityPolicy + 'a>,
+    placements: usize,
 }
 
 /// The position of a pass in one class.
@@ -43,7 +42,8 @@ pub(crate) struct ClassCursor<'a> {
     pub(crate) job: PendingJob<'a>,
     /// True until the first task is placed, if it goes ahead of its turn.
     pub(crate) is_promoted: bool,
-    jobs: &'a JobIdBitmap,
+    /// All jobs of the class, once a later one was needed.
+    jobs: Option<&'a JobIdBitmap>,
     /// The job with the indices of its remaining requests, once the first was read.
     requests: Option<(&'a Job, Peekable<Indices<'a>>)>,
     /// How many more of them may start.
@@ -55,40 +55,53 @@ pub(crate) type Indices<'a> = Box<dyn Iterator<Item = u32> + 'a>;
 /// The classes that the pass has yet to consider.
 pub(crate) struct PendingQueue<'a> {
     classes: Vec<Option<ClassCursor<'a>>>,
-    /// Indices of `classes` by their rank without the priority of the association.
-    lanes: Vec<BinaryHeap<(Rank, usize)>>,
-    lane_indices: BTreeMap<Lane<'a>, usize>,
-    /// Indices of `lanes` by the rank of their first class. A rank may have dropped since.
-    heads: BinaryHeap<(Rank, usize)>,
-    /// The lane that was popped last, which is not in `heads`.
-    open_lane: Option<usize>,
+    associations: Vec<AssociationQueue>,
+    /// Indices of `associations` by the rank of their first class. A rank may have dropped since.
+    order: BinaryHeap<(Rank, usize)>,
+    /// The association and class that were popped last. The former is not in `order`.
+    popped: Option<(usize, usize)>,
+    /// No class before this index has the property of [`PendingQueue::has_remaining`].
+    scan_position: usize,
 }
 
-/// An association. Its jobs keep their order during a pass.
-type Lane<'a> = (&'a UserName, &'a str);
+/// The classes of one user in one project.
+struct AssociationQueue {
+    /// Indices of classes by their rank without `priority`. This order lasts for the pass.
+    classes: BinaryHeap<(Rank, usize)>,
+    /// Its part of the priorities, and the number of placements after which it was computed.
+    priority: Option<(f64, usize)>,
+}
 
 /// A number with a total order.
 #[derive(Clone, Copy)]
 struct Priority(f64);
 
 impl<'a> Ranking<'a> {
-    pub(crate) fn new(state: &'a State, policy: &'a mut dyn Policy) -> Ranking<'a> {
+    pub(crate) fn new(state: &'a State, policy: Box<dyn PriorityPolicy + 'a>) -> Ranking<'a> {
         let preemptible = state.queues().filter(|queue| queue.preemptible);
         Ranking {
             state,
             preemptible: preemptible.map(|queue| queue.priority).collect(),
             policy,
+            placements: 0,
         }
     }
 
     pub(crate) fn rank(&self, job: PendingJob<'_>, is_promoted: bool) -> Rank {
-        self.with_association(self.job_rank(job, is_promoted), job)
+        let priority = self.policy.association_priority(job.owner, job.project);
+        self.job_rank(job, is_promoted).plus(priority)
+    }
+
+    /// Tells the policy of a placement.
+    pub(crate) fn record_placement(&mut self, job: &Job, resources: &Resources) {
+        self.policy.record_placement(job, resources);
+        self.placements += 1;
     }
 
     /// The priority of the job's queue, if that may preempt another.
     pub(crate) fn preemption_priority(&self, job: PendingJob<'_>) -> Option<u8> {
         let lowest = self.preemptible.first()?;
-        Some(self.state.queue(&job.spec.queue)?.priority).filter(|priority| priority > lowest)
+        Some(self.state.queue(job.queue)?.priority).filter(|priority| priority > lowest)
     }
 
     /// Of how many priorities the job may preempt queues.
@@ -98,8 +111,7 @@ impl<'a> Ranking<'a> {
     }
 
     fn job_rank(&self, job: PendingJob<'_>, is_promoted: bool) -> Rank {
-        let is_preemptible =
-            || (self.state.queue(&job.spec.queue)).is_some_and(|it| it.preemptible);
+        let is_preemptible = || (self.state.queue(job.queue)).is_some_and(|it| it.preemptible);
         Rank {
             tier: match is_promoted && !is_preemptible() {
                 true => usize::MAX,
@@ -113,24 +125,25 @@ impl<'a> Ranking<'a> {
             job: Reverse(job.id),
         }
     }
+}
 
-    fn with_association(&self, mut rank: Rank, job: PendingJob<'_>) -> Rank {
-        if !rank.is_promoted {
-            rank.priority.0 += self
-                .policy
-                .association_priority(job.owner, &job.spec.project);
+impl Rank {
+    /// Adds the priority of the job's association.
+    fn plus(mut self, priority: f64) -> Rank {
+        if !self.is_promoted {
+            self.priority.0 += priority;
         }
-        rank
+        self
     }
 }
 
 impl<'a> ClassCursor<'a> {
     /// Points to the first job of a class.
-    pub(crate) fn new((job, jobs): (PendingJob<'a>, &'a JobIdBitmap)) -> ClassCursor<'a> {
+    pub(crate) fn new(job: PendingJob<'a>) -> ClassCursor<'a> {
         ClassCursor {
             job,
             is_promoted: false,
-            jobs,
+            jobs: None,
             requests: None,
             placements_left: 0,
         }
@@ -149,7 +162,7 @@ impl<'a> ClassCursor<'a> {
                 if let Some(index) = indices.peek().filter(|_| self.placements_left > 0) {
                     return Some(Request::new(job, *index));
                 }
-                (next, self.is_promoted) = (self.jobs.after(job.id)?, false);
+                (next, self.is_promoted) = (self.jobs(state)?.after(self.job.id)?, false);
             }
             let job = state.job(next)?;
             self.job = job.into();
@@ -173,8 +186,14 @@ impl<'a> ClassCursor<'a> {
     }
 
     /// The current job and all later jobs of its class.
-    pub(crate) fn rest(&self) -> impl Iterator<Item = JobId> {
-        self.jobs.range(self.job.id..)
+    pub(crate) fn rest(&mut self, state: &'a State) -> impl Iterator<Item = JobId> + use<'a> {
+        let (jobs, current) = (self.jobs(state), self.job.id);
+        jobs.into_iter().flat_map(move |jobs| jobs.range(current..))
+    }
+
+    fn jobs(&mut self, state: &'a State) -> Option<&'a JobIdBitmap> {
+        self.jobs = self.jobs.or_else(|| state.jobs_of_class(&self.job.class()));
+        self.jobs
     }
 }
 
@@ -195,62 +214,84 @@ pub(crate) fn request_indices<'a>(
 }
 
 impl<'a> PendingQueue<'a> {
+    /// The classes of each association must be next to each other.
     pub(crate) fn new(classes: Vec<ClassCursor<'a>>, ranking: &Ranking<'_>) -> PendingQueue<'a> {
+        let association = |class: &ClassCursor<'a>| (class.job.owner, class.job.project);
+        let chunks = classes.chunk_by(|one, other| association(one) == association(other));
+        let mut indices = 0..;
+        let associations = chunks.map(|chunk| {
+            let ranks = (chunk.iter()).map(|class| ranking.job_rank(class.job, class.is_promoted));
+            AssociationQueue {
+                classes: ranks.zip(&mut indices).collect(),
+                priority: None,
+            }
+        });
         let mut queue = PendingQueue {
-            classes: Vec::new(),
-            lanes: Vec::new(),
-            lane_indices: BTreeMap::new(),
-            heads: BinaryHeap::new(),
-            open_lane: None,
+            associations: associations.collect(),
+            classes: classes.into_iter().map(Some).collect(),
+            order: BinaryHeap::new(),
+            popped: None,
+            scan_position: 0,
         };
-        for class in classes {
-            queue.push(class, ranking);
-        }
-        for lane in 0..queue.lanes.len() {
-            queue.push_head(lane, ranking);
+        for association in 0..queue.associations.len() {
+            queue.push_association(association, ranking);
         }
         queue
     }
 
-    /// Removes the class whose job goes next. It is dropped unless it is pushed again.
+    /// True if any class has a property. It must be the same property in each call, and one that a
+    /// class cannot gain.
+    pub(crate) fn has_remaining(
+        &mut self,
+        has_property: impl Fn(&ClassCursor<'a>) -> bool,
+    ) -> bool {
+        let rest = self.classes[self.scan_position..].iter();
+        let lacks = |class: &&Option<_>| !class.as_ref().is_some_and(&has_property);
+        self.scan_position += rest.take_while(lacks).count();
+        self.scan_position < self.classes.len()
+    }
+
+    /// Removes the class whose job goes next. It is dropped unless it is put back.
     pub(crate) fn pop(&mut self, ranking: &Ranking<'_>) -> Option<(Rank, ClassCursor<'a>)> {
-        if let Some(lane) = self.open_lane.take() {
-            self.push_head(lane, ranking);
+        if let Some((association, _)) = self.popped.take() {
+            self.push_association(association, ranking);
         }
         loop {
-            let (stored, lane) = self.heads.pop()?;
-            let rank = self.head_rank(lane, ranking)?;
+            let (stored, association) = self.order.pop()?;
+            let rank = self.first_rank(association, ranking)?;
             if rank >= stored {
-                let (_, index) = self.lanes[lane].pop()?;
-                self.open_lane = Some(lane);
+                let (_, index) = self.associations[association].classes.pop()?;
+                self.popped = Some((association, index));
                 return Some((rank, self.classes[index].take()?));
             }
-            self.heads.push((rank, lane));
+            self.order.push((rank, association));
         }
     }
 
-    /// Returns the class that was popped last.
-    pub(crate) fn push(&mut self, class: ClassCursor<'a>, ranking: &Ranking<'_>) {
-        let lane = *(self
-            .lane_indices
-            .entry((class.job.owner, &class.job.spec.project)))
-        .or_insert_with(|| {
-            self.lanes.push(BinaryHeap::new());
-            self.lanes.len() - 1
+    /// Puts back the class that was popped last, with the rank of its current job.
+    pub(crate) fn put_back(&mut self, class: ClassCursor<'a>, ranking: &Ranking<'_>) {
+        if let Some((association, index)) = self.popped {
+            let rank = ranking.job_rank(class.job, class.is_promoted);
+            self.associations[association].classes.push((rank, index));
+            self.classes[index] = Some(class);
+        }
+    }
+
+    fn push_association(&mut self, association: usize, ranking: &Ranking<'_>) {
+        let rank = self.first_rank(association, ranking);
+        self.order.extend(rank.map(|rank| (rank, association)));
+    }
+
+    fn first_rank(&mut self, association: usize, ranking: &Ranking<'_>) -> Option<Rank> {
+        let AssociationQueue { classes, priority } = &mut self.associations[association];
+        let (rank, index) = *classes.peek()?;
+        let job = &self.classes[index].as_ref()?.job;
+        priority.take_if(|(_, placements)| *placements != ranking.placements);
+        let (priority, _) = priority.get_or_insert_with(|| {
+            let priority = ranking.policy.association_priority(job.owner, job.project);
+            (priority, ranking.placements)
         });
-        let rank = ranking.job_rank(class.job, class.is_promoted);
-        self.lanes[lane].push((rank, self.classes.len()));
-        self.classes.push(Some(class));
-    }
-
-    fn push_head(&mut self, lane: usize, ranking: &Ranking<'_>) {
-        let rank = self.head_rank(lane, ranking);
-        self.heads.extend(rank.map(|rank| (rank, lane)));
-    }
-
-    fn head_rank(&self, lane: usize, ranking: &Ranking<'_>) -> Option<Rank> {
-        let (rank, index) = self.lanes[lane].peek()?;
-        Some(ranking.with_association(*rank, self.classes[*index].as_ref()?.job))
+        Some(rank.plus(*priority))
     }
 }
 

@@ -5,6 +5,7 @@
 //! blocked tasks get a planned start. Later tasks may use the resources that it needs only if
 //! they end before (backfill).
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -16,20 +17,22 @@ use model::limits::PLAN_MAX;
 use model::policy::QuotaExceededAction;
 use model::{NodeId, State, TaskId, Timestamp};
 
+use crate::class_cache::ClassCache;
 use crate::cluster::{Cluster, RESOURCES_MIN, Slot};
 use crate::pass::Pass;
-use crate::pending_queue::{ClassCursor, Ranking};
-use crate::policy::{self, Fifo, Policy};
+use crate::pending_queue::ClassCursor;
+use crate::policy::{Fifo, PriorityPolicy};
 use crate::request::Request;
 
-/// Makes plans. It keeps its view of the nodes between them, and reads only what has changed, so
-/// each call must get the state of the call before or a later one of the same head.
+/// Makes plans. Its view of the nodes and classes lasts between them, and reads only what has
+/// changed, so each call must get the state of the call before or a later one of the same head.
 ///
 /// In all methods, `in_backoff` is from [`crate::backoff::BackoffTracker::in_backoff`], and `now`
 /// is the leader's wall clock.
 #[derive(Default)]
 pub struct Scheduler {
-    cluster: Cluster,
+    pub(crate) cluster: Cluster,
+    pub(crate) classes: ClassCache,
 }
 
 /// A placement that a policy has decided itself: the next task of a class, or its next gang.
@@ -54,11 +57,11 @@ impl Scheduler {
         in_backoff: &BTreeSet<TaskId>,
         now: Timestamp,
     ) -> CommitPlan {
-        if !self.has_work(state, now) {
-            return with_timed_changes(CommitPlan::default(), state, now);
-        }
-        let mut policy = policy::configured(state, now, self.cluster.capacity());
-        self.plan_with(state, in_backoff, now, &mut *policy)
+        let plan = match self.has_work(state, now) {
+            true => Pass::new(self, state, in_backoff, now, None).run(),
+            false => CommitPlan::default(),
+        };
+        with_timed_changes(plan, state, now)
     }
 
     /// Plans with the order of another policy.
@@ -67,13 +70,10 @@ impl Scheduler {
         state: &State,
         in_backoff: &BTreeSet<TaskId>,
         now: Timestamp,
-        policy: &mut dyn Policy,
+        policy: impl PriorityPolicy,
     ) -> CommitPlan {
-        self.cluster.update(state, now);
-        let ranking = Ranking::new(state, policy);
-        let mut pass = Pass::new((state, in_backoff, now), &mut self.cluster, ranking);
-        pass.run();
-        with_timed_changes(pass.plan, state, now)
+        let pass = Pass::new(self, state, in_backoff, now, Some(Box::new(policy)));
+        with_timed_changes(pass.run(), state, now)
     }
 
     /// Plans only the given placements, without backfill and preemption. Also returns the indices
@@ -85,16 +85,16 @@ impl Scheduler {
         now: Timestamp,
         choices: &[Choice],
     ) -> (CommitPlan, Vec<(usize, String)>) {
-        self.cluster.update(state, now);
-        let (mut policy, mut rejected) = (Fifo, Vec::new());
-        let ranking = Ranking::new(state, &mut policy);
-        let mut pass = Pass::new((state, in_backoff, now), &mut self.cluster, ranking);
-        let mut cursors = BTreeMap::new();
+        let mut pass = Pass::new(self, state, in_backoff, now, Some(Box::new(Fifo)));
+        let (mut cursors, mut rejected) = (BTreeMap::new(), Vec::new());
         for (index, Choice { class, nodes }) in choices.iter().enumerate() {
             if pass.plan.placements.len() + nodes.len().min(PLAN_MAX) > PLAN_MAX {
                 break;
             }
-            let first = || state.class_head(class).map(ClassCursor::new);
+            let first = || {
+                let job = state.job(state.jobs_of_class(class)?.first()?)?;
+                Some(ClassCursor::new(job.into()))
+            };
             let cursor = cursors.entry(class).or_insert_with(first).as_mut();
             let next = cursor.and_then(|cursor| Some((cursor.peek(state, in_backoff)?, cursor)));
             let Some((request, cursor)) = next else {
@@ -114,16 +114,21 @@ impl Scheduler {
 
     /// False if no policy could place, preempt or fail a job now. Much cheaper than a pass.
     pub fn has_work(&mut self, state: &State, now: Timestamp) -> bool {
-        let mut classes = state.pending_classes().peekable();
-        if classes.peek().is_none() {
+        if state.pending_classes().next().is_none() {
             return false;
         }
-        self.cluster.update(state, now);
+        self.update(state, now);
+        let (cluster, mut jobs) = (&self.cluster, self.classes.first_jobs());
         // Jobs over quota fail as soon as any node has room, even if too little for them.
         let fails_jobs = state.policy().jobs.on_quota_exceeded == QuotaExceededAction::Fail;
-        self.cluster.has_reclaimable_nodes()
-            || self.cluster.may_fit(&RESOURCES_MIN)
-                && (fails_jobs || classes.any(|(it, _)| self.cluster.may_fit(&it.spec.resources)))
+        cluster.has_reclaimable_nodes()
+            || cluster.may_fit(&RESOURCES_MIN)
+                && (fails_jobs || jobs.any(|job| cluster.may_fit(&job.summary.resources)))
+    }
+
+    pub(crate) fn update(&mut self, state: &State, now: Timestamp) {
+        self.cluster.update(state, now);
+        self.classes.update(state);
     }
 }
 

@@ -9,21 +9,23 @@ pub mod original;
 use alloc::boxed::Box;
 
 use model::account::UserName;
-use model::class::PendingJob;
 use model::job::Job;
 use model::scheduler_policy::PolicyKind;
 use model::{Resources, State, Timestamp};
 
+use crate::class_cache::ClassCache;
 use crate::fair_share::FairShare;
 use multifactor::Multifactor;
 use original::OriginalFairShare;
+
+pub use crate::class_cache::{JobSummary, PendingJob};
 
 /// A scheduling policy, for one pass.
 ///
 /// The priority of a job is the sum of both parts; higher goes first, then the lower job id. A pass
 /// asks only for the next job of each [`model::class::JobClass`], whose jobs start in the order of
 /// their submission.
-pub trait Policy {
+pub trait PriorityPolicy {
     /// The part of the priority that does not change during the pass.
     fn job_priority(&self, job: PendingJob<'_>) -> f64;
 
@@ -39,23 +41,28 @@ pub trait Policy {
 /// First in, first out, except that jobs with a higher nice value come later.
 pub struct Fifo;
 
-impl Policy for Fifo {
+impl PriorityPolicy for Fifo {
     fn job_priority(&self, job: PendingJob<'_>) -> f64 {
-        0.0 - f64::from(job.spec.nice)
+        0.0 - f64::from(job.summary.nice)
     }
 }
 
 /// The policy that the cluster is set to. For a program, that is its fallback.
-pub(crate) fn configured(
-    state: &State,
-    now: Timestamp,
+pub(crate) fn configured<'a>(
+    state: &'a State,
+    classes: &'a ClassCache,
     capacity: Resources,
-) -> Box<dyn Policy + '_> {
+    now: Timestamp,
+) -> Box<dyn PriorityPolicy + 'a> {
     match state.policy().scheduler.kind {
         PolicyKind::Fifo => Box::new(Fifo),
-        PolicyKind::FairshareOriginal => Box::new(OriginalFairShare::new(state, now)),
+        PolicyKind::FairshareOriginal => Box::new(OriginalFairShare::for_jobs(
+            state,
+            now,
+            classes.first_jobs(),
+        )),
         PolicyKind::Multifactor | PolicyKind::Exec(_) => {
-            let shares = FairShare::with_capacity(state, now, capacity);
+            let shares = FairShare::new(state, now, capacity, classes.associations());
             Box::new(Multifactor::with_shares(state, now, shares))
         }
     }

@@ -2,7 +2,7 @@
 
 mod suggestion;
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -10,12 +10,10 @@ use core::cmp::Reverse;
 use model::job::Job;
 use model::{State, TaskId, Timestamp};
 
-use crate::cluster::Cluster;
 use crate::pass::Pass;
-use crate::pending_queue::{ClassCursor, Ranking};
 use crate::pending_reason::{self, PendingReason};
 use crate::request::Request;
-use crate::{backoff, policy, position};
+use crate::{Scheduler, backoff, position};
 
 pub use suggestion::{Change, Suggestion};
 
@@ -65,17 +63,14 @@ pub fn explain(
     let is_queued = blockers.is_empty();
     blockers.extend(pending_reason::quota_reasons(state, &request, now));
 
-    let mut cluster = Cluster::default();
-    cluster.update(state, now);
-    let mut policy = policy::configured(state, now, cluster.capacity());
-    let ranking = Ranking::new(state, &mut *policy);
-    let ahead = is_queued.then(|| position::ahead_of(state, &ranking, job, index));
-    let mut pass = Pass::new((state, &in_backoff, now), &mut cluster, ranking);
+    let mut scheduler = Scheduler::default();
+    let mut pass = Pass::new(&mut scheduler, state, &in_backoff, now, None);
+    let ahead = is_queued.then(|| position::ahead_of(state, &pass.ranking, job, index));
     let classes = pass.classes();
     let is_promoted = classes
         .iter()
         .any(|it| it.is_promoted && it.job.id == job.id);
-    run_until(&mut pass, classes, &request, is_promoted);
+    pass.run_until(classes, &request, is_promoted);
 
     let nodes = count_nodes(&mut pass, &request);
     let free = nodes.iter().find(|nodes| nodes.code == FREE);
@@ -99,7 +94,10 @@ pub fn explain(
         !it.starts_now
             || changed.spec.resources == job.spec.resources
                 && changed.spec.width() == job.spec.width()
-            || starts_at_own_turn((state, &in_backoff, now), &mut cluster, &changed)
+            || starts_at_own_turn(
+                Pass::new(&mut scheduler, state, &in_backoff, now, None),
+                &changed,
+            )
     });
     Some(Explanation {
         task: job.id.task_at(index),
@@ -112,40 +110,13 @@ pub fn explain(
 
 const FREE: &str = "free";
 
-/// Plans for everything that goes before a request.
-fn run_until<'a>(
-    pass: &mut Pass<'a>,
-    classes: Vec<ClassCursor<'a>>,
-    request: &Request<'a>,
-    is_promoted: bool,
-) {
-    pass.run_while(classes, |pass, rank| {
-        rank > pass.ranking.rank(request.job.into(), is_promoted)
-    });
-    pass.plan_blocked_starts();
-    pass.keep_quotas_from(request);
-}
-
 /// True if the smaller copy of a job starts now. It can have a lower priority than the job.
-fn starts_at_own_turn(
-    (state, in_backoff, now): (&State, &BTreeSet<TaskId>, Timestamp),
-    cluster: &mut Cluster,
-    copy: &Job,
-) -> bool {
-    cluster.update(state, now);
-    let mut policy = policy::configured(state, now, cluster.capacity());
-    let ranking = Ranking::new(state, &mut *policy);
-    let mut pass = Pass::new((state, in_backoff, now), cluster, ranking);
+fn starts_at_own_turn<'a>(mut pass: Pass<'a>, copy: &'a Job) -> bool {
     let mut classes = pass.classes();
     let own = classes.iter().position(|it| it.job.id == copy.id);
     let is_promoted = own.is_some_and(|at| classes.remove(at).is_promoted);
-    run_until(
-        &mut pass,
-        classes,
-        &Request::new(copy, u32::MAX),
-        is_promoted,
-    );
-    suggestion::start_of(&mut pass, copy) == Some(now)
+    pass.run_until(classes, &Request::new(copy, u32::MAX), is_promoted);
+    suggestion::start_of(&mut pass, copy) == Some(pass.now)
 }
 
 fn count_nodes<'a>(pass: &mut Pass<'a>, request: &Request<'a>) -> Vec<NodeCount> {

@@ -60,15 +60,22 @@ pub(crate) fn measure(report: &mut Report) -> Result<()> {
     ));
 
     let (mut incremental, mut cold) = site.run()?;
+    print_line(&format!(
+        "first plan on idle nodes: {:.2} ms",
+        millis(times[0])
+    ));
     print_times("plan of a new leader", &mut cold);
     print_times("plan after the end of an attempt", &mut incremental);
-    for (metric, time) in [
-        ("plan_cold_1m_10k_ms", percentile(&cold, 100)),
-        ("plan_cold_idle_nodes_ms", times[0]),
-        ("plan_incremental_ms_p50", percentile(&incremental, 50)),
-        ("plan_incremental_ms_p99", percentile(&incremental, 99)),
-    ] {
+    let p50 = millis(percentile(&incremental, 50));
+    report.add("plan_incremental_ms_p50", p50, "ms", Better::Lower);
+    let slowest_cold = percentile(&cold, 100).max(times[0]);
+    let limits = [
+        ("plan_cold_1m_10k_ms", slowest_cold, 100.0),
+        ("plan_incremental_ms_p99", percentile(&incremental, 99), 5.0),
+    ];
+    for (metric, time, limit) in limits {
         report.add(metric, millis(time), "ms", Better::Lower);
+        report.check_at_most(metric, millis(time), limit);
     }
     Ok(())
 }

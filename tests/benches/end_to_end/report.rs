@@ -59,7 +59,7 @@ impl Report {
     pub(crate) fn check_at_most(&mut self, metric: &str, value: f64, limit: f64) {
         if value > limit {
             self.violations
-                .push(format!("{metric} is {value:.0}, the limit is {limit}"));
+                .push(format!("{metric} is {value:.2}, the limit is {limit}"));
         }
     }
 

@@ -128,7 +128,7 @@ impl ApplyContext<'_> {
     /// their other old jobs could otherwise keep nodes idle in turn.
     pub(super) fn forfeit_promotion(&mut self, job: &Job) {
         let (now, policy) = (self.now(), &self.state.policy.scheduler);
-        if job.is_schedulable() && policy.is_overdue(job.into(), now) {
+        if job.is_schedulable() && policy.is_overdue(job.spec.nice, now.since(job.eligible_at)) {
             let key = (job.owner.clone(), job.spec.project.clone());
             self.association_mut(key).promoted_at = Some(now);
         }

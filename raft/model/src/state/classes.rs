@@ -3,81 +3,68 @@
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 
-use super::{JobIdBitmap, State, entry};
-use crate::class::{JobClass, PendingJob};
+use super::{JobIdBitmap, Journal, State, entry};
+use crate::class::JobClass;
 use crate::id::JobId;
 use crate::job::Job;
-use crate::unit::Timestamp;
-
-/// The schedulable jobs of one class. Derived.
-#[derive(Clone, Default)]
-pub(crate) struct ClassIndex {
-    jobs: JobIdBitmap,
-    first: Member,
-}
-
-/// The fields of a [`PendingJob`] that differ within a class.
-#[derive(Clone, Copy, Default, PartialEq)]
-pub(super) struct Member {
-    id: JobId,
-    submitted_at: Timestamp,
-    eligible_at: Timestamp,
-}
-
-impl Member {
-    /// `None` if the job is not schedulable.
-    pub(super) fn of(job: &Job) -> Option<Member> {
-        job.is_schedulable().then_some(Member {
-            id: job.id,
-            submitted_at: job.submitted_at,
-            eligible_at: job.eligible_at,
-        })
-    }
-}
 
 impl State {
     /// Equivalence classes of schedulable jobs, with their jobs.
     pub fn pending_classes(&self) -> impl Iterator<Item = (&JobClass, &JobIdBitmap)> {
-        (self.pending.iter()).map(|(class, index)| (class, &index.jobs))
+        self.pending.iter()
     }
 
-    /// The first job of each class, with all its jobs.
-    pub fn class_heads(&self) -> impl Iterator<Item = (PendingJob<'_>, &JobIdBitmap)> {
-        self.pending.iter().map(head)
+    /// The job of each class that starts next.
+    pub fn first_jobs_of_classes(&self) -> impl Iterator<Item = &Job> {
+        (self.pending.values()).filter_map(|jobs| self.job(jobs.first()?))
     }
 
-    /// The first job of a class, with all its jobs; `None` if it has none.
-    pub fn class_head(&self, class: &JobClass) -> Option<(PendingJob<'_>, &JobIdBitmap)> {
-        self.pending.get_key_value(class).map(head)
+    /// The schedulable jobs of a class; `None` if it has none.
+    pub fn jobs_of_class(&self, class: &JobClass) -> Option<&JobIdBitmap> {
+        self.pending.get(class)
     }
 
-    /// Adds a job to its class, or updates it.
-    pub(super) fn put_in_class(&mut self, class: &JobClass, member: Member) {
-        let index = entry(&mut self.pending, class);
-        if index.jobs.is_empty() || member.id <= index.first.id {
-            index.first = member;
+    /// The journal of the jobs that have become or ceased to be the first of their class, or whose
+    /// [`Job::eligible_at`] has changed while they were.
+    pub fn class_changes(&self) -> &Journal<JobId> {
+        &self.class_changes
+    }
+
+    /// Adds a job to its class, or records that it has changed.
+    pub(super) fn put_in_class(&mut self, class: &JobClass, id: JobId) {
+        let jobs = entry(&mut self.pending, class);
+        let first = jobs.first();
+        jobs.insert(id);
+        if first.is_none_or(|first| id <= first) {
+            self.record_first_jobs(id, first);
         }
-        index.jobs.insert(member.id);
     }
 
     pub(super) fn remove_from_class(&mut self, class: &JobClass, id: JobId) {
-        let index = entry(&mut self.pending, class);
-        index.jobs.remove(id);
-        if index.jobs.is_empty() {
+        let jobs = entry(&mut self.pending, class);
+        jobs.remove(id);
+        let first = jobs.first();
+        if first.is_none() {
             self.pending.remove_mut(class);
-        } else if index.first.id == id {
-            let next = index.jobs.first().and_then(|id| self.jobs.get(&id));
-            index.first = next.and_then(Member::of).unwrap_or_default();
+        }
+        if first.is_none_or(|first| id < first) {
+            self.record_first_jobs(id, first);
+        }
+    }
+
+    fn record_first_jobs(&mut self, one: JobId, other: Option<JobId>) {
+        self.class_changes.record(one);
+        if let Some(other) = other {
+            self.class_changes.record(other);
         }
     }
 
     /// The classes contain exactly the schedulable jobs.
     pub(super) fn check_classes(&self) -> Result<(), String> {
         let mut indexed = BTreeSet::new();
-        for (class, ClassIndex { jobs, first }) in &self.pending {
+        for (class, jobs) in &self.pending {
             let in_class = |id| self.job(id).is_some_and(|job| JobClass::of(job) == *class);
-            let expected = jobs.first().and_then(|id| Member::of(self.job(id)?));
-            if expected != Some(*first) || !jobs.iter().all(in_class) {
+            if jobs.is_empty() || !jobs.iter().all(in_class) {
                 return Err("a class is empty or contains a wrong job".into());
             }
             indexed.extend(jobs.iter());
@@ -88,15 +75,4 @@ impl State {
             false => Err("a pending job is missing from its class".into()),
         }
     }
-}
-
-fn head<'a>((class, index): (&'a JobClass, &'a ClassIndex)) -> (PendingJob<'a>, &'a JobIdBitmap) {
-    let first = PendingJob {
-        id: index.first.id,
-        owner: &class.owner,
-        spec: &class.spec,
-        submitted_at: index.first.submitted_at,
-        eligible_at: index.first.eligible_at,
-    };
-    (first, &index.jobs)
 }

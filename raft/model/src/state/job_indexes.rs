@@ -2,7 +2,6 @@
 
 use alloc::string::String;
 
-use super::classes::Member;
 use super::indexes::entry;
 use super::{JobIdBitmap, Map, State};
 use crate::allocation::Allocation;
@@ -13,12 +12,14 @@ use crate::quota_usage::QuotaUsage;
 use crate::resource::Resources;
 use crate::spec::JobSpec;
 use crate::task::Task;
+use crate::unit::Timestamp;
 
 /// What the indexes contain of the parts of a job that change. The default is for no job.
 #[derive(Default, PartialEq)]
 struct Indexed {
     usage: QuotaUsage,
-    in_class: Option<Member>,
+    /// [`Job::eligible_at`], if the job is in its class.
+    schedulable_since: Option<Timestamp>,
     wait: Option<Wait>,
 }
 
@@ -26,7 +27,7 @@ impl Indexed {
     fn of(job: &Job) -> Indexed {
         Indexed {
             usage: QuotaUsage::of(job),
-            in_class: Member::of(job),
+            schedulable_since: job.is_schedulable().then_some(job.eligible_at),
             wait: job.wait.as_deref().copied(),
         }
     }
@@ -197,9 +198,9 @@ impl State {
         index.usage = update(&index.usage);
         update_in(&mut index.queues, &class.spec.queue, update);
         update_in(&mut self.project_usages, &class.spec.project, update);
-        match after.in_class {
-            _ if before.in_class == after.in_class => {}
-            Some(member) => self.put_in_class(class, member),
+        match after.schedulable_since {
+            _ if before.schedulable_since == after.schedulable_since => {}
+            Some(_) => self.put_in_class(class, id),
             None => self.remove_from_class(class, id),
         }
         if let Some(until) = before.wait.and_then(|wait| wait.until) {

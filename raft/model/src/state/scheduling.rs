@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 
-use super::{NodeChanges, State};
+use super::{Journal, State};
 use crate::account::UserName;
 use crate::alarm::Alarm;
 use crate::allocation::Allocation;
@@ -18,8 +18,8 @@ use crate::task::Task;
 use crate::unit::{Millis, Timestamp};
 
 impl State {
-    /// The journal of changed nodes.
-    pub fn node_changes(&self) -> &NodeChanges {
+    /// The journal of the nodes whose record or allocations have changed.
+    pub fn node_changes(&self) -> &Journal<NodeId> {
         &self.node_changes
     }
 

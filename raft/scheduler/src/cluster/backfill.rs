@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use model::{Millis, NodeId, Resources, Timestamp};
 
 use super::group::NodeGroup;
+use super::lower_bounds::NodesByLowerBound;
 use super::timeline::Timeline;
 use super::{Cluster, Match};
 use crate::request::Request;
@@ -89,32 +90,24 @@ impl Cluster {
         from: Timestamp,
         runtime: Option<Millis>,
     ) -> Option<BinaryHeap<(Timestamp, NodeId, usize)>> {
-        let (mut first, width) = (BinaryHeap::new(), request.width());
-        let mut before = Timestamp::MAX;
-        for (index, Match { group, needed }) in matches.iter().enumerate() {
+        let groups = matches.iter().map(|Match { group, needed }| {
             let group = &self.groups[group];
-            let needed = group.needed_later(request, *needed);
-            // A node that has no room now cannot have any before its next change.
-            let with_room = group.free.fullest(needed).map(|id| (None, id));
-            let later = group
-                .next_changes
-                .iter()
-                .map(|(time, id)| (Some(*time), *id));
-            for (next_change, id) in with_room.chain(later) {
-                if next_change >= Some(before) {
-                    break;
-                }
-                let node = &group.nodes[&id];
-                if next_change.is_some() && node.timeline.free().fits(&needed) {
-                    continue;
-                }
-                let cautious = runtime.and_then(|it| node.cautious_timeline(it, self.now));
-                let timeline = cautious.as_ref().unwrap_or(&node.timeline);
-                let Some(start) = group.earliest_start(timeline, request, &needed, (from, before))
-                else {
-                    continue;
-                };
-                first.push((start, node.id, index));
+            (group, group.needed_later(request, *needed))
+        });
+        let groups: Vec<_> = groups.collect();
+        let (mut first, width) = (BinaryHeap::new(), request.width());
+        let (mut nodes, mut before) = (NodesByLowerBound::new(&groups), Timestamp::MAX);
+        while let Some((bound, id, index)) = nodes.next_before(before) {
+            let (group, needed) = &groups[index];
+            let node = &group.nodes[&id];
+            // Skips a node that has already come with the bound 0.
+            if bound > Timestamp(0) && node.timeline.free().fits(needed) {
+                continue;
+            }
+            let cautious = runtime.and_then(|it| node.cautious_timeline(it, self.now));
+            let timeline = cautious.as_ref().unwrap_or(&node.timeline);
+            if let Some(start) = group.earliest_start(timeline, request, needed, (from, before)) {
+                first.push((start, id, index));
                 if first.len() > width {
                     first.pop();
                 }

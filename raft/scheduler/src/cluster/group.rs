@@ -1,9 +1,11 @@
 //! Groups of nodes that differ only in what runs on them. Whether a job can run there at all is
 //! decided once for the group.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::borrow::Cow;
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use model::label::Labels;
 use model::node::Node;
@@ -11,55 +13,86 @@ use model::reservation::Reservation;
 use model::{NodeId, Resources, State, Timestamp};
 
 use super::free_index::FreeIndex;
+use super::misses::Misses;
 use super::node_view::NodeView;
 use super::obstacle::Obstacle;
+use super::timeline::NextChange;
 use crate::request::Request;
 
 /// What the nodes of a group have in common.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct GroupKey {
+pub(super) struct GroupKey<'a> {
     capacity: [u64; 3],
     runtime: u8,
     gpu_models: Vec<String>,
-    labels: Labels,
+    labels: Cow<'a, Labels>,
     reservations: Vec<String>,
 }
 
 /// A group of equal nodes.
 pub(super) struct NodeGroup {
-    pub(super) key: GroupKey,
+    pub(super) key: GroupKey<'static>,
     /// One of the nodes, as it was when the group was created.
     pub(super) sample: Node,
     pub(super) nodes: BTreeMap<NodeId, NodeView>,
     pub(super) free: FreeIndex,
     /// The nodes that are not idle, by the time at which their usage changes next.
-    pub(super) next_changes: BTreeSet<(Timestamp, NodeId)>,
-    /// Resources and ends of tasks that found no node here in this pass. No task that needs as much
-    /// for as long can find one.
-    pub(super) misses: Vec<(Resources, Timestamp)>,
-    /// The same for preemption, with the priority of the task's queue.
-    pub(super) preemption_misses: Vec<(Resources, u8)>,
+    pub(super) next_changes: BTreeMap<(Timestamp, NodeId), NextChange>,
+    /// The tasks that found no node here in this pass, with their ends.
+    pub(super) misses: Misses<Timestamp>,
+    /// The tasks that found no victims here, with the priorities of their queues.
+    pub(super) preemption_misses: Misses<Reverse<u8>>,
     /// Number of nodes with attempts that are preemptible or being stopped.
     pub(super) reclaimable_nodes: usize,
     /// Ordered by start, and without their lists of nodes.
     reservations: Vec<Reservation>,
 }
 
-impl GroupKey {
-    pub(super) fn of(state: &State, node: &Node) -> GroupKey {
+/// What the indexes of a group have of one node.
+#[derive(Clone, Copy, PartialEq)]
+struct IndexEntry {
+    node: NodeId,
+    free: Resources,
+    next_change: Option<NextChange>,
+    is_reclaimable: bool,
+}
+
+impl IndexEntry {
+    fn of(node: &NodeView) -> IndexEntry {
+        IndexEntry {
+            node: node.id,
+            free: node.timeline.free(),
+            next_change: node.timeline.next_change(),
+            is_reclaimable: node.is_reclaimable(),
+        }
+    }
+}
+
+impl<'a> GroupKey<'a> {
+    pub(super) fn of(state: &State, node: &'a Node) -> GroupKey<'a> {
         let reservations = state.reservations().filter(|it| it.covers(node.id));
         GroupKey {
             capacity: node.capacity().amounts(),
             runtime: node.info.runtime as u8,
             gpu_models: node.gpus().map(|gpu| gpu.model.clone()).collect(),
-            labels: node.labels.clone(),
+            labels: Cow::Borrowed(&node.labels),
             reservations: reservations.map(|it| it.name.clone()).collect(),
+        }
+    }
+
+    pub(super) fn into_owned(self) -> GroupKey<'static> {
+        GroupKey {
+            capacity: self.capacity,
+            runtime: self.runtime,
+            gpu_models: self.gpu_models,
+            labels: Cow::Owned(self.labels.into_owned()),
+            reservations: self.reservations,
         }
     }
 }
 
 impl NodeGroup {
-    pub(super) fn new(state: &State, key: GroupKey, sample: &Node) -> NodeGroup {
+    pub(super) fn new(state: &State, key: GroupKey<'static>, sample: &Node) -> NodeGroup {
         let reservations = key.reservations.iter();
         let reservations = reservations.filter_map(|name| state.reservation(name));
         let mut reservations: Vec<_> = reservations
@@ -77,32 +110,51 @@ impl NodeGroup {
             sample: sample.clone(),
             nodes: BTreeMap::new(),
             free: FreeIndex::default(),
-            next_changes: BTreeSet::new(),
-            misses: Vec::new(),
-            preemption_misses: Vec::new(),
+            next_changes: BTreeMap::new(),
+            misses: Misses::new(),
+            preemption_misses: Misses::new(),
             reclaimable_nodes: 0,
             reservations,
         }
     }
 
+    /// Adds a node that is not in the group.
     pub(super) fn insert(&mut self, node: NodeView) {
-        self.remove(node.id);
-        self.free.insert(node.id, node.timeline.free());
-        let next_change = node.timeline.next_change();
-        self.next_changes
-            .extend(next_change.map(|time| (time, node.id)));
-        self.reclaimable_nodes += usize::from(node.is_reclaimable());
+        self.index(IndexEntry::of(&node));
         self.nodes.insert(node.id, node);
     }
 
-    pub(super) fn remove(&mut self, id: NodeId) -> Option<NodeView> {
-        let node = self.nodes.remove(&id)?;
-        self.free.remove(id, node.timeline.free());
-        if let Some(time) = node.timeline.next_change() {
-            self.next_changes.remove(&(time, id));
+    pub(super) fn remove(&mut self, id: NodeId) {
+        if let Some(node) = self.nodes.remove(&id) {
+            self.unindex(IndexEntry::of(&node));
         }
-        self.reclaimable_nodes -= usize::from(node.is_reclaimable());
-        Some(node)
+    }
+
+    pub(super) fn change(&mut self, id: NodeId, change: impl FnOnce(&mut NodeView)) {
+        let Some(node) = self.nodes.get_mut(&id) else {
+            return;
+        };
+        let before = IndexEntry::of(node);
+        change(node);
+        let after = IndexEntry::of(node);
+        if after != before {
+            self.unindex(before);
+            self.index(after);
+        }
+    }
+
+    fn index(&mut self, entry: IndexEntry) {
+        self.free.insert(entry.node, entry.free);
+        (self.next_changes).extend(entry.next_change.map(|next| ((next.at, entry.node), next)));
+        self.reclaimable_nodes += usize::from(entry.is_reclaimable);
+    }
+
+    fn unindex(&mut self, entry: IndexEntry) {
+        self.free.remove(entry.node, entry.free);
+        if let Some(next) = entry.next_change {
+            self.next_changes.remove(&(next.at, entry.node));
+        }
+        self.reclaimable_nodes -= usize::from(entry.is_reclaimable);
     }
 
     /// What a task takes of a node here. `allows` is asked whether an exclusive task may have the

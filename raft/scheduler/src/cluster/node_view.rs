@@ -107,7 +107,7 @@ impl NodeView {
         let mut timeline = (!self.unlimited.is_empty()).then(|| self.timeline.clone())?;
         for (since, expected, resources) in &self.unlimited {
             let end = since.plus(runtime).max(now.plus(now.since(*since)));
-            timeline.extend(resources, (*expected, end));
+            timeline.allocate(resources, (*expected, end));
         }
         Some(timeline)
     }
@@ -146,7 +146,7 @@ impl NodeView {
 
     /// Adds an attempt for which [`NodeView::check`] has succeeded.
     pub(super) fn allocate(&mut self, resources: &Resources, gpu_model: &str, end: Timestamp) {
-        self.timeline.allocate(resources, end);
+        self.timeline.allocate(resources, (Timestamp(0), end));
         let mut left = resources.gpus;
         self.free_gpus.retain(|gpu| {
             let is_taken = left > 0 && gpu::is_model(&gpu.model, gpu_model);

@@ -13,9 +13,6 @@ use super::node_view::{NodeView, Victim, VictimCost};
 use super::{Cluster, Match};
 use crate::request::Request;
 
-/// Entries of [`super::group::NodeGroup::preemption_misses`].
-const MISSES_MAX: usize = 64;
-
 /// The nodes on which tasks of one class can preempt, cheapest first.
 pub(crate) struct PreemptionCandidates {
     /// The priority of the queue of the tasks.
@@ -46,17 +43,15 @@ impl Cluster {
                 continue;
             };
             let needed = group.needed_later(request, *needed);
-            let is_covered =
-                |(missed, by): &(Resources, u8)| needed.fits(missed) && priority <= *by;
             // A gang can combine free nodes with others.
             let is_useless = group.reclaimable_nodes == 0 && request.width() == 1;
-            if is_useless || group.preemption_misses.iter().any(is_covered) {
+            if is_useless || group.preemption_misses.covers(&needed, &Reverse(priority)) {
                 continue;
             }
             let (before, views) = (nodes.len(), group.nodes.values());
             nodes.extend(views.filter_map(|node| node.candidate(index, &needed, priority, now)));
-            if nodes.len() == before && group.preemption_misses.len() < MISSES_MAX {
-                group.preemption_misses.push((needed, priority));
+            if nodes.len() == before {
+                group.preemption_misses.record(needed, Reverse(priority));
             }
         }
         let nodes = nodes.into_iter().map(Reverse).collect();

@@ -4,19 +4,17 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use model::placement::Strategy;
-use model::spec::JobSpec;
 use model::{NodeId, Resources, Timestamp};
 
 use super::group::NodeGroup;
 use super::node_view::NodeView;
 use super::{Cluster, Match, Slot};
+use crate::policy::PendingJob;
 use crate::request::Request;
 
-/// Nodes with room that are compared for their images, besides those that are needed. They are the
-/// first by the strategy, from all groups together.
-const SCORED_NODES_MAX: usize = 64;
-/// Entries of [`NodeGroup::misses`].
-const MISSES_MAX: usize = 64;
+/// Nodes that are searched for the image of a job, besides those that are needed. They are the next
+/// by the strategy, from all groups together.
+const IMAGE_SEARCH_NODES_MAX: usize = 64;
 
 /// Orders nodes with room, best first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -37,14 +35,15 @@ struct Score {
 
 impl Cluster {
     /// False if no task of a class can start now. That holds for the rest of the pass.
-    pub(crate) fn may_start(&self, spec: &JobSpec) -> bool {
-        let (requested, end) = (&spec.resources, spec.latest_end(self.now));
+    pub(crate) fn may_start(&self, job: PendingJob<'_>) -> bool {
+        let (requested, runtime) = (&job.summary.resources, job.summary.max_runtime);
+        let end = runtime.map_or(Timestamp::MAX, |runtime| self.now.plus(runtime));
         self.groups.values().any(|group| {
-            let needed = match spec.placement().exclusive {
+            let needed = match job.summary.is_exclusive {
                 true => group.sample.whole(requested),
                 false => *requested,
             };
-            group.may_have_room(&needed, end) && group.sample.can_run(spec, requested)
+            group.may_have_room(&needed, end) && group.sample.can_run(job.spec, requested)
         })
     }
 
@@ -58,9 +57,9 @@ impl Cluster {
         let (now, width) = (self.now, request.width());
         let for_images = match request.job.spec.image.is_empty() {
             true => 0,
-            false => SCORED_NODES_MAX / matches.len().max(1),
+            false => IMAGE_SEARCH_NODES_MAX / matches.len().max(1),
         };
-        let count = width + for_images + request.previous_nodes().count();
+        let count = width + request.previous_nodes().count();
         let mut candidates = Vec::new();
         for Match { group, needed } in matches {
             let group = self.groups.get_mut(group)?;
@@ -69,7 +68,7 @@ impl Cluster {
                 continue;
             }
             let before = candidates.len();
-            let nodes = group.with_room(request, *needed, strategy, now).take(count);
+            let nodes = group.candidates(request, *needed, strategy, now, (count, for_images));
             candidates.extend(nodes.map(|(node, slot)| {
                 let score = group.score(request, node, needed, strategy, now);
                 (score, slot)
@@ -90,38 +89,51 @@ impl Cluster {
 
 impl NodeGroup {
     fn may_have_room(&self, needed: &Resources, end: Timestamp) -> bool {
-        let is_covered = |(missed, until): &(Resources, _)| needed.fits(missed) && end >= *until;
-        self.free.may_fit(needed) && !self.misses.iter().any(is_covered)
+        self.free.may_fit(needed) && !self.misses.covers(needed, &end)
     }
 
-    /// The nodes on which the task can start now, in the order of the strategy.
-    fn with_room(
+    /// The first `count` nodes on which the task can start now, in the order of the strategy. Then
+    /// those of the next `for_images` that can have a better score.
+    fn candidates(
         &self,
         request: &Request<'_>,
         resources: Resources,
         strategy: Strategy,
         now: Timestamp,
+        (mut count, mut for_images): (usize, usize),
     ) -> impl Iterator<Item = (&NodeView, Slot)> {
         let fullest = (strategy == Strategy::Pack).then(|| self.free.fullest(resources));
         let emptiest = (strategy == Strategy::Spread).then(|| self.free.emptiest(resources));
-        let ids = fullest.into_iter().flatten();
-        ids.chain(emptiest.into_iter().flatten())
-            .filter_map(move |id| {
-                let node = self.nodes.get(&id)?;
-                let slot = Slot {
-                    node: id,
-                    resources,
-                    deadline: node.check(request, &resources, now).ok()?,
-                };
-                Some((node, slot))
-            })
+        let mut ids = (fullest.into_iter().flatten()).chain(emptiest.into_iter().flatten());
+        core::iter::from_fn(move || {
+            while count > 0 || for_images > 0 {
+                let node = self.nodes.get(&ids.next()?)?;
+                if count == 0 {
+                    for_images -= 1;
+                    let has_image = node.images.contains(&request.job.spec.image);
+                    if strategy == Strategy::Pack && !has_image {
+                        continue;
+                    }
+                }
+                if let Ok(deadline) = node.check(request, &resources, now) {
+                    count = count.saturating_sub(1);
+                    let slot = Slot {
+                        node: node.id,
+                        resources,
+                        deadline,
+                    };
+                    return Some((node, slot));
+                }
+            }
+            None
+        })
     }
 
     /// Spares the following tasks a search that cannot succeed.
     fn record_miss(&mut self, request: &Request<'_>, needed: Resources, now: Timestamp) {
         self.free.update_frontier();
-        if request.job.spec.gpu_model.is_empty() && self.misses.len() < MISSES_MAX {
-            self.misses.push((needed, request.latest_end(now)));
+        if request.job.spec.gpu_model.is_empty() {
+            self.misses.record(needed, request.latest_end(now));
         }
     }
 

@@ -14,6 +14,15 @@ pub(super) struct Timeline {
     planned_starts: Vec<Timestamp>,
 }
 
+/// The second step of a timeline.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct NextChange {
+    pub(super) at: Timestamp,
+    /// What is free from `at` until `until`.
+    pub(super) free: Resources,
+    pub(super) until: Timestamp,
+}
+
 impl Timeline {
     /// Creates the timeline of attempts with these ends and resources.
     pub(super) fn new(capacity: Resources, mut ends: Vec<(Timestamp, Resources)>) -> Timeline {
@@ -51,9 +60,14 @@ impl Timeline {
         self.steps[self.step_at(time)].1
     }
 
-    /// The time of the next change.
-    pub(super) fn next_change(&self) -> Option<Timestamp> {
-        self.steps.get(1).map(|(time, _)| *time)
+    /// The next change; `None` if the node is idle.
+    pub(super) fn next_change(&self) -> Option<NextChange> {
+        let (at, used) = self.steps.get(1)?;
+        Some(NextChange {
+            at: *at,
+            free: self.capacity.minus(used),
+            until: self.steps.get(2).map_or(Timestamp::MAX, |(time, _)| *time),
+        })
     }
 
     /// The time from which resources that are free now are set aside; `None` if they never are.
@@ -95,20 +109,15 @@ impl Timeline {
         start
     }
 
-    /// Adds an attempt that starts now.
-    pub(super) fn allocate(&mut self, resources: &Resources, end: Timestamp) {
-        self.update((Timestamp(0), end), |used| used.plus(resources));
+    /// Uses resources for a period. One that begins now has the start 0.
+    pub(super) fn allocate(&mut self, resources: &Resources, period: (Timestamp, Timestamp)) {
+        self.update(period, |used| used.plus(resources));
     }
 
-    /// Keeps resources free for a period.
+    /// Allocates the resources of a planned start.
     pub(super) fn set_aside(&mut self, resources: &Resources, period: (Timestamp, Timestamp)) {
         self.planned_starts.push(period.0);
-        self.update(period, |used| used.plus(resources));
-    }
-
-    /// Uses the resources of an attempt for the period by which it ends later.
-    pub(super) fn extend(&mut self, resources: &Resources, period: (Timestamp, Timestamp)) {
-        self.update(period, |used| used.plus(resources));
+        self.allocate(resources, period);
     }
 
     /// Frees the resources of an attempt for the period by which it ends earlier.
@@ -140,8 +149,10 @@ impl Timeline {
     }
 
     fn step_at(&self, time: Timestamp) -> usize {
-        match self.next_change() {
-            Some(next) if next <= time => self.steps.partition_point(|(at, _)| *at <= time) - 1,
+        match self.steps.get(1) {
+            Some((next, _)) if *next <= time => {
+                self.steps.partition_point(|(at, _)| *at <= time) - 1
+            }
             Some(_) | None => 0,
         }
     }

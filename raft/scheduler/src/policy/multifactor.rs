@@ -1,13 +1,12 @@
 //! The default policy: a weighted sum of factors between 0 and 1, as in Slurm's multifactor plugin.
 
 use model::account::UserName;
-use model::class::PendingJob;
 use model::job::Job;
 use model::limits::PRIORITY_MAX;
 use model::scheduler_policy::Weights;
 use model::{Resources, State, Timestamp};
 
-use super::Policy;
+use super::{PendingJob, PriorityPolicy};
 use crate::fair_share::FairShare;
 
 /// The policy `multifactor` at one moment.
@@ -69,12 +68,12 @@ impl<'a> Multifactor<'a> {
     }
 
     fn job_factors(&self, job: PendingJob<'_>) -> [Factor; 4] {
-        let (state, spec, weights) = (self.state, &job.spec, &self.weights);
+        let (state, summary, weights) = (self.state, &job.summary, &self.weights);
         let max_age = state.policy().scheduler.max_age;
-        let age = self.now.since(job.eligible_at).0 as f64 / max_age.0 as f64;
-        let size = (self.shares).dominant_share(&spec.resources.times(spec.width()));
-        let queue = state.queue(&spec.queue).map_or(0, |it| it.priority);
-        let project = state.project(&spec.project).map_or(0, |it| it.priority);
+        let age = self.now.since(summary.eligible_at).0 as f64 / max_age.0 as f64;
+        let size = (self.shares).dominant_share(&summary.resources.times(summary.width));
+        let queue = state.queue(job.queue).map_or(0, |it| it.priority);
+        let project = state.project(job.project).map_or(0, |it| it.priority);
         let scaled = |priority: u8| f64::from(priority) / f64::from(PRIORITY_MAX);
         [
             factor("age", age, weights.age),
@@ -85,10 +84,10 @@ impl<'a> Multifactor<'a> {
     }
 }
 
-impl Policy for Multifactor<'_> {
+impl PriorityPolicy for Multifactor<'_> {
     fn job_priority(&self, job: PendingJob<'_>) -> f64 {
         let points: f64 = self.job_factors(job).iter().map(Factor::points).sum();
-        points - f64::from(job.spec.nice)
+        points - f64::from(job.summary.nice)
     }
 
     fn association_priority(&self, owner: &UserName, project: &str) -> f64 {

@@ -7,13 +7,12 @@
 use alloc::collections::BTreeMap;
 
 use model::account::UserName;
-use model::class::PendingJob;
 use model::limits::{PRIORITY_DEFAULT, PRIORITY_MAX};
 use model::project::DEFAULT;
 use model::quota::QuotaSubject;
 use model::{State, Timestamp};
 
-use super::Policy;
+use super::{PendingJob, PriorityPolicy};
 
 const WAIT_WEIGHT: f64 = 0.1;
 /// The weights of time, CPU and memory.
@@ -46,6 +45,19 @@ struct Usages<'a> {
 impl<'a> OriginalFairShare<'a> {
     /// Creates the policy for the schedulable jobs.
     pub fn new(state: &'a State, now: Timestamp) -> OriginalFairShare<'a> {
+        OriginalFairShare::for_jobs(
+            state,
+            now,
+            state.first_jobs_of_classes().map(PendingJob::from),
+        )
+    }
+
+    /// `first_jobs` are those of all classes.
+    pub(super) fn for_jobs(
+        state: &'a State,
+        now: Timestamp,
+        first_jobs: impl Iterator<Item = PendingJob<'a>>,
+    ) -> OriginalFairShare<'a> {
         let mut policy = OriginalFairShare {
             state,
             now,
@@ -54,11 +66,11 @@ impl<'a> OriginalFairShare<'a> {
             projects: Usages::default(),
         };
         policy.projects.add(DEFAULT, || [0.0; 3]);
-        for (first, _) in state.class_heads() {
-            let (owner, project) = (first.owner, &first.spec.project);
+        for first in first_jobs {
+            let (owner, project) = (first.owner, first.project);
             let usage = |subject| usage(state, &subject, now);
             (policy.users).add(&owner.0, || usage(QuotaSubject::User(owner.clone())));
-            (policy.projects).add(project, || usage(QuotaSubject::Project(project.clone())));
+            (policy.projects).add(project, || usage(QuotaSubject::Project(project.into())));
             policy.longest_wait = policy.longest_wait.max(policy.wait(first));
         }
         let highest = policy.projects.highest;
@@ -69,7 +81,7 @@ impl<'a> OriginalFairShare<'a> {
     /// The original's `ticket_share` of a job. The lowest starts first.
     pub fn ticket_share<'j>(&self, job: impl Into<PendingJob<'j>>) -> f64 {
         let job = job.into();
-        let (owner, project) = (job.owner, &job.spec.project);
+        let (owner, project) = (job.owner, job.project);
         let mut share = WAIT_WEIGHT * (1.0 - normalize(self.wait(job), 0.0, self.longest_wait));
         let of_user = self.users.normalized(&owner.0).zip(USER_WEIGHTS);
         let of_project = self.projects.normalized(project).zip(PROJECT_WEIGHTS);
@@ -90,13 +102,13 @@ impl<'a> OriginalFairShare<'a> {
     }
 
     fn wait(&self, job: PendingJob<'_>) -> f64 {
-        self.now.since(job.submitted_at).0 as f64 / 1000.0
+        self.now.since(job.summary.submitted_at).0 as f64 / 1000.0
     }
 }
 
-impl Policy for OriginalFairShare<'_> {
+impl PriorityPolicy for OriginalFairShare<'_> {
     fn job_priority(&self, job: PendingJob<'_>) -> f64 {
-        -self.ticket_share(job) - NICE_WEIGHT * f64::from(job.spec.nice)
+        -self.ticket_share(job) - NICE_WEIGHT * f64::from(job.summary.nice)
     }
 }
 
