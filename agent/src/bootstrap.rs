@@ -11,8 +11,9 @@ use model::command::InitCluster;
 use model::id::FIRST_HEAD_ID;
 use model::node::{NodeInfo, NodeRole};
 use model::policy::Timeouts;
+use model::project::Queue;
 use model::store::ReplicatedStore;
-use model::{ClusterId, Command, NodeId, Rejection, Reply};
+use model::{ClusterId, Command, Millis, NodeId, Rejection, Reply};
 use transport::message::{HeadAddr, JoinAccepted, JoinRequest, JoinResponse};
 use transport::tls::{Ca, NodeKey};
 
@@ -26,6 +27,8 @@ pub const CERTIFICATE_DAYS: u32 = 3_650;
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// User name of the first administrator.
 const ADMIN: &str = "admin";
+/// The default time limit of the queue `default` in a new cluster.
+const DEFAULT_TIME_LIMIT: Millis = Millis::seconds(7 * 24 * 3600);
 
 /// Result of `goagent init`.
 pub struct BootstrapResult {
@@ -96,14 +99,21 @@ pub async fn init(
         admin_password: api::credentials::hash_password(&password)?,
         timeouts,
     });
-    let replies = propose_initial(config, &dir, &file, first, extra_commands).await?;
+    let queue = Command::PutQueue(Queue {
+        default_time_limit: Some(DEFAULT_TIME_LIMIT),
+        ..Queue::default_queue()
+    });
+    let mut commands = vec![first, queue];
+    let first_extra = commands.len();
+    commands.extend(extra_commands);
+    let mut replies = propose_initial(config, &dir, &file, commands).await?;
     dir.save(&file)?;
     Ok(BootstrapResult {
         cluster,
         admin: ADMIN.into(),
         password,
         ca: ca.fingerprint(),
-        replies,
+        replies: replies.split_off(first_extra),
     })
 }
 
@@ -111,8 +121,7 @@ async fn propose_initial(
     config: &Config,
     dir: &DataDir,
     file: &NodeRecord,
-    first: Command,
-    extra_commands: Vec<Command>,
+    commands: Vec<Command>,
 ) -> Result<Vec<Reply>, AgentError> {
     let identity = dir.identity(file)?;
     let endpoint = Arc::new(transport::Endpoint::bind(
@@ -122,16 +131,14 @@ async fn propose_initial(
     let raft = raft::RaftNode::start(raft_config(config, dir, FIRST_HEAD_ID), endpoint).await?;
     raft.initialize(file.head_addrs()[0].addr.clone()).await?;
     let mut replies = Vec::new();
-    for (at, command) in std::iter::once(first).chain(extra_commands).enumerate() {
+    for command in commands {
         let reply = raft.propose(command).await?.reply;
         if let Reply::Rejected(reason) = &reply {
             return Err(AgentError::JoinRejected {
                 reason: rejection_message(reason),
             });
         }
-        if at > 0 {
-            replies.push(reply);
-        }
+        replies.push(reply);
     }
     raft.shutdown().await?;
     Ok(replies)

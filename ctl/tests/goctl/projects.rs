@@ -249,6 +249,8 @@ fn omitted_queue_options_stay_unchanged() {
         "default_time_limit_seconds": 300, "max_cpu": 2.0, "max_pending_per_user": 9,
         "priority": 90, "preemptible": false});
     assert_eq!(put(line), changed);
+    let lowered = put("admin queue set short --max-time 1m");
+    assert_eq!(lowered["default_time_limit_seconds"], 60);
     let everyone = json!({"everyone": true});
     let put_access = put("admin queue set short --everyone")["access"].clone();
     assert_eq!(put_access, everyone);

@@ -134,6 +134,9 @@ fn changed_queue(changes: QueueSet, current: Option<QueueRequest>) -> QueueReque
         everyone: true,
         ..AccessList::default()
     };
+    let max_time = Update::apply(changes.max_time, current.max_time_limit_seconds);
+    let default_time = current.default_time_limit_seconds;
+    let default_time = default_time.map(|time| time.min(max_time.unwrap_or(time)));
     QueueRequest {
         description: changes.description.unwrap_or(current.description),
         access: Some(access_list::apply_args(
@@ -144,11 +147,8 @@ fn changed_queue(changes: QueueSet, current: Option<QueueRequest>) -> QueueReque
         stopped: changes.stop || (current.stopped && !changes.start),
         priority: changes.priority.or(current.priority),
         preemptible: changes.preemptible.unwrap_or(current.preemptible),
-        max_time_limit_seconds: Update::apply(changes.max_time, current.max_time_limit_seconds),
-        default_time_limit_seconds: Update::apply(
-            changes.default_time,
-            current.default_time_limit_seconds,
-        ),
+        max_time_limit_seconds: max_time,
+        default_time_limit_seconds: Update::apply(changes.default_time, default_time),
         max_cpu: Update::apply(changes.max_cpu, current.max_cpu),
         max_memory_bytes: Update::apply(changes.max_mem, current.max_memory_bytes),
         max_running_per_user: Update::apply(
