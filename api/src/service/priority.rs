@@ -14,19 +14,20 @@ use scheduler::fair_share::FairShare;
 use scheduler::policy::multifactor::{Factor, Multifactor};
 use scheduler::policy::original::OriginalFairShare;
 
+use super::Snapshot;
 use super::caller::Caller;
 use super::error::Error;
-use super::{Snapshot, blocking};
 
 impl Caller {
     /// Returns the priority of an unfinished job. This is a linearizable read.
     pub(crate) async fn job_priority(&self, id: JobRef) -> Result<Snapshot<Priority>, Error> {
         self.require(Scope::Read, Role::User)?;
+        let turn = self.simulation_turn().await?;
         let snapshot = self.service.linearizable_snapshot().await?;
         self.find_job(&snapshot, id).await?;
         let (state, now) = (snapshot.data.clone(), self.service.now());
         let work = move || Some(priority(&state, state.job(id.job)?, now));
-        let priority = blocking::run_if(true, work).await?.ok_or_else(|| {
+        let priority = turn.run(work).await?.ok_or_else(|| {
             let hint = "only unfinished jobs have a priority";
             Error::conflict(format!("job {} has finished", id.job), hint)
         })?;

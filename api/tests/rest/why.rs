@@ -277,14 +277,16 @@ async fn check_is_rejected_like_a_submission() {
 async fn explanations_of_one_user_do_not_block_others() {
     let head = busy_head().await;
     head.cached_token("op").await;
-    let why = |user| head.request(user, "GET", "/jobs/2/why", "");
-    let flood = (0..10 * api::limits::SIMULATIONS_PER_USER_MAX).map(|_| why("bob"));
-    let (flood, other) = tokio::join!(futures_util::future::join_all(flood), why("op"));
-    other.expect(200);
-    let (accepted, rejected): (Vec<_>, _) = flood.into_iter().partition(|it| it.status == 200);
-    assert!(!accepted.is_empty() && !rejected.is_empty());
-    for response in rejected {
-        response.problem(429, "OVERLOADED");
+    for path in ["/jobs/2/why", "/jobs/2/priority"] {
+        let why = |user| head.request(user, "GET", path, "");
+        let flood = (0..10 * api::limits::SIMULATIONS_PER_USER_MAX).map(|_| why("bob"));
+        let (flood, other) = tokio::join!(futures_util::future::join_all(flood), why("op"));
+        other.expect(200);
+        let (accepted, rejected): (Vec<_>, _) = flood.into_iter().partition(|it| it.status == 200);
+        assert!(!accepted.is_empty() && !rejected.is_empty());
+        for response in rejected {
+            response.problem(429, "OVERLOADED");
+        }
+        why("bob").await.expect(200);
     }
-    why("bob").await.expect(200);
 }
