@@ -1,12 +1,11 @@
 #!/usr/bin/env bash
 # Compiler wrapper for the crates of this workspace (RUSTC_WORKSPACE_WRAPPER in packaging/test.sh):
-# runs clippy and rustc on each crate at the same time. A clippy warning fails the build.
+# runs clippy beside rustc. A warning of either fails the build.
 #
 #   packaging/linted-rustc.sh RUSTC [ARG…]
 #
 # `cargo clippy` reports the same, but first checks every dependency again, which takes minutes in a
-# fresh clone. clippy-driver cannot replace rustc here, because it optimises less. rustc's warnings
-# are suppressed, because clippy repeats them.
+# fresh clone. clippy-driver cannot replace rustc here, because it optimises less.
 set -euo pipefail
 
 rustc=$1
@@ -15,9 +14,12 @@ shift
 # cargo also calls the wrapper to query the compiler's version and target.
 [[ " $* " == *" --crate-name "* && " $* " != *" --print"* ]] || exec "$rustc" "$@"
 
-# Optimising a test program takes longer than it saves, except for the simulations of `raft`. Cargo's
-# profiles cannot tell the tests of a package from its library.
-[[ " $* " != *" --test "* || " $* " == *" --crate-name raft "* ]] || set -- "$@" -C opt-level=0
+# Every library and program is compiled again for its unit tests, and clippy reads it then.
+[[ " $* " == *" --test "* ]] || exec "$rustc" "$@" --deny warnings
+
+# Optimising a test program takes longer than it saves. Cargo's profiles cannot tell the tests of a
+# package from its library.
+set -- "$@" -C opt-level=0
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
@@ -37,5 +39,6 @@ for arg in "$@"; do
 done
 
 clippy-driver "$rustc" "${clippy_args[@]}" --deny warnings >"$scratch/out" 2>"$scratch/warnings" &
+# clippy repeats the warnings of rustc.
 "$rustc" "$@" --cap-lints allow || { kill $!; exit 1; }
 wait $! || { cat "$scratch/warnings" >&2; exit 1; }

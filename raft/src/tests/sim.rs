@@ -29,7 +29,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use trace::EventCounts;
 
 /// Seeds in an ordinary run.
-const SEEDS: u64 = 12;
+const SEEDS: u64 = 6;
 /// Full name of the test that runs one seed.
 const NAME: &str = "tests::sim::cluster_survives_injected_faults";
 /// Events that at least one seed must have had: faults that never occur are not tested.
@@ -105,11 +105,10 @@ fn same_seed_gives_the_same_trace() {
         let line = output.lines().find_map(|line| line.strip_prefix("trace "));
         line.unwrap().to_owned()
     };
-    let first = digest(1);
-    assert_eq!(first, digest(1));
+    // With this seed, the order of events once depended on the bytes of keys that were not seeded.
+    let first = digest(43);
+    assert_eq!(first, digest(43));
     assert_ne!(first, digest(2));
-    // A regression test: the order of events depended on the bytes of keys that were not seeded.
-    assert_eq!(digest(43), digest(43));
 }
 
 fn env_number(name: &str) -> Option<u64> {

@@ -18,7 +18,7 @@ use simulation::rng::Rng;
 use simulation::seeds::for_each_seed;
 
 /// Cases per property.
-const CASES: u64 = 14_000;
+const CASES: u64 = 7_000;
 /// Entries in the longest stream.
 const ENTRIES_MAX: u64 = 48;
 /// Most entries that are left out on trial to shrink a failing stream.

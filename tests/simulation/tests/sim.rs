@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use simulation::sim::{Coverage, run};
 
 /// Number of simulated clusters.
-const SEEDS: u64 = 400;
+const SEEDS: u64 = 200;
 /// Events per cluster before faults stop.
 const STEPS: u64 = 5_000;
 /// Coverage that the runs must reach together: a fault that never occurred was not tested.

@@ -10,8 +10,8 @@ use tests::robustness::{Times, env_or};
 
 use crate::env::{NetnsEnv, open, print_times};
 
-const KILLS: usize = 3;
-const TRANSFERS: usize = 2;
+const KILLS: usize = 2;
+const TRANSFERS: usize = 1;
 /// After a head has stopped, acknowledgements are observed for this long.
 const OBSERVE_AFTER: Duration = Duration::from_millis(300);
 

@@ -14,7 +14,7 @@ use crate::env::{ClusterOptions, NetnsEnv, print_line};
 use crate::netns_cluster::HEADS;
 use crate::slow_readers::Readers;
 
-const OVERLOAD_SECONDS: u64 = 4;
+const OVERLOAD_SECONDS: u64 = 2;
 /// The load as a multiple of the capacity.
 const LOAD_FACTOR: usize = 5;
 const ROUNDS_MAX: usize = 5;

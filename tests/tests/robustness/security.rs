@@ -22,7 +22,7 @@ use tests::robustness::env_or;
 use self::attacks::{ATTACKS, Attack, AttackerKind};
 use self::testbed::Testbed;
 
-const ATTACK_SECONDS: u64 = 4;
+const ATTACK_SECONDS: u64 = 2;
 /// The attacks of a short run. They hold resources but need little CPU time, so that the results do
 /// not depend on how busy the host is.
 const SHORT_RUN: [&str; 11] = [

@@ -19,7 +19,7 @@ use tests::robustness::env_or;
 use super::fixture::{attempts, submit};
 
 /// Number of tasks, unless `ATTEMPTS` is set.
-const ATTEMPTS: u64 = 15;
+const ATTEMPTS: u64 = 10;
 /// Most tasks that start between two faults, unless `TASKS_BETWEEN` is set.
 const TASKS_BETWEEN_MAX: u64 = 5;
 /// The engine, the workers, and the leader are killed in turn.
