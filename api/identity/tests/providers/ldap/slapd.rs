@@ -17,6 +17,8 @@ pub(crate) const FAR_YEAR: i32 = 2_090;
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// How often the start is retried if another process took the port.
 const STARTS_MAX: usize = 5;
+/// slapd writes it once it has bound its ports. Until then, they may be another process's.
+const PID_FILE: &str = "slapd.pid";
 
 const SITE: &str = include_str!("site.ldif");
 const CONFIG: &str = r#"
@@ -43,7 +45,7 @@ access to * by dn.exact="cn=reader,o=site" read by anonymous auth by * none
 /// A running server.
 pub(crate) struct Slapd {
     child: Child,
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
     /// The port for plain LDAP and StartTLS.
     pub(crate) port: u16,
     /// The port for `ldaps://`.
@@ -80,7 +82,7 @@ impl Slapd {
         let dir = tempfile::tempdir().unwrap();
         let config = configure(dir.path(), tls, more);
         fill(dir.path(), &config);
-        let (port, tls_port) = (free_port(), free_port());
+        let [port, tls_port] = free_ports();
         let mut urls = format!("ldap://127.0.0.1:{port}/");
         if tls.is_some() {
             write!(urls, " ldaps://127.0.0.1:{tls_port}/").unwrap();
@@ -93,7 +95,7 @@ impl Slapd {
         let child = command.spawn().unwrap();
         let mut slapd = Slapd {
             child,
-            _dir: dir,
+            dir,
             port,
             tls_port,
         };
@@ -113,7 +115,7 @@ impl Slapd {
                 return false;
             }
             let accepts = |port: &u16| TcpStream::connect(("127.0.0.1", *port)).is_ok();
-            if ports.iter().all(accepts) {
+            if self.dir.path().join(PID_FILE).exists() && ports.iter().all(accepts) {
                 return true;
             }
             std::thread::sleep(Duration::from_millis(10));
@@ -166,6 +168,7 @@ fn configure(dir: &Path, tls: Option<(&str, &ServerCert)>, more: &str) -> PathBu
             writeln!(text, "{word} {}", path(name)).unwrap();
         }
     }
+    writeln!(text, "pidfile {}", path(PID_FILE)).unwrap();
     text += more;
     text += &DATABASE.replace("DIR", &dir.display().to_string());
     std::fs::write(path("slapd.conf"), text).unwrap();
@@ -183,8 +186,8 @@ fn fill(dir: &Path, config: &Path) {
     assert!(output.status.success(), "slapadd: {stderr}");
 }
 
-/// Returns a port that is free now. Another process may take it before slapd does.
-fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.local_addr().unwrap().port()
+/// Returns different ports that are free now. Another process may take one before slapd does.
+fn free_ports() -> [u16; 2] {
+    let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    listeners.map(|listener| listener.local_addr().unwrap().port())
 }
