@@ -249,6 +249,7 @@ impl ApplyContext<'_> {
             // The time that it has run must not count as waiting.
             if is_whole_job {
                 self.update_job(id, |job| job.eligible_at = now);
+                self.forfeit_blocked_promotion(id);
             }
             if is_gang {
                 self.restart_gang(id);

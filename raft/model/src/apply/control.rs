@@ -90,6 +90,7 @@ impl ApplyContext<'_> {
         let job = selection.job;
         let role = selection.role.to_undo(job, &selection.command.by);
         let role = job.suspended_by().max(Some(role));
+        self.forfeit_promotion(job);
         self.update_array(job.id, |array| array.suspended_by = role);
         Ok(())
     }
@@ -105,6 +106,7 @@ impl ApplyContext<'_> {
             self.update_job(job.id, |job| job.eligible_at = now);
         }
         self.update_array(job.id, |array| array.suspended_by = None);
+        self.forfeit_blocked_promotion(job.id);
         Ok(())
     }
 

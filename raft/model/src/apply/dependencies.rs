@@ -257,6 +257,7 @@ impl ApplyContext<'_> {
         }
         let still_waits = !self.waiting_tasks(id).is_empty();
         self.set_wait(id, still_waits.then(Wait::default));
+        self.forfeit_blocked_promotion(id);
     }
 
     /// The waiting tasks of an array; empty for a plain job.

@@ -9,7 +9,9 @@ use super::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
 use crate::account::UserName;
 use crate::alarm::Alarm;
 use crate::association::Association;
+use crate::class::JobClass;
 use crate::command::{ObjectKind, Rejection, Reply, SetAlarm};
+use crate::id::JobId;
 use crate::job::Job;
 use crate::limits;
 use crate::quota::QuotaSubject;
@@ -127,11 +129,33 @@ impl ApplyContext<'_> {
     /// Uses up the owner's promotion if a job that may have it is cancelled or changed. Each of
     /// their other old jobs could otherwise keep nodes idle in turn.
     pub(super) fn forfeit_promotion(&mut self, job: &Job) {
-        let (now, policy) = (self.now(), &self.state.policy.scheduler);
-        if job.is_schedulable() && policy.is_overdue(job.spec.nice, now.since(job.eligible_at)) {
+        if self.is_overdue(job) {
             let key = (job.owner.clone(), job.spec.project.clone());
-            self.association_mut(key).promoted_at = Some(now);
+            self.association_mut(key).promoted_at = Some(self.now());
         }
+    }
+
+    /// Does the same if a change of this job has put an overdue job behind an equal one that is
+    /// not. Only the first job of a class is promoted, so its owner could otherwise step aside.
+    pub(super) fn forfeit_blocked_promotion(&mut self, id: JobId) {
+        let state = &*self.state;
+        let blocked = || {
+            let job = state.job(id).filter(|job| job.is_schedulable())?;
+            let jobs = state.jobs_of_class(&JobClass::of(job))?;
+            let first = state.job(jobs.first()?).filter(|it| !self.is_overdue(it))?;
+            state.job(if first.id == id { jobs.after(id)? } else { id })
+        };
+        if let Some(job) = blocked().filter(|job| self.is_overdue(job)).cloned() {
+            self.forfeit_promotion(&job);
+        }
+    }
+
+    fn is_overdue(&self, job: &Job) -> bool {
+        let (policy, waited) = (
+            &self.state.policy.scheduler,
+            self.now().since(job.eligible_at),
+        );
+        job.is_schedulable() && policy.is_overdue(job.spec.nice, waited)
     }
 
     /// Changes what an association has from now on, and returns it for further changes.

@@ -61,9 +61,6 @@ impl ApplyContext<'_> {
         if let Err(reason) = self.edit_job(&job, update, is_operator) {
             return UpdateResult::Denied(reason);
         }
-        if update.hold == Some(true) || update.nice.is_some() || update.queue.is_some() {
-            self.forfeit_promotion(&job);
-        }
         if let Some(hold) = update.hold {
             let now = self.now();
             self.update_job(id, |job| {
@@ -76,6 +73,11 @@ impl ApplyContext<'_> {
         if let Some(limit) = update.max_running {
             self.update_array(id, |array| array.max_running = NonZeroU32::new(limit));
         }
+        let is_withdrawn = !self.state.job(id).is_some_and(Job::is_schedulable);
+        if is_withdrawn || update.nice.is_some() || update.queue.is_some() {
+            self.forfeit_promotion(&job);
+        }
+        self.forfeit_blocked_promotion(id);
         UpdateResult::Updated
     }
 
