@@ -66,7 +66,7 @@ pub fn seconds(text: &str) -> Result<u64, String> {
 /// Parses a duration of at least one second.
 pub fn positive_seconds(text: &str) -> Result<u64, String> {
     match seconds(text)? {
-        0 => Err("must be greater than 0: omit the option for no limit".into()),
+        0 => Err("must be greater than 0".into()),
         length => Ok(length),
     }
 }

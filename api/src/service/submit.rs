@@ -308,8 +308,14 @@ fn rejected(rejection: Rejection, references: &References) -> Error {
             Error::invalid(field, message, "correct the field")
         }
         Rejection::QuotaExceeded { field, message } => {
+            let hint = match field.as_str() {
+                "time_limit" => {
+                    "set a shorter time limit, or ask an administrator. A job without one has the \
+                     default of its queue, and quotas on hours also count the grace period"
+                }
+                _ => "request less, or ask an administrator",
+            };
             let field = convert::request::api_field(&field);
-            let hint = "request less, or ask an administrator";
             Error::invalid(field, message, hint).with_code(Code::QuotaExceeded)
         }
         other @ (Rejection::Conflict { .. }

@@ -29,8 +29,8 @@ use crate::{entries, parse};
 #[command(
     after_help = "A script can contain options in comment lines at its top:\n  \
     #GO --image debian:12 --cpu 2 --mem 4G --time 1h\nOptions on the command line take precedence, \
-    but repeatable ones such as --tag add to the list. The value none removes a list or a limit, \
-    as in --tag none or --time none. Sizes are binary: 8G is 8 GiB."
+    but repeatable ones such as --tag add to the list. The value none restores the default, as in \
+    --tag none or --time none. Sizes are binary: 8G is 8 GiB."
 )]
 pub struct Submit {
     /// Wait until the job finishes, and exit with its exit code
@@ -72,8 +72,8 @@ pub struct Run {
     after_help = "Tasks keep their indices, and the results of the old job stay. Omitted options \
     have the values of the old job. That includes its dependency and begin time, but not its \
     hold. Repeatable options such as --tag and --input add to the old list; -d and --output \
-    replace it. Without --output, the old outputs are written again. The value none removes a \
-    list or a limit, as in -d none, --input none or --time none. --gpus replaces the model too."
+    replace it. Without --output, the old outputs are written again. The value none restores the \
+    default, as in -d none, --input none or --time none. --gpus replaces the model too."
 )]
 pub struct Rerun {
     /// Job or tasks: 42, 42_7, '42_[1-5,9]', last, name:NAME or tag:TAG
@@ -166,7 +166,7 @@ pub struct JobOptions {
     /// Labels, whole nodes and gangs.
     #[command(flatten)]
     pub placement: PlacementOptions,
-    /// Time limit, for example 90s, 2h or 1h30m [default: none]
+    /// Time limit, for example 90s, 2h or 1h30m [default: that of the queue]
     #[arg(long = "time", value_name = "TIME", value_parser = or_none(parse::positive_seconds))]
     pub time_limit_seconds: Option<Update<u64>>,
     /// Time between SIGTERM and SIGKILL when the job is stopped, for example 2m [default: 30s]

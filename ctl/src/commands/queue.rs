@@ -81,11 +81,13 @@ fn columns(priorities: ColumnPriority) -> [Column<Queue>; 13] {
         .csv("max_time_limit_seconds", |queue, _| {
             format::or_empty(queue.spec.max_time_limit_seconds)
         }),
-        Column::right("time-default", ColumnPriority::Wide, |queue: &Queue, _| {
-            or_dash(queue.spec.default_time_limit_seconds.map(format::duration))
-        })
+        Column::right(
+            "time-default",
+            ColumnPriority::Normal,
+            |queue: &Queue, _| or_dash(default_time(&queue.spec).map(format::duration)),
+        )
         .csv("default_time_limit_seconds", |queue, _| {
-            format::or_empty(queue.spec.default_time_limit_seconds)
+            format::or_empty(default_time(&queue.spec))
         }),
         Column::right("cpu-max", ColumnPriority::Normal, |queue: &Queue, _| {
             or_dash(queue.spec.max_cpu.map(format::cpus))
@@ -142,13 +144,15 @@ fn state_sentence(spec: &QueueRequest) -> &'static str {
     }
 }
 
+/// The seconds that a job without a time limit gets.
+fn default_time(spec: &QueueRequest) -> Option<u64> {
+    (spec.default_time_limit_seconds).or(spec.max_time_limit_seconds)
+}
+
 /// Maximum and default time limit.
 fn time(spec: &QueueRequest) -> Option<String> {
     let max = spec.max_time_limit_seconds.map(format::duration);
-    let default = spec
-        .default_time_limit_seconds
-        .or(spec.max_time_limit_seconds)?;
-    let default = format!("default {}", format::duration(default));
+    let default = format!("default {}", format::duration(default_time(spec)?));
     Some(match max {
         Some(max) => format!("at most {max} per job, {default}"),
         None => default,

@@ -57,7 +57,7 @@ pub fn or_none<T>(
     value: fn(&str) -> Result<T, String>,
 ) -> impl Fn(&str) -> Result<Update<T>, String> + Clone {
     let parse = clearable(value);
-    move |text| parse(text).map_err(|invalid| format!("{invalid}; none removes the limit"))
+    move |text| parse(text).map_err(|invalid| format!("{invalid}; none resets it"))
 }
 
 /// Parses a non-negative integer.
@@ -153,7 +153,7 @@ mod tests {
         assert_eq!(cpus("1.5"), Ok(Update::Set(1.5)));
         assert_eq!(cpus("none"), Ok(Update::Clear));
         let invalid = cpus("many").unwrap_err();
-        assert!(invalid.contains("500m; none removes"), "{invalid}");
+        assert!(invalid.contains("500m; none resets"), "{invalid}");
         assert_eq!(Update::apply(None, Some(1)), Some(1));
         assert_eq!(Update::apply(Some(Update::Clear), Some(1)), None);
         assert_eq!(Update::apply(Some(Update::Set(2)), Some(1)), Some(2));

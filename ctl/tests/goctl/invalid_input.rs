@@ -80,7 +80,7 @@ const ARGUMENTS: [InvalidInput; 50] = [
     (
         &["submit", "--time", "0", "--", "true"],
         "--time",
-        &["greater than 0", "no limit"],
+        &["greater than 0", "none resets it"],
     ),
     (
         &["submit", "--time", "1:99", "--", "true"],

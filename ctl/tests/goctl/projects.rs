@@ -171,10 +171,10 @@ fn queues_are_listed_with_their_limits() {
     let head = FakeHead::new(cluster);
     let home = Home::with_heads(&[&head.url()]);
     let expected = "\
-QUEUE  STATE    JOBS  PRIORITY  PREEMPTIBLE  TIME-MAX  CPU-MAX  MEM-MAX  RUNNING/USER  \
-PENDING/USER  DESCRIPTION
-short  stopped     3        20  yes           1:00:00        8      16G             4  \
-\x20          -  an hour
+QUEUE  STATE    JOBS  PRIORITY  PREEMPTIBLE  TIME-MAX  TIME-DEFAULT  CPU-MAX  MEM-MAX  \
+RUNNING/USER  PENDING/USER  DESCRIPTION
+short  stopped     3        20  yes           1:00:00         10:00        8      16G  \
+\x20          4             -  an hour
 ";
     assert_eq!(home.run(&["queues"]).success(), expected);
     let page = "\

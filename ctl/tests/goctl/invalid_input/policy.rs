@@ -97,7 +97,7 @@ pub(super) const ARGUMENTS: [InvalidInput; 38] = [
     (
         &["admin", "project", "set", "lab", "--cpu", "many"],
         "--cpu",
-        &["`many`", "none removes the limit"],
+        &["`many`", "none resets it"],
     ),
     (
         &["admin", "project", "set", "lab", "--priority", "101"],
@@ -127,7 +127,7 @@ pub(super) const ARGUMENTS: [InvalidInput; 38] = [
     (
         &["admin", "queue", "set", "q", "--max-time", "0"],
         "--max-time",
-        &["greater than 0", "none removes the limit"],
+        &["greater than 0", "none resets it"],
     ),
     (
         &[

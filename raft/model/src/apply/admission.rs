@@ -243,7 +243,8 @@ pub(super) fn check_queue_limits(queue: &Queue, spec: &JobSpec) -> Result<(), Re
     if let Some((requested, max)) = spec.time_limit.zip(queue.max_time_limit)
         && requested > max
     {
-        return exceeded("time_limit", seconds(requested), seconds(max));
+        let requested = format!("a time limit of {}", seconds(requested));
+        return exceeded("time_limit", requested, seconds(max));
     }
     // A job that ignores SIGTERM runs for its grace period too.
     let grace_max = queue

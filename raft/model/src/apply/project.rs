@@ -147,12 +147,11 @@ impl ApplyContext<'_> {
             let message = format!("more than 0, at most {days} days");
             return Err(invalid("max_time_limit_seconds", message));
         }
-        let exceeds_max = |default| queue.max_time_limit.is_some_and(|max| default > max);
-        if queue.default_time_limit.is_some_and(exceeds_max) {
-            return Err(invalid(
-                "default_time_limit_seconds",
-                "at most max_time_limit_seconds",
-            ));
+        if let Some((default, max)) = queue.default_time_limit.zip(queue.max_time_limit)
+            && default > max
+        {
+            let message = format!("at most the queue's maximum time limit, {} s", max.0 / 1000);
+            return Err(invalid("default_time_limit_seconds", message));
         }
         let exists = self.state.queues.contains_key(&queue.name);
         if !exists && self.state.queues.size() >= limits::QUEUES_MAX {
