@@ -32,7 +32,7 @@ pub(crate) fn socket() -> &'static str {
             let output = run(Command::new(packaging.join("docker.sh")).arg("start"));
             let docker_host = output
                 .lines()
-                .find_map(|line| line.strip_prefix("DOCKER_HOST="));
+                .find_map(|line| line.strip_prefix("export DOCKER_HOST="));
             docker_host
                 .expect("packaging/docker.sh start must print DOCKER_HOST")
                 .to_owned()
