@@ -4,8 +4,8 @@
 #
 #   packaging/compare-policies.sh [DIR]      writes the plots to DIR instead of the documentation
 #
-# The traces come from PyPI, and are kept outside the clone. GOCTL names the program to run; without
-# it, an optimised one is built.
+# The traces come from PyPI, and are cached outside the clone. GOCTL names the program to run;
+# without it, an optimised one is built.
 set -euo pipefail
 out=$(realpath -m "${1:-$(dirname "$0")/../docs/src/concepts/scheduling-lab}")
 cd "$(dirname "$0")/.."

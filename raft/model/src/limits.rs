@@ -218,7 +218,7 @@ pub const STOP_GRACE_PERIOD_MAX: Millis = Millis::seconds(120);
 pub const BACKFILL_DEPTH_MAX: u32 = 1_000;
 /// Range of [`crate::scheduler_policy::SchedulerPolicy::plugin_timeout`].
 pub const PLUGIN_TIMEOUTS: core::ops::RangeInclusive<Millis> = Millis(10)..=Millis::seconds(60);
-/// Runtimes that are kept of a user in a project.
+/// Runtimes that are retained of a user in a project.
 pub const RUNTIME_SAMPLES_MAX: usize = 8;
 /// Maximum shares of a project.
 pub const SHARES_MAX: u32 = 1_000_000;

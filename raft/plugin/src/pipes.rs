@@ -14,7 +14,7 @@ use crate::error::PluginError;
 
 /// The longest answer.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
-/// How much of the end of standard error is kept.
+/// How much of the end of standard error is retained.
 const STDERR_BYTES_MAX: usize = 1 << 10;
 /// The capacity of a pipe on Linux.
 const READ_BYTES_MAX: u64 = 64 << 10;

@@ -218,7 +218,7 @@ fn apply_updates(
 }
 
 /// The disk without the order of the last runtimes of each association, which is that of the
-/// reports. In a full list, that order also decides which are kept.
+/// reports. In a full list, that order also decides which are retained.
 fn unordered_disk(replica: &Replica) -> Result<Disk> {
     let mut disk = replica.disk.clone();
     for ((table, _), record) in &mut disk {

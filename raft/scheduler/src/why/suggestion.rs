@@ -109,10 +109,10 @@ fn smallest_change(spec: &JobSpec, helps: &mut dyn FnMut(&Change) -> bool) -> Op
     ];
     let scales = scales.map(|(steps, change)| Scale { steps, change });
     let mut found: Vec<_> = scales.iter().filter_map(|it| it.search(helps)).collect();
-    for (kept, change) in &mut found {
+    for (percent, change) in &mut found {
         // Time limits are usually generous, and can be changed without a new job.
-        if matches!(change, Change::TimeLimit(_)) && (spec.time_limit.is_none() || *kept >= 25) {
-            *kept = 100;
+        if matches!(change, Change::TimeLimit(_)) && (spec.time_limit.is_none() || *percent >= 25) {
+            *percent = 100;
         }
     }
     let required = spec.placement().required.iter();
@@ -124,7 +124,7 @@ fn smallest_change(spec: &JobSpec, helps: &mut dyn FnMut(&Change) -> bool) -> Op
             .find(|change| helps(change))
             .map(|change| (50, change)),
     );
-    let best = found.into_iter().rev().max_by_key(|(kept, _)| *kept);
+    let best = found.into_iter().rev().max_by_key(|(percent, _)| *percent);
     let (steps, change) = (100, &both);
     let (_, change) = best.or_else(|| Scale { steps, change }.search(helps))?;
     Some(change)

@@ -13,7 +13,7 @@ fn average_equals_the_sum_over_all_steps() {
         let half_life = Millis(rng.choose([1_000, 3_600_000, 604_800_000, TIME_LIMIT_MAX.0]));
         let steps = rng.choose([1, 30, 1_000]);
         let step = 1 + rng.below(half_life.0 / steps);
-        let kept = (-(step as f64) / half_life.0 as f64).exp2();
+        let factor = (-(step as f64) / half_life.0 as f64).exp2();
         let added = -(-(step as f64) / half_life.0 as f64 * std::f64::consts::LN_2).exp_m1();
         let (mut usage, mut now) = (DecayedUsage::default(), Timestamp(rng.below(1 << 41)));
         let (mut sum, mut largest) = ([0.0; 3], [0.0_f64; 3]);
@@ -24,7 +24,7 @@ fn average_equals_the_sum_over_all_steps() {
             now = now.plus(Millis(step));
             let average = usage.average(now, half_life).map(to_float);
             for (index, amount) in usage.allocated().amounts().into_iter().enumerate() {
-                sum[index] = sum[index] * kept + amount as f64 * added;
+                sum[index] = sum[index] * factor + amount as f64 * added;
                 largest[index] = largest[index].max(amount as f64);
                 let tolerance = 1e-12 * sum[index] + 1e-15 * largest[index];
                 let is_near = (average[index] - sum[index]).abs() <= tolerance;
