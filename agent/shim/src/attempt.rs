@@ -1,0 +1,319 @@
+//! Supervises one attempt as its PID 1: starts the program, copies its output, forwards signals,
+//! reaps orphans, enforces deadlines and records the exit.
+//!
+//! If anything fails after the start, the job is killed: it never runs without supervision.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
+use rustix::process::{Pid, WaitOptions, WaitStatus, wait};
+use rustix::time::{ClockId, clock_gettime};
+use shim::deadline::{Deadlines, NEVER, read_lease};
+use shim::launch::{Launch, LaunchFiles};
+use shim::request::ProcessExit;
+use shim::status::{self, Exit, Record, StopReason};
+
+use crate::attempt_timer::{Action, AttemptTimer, Limits, Next};
+use crate::isolation::Isolation;
+use crate::network::SpareNetworks;
+use crate::output::{self, Output};
+use crate::sessions::Sessions;
+use crate::spawn::Spawner;
+use crate::{FAILED, kernel};
+
+/// The deadlines are read again after this time at most, because `goagent` may have shortened them.
+const RECHECK_INTERVAL_MS: u64 = 1_000;
+/// Added to the detach timeout until the first client attaches, which learns of the start late.
+const FIRST_CLIENT_MS: u64 = 30_000;
+/// An attempt that has run for longer syncs its exit record. `goagent` persists the exit too, but
+/// may be away.
+const SYNC_AFTER_MS: u64 = 1_000;
+/// Children that are reaped before the deadlines are checked again. A job can create orphans
+/// without end.
+const REAP_BATCH: usize = 64;
+
+/// A launch message, its files, and the connection on which `goagent` waits for the start.
+pub(crate) struct Launched(Launch, LaunchFiles, UnixStream);
+
+/// A running attempt.
+struct Attempt {
+    status: File,
+    program: Pid,
+    signals: kernel::Signals,
+    output: Output,
+    sessions: Sessions,
+    /// The lease, if the job must stop when it expires.
+    lease: Option<File>,
+    /// A pidfd of PID 1 of the warm container.
+    container: Option<OwnedFd>,
+    oom_counter: Option<File>,
+    /// The job's own terminal stays open even if the job closes it, for later output.
+    _terminal: Option<OwnedFd>,
+    detach_timeout_ms: Option<u64>,
+    last_attached_at: u64,
+    timer: AttemptTimer,
+    stopped: Option<StopReason>,
+    exit: Option<ProcessExit>,
+}
+
+/// Receives the launch message.
+pub(crate) fn receive(agent: UnixStream) -> io::Result<Launched> {
+    let ((version, launch), files): ((u32, Launch), _) = shim::message::receive(&agent)?;
+    let files = LaunchFiles::from_vec(files).filter(|_| version == shim::VERSION);
+    let files = files.ok_or_else(|| io::Error::other("invalid launch message"))?;
+    Ok(Launched(launch, files, agent))
+}
+
+/// Runs the attempt, and returns the exit code of its program. Only a shim of the fork server has
+/// `networks`, and can set up a sandbox.
+pub(crate) fn run(
+    Launched(launch, files, agent): Launched,
+    networks: Option<&SpareNetworks>,
+) -> io::Result<u8> {
+    let status = File::from(files.status.try_clone()?);
+    let sandbox = launch.sandbox.as_ref();
+    let network_owner = sandbox.filter(|it| it.has_own_network()).map(|it| it.uid);
+    let mut attempt = match Attempt::start(launch, files, networks) {
+        Ok(attempt) => attempt,
+        Err(failure) => {
+            status::append(&status, &failure)?;
+            return Ok(match failure {
+                Record::StartFailed { code, .. } => code,
+                _ => FAILED,
+            });
+        }
+    };
+    let started_at = boot_millis();
+    let result = status::append(&status, &Record::Started { at: unix_millis() });
+    drop(agent);
+    if result.and_then(|()| attempt.supervise()).is_err() {
+        attempt.stopped.get_or_insert(StopReason::ShimFailed);
+    }
+    let exit = attempt.finish();
+    let code = exit.program.code;
+    if let Some((networks, uid)) = networks.zip(network_owner) {
+        // Fails if there are enough.
+        let _ = networks.offer(uid);
+    }
+    status::append(&status, &Record::Exited(exit))?;
+    if boot_millis() - started_at > SYNC_AFTER_MS {
+        status.sync_data()?;
+    }
+    Ok(code)
+}
+
+/// Kills all processes of the job.
+pub(crate) fn kill_job() {
+    // Only as PID 1 is this limited to the attempt's namespace.
+    if std::process::id() == 1 {
+        kernel::kill(-1, libc::SIGKILL);
+    }
+}
+
+impl Attempt {
+    /// Returns the record of the failure if the program was not started.
+    fn start(
+        launch: Launch,
+        files: LaunchFiles,
+        networks: Option<&SpareNetworks>,
+    ) -> Result<Attempt, Record> {
+        if std::process::id() != 1 {
+            return Err(io::Error::other("the shim is not PID 1").into());
+        }
+        let signals = kernel::Signals::block_all()?;
+        let oom_counter = launch.oom_counters.iter().flat_map(File::open).next();
+        let enter = |sandbox| {
+            let networks = networks.ok_or(io::Error::from(io::ErrorKind::Unsupported))?;
+            Isolation::enter(sandbox, files.namespaces.as_ref(), networks)
+        };
+        let isolation = launch.sandbox.map(enter).transpose()?;
+        let spawner = Spawner::new(launch.env, &launch.workdir, isolation)?;
+        let (streams, logs, master) = match launch.terminal {
+            Some(terminal) => {
+                let (streams, master) = spawner.terminal(terminal.size)?;
+                let logs = vec![(master.try_clone()?, files.stdout)];
+                (streams, logs, Some(master))
+            }
+            None => {
+                let (streams, [_, stdout, stderr]) = spawner.pipes()?;
+                let logs = vec![(stdout, files.stdout), (stderr, files.stderr)];
+                (spawner.as_user(|| streams.without_input())?, logs, None)
+            }
+        };
+        let slave = master.as_ref().map(|_| streams.clone_output());
+        let slave = slave.transpose()?;
+        let output = Output::new(logs, launch.output_bytes)?;
+        let status = File::from(files.status);
+        status::append(&status, &Record::Starting)?;
+        let program = spawner.start_program(&launch.argv, streams)?;
+        Ok(Attempt {
+            status,
+            program,
+            signals,
+            output,
+            sessions: Sessions::new(files.listener, spawner, program, master),
+            lease: launch.stop_on_lease_expiry.then(|| files.lease.into()),
+            container: files.namespaces,
+            oom_counter,
+            _terminal: slave,
+            detach_timeout_ms: launch.terminal.and_then(|it| it.detach_timeout_ms),
+            last_attached_at: boot_millis() + FIRST_CLIENT_MS,
+            timer: AttemptTimer::default(),
+            stopped: None,
+            exit: None,
+        })
+    }
+
+    /// Returns when the program has exited.
+    fn supervise(&mut self) -> io::Result<()> {
+        let mut check_at = 0;
+        while self.exit.is_none() {
+            let now = boot_millis();
+            if self.sessions.has_attached_client() {
+                self.last_attached_at = now;
+            }
+            if now >= check_at {
+                check_at = self.enforce_limits(now)?.min(now + RECHECK_INTERVAL_MS);
+            }
+            let mut timeout = Duration::from_millis(check_at - now);
+            if self.output.is_disk_full() {
+                timeout = timeout.min(output::RETRY_INTERVAL);
+            }
+            self.handle_events(timeout)?;
+        }
+        Ok(())
+    }
+
+    /// Stops the job if a deadline has passed. Returns the time of the next one.
+    fn enforce_limits(&mut self, now: u64) -> io::Result<u64> {
+        let detach_timeout = self.detach_timeout_ms.unwrap_or(NEVER);
+        let limits = Limits {
+            deadlines: Deadlines::read(&self.status)?,
+            lease_expires_at: self.lease.as_ref().map_or(Ok(NEVER), read_lease)?,
+            hang_up_at: self.last_attached_at.saturating_add(detach_timeout),
+        };
+        loop {
+            let (action, reason) = match self.timer.next(limits, now) {
+                Next::Act(action, reason) => (action, reason),
+                Next::WaitUntil(next_at) => return Ok(next_at),
+            };
+            self.stopped.get_or_insert(reason);
+            match action {
+                Action::Terminate => kernel::kill(self.program.as_raw_pid(), libc::SIGTERM),
+                Action::HangUp => kernel::kill(-self.program.as_raw_pid(), libc::SIGHUP),
+                Action::Kill => kill_job(),
+            }
+        }
+    }
+
+    fn handle_events(&mut self, timeout: Duration) -> io::Result<()> {
+        let own = std::iter::once(self.signals.as_fd());
+        let own = own.chain(self.container.iter().map(AsFd::as_fd));
+        let sources = own.chain(self.output.sources());
+        let readable = |source| PollFd::from_borrowed_fd(source, PollFlags::IN);
+        let mut sources: Vec<PollFd<'_>> = sources.map(readable).collect();
+        let first_session = sources.len();
+        sources.extend(self.sessions.sources().map(readable));
+        let timeout = Timespec::try_from(timeout).map_err(io::Error::other)?;
+        match poll(&mut sources, Some(&timeout)) {
+            // The freezer interrupts the call.
+            Ok(_) | Err(Errno::INTR) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let ready: Vec<bool> = sources.iter().map(|it| !it.revents().is_empty()).collect();
+        if self.output.copy() {
+            self.sessions.on_output();
+        }
+        self.sessions.serve(&ready[first_session..])?;
+        if self.container.is_some() && ready[1] {
+            self.container = None;
+            self.stopped.get_or_insert(StopReason::ContainerExited);
+            kill_job();
+        }
+        if ready[0] {
+            match self.signals.next()? {
+                libc::SIGCHLD => {
+                    if (0..REAP_BATCH).all(|_| self.reap(WaitOptions::NOHANG)) {
+                        kernel::kill(1, libc::SIGCHLD);
+                    }
+                }
+                // The kernel sends these for the shim's own writes.
+                libc::SIGPIPE | libc::SIGXFSZ => {}
+                signal => kernel::kill(self.program.as_raw_pid(), signal),
+            }
+        }
+        Ok(())
+    }
+
+    /// Handles one child that has exited. Returns false if there is none.
+    fn reap(&mut self, options: WaitOptions) -> bool {
+        let Ok(Some((pid, status))) = wait(options) else {
+            return false;
+        };
+        if let Some(signal) = status.stopping_signal() {
+            // It has made the shim its tracer, with PTRACE_TRACEME.
+            kernel::detach(pid, if signal == libc::SIGTRAP { 0 } else { signal });
+        } else if pid == self.program && self.exit.is_none() {
+            // After its exit, the program's id may belong to another process.
+            self.exit = Some(process_exit(status));
+        } else {
+            self.sessions.on_exit(pid, process_exit(status));
+        }
+        true
+    }
+
+    /// Kills the remaining processes, and completes the output.
+    fn finish(mut self) -> Exit {
+        let at = unix_millis();
+        kill_job();
+        while self.reap(WaitOptions::empty()) {}
+        let output_lost = self.output.finish();
+        self.sessions.on_output();
+        let failed = ProcessExit {
+            code: FAILED,
+            signal: None,
+        };
+        Exit {
+            at,
+            program: self.exit.unwrap_or(failed),
+            oom_killed: self.oom_counter.is_some_and(has_oom_kills),
+            stopped: self.stopped,
+            output_lost,
+        }
+    }
+}
+
+fn process_exit(status: WaitStatus) -> ProcessExit {
+    let byte = |number| u8::try_from(number).unwrap_or(u8::MAX);
+    let signal = status.terminating_signal();
+    let code = status.exit_status().or(signal.map(|signal| 128 + signal));
+    ProcessExit {
+        code: code.map_or(FAILED, byte),
+        signal: signal.map(byte),
+    }
+}
+
+fn has_oom_kills(mut counter: File) -> bool {
+    let mut text = String::new();
+    let _ = counter.read_to_string(&mut text);
+    let mut counts = text.lines().filter_map(|it| it.strip_prefix("oom_kill "));
+    counts.any(|count| count != "0")
+}
+
+fn boot_millis() -> u64 {
+    millis(Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default())
+}
+
+fn unix_millis() -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    millis(now.unwrap_or_default())
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

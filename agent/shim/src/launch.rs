@@ -1,0 +1,84 @@
+//! The message that starts an attempt.
+
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+use crate::request::WindowSize;
+use crate::sandbox::Sandbox;
+
+/// The program of an attempt and its limits. Sent with [`LaunchFiles`]. The shim closes the
+/// connection once the [`crate::status`] file shows whether the program has started.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Launch {
+    /// Program and arguments.
+    pub argv: Vec<String>,
+    /// The environment. Without a sandbox, it is added to the shim's own.
+    pub env: Vec<(String, String)>,
+    /// The working directory, as the job sees it.
+    pub workdir: PathBuf,
+    /// Maximum size of both output files together, in bytes. Further output is dropped.
+    pub output_bytes: u64,
+    /// Runs the program on a terminal, whose output goes to the file of the standard output.
+    pub terminal: Option<Terminal>,
+    /// Kill the job when the lease of the node expires.
+    pub stop_on_lease_expiry: bool,
+    /// Files of the attempt's cgroup with an `oom_kill` line. The first that exists is used.
+    pub oom_counters: Vec<PathBuf>,
+    /// The isolation that the shim must set up. `None` in a container, where the engine has.
+    pub sandbox: Option<Sandbox>,
+}
+
+/// The terminal of an interactive job.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Terminal {
+    /// The size until a client changes it.
+    pub size: WindowSize,
+    /// The job is stopped after no client was attached for this long, in milliseconds.
+    pub detach_timeout_ms: Option<u64>,
+}
+
+/// The descriptors that are sent with a [`Launch`] message.
+#[derive(Debug)]
+pub struct LaunchFiles {
+    /// The [`crate::status`] file, locked and opened for reading and appending.
+    pub status: OwnedFd,
+    /// The listening socket for [`crate::request`]s.
+    pub listener: OwnedFd,
+    /// The node's lease, see [`crate::deadline::read_lease`].
+    pub lease: OwnedFd,
+    /// The file for the standard output.
+    pub stdout: OwnedFd,
+    /// The file for the standard error.
+    pub stderr: OwnedFd,
+    /// What the sandbox joins, see [`crate::sandbox::Namespaces`].
+    pub namespaces: Option<OwnedFd>,
+}
+
+impl LaunchFiles {
+    /// The descriptors in the order in which they are sent.
+    pub fn into_vec(self) -> Vec<OwnedFd> {
+        let required = [
+            self.status,
+            self.listener,
+            self.lease,
+            self.stdout,
+            self.stderr,
+        ];
+        required.into_iter().chain(self.namespaces).collect()
+    }
+
+    /// The reverse of [`LaunchFiles::into_vec`]; `None` if a descriptor is missing.
+    pub fn from_vec(files: Vec<OwnedFd>) -> Option<LaunchFiles> {
+        let mut files = files.into_iter();
+        Some(LaunchFiles {
+            status: files.next()?,
+            listener: files.next()?,
+            lease: files.next()?,
+            stdout: files.next()?,
+            stderr: files.next()?,
+            namespaces: files.next(),
+        })
+    }
+}

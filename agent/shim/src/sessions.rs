@@ -1,0 +1,210 @@
+//! Serves the requests of `goagent`: signals, sessions and sockets.
+//!
+//! The shim passes descriptors and copies no data, so a stalled session cannot delay it.
+
+use std::io::{self, ErrorKind};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::time::Duration;
+
+use rustix::net::{AddressFamily, SendFlags, SocketFlags, SocketType, socket_with};
+use rustix::process::Pid;
+use shim::message;
+use shim::request::{CONNECTIONS_MAX, CONNECTIONS_RESERVED, Exec, ProcessExit, Request, Response};
+
+use crate::attempt::kill_job;
+use crate::kernel;
+use crate::spawn::Spawner;
+
+/// Timeout for the rest of a message, in case `goagent` is frozen in the middle of it.
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The connections of `goagent`.
+pub(crate) struct Sessions {
+    listener: UnixListener,
+    connections: Vec<Connection>,
+    spawner: Spawner,
+    program: Pid,
+    /// The master of the job's terminal.
+    terminal: Option<OwnedFd>,
+}
+
+struct Connection {
+    stream: UnixStream,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Idle,
+    Attached,
+    /// It has started this process, which is not reaped yet.
+    Running(Pid),
+    /// Its process has exited. A late signal must not go to the job's program.
+    Exited,
+    Closed,
+}
+
+impl Sessions {
+    pub(crate) fn new(
+        listener: OwnedFd,
+        spawner: Spawner,
+        program: Pid,
+        terminal: Option<OwnedFd>,
+    ) -> Sessions {
+        Sessions {
+            listener: listener.into(),
+            connections: Vec::new(),
+            spawner,
+            program,
+            terminal,
+        }
+    }
+
+    /// The descriptors to wait for: the listener, then the connections.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        let connections = self.connections.iter().map(|it| it.stream.as_fd());
+        std::iter::once(self.listener.as_fd()).chain(connections)
+    }
+
+    /// Handles those of [`Sessions::sources`] that are ready.
+    pub(crate) fn serve(&mut self, ready: &[bool]) -> io::Result<()> {
+        for index in (0..self.connections.len()).filter(|index| ready[index + 1]) {
+            if self.handle(index).is_err() {
+                let state = &mut self.connections[index].state;
+                if let State::Running(pid) = std::mem::replace(state, State::Closed) {
+                    signal_group(pid, libc::SIGHUP);
+                    signal_group(pid, libc::SIGCONT);
+                }
+            }
+        }
+        self.connections.retain(|it| it.state != State::Closed);
+        match ready[0] {
+            true => self.accept(),
+            false => Ok(()),
+        }
+    }
+
+    /// Reports the exit of a process, if it belongs to a session.
+    pub(crate) fn on_exit(&mut self, pid: Pid, exit: ProcessExit) {
+        let mut connections = self.connections.iter_mut();
+        if let Some(connection) = connections.find(|it| it.state == State::Running(pid)) {
+            connection.state = State::Exited;
+            let _ = message::send(&connection.stream, &Response::Exited(exit), &[]);
+        }
+    }
+
+    /// Tells attached clients that there is new output. One that does not read misses nothing,
+    /// because earlier bytes are still waiting for it.
+    pub(crate) fn on_output(&self) {
+        for connection in self.attached() {
+            let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
+            let _ = rustix::net::send(&connection.stream, &[0], flags);
+        }
+    }
+
+    pub(crate) fn has_attached_client(&self) -> bool {
+        self.attached().next().is_some()
+    }
+
+    fn attached(&self) -> impl Iterator<Item = &Connection> {
+        let connections = self.connections.iter();
+        connections.filter(|connection| connection.state == State::Attached)
+    }
+
+    fn accept(&mut self) -> io::Result<()> {
+        let stream = match self.listener.accept() {
+            Ok((stream, _)) => stream,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        if self.connections.len() < CONNECTIONS_MAX {
+            stream.set_read_timeout(Some(MESSAGE_TIMEOUT))?;
+            stream.set_write_timeout(Some(MESSAGE_TIMEOUT))?;
+            let state = State::Idle;
+            self.connections.push(Connection { stream, state });
+        }
+        Ok(())
+    }
+
+    /// Handles one request. An error closes the connection.
+    fn handle(&mut self, index: usize) -> io::Result<()> {
+        let connection = &self.connections[index];
+        let (request, _) = message::receive(&connection.stream)?;
+        let result = match (request, connection.state) {
+            (Request::Signal(signal), State::Running(pid)) => {
+                signal_group(pid, signal);
+                return Ok(());
+            }
+            (Request::Signal(_), State::Exited) => return Ok(()),
+            (request, State::Idle) => self.execute(request),
+            (_, State::Running(_) | State::Exited | State::Attached | State::Closed) => {
+                return Err(ErrorKind::InvalidData.into());
+            }
+        };
+        let connection = &mut self.connections[index];
+        match result {
+            Ok((state, files)) => {
+                connection.state = state;
+                message::send(&connection.stream, &Response::Ok, &files)
+            }
+            Err(error) => {
+                let response = Response::Failed(error.to_string());
+                message::send(&connection.stream, &response, &[])
+            }
+        }
+    }
+
+    /// Returns the new state of the connection, and the descriptors of the response.
+    fn execute(&self, request: Request) -> io::Result<(State, Vec<OwnedFd>)> {
+        let limit = CONNECTIONS_MAX - CONNECTIONS_RESERVED;
+        match request {
+            Request::Signal(signal) => kernel::kill(self.program.as_raw_pid(), signal),
+            Request::Kill => kill_job(),
+            _ if self.connections.len() > limit => {
+                let reason = format!("the job has {limit} sessions already: close one");
+                return Err(io::Error::other(reason));
+            }
+            Request::Exec(exec) => return self.exec(exec),
+            Request::Attach => {
+                let terminal = self.terminal.iter().map(OwnedFd::try_clone);
+                return Ok((State::Attached, terminal.collect::<io::Result<_>>()?));
+            }
+            Request::Socket { ipv6 } => return Ok((State::Idle, vec![self.socket(ipv6)?])),
+        }
+        Ok((State::Idle, Vec::new()))
+    }
+
+    fn exec(&self, exec: Exec) -> io::Result<(State, Vec<OwnedFd>)> {
+        let (streams, files) = match exec.terminal {
+            Some(size) => {
+                let (streams, master) = self.spawner.terminal(size)?;
+                (streams, vec![master])
+            }
+            None => {
+                let (streams, pipes) = self.spawner.pipes()?;
+                (streams, pipes.into())
+            }
+        };
+        let pid = self.spawner.start_session(exec, streams)?;
+        Ok((State::Running(pid), files))
+    }
+
+    fn socket(&self, ipv6: bool) -> io::Result<OwnedFd> {
+        let family = match ipv6 {
+            true => AddressFamily::INET6,
+            false => AddressFamily::INET,
+        };
+        let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+        self.spawner
+            .as_user(|| Ok(socket_with(family, SocketType::STREAM, flags, None)?))
+    }
+}
+
+/// Signals the process group of a session, or its process if it has not created the group yet.
+fn signal_group(leader: Pid, signal: i32) {
+    match rustix::process::getpgid(Some(leader)) {
+        Ok(group) if group == leader => kernel::kill(-leader.as_raw_pid(), signal),
+        Ok(_) | Err(_) => kernel::kill(leader.as_raw_pid(), signal),
+    }
+}

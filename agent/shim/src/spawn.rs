@@ -1,0 +1,236 @@
+//! Starts the processes of a job: its program, and those of sessions.
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+
+use rustix::fs::{Access, access, fchown};
+use rustix::pipe::{PipeFlags, pipe_with};
+use rustix::process::{Pid, Resource, Rlimit, getrlimit, setrlimit};
+use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
+use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout};
+use rustix::termios::{InputModes, OptionalActions, Winsize, tcgetattr, tcsetattr, tcsetwinsize};
+use shim::request::{Exec, Program, WindowSize};
+use shim::status::Record;
+
+use crate::isolation::Isolation;
+use crate::{FAILED, exec_error, kernel, sftp};
+
+/// Soft limit of open files. High enough for programs that sort with many temporary files, low
+/// enough for programs that close every possible descriptor at start.
+const OPEN_FILES: u64 = 65_536;
+/// The search path if the environment has none.
+const DEFAULT_PATH: &str = "/usr/bin:/bin";
+/// Shells to try after `$SHELL`.
+const SHELLS: [&str; 4] = ["/bin/bash", "/usr/bin/bash", "/bin/sh", "/usr/bin/sh"];
+
+type Environment = BTreeMap<OsString, OsString>;
+
+/// What all processes of a job have in common.
+pub(crate) struct Spawner {
+    env: Environment,
+    isolation: Option<Isolation>,
+}
+
+/// The standard streams of a new process.
+pub(crate) struct Streams {
+    /// Its standard input, output and error.
+    child: [OwnedFd; 3],
+    is_terminal: bool,
+}
+
+impl Spawner {
+    /// Enters the working directory, which all processes inherit. The path is resolved only now,
+    /// before the job can change it, and as root, because its parents may be closed to the user.
+    pub(crate) fn new(
+        env: Vec<(String, String)>,
+        workdir: &Path,
+        isolation: Option<Isolation>,
+    ) -> io::Result<Spawner> {
+        std::env::set_current_dir(workdir).map_err(|error| {
+            io::Error::other(format!("cannot enter the job directory: {error}"))
+        })?;
+        let added = env.into_iter().map(|(name, it)| (name.into(), it.into()));
+        // In a sandbox, the shim's own variables are those of `goagent` or systemd.
+        let inherited = std::env::vars_os().filter(|_| isolation.is_none());
+        Ok(Spawner {
+            env: inherited.chain(added).collect(),
+            isolation,
+        })
+    }
+
+    /// Creates pipes, and returns their other ends: standard input, output and error.
+    pub(crate) fn pipes(&self) -> io::Result<(Streams, [OwnedFd; 3])> {
+        let pipe = || -> io::Result<(OwnedFd, OwnedFd)> {
+            let (read, write) = pipe_with(PipeFlags::CLOEXEC)?;
+            self.give_to_user(&read)?;
+            Ok((read, write))
+        };
+        let (stdin, stdout, stderr) = (pipe()?, pipe()?, pipe()?);
+        let streams = Streams {
+            child: [stdin.0, stdout.1, stderr.1],
+            is_terminal: false,
+        };
+        Ok((streams, [stdin.1, stdout.0, stderr.0]))
+    }
+
+    /// Creates a terminal, and returns its master.
+    pub(crate) fn terminal(&self, size: WindowSize) -> io::Result<(Streams, OwnedFd)> {
+        let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
+        let master = self.as_user(|| openpt(flags))?;
+        unlockpt(&master)?;
+        let slave = ioctl_tiocgptpeer(&master, flags)?;
+        self.give_to_user(&slave)?;
+        let size = Winsize {
+            ws_row: size.rows,
+            ws_col: size.columns,
+            ws_xpixel: 0,
+            ws_ypixel: 0,
+        };
+        tcsetwinsize(&master, size)?;
+        let mut modes = tcgetattr(&slave)?;
+        modes.input_modes |= InputModes::IUTF8;
+        tcsetattr(&slave, OptionalActions::Now, &modes)?;
+        let streams = Streams {
+            child: [slave.try_clone()?, slave.try_clone()?, slave],
+            is_terminal: true,
+        };
+        Ok((streams, master))
+    }
+
+    /// Programs may open their streams by name, such as `/dev/stdout`.
+    fn give_to_user(&self, file: &OwnedFd) -> io::Result<()> {
+        if let Some((uid, gid)) = self.isolation.as_ref().map(Isolation::owner) {
+            fchown(file, Some(uid), Some(gid))?;
+        }
+        Ok(())
+    }
+
+    /// Opens something with the permissions of the job's user. A socket then belongs to that user,
+    /// which matters to firewalls and servers on the host network.
+    pub(crate) fn as_user<T>(&self, create: impl FnOnce() -> T) -> T {
+        match self.isolation.as_ref().map(Isolation::owner) {
+            Some((uid, gid)) => kernel::with_file_system_ids(uid, gid, create),
+            None => create(),
+        }
+    }
+
+    /// Starts the job's program and waits until it is executed. An empty `argv` starts the shell.
+    /// Returns the record of the failure otherwise.
+    pub(crate) fn start_program(&self, argv: &[String], streams: Streams) -> Result<Pid, Record> {
+        let (parent, child) = UnixStream::pair()?;
+        let program = match argv {
+            [] => Program::Shell,
+            _ => Program::Argv(argv.to_vec()),
+        };
+        let pid = kernel::fork(move || {
+            let record = match self.prepare(streams) {
+                Ok(()) => {
+                    let (code, reason) = execute(&program, &self.env);
+                    Record::StartFailed { code, reason }
+                }
+                Err(error) => error.into(),
+            };
+            let _ = shim::message::send(&child, &record, &[]);
+            FAILED
+        })?;
+        // The connection is closed without a message when the program is executed.
+        match shim::message::receive(&parent) {
+            Ok((record, _)) => Err(record),
+            Err(_) => Ok(pid),
+        }
+    }
+
+    /// Starts the process of a session. Does not wait for it, because it may be frozen as soon as
+    /// it has joined the job's cgroup.
+    pub(crate) fn start_session(&self, exec: Exec, streams: Streams) -> io::Result<Pid> {
+        kernel::fork(move || {
+            let result = self.prepare(streams).and_then(|()| {
+                kernel::close_other_files();
+                if exec.program == Program::Sftp {
+                    return sftp::serve().map(|()| (0, String::new()));
+                }
+                let mut env = self.env.clone();
+                let added = exec.env.into_iter();
+                env.extend(added.map(|(name, value)| (name.into(), value.into())));
+                Ok(execute(&exec.program, &env))
+            });
+            let (code, reason) = result.unwrap_or_else(|error| (FAILED, error.to_string()));
+            if !reason.is_empty() {
+                let _ = writeln!(io::stderr(), "{reason}");
+            }
+            code
+        })
+    }
+
+    /// Turns a child of the shim into a process of the job.
+    fn prepare(&self, streams: Streams) -> io::Result<()> {
+        // In its own session, a signal that it sends to its process group does not reach the shim,
+        // which would forward it back.
+        rustix::process::setsid()?;
+        let [stdin, stdout, stderr] = streams.child;
+        if streams.is_terminal {
+            rustix::process::ioctl_tiocsctty(&stdin)?;
+        }
+        dup2_stdin(stdin)?;
+        dup2_stdout(stdout)?;
+        dup2_stderr(stderr)?;
+        if let Some(isolation) = &self.isolation {
+            isolation.restrict()?;
+        }
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        let current = Some(maximum.map_or(OPEN_FILES, |maximum| maximum.min(OPEN_FILES)));
+        setrlimit(Resource::Nofile, Rlimit { current, maximum })?;
+        kernel::unblock_signals()
+    }
+}
+
+impl Streams {
+    /// Replaces the standard input by `/dev/null`.
+    pub(crate) fn without_input(mut self) -> io::Result<Streams> {
+        self.child[0] = File::open("/dev/null")?.into();
+        Ok(self)
+    }
+
+    /// Another descriptor of the standard output.
+    pub(crate) fn clone_output(&self) -> io::Result<OwnedFd> {
+        self.child[1].try_clone()
+    }
+}
+
+/// Replaces this process by the program. Returns an exit code and the reason if that fails.
+fn execute(program: &Program, env: &Environment) -> (u8, String) {
+    let shell_with = |args: &[&str]| {
+        let args = args.iter().map(OsString::from);
+        find_shell(env).map(|shell| std::iter::once(shell).chain(args).collect())
+    };
+    let argv: Option<Vec<OsString>> = match program {
+        Program::Argv(argv) => Some(argv.iter().map(OsString::from).collect()),
+        Program::CommandLine(line) => shell_with(&["-c", line]),
+        Program::Shell | Program::Sftp => shell_with(&[]),
+    };
+    let Some((program, args)) = argv.as_ref().and_then(|argv| argv.split_first()) else {
+        let reason = "the image has no shell (bash or sh): name a program to run instead";
+        return (exec_error::NOT_FOUND, reason.into());
+    };
+    let error = Command::new(program)
+        .args(args)
+        .env_clear()
+        .envs(env)
+        .exec();
+    let path = env.get(OsStr::new("PATH"));
+    exec_error::of(program, &error, path.map_or(DEFAULT_PATH.as_ref(), |it| it))
+}
+
+fn find_shell(env: &Environment) -> Option<OsString> {
+    let preferred = env.get(OsStr::new("SHELL")).map(Path::new);
+    let mut shells = preferred.into_iter().chain(SHELLS.map(Path::new));
+    let shell = shells.find(|shell| shell.is_file() && access(*shell, Access::EXEC_OK).is_ok());
+    shell.map(Into::into)
+}
