@@ -94,7 +94,7 @@ pub struct AuditEvent {
 pub struct Actor {
     /// The authenticated user; empty if there was none.
     pub user: String,
-    /// The id (public half) of the token; empty if there was none.
+    /// The id (public half) of the token, or the fingerprint of the SSH key; else empty.
     pub token: String,
     /// The IP address of the client.
     pub source_ip: String,

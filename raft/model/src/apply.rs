@@ -18,6 +18,7 @@ mod edit;
 mod extend;
 mod finish;
 mod history;
+mod idle;
 mod join;
 mod node;
 mod notifications;

@@ -60,6 +60,18 @@ pub struct StartInfo {
     pub container: String,
     /// The image digest that the engine resolved, if known.
     pub image_digest: String,
+    /// Whether it shares its container; `None` if the job did not ask for that.
+    pub reuse: Option<ContainerUse>,
+}
+
+/// The kind of container of an attempt that was allowed to share one, see
+/// [`crate::spec::ContainerReuse`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum ContainerUse {
+    /// A container that runs tasks one after the other.
+    Warm,
+    /// A container of its own. The text says why, and completes "fresh, because".
+    Fresh(String),
 }
 
 impl StartInfo {
@@ -70,6 +82,17 @@ impl StartInfo {
             (&mut self.image_digest, limits::IMAGE_BYTES_MAX),
         ] {
             *text = truncated_to(mem::take(text), max);
+        }
+        if let Some(ContainerUse::Fresh(reason)) = &mut self.reuse {
+            *reason = truncated_to(mem::take(reason), limits::TASK_REASON_BYTES_MAX);
+        }
+    }
+
+    /// Why the attempt could not run in a warm container, if it was meant to.
+    pub fn fresh_reason(&self) -> Option<&str> {
+        match self.reuse.as_ref()? {
+            ContainerUse::Fresh(reason) => Some(reason),
+            ContainerUse::Warm => None,
         }
     }
 }

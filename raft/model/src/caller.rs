@@ -1,5 +1,7 @@
 //! Authenticated API clients.
 
+use alloc::string::String;
+
 use serde::{Deserialize, Serialize};
 
 use crate::account::{TokenId, UserName};
@@ -20,4 +22,6 @@ pub enum Credential {
     Token(TokenId),
     /// The password of the account, sent with this request only. It grants every scope.
     Password,
+    /// The registered SSH key with this fingerprint. It grants the scopes `read` and `jobs`.
+    SshKey(String),
 }

@@ -120,6 +120,15 @@ pub enum Event {
         /// True if the task is pending again.
         requeued: bool,
     },
+    /// A node reported that an attempt has not used its CPUs or GPUs for long.
+    AttemptIdle {
+        /// The attempt.
+        attempt: AttemptId,
+        /// The job's owner.
+        owner: UserName,
+        /// The node.
+        node: NodeId,
+    },
     /// A job finished.
     JobFinished {
         /// The job.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::account::UserName;
 use crate::attempt::{Attempt, AttemptResult, Outcome};
+use crate::idle::{IdlePolicy, IdleStatus};
 use crate::resource::ResourceTime;
 use crate::spec::JobSpec;
 use crate::unit::{Millis, Timestamp};
@@ -37,6 +38,8 @@ pub struct Control {
     pub postponements: u32,
     /// The request to stop the attempt without cancelling its task.
     pub stop: Option<Stop>,
+    /// Whether it is idle.
+    pub idle: IdleStatus,
     /// Why the last suspension failed or the last extension was not granted in full; may be empty.
     pub message: String,
 }
@@ -136,6 +139,8 @@ pub struct DesiredState {
     pub extension: Millis,
     /// [`Control::extension_requested`].
     pub extension_requested: Millis,
+    /// [`Control::idle`].
+    pub idle: IdleStatus,
 }
 
 /// What a node reports about a running attempt.
@@ -147,6 +152,8 @@ pub enum ControlEvent {
     NotFrozen(u64, String),
     /// The job requests this much time in addition to its time limit.
     ExtensionRequested(Millis),
+    /// It has been idle for at least this long; 0 if it is active again.
+    Idle(Millis),
 }
 
 impl fmt::Display for JobRole {
@@ -237,6 +244,11 @@ impl Attempt {
         self.suspension()?.frozen_at
     }
 
+    /// See [`Control::idle`].
+    pub fn idle(&self) -> IdleStatus {
+        self.control.as_ref().map(|it| it.idle).unwrap_or_default()
+    }
+
     /// See [`Control::stop`].
     pub fn stop(&self) -> Option<&Stop> {
         self.control.as_ref()?.stop.as_ref()
@@ -263,11 +275,12 @@ impl Attempt {
             time_limit: self.time_limit(spec),
             extension: control.extension,
             extension_requested: control.extension_requested,
+            idle: control.idle,
         })
     }
 
     /// True if its desired state does not reflect the event yet.
-    pub(crate) fn is_new_event(&self, event: &ControlEvent) -> bool {
+    pub(crate) fn is_new_event(&self, event: &ControlEvent, idle: &IdlePolicy) -> bool {
         let is_current = |id: &u64| self.suspension().is_some_and(|current| current.id == *id);
         let requested = self.control.as_ref().map(|it| it.extension_requested);
         self.started().is_some()
@@ -275,6 +288,7 @@ impl Attempt {
                 ControlEvent::Frozen(id) => is_current(id) && self.frozen_at().is_none(),
                 ControlEvent::NotFrozen(id, _) => is_current(id),
                 ControlEvent::ExtensionRequested(time) => *time > requested.unwrap_or_default(),
+                ControlEvent::Idle(time) => idle.is_new_report(self.idle(), *time),
             }
     }
 }

@@ -99,6 +99,27 @@ impl Reference {
         &self.domain
     }
 
+    /// The repository within its registry.
+    pub fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// The tag, unless the reference has a digest.
+    pub fn tag(&self) -> Option<&str> {
+        match &self.version {
+            Version::Tag(tag) => Some(tag),
+            Version::Digest(_) => None,
+        }
+    }
+
+    /// The digest with its algorithm, unless the reference has a tag.
+    pub fn digest(&self) -> Option<&str> {
+        match &self.version {
+            Version::Tag(_) => None,
+            Version::Digest(digest) => Some(digest),
+        }
+    }
+
     /// Registry and path.
     fn name(&self) -> String {
         format!("{}/{}", self.domain, self.path)

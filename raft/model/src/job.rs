@@ -48,6 +48,8 @@ pub struct Job {
     pub wait: Option<Box<Wait>>,
     /// The share of the time limit that the owner was last warned of, in percent.
     pub time_notified: u8,
+    /// True if the owner was notified of an idle task of this array.
+    pub idle_notified: bool,
     /// The progress of an array; `None` for a plain job.
     pub array: Option<Box<Array>>,
     /// Unfinished tasks that have been placed, by index. Each is stored in its own record.

@@ -32,6 +32,7 @@ pub mod gpu;
 pub mod histogram;
 pub mod history;
 pub mod id;
+pub mod idle;
 pub mod image;
 pub mod index_set;
 pub mod ip_network;
@@ -63,8 +64,10 @@ pub mod state;
 pub mod store;
 pub mod table;
 pub mod task;
+pub mod terminal;
 pub mod text;
 pub mod unit;
+pub mod usage_series;
 
 pub use caller::{Caller, Credential};
 pub use change::{ChangeSet, Event, EventBatch};

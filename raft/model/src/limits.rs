@@ -174,6 +174,10 @@ pub const PROCESSES_MAX: u64 = 1 << 22;
 pub const TIME_LIMIT_MAX: Millis = Millis::seconds(366 * 24 * 3600);
 /// Maximum suspect timeout, lease and lease margin.
 pub const TIMEOUT_MAX: Millis = Millis::seconds(24 * 3600);
+/// Minimum time that an interactive job runs without a client.
+pub const DETACH_TIMEOUT_MIN: Millis = Millis::seconds(1);
+/// Maximum time that an interactive job runs without a client.
+pub const DETACH_TIMEOUT_MAX: Millis = Millis::seconds(24 * 3600);
 /// Maximum grace period between SIGTERM and SIGKILL.
 pub const GRACE_PERIOD_MAX: Millis = Millis::seconds(3600);
 /// A queue with a maximum time limit allows a tenth of it as grace period, but at least this.
@@ -181,6 +185,16 @@ pub const QUEUE_GRACE_PERIOD_MIN: Millis = Millis::seconds(30);
 
 /// Default of [`crate::policy::JobPolicy::max_suspend_time`].
 pub const SUSPEND_TIME_DEFAULT: Millis = Millis::seconds(24 * 3600);
+/// Default of [`crate::idle::IdlePolicy::warning`].
+pub const IDLE_WARNING_DEFAULT: Millis = Millis::seconds(3600);
+/// Reports of an attempt's idleness after which it gets no further warning: three idle periods.
+pub const IDLE_REPORTS_MAX: u8 = 6;
+/// The same for the idle timeout. Only a task of a gang can reach that more than once.
+pub const IDLE_TIMEOUT_REPORTS_MAX: u8 = 10;
+/// Points in the usage series of an attempt.
+pub const USAGE_POINTS_MAX: usize = 240;
+/// Attempts whose latest usage is read for one request.
+pub const LATEST_USAGE_MAX: usize = 5_000;
 /// For how long a suspension reserves its memory in quotas at a time.
 pub const SUSPEND_RESERVATION: Millis = Millis::seconds(600);
 /// Maximum grace period of a suspended attempt, whose CPUs others may be using.

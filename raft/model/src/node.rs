@@ -64,6 +64,8 @@ pub enum RuntimeKind {
     Process,
     /// Runs nothing; for simulation.
     Mock,
+    /// Containers that a program provides.
+    Plugin,
 }
 
 /// What a node reports about itself when its agent connects.
@@ -81,6 +83,8 @@ pub struct NodeInfo {
     pub peer_addr: String,
     /// The address of its REST API, `host:port`; empty for workers.
     pub api_addr: String,
+    /// The address of its SSH gateway, `host:port`; empty if it has none.
+    pub ssh_addr: String,
     /// The host name or IP address at which the tasks of a gang reach it.
     pub address: String,
 }
@@ -173,6 +177,7 @@ impl NodeInfo {
             ("version", &self.version, limits::NAME_BYTES_MAX),
             ("peer_addr", &self.peer_addr, limits::ADDR_BYTES_MAX),
             ("api_addr", &self.api_addr, limits::ADDR_BYTES_MAX),
+            ("ssh_addr", &self.ssh_addr, limits::ADDR_BYTES_MAX),
             ("address", &self.address, limits::ADDR_BYTES_MAX),
         ];
         let too_long = texts.into_iter().find(|(_, text, max)| text.len() > *max);
@@ -184,7 +189,7 @@ impl RuntimeKind {
     /// True if the runtime can start jobs with an image, or without one.
     pub fn supports(self, has_image: bool) -> bool {
         match self {
-            RuntimeKind::Docker => has_image,
+            RuntimeKind::Docker | RuntimeKind::Plugin => has_image,
             RuntimeKind::Process => !has_image,
             RuntimeKind::Mock => true,
         }

@@ -45,6 +45,8 @@ pub enum NotifyEvent {
     Time80,
     /// An attempt has used 90 % of the time limit.
     Time90,
+    /// An attempt has reached [`crate::idle::IdlePolicy::warning`].
+    Idle,
 }
 
 /// What happened to a job.
@@ -56,6 +58,8 @@ pub enum NotificationKind {
     TimeUsed(u8),
     /// It has finished.
     Finished(Outcome),
+    /// An attempt is idle.
+    Idle,
 }
 
 /// One event of one job. Contains all that is reported, so that delivery needs no history.
@@ -90,7 +94,7 @@ impl NotifyEvent {
             NotifyEvent::Time50 => Some(50),
             NotifyEvent::Time80 => Some(80),
             NotifyEvent::Time90 => Some(90),
-            NotifyEvent::Begin | NotifyEvent::End | NotifyEvent::Fail => None,
+            NotifyEvent::Begin | NotifyEvent::End | NotifyEvent::Fail | NotifyEvent::Idle => None,
         }
     }
 }

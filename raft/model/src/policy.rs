@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::account::User;
 use crate::history::Retention;
+use crate::idle::IdlePolicy;
 use crate::limits;
 use crate::notification::NotificationPolicy;
 use crate::project::AccessList;
@@ -163,6 +164,8 @@ pub struct JobPolicy {
     pub max_suspend_time: Millis,
     /// How much time a job may request in addition to its time limit.
     pub max_extension: Millis,
+    /// What happens to attempts that do not use their CPUs or GPUs.
+    pub idle: IdlePolicy,
     /// Networks that the inputs of all jobs may come from ([`crate::ip_network::IpNetwork`]). Other
     /// addresses must be public, and require the permission to use a network.
     pub input_networks: Vec<String>,
@@ -188,6 +191,7 @@ impl Default for JobPolicy {
             suspend_keeps_cpu: false,
             max_suspend_time: limits::SUSPEND_TIME_DEFAULT,
             max_extension: Millis(0),
+            idle: IdlePolicy::default(),
             input_networks: Vec::new(),
         }
     }

@@ -7,6 +7,7 @@ mod validate_placement;
 mod validate_retry;
 mod validate_staging;
 mod validate_tasks;
+mod validate_terminal;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -29,6 +30,7 @@ use crate::resource::Resources;
 use crate::retry::{self, Retry};
 use crate::signal::WarningSignal;
 use crate::staging::Staging;
+use crate::terminal::TerminalSpec;
 use crate::unit::{Bytes, Millis, Timestamp};
 
 /// The specification of a job. Only [`crate::Command::UpdateJobs`] changes it.
@@ -101,6 +103,10 @@ pub struct JobSpec {
     pub begin_at: Option<Timestamp>,
     /// The job is submitted in the held state.
     pub hold: bool,
+    /// Runs the program on a terminal, to which clients attach.
+    pub terminal: Option<TerminalSpec>,
+    /// Whether its tasks may run in containers that have run other tasks.
+    pub container_reuse: ContainerReuse,
 }
 
 /// The program of a job: a script or an argument vector.
@@ -134,6 +140,18 @@ pub enum PullPolicy {
     Always,
     /// Never. The attempt fails if the node does not have the image.
     Never,
+}
+
+/// Which tasks may run one after the other in the same container.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum ContainerReuse {
+    /// The tasks of one array. A single job gets a container of its own.
+    #[default]
+    Default,
+    /// None: each attempt gets a new container.
+    Fresh,
+    /// The tasks of one array, and equal jobs of one user and project that also have this option.
+    Warm,
 }
 
 /// A named volume to mount.
@@ -210,6 +228,13 @@ impl JobSpec {
             staging,
             self.placement(),
         )
+    }
+
+    /// True if the job has a terminal and names no program. It runs the shell of its image, without
+    /// the image's entry point and default command.
+    pub fn runs_shell(&self) -> bool {
+        let has_no_command = matches!(&self.program, Program::Exec(argv) if argv.is_empty());
+        self.terminal.is_some() && has_no_command && self.entrypoint.is_none()
     }
 
     /// Its placement options.

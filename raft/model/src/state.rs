@@ -76,6 +76,8 @@ pub struct State {
     pub(crate) usage_histories: Map<QuotaSubject, UsageHistory>,
     pub(crate) identity_providers: Map<String, IdentityProvider>,
     pub(crate) ssh_keys: Map<(UserName, String), SshKey>,
+    /// Index of `ssh_keys`: the user of each fingerprint.
+    pub(crate) ssh_key_users: Map<String, UserName>,
     pub(crate) secrets: Map<(QuotaSubject, String), Secret>,
     pub(crate) outboxes: Map<OutboxKey, Outbox>,
     /// Finished jobs that did not succeed: bitmaps of the 64 ids from `64 * key`.
@@ -369,6 +371,16 @@ impl State {
     /// All identity providers by name, which is the order in which they are queried.
     pub fn identity_providers(&self) -> impl Iterator<Item = &IdentityProvider> {
         self.identity_providers.values()
+    }
+
+    /// The SSH key of a user with this fingerprint.
+    pub fn ssh_key(&self, user: &UserName, fingerprint: &str) -> Option<&SshKey> {
+        self.ssh_keys.get(&(user.clone(), fingerprint.into()))
+    }
+
+    /// The user who has registered the SSH key with this fingerprint.
+    pub fn ssh_key_user(&self, fingerprint: &str) -> Option<&UserName> {
+        self.ssh_key_users.get(fingerprint)
     }
 
     /// SSH public keys of one user, by fingerprint.

@@ -32,6 +32,7 @@ pub struct Task {
 
 /// The state of a [`Task`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[allow(clippy::large_enum_variant, reason = "nearly all tasks are placed")]
 pub enum TaskState {
     /// Waits to be placed again.
     Requeued {
@@ -60,7 +61,7 @@ pub struct FinishedTask {
 /// A committed cancellation request. It cannot be withdrawn.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Cancel {
-    /// The user who requested it; `None` if an array has reached a limit.
+    /// The user who requested it; `None` if an array has reached a limit, or the task is idle.
     pub by: Option<UserName>,
     /// When it was committed.
     pub at: Timestamp,

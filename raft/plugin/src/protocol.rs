@@ -129,6 +129,7 @@ pub(crate) fn runtime_name(runtime: RuntimeKind) -> &'static str {
     match runtime {
         RuntimeKind::Docker => "docker",
         RuntimeKind::Process => "process",
+        RuntimeKind::Plugin => "plugin",
         RuntimeKind::Mock => "mock",
     }
 }

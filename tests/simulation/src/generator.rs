@@ -296,6 +296,7 @@ impl CommandGenerator {
             at,
             container: "c".into(),
             image_digest: String::new(),
+            reuse: None,
         };
         let event = if self.rng.chance(40) {
             match self.rng.below(3) {
@@ -353,6 +354,7 @@ impl CommandGenerator {
             at: self.now,
             container: "c".into(),
             image_digest: String::new(),
+            reuse: None,
         };
         let ran = self.rng.chance(60).then_some(start);
         let ran = attempt.started().cloned().or(ran);

@@ -214,6 +214,7 @@ pub(super) fn node_info(args: &mut Args) -> Result<NodeInfo> {
         version,
         peer_addr,
         api_addr,
+        ssh_addr: String::new(),
         address: args.option_or("address", ""),
         gpus,
     })

@@ -93,6 +93,7 @@ pub(super) fn spec(args: &mut Args) -> Result<Option<Box<NotifySpec>>> {
             "begin" => NotifyEvent::Begin,
             "end" => NotifyEvent::End,
             "fail" => NotifyEvent::Fail,
+            "idle" => NotifyEvent::Idle,
             "time50" => NotifyEvent::Time50,
             "time80" => NotifyEvent::Time80,
             other => bail!("unknown event `{other}`"),

@@ -210,6 +210,7 @@ fn event_line(event: &Event) -> String {
         }
         Event::AttemptSuspended { attempt, .. } => format!("{attempt} is suspended"),
         Event::AttemptResumed { attempt, .. } => format!("{attempt} is resumed"),
+        Event::AttemptIdle { attempt, .. } => format!("{attempt} is idle"),
         Event::AttemptFinished {
             attempt,
             owner,

@@ -96,7 +96,7 @@ impl ApplyContext<'_> {
     fn caller_token(&self) -> Option<&Token> {
         match &self.caller.as_ref()?.credential {
             Credential::Token(id) => self.state.token(id),
-            Credential::Password => None,
+            Credential::Password | Credential::SshKey(_) => None,
         }
     }
 
@@ -221,8 +221,13 @@ impl ApplyContext<'_> {
                 format!("at most {} bytes", limits::NAME_BYTES_MAX),
             ));
         }
+        let holder = self.state.ssh_key_user(&key.fingerprint);
+        if holder.is_some_and(|holder| *holder != key.user) {
+            let what = "another user has registered this key: create a new one".into();
+            return Err(Rejection::Conflict { what });
+        }
+        let exists = holder.is_some();
         let record_key = (key.user.clone(), key.fingerprint.clone());
-        let exists = self.state.ssh_keys.contains_key(&record_key);
         let count = self.state.ssh_keys_of(&key.user).count();
         if !exists && count >= limits::SSH_KEYS_PER_USER_MAX {
             return Err(limit_exceeded(
@@ -240,6 +245,8 @@ impl ApplyContext<'_> {
             label,
             ..key
         };
+        let (user, fingerprint) = record_key.clone();
+        self.state.ssh_key_users.insert_mut(fingerprint, user);
         self.state.ssh_keys.insert_mut(record_key, key);
         Ok(Reply::Done)
     }
@@ -249,6 +256,7 @@ impl ApplyContext<'_> {
         if !self.state.ssh_keys.remove_mut(&key) {
             return Err(not_found(ObjectKind::SshKey, &key.1));
         }
+        self.state.ssh_key_users.remove_mut(&key.1);
         self.mark_dirty(RecordKey::SshKey(key.0, key.1));
         Ok(Reply::Done)
     }

@@ -56,7 +56,7 @@ impl State {
                 attempt.started().is_none() || is_unbound && ports.iter().any(is_requested)
             }
             AttemptEvent::Exited(_) => true,
-            AttemptEvent::Control(event) => attempt.is_new_event(event),
+            AttemptEvent::Control(event) => attempt.is_new_event(event, &self.policy.jobs.idle),
         }
     }
 }
@@ -260,7 +260,11 @@ impl ApplyContext<'_> {
             // Another task of its gang has finished meanwhile.
             self.finish_placed_task(task, Outcome::Cancelled);
         } else {
+            let id = task.id.job;
             self.finish_placed_task(task, outcome);
+            if is_gang {
+                self.cancel_gang_if_idle(id);
+            }
         }
     }
 

@@ -31,6 +31,7 @@ impl ApplyContext<'_> {
         };
         let token = match caller.credential {
             Credential::Token(id) => id.0,
+            Credential::SshKey(fingerprint) => fingerprint,
             Credential::Password => String::new(),
         };
         let user = caller.user.0;

@@ -18,6 +18,10 @@ impl State {
     pub fn scopes_of(&self, caller: &Caller) -> Option<BTreeSet<Scope>> {
         match &caller.credential {
             Credential::Password => Some(Scope::ALL.into()),
+            Credential::SshKey(fingerprint) => {
+                let key = self.ssh_key(&caller.user, fingerprint);
+                key.map(|_| [Scope::Read, Scope::Jobs].into())
+            }
             Credential::Token(id) => {
                 let token = self.token(id)?;
                 let valid = token.user == caller.user && token.expires_at > self.now();

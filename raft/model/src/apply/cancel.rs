@@ -64,7 +64,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn cancel_job(&mut self, job: &Job, cancel: &Cancel) -> CancelResult {
+    pub(super) fn cancel_job(&mut self, job: &Job, cancel: &Cancel) -> CancelResult {
         if let Some(updated) = updated_cancel(job, job.cancel.as_deref(), cancel) {
             self.update_job(job.id, |job| job.cancel = Some(updated));
             self.announce_cancel(job, cancel, None);
@@ -76,7 +76,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn cancel_tasks(
+    pub(super) fn cancel_tasks(
         &mut self,
         job: &Job,
         requested: &IndexSet,

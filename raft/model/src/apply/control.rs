@@ -318,6 +318,7 @@ impl ApplyContext<'_> {
                 self.end_suspension(id, format!("not suspended: {reason}"));
             }
             ControlEvent::ExtensionRequested(time) => self.extend(id, time),
+            ControlEvent::Idle(time) => self.record_idle(id, time),
         }
     }
 

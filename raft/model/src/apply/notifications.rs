@@ -10,6 +10,7 @@ use crate::account::UserName;
 use crate::attempt::{ExitStatus, Outcome};
 use crate::command::{Rejection, Reply};
 use crate::id::{JobId, NodeId, TaskId};
+use crate::idle::time_text;
 use crate::job::{FinishedJob, Job};
 use crate::limits::{NOTIFICATION_TEXT_BYTES_MAX, NOTIFICATION_UPDATES_MAX, OUTBOXES_PER_USER_MAX};
 use crate::notification::{
@@ -128,6 +129,31 @@ impl ApplyContext<'_> {
             self.add_notification(&job.owner.clone(), &job.spec.clone(), &notification);
         }
         self.update_job(id.job, |job| job.time_notified = percent);
+    }
+
+    /// Warns of an idle attempt. A job that requests `fail` is warned if it would be cancelled.
+    pub(super) fn notify_of_idle(&mut self, id: TaskId, node: NodeId, description: &str) {
+        let timeout = self.state.policy.jobs.idle.timeout;
+        let job = self.state.job(id.job).filter(|job| {
+            let is_at_risk = timeout.0 > 0 && requests(&job.spec, NotifyEvent::Fail);
+            !job.idle_notified && (is_at_risk || requests(&job.spec, NotifyEvent::Idle))
+        });
+        let Some(job) = job else {
+            return;
+        };
+        let mut notification = Notification::of_active(job, NotificationKind::Idle, self.now());
+        notification.node = self.node_name(node);
+        notification.message = match notification.is_array {
+            true => format!("task {id} is the first; {description}"),
+            false => description.into(),
+        };
+        if timeout.0 > 0 {
+            notification.message += &format!("; it is cancelled after {}", time_text(timeout));
+        }
+        self.add_notification(&job.owner.clone(), &job.spec.clone(), &notification);
+        if notification.is_array {
+            self.update_job(id.job, |job| job.idle_notified = true);
+        }
     }
 
     pub(super) fn notify_of_end(&mut self, job: &FinishedJob) {

@@ -6,6 +6,7 @@ use alloc::string::ToString;
 use crate::assignment::ExitReport;
 use crate::attempt::{Attempt, Outcome};
 use crate::control::{Stop, StopReason};
+use crate::idle::IdleLevel;
 use crate::job::Job;
 use crate::node::NodeStatus;
 use crate::state::State;
@@ -25,6 +26,11 @@ impl State {
             match stop.filter(|_| !is_cancelled) {
                 Some(stop) => set_stopped(report, stop),
                 None => report.outcome = Outcome::Cancelled,
+            }
+            let level = task.attempt().map(|attempt| attempt.idle().level);
+            let cancel = job.cancel_of(task).filter(|cancel| cancel.by.is_none());
+            if let (Some(IdleLevel::TimedOut), Some(cancel)) = (level, cancel) {
+                report.message.clone_from(&cancel.reason);
             }
         } else if report.outcome == Outcome::Failed && job.is_gang() && !is_cancelled {
             self.blame_peers(job, stop, report);

@@ -51,15 +51,7 @@ impl ApplyContext<'_> {
                 reason,
             ));
         }
-        for (field, time) in [
-            ("jobs.max_suspend_seconds", policy.max_suspend_time),
-            ("jobs.max_extension_seconds", policy.max_extension),
-        ] {
-            if time > limits::TIME_LIMIT_MAX {
-                let max = limits::TIME_LIMIT_MAX.0 / 1000;
-                return Err(invalid(field, format!("at most {max}")));
-            }
-        }
+        check_times(&policy)?;
         if policy.default_network == Network::Host {
             let message = "must be `none` or `bridge`: each job must request `host` itself";
             return Err(invalid("jobs.default_network", message));
@@ -234,6 +226,28 @@ pub(super) fn check_unix_account(
     }
     if !is_printable(mail) {
         return Err(invalid("mail", "must be printable, at most 4096 bytes"));
+    }
+    Ok(())
+}
+
+fn check_times(policy: &JobPolicy) -> Result<(), Rejection> {
+    let (warning, timeout) = (policy.idle.warning, policy.idle.timeout);
+    for (field, time) in [
+        ("jobs.max_suspend_seconds", policy.max_suspend_time),
+        ("jobs.max_extension_seconds", policy.max_extension),
+        ("jobs.idle_warning_seconds", warning),
+        ("jobs.idle_timeout_seconds", timeout),
+    ] {
+        if time > limits::TIME_LIMIT_MAX {
+            let max = limits::TIME_LIMIT_MAX.0 / 1000;
+            return Err(invalid(field, format!("at most {max}")));
+        }
+    }
+    if timeout.0 > 0 && timeout <= warning {
+        let seconds = warning.0 / 1000;
+        let message =
+            format!("0, or more than the {seconds} s of the idle warning: lower that too");
+        return Err(invalid("jobs.idle_timeout_seconds", message));
     }
     Ok(())
 }

@@ -216,6 +216,7 @@ fn new_job(id: JobId, owner: &UserName, spec: &Arc<JobSpec>, now: Timestamp) -> 
         set_by: Default::default(),
         wait: waits.then(Box::default),
         time_notified: 0,
+        idle_notified: false,
         array,
         tasks: RedBlackTreeMapSync::default(),
         placed_count: 0,

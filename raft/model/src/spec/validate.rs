@@ -32,6 +32,7 @@ impl JobSpec {
         errors.extend(self.staging_error());
         errors.extend(self.array_error());
         errors.extend(self.dependency_error());
+        errors.extend(self.terminal_error());
         errors
     }
 
@@ -259,7 +260,7 @@ impl JobSpec {
                 ("args", args)
             }
             Program::Exec(argv) => {
-                if argv.is_empty() && self.image.is_empty() {
+                if argv.is_empty() && self.image.is_empty() && !self.runs_shell() {
                     let message = String::from("neither a command nor an image is given");
                     errors.push(field_error(
                         "argv",

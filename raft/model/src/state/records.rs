@@ -89,7 +89,10 @@ impl State {
             RecordKey::IdentityProvider(name) => {
                 self.identity_providers.insert_mut(name, decode(bytes)?)
             }
-            RecordKey::SshKey(user, key) => self.ssh_keys.insert_mut((user, key), decode(bytes)?),
+            RecordKey::SshKey(user, key) => {
+                self.ssh_key_users.insert_mut(key.clone(), user.clone());
+                self.ssh_keys.insert_mut((user, key), decode(bytes)?);
+            }
             RecordKey::Secret(owner, name) => {
                 self.secrets.insert_mut((owner, name), decode(bytes)?);
             }

@@ -129,6 +129,16 @@ fn requests() -> Vec<Command> {
             precondition: None,
             command: Box::new(Command::RevokeTokens(alice())),
         }),
+        Command::Audited(AuditedCommand {
+            caller: Caller {
+                user: alice(),
+                credential: Credential::SshKey("SHA256:abc".into()),
+            },
+            source_ip: String::new(),
+            request: "SSH 12".into(),
+            precondition: None,
+            command: Box::new(Command::RevokeTokens(alice())),
+        }),
         Command::RevokeTokens(alice()),
         Command::PutSecret(secret()),
         Command::RemoveSecret(RemoveSecret {

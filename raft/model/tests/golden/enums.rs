@@ -3,16 +3,17 @@
 use model::account::{Role, Scope};
 use model::accounting::AuditResult;
 use model::assignment::{AttemptEvent, StopCause};
-use model::attempt::Outcome;
+use model::attempt::{ContainerUse, Outcome};
 use model::command::ControlAction;
 use model::command::ProjectRole;
 use model::control::{ControlEvent, JobRole};
+use model::idle::IdleLevel;
 use model::node::{DesiredRaftRole, NodeRole, NodeStatus, RuntimeKind};
 use model::policy::{Network, QuotaExceededAction, RootVolumes};
 use model::quota::QuotaSubject;
 use model::secret::SecretKind;
 use model::signal::Signal;
-use model::spec::{Program, PullPolicy};
+use model::spec::{ContainerReuse, Program, PullPolicy};
 
 use crate::fixtures::{
     assignment, attempt_ref, exit_report, ports, start_info, status_update, stop,
@@ -80,6 +81,16 @@ fn job_enums(samples: &mut Samples) {
     let all = variants!(PullPolicy: Missing, Always, Never);
     let policies = [PullPolicy::Missing, PullPolicy::Always, PullPolicy::Never];
     samples.put_all(all, &policies, &part());
+    let all = variants!(ContainerReuse: Default, Fresh, Warm);
+    let options = [
+        ContainerReuse::Default,
+        ContainerReuse::Fresh,
+        ContainerReuse::Warm,
+    ];
+    samples.put_all(all, &options, &part());
+    let all = variants!(ContainerUse: Warm, Fresh);
+    let fresh = ContainerUse::Fresh("it has GPUs".into());
+    samples.put_all(all, &[ContainerUse::Warm, fresh], &part());
     let all = variants!(StopCause: Cancel, TimeLimit, LeaseExpired, Orphaned, OutputLimit,
         DiskLimit, Requeue);
     let causes = [
@@ -113,13 +124,17 @@ fn control_enums(samples: &mut Samples) {
         &actions,
         &part(),
     );
-    let all = variants!(ControlEvent: Frozen, NotFrozen, ExtensionRequested);
+    let all = variants!(ControlEvent: Frozen, NotFrozen, ExtensionRequested, Idle);
     let events = [
         ControlEvent::Frozen(7),
         ControlEvent::NotFrozen(7, "no freezer".into()),
         ControlEvent::ExtensionRequested(model::Millis(2_000)),
+        ControlEvent::Idle(model::Millis(3_000)),
     ];
     samples.put_all(all, &events, &part());
+    let levels = [IdleLevel::Active, IdleLevel::Warned, IdleLevel::TimedOut];
+    let all = variants!(IdleLevel: Active, Warned, TimedOut);
+    samples.put_all(all, &levels, &part());
 }
 
 fn account_enums(samples: &mut Samples) {
@@ -196,7 +211,12 @@ fn node_enums(samples: &mut Samples) {
         NodeStatus::NotReady,
     ];
     samples.put_all(all, &statuses, &part());
-    let all = variants!(RuntimeKind: Docker, Process, Mock);
-    let kinds = [RuntimeKind::Docker, RuntimeKind::Process, RuntimeKind::Mock];
+    let all = variants!(RuntimeKind: Docker, Process, Mock, Plugin);
+    let kinds = [
+        RuntimeKind::Docker,
+        RuntimeKind::Process,
+        RuntimeKind::Mock,
+        RuntimeKind::Plugin,
+    ];
     samples.put_all(all, &kinds, &part());
 }

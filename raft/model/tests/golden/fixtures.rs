@@ -8,7 +8,9 @@ use model::array::{Array, ArraySpec};
 use model::assignment::{
     Assignment, AttemptEvent, AttemptRef, ExitReport, Mount, StatusUpdate, StopCause, StopRequest,
 };
-use model::attempt::{Attempt, AttemptResult, ExitStatus, Outcome, Phase, StartInfo, Usage};
+use model::attempt::{
+    Attempt, AttemptResult, ContainerUse, ExitStatus, Outcome, Phase, StartInfo, Usage,
+};
 use model::control::{Control, DesiredState, JobRole, Stop, StopReason, Suspension};
 use model::dependency::FinishedParent;
 use model::disk_usage::DiskUsage;
@@ -22,7 +24,7 @@ use model::results::Results;
 use model::retry::{MemoryGrowth, Retry};
 use model::secret::{Secret, SecretKind};
 use model::signal::Signal;
-use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
+use model::spec::{ContainerReuse, JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
 use model::staging::{Input, Output, Staging, StagingAccess, VolumeAccess};
 use model::task::Cancel;
 use model::unit::{Bytes, MilliCpus, Millis, Timestamp};
@@ -92,6 +94,7 @@ pub(crate) fn node_info() -> NodeInfo {
         version: "0.1.0".into(),
         peer_addr: "head1:8443".into(),
         api_addr: "head1:8444".into(),
+        ssh_addr: "head1:2222".into(),
         address: "head1".into(),
         gpus: vec![model::gpu::Gpu {
             id: "GPU-1f".into(),
@@ -154,7 +157,13 @@ pub(crate) fn spec() -> JobSpec {
         dependency: Some(Arc::new(DEPENDENCY.parse().unwrap())),
         begin_at: Some(Timestamp(1_700_000_000_700)),
         hold: true,
+        container_reuse: ContainerReuse::Warm,
         warning_signal: "USR1@60".parse().ok(),
+        terminal: Some(model::terminal::TerminalSpec {
+            rows: 40,
+            columns: 120,
+            detach_timeout: Millis(90_000),
+        }),
     }
 }
 
@@ -249,6 +258,7 @@ pub(crate) fn start_info() -> StartInfo {
         at: Timestamp(1_700_000_000_123),
         container: "gd-300-0-2".into(),
         image_digest: "sha256:ab".into(),
+        reuse: Some(ContainerUse::Warm),
     }
 }
 
@@ -333,6 +343,11 @@ fn control() -> Control {
         extension: Millis(1_000),
         extension_requested: Millis(2_000),
         extension_requests: 3,
+        idle: model::idle::IdleStatus {
+            level: model::idle::IdleLevel::Warned,
+            since: Some(Timestamp(1_700_000_001_500)),
+            reports: 3,
+        },
         longest_time_limit: Some(Millis(90_000)),
         stop: Some(Stop {
             reason: StopReason::Requeue("alice".into()),

@@ -12,19 +12,21 @@ use crate::harness::{Samples, variants};
 use crate::policy_fixtures::access_list;
 use crate::{form, part};
 
-const EVENTS: [NotifyEvent; 6] = [
+const EVENTS: [NotifyEvent; 7] = [
     NotifyEvent::Begin,
     NotifyEvent::End,
     NotifyEvent::Fail,
     NotifyEvent::Time50,
     NotifyEvent::Time80,
     NotifyEvent::Time90,
+    NotifyEvent::Idle,
 ];
 
-const KINDS: [NotificationKind; 3] = [
+const KINDS: [NotificationKind; 4] = [
     NotificationKind::Started,
     NotificationKind::TimeUsed(80),
     NotificationKind::Finished(Outcome::Failed),
+    NotificationKind::Idle,
 ];
 
 pub(crate) fn policy() -> NotificationPolicy {
@@ -102,9 +104,9 @@ pub(crate) fn outbox(samples: &mut Samples, name: &str) {
         &recipients,
         &part(),
     );
-    let all = variants!(NotifyEvent: Begin, End, Fail, Time50, Time80, Time90);
+    let all = variants!(NotifyEvent: Begin, End, Fail, Time50, Time80, Time90, Idle);
     samples.put_all(all, &EVENTS, &part());
-    let all = variants!(NotificationKind: Started, TimeUsed, Finished);
+    let all = variants!(NotificationKind: Started, TimeUsed, Finished, Idle);
     samples.put_all(all, &KINDS, &part());
     let modes = [
         SmtpSecurity::Starttls,

@@ -64,6 +64,10 @@ pub(crate) fn job_policy() -> JobPolicy {
         suspend_keeps_cpu: true,
         max_suspend_time: model::Millis(70_005),
         max_extension: model::Millis(70_006),
+        idle: model::idle::IdlePolicy {
+            warning: model::Millis(70_007),
+            timeout: model::Millis(70_008),
+        },
         input_networks: vec!["10.1.0.0/16".into()],
     }
 }

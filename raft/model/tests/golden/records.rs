@@ -41,6 +41,7 @@ fn job() -> Job {
         })),
         array: Some(Box::new(array())),
         time_notified: 80,
+        idle_notified: true,
         // The spec and the tasks have their own records.
         ..Job::default()
     }
@@ -332,7 +333,7 @@ pub(crate) fn keys(samples: &mut Samples) {
 pub(crate) fn events(samples: &mut Samples) {
     let all = variants!(Event: JobsSubmitted, CancelRequested, AttemptPlaced, AttemptStarted,
         AttemptFinished, JobFinished, NodeJoined, NodeStatus, NodeDrain, NodeRemoved,
-        AttemptSuspended, AttemptResumed);
+        AttemptSuspended, AttemptResumed, AttemptIdle);
     let events = [job_events(), node_events()].concat();
     samples.put_all(all, &events, &part());
     let batch = EventBatch {
@@ -368,6 +369,11 @@ fn job_events() -> Vec<Event> {
             node,
         },
         Event::AttemptSuspended {
+            attempt: attempt_id(),
+            owner: "alice".into(),
+            node,
+        },
+        Event::AttemptIdle {
             attempt: attempt_id(),
             owner: "alice".into(),
             node,

@@ -303,6 +303,7 @@ impl World {
     ) -> anyhow::Result<()> {
         match message {
             ToWorker::HeartbeatAck(ack) => self.on_heartbeat_ack(agent, link, &ack),
+            ToWorker::ConnectData => {}
             ToWorker::Command { term, command } => {
                 if self.accept_term(agent, term) {
                     self.run_command(agent, command);

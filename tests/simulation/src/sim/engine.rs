@@ -239,6 +239,7 @@ impl Engine {
                 start_info: execution.started.clone(),
                 exit: *exit,
                 killed_by_engine: *killed_by_engine,
+                shim: None,
             },
         })
     }

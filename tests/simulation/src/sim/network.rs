@@ -149,6 +149,7 @@ impl World {
             number,
             leader,
             heartbeat_ms: timeouts.heartbeat.0,
+            idle: Default::default(),
             heads: Vec::new(),
         };
         self.send_to_agent(link, ToWorker::HeartbeatAck(ack));

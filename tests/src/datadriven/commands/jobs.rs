@@ -71,7 +71,7 @@ fn status_updates(world: &World, name: &str, args: &mut Args) -> Result<Option<C
                 updates: reports.collect(),
             })
         }
-        "running" | "finished" | "frozen" | "not-frozen" | "extend" => {
+        "running" | "finished" | "frozen" | "not-frozen" | "extend" | "idle" => {
             let status_update = status_update_of(world, name, args)?;
             Command::UpdateAttempts(UpdateAttempts {
                 updates: vec![status_update],
@@ -309,6 +309,7 @@ fn status_update_of(world: &World, name: &str, args: &mut Args) -> Result<(NodeI
         "extend" => AttemptEvent::Control(ControlEvent::ExtensionRequested(length(
             &args.next("time")?,
         )?)),
+        "idle" => AttemptEvent::Control(ControlEvent::Idle(length(&args.next("time")?)?)),
         other => bail!("`{other}` is neither running nor finished"),
     };
     let attempt = task.attempt(number.context("the job has no active attempt: add number=")?);
@@ -351,6 +352,7 @@ fn started(world: &World, args: &mut Args) -> Result<StartInfo> {
         at,
         container,
         image_digest: String::new(),
+        reuse: None,
     })
 }
 
@@ -407,6 +409,7 @@ fn exit_report(world: &World, args: &mut Args) -> Result<ExitReport> {
         at: Timestamp(at.0.saturating_sub(ran.0)),
         container,
         image_digest: String::new(),
+        reuse: None,
     });
     let usage = Usage {
         cpu_micros,

@@ -66,6 +66,10 @@ pub(super) fn parse(name: &str, args: &mut Args) -> Result<Option<Command>> {
             max_suspend_time: (args.length("max_suspend")?)
                 .unwrap_or(model::limits::SUSPEND_TIME_DEFAULT),
             max_extension: args.length("max_extension")?.unwrap_or_default(),
+            idle: model::idle::IdlePolicy {
+                timeout: args.length("idle_timeout")?.unwrap_or_default(),
+                ..Default::default()
+            },
             disk_limit: args.size("disk_limit")?,
             ..JobPolicy::default()
         }),
