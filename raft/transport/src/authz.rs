@@ -13,12 +13,14 @@
 //! | [`JoinRequest`] | join | a node without a certificate |
 //! | [`StreamRequest::Session`], [`StreamRequest::Secrets`] | agent | the node that connected |
 //! | [`ToHead`] | agent | the node that connected |
-//! | other [`StreamRequest`]s, [`ToWorker`] | agent | the head that accepted the connection |
+//! | [`ToWorker`] | agent | the head that accepted the connection |
+//! | other [`StreamRequest`]s | data | the head that accepted the connection |
+//! | [`ImageRequest`] | images | the node that connected |
 //! | Raft messages (crate `raft`) | Raft | a head |
 
 use quinn::Side;
 
-use crate::message::{JoinRequest, StreamRequest, ToHead, ToWorker};
+use crate::message::{ImageRequest, JoinRequest, StreamRequest, ToHead, ToWorker};
 use crate::protocol::Protocol;
 
 /// The role of the peer on a connection.
@@ -38,9 +40,11 @@ impl PeerRole {
     pub(crate) fn of_remote(protocol: Protocol, own: Side) -> PeerRole {
         match (protocol, own) {
             (Protocol::Raft, Side::Client | Side::Server)
-            | (Protocol::Worker | Protocol::Join, Side::Client) => PeerRole::Head,
-            (Protocol::Worker, Side::Server) => PeerRole::Worker,
+            | (Protocol::Worker | Protocol::Data | Protocol::Join, Side::Client) => PeerRole::Head,
+            (Protocol::Worker | Protocol::Data, Side::Server) => PeerRole::Worker,
             (Protocol::Join, Side::Server) => PeerRole::Unauthenticated,
+            (Protocol::Images, Side::Client) => PeerRole::Head,
+            (Protocol::Images, Side::Server) => PeerRole::Worker,
         }
     }
 }
@@ -52,6 +56,11 @@ pub trait Authorize {
 
     /// The role that may send the message.
     fn sender(&self) -> PeerRole;
+
+    /// The protocol of this message, if its type is used on several.
+    fn protocol(&self) -> Protocol {
+        Self::PROTOCOL
+    }
 }
 
 impl Authorize for JoinRequest {
@@ -62,15 +71,32 @@ impl Authorize for JoinRequest {
     }
 }
 
+impl Authorize for ImageRequest {
+    const PROTOCOL: Protocol = Protocol::Images;
+
+    fn sender(&self) -> PeerRole {
+        PeerRole::Worker
+    }
+}
+
 impl Authorize for StreamRequest {
     const PROTOCOL: Protocol = Protocol::Worker;
+
+    fn protocol(&self) -> Protocol {
+        match self.sender() {
+            PeerRole::Head => Protocol::Data,
+            PeerRole::Worker | PeerRole::Unauthenticated => Self::PROTOCOL,
+        }
+    }
 
     fn sender(&self) -> PeerRole {
         match self {
             StreamRequest::Session(_) | StreamRequest::Secrets(_) => PeerRole::Worker,
-            StreamRequest::Files(_) | StreamRequest::Log { .. } | StreamRequest::Usage { .. } => {
-                PeerRole::Head
-            }
+            StreamRequest::Files(_)
+            | StreamRequest::JobSession(_)
+            | StreamRequest::Log { .. }
+            | StreamRequest::Usage { .. }
+            | StreamRequest::Samples(_) => PeerRole::Head,
         }
     }
 }
@@ -94,7 +120,9 @@ impl Authorize for ToWorker {
 
     fn sender(&self) -> PeerRole {
         match self {
-            ToWorker::HeartbeatAck(_) | ToWorker::Command { .. } => PeerRole::Head,
+            ToWorker::HeartbeatAck(_) | ToWorker::Command { .. } | ToWorker::ConnectData => {
+                PeerRole::Head
+            }
         }
     }
 }

@@ -30,6 +30,11 @@ impl Decoder {
         }
     }
 
+    /// Changes the limit for all frames that were not returned yet.
+    pub fn set_limit(&mut self, limit: usize) {
+        self.limit = limit;
+    }
+
     /// Appends received bytes.
     pub fn push(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);

@@ -1,6 +1,7 @@
 //! The network layer between nodes: length-prefixed messages over QUIC with mutual TLS.
 pub mod authz;
 pub mod codec;
+pub mod duplex;
 pub mod endpoint;
 pub mod error;
 pub mod join;

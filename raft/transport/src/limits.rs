@@ -53,11 +53,16 @@ pub const ACCEPTED_MAX: usize = 64;
 pub const STREAM_WINDOW: u32 = 8 << 20;
 /// Flow control window of a connection, in bytes, in each direction.
 pub const CONNECTION_WINDOW: u32 = 32 << 20;
+/// Flow control window of a stream in which a worker receives on a data connection, in bytes.
+pub const DATA_STREAM_WINDOW: u32 = 512 << 10;
+/// The same for all streams together. More than their sum, so that stalled streams cannot exhaust
+/// it. A head needs no such window, because it grants credit only for what it can buffer.
+pub const DATA_CONNECTION_WINDOW: u32 = 2 * STREAMS_MAX * DATA_STREAM_WINDOW;
 /// Size requested for the kernel's buffers of a head's UDP socket, in bytes. With the default of
 /// 208 KiB, a download from a worker causes the loss of heartbeats. The kernel grants at most
 /// `net.core.rmem_max` and `net.core.wmem_max`.
 pub const SOCKET_BUFFER_BYTES: usize = 4 << 20;
-/// Priority of a session's stream: heartbeats and commands are sent before logs and files.
+/// Priority of a session's stream: heartbeats and commands are sent before secrets.
 pub const SESSION_PRIORITY: i32 = 1;
 /// Flow control window of a join connection, in bytes.
 pub const JOIN_WINDOW: u32 = 256 << 10;
@@ -67,4 +72,19 @@ pub const NAMES_MAX: usize = 64;
 /// receiver has not yet acknowledged. This bounds the memory that a slow reader occupies.
 pub const DATA_WINDOW_FRAMES: u32 = 4;
 /// Maximum bytes of a frame with file content.
-pub const DATA_FRAME_MAX: usize = 256 << 10;
+pub const FILE_FRAME_MAX: usize = 256 << 10;
+/// Maximum bytes of a frame with one point of a usage series.
+pub const USAGE_POINT_FRAME_MAX: usize = 1 << 10;
+/// Maximum bytes of a frame on the image protocol.
+pub const IMAGE_FRAME_MAX: usize = 64 << 10;
+/// Concurrent requests of a node to the image cache of a head. Each occupies two frames there.
+pub const IMAGE_STREAMS_MAX: u32 = 32;
+/// Flow control window of a head on an image connection, in bytes. Small, because all nodes may
+/// pull at once.
+pub const IMAGE_WINDOW: u32 = 512 << 10;
+/// Messages that may be in flight in each direction of a duplex stream.
+pub const DUPLEX_WINDOW_FRAMES: usize = 8;
+/// Maximum bytes of data in a message of a job session.
+pub const CHUNK_BYTES_MAX: usize = 32 << 10;
+/// Maximum bytes of a frame of a duplex stream: a chunk and its header.
+pub const DUPLEX_FRAME_MAX: usize = CHUNK_BYTES_MAX + 16;

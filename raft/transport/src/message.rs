@@ -6,6 +6,9 @@
 
 mod bounded;
 mod files;
+mod image;
+mod job_session;
+mod samples;
 mod secret;
 
 use model::account::UserName;
@@ -13,6 +16,7 @@ use model::assignment::{Assignment, AttemptRef, StatusUpdate, StopRequest};
 use model::attempt::Usage;
 use model::control::DesiredState;
 use model::disk_usage::DiskUsage;
+use model::idle::IdlePolicy;
 use model::node::NodeInfo;
 use model::{AttemptId, ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -21,11 +25,17 @@ pub use files::{
     ArchiveKind, ByteRange, FileEntry, FileError, FileKind, FileOperation, FilesRequest,
     FilesResponse, WindowUpdate,
 };
+pub use image::{Descriptor, Digest, ImageError, ImageObject, ImageRequest};
+pub use job_session::{
+    Chunk, JobInput, JobOutput, JobSessionEnd, JobSessionKind, JobSessionRequest,
+    JobSessionResponse, Program, WindowSize,
+};
+pub use samples::{SamplesRequest, SamplesResponse};
 pub use secret::{
     RegistryCredentials, SecretBytes, SecretFile, SecretRequest, SecretRequestKind, SecretResponse,
 };
 
-/// The first frame of every stream on the agent protocol.
+/// The first frame of every stream on the agent and data protocols.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum StreamRequest {
     /// Worker to head: opens a session; [`ToHead`] and [`ToWorker`] follow.
@@ -50,6 +60,10 @@ pub enum StreamRequest {
         /// The attempt.
         attempt: AttemptId,
     },
+    /// Head to worker: requests samples of resource usage. A [`SamplesResponse`] follows.
+    Samples(SamplesRequest),
+    /// Head to worker: opens a session in a running attempt. A [`JobSessionResponse`] follows.
+    JobSession(JobSessionRequest),
 }
 
 /// What a worker sends when it opens a session.
@@ -95,6 +109,8 @@ pub enum ToWorker {
         /// The command.
         command: WorkerCommand,
     },
+    /// Open a [data connection](crate::Protocol::Data) to this head, unless there is one.
+    ConnectData,
 }
 
 /// Commands of the leader to a worker. All of them are idempotent.
@@ -124,6 +140,8 @@ pub struct HeartbeatAck {
     pub heartbeat_ms: u64,
     /// Addresses of all heads, so that workers learn about new ones.
     pub heads: Vec<HeadAddr>,
+    /// When the worker must report idle attempts. Only that of the leader counts.
+    pub idle: IdlePolicy,
 }
 
 /// Leader lease granted to a worker.

@@ -9,20 +9,32 @@ pub enum Protocol {
     Raft,
     /// Worker sessions: the agent of any node with a head.
     Worker,
+    /// Requests of a head to a worker: logs, files, usage and job sessions. The worker connects.
+    Data,
     /// A node without a certificate that joins the cluster.
     Join,
+    /// Images: the agent of any node reads them from the cache of a head.
+    Images,
 }
 
 impl Protocol {
     /// Every protocol.
-    pub const ALL: [Protocol; 3] = [Protocol::Raft, Protocol::Worker, Protocol::Join];
+    pub const ALL: [Protocol; 5] = [
+        Protocol::Raft,
+        Protocol::Worker,
+        Protocol::Data,
+        Protocol::Join,
+        Protocol::Images,
+    ];
 
     /// The ALPN protocol name.
     pub(crate) fn alpn(self) -> &'static [u8] {
         match self {
             Protocol::Raft => b"godocker-raft/1",
             Protocol::Worker => b"godocker-worker/1",
+            Protocol::Data => b"godocker-data/1",
             Protocol::Join => b"godocker-join/1",
+            Protocol::Images => b"godocker-images/1",
         }
     }
 
@@ -35,8 +47,9 @@ impl Protocol {
     pub(crate) fn frame_max(self) -> usize {
         match self {
             Protocol::Raft => limits::RAFT_FRAME_MAX,
-            Protocol::Worker => limits::FRAME_MAX,
+            Protocol::Worker | Protocol::Data => limits::FRAME_MAX,
             Protocol::Join => limits::JOIN_FRAME_MAX,
+            Protocol::Images => limits::IMAGE_FRAME_MAX,
         }
     }
 }

@@ -161,11 +161,14 @@ impl Acceptor {
             (Protocol::Raft, Some(NodeRole::Worker)) => {
                 forbidden("a worker certificate is not allowed for Raft")
             }
-            (Protocol::Raft | Protocol::Worker, None) => {
+            (Protocol::Data | Protocol::Images | Protocol::Raft | Protocol::Worker, None) => {
                 forbidden("a node certificate is required")
             }
             (Protocol::Raft, Some(NodeRole::Head))
-            | (Protocol::Worker, Some(NodeRole::Head | NodeRole::Worker)) => Ok((protocol, peer)),
+            | (Protocol::Images, Some(NodeRole::Head | NodeRole::Worker))
+            | (Protocol::Worker | Protocol::Data, Some(NodeRole::Head | NodeRole::Worker)) => {
+                Ok((protocol, peer))
+            }
             // A node joins without its certificate, even if it had one before.
             (Protocol::Join, None) => Ok((protocol, None)),
             (Protocol::Join, Some(NodeRole::Head | NodeRole::Worker)) => {

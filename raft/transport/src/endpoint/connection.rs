@@ -40,6 +40,8 @@ struct ConnectionInner {
     quic: quinn::Connection,
     protocol: Protocol,
     peer: Option<Peer>,
+    /// Each half of an open stream has a clone.
+    streams: Arc<()>,
 }
 
 /// A weak reference to a connection, which does not keep it open.
@@ -57,6 +59,7 @@ impl Connection {
             quic,
             protocol,
             peer,
+            streams: Arc::default(),
         }))
     }
 
@@ -115,6 +118,11 @@ impl Connection {
         self.0.quic.close_reason().is_none()
     }
 
+    /// True if a stream of the connection has not been dropped.
+    pub fn has_streams(&self) -> bool {
+        Arc::strong_count(&self.0.streams) > 1
+    }
+
     /// Number of UDP datagrams received from the peer, including acknowledgements and keep-alives.
     pub fn received_datagrams(&self) -> u64 {
         self.0.quic.stats().udp_rx.datagrams
@@ -168,11 +176,17 @@ pub(super) fn raise_limits(quic: &quinn::Connection, protocol: Protocol) {
     let streams = match protocol {
         Protocol::Raft => limits::STREAMS_MAX,
         Protocol::Worker => limits::WORKER_STREAMS_MAX,
+        Protocol::Data => 0,
         Protocol::Join => limits::JOIN_STREAMS_MAX,
+        Protocol::Images => limits::IMAGE_STREAMS_MAX,
     };
     quic.set_max_concurrent_bi_streams(streams.into());
-    quic.set_receive_window(limits::CONNECTION_WINDOW.into());
-    quic.set_send_window(u64::from(limits::CONNECTION_WINDOW));
+    let window = match protocol == Protocol::Images {
+        true => limits::IMAGE_WINDOW,
+        false => limits::CONNECTION_WINDOW,
+    };
+    quic.set_receive_window(window.into());
+    quic.set_send_window(u64::from(window));
 }
 
 /// The certificate that the peer sent, if any.

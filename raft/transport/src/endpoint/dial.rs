@@ -37,10 +37,17 @@ pub(crate) async fn dial(
     let mut config = quinn::ClientConfig::new(Arc::new(crypto));
     let keep_alive = match protocol {
         Protocol::Raft => limits::RAFT_KEEP_ALIVE_INTERVAL,
-        Protocol::Worker | Protocol::Join => limits::KEEP_ALIVE_INTERVAL,
+        Protocol::Worker | Protocol::Data | Protocol::Join | Protocol::Images => {
+            limits::KEEP_ALIVE_INTERVAL
+        }
     };
     let (streams, window) = (limits::STREAMS_MAX, limits::CONNECTION_WINDOW);
-    config.transport_config(transport(streams, window, keep_alive));
+    let mut transport = transport(streams, window, keep_alive);
+    if protocol == Protocol::Data {
+        transport.stream_receive_window(limits::DATA_STREAM_WINDOW.into());
+        transport.receive_window(limits::DATA_CONNECTION_WINDOW.into());
+    }
+    config.transport_config(Arc::new(transport));
     let connected = async {
         let targets = resolve(quic, addr).await.map_err(&unreachable)?;
         let timeout = limits::HANDSHAKE_TIMEOUT / u32::try_from(targets.len()).unwrap_or(u32::MAX);
@@ -121,11 +128,12 @@ pub(super) fn server_config(identity: &Identity) -> Result<quinn::ServerConfig, 
         .map_err(|error| TransportError::Certificate(error.to_string()))?;
     let mut config = quinn::ServerConfig::with_crypto(Arc::new(crypto));
     let (streams, window) = (limits::JOIN_STREAMS_MAX, limits::JOIN_WINDOW);
-    config.transport_config(transport(streams, window, limits::KEEP_ALIVE_INTERVAL));
+    let transport = transport(streams, window, limits::KEEP_ALIVE_INTERVAL);
+    config.transport_config(Arc::new(transport));
     Ok(config)
 }
 
-fn transport(streams: u32, window: u32, keep_alive: Duration) -> Arc<TransportConfig> {
+fn transport(streams: u32, window: u32, keep_alive: Duration) -> TransportConfig {
     let mut transport = TransportConfig::default();
     transport.keep_alive_interval(Some(keep_alive));
     transport.max_idle_timeout(limits::IDLE_TIMEOUT.try_into().ok());
@@ -136,5 +144,5 @@ fn transport(streams: u32, window: u32, keep_alive: Duration) -> Arc<TransportCo
     transport.receive_window(window.into());
     transport.send_window(u64::from(window));
     transport.initial_rtt(limits::INITIAL_RTT);
-    Arc::new(transport)
+    transport
 }

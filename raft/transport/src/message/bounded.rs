@@ -8,9 +8,10 @@ use std::marker::PhantomData;
 
 use model::assignment::{AttemptRef, StatusUpdate};
 use model::disk_usage::DiskUsage;
-use model::limits::DISK_USAGE_SUBJECTS_MAX;
+use model::limits::{DISK_USAGE_SUBJECTS_MAX, LATEST_USAGE_MAX, USAGE_POINTS_MAX};
 use model::quota::QuotaSubject;
 use model::unit::Bytes;
+use model::usage_series::UsagePoint;
 use serde::de::{self, Deserialize, Deserializer, SeqAccess, Visitor};
 
 use crate::limits;
@@ -23,6 +24,18 @@ pub(super) fn status_updates<'de, D: Deserializer<'de>>(
 
 pub(super) fn attempts<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<AttemptRef>, D::Error> {
     list(from, limits::ATTEMPTS_MAX)
+}
+
+pub(super) fn usage_points<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Vec<UsagePoint>, D::Error> {
+    list(from, USAGE_POINTS_MAX)
+}
+
+pub(super) fn latest_points<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Vec<Option<UsagePoint>>, D::Error> {
+    list(from, LATEST_USAGE_MAX)
 }
 
 /// Allows more names than a certificate can carry, so that a few too many get a proper error

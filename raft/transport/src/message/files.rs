@@ -1,10 +1,10 @@
 //! Messages between a head and a worker about the job directory of an attempt.
 //!
 //! A stream carries one request. Content is sent in raw frames of at most
-//! [`DATA_FRAME_MAX`](crate::limits::DATA_FRAME_MAX) bytes with credit-based flow control: at most
+//! [`FILE_FRAME_MAX`](crate::limits::FILE_FRAME_MAX) bytes with credit-based flow control: at most
 //! [`DATA_WINDOW_FRAMES`](crate::limits::DATA_WINDOW_FRAMES) frames may be unacknowledged. All
-//! streams of a node share the flow control window of its one connection, so without this a slow
-//! reader would delay heartbeats. File names are text as the crate `safepath` formats them.
+//! streams of a node share the flow control window of its data connection, so without this a slow
+//! reader would stop the others. File names are text as the crate `safepath` formats them.
 
 use model::AttemptId;
 use model::account::UserName;

@@ -64,6 +64,19 @@ pub struct RegistryCredentials {
     pub credential_id: String,
 }
 
+impl RegistryCredentials {
+    /// True if the password is an identity token, which Docker marks with this user name.
+    pub fn is_identity_token(&self) -> bool {
+        self.login == "<token>"
+    }
+
+    /// The password or identity token, without the line end of the file that it came from.
+    pub fn secret(&self) -> String {
+        let secret = String::from_utf8_lossy(&self.password.0);
+        secret.trim_end_matches(['\n', '\r']).to_owned()
+    }
+}
+
 /// The value of a secret. `Debug` does not print it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretBytes(pub Vec<u8>);

@@ -10,6 +10,7 @@ use rcgen::{
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PKCS_ED25519,
     PublicKeyData, SanType, SerialNumber,
 };
+use ring::hkdf::{HKDF_SHA256, Salt};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, DnsName, PrivateKeyDer};
 use sha2::{Digest, Sha256};
@@ -23,6 +24,8 @@ const CA_DAYS: u32 = 20 * 365;
 /// Certificates are valid from this long before their creation, to tolerate clock skew.
 const CLOCK_SKEW: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
+/// HKDF salt. It separates the SSH host key from other uses of the CA key.
+const SSH_HOST_KEY_SALT: &[u8] = b"GO-Docker: SSH host key";
 
 /// The cluster's certificate authority with its private key. Only heads have it.
 pub struct Ca {
@@ -83,6 +86,17 @@ impl Ca {
     pub fn secret_cipher(&self) -> Option<SecretCipher> {
         let key = PrivateKeyDer::from_pem_slice(self.key_pem.as_bytes()).ok()?;
         SecretCipher::from_ca_key(key.secret_der())
+    }
+
+    /// The private Ed25519 key of the SSH gateways. It is derived from the CA's key with HKDF, so
+    /// that all heads have the same. `None` if key derivation fails.
+    pub fn ssh_host_key(&self) -> Option<[u8; 32]> {
+        let key = PrivateKeyDer::from_pem_slice(self.key_pem.as_bytes()).ok()?;
+        let derived = Salt::new(HKDF_SHA256, SSH_HOST_KEY_SALT).extract(key.secret_der());
+        let mut host_key = [0; 32];
+        let material = derived.expand(&[b"ssh-ed25519"], HKDF_SHA256).ok()?;
+        material.fill(&mut host_key).ok()?;
+        Some(host_key)
     }
 
     /// SHA-256 of the certificate (DER).

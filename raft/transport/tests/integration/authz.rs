@@ -11,8 +11,9 @@ use serde::{Deserialize, Serialize};
 use transport::authz::{Authorize, PeerRole};
 use transport::codec;
 use transport::message::{
-    FileOperation, FilesRequest, HeartbeatAck, Hello, JoinRequest, LogRequest, LogStart, LogStream,
-    SecretRequest, SecretRequestKind, StreamRequest, ToHead, ToWorker, WorkerCommand,
+    FileOperation, FilesRequest, HeartbeatAck, Hello, ImageObject, ImageRequest, JobSessionKind,
+    JobSessionRequest, JoinRequest, LogRequest, LogStart, LogStream, SamplesRequest, SecretRequest,
+    SecretRequestKind, StreamRequest, ToHead, ToWorker, WorkerCommand,
 };
 use transport::{Endpoint, FrameReceiver, Identity, Protocol, TransportError};
 
@@ -33,6 +34,7 @@ impl Authorize for RaftMessage {
 /// A message of any type.
 enum Message {
     Join(JoinRequest),
+    Image(ImageRequest),
     Stream(StreamRequest),
     ToHead(ToHead),
     ToWorker(ToWorker),
@@ -41,6 +43,12 @@ enum Message {
 
 impl Message {
     fn all() -> Vec<Message> {
+        let mut all = Message::requests();
+        all.extend(Message::session_messages());
+        all
+    }
+
+    fn requests() -> Vec<Message> {
         let attempt = JobId(1).task().attempt(1);
         let output = LogRequest {
             requester: "bob".into(),
@@ -71,18 +79,14 @@ impl Message {
             names: Vec::new(),
             info: node_info(),
         };
-        let ack = HeartbeatAck {
-            number: 1,
-            leader: None,
-            heartbeat_ms: 250,
-            heads: Vec::new(),
-        };
-        let command = ToWorker::Command {
-            term: 1,
-            command: WorkerCommand::Stop(Vec::new()),
-        };
         vec![
             Message::Join(join),
+            Message::Image(ImageRequest {
+                attempt: secrets.attempt,
+                credential_id: None,
+                object: ImageObject::Root,
+                offset: None,
+            }),
             Message::Stream(StreamRequest::Session(Hello { info: node_info() })),
             Message::Stream(StreamRequest::Secrets(secrets)),
             Message::Stream(StreamRequest::Files(files)),
@@ -94,6 +98,29 @@ impl Message {
                 owner: "alice".into(),
                 attempt,
             }),
+            Message::Stream(StreamRequest::JobSession(JobSessionRequest {
+                owner: "alice".into(),
+                attempt,
+                kind: JobSessionKind::Forward { port: 80 },
+            })),
+            Message::ToWorker(ToWorker::ConnectData),
+            Message::Stream(StreamRequest::Samples(SamplesRequest::Latest(Vec::new()))),
+        ]
+    }
+
+    fn session_messages() -> Vec<Message> {
+        let ack = HeartbeatAck {
+            number: 1,
+            leader: None,
+            heartbeat_ms: 250,
+            idle: Default::default(),
+            heads: Vec::new(),
+        };
+        let command = ToWorker::Command {
+            term: 1,
+            command: WorkerCommand::Stop(Vec::new()),
+        };
+        vec![
             Message::ToHead(ToHead::Heartbeat(1)),
             Message::ToHead(ToHead::Attempts {
                 term: 1,
@@ -113,11 +140,13 @@ impl Message {
     fn name(&self) -> &'static str {
         match self {
             Message::Join(_) => "join",
+            Message::Image(_) => "image",
             Message::Stream(StreamRequest::Session(_)) => "session",
             Message::Stream(StreamRequest::Secrets(_)) => "secrets",
             Message::Stream(StreamRequest::Files(_)) => "files",
             Message::Stream(StreamRequest::Log { .. }) => "log",
             Message::Stream(StreamRequest::Usage { .. }) => "usage",
+            Message::Stream(StreamRequest::Samples(_)) => "samples",
             Message::ToHead(ToHead::Heartbeat(_)) => "heartbeat",
             Message::ToHead(ToHead::Attempts { .. }) => "attempts",
             Message::ToHead(ToHead::StatusUpdates(_)) => "status updates",
@@ -125,6 +154,8 @@ impl Message {
             Message::ToHead(ToHead::DiskUsage(_)) => "disk usage",
             Message::ToWorker(ToWorker::HeartbeatAck(_)) => "heartbeat ack",
             Message::ToWorker(ToWorker::Command { .. }) => "command",
+            Message::ToWorker(ToWorker::ConnectData) => "connect data",
+            Message::Stream(StreamRequest::JobSession(_)) => "job session",
             Message::RaftMessage(_) => "raft",
         }
     }
@@ -132,6 +163,7 @@ impl Message {
     fn body(&self) -> Vec<u8> {
         match self {
             Message::Join(message) => codec::encode(message),
+            Message::Image(message) => codec::encode(message),
             Message::Stream(message) => codec::encode(message),
             Message::ToHead(message) => codec::encode(message),
             Message::ToWorker(message) => codec::encode(message),
@@ -145,6 +177,10 @@ impl Message {
         let accepted = match self {
             Message::Join(_) => receiver
                 .receive_authorized::<JoinRequest>()
+                .await
+                .map(|message| message.is_some()),
+            Message::Image(_) => receiver
+                .receive_authorized::<ImageRequest>()
                 .await
                 .map(|message| message.is_some()),
             Message::Stream(_) => receiver
@@ -179,15 +215,18 @@ fn node_info() -> NodeInfo {
         version: "1".into(),
         peer_addr: String::new(),
         api_addr: String::new(),
+        ssh_addr: String::new(),
         address: String::new(),
         gpus: Vec::new(),
     }
 }
 
-const PROTOCOLS: [(Protocol, &str, &[u8]); 3] = [
+const PROTOCOLS: [(Protocol, &str, &[u8]); 5] = [
+    (Protocol::Data, "data", b"godocker-data/1"),
     (Protocol::Raft, "raft", b"godocker-raft/1"),
     (Protocol::Worker, "agent", b"godocker-worker/1"),
     (Protocol::Join, "join", b"godocker-join/1"),
+    (Protocol::Images, "images", b"godocker-images/1"),
 ];
 
 /// The messages that a head accepts from `dialer`, of all messages on all protocols.
@@ -208,6 +247,7 @@ async fn accepted_by_head(
                 connection = endpoint.accept() => connection.unwrap(),
                 _ = dialer.closed() => continue,
             };
+            // On a data connection, the client gets the one stream of a joining node at most.
             let (mut send, _receive) = timeout(dialer.open_bi()).await.unwrap();
             let frame = codec::frame(&message.body(), usize::MAX).unwrap();
             timeout(send.write_all(&frame)).await.unwrap();
@@ -234,6 +274,7 @@ async fn head_accepts_only_messages_of_the_client_role() {
     let worker_messages = [
         "session on agent",
         "secrets on agent",
+        "image on images",
         "heartbeat on agent",
         "attempts on agent",
         "status updates on agent",
@@ -274,7 +315,8 @@ async fn node_accepts_only_messages_head_messages() {
             let (head, addr) = listen(&cluster.head(1));
             let dialer = match protocol {
                 Protocol::Raft => cluster.head(2),
-                Protocol::Worker => cluster.worker(5),
+                Protocol::Images => cluster.worker(6),
+                Protocol::Worker | Protocol::Data => cluster.worker(5),
                 // Only `transport::join` connects with it, and it receives no requests.
                 Protocol::Join => continue,
             };
@@ -295,11 +337,14 @@ async fn node_accepts_only_messages_head_messages() {
     }
     let expected = [
         "heartbeat ack on agent",
-        "files on agent",
+        "files on data",
         "raft on raft",
         "command on agent",
-        "log on agent",
-        "usage on agent",
+        "connect data on agent",
+        "job session on data",
+        "log on data",
+        "usage on data",
+        "samples on data",
     ];
     assert_eq!(accepted, set(&expected));
 }

@@ -9,6 +9,8 @@ mod fixtures;
 mod frame;
 #[path = "../../../model/tests/golden/harness.rs"]
 mod harness;
+mod images;
+mod job_session;
 
 use std::path::PathBuf;
 
@@ -16,14 +18,15 @@ use frame::framed;
 use harness::{Samples, variants};
 use model::assignment::AttemptEvent;
 use model::quota::QuotaSubject;
+use model::usage_series::{GpuUsage, Traffic, UsagePoint};
 use model::{ClusterId, NodeId};
 use transport::codec::VERSION;
 use transport::message::{
     ArchiveKind, ByteRange, FileEntry, FileError, FileKind, FileOperation, FilesRequest,
     FilesResponse, HeadAddr, HeartbeatAck, Hello, JoinAccepted, JoinRequest, JoinResponse,
-    LeaderLease, LogRequest, LogResponse, LogStart, LogStream, RegistryCredentials, SecretBytes,
-    SecretFile, SecretRequest, SecretRequestKind, SecretResponse, StreamRequest, ToHead, ToWorker,
-    UsageResponse, WindowUpdate, WorkerCommand,
+    LeaderLease, LogRequest, LogResponse, LogStart, LogStream, RegistryCredentials, SamplesRequest,
+    SamplesResponse, SecretBytes, SecretFile, SecretRequest, SecretRequestKind, SecretResponse,
+    StreamRequest, ToHead, ToWorker, UsageResponse, WindowUpdate, WorkerCommand,
 };
 
 #[test]
@@ -34,6 +37,9 @@ fn message_encoding_matches_the_golden_file() {
     session_messages(&mut samples);
     join_messages(&mut samples);
     files(&mut samples);
+    job_session::opening(&mut samples);
+    job_session::messages(&mut samples);
+    images::put(&mut samples);
     let golden = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("golden");
     samples.check(&golden, "messages", VERSION);
 }
@@ -77,9 +83,11 @@ fn stream_requests(samples: &mut Samples) {
             owner: "alice".into(),
             attempt: fixtures::attempt_id(),
         },
+        StreamRequest::Samples(SamplesRequest::Latest(Vec::new())),
+        StreamRequest::JobSession(job_session::request()),
     ];
     samples.put_all(
-        variants!(StreamRequest: Session, Secrets, Files, Log, Usage),
+        variants!(StreamRequest: Session, Secrets, Files, Log, Usage, Samples, JobSession),
         &stream_requests,
         &framed(),
     );
@@ -94,7 +102,53 @@ fn stream_requests(samples: &mut Samples) {
         &framed(),
     );
     samples.put("usage", &UsageResponse(Some(fixtures::usage())), &framed());
+    usage_samples(samples);
+}
+
+fn usage_samples(samples: &mut Samples) {
     samples.put("usage.none", &UsageResponse(None), &framed());
+    let attempt = fixtures::attempt_id();
+    let requests = [
+        SamplesRequest::Series {
+            owner: "alice".into(),
+            attempt,
+        },
+        SamplesRequest::Follow {
+            owner: "alice".into(),
+            requester: "bob".into(),
+            attempt,
+        },
+        SamplesRequest::Latest(vec![fixtures::attempt_ref()]),
+    ];
+    let all = variants!(SamplesRequest: Series, Follow, Latest);
+    samples.put_all(all, &requests, &framed());
+    let point = UsagePoint {
+        end: model::Millis(1),
+        length: model::Millis(2),
+        cpu_micros: 3,
+        cpu_peak: model::MilliCpus(4),
+        memory: model::Bytes(5),
+        memory_peak: model::Bytes(6),
+        processes: 7,
+        io_read: model::Bytes(8),
+        io_written: model::Bytes(9),
+        network: Some(Traffic {
+            received: model::Bytes(10),
+            sent: model::Bytes(11),
+        }),
+        gpu: Some(GpuUsage {
+            busy: model::Millis(12),
+            percent_peak: 13,
+            memory_peak: model::Bytes(14),
+        }),
+    };
+    let responses = [
+        SamplesResponse::Points(vec![point]),
+        SamplesResponse::Latest(vec![None, Some(point)]),
+        SamplesResponse::Busy("busy".into()),
+    ];
+    let all = variants!(SamplesResponse: Points, Latest, Busy);
+    samples.put_all(all, &responses, &framed());
 }
 
 fn secrets(samples: &mut Samples) {
@@ -270,15 +324,16 @@ fn session_messages(samples: &mut Samples) {
             lease_ms: 10_000,
         }),
         heartbeat_ms: 250,
+        idle: Default::default(),
         heads: heads(),
     };
     let command = ToWorker::Command {
         term: 7,
         command: commands[1].clone(),
     };
-    let to_worker = [ToWorker::HeartbeatAck(ack), command];
+    let to_worker = [ToWorker::HeartbeatAck(ack), command, ToWorker::ConnectData];
     samples.put_all(
-        variants!(ToWorker: HeartbeatAck, Command),
+        variants!(ToWorker: HeartbeatAck, Command, ConnectData),
         &to_worker,
         &framed(),
     );

@@ -4,6 +4,7 @@
 mod authz;
 mod ca;
 mod codec;
+mod duplex;
 mod fixture;
 mod golden;
 mod join;

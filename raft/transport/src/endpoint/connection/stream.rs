@@ -3,6 +3,8 @@
 //! The receiver can tell the end of a stream from an abort: only [`FrameSender::finish`] ends it.
 //! Dropping the sender before that resets the stream.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -34,6 +36,7 @@ pub struct FrameSender {
     connection: Connection,
     limit: usize,
     finished: bool,
+    _open: Arc<()>,
 }
 
 /// The receiving half of a stream. Dropping it tells the peer to stop sending.
@@ -41,6 +44,7 @@ pub struct FrameReceiver {
     quic: quinn::RecvStream,
     connection: Connection,
     decoder: Decoder,
+    _open: Arc<()>,
 }
 
 impl Stream {
@@ -56,11 +60,13 @@ impl Stream {
                 connection: connection.clone(),
                 limit,
                 finished: false,
+                _open: connection.0.streams.clone(),
             },
             receiver: FrameReceiver {
                 quic: receive,
                 connection: connection.clone(),
                 decoder: Decoder::new(limit),
+                _open: connection.0.streams.clone(),
             },
         }
     }
@@ -131,6 +137,11 @@ impl Drop for FrameSender {
 }
 
 impl FrameReceiver {
+    /// Sets the maximum bytes of the following frames. A larger one is rejected at its header.
+    pub fn set_limit(&mut self, limit: usize) {
+        self.decoder.set_limit(limit);
+    }
+
     /// Receives the next message and checks that the peer may send it. `None` when the peer has
     /// finished. Otherwise as [`FrameReceiver::receive`].
     ///
@@ -142,7 +153,7 @@ impl FrameReceiver {
     ) -> Result<Option<T>, TransportError> {
         let message = self.receive::<T>().await?;
         let peer = (self.connection.protocol(), self.connection.peer_role());
-        let allowed = |message: &T| (T::PROTOCOL, message.sender()) == peer;
+        let allowed = |message: &T| (message.protocol(), message.sender()) == peer;
         if !message.as_ref().is_none_or(allowed) {
             self.connection.forbid(PERMISSION_DENIED);
             return Err(TransportError::Forbidden(PERMISSION_DENIED.into()));
