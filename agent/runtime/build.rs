@@ -1,4 +1,4 @@
-//! Compiles the container init (`init/main.rs`) to a static executable that `goagent` embeds.
+//! Compiles `goshim` to a static executable that `goagent` embeds.
 
 #![allow(
     clippy::print_stdout,
@@ -9,39 +9,30 @@ use std::env;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Source files of the init.
-const SOURCES: [&str; 3] = ["init/main.rs", "init/exec_error.rs", "src/shim/output.rs"];
-
+/// Runs a second cargo, because a package cannot have its own linker options for the C library.
 fn main() {
-    for source in SOURCES {
-        println!("cargo::rerun-if-changed={source}");
+    for input in ["../shim/src", "../shim/Cargo.toml", "../../Cargo.lock"] {
+        println!("cargo::rerun-if-changed={input}");
     }
-    let env_var = |name: &str| env::var_os(name).unwrap_or_default();
-    let mut rustc = Command::new(env_var("RUSTC"));
-    rustc
-        .args(["--edition=2024", "--crate-name=init", "--crate-type=bin"])
-        .args([
-            "-Copt-level=s",
-            "-Cpanic=abort",
-            "-Cstrip=symbols",
-            "-Ccodegen-units=1",
-        ])
-        .arg("-Ctarget-feature=+crt-static")
-        .arg("--target")
-        .arg(env_var("TARGET"))
-        .arg("-o")
-        .arg(PathBuf::from(env_var("OUT_DIR")).join("init"))
-        .arg(SOURCES[0]);
-    let linker = env_var("RUSTC_LINKER");
-    if !linker.is_empty() {
-        let mut option = std::ffi::OsString::from("-Clinker=");
-        option.push(linker);
-        rustc.arg(option);
-    }
-    let status = rustc.status();
+    let out_dir = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
+    // OUT_DIR is TARGET_DIR/PROFILE/build/PACKAGE/out. All profiles share one build of the shim.
+    let target_dir = out_dir.ancestors().nth(4).unwrap_or(&out_dir).join("shim");
+    let target = env::var("TARGET").unwrap_or_default();
+    let status = Command::new(env::var_os("CARGO").unwrap_or_default())
+        .args(["build", "--locked", "--package=shim", "--profile=shim"])
+        // With an explicit target, the flags do not apply to procedural macros.
+        .args(["--target", &target, "--target-dir"])
+        .arg(&target_dir)
+        .env("CARGO_ENCODED_RUSTFLAGS", "-Ctarget-feature=+crt-static")
+        .env_remove("RUSTC_WORKSPACE_WRAPPER")
+        .stdout(std::io::stderr())
+        .status();
     assert!(
         status.as_ref().is_ok_and(std::process::ExitStatus::success),
-        "cannot build init/main.rs as a static executable ({status:?}): install the static C \
-         library (Debian: libc6-dev, Fedora: glibc-static)"
+        "cannot build goshim as a static executable ({status:?}). If linking has failed, install \
+         the static C library (Debian: libc6-dev, Fedora: glibc-static)"
     );
+    let built = target_dir.join(target).join("shim/goshim");
+    let copied = std::fs::copy(&built, out_dir.join("goshim"));
+    assert!(copied.is_ok(), "{}: {copied:?}", built.display());
 }

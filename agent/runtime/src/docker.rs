@@ -1,23 +1,24 @@
 //! The Docker runtime: runs attempts as containers of a Docker engine, through its Unix socket.
 //!
-//! The engine is the source of truth: a container's name and labels identify its attempt, so
-//! a restarted agent finds its containers again. State in memory (running pulls, containers not yet
-//! started, last usage samples) is an optimization and may be lost. What a crash of the engine
-//! loses is read from the report of the init ([`recovery`]).
+//! PID 1 of every container is a shim ([`crate::shim`]). Once it is launched, its status file is
+//! the source of truth, so a running attempt needs no engine. A container's name and labels
+//! identify its attempt. State in memory (running pulls, containers not yet launched, last usage
+//! samples) may be lost.
 
 mod accounts;
 mod archive;
 mod checked_mount_points;
 mod config;
 mod container;
+mod create;
 mod engine;
 mod exit_reason;
-mod groups;
+pub(crate) mod groups;
 mod image;
 mod image_accounts;
 mod image_container;
 mod image_gc;
-mod init;
+mod image_inspections;
 mod inspect;
 mod lifecycle;
 mod mount_points;
@@ -27,31 +28,36 @@ mod private_images;
 mod probe;
 mod probe_deadline;
 mod pull;
+mod pull_cached;
+mod pull_endpoint;
 mod pull_error;
-mod recovery;
 mod responses;
-mod stats;
-mod writable_layer;
+mod start_limit;
+pub(crate) mod stats;
+mod status;
+mod warm;
+pub(crate) mod writable_layer;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerStatus, Signal};
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::Assignment;
+use model::assignment::{Assignment, AttemptRef};
 use model::attempt::{ExitStatus, StartInfo, Usage};
 use model::node::RuntimeKind;
 use model::port::PortBinding;
 use model::store::BoxFuture;
 
+use crate::shim::{ShimStatus, Shims};
 use crate::usage::CgroupPaths;
-use crate::{CredentialProvider, Runtime};
+use crate::{CredentialProvider, ImageSource, Runtime};
 use engine::Engine;
+use groups::find_cgroup;
 
 pub use config::{DockerConfig, ImageGc, Timeouts};
-pub use groups::find_cgroup;
 pub use responses::EngineInfo;
 
 /// Runs attempts with a Docker engine.
@@ -62,50 +68,58 @@ pub struct DockerRuntime {
     pulls: pull::PullGroup,
     private: private_images::PrivateImages,
     pulled: image_gc::PulledImages,
-    init: init::Init,
+    image_inspections: image_inspections::ImageInspections,
+    shims: Shims,
+    warm: Arc<warm::WarmContainers>,
+    start_limit: start_limit::StartLimit,
     probe_deadline: probe_deadline::ProbeDeadline,
     accounts: accounts::AccountsCache,
     checked_mount_points: checked_mount_points::CheckedMountPoints,
     /// Name of the bridge of the `godocker` network; empty until the network is first needed.
     bridge: Mutex<String>,
     credentials: Option<Arc<dyn CredentialProvider>>,
+    image_source: Option<Arc<dyn ImageSource>>,
     stats: stats::StatsReader,
     local: Mutex<LocalState>,
 }
 
-/// State about containers that only this process knows, by container name.
+/// State about containers that only this process knows.
 #[derive(Default)]
 struct LocalState {
-    /// Created by this process and not started yet.
-    created: HashSet<String>,
+    /// Created by this process and not launched yet.
+    created: BTreeMap<AttemptRef, Arc<create::CreatedContainer>>,
     /// Signalled by this process.
-    signalled: HashSet<String>,
-    /// Their init was requested to kill the job.
-    killed: HashSet<String>,
-    /// Image containers in use.
+    signalled: BTreeSet<AttemptRef>,
+    /// Their shim was requested to kill the job.
+    killed: BTreeSet<AttemptRef>,
+    /// Names of the image containers in use.
     image_containers: HashSet<String>,
-    /// Ids of those that were seen running.
-    running: HashMap<String, String>,
 }
 
 impl DockerRuntime {
     /// Connects to the engine, negotiates the API version and reads the engine's information.
     ///
     /// # Errors
-    /// [`RuntimeError::Unavailable`] or [`RuntimeError::TimedOut`] if it does not answer.
+    /// [`RuntimeError::Unavailable`] or [`RuntimeError::TimedOut`] if it does not answer;
+    /// [`RuntimeError::Io`] if the directory of the shims cannot be created.
     pub async fn connect(config: DockerConfig) -> Result<DockerRuntime, RuntimeError> {
         let engine = Engine::connect(&config.socket, config.timeouts).await?;
         let info = engine.info().await?;
+        let shims = Shims::open(&config.shims)?;
         Ok(DockerRuntime {
             pulls: pull::PullGroup::new(config.pulls_max),
             private: private_images::PrivateImages::new(config.private_images.clone()),
             pulled: image_gc::PulledImages::new(config.pulled_images.clone()),
-            init: init::Init::new(config.init.clone()),
+            image_inspections: image_inspections::ImageInspections::default(),
+            warm: warm::WarmContainers::new(shims.clone(), engine.clone()),
+            shims,
+            start_limit: start_limit::StartLimit::new(config.timeouts.start),
             probe_deadline: probe_deadline::ProbeDeadline::new(config.timeouts),
             accounts: accounts::AccountsCache::default(),
             checked_mount_points: checked_mount_points::CheckedMountPoints::default(),
             bridge: Mutex::default(),
             credentials: None,
+            image_source: None,
             stats: stats::StatsReader::new(groups::Groups::new(&config, &info)),
             local: Mutex::default(),
             config,
@@ -119,6 +133,15 @@ impl DockerRuntime {
     pub fn with_credentials(self, logins: Arc<dyn CredentialProvider>) -> DockerRuntime {
         DockerRuntime {
             credentials: Some(logins),
+            ..self
+        }
+    }
+
+    /// Pulls from this source the images that it serves.
+    #[must_use]
+    pub fn with_image_source(self, image_source: Option<Arc<dyn ImageSource>>) -> DockerRuntime {
+        DockerRuntime {
+            image_source,
             ..self
         }
     }
@@ -160,14 +183,20 @@ impl Runtime for DockerRuntime {
         assignment: &'a Assignment,
         attempt_dir: &'a AttemptDir,
     ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(self.prepare_container(assignment, attempt_dir))
+        match self.warm.sandboxes_with(attempt_dir) {
+            Some(_) => Box::pin(async { Ok(()) }),
+            None => Box::pin(self.create_attempt(assignment, attempt_dir)),
+        }
     }
 
     fn start<'a>(
         &'a self,
         attempt_dir: &'a AttemptDir,
     ) -> BoxFuture<'a, Result<StartInfo, RuntimeError>> {
-        Box::pin(self.start_container(attempt_dir))
+        match self.warm.sandboxes_with(attempt_dir) {
+            Some(_) => Box::pin(self.start_warm_task(attempt_dir)),
+            None => Box::pin(self.start_attempt(attempt_dir)),
+        }
     }
 
     fn ports<'a>(
@@ -181,28 +210,42 @@ impl Runtime for DockerRuntime {
         &'a self,
         attempt_dir: &'a AttemptDir,
     ) -> BoxFuture<'a, Result<Vec<PathBuf>, RuntimeError>> {
-        Box::pin(self.extra_files_of(attempt_dir))
+        match self.warm.sandboxes_with(attempt_dir) {
+            Some(_) => Box::pin(self.warm_task_files(attempt_dir)),
+            None => Box::pin(self.extra_files_of(attempt_dir)),
+        }
     }
 
     fn cgroup(&self, attempt_dir: &AttemptDir) -> Option<CgroupPaths> {
-        let name = self.container_name(attempt_dir);
-        let id = self.local_state().running.get(&name).cloned();
-        let id = id.unwrap_or_default();
+        if let Some(sandboxes) = self.warm.sandboxes_with(attempt_dir) {
+            return sandboxes.cgroup(attempt_dir);
+        }
+        let id = self.container_id(attempt_dir).unwrap_or_default();
         find_cgroup(self.config.cluster, attempt_dir.attempt, &id)
+    }
+
+    fn shims(&self) -> Option<&Shims> {
+        Some(&self.shims)
     }
 
     fn wait<'a>(
         &'a self,
         attempt_dir: &'a AttemptDir,
     ) -> BoxFuture<'a, Result<ExitStatus, RuntimeError>> {
-        Box::pin(self.wait_container(attempt_dir))
+        match self.warm.sandboxes_with(attempt_dir) {
+            Some(sandboxes) => Box::pin(sandboxes.wait(attempt_dir)),
+            None => Box::pin(self.wait_attempt(attempt_dir)),
+        }
     }
 
     fn missing_output<'a>(
         &'a self,
         attempt_dir: &'a AttemptDir,
     ) -> BoxFuture<'a, Result<Option<String>, RuntimeError>> {
-        Box::pin(self.missing_output_of(attempt_dir))
+        Box::pin(async move {
+            let status = self.launched(attempt_dir)?;
+            Ok(status.and_then(ShimStatus::missing_output))
+        })
     }
 
     fn signal<'a>(
@@ -210,14 +253,26 @@ impl Runtime for DockerRuntime {
         attempt_dir: &'a AttemptDir,
         signal: Signal,
     ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(self.signal_container(attempt_dir, signal))
+        match self.warm.sandboxes_with(attempt_dir) {
+            Some(sandboxes) => Box::pin(sandboxes.signal(attempt_dir, signal)),
+            None => Box::pin(self.signal_attempt(attempt_dir, signal)),
+        }
     }
 
     fn inspect<'a>(
         &'a self,
         attempt_dir: &'a AttemptDir,
     ) -> BoxFuture<'a, Result<Option<ContainerStatus>, RuntimeError>> {
-        Box::pin(self.status(attempt_dir))
+        if let Some(sandboxes) = self.warm.sandboxes_with(attempt_dir) {
+            return Box::pin(sandboxes.inspect(attempt_dir));
+        }
+        Box::pin(async move {
+            Ok(self.state(attempt_dir).await?.map(|state| ContainerStatus {
+                attempt: attempt_dir.attempt,
+                fencing_token: attempt_dir.fencing_token,
+                state,
+            }))
+        })
     }
 
     fn list(&self) -> BoxFuture<'_, Result<Vec<ContainerStatus>, RuntimeError>> {
@@ -238,21 +293,20 @@ impl Runtime for DockerRuntime {
         &'a self,
         attempt_dir: &'a AttemptDir,
     ) -> BoxFuture<'a, Result<Usage, RuntimeError>> {
-        Box::pin(self.read_usage(attempt_dir))
+        match self.warm.sandboxes_with(attempt_dir) {
+            Some(sandboxes) => Box::pin(async { sandboxes.usage(attempt_dir) }),
+            None => Box::pin(self.read_usage(attempt_dir)),
+        }
     }
 
     fn remove<'a>(
         &'a self,
         attempt_dir: &'a AttemptDir,
     ) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        Box::pin(self.remove_container(attempt_dir))
-    }
-
-    fn remove_unstarted<'a>(
-        &'a self,
-        attempt_dir: &'a AttemptDir,
-    ) -> BoxFuture<'a, Result<bool, RuntimeError>> {
-        Box::pin(self.remove_unstarted_container(attempt_dir))
+        match self.warm.sandboxes_with(attempt_dir) {
+            Some(_) => Box::pin(self.remove_warm_task(attempt_dir)),
+            None => Box::pin(self.remove_attempt(attempt_dir)),
+        }
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), RuntimeError>> {

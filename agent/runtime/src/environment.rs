@@ -48,11 +48,12 @@ pub(crate) fn variables(
     if !image_sets("LANG") && !image_sets("LC_ALL") {
         set("LANG", "C.UTF-8");
     }
-    if !image_sets("OMP_NUM_THREADS") {
-        set("OMP_NUM_THREADS", &cpus);
-    }
-    if !image_sets("TMPDIR") {
-        set("TMPDIR", "/tmp");
+    let terminal = assignment.spec.terminal.map(|_| ("TERM", "xterm"));
+    let defaults = [("OMP_NUM_THREADS", cpus.as_str()), ("TMPDIR", "/tmp")];
+    for (name, value) in defaults.into_iter().chain(terminal) {
+        if !image_sets(name) {
+            set(name, value);
+        }
     }
     if assignment.spec.run_as_root {
         // HOME stays unset: the home directory of root is in the image.

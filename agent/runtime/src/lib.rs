@@ -1,5 +1,5 @@
 //! Runtimes: what runs attempts on this node. [`docker`] uses a container engine, [`process`] the
-//! kernel itself, and `mock` (a cargo feature) simulates jobs.
+//! kernel itself, [`plugin`] a program, and `mock` (a cargo feature) simulates jobs.
 //!
 //! A runtime has no state of its own: it reports what the engine or kernel reports. Every call is
 //! idempotent, has a timeout, and may be repeated after a crash of the agent. An engine that does
@@ -8,17 +8,21 @@
 mod atomic_file;
 pub mod attempt_meta;
 mod blocking;
+mod container;
 mod credentials;
 pub mod disabled;
 pub mod docker;
 mod environment;
 pub mod force;
 mod gang;
+mod image_source;
 pub mod kernel;
 #[cfg(any(test, feature = "mock"))]
 pub mod mock;
 mod nesting;
+pub mod plugin;
 pub mod process;
+mod sandbox;
 mod script;
 pub mod shim;
 pub mod systemd;
@@ -41,6 +45,7 @@ use usage::CgroupPaths;
 pub use atomic_file::write_atomically;
 pub use blocking::blocking;
 pub use credentials::CredentialProvider;
+pub use image_source::{ImageContent, ImageSource};
 
 /// Path of the secrets in the container.
 pub const SECRETS_DIR: &str = "/run/secrets";
@@ -102,6 +107,11 @@ pub trait Runtime: Send + Sync {
     /// no processes on this host.
     fn cgroup(&self, attempt_dir: &AttemptDir) -> Option<CgroupPaths> {
         let _ = attempt_dir;
+        None
+    }
+
+    /// The shims of this node's attempts; `None` for a runtime that starts no processes.
+    fn shims(&self) -> Option<&shim::Shims> {
         None
     }
 

@@ -1,312 +1,250 @@
-//! Shim: supervises one attempt without a container engine, `goagent shim DIR`.
+//! The agent's side of `goshim`, PID 1 of every attempt: its executable, its files and its socket.
 //!
-//! It outlives the `goagent` that started it, so that exits are recorded while no `goagent` runs.
-//! There are four processes: the one that `goagent` starts, which only forks and exits; the
-//! supervisor, in a session of its own; PID 1 of the attempt's namespaces ([`init`]); and the
-//! program ([`program`]). All are forks of one executable image, so replacing the file of a running
-//! `goagent` does not affect running attempts.
-//!
-//! Invariant: the program is executed only after [`StateDir::write_exec_started`], which succeeds
-//! only once. Failures before that are retried by `goagent`, later ones never.
+//! All runtimes use it. They differ only in how they start a shim and pass it a connection.
 
-mod init;
-mod mounts;
-mod output;
-mod pipes;
-mod program;
+mod connection;
+pub(crate) mod container;
+mod launch;
+pub mod session;
+mod state;
+mod stop_time;
 
-use std::fs::File;
-use std::io::{self, Read, Write};
-use std::os::fd::{OwnedFd, RawFd};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
-use std::process::ExitCode;
-use std::sync::Arc;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::time::Duration;
 
-use agent_core::clock;
-use model::attempt::{ExitStatus, StartInfo};
-use nix::sched::CloneFlags;
-use nix::sys::stat::Mode;
-use nix::sys::wait::waitpid;
-use nix::unistd::{Pid, dup2_stderr, dup2_stdin, dup2_stdout};
+use agent_core::attempt_dir::{self, AttemptDir};
+use agent_core::container::Signal;
+use agent_core::runtime_error::RuntimeError;
+use model::assignment::AttemptRef;
+use model::{FencingToken, Millis};
+use shim::deadline::{self, Deadlines};
+use shim::request::Request;
+use tokio::time::sleep;
 
-use self::output::{LogCopier, OutputLimit};
-use self::pipes::{Message, MessageReader, Pipe, null};
-use crate::kernel;
-use crate::process::cgroup::Group;
-use crate::process::records::{
-    self, ExitRecord, ProcessSpec, SPEC_VERSION, StartErrorRecord, StartRecord, StateDir,
-    start_ticks,
-};
+use crate::atomic_file::replace_file;
 
-/// Runs the attempt whose state directory is `dir`. Must be called before the process has a second
-/// thread. Waits for one byte on standard input, then returns in the process that the caller
-/// started. Standard output stays open until the attempt runs or has failed, and carries an error
-/// message in the latter case.
-pub fn main(dir: &Path) -> ExitCode {
-    // Otherwise `ps` would show the name `exe`.
-    let _ = nix::sys::prctl::set_name(c"goagent-shim");
-    // `goagent` first moves this process to its cgroup or systemd unit.
-    if io::stdin().read_exact(&mut [0]).is_err() {
-        let _ = writeln!(io::stdout(), "goagent has exited");
-        return ExitCode::FAILURE;
-    }
-    if let Err(error) = close_inherited() {
-        let _ = writeln!(
-            io::stdout(),
-            "cannot close inherited file descriptors: {error}"
-        );
-        return ExitCode::FAILURE;
-    }
-    kernel::reset_ignored_signals();
-    let forked = kernel::fork(|| match supervise(dir) {
-        Ok(()) => 0,
-        Err(error) => {
-            // Read by `goagent` from the pipe.
-            let _ = writeln!(io::stdout(), "{error}");
-            1
-        }
-    });
-    match forked {
-        Ok(_) => ExitCode::SUCCESS,
-        Err(error) => {
-            let _ = writeln!(io::stdout(), "cannot fork the supervisor: {error}");
-            ExitCode::FAILURE
-        }
-    }
+pub use connection::Connection;
+pub use launch::LaunchSpec;
+pub use state::{ShimState, ShimStatus};
+pub use stop_time::{DEADLINE_MARGIN, StopTime};
+
+/// The static executable, for this host's CPU architecture.
+const EXECUTABLE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/goshim"));
+/// Extension of an attempt's status file.
+pub(crate) const STATUS: &str = "status";
+/// Extension of an attempt's socket.
+const SOCKET: &str = "sock";
+/// Poll interval while a shim is starting or exiting.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The directory with the files of all shims of a node. Only the agent may enter it.
+#[derive(Clone, Debug)]
+pub struct Shims(Arc<ShimsDir>);
+
+#[derive(Debug)]
+struct ShimsDir {
+    path: PathBuf,
+    /// The subdirectory with the files of attempts. Sockets are addressed through it, because the
+    /// path of a socket may have only 107 bytes.
+    attempts: File,
+    lease: File,
 }
 
-fn supervise(dir: &Path) -> io::Result<()> {
-    nix::unistd::setsid()?;
-    nix::sys::stat::umask(Mode::from_bits_truncate(0o022));
-    std::env::set_current_dir("/")?;
-    dup2_stdin(null()?)?;
-    let state = StateDir(dir.to_path_buf());
-    dup2_stderr(log(&state)?)?;
-    // Opened for reading and writing, so that open does not block until there is a reader.
-    let liveness = File::options()
-        .read(true)
-        .write(true)
-        .open(state.liveness_path()?)?;
-    let lock = state.lock()?;
-    let spec = state
-        .read_spec()?
-        .ok_or_else(|| io::Error::other("the process spec is missing"))?;
-    if spec.version != SPEC_VERSION {
-        return Err(io::Error::other(format!(
-            "unsupported version {} of the process spec",
-            spec.version
-        )));
-    }
-    if state.has_exec_started() {
-        return Ok(());
-    }
-    let group =
-        Group::create(&spec.cgroup, &spec.limits, spec.processes).map_err(io::Error::other)?;
-    let attempt = Supervised::launch(&spec, (liveness, lock)).inspect_err(|_| {
-        // The program has not started: remove the cgroup, `goagent` will retry.
-        let _ = group.kill().and_then(|()| group.delete());
-    })?;
-    let (record, open_files) = attempt.run(&state, &spec, &group)?;
-    if let Some(record) = record {
-        state.write_exit(&record)?;
-    }
-    // `goagent` removes the cgroup if this fails.
-    let _ = group.delete();
-    // Unlocks last: if the lock is free, all records have been written.
-    drop(open_files);
-    Ok(())
+/// The shim of one attempt, which may not exist yet.
+#[derive(Clone, Debug)]
+pub struct Shim {
+    shims: Shims,
+    /// Name of its files, without extension.
+    name: String,
 }
 
-/// Closes all file descriptors except the standard streams. Those opened later have O_CLOEXEC. The
-/// job inherits nothing, and locks of `goagent`'s caller are not held while the job runs.
-fn close_inherited() -> io::Result<()> {
-    let mut open = Vec::new();
-    for entry in std::fs::read_dir("/proc/self/fd")? {
-        open.extend(entry?.file_name().to_string_lossy().parse::<RawFd>());
-    }
-    for file in open.into_iter().filter(|file| *file > 2) {
-        // The descriptor of /proc/self/fd itself is closed already.
-        let _ = nix::unistd::close(file);
-    }
-    Ok(())
-}
-
-fn log(state: &StateDir) -> io::Result<File> {
-    File::options()
-        .create(true)
-        .append(true)
-        .mode(0o600)
-        .open(state.0.join(records::LOG))
-}
-
-/// Files that stay open until the end: liveness pipe and lock.
-type OpenFiles = (File, File);
-
-/// An attempt whose setup is complete, waiting to execute the program.
-struct Supervised {
-    init: Pid,
-    /// Messages of the program's process. Closed on exec.
-    program: MessageReader,
-    /// Messages of PID 1.
-    status: MessageReader,
-    /// A byte on this pipe makes the program's process call exec.
-    exec_signal: OwnedFd,
-    stdout: OwnedFd,
-    stderr: OwnedFd,
-    open_files: OpenFiles,
-}
-
-impl Supervised {
-    fn launch(spec: &ProcessSpec, open_files: OpenFiles) -> io::Result<Supervised> {
-        let (program, status, exec_signal) = (Pipe::new()?, Pipe::new()?, Pipe::new()?);
-        let (stdout, stderr) = (Pipe::new()?, Pipe::new()?);
-        for stream in [&stdout, &stderr] {
-            // The program may open /dev/stdout and /dev/stderr by name.
-            let (uid, gid) = spec.ids;
-            nix::unistd::fchown(&stream.write, Some(uid.into()), Some(gid.into()))?;
-        }
-        let own_namespace = File::open("/proc/self/ns/pid")?;
-        // Affects children only: the first one becomes PID 1 of the new namespace.
-        nix::sched::unshare(CloneFlags::CLONE_NEWPID)?;
-        let child_ends = (
-            program.write,
-            exec_signal.read,
-            status.write,
-            stdout.write,
-            stderr.write,
-        );
-        let own_ends = (
-            program.read,
-            status.read,
-            exec_signal.write,
-            stdout.read,
-            stderr.read,
-        );
-        let mut inherited = Some((open_files, own_ends, child_ends));
-        let forked = kernel::fork(|| {
-            let Some((open_files, own_ends, child_ends)) = inherited.take() else {
-                return 1;
-            };
-            // These copies would outlive the supervisor and hide its exit.
-            drop((open_files, own_ends));
-            let (program, exec_signal, status, stdout, stderr) = child_ends;
-            init::main(
-                spec,
-                init::InitPipes {
-                    program,
-                    exec_signal,
-                    status,
-                    stdout,
-                    stderr,
-                },
-            )
-        });
-        // Required before the supervisor can create threads.
-        nix::sched::setns(&own_namespace, CloneFlags::CLONE_NEWPID)?;
-        let init = forked?;
-        let Some((open_files, own_ends, child_ends)) = inherited else {
-            return Err(io::Error::other("the pipes were moved into the child"));
-        };
-        drop(child_ends);
-        let (program, status, exec_signal, stdout, stderr) = own_ends;
-        let (mut program, mut status) = (MessageReader::new(program), MessageReader::new(status));
-        wait_ready(&mut program, &mut status)?;
-        Ok(Supervised {
-            init,
-            program,
-            status,
-            exec_signal,
-            stdout,
-            stderr,
-            open_files,
-        })
-    }
-
-    /// Executes the program and waits for its exit. Returns no record if exec failed.
-    fn run(
-        mut self,
-        state: &StateDir,
-        spec: &ProcessSpec,
-        group: &Group,
-    ) -> io::Result<(Option<ExitRecord>, OpenFiles)> {
-        state.write_exec_started()?;
-        nix::unistd::write(&self.exec_signal, b"g")?;
-        drop(self.exec_signal);
-        let limit = Arc::new(OutputLimit::new(spec.output_bytes));
-        let out = LogCopier::start(self.stdout, output::open(&spec.stdout)?, limit.clone())?;
-        let err = LogCopier::start(self.stderr, output::open(&spec.stderr)?, limit)?;
-        if let Some(Message::Exec { code, reason }) = self.program.next() {
-            state.write_start_error(&StartErrorRecord { code, reason })?;
-            waitpid(self.init, None)?;
-            return Ok((None, self.open_files));
-        }
-        let init_ticks = start_ticks(self.init.as_raw()).unwrap_or(0);
-        let started = StartInfo {
-            at: clock::now(),
-            ..StartInfo::default()
-        };
-        let init = self.init.as_raw();
-        state.write_started(&StartRecord {
-            started,
-            init,
-            init_ticks,
-        })?;
-        dup2_stdout(null()?)?;
-        let end = self.status.next();
-        // PID 1 exits last: the kernel kills everything else in its namespace.
-        waitpid(self.init, None)?;
-        let errors = [out.finish(), err.finish()];
-        let record = exit_record(
-            end.as_ref(),
-            group,
-            errors.into_iter().find_map(Result::err),
-        );
-        Ok((Some(record), self.open_files))
-    }
-}
-
-/// Waits until the program is about to be executed. Returns the error if the setup failed.
-fn wait_ready(program: &mut MessageReader, status: &mut MessageReader) -> io::Result<()> {
-    let reason = match program.next() {
-        Some(Message::Ready) => return Ok(()),
-        Some(Message::Setup { reason }) => reason,
-        Some(Message::Exec { .. } | Message::Ended { .. }) | None => match status.next() {
-            Some(Message::Setup { reason }) => reason,
-            Some(Message::Ready | Message::Exec { .. } | Message::Ended { .. }) | None => {
-                "PID 1 of the attempt exited during its setup".into()
+impl Shims {
+    /// Opens the directory, and creates it if necessary.
+    ///
+    /// # Errors
+    /// [`RuntimeError::Io`].
+    pub fn open(path: &Path) -> Result<Shims, RuntimeError> {
+        let open = || {
+            let attempts = path.join("attempts");
+            // May create the data directory, which must be private to the agent.
+            let mut builder = DirBuilder::new();
+            builder.recursive(true).mode(0o700).create(&attempts)?;
+            let mut options = File::options();
+            options.read(true).write(true).create(true).truncate(false);
+            let lease = options.open(path.join("lease"))?;
+            if deadline::read_lease(&lease).is_err() {
+                deadline::write_lease(&lease, deadline::NEVER)?;
             }
-        },
-    };
-    Err(io::Error::other(reason))
+            Ok(ShimsDir {
+                path: path.canonicalize()?,
+                attempts: File::open(attempts)?,
+                lease,
+            })
+        };
+        let dir = open().map_err(|error| io_error(path, error))?;
+        Ok(Shims(Arc::new(dir)))
+    }
+
+    /// The absolute path of the directory.
+    pub fn path(&self) -> &Path {
+        &self.0.path
+    }
+
+    /// The directory with the files of attempts.
+    pub(crate) fn attempts_dir(&self) -> PathBuf {
+        self.0.path.join("attempts")
+    }
+
+    /// Writes the executable unless it exists, and returns its path. Each release has its own file.
+    /// Blocking.
+    ///
+    /// # Errors
+    /// [`RuntimeError::Io`].
+    pub fn install(&self) -> Result<PathBuf, RuntimeError> {
+        static CHECKSUM: LazyLock<u32> = LazyLock::new(|| crc32fast::hash(EXECUTABLE));
+        // Concurrent calls would write to the same temporary file.
+        static INSTALLING: Mutex<()> = Mutex::new(());
+        let _guard = INSTALLING.lock().unwrap_or_else(PoisonError::into_inner);
+        let name = format!("{}-{:08x}", shim::EXECUTABLE, *CHECKSUM);
+        let path = self.0.path.join(name);
+        if !fs::metadata(&path).is_ok_and(|file| file.len() == EXECUTABLE.len() as u64) {
+            replace_file(&path, EXECUTABLE, 0o755).map_err(|error| io_error(&path, error))?;
+        }
+        Ok(path)
+    }
+
+    /// Tells all shims when the lease of the node expires, in milliseconds since boot.
+    ///
+    /// # Errors
+    /// [`RuntimeError::Io`].
+    pub fn set_lease(&self, expires_at: Millis) -> Result<(), RuntimeError> {
+        deadline::write_lease(&self.0.lease, expires_at.0)
+            .map_err(|error| io_error(&self.0.path.join("lease"), error))
+    }
+
+    /// The shim of an attempt.
+    pub fn shim(&self, attempt_dir: &AttemptDir) -> Shim {
+        self.shim_of(attempt_dir.attempt_ref())
+    }
+
+    /// The shim of an attempt whose directory is not known.
+    pub fn shim_of(&self, attempt_ref: AttemptRef) -> Shim {
+        let name = attempt_dir::name(attempt_ref.attempt);
+        Shim {
+            shims: self.clone(),
+            name: format!("{name}-{}", attempt_ref.fencing_token),
+        }
+    }
+
+    /// The attempts that were launched and not removed. Blocking.
+    ///
+    /// # Errors
+    /// [`RuntimeError::Io`].
+    pub fn list(&self) -> Result<Vec<AttemptRef>, RuntimeError> {
+        let dir = self.attempts_dir();
+        let entries = fs::read_dir(&dir).map_err(|error| io_error(&dir, error))?;
+        let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+        Ok(names.filter_map(|name| parse_status_name(&name)).collect())
+    }
 }
 
-fn exit_record(end: Option<&Message>, group: &Group, output_lost: Option<String>) -> ExitRecord {
-    let paths = group.paths().ok();
-    let used = paths.as_ref().and_then(|paths| paths.read().ok());
-    let oom_kills = paths.and_then(|paths| paths.oom_kills().ok());
-    let oom_killed = oom_kills.is_some_and(|kills| kills > 0);
-    let (exit, killed_by_engine) = match end {
-        Some(Message::Ended { code, signal }) => (
-            ExitStatus {
-                code: Some(*code),
-                signal: *signal,
-                oom_killed,
-            },
-            false,
-        ),
-        Some(Message::Ready | Message::Setup { .. } | Message::Exec { .. }) | None => (
-            ExitStatus {
-                oom_killed,
-                ..ExitStatus::default()
-            },
-            true,
-        ),
+impl Shim {
+    /// The name of the attempt and its fencing token.
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// A file of the attempt, beside those of its shim.
+    pub(crate) fn path(&self, extension: &str) -> PathBuf {
+        let name = format!("{}.{extension}", self.name);
+        self.shims.attempts_dir().join(name)
+    }
+
+    /// Waits until the attempt is no longer running, and returns its status. Cancel safe.
+    ///
+    /// # Errors
+    /// [`RuntimeError::Io`].
+    pub async fn wait(&self) -> Result<Option<ShimStatus>, RuntimeError> {
+        let mut is_repeated = false;
+        loop {
+            match self.status()? {
+                Some(status) if status.state.is_alive() => {}
+                status => return Ok(status),
+            }
+            if std::mem::replace(&mut is_repeated, true) {
+                sleep(POLL_INTERVAL).await;
+            }
+            if let Ok(connection) = self.connect().await {
+                connection.closed().await;
+            }
+        }
+    }
+
+    /// Sends a signal to the program, or kills all processes. Succeeds if it is not running.
+    ///
+    /// # Errors
+    /// If the shim does not respond, for example because it is frozen.
+    pub async fn signal(&self, signal: Signal) -> Result<(), RuntimeError> {
+        let request = match signal {
+            Signal::Kill => Request::Kill,
+            other => Request::Signal(other.number().into()),
+        };
+        match self.request(&request).await {
+            Err(error) if self.status()?.is_some_and(|it| it.state.is_alive()) => Err(error),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Changes when the shim stops the job on its own. Succeeds if it was never launched.
+    ///
+    /// # Errors
+    /// [`RuntimeError::Io`].
+    pub fn set_deadlines(&self, deadlines: Deadlines) -> Result<(), RuntimeError> {
+        let path = self.path(STATUS);
+        let file = File::options().write(true).open(&path);
+        ignore_missing(file.and_then(|file| deadlines.write(&file)))
+            .map_err(|error| io_error(&path, error))
+    }
+
+    /// Removes the files of a shim that has exited.
+    ///
+    /// # Errors
+    /// [`RuntimeError::Io`].
+    pub fn remove(&self) -> Result<(), RuntimeError> {
+        for path in [SOCKET, STATUS].map(|extension| self.path(extension)) {
+            ignore_missing(fs::remove_file(&path)).map_err(|error| io_error(&path, error))?;
+        }
+        Ok(())
+    }
+}
+
+/// Parses `JOB-TASK-ATTEMPT-TOKEN.status`.
+fn parse_status_name(name: &str) -> Option<AttemptRef> {
+    let name = name.strip_suffix(STATUS)?.strip_suffix('.')?;
+    let parts: Vec<&str> = name.split('-').collect();
+    let [job, task, number, token] = parts[..] else {
+        return None;
     };
-    ExitRecord {
-        exit,
-        used: used.unwrap_or_default(),
-        killed_by_engine,
-        output_lost,
+    Some(AttemptRef {
+        attempt: format!("{job}_{task}#{number}").parse().ok()?,
+        fencing_token: FencingToken(token.parse().ok()?),
+    })
+}
+
+pub(crate) fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+pub(crate) fn io_error(path: &Path, source: io::Error) -> RuntimeError {
+    RuntimeError::Io {
+        path: path.to_owned(),
+        source,
     }
 }

@@ -1,4 +1,4 @@
-//! systemd units for jobs: a slice for each container, and a scope for each job without an engine.
+//! systemd units for jobs: a slice for each container, and a scope for the jobs without an engine.
 //!
 //! On a machine with systemd the cgroup hierarchy belongs to systemd: others may only create
 //! cgroups below a unit with `Delegate=`. Units of their own also protect jobs from `systemctl kill
@@ -7,6 +7,7 @@
 //! as their normal exit.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
@@ -46,6 +47,25 @@ pub enum UnitError {
 /// True if systemd is the init process.
 pub fn is_booted() -> bool {
     Path::new(BOOTED).is_dir()
+}
+
+/// A command that runs without the restrictions of the agent's own unit, such as its seccomp
+/// filter, which children would inherit. With systemd it is a transient service with the caller's
+/// standard streams, whose children outlive it.
+pub(crate) fn command_outside_own_unit(program: &Path) -> Command {
+    if !is_booted() {
+        return Command::new(program);
+    }
+    let mut command = Command::new("systemd-run");
+    command.args(["--quiet", "--pipe", "--collect", "--slice", PARENT_SLICE]);
+    let properties = [
+        "KillMode=process",
+        "DefaultDependencies=no",
+        "TasksMax=infinity",
+    ];
+    command.args(properties.map(|property| format!("--property={property}")));
+    command.arg(program);
+    command
 }
 
 /// Checks that systemd responds over D-Bus.

@@ -1,28 +1,30 @@
 //! Resource usage of cgroups v1 and v2.
 //!
-//! cgroups-rs finds the hierarchies and reads most values. This module reads the files that it does
-//! not support or reports as 0: peak number of processes, page cache, block I/O, and the OOM kills
-//! of v2. Reading a deleted cgroup is an error, never a sample of zeros.
+//! cgroups-rs finds the hierarchies, once per process. This module reads the files itself, and only
+//! the few that it needs, because every task is sampled at its end. Reading a deleted cgroup is an
+//! error, never a sample of zeros.
 
 mod files;
+pub mod gpus;
+mod network;
 pub(crate) mod oom;
 pub mod processes;
 mod samples;
 
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use cgroups_rs::fs::cgroup::get_cgroups_relative_paths_by_pid;
-use cgroups_rs::fs::cpu::CpuController;
-use cgroups_rs::fs::cpuacct::CpuAcctController;
 use cgroups_rs::fs::hierarchies;
-use cgroups_rs::fs::memory::MemController;
-use cgroups_rs::fs::pid::PidController;
 use model::Bytes;
 use model::attempt::Usage;
 
 pub use files::UsageError;
 pub(crate) use samples::UsageSamples;
 pub use samples::{UsageSample, merge};
+
+/// The hierarchies of this host. They are mounted at boot and do not change.
+static HIERARCHIES: LazyLock<Hierarchies> = LazyLock::new(Hierarchies::find);
 
 /// The directories with the statistics of one cgroup: one per controller with v1, the same for all
 /// with v2.
@@ -52,38 +54,18 @@ impl CgroupPaths {
             path: PathBuf::from(format!("/proc/{pid}/cgroup")),
         };
         let groups = get_cgroups_relative_paths_by_pid(pid).map_err(|_| process_gone())?;
-        if hierarchies::is_cgroup2_unified_mode() {
-            let group = groups.get("").ok_or_else(process_gone)?;
-            return Ok(CgroupPaths::unified(&below(
-                &hierarchies::auto().root(),
-                group,
-            )));
+        match &*HIERARCHIES {
+            Hierarchies::Unified(root) => {
+                let group = groups.get("").ok_or_else(process_gone)?;
+                Ok(CgroupPaths::unified(&below(root, group)))
+            }
+            Hierarchies::PerController(mounts) => CgroupPaths::per_controller(mounts, |mount| {
+                let group = Path::new(groups.get(&mount.name)?);
+                // In a container, only the part of the hierarchy below `root` is mounted.
+                let relative = group.strip_prefix(&mount.root).unwrap_or(group);
+                Some(below(&mount.point, &relative.to_string_lossy()))
+            }),
         }
-        let mounts = mounts();
-        let path_of = |name: &'static str| {
-            let missing = UsageError::Missing { controller: name };
-            let group = groups.get(name).ok_or(missing)?;
-            let missing = UsageError::Missing { controller: name };
-            let mount = mounts
-                .iter()
-                .find(|mount| mount.name == name)
-                .ok_or(missing)?;
-            // In a container, only the part of the hierarchy below `root` is mounted.
-            let relative = Path::new(group)
-                .strip_prefix(&mount.root)
-                .unwrap_or(Path::new(group));
-            Ok(below(&mount.point, &relative.to_string_lossy()))
-        };
-        let io = path_of("blkio").ok();
-        let freezer = path_of("freezer").ok();
-        Ok(CgroupPaths {
-            unified: false,
-            cpu: path_of("cpuacct")?,
-            memory: path_of("memory")?,
-            processes: path_of("pids")?,
-            io,
-            freezer,
-        })
     }
 
     /// A cgroup by its path relative to the root of every hierarchy. It need not exist.
@@ -91,28 +73,30 @@ impl CgroupPaths {
     /// # Errors
     /// [`UsageError::Missing`] if the kernel lacks a controller.
     pub fn named(name: &str) -> Result<CgroupPaths, UsageError> {
-        if hierarchies::is_cgroup2_unified_mode() {
-            return Ok(CgroupPaths::unified(&below(
-                &hierarchies::auto().root(),
-                name,
-            )));
+        match &*HIERARCHIES {
+            Hierarchies::Unified(root) => Ok(CgroupPaths::unified(&below(root, name))),
+            Hierarchies::PerController(mounts) => {
+                CgroupPaths::per_controller(mounts, |mount| Some(below(&mount.point, name)))
+            }
         }
-        let mounts = mounts();
+    }
+
+    /// A v1 cgroup by its directory in each hierarchy.
+    fn per_controller(
+        mounts: &[Mount],
+        dir_in: impl Fn(&Mount) -> Option<PathBuf>,
+    ) -> Result<CgroupPaths, UsageError> {
         let path_of = |controller: &'static str| {
             let mount = mounts.iter().find(|mount| mount.name == controller);
-            mount
-                .map(|mount| below(&mount.point, name))
-                .ok_or(UsageError::Missing { controller })
+            (mount.and_then(&dir_in)).ok_or(UsageError::Missing { controller })
         };
-        let io = path_of("blkio").ok();
-        let freezer = path_of("freezer").ok();
         Ok(CgroupPaths {
             unified: false,
             cpu: path_of("cpuacct")?,
             memory: path_of("memory")?,
             processes: path_of("pids")?,
-            io,
-            freezer,
+            io: path_of("blkio").ok(),
+            freezer: path_of("freezer").ok(),
         })
     }
 
@@ -148,10 +132,6 @@ impl CgroupPaths {
             io_read: Bytes(io_read),
             io_written: Bytes(io_written),
         };
-        // cgroups-rs returns 0 for missing files, so check that the cgroup still exists.
-        for dir in [&self.cpu, &self.memory, &self.processes] {
-            files::check_exists(dir)?;
-        }
         Ok(UsageSample {
             usage,
             page_cache: Bytes(page_cache),
@@ -168,35 +148,28 @@ impl CgroupPaths {
         if self.unified {
             return files::read_value(&self.memory.join("memory.events"), "oom_kill");
         }
-        files::check_exists(&self.memory)?;
-        // cgroups-rs parses this file by position, and returns 0 if the line is missing.
         files::read_value(&self.memory.join("memory.oom_control"), "oom_kill")
     }
 
     fn read_cpu(&self) -> Result<u64, UsageError> {
-        if !self.unified {
-            let controller = CpuAcctController::new(self.cpu.clone(), PathBuf::new());
-            return Ok(controller.cpuacct().usage / 1_000);
+        if self.unified {
+            return files::read_value(&self.cpu.join("cpu.stat"), "usage_usec");
         }
-        let stat = CpuController::new(self.cpu.clone(), PathBuf::new(), true)
-            .cpu()
-            .stat;
-        if stat.is_empty() {
-            files::check_exists(&self.cpu)?;
-        }
-        files::key(&stat, "usage_usec").ok_or_else(|| UsageError::File {
-            path: self.cpu.join("cpu.stat"),
-            reason: "`usage_usec` is missing".into(),
-        })
+        Ok(files::required_number(&self.cpu.join("cpuacct.usage"))? / 1_000)
     }
 
+    /// Current and peak memory, including the page cache.
     fn read_memory(&self) -> Result<(u64, u64), UsageError> {
-        files::check_exists(&self.memory)?;
-        let memory = MemController::new(self.memory.clone(), PathBuf::new(), self.unified);
-        let memory = memory.memory_stat();
-        // Before Linux 5.19 there is no `memory.peak`, and cgroups-rs returns 0.
-        let peak = memory.max_usage_in_bytes.max(memory.usage_in_bytes);
-        Ok((memory.usage_in_bytes, peak))
+        let (current, peak) = if self.unified {
+            ("memory.current", "memory.peak")
+        } else {
+            ("memory.usage_in_bytes", "memory.max_usage_in_bytes")
+        };
+        // With v2, the files are missing if the controller is not enabled. `memory.peak` needs
+        // Linux 5.19.
+        let current = files::number(&self.memory.join(current))?.unwrap_or(0);
+        let peak = files::number(&self.memory.join(peak))?.unwrap_or(0);
+        Ok((current, peak.max(current)))
     }
 
     /// Reclaimable memory: page cache and slab. The kernel counts shared memory as page cache, but
@@ -216,13 +189,8 @@ impl CgroupPaths {
     }
 
     fn read_processes(&self) -> Result<(u64, u64), UsageError> {
-        files::check_exists(&self.processes)?;
-        let pids = PidController::new(self.processes.clone(), PathBuf::new(), self.unified);
-        let current = pids.get_pid_current().map_err(|error| UsageError::File {
-            path: self.processes.join("pids.current"),
-            reason: error.to_string(),
-        })?;
-        let peak = files::number(&self.processes.join("pids.peak")).unwrap_or(current);
+        let current = files::required_number(&self.processes.join("pids.current"))?;
+        let peak = files::number(&self.processes.join("pids.peak"))?.unwrap_or(0);
         Ok((current, peak.max(current)))
     }
 
@@ -237,6 +205,12 @@ impl CgroupPaths {
     }
 }
 
+/// Where the cgroup file systems are mounted.
+enum Hierarchies {
+    Unified(PathBuf),
+    PerController(Vec<Mount>),
+}
+
 /// The mount of one v1 controller.
 struct Mount {
     name: String,
@@ -244,13 +218,19 @@ struct Mount {
     root: PathBuf,
 }
 
-fn mounts() -> Vec<Mount> {
-    let mount = |subsystem: &cgroups_rs::fs::Subsystem| Mount {
-        name: subsystem.controller_name(),
-        point: subsystem.to_controller().path().to_path_buf(),
-        root: subsystem.to_controller().base().to_path_buf(),
-    };
-    hierarchies::auto().subsystems().iter().map(mount).collect()
+impl Hierarchies {
+    fn find() -> Hierarchies {
+        let hierarchy = hierarchies::auto();
+        if hierarchy.v2() {
+            return Hierarchies::Unified(hierarchy.root());
+        }
+        let mount = |subsystem: &cgroups_rs::fs::Subsystem| Mount {
+            name: subsystem.controller_name(),
+            point: subsystem.to_controller().path().to_path_buf(),
+            root: subsystem.to_controller().base().to_path_buf(),
+        };
+        Hierarchies::PerController(hierarchy.subsystems().iter().map(mount).collect())
+    }
 }
 
 fn below(root: &Path, group: &str) -> PathBuf {

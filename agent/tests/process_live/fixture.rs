@@ -17,6 +17,7 @@ use model::resource::Resources;
 use model::spec::{JobSpec, Program};
 use model::unit::{Bytes, MilliCpus};
 use model::{ClusterId, FencingToken, JobId, NodeId};
+use nix::unistd::Pid;
 use runtime::Runtime;
 use runtime::process::{ProcessConfig, ProcessRuntime};
 use tempfile::TempDir;
@@ -41,8 +42,7 @@ impl Fixture {
         let dir = tempfile::tempdir().unwrap();
         let node =
             NODES.fetch_add(1, Ordering::Relaxed) * 1_000_000 + u64::from(std::process::id());
-        let mut config = ProcessConfig::new(dir.path(), ClusterId([0x7e; 16]), NodeId(node));
-        config.program = PathBuf::from(env!("CARGO_BIN_EXE_goagent"));
+        let config = ProcessConfig::new(dir.path(), ClusterId([0x7e; 16]), NodeId(node));
         let runtime = ProcessRuntime::new(config.clone()).unwrap();
         Fixture {
             runtime,
@@ -121,7 +121,7 @@ impl Fixture {
         self.wait_shims_exited(attempt_dir).await;
     }
 
-    /// A shim is outside of the attempt's cgroup, and releases its lock before it exits.
+    /// A shim is outside of the attempt's cgroup, and records the exit before it exits.
     pub async fn wait_shims_exited(&self, attempt_dir: &AttemptDir) {
         let started = std::time::Instant::now();
         while let Some(shim) = self.shims(attempt_dir).pop() {
@@ -139,21 +139,18 @@ impl Fixture {
         groups.filter(|group| group.exists()).collect()
     }
 
-    /// Command lines of the attempt's shims. Matches the whole path of the state directory, because
-    /// other agents on this host may use the same job ids.
-    pub fn shims(&self, attempt_dir: &AttemptDir) -> Vec<String> {
-        let state_dir = self.config.state.join(attempt_dir.name());
-        let shim_args = format!(" shim {}-", state_dir.display());
-        let mut command_lines = Vec::new();
-        for entry in std::fs::read_dir("/proc").unwrap() {
-            let path = entry.unwrap().path().join("cmdline");
-            let line = std::fs::read(path).unwrap_or_default();
-            let line = String::from_utf8_lossy(&line).replace('\0', " ");
-            if line.contains(&shim_args) {
-                command_lines.push(line);
-            }
-        }
-        command_lines
+    /// The processes of the shim program that have an output file of the attempt open.
+    pub fn shims(&self, attempt_dir: &AttemptDir) -> Vec<Pid> {
+        let is_shim = |process: &Path| {
+            let files = std::fs::read_dir(process.join("fd")).into_iter().flatten();
+            let mut targets = files.flatten().flat_map(|it| std::fs::read_link(it.path()));
+            let name = std::fs::read_to_string(process.join("comm")).unwrap_or_default();
+            name.starts_with("goshim") && targets.any(|target| target == attempt_dir.stdout())
+        };
+        let processes = std::fs::read_dir("/proc").unwrap().flatten();
+        let shims = processes.filter(|process| is_shim(&process.path()));
+        let pids = shims.flat_map(|process| process.file_name().to_string_lossy().parse());
+        pids.map(Pid::from_raw).collect()
     }
 }
 

@@ -229,8 +229,8 @@ async fn memory_and_processes_are_limited_and_measured() {
     let mut config = Fixture::new().config;
     config.pids_max = 12;
     let mut fixture = Fixture::new();
-    config.state.clone_from(&fixture.config.state);
-    config.masked_paths.clone_from(&fixture.config.masked_paths);
+    config.shims.clone_from(&fixture.config.shims);
+    config.data_dir.clone_from(&fixture.config.data_dir);
     fixture.runtime = runtime::process::ProcessRuntime::new(config.clone()).unwrap();
     fixture.config = config;
     let text =

@@ -14,7 +14,7 @@ async fn orphaned_shims_are_killed_with_their_jobs() {
     assert_eq!(fixture.runtime.remove_stale().await.unwrap(), none);
     let cgroups = fixture.cgroups(&attempt_dir);
 
-    fs::remove_dir_all(&fixture.config.state).unwrap();
+    fs::remove_dir_all(&fixture.config.shims).unwrap();
     let rejoined_runtime = fixture.restarted();
     assert!(!rejoined_runtime.remove_stale().await.unwrap().is_empty());
     let killed = async {

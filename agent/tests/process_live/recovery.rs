@@ -1,6 +1,5 @@
 //! Tests of restarts, crashes, races and removal: each program runs once, and leaves nothing.
 
-use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::ContainerState;
 use agent_core::runtime_error::RuntimeError;
 use model::attempt::ExitStatus;
@@ -17,15 +16,14 @@ async fn restarted_agent_recovers_all_attempts() {
     let ended = fixture.start(&script(81, "exit 6")).await;
     fixture.wait_exit(&ended).await;
     let created = fixture.prepare(&script(82, "exit 0")).await.unwrap();
-    let before = fixture.runtime.list().await.unwrap();
+    let mut before = fixture.runtime.list().await.unwrap();
+    // A restart forgets an attempt that was never started. The worker creates it again.
+    assert_eq!(before.pop().unwrap().state, ContainerState::Created);
 
     let restarted_runtime = fixture.restarted();
-    let mut after = restarted_runtime.list().await.unwrap();
-    let mut sorted = before.clone();
-    sorted.sort_by_key(|status| status.attempt);
-    after.sort_by_key(|status| status.attempt);
-    assert_eq!(after, sorted);
-    assert_eq!(after.len(), 3);
+    let after = restarted_runtime.list().await.unwrap();
+    assert_eq!(after, before);
+    assert_eq!(after.len(), 2);
     assert!(
         matches!(after[0].state, ContainerState::Running(_)),
         "{after:?}"
@@ -39,7 +37,6 @@ async fn restarted_agent_recovers_all_attempts() {
         panic!("{after:?}");
     };
     assert_eq!(*exit, code(6));
-    assert_eq!(after[2].state, ContainerState::Created);
 
     let started = restarted_runtime.start(&running).await.unwrap();
     assert!(
@@ -65,7 +62,7 @@ async fn crashed_shim_is_an_engine_failure_and_kills_the_job() {
         .start(&script(90, "sleep 1000 & echo up; sleep 1000"))
         .await;
     wait_for_text(&attempt_dir.stdout(), "up").await;
-    let shim = shim_pid(&fixture, &attempt_dir);
+    let shim = fixture.shims(&attempt_dir)[0];
     nix::sys::signal::kill(shim, nix::sys::signal::Signal::SIGKILL).unwrap();
     assert_eq!(fixture.wait_exit(&attempt_dir).await, ExitStatus::default());
     let state = fixture.state(&attempt_dir).await;
@@ -79,43 +76,10 @@ async fn crashed_shim_is_an_engine_failure_and_kills_the_job() {
         ),
         "{state:?}"
     );
-    assert_eq!(
-        fixture.cgroups(&attempt_dir),
-        Vec::<std::path::PathBuf>::new()
-    );
     // The program was executed before, so it must never be executed again.
     fixture.runtime.start(&attempt_dir).await.unwrap();
     assert_eq!(fixture.state(&attempt_dir).await, state);
     fixture.remove_and_verify(&attempt_dir).await;
-}
-
-/// The process that holds the attempt's liveness pipe open.
-fn shim_pid(fixture: &Fixture, attempt_dir: &AttemptDir) -> nix::unistd::Pid {
-    let name = format!("{}-{}", attempt_dir.name(), attempt_dir.fencing_token);
-    let liveness_pipe = fixture
-        .config
-        .state
-        .join(name)
-        .join("liveness")
-        .canonicalize()
-        .unwrap();
-    for entry in std::fs::read_dir("/proc").unwrap() {
-        let entry = entry.unwrap();
-        let Ok(pid) = entry.file_name().to_string_lossy().parse::<i32>() else {
-            continue;
-        };
-        let own_pid = i32::try_from(std::process::id()).unwrap();
-        let Ok(open_files) = std::fs::read_dir(entry.path().join("fd")) else {
-            continue;
-        };
-        let is_pipe = |fd: std::io::Result<std::fs::DirEntry>| {
-            fd.ok().and_then(|fd| std::fs::read_link(fd.path()).ok()) == Some(liveness_pipe.clone())
-        };
-        if pid != own_pid && open_files.into_iter().any(is_pipe) {
-            return nix::unistd::Pid::from_raw(pid);
-        }
-    }
-    panic!("no process has {} open", liveness_pipe.display())
 }
 
 #[tokio::test]
@@ -161,12 +125,16 @@ async fn removal_kills_running_attempt() {
 #[tokio::test]
 async fn concurrent_starts_run_the_program_once() {
     let fixture = Fixture::new();
-    let attempt_dir = fixture.prepare(&script(140, "echo ran")).await.unwrap();
+    let assignment = script(140, "echo ran");
+    let attempt_dir = fixture.prepare(&assignment).await.unwrap();
     let others = [
         fixture.restarted(),
         fixture.restarted(),
         fixture.restarted(),
     ];
+    for runtime in &others {
+        runtime.create(&assignment, &attempt_dir).await.unwrap();
+    }
     let starts = others.iter().map(|runtime| runtime.start(&attempt_dir));
     for started in futures_util::future::join_all(starts).await {
         started.unwrap();

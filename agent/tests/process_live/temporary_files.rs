@@ -32,7 +32,9 @@ async fn temporary_files_are_private_and_removed_with_the_attempt() {
     }
     fs::remove_file(&host_file).unwrap();
     fixture.remove_and_verify(&attempt_dir).await;
-    let remaining: Vec<_> = fs::read_dir(&fixture.config.state).unwrap().collect();
+    let remaining: Vec<_> = fs::read_dir(fixture.config.shims.join("attempts"))
+        .unwrap()
+        .collect();
     assert!(remaining.is_empty(), "{remaining:?}");
 }
 

@@ -2,12 +2,18 @@
 //! their user and images do not contain the site's accounts.
 
 use std::collections::HashMap;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use agent_core::runtime_error::RuntimeError;
 use model::account::UnixIds;
 use tokio::sync::OnceCell;
 
-use super::config::JOB_DIR;
+use super::container::ReadOnlyMount;
+use crate::container::JOB_DIR;
+use crate::shim::io_error;
 
 /// Number of images and bytes of their files above which the cache is emptied.
 const IMAGES_MAX: usize = 1_000;
@@ -64,6 +70,21 @@ impl ImageAccounts {
         let unchanged = files.passwd.len() == with_newline(&self.passwd).len()
             && files.group.len() == with_newline(&self.group).len();
         (!unchanged).then_some(files)
+    }
+
+    /// Writes both files to this directory, and returns their mounts. Blocking.
+    pub(super) fn write(&self, dir: &Path) -> Result<[ReadOnlyMount; 2], RuntimeError> {
+        let write = |name, target, text: &str| {
+            let source = dir.join(name);
+            fs::write(&source, text)
+                .and_then(|()| fs::set_permissions(&source, Permissions::from_mode(0o644)))
+                .map_err(|error| io_error(&source, error))?;
+            Ok::<_, RuntimeError>(ReadOnlyMount { source, target })
+        };
+        Ok([
+            write("passwd", "/etc/passwd", &self.passwd)?,
+            write("group", "/etc/group", &self.group)?,
+        ])
     }
 }
 

@@ -5,9 +5,6 @@ use std::time::Duration;
 
 use model::{ClusterId, NodeId};
 
-/// The job directory inside the container, which is also the working directory.
-pub(super) const JOB_DIR: &str = "/mnt/go-docker";
-
 /// The network that the agent creates, used unless the configuration names another one.
 pub(super) const DEFAULT_NETWORK: &str = "godocker";
 
@@ -34,8 +31,8 @@ pub struct DockerConfig {
     pub pulled_images: PathBuf,
     /// Image garbage collection thresholds.
     pub image_gc: ImageGc,
-    /// Directory of the container init and its files.
-    pub init: PathBuf,
+    /// Directory of the shims, see [`crate::shim::Shims`].
+    pub shims: PathBuf,
     /// Maximum number of processes and threads of a job.
     pub pids_max: u32,
     /// Maximum number of concurrent pulls.
@@ -97,8 +94,8 @@ impl DockerConfig {
                 high_percent: 85,
                 low_percent: 80,
             },
-            init: PathBuf::from("/var/lib/godocker/init"),
-            pids_max: 4096,
+            shims: PathBuf::from("/var/lib/godocker/shims"),
+            pids_max: crate::container::PIDS_MAX,
             pulls_max: 8,
             timeouts: Timeouts::default(),
         }

@@ -4,7 +4,7 @@
 //! Nothing in a job's spec can relax the sandbox; the security settings are constants.
 
 use std::collections::HashMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use agent_core::attempt_dir::{self, AttemptDir};
 use bollard::models::{
@@ -14,14 +14,15 @@ use bollard::models::{
 use model::account::UnixIds;
 use model::assignment::Assignment;
 use model::policy::Network;
-use model::spec::{JobSpec, Program};
 use model::{AttemptId, ClusterId, FencingToken, MilliCpus};
 
-use super::config::{DockerConfig, JOB_DIR};
-use super::init::{self, InitMount};
+use super::config::DockerConfig;
 use super::ports;
 use super::responses::Image;
+use crate::container::{JOB_DIR, LABEL_DIRECTORY, ROOT_CAPABILITIES};
+use crate::container::{cluster_prefix, command, runs_as};
 use crate::environment;
+use crate::shim::container::{MOUNT_POINT, entrypoint};
 
 /// Label with the cluster's id.
 pub(super) const LABEL_CLUSTER: &str = "godocker.cluster";
@@ -31,34 +32,8 @@ pub(super) const LABEL_NODE: &str = "godocker.node";
 pub(super) const LABEL_ATTEMPT: &str = "godocker.attempt";
 /// Label with the fencing token of the assignment.
 pub(super) const LABEL_FENCING_TOKEN: &str = "godocker.fencing-token";
-/// Label with a path in the data directory of the agent that created the container.
-const LABEL_DIRECTORY: &str = "godocker.directory";
 /// Label with the job's owner.
 pub(super) const LABEL_OWNER: &str = "godocker.owner";
-/// Capabilities of root in a container: what package managers and services need to change owners
-/// of files and processes inside it. None for devices, network administration, tracing or other
-/// containers.
-const ROOT_CAPABILITIES: [&str; 8] = [
-    "CHOWN",
-    "DAC_OVERRIDE",
-    "FOWNER",
-    "FSETID",
-    "KILL",
-    "SETGID",
-    "SETUID",
-    "NET_BIND_SERVICE",
-];
-/// Path of the script in the container.
-const SCRIPT: &str = "/mnt/go-docker/cmd.sh";
-
-/// The first eight hex digits of the cluster's id.
-pub(super) fn cluster_prefix(cluster: ClusterId) -> String {
-    cluster.0[..4]
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
-}
-
 /// The container's name.
 pub(super) fn name(cluster: ClusterId, attempt: AttemptId) -> String {
     let attempt = attempt_dir::name(attempt);
@@ -83,7 +58,7 @@ pub(super) fn own_labels(config: &DockerConfig) -> Vec<String> {
 /// The label of all containers created by an agent with this data directory, including those of an
 /// earlier node.
 pub(super) fn node_label(config: &DockerConfig) -> String {
-    format!("{LABEL_DIRECTORY}={}", config.init.display())
+    format!("{LABEL_DIRECTORY}={}", config.shims.display())
 }
 
 /// Reads the attempt and its fencing token from labels; `None` for another cluster, and if the
@@ -115,8 +90,23 @@ pub(super) struct HostLimits<'a> {
 pub(super) struct HostContext<'a> {
     pub(super) limits: HostLimits<'a>,
     pub(super) image: &'a Image,
-    /// Bind mounts for the container init.
-    pub(super) init_mounts: &'a [InitMount],
+    /// The shim's directory and the account files.
+    pub(super) mounts: &'a [ReadOnlyMount],
+}
+
+/// A read-only bind mount of a file or directory that the agent provides.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct ReadOnlyMount {
+    pub(super) source: PathBuf,
+    pub(super) target: &'static str,
+}
+
+impl ReadOnlyMount {
+    /// The mount of a directory with the executable of the shim.
+    pub(super) fn of_shim(source: PathBuf) -> ReadOnlyMount {
+        let target = MOUNT_POINT;
+        ReadOnlyMount { source, target }
+    }
 }
 
 /// The body of the request that creates the container.
@@ -126,7 +116,7 @@ pub(super) fn create_body(
     assignment: &Assignment,
     attempt_dir: &AttemptDir,
 ) -> ContainerCreateBody {
-    let UnixIds { uid, gid, .. } = runs_as(config, assignment);
+    let UnixIds { uid, gid, .. } = runs_as(assignment, config.default_ids);
     let HostContext { image, .. } = context;
     let vars = environment::variables(assignment, JOB_DIR, &image.env);
     let env = vars.iter().map(|(name, value)| format!("{name}={value}"));
@@ -134,8 +124,9 @@ pub(super) fn create_body(
     ContainerCreateBody {
         // By id, because the name may meanwhile refer to another image.
         image: Some(image.id.clone()),
-        entrypoint: Some(init::entrypoint(&assignment.spec)),
-        cmd: Some(command(&assignment.spec, image)),
+        entrypoint: Some(entrypoint(shim::MODE_INIT)),
+        // Only for `docker ps`: the shim receives the program in its launch message.
+        cmd: Some(command(&assignment.spec, &image.entrypoint, &image.cmd)),
         user: Some(format!("{uid}:{gid}")),
         hostname: (!shares_hostname).then(|| attempt_dir.name()),
         working_dir: Some(JOB_DIR.into()),
@@ -145,35 +136,6 @@ pub(super) fn create_body(
         healthcheck: Some(no_health_check()),
         host_config: Some(host_config(config, context, assignment, attempt_dir)),
         ..ContainerCreateBody::default()
-    }
-}
-
-/// The user of the container's processes: the owner's account, or root where that is allowed.
-pub(super) fn runs_as(config: &DockerConfig, assignment: &Assignment) -> UnixIds {
-    if assignment.spec.run_as_root {
-        return UnixIds::default();
-    }
-    assignment.runs_as(config.default_ids)
-}
-
-/// The program and its arguments; empty if neither the job nor the image has any. A script replaces
-/// the image's entrypoint. An argument vector is appended to it, as by `docker run IMAGE ARGS`.
-pub(super) fn command(spec: &JobSpec, image: &Image) -> Vec<String> {
-    match &spec.program {
-        Program::Script { text, args } => {
-            let interpreter = (!text.starts_with("#!")).then(|| "/bin/sh".to_owned());
-            let script = interpreter.into_iter().chain([SCRIPT.to_owned()]);
-            script.chain(args.iter().cloned()).collect()
-        }
-        Program::Exec(argv) => {
-            let custom_entrypoint = spec.entrypoint.as_ref();
-            let args = match (argv.is_empty(), custom_entrypoint) {
-                (true, None) => &image.cmd,
-                (true, Some(_)) | (false, _) => argv,
-            };
-            let entrypoint = custom_entrypoint.unwrap_or(&image.entrypoint);
-            entrypoint.iter().chain(args).cloned().collect()
-        }
     }
 }
 
@@ -199,7 +161,7 @@ pub(super) fn labels_without_attempt(config: &DockerConfig) -> HashMap<String, S
         (LABEL_ATTEMPT.into(), String::new()),
         (LABEL_FENCING_TOKEN.into(), String::new()),
         (LABEL_OWNER.into(), String::new()),
-        (LABEL_DIRECTORY.into(), config.init.display().to_string()),
+        (LABEL_DIRECTORY.into(), config.shims.display().to_string()),
     ])
 }
 
@@ -216,13 +178,13 @@ fn host_config(
     config: &DockerConfig,
     HostContext {
         limits: machine,
-        init_mounts: binds,
+        mounts: binds,
         ..
     }: HostContext<'_>,
     assignment: &Assignment,
     attempt_dir: &AttemptDir,
 ) -> HostConfig {
-    let (spec, ids) = (&assignment.spec, runs_as(config, assignment));
+    let (spec, ids) = (&assignment.spec, runs_as(assignment, config.default_ids));
     let network = network(config, assignment);
     let groups: Vec<String> = ids.groups.iter().map(u32::to_string).collect();
     let resources = spec.resources;
@@ -294,7 +256,7 @@ fn shares_hostname(network: &str) -> bool {
     network == HOST_NETWORK || network.starts_with("container:")
 }
 
-/// Disables the engine's log: the container init writes the output to the job's files.
+/// Disables the engine's log: the shim writes the output to the job's files.
 pub(super) fn no_log() -> HostConfigLogConfig {
     HostConfigLogConfig {
         typ: Some("none".into()),
@@ -313,17 +275,16 @@ pub(super) fn mount(source: String, target: &str, read_only: bool) -> Mount {
     }
 }
 
-impl From<&InitMount> for Mount {
-    fn from(init_mount: &InitMount) -> Mount {
-        let source = init_mount.source.to_string_lossy().into_owned();
-        mount(source, init_mount.target, init_mount.read_only)
+impl From<&ReadOnlyMount> for Mount {
+    fn from(ReadOnlyMount { source, target }: &ReadOnlyMount) -> Mount {
+        mount(source.to_string_lossy().into_owned(), target, true)
     }
 }
 
-/// The bind mounts of the job directory, the volumes and the container init.
+/// The bind mounts of the job directory, the volumes and the agent's files.
 fn mounts(
     config: &DockerConfig,
-    binds: &[InitMount],
+    binds: &[ReadOnlyMount],
     assignment: &Assignment,
     attempt_dir: &AttemptDir,
 ) -> Vec<Mount> {

@@ -31,12 +31,11 @@ const CLIENT_TIMEOUT_SECONDS: u64 = 24 * 3600;
 
 /// Bit of a symbolic link in the engine's file modes, those of Go.
 const MODE_LINK: u32 = 1 << 27;
-/// Docker's user name for credentials whose password is an identity token.
-const IDENTITY_TOKEN: &str = "<token>";
 /// Docker Hub's server address in credentials.
 const DOCKER_HUB: &str = "https://index.docker.io/v1/";
 
 /// A connection to one engine.
+#[derive(Clone)]
 pub(super) struct Engine {
     docker: Docker,
     timeouts: Timeouts,
@@ -148,14 +147,15 @@ impl Engine {
         Ok(containers.collect())
     }
 
-    pub(super) async fn create(&self, name: &str, body: ContainerCreateBody) -> ApiResult<()> {
+    /// Creates a container, and returns its id.
+    pub(super) async fn create(&self, name: &str, body: ContainerCreateBody) -> ApiResult<String> {
         let options = query::CreateContainerOptionsBuilder::new()
             .name(name)
             .build();
         let request = self.docker.create_container(Some(options), body);
         with_timeout("create", self.timeouts.create, request)
             .await
-            .map(|_| ())
+            .map(|response| response.id)
     }
 
     pub(super) async fn start(&self, name: &str) -> ApiResult<()> {
@@ -171,10 +171,10 @@ impl Engine {
         with_timeout("kill", self.timeouts.call, request).await
     }
 
-    /// Removes the container and its anonymous volumes. A running one is only removed with `force`.
-    pub(super) async fn remove(&self, name: &str, force: bool) -> ApiResult<()> {
+    /// Removes the container and its anonymous volumes, even if it is running.
+    pub(super) async fn remove(&self, name: &str) -> ApiResult<()> {
         let options = query::RemoveContainerOptionsBuilder::new()
-            .force(force)
+            .force(true)
             .v(true)
             .build();
         let request = self.docker.remove_container(name, Some(options));
@@ -188,7 +188,7 @@ impl Engine {
             .build();
         let mut responses = Box::pin(self.docker.wait_container(name, Some(options)));
         match timeout(at_most, responses.next()).await {
-            // Exit codes other than 0 are reported as an error; callers inspect the container.
+            // Exit codes other than 0 are reported as an error.
             Err(_) | Ok(None | Some(Ok(_) | Err(Error::DockerContainerWaitError { .. }))) => Ok(()),
             Ok(Some(Err(error))) => Err(api_error("wait", &error).into_runtime_error("wait")),
         }
@@ -202,6 +202,16 @@ impl Engine {
             Err(ApiError::Status { status: 404, .. }) => Ok(None),
             Err(error) => Err(error.into_runtime_error("inspect image")),
         }
+    }
+
+    /// Gives an image another reference, which must have a tag.
+    pub(super) async fn tag_image(&self, name: &str, new: &str) -> Result<(), RuntimeError> {
+        let (repo, tag) = new.rsplit_once(':').unwrap_or((new, ""));
+        let options = query::TagImageOptionsBuilder::new().repo(repo).tag(tag);
+        let tagged = self.docker.tag_image(name, Some(options.build()));
+        with_timeout("tag image", self.timeouts.create, tagged)
+            .await
+            .map_err(|error| error.into_runtime_error("tag image"))
     }
 
     /// Removes a reference, and the image with its last reference. Returns `false` if a container
@@ -389,9 +399,7 @@ fn api_error(call: &'static str, error: &Error) -> ApiError {
 
 /// Converts registry credentials to the engine's format.
 fn docker_credentials(credentials: &RegistryCredentials) -> DockerCredentials {
-    let secret = String::from_utf8_lossy(&credentials.password.0).into_owned();
-    let secret = secret.trim_end_matches(['\n', '\r']).to_owned();
-    let is_token = credentials.login == IDENTITY_TOKEN;
+    let (secret, is_token) = (credentials.secret(), credentials.is_identity_token());
     let server = match credentials.host.as_str() {
         "docker.io" => DOCKER_HUB.into(),
         host => host.to_owned(),

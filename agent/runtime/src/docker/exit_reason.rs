@@ -12,7 +12,7 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 
 use super::engine::ApiError;
-use super::init;
+use crate::shim::container::executable;
 
 /// How long after its start an engine may still be killing the containers it found.
 const KILL_AFTER_START_MS: u64 = 30_000;
@@ -32,7 +32,7 @@ const JOB_ERRORS: [&str; 6] = [
 /// Timeout for connecting to the engine's socket.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The exit of a container, as the engine reports it.
+/// The exit of a container.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ContainerExit {
     /// Start time.
@@ -48,8 +48,7 @@ pub(super) struct ContainerExit {
 /// True if the restart of an engine that started at `engine_start` ended this container.
 ///
 /// Without live-restore an engine kills the containers that it finds when it starts, and stops its
-/// own on a clean shutdown: with SIGTERM (143), then SIGKILL (137). After a reboot every engine
-/// marks containers that it cannot find as exited with 255. If a job handles SIGTERM and
+/// own on a clean shutdown: with SIGTERM (143), then SIGKILL (137). If a job handles SIGTERM and
 /// exits with its own code, that code counts.
 pub(super) fn killed_by_daemon(container: &ContainerExit, engine_start: Timestamp) -> bool {
     if container.started >= engine_start || !maybe_daemon_kill(container) {
@@ -59,11 +58,7 @@ pub(super) fn killed_by_daemon(container: &ContainerExit, engine_start: Timestam
         && container.ended.0 - engine_start.0 <= KILL_AFTER_START_MS;
     let killed_before = container.ended < engine_start
         && engine_start.0 - container.ended.0 <= KILL_BEFORE_START_MS;
-    match container.exit.code {
-        Some(255) => killed_after,
-        Some(137 | 143) => !container.live_restore && (killed_after || killed_before),
-        Some(_) | None => false,
-    }
+    !container.live_restore && (killed_after || killed_before)
 }
 
 /// True if the shutdown before the boot at `boot` ended this container, however long the host was
@@ -74,7 +69,7 @@ pub(super) fn killed_by_shutdown(container: &ContainerExit, boot: Timestamp) -> 
 
 /// True if the engine may have caused this exit, whenever it started.
 pub(super) fn maybe_daemon_kill(container: &ContainerExit) -> bool {
-    matches!(container.exit.code, Some(137 | 143 | 255)) && !container.exit.oom_killed
+    matches!(container.exit.code, Some(137 | 143)) && !container.exit.oom_killed
 }
 
 /// Start time of the engine at this socket: that of the process that listens there. `None` if it
@@ -154,11 +149,11 @@ fn is_job_error(reason: &str) -> bool {
     JOB_ERRORS.iter().any(|error| reason.contains(error))
 }
 
-/// Classifies the engine's error for a start request. The container's first process is our init, so
+/// Classifies the engine's error for a start request. The container's first process is the shim, so
 /// a missing program is not among the causes, but a volume that does not fit the image is.
 pub(super) fn classify_start_error(status: u16, reason: String) -> RuntimeError {
     let container_error = reason.split_once("container process: ");
-    let Some((_, detail)) = container_error.filter(|_| !reason.contains(init::PATH)) else {
+    let Some((_, detail)) = container_error.filter(|_| !reason.contains(&executable())) else {
         // Docker 20.10 answers 400 if the OCI runtime fails.
         return match status {
             400 | 500.. if !is_job_error(&reason) => RuntimeError::Unavailable {
@@ -239,8 +234,6 @@ mod tests {
             let found = is_daemon_kill(ended, code, false, false);
             assert!(found, "{ended} {code}");
         }
-        // Lost in a reboot, whether the engine supports live-restore or not.
-        assert!(is_daemon_kill(1_000_900, 255, false, true));
         // Out of memory.
         assert!(!is_daemon_kill(1_000_500, 137, true, false));
         // Live-restore keeps containers running.
@@ -275,7 +268,7 @@ mod tests {
         let oom_error = "runc create failed: unable to start container process: container init was \
                       OOM-killed (memory limit too low?): unknown";
         let init_error = "runc create failed: unable to start container process: exec: \
-                    \"/.godocker/init\": permission denied: unknown";
+                    \"/.godocker/goshim\": permission denied: unknown";
         let runtime_error = "OCI runtime create failed: unable to retrieve OCI runtime error (open \
                        /run/log.json: no such file or directory): fork/exec /usr/sbin/runc: no \
                        such file or directory: unknown";

@@ -7,8 +7,8 @@ use agent_core::attempt_dir::name;
 use model::{AttemptId, ClusterId};
 
 use super::config::DockerConfig;
-use super::container::cluster_prefix;
 use super::responses::EngineInfo;
+use crate::container::cluster_prefix;
 use crate::systemd;
 use crate::usage::CgroupPaths;
 
@@ -17,7 +17,7 @@ const ENGINE_SLICE: &str = "system.slice";
 
 /// How attempts get their own cgroup, by the engine's cgroup driver.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Groups {
+pub(crate) enum Groups {
     /// Driver `cgroupfs`: a plain cgroup below this one.
     Plain(String),
     /// Driver `systemd` with cgroup v2: a slice with this name prefix.
@@ -38,8 +38,17 @@ impl Groups {
         }
     }
 
+    /// The layout for an engine that uses whichever driver it is told to.
+    pub(crate) fn of_host(cluster: ClusterId) -> Groups {
+        let is_unified = CgroupPaths::named("").is_ok_and(|root| root.unified);
+        match is_unified && systemd::is_booted() {
+            true => Groups::Slice(group_prefix(cluster)),
+            false => Groups::Plain(group_prefix(cluster)),
+        }
+    }
+
     /// The value of `CgroupParent` for the attempt's container.
-    pub(super) fn parent(&self, attempt: AttemptId) -> Option<String> {
+    pub(crate) fn parent(&self, attempt: AttemptId) -> Option<String> {
         match self {
             Groups::Plain(_) => self.path(attempt).map(|path| format!("/{path}")),
             Groups::Slice(_) => self.slice(attempt),
@@ -47,8 +56,17 @@ impl Groups {
         }
     }
 
+    /// The value of `CgroupParent` for containers that belong to no attempt.
+    pub(crate) fn common_parent(&self) -> Option<String> {
+        match self {
+            Groups::Plain(root) => Some(format!("/{root}")),
+            Groups::Slice(_) => Some(systemd::PARENT_SLICE.into()),
+            Groups::Shared => None,
+        }
+    }
+
     /// The attempt's cgroup, relative to the root of every hierarchy.
-    pub(super) fn path(&self, attempt: AttemptId) -> Option<String> {
+    pub(crate) fn path(&self, attempt: AttemptId) -> Option<String> {
         match self {
             Groups::Plain(root) => Some(format!("{root}/{}", name(attempt))),
             Groups::Slice(_) => {
@@ -60,7 +78,7 @@ impl Groups {
     }
 
     /// The attempt's slice. systemd treats each `-` in a slice's name as a level of the tree.
-    pub(super) fn slice(&self, attempt: AttemptId) -> Option<String> {
+    pub(crate) fn slice(&self, attempt: AttemptId) -> Option<String> {
         match self {
             Groups::Slice(prefix) => {
                 let name = name(attempt).replace('-', "_");
@@ -77,7 +95,11 @@ fn group_prefix(cluster: ClusterId) -> String {
 
 /// Finds the cgroup of an attempt's running container without the engine, whatever its driver is.
 /// `container`: the container's id, empty if it is unknown.
-pub fn find_cgroup(cluster: ClusterId, attempt: AttemptId, container: &str) -> Option<CgroupPaths> {
+pub(super) fn find_cgroup(
+    cluster: ClusterId,
+    attempt: AttemptId,
+    container: &str,
+) -> Option<CgroupPaths> {
     let names = possible_cgroups(cluster, attempt, container).into_iter();
     let mut groups = names.filter_map(|name| CgroupPaths::named(&name).ok());
     groups.find(|group| group.processes.is_dir())

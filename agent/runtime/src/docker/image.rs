@@ -12,7 +12,8 @@ use transport::message::RegistryCredentials;
 use super::DockerRuntime;
 use super::engine::ApiError;
 use super::private_images::{AccessCheck, repository};
-use super::pull::{PullRequest, PullResult, pull};
+use super::pull::{PullRequest, PullResult, pull_once, with_retries};
+use super::pull_cached::is_private_pull_of_other;
 use super::pull_error;
 use super::responses::Image;
 
@@ -52,14 +53,19 @@ impl DockerRuntime {
             image: image.clone(),
             reason: reason.into(),
         })?;
-        let reference = parsed.to_string();
+        let reference = self
+            .local_name(&parsed)
+            .map_err(|reason| RuntimeError::Image {
+                image: image.clone(),
+                reason,
+            })?;
         let unavailable = |reason: &str| {
             Err(RuntimeError::Image {
                 image: image.clone(),
                 reason: reason.into(),
             })
         };
-        let local_image = self.engine.image(&reference).await?;
+        let local_image = self.inspect_image(&reference, assignment).await?;
         let previous_id = local_image.as_ref().map(|image| image.id.clone());
         let access = match &local_image {
             Some(local_image) => self.access(local_image, &parsed)?,
@@ -82,10 +88,11 @@ impl DockerRuntime {
             }
         }
         let previous = previous_id.as_deref();
-        let fetched = self.fetch(assignment, &parsed, attempt_ref, previous);
+        let fetched = self.fetch(assignment, &parsed, &reference, attempt_ref, previous);
         if let Err(reason) = fetched.await? {
             return unavailable(&reason);
         }
+        self.image_inspections.clear();
         let Some(local_image) = self.engine.image(&reference).await? else {
             return unavailable("removed from the engine right after it was pulled");
         };
@@ -106,13 +113,32 @@ impl DockerRuntime {
         Ok(local_image)
     }
 
+    /// The image that has this reference on the node.
+    async fn inspect_image(
+        &self,
+        reference: &str,
+        assignment: &Assignment,
+    ) -> Result<Option<Image>, RuntimeError> {
+        let job = assignment.attempt.task.job;
+        if assignment.spec.pull != PullPolicy::Always
+            && let Some(image) = self.image_inspections.get(reference, job)
+        {
+            return Ok(Some(image));
+        }
+        let image = self.engine.image(reference).await?;
+        Ok(image.inspect(|image| self.image_inspections.insert(reference, job, image)))
+    }
+
     fn access(&self, image: &Image, parsed: &Reference) -> Result<ImageAccess, RuntimeError> {
         let names: Vec<String> = image.names.iter().map(|name| normalize(name)).collect();
         let reference = parsed.to_string();
-        match self
-            .private
-            .access_check(&image.id, &names, repository(&reference))?
-        {
+        let requested = repository(&reference);
+        let is_of_other = |name: &String| is_private_pull_of_other(name, requested);
+        let check = match self.private.access_check(&image.id, &names, requested)? {
+            AccessCheck::None if names.iter().any(is_of_other) => AccessCheck::OtherRepository,
+            check => check,
+        };
+        match check {
             AccessCheck::None => Ok(ImageAccess::Public),
             AccessCheck::SameRepository => Ok(ImageAccess::AskRegistry),
             AccessCheck::OtherRepository if TRUSTED_REGISTRIES.contains(&parsed.domain()) => {
@@ -124,15 +150,15 @@ impl DockerRuntime {
 
     /// Pulls the image with the credentials of the job's owner or project, if there are any.
     /// Returns the reason if it is not available. Pulls only the manifest of an image that is here.
-    /// `previous`: the id of the image that has this reference until now.
+    /// `reference`: its name in the engine. `previous`: the id of the image that has it until now.
     async fn fetch(
         &self,
         assignment: &Assignment,
         parsed: &Reference,
+        reference: &str,
         attempt_ref: AttemptRef,
         previous: Option<&str>,
     ) -> Result<Result<(), String>, RuntimeError> {
-        let reference = &parsed.to_string();
         let credentials = match &self.credentials {
             Some(provider) => provider.credentials(attempt_ref).await?,
             None => None,
@@ -158,8 +184,19 @@ impl DockerRuntime {
             registry: parsed.domain(),
         };
         let (engine, timeouts) = (&self.engine, self.config.timeouts);
+        let once = || async {
+            let credentials = credentials.as_ref();
+            match self.image_source(parsed) {
+                Some(source) => {
+                    let pull =
+                        self.pull_cached(source, parsed, reference, attempt_ref, credentials);
+                    Box::pin(pull).await
+                }
+                None => pull_once(engine, timeouts, reference, credentials).await,
+            }
+        };
         let pull = || async {
-            let result = pull(engine, timeouts, reference, credentials.as_ref()).await;
+            let result = with_retries(timeouts.pull, reference, &once).await;
             if !matches!(result, PullResult::Done) {
                 return result;
             }

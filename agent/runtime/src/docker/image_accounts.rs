@@ -1,4 +1,4 @@
-//! Reads `/etc/passwd` and `/etc/group` of images.
+//! Reads `/etc/passwd` and `/etc/group` of images, and checks the mount point of the shim.
 
 use agent_core::runtime_error::RuntimeError;
 use model::AttemptId;
@@ -7,9 +7,11 @@ use model::account::UnixIds;
 use super::DockerRuntime;
 use super::accounts::ImageAccounts;
 use super::responses::Image;
+use crate::shim::container::MOUNT_POINT;
 
 impl DockerRuntime {
     /// The account files to mount in a job's container; `None` if the image's are sufficient.
+    /// Rejects an image that could replace the shim.
     pub(super) async fn accounts(
         &self,
         image: &Image,
@@ -31,7 +33,12 @@ impl DockerRuntime {
         let container = self.create_image_container(image, attempt).await?;
         let passwd = self.engine.file(&container.name, "/etc/passwd").await;
         let group = self.engine.file(&container.name, "/etc/group").await;
+        let is_link = self.engine.is_link(&container.name, MOUNT_POINT).await;
         container.remove().await?;
+        if is_link? == Some(true) {
+            let reason = format!("{MOUNT_POINT} is a link in the image: use an image without it");
+            return Err(RuntimeError::InvalidRequest { reason });
+        }
         Ok(ImageAccounts {
             passwd: passwd?.unwrap_or_default(),
             group: group?.unwrap_or_default(),

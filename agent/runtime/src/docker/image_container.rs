@@ -28,7 +28,7 @@ impl ImageContainer<'_> {
                 reason: format!("container {} was removed meanwhile", self.name),
             });
         }
-        self.runtime.remove_by_name(&self.name).await
+        self.runtime.remove_container(&self.name).await
     }
 }
 
@@ -52,12 +52,12 @@ impl DockerRuntime {
             runtime: self,
             name,
         };
-        self.remove_by_name(&container.name).await?;
+        self.remove_container(&container.name).await?;
         let created = self
             .engine
             .create(&container.name, body(&self.config, image));
         match Box::pin(created).await {
-            Ok(()) => Ok(container),
+            Ok(_) => Ok(container),
             Err(error) => Err(exit_reason::classify_create_error(error)),
         }
     }
@@ -71,7 +71,7 @@ impl DockerRuntime {
 
 /// The name contains the node, because agents may share an engine.
 fn name_prefix(config: &DockerConfig) -> String {
-    let cluster = container::cluster_prefix(config.cluster);
+    let cluster = crate::container::cluster_prefix(config.cluster);
     format!("gd-{cluster}-image-{}-", config.node)
 }
 

@@ -86,8 +86,7 @@ impl PulledImages {
                 self.remove_untagged(engine, &reference).await?
             };
             if is_removed {
-                self.remove(&reference)
-                    .map_err(|source| self.error(source))?;
+                self.remove(&reference)?;
                 removed += 1;
             }
         }
@@ -135,8 +134,12 @@ impl PulledImages {
         self.path(reference).exists()
     }
 
-    fn remove(&self, reference: &str) -> io::Result<()> {
-        fs::remove_file(self.path(reference))
+    /// Removes the record of a reference that the engine no longer has.
+    pub(super) fn remove(&self, reference: &str) -> Result<(), RuntimeError> {
+        match fs::remove_file(self.path(reference)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(self.error(error)),
+            Err(_) | Ok(()) => Ok(()),
+        }
     }
 
     fn path(&self, reference: &str) -> PathBuf {

@@ -1,39 +1,29 @@
-//! Converts the engine's inspection of containers to their status.
+//! What the engine knows about containers.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
 
 use agent_core::attempt_dir::AttemptDir;
-use agent_core::clock;
-use agent_core::container::{ContainerState, ContainerStatus};
 use agent_core::runtime_error::RuntimeError;
 use bollard::models::{
     ContainerInspectResponse, ContainerState as EngineState, ContainerStateStatusEnum,
 };
-use futures_util::{StreamExt, TryStreamExt};
-use model::attempt::{ExitStatus, StartInfo};
+use model::attempt::ExitStatus;
 use model::port::PortBinding;
-use model::{AttemptId, FencingToken, Timestamp};
+use model::{FencingToken, Timestamp};
 
 use super::{DockerRuntime, container, exit_reason, ports, writable_layer};
 use crate::Runtime;
-
-/// Maximum number of concurrent inspections while listing.
-const INSPECTS_MAX: usize = 8;
 
 /// The relevant part of a container's inspection.
 #[derive(Clone, Debug)]
 pub(super) struct ContainerInfo {
     /// Container id.
     pub(super) id: String,
-    /// The attempt in its labels; `None` if the container is not of this cluster.
-    pub(super) attempt: Option<AttemptId>,
     /// The fencing token in its labels; `None` if the container is not of this cluster.
     pub(super) fencing_token: Option<FencingToken>,
-    /// When it was created, by the engine's clock.
-    pub(super) created_at: Timestamp,
-    /// Start time and image; not valid before it has started.
-    pub(super) started: StartInfo,
+    /// When it was last started, by the engine's clock.
+    pub(super) started_at: Timestamp,
     /// Its published ports; empty before it is running.
     pub(super) ports: Vec<PortBinding>,
     /// Files of the engine outside its writable layer; incomplete before it is running.
@@ -54,11 +44,18 @@ pub(super) enum ContainerPhase {
     },
     /// Exited.
     Exited {
-        /// The exit status; without a code if a crash of the engine has lost it.
+        /// The exit status of its first process.
         exit: ExitStatus,
         /// Exit time by the engine's clock.
         at: Timestamp,
     },
+}
+
+impl ContainerInfo {
+    /// True if it is of this cluster, and has this fencing token or an older one.
+    pub(super) fn is_at_most(&self, fencing_token: FencingToken) -> bool {
+        self.fencing_token.is_some_and(|own| own <= fencing_token)
+    }
 }
 
 impl DockerRuntime {
@@ -68,29 +65,16 @@ impl DockerRuntime {
         attempt_dir: &AttemptDir,
     ) -> Result<Option<ContainerInfo>, RuntimeError> {
         let name = self.container_name(attempt_dir);
-        let info = self.inspect_by_name(&name).await?;
-        match info {
-            Some(info) if info.fencing_token == Some(attempt_dir.fencing_token) => {
-                Box::pin(self.recover(attempt_dir, info)).await
-            }
-            other => Ok(other),
-        }
+        self.inspect_container(&name).await
     }
 
-    /// Inspects a container as the engine knows it.
-    pub(super) async fn inspect_by_name(
+    /// Inspects a container by its name or id.
+    pub(super) async fn inspect_container(
         &self,
-        name: &str,
+        container: &str,
     ) -> Result<Option<ContainerInfo>, RuntimeError> {
-        let Some(response) = self.engine.inspect(name).await? else {
-            return Ok(None);
-        };
-        let info = self.container_info(response).await;
-        if let ContainerPhase::Running { .. } = info.phase {
-            let id = info.id.clone();
-            self.local_state().running.insert(name.into(), id);
-        }
-        Ok(Some(info))
+        let response = self.engine.inspect(container).await?;
+        Ok(response.map(|response| self.container_info(response)))
     }
 
     /// Inspects the attempt's container; fails if the fencing token differs.
@@ -106,6 +90,10 @@ impl DockerRuntime {
     /// First process of a running container, in the engine's pid namespace; `None` if the container
     /// is not running.
     pub(super) async fn pid(&self, attempt_dir: &AttemptDir) -> Result<Option<u32>, RuntimeError> {
+        let status = self.launched(attempt_dir)?;
+        if !status.is_some_and(|status| status.state.is_alive()) {
+            return Ok(None);
+        }
         Ok(match self.must_find(attempt_dir).await?.phase {
             ContainerPhase::Running { pid } => Some(pid),
             ContainerPhase::Created | ContainerPhase::Exited { .. } => None,
@@ -129,40 +117,6 @@ impl DockerRuntime {
         Ok(found.engine_files.into_iter().chain(layer).collect())
     }
 
-    /// Status of one attempt; `None` if the container has another fencing token.
-    pub(super) async fn status(
-        &self,
-        attempt_dir: &AttemptDir,
-    ) -> Result<Option<ContainerStatus>, RuntimeError> {
-        match self.find(attempt_dir).await? {
-            Some(info) if info.fencing_token == Some(attempt_dir.fencing_token) => {
-                let name = self.container_name(attempt_dir);
-                self.classify(&name, info).await
-            }
-            Some(_) | None => Ok(None),
-        }
-    }
-
-    /// Status of every container of this node and cluster.
-    pub(super) async fn list_statuses(&self) -> Result<Vec<ContainerStatus>, RuntimeError> {
-        let containers = self
-            .engine
-            .list_by_label(container::own_labels(&self.config))
-            .await?;
-        let inspections = futures_util::stream::iter(containers).map(|(name, _)| async move {
-            let Some(response) = self.engine.inspect(&name).await? else {
-                return Ok(None);
-            };
-            self.classify(&name, self.container_info(response).await)
-                .await
-        });
-        inspections
-            .buffered(INSPECTS_MAX)
-            .try_filter_map(|status| async { Ok(status) })
-            .try_collect()
-            .await
-    }
-
     /// Force-removes the containers of earlier nodes that used this data directory, and the image
     /// containers of interrupted calls.
     pub(super) async fn remove_stale_containers(&self) -> Result<Vec<String>, RuntimeError> {
@@ -172,15 +126,16 @@ impl DockerRuntime {
             let labels: Vec<String> = labels.iter().map(|(k, v)| format!("{k}={v}")).collect();
             own_labels.iter().all(|label| labels.contains(label))
         };
-        let mut removed = Vec::new();
+        let mut removed = self.warm.sandboxes.kill_orphaned().await?;
         for (name, labels) in self.engine.list_by_label(data_dir_labels).await? {
             let is_stale = if is_own(&labels) {
+                Box::pin(self.warm.remove_if_stale(&name)).await;
                 self.is_unused_image_container(&name)
             } else {
                 container::is_named_by_agent(&name, &labels)
             };
             if is_stale {
-                match self.remove_by_name(&name).await {
+                match self.remove_container(&name).await {
                     Ok(()) => removed.push(name),
                     Err(error) => tracing::warn!(name, %error, "cannot remove stale container"),
                 }
@@ -189,77 +144,7 @@ impl DockerRuntime {
         Ok(removed)
     }
 
-    async fn classify(
-        &self,
-        name: &str,
-        info: ContainerInfo,
-    ) -> Result<Option<ContainerStatus>, RuntimeError> {
-        let Some((attempt, fencing_token)) = info.attempt.zip(info.fencing_token) else {
-            return Ok(None);
-        };
-        let state = match info.phase {
-            ContainerPhase::Created => ContainerState::Created,
-            ContainerPhase::Running { .. } => ContainerState::Running(info.started),
-            ContainerPhase::Exited { exit, at } => {
-                let killed_by_engine = self.is_daemon_kill(name, &info.started, exit, at).await?;
-                ContainerState::Exited {
-                    start_info: info.started,
-                    exit,
-                    killed_by_engine,
-                }
-            }
-        };
-        Ok(Some(ContainerStatus {
-            attempt,
-            fencing_token,
-            state,
-        }))
-    }
-
-    /// True if a restart of the engine or the host killed the container. Fails if the engine must
-    /// be asked and does not answer.
-    async fn is_daemon_kill(
-        &self,
-        name: &str,
-        started: &StartInfo,
-        exit: ExitStatus,
-        at: Timestamp,
-    ) -> Result<bool, RuntimeError> {
-        if self.local_state().signalled.contains(name) {
-            return Ok(false);
-        }
-        if exit.code.is_none() {
-            return Ok(true);
-        }
-        let container_exit = exit_reason::ContainerExit {
-            started: started.at,
-            ended: at,
-            exit,
-            live_restore: false,
-        };
-        if !exit_reason::maybe_daemon_kill(&container_exit) {
-            return Ok(false);
-        }
-        let boot = Timestamp(clock::now().0.saturating_sub(clock::boottime().0));
-        if exit_reason::killed_by_shutdown(&container_exit, boot) {
-            return Ok(true);
-        }
-        let daemon_start = exit_reason::daemon_start_time(&self.config.socket).await?;
-        let Some(daemon_start) =
-            daemon_start.filter(|start| exit_reason::killed_by_daemon(&container_exit, *start))
-        else {
-            return Ok(false);
-        };
-        // The configuration may have changed when the engine restarted.
-        let live_restore = self.info.live_restore && self.engine.info().await?.live_restore;
-        let container_exit = exit_reason::ContainerExit {
-            live_restore,
-            ..container_exit
-        };
-        Ok(exit_reason::killed_by_daemon(&container_exit, daemon_start))
-    }
-
-    async fn container_info(&self, response: ContainerInspectResponse) -> ContainerInfo {
+    fn container_info(&self, response: ContainerInspectResponse) -> ContainerInfo {
         let engine_files = engine_files(&response);
         let labels = response
             .config
@@ -271,28 +156,13 @@ impl DockerRuntime {
         let port_map = response.network_settings.and_then(|network| network.ports);
         let ports = ports::published(&port_map.unwrap_or_default());
         let state = response.state.unwrap_or_default();
-        let id = response.id.unwrap_or_default();
-        let attempt = identity.map(|(attempt, _)| attempt);
-        let mut phase = phase(&state);
-        if let (ContainerPhase::Exited { exit, .. }, Some(attempt)) = (&mut phase, attempt)
-            && !exit.oom_killed
-        {
-            exit.oom_killed = self.stats.oom_killed(attempt).await;
-        }
-        let started = StartInfo {
-            at: parse_timestamp(state.started_at.as_deref()),
-            container: id.clone(),
-            image_digest: response.image.unwrap_or_default(),
-        };
         ContainerInfo {
-            id,
-            attempt,
+            id: response.id.unwrap_or_default(),
             fencing_token: identity.map(|(_, fencing_token)| fencing_token),
-            created_at: parse_timestamp(response.created.as_deref()),
-            started,
+            started_at: parse_timestamp(state.started_at.as_deref()),
             ports,
             engine_files,
-            phase,
+            phase: phase(&state),
         }
     }
 }

@@ -12,8 +12,8 @@ use model::AttemptId;
 use model::assignment::Assignment;
 
 use super::DockerRuntime;
-use super::config::JOB_DIR;
 use super::responses::Image;
+use crate::container::JOB_DIR;
 use crate::nesting::check_nesting;
 
 /// Maximum number of paths to look up in an image.

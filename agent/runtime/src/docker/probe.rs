@@ -2,8 +2,8 @@
 //!
 //! An engine may answer every query but start no container (containerd stopped, disk full, runtime
 //! missing), so only a complete run shows that it works. The image is empty and created locally, so
-//! that nothing is pulled. The only process is the container init of jobs, which exits at once
-//! because it finds no output files.
+//! that nothing is pulled. The only process is the shim, which exits at once without
+//! arguments.
 
 use std::future::Future;
 use std::time::Duration;
@@ -14,12 +14,15 @@ use model::{ClusterId, NodeId};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::config::DockerConfig;
+use super::container::ReadOnlyMount;
 use super::engine::ApiError;
-use super::init::{self, Init};
 use super::{DockerRuntime, container};
+use crate::shim::container::executable;
 
 /// The empty image.
 const IMAGE: &str = "godocker/probe:1";
+/// Subdirectory of the shims that the container mounts.
+const MOUNT_SOURCE: &str = "probe";
 /// Memory limit in bytes: more than the smallest that the engine allows.
 const MEMORY: i64 = 32 << 20;
 /// Poll interval while the container is running.
@@ -41,8 +44,9 @@ impl DockerRuntime {
             deadline: Instant::now() + limit,
             seconds: limit.as_secs(),
         };
-        self.init.install()?;
-        budget.run("remove", self.remove_by_name(&name)).await?;
+        let mount = ReadOnlyMount::of_shim(self.shims.path().join(MOUNT_SOURCE));
+        self.shims.create_mount_source(&mount.source)?;
+        budget.run("remove", self.remove_container(&name)).await?;
         let known = engine.image(IMAGE);
         if budget.run("inspect image", known).await?.is_none() {
             let created = engine.import_empty(IMAGE);
@@ -51,12 +55,12 @@ impl DockerRuntime {
         budget
             .run("create network", self.ensure_network(&config.network))
             .await?;
-        let created = engine.create(&name, body(config, &self.init));
+        let created = engine.create(&name, body(config, &mount));
         Box::pin(budget.run("create", with_call("create", created))).await?;
         let started = engine.start(&name);
         budget.run("start", with_call("start", started)).await?;
         budget.run("wait", self.wait_exited(&name)).await?;
-        budget.run("remove", self.remove_by_name(&name)).await
+        budget.run("remove", self.remove_container(&name)).await
     }
 
     /// Waits until the container has exited. The engine then removes it by itself.
@@ -102,20 +106,23 @@ async fn with_call<T>(
 
 /// The name contains the node, because agents may share an engine.
 fn name(cluster: ClusterId, node: NodeId) -> String {
-    format!("gd-{}-probe-{node}", container::cluster_prefix(cluster))
+    format!(
+        "gd-{}-probe-{node}",
+        crate::container::cluster_prefix(cluster)
+    )
 }
 
-fn body(config: &DockerConfig, init: &Init) -> ContainerCreateBody {
+fn body(config: &DockerConfig, mount: &ReadOnlyMount) -> ContainerCreateBody {
     ContainerCreateBody {
         image: Some(IMAGE.into()),
-        entrypoint: Some(vec![init::PATH.into()]),
+        entrypoint: Some(vec![executable()]),
         // Somebody may have pulled another image under this name.
         healthcheck: Some(container::no_health_check()),
         labels: Some(container::labels_without_attempt(config)),
         host_config: Some(HostConfig {
             auto_remove: Some(true),
             memory: Some(MEMORY),
-            mounts: Some(vec![(&init.program()).into()]),
+            mounts: Some(vec![mount.into()]),
             network_mode: Some(config.network.clone()),
             cap_drop: Some(vec!["ALL".into()]),
             security_opt: Some(vec!["no-new-privileges".into()]),

@@ -4,6 +4,7 @@
 //! A pull is cancelled when the last attempt that waits for it is.
 
 use std::collections::{BTreeMap, HashMap};
+use std::fmt;
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -192,78 +193,93 @@ impl LayerProgress {
     }
 }
 
-/// Pulls an image, with retries.
-pub(super) async fn pull(
-    engine: &Engine,
-    timeouts: Timeouts,
-    reference: &str,
-    credentials: Option<&RegistryCredentials>,
-) -> PullResult {
-    let limit = timeouts.pull;
-    match timeout(limit, try_to_pull(engine, timeouts, reference, credentials)).await {
-        Ok(pulled) => pulled,
-        Err(_) => PullResult::Unavailable(format!("pull timed out after {} s", limit.as_secs())),
+/// Why one try to pull an image has failed.
+pub(super) struct PullFailure {
+    kind: PullErrorKind,
+    /// For users.
+    message: String,
+}
+
+impl PullFailure {
+    pub(super) fn new(kind: PullErrorKind, message: &dyn fmt::Display) -> PullFailure {
+        let message = message.to_string();
+        PullFailure { kind, message }
+    }
+
+    fn of_engine(reference: &str, error: ApiError) -> PullFailure {
+        match error {
+            ApiError::Transport(error) => PullFailure::new(PullErrorKind::Node, &error),
+            ApiError::Status { status, reason } => match pull_error::classify(reference, &reason) {
+                (PullErrorKind::Transient, message) if status < 500 => {
+                    PullFailure::new(PullErrorKind::Permanent, &message)
+                }
+                (kind, message) => PullFailure::new(kind, &message),
+            },
+        }
     }
 }
 
-async fn try_to_pull(
-    engine: &Engine,
-    timeouts: Timeouts,
+/// Pulls an image with `once`, and retries transient failures, at most for `limit` in total.
+pub(super) async fn with_retries<F: Future<Output = Result<(), PullFailure>>>(
+    limit: Duration,
     reference: &str,
-    credentials: Option<&RegistryCredentials>,
+    once: impl Fn() -> F,
 ) -> PullResult {
-    let mut attempt_no = 1;
-    loop {
-        let reason = match pull_once(engine, timeouts, reference, credentials).await {
-            Ok(()) => return PullResult::Done,
-            Err(ApiError::Transport(error)) => {
-                return PullResult::EngineError(error.to_string());
-            }
-            Err(ApiError::Status { status, reason }) => {
-                let (kind, message) = pull_error::classify(reference, &reason);
-                match kind {
-                    PullErrorKind::Node => return PullResult::EngineError(message.into()),
-                    PullErrorKind::Transient if status >= 500 => message.to_owned(),
-                    PullErrorKind::Transient | PullErrorKind::Permanent => {
-                        return PullResult::Unavailable(message.into());
-                    }
+    let tries = async {
+        let mut attempt_no = 1;
+        loop {
+            let Err(PullFailure { kind, message }) = once().await else {
+                return PullResult::Done;
+            };
+            match kind {
+                PullErrorKind::Node => return PullResult::EngineError(message),
+                PullErrorKind::Transient if attempt_no < PULL_TRIES => {}
+                PullErrorKind::Transient | PullErrorKind::Permanent => {
+                    return PullResult::Unavailable(message);
                 }
             }
-        };
-        if attempt_no == PULL_TRIES {
-            return PullResult::Unavailable(reason);
+            tracing::info!(
+                reference,
+                reason = message,
+                attempt_no,
+                "pull failed, retrying"
+            );
+            sleep(RETRY_BACKOFF.delay(attempt_no)).await;
+            attempt_no += 1;
         }
-        tracing::info!(reference, reason, attempt_no, "pull failed, retrying");
-        sleep(RETRY_BACKOFF.delay(attempt_no)).await;
-        attempt_no += 1;
-    }
+    };
+    timeout(limit, tries).await.unwrap_or_else(|_| {
+        PullResult::Unavailable(format!("pull timed out after {} s", limit.as_secs()))
+    })
 }
 
 /// Pulls once; fails if the registry sends no data for too long.
-async fn pull_once(
+pub(super) async fn pull_once(
     engine: &Engine,
     timeouts: Timeouts,
     reference: &str,
     credentials: Option<&RegistryCredentials>,
-) -> Result<(), ApiError> {
+) -> Result<(), PullFailure> {
     let limit = timeouts.pull_progress;
     let mut stream = std::pin::pin!(engine.pull(reference, credentials));
     let mut layers = LayerProgress::default();
-    loop {
+    let error = loop {
         match timeout(limit, futures_util::StreamExt::next(&mut stream)).await {
             Ok(None) => return Ok(()),
-            Ok(Some(step)) => layers.record(step?),
+            Ok(Some(Ok(step))) => layers.record(step),
+            Ok(Some(Err(error))) => break error,
             Err(_) if layers.wait_for_others() => {}
             Err(_) => {
                 let seconds = limit.as_secs();
                 let reason = format!("registry sent no data for {seconds} s");
-                return Err(ApiError::Status {
+                break ApiError::Status {
                     status: 504,
                     reason,
-                });
+                };
             }
         }
-    }
+    };
+    Err(PullFailure::of_engine(reference, error))
 }
 
 #[cfg(test)]

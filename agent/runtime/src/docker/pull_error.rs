@@ -20,10 +20,11 @@ const DENIED: &str = "access denied: the repository does not exist, or requires 
 const NOT_FOUND: &str = "not found in the registry: check the name and the tag";
 const INVALID_RESPONSE: &str = "invalid response from the registry";
 const TIMED_OUT: &str = "the registry sent no data in time";
+const CORRUPTED: &str = "a layer or manifest does not match its digest";
 const OTHER: &str = "the pull failed: an administrator can find the cause in the node's log";
 
 /// Part of the engine's error, its kind, and the message for users. The first match applies.
-const ERRORS: [(&str, PullErrorKind, &str); 20] = [
+const ERRORS: [(&str, PullErrorKind, &str); 22] = [
     (" response body: ", Transient, INVALID_RESPONSE),
     (": malformed ", Transient, INVALID_RESPONSE),
     ("unexpected HTTP status", Transient, INVALID_RESPONSE),
@@ -35,6 +36,8 @@ const ERRORS: [(&str, PullErrorKind, &str); 20] = [
     ("manifest unknown", Permanent, NOT_FOUND),
     ("not found", Permanent, NOT_FOUND),
     ("invalid reference", Permanent, "invalid image reference"),
+    ("verification failed", Transient, CORRUPTED),
+    ("unexpected commit digest", Transient, CORRUPTED),
     ("toomanyrequests", Transient, "registry rate limit reached"),
     ("x509: ", Transient, "untrusted registry certificate"),
     ("no such host", Transient, "registry host not found"),

@@ -4,6 +4,8 @@ use agent_core::runtime_error::RuntimeError;
 use bollard::models::ImageInspect;
 use model::{Bytes, MilliCpus};
 
+use crate::shim::container::MOUNT_POINT;
+
 /// Maximum size of an image's configuration, as JSON. The engine repeats the labels in every list
 /// of containers.
 const CONFIG_BYTES_MAX: usize = 256 << 10;
@@ -80,6 +82,12 @@ impl Image {
             )
         } else if volumes > VOLUMES_MAX {
             format!("the image declares {volumes} volumes, at most {VOLUMES_MAX} are allowed")
+        } else if self
+            .volumes
+            .iter()
+            .any(|path| path.contains(&MOUNT_POINT[1..]))
+        {
+            format!("the image declares a volume in {MOUNT_POINT}, which is reserved")
         } else {
             return Ok(());
         };

@@ -4,7 +4,7 @@
 //! totals after the container has exited, until the attempt is removed. If the engine does not
 //! support that, the container's cgroup is read while it is running, and the last sample is kept.
 //!
-//! An engine can miss an OOM kill if the container exits right after it. With cgroup v2 the
+//! The shim records OOM kills, unless it is the victim. An engine can miss that. With cgroup v2 the
 //! attempt's cgroup counts the kills. With v1 only the container's does, which is deleted with the
 //! container, so it is watched.
 
@@ -32,7 +32,7 @@ const REMOVE_TRIES: usize = 10;
 const REMOVE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Reads and caches the usage of this node's attempts.
-pub(super) struct StatsReader {
+pub(crate) struct StatsReader {
     groups: Groups,
     samples: UsageSamples,
     watchers: Mutex<HashMap<AttemptId, Arc<OomWatcher>>>,
@@ -40,7 +40,7 @@ pub(super) struct StatsReader {
 
 impl StatsReader {
     /// Creates a reader for attempts with this cgroup layout.
-    pub(super) fn new(groups: Groups) -> StatsReader {
+    pub(crate) fn new(groups: Groups) -> StatsReader {
         StatsReader {
             groups,
             samples: UsageSamples::default(),
@@ -49,12 +49,12 @@ impl StatsReader {
     }
 
     /// The cgroup parent that the engine must use for the attempt's container.
-    pub(super) fn parent(&self, attempt: AttemptId) -> Option<String> {
+    pub(crate) fn parent(&self, attempt: AttemptId) -> Option<String> {
         self.groups.parent(attempt)
     }
 
     /// Drops the attempt's samples and deletes its cgroup.
-    pub(super) async fn remove(&self, attempt_dir: &AttemptDir) {
+    pub(crate) async fn remove(&self, attempt_dir: &AttemptDir) {
         self.samples.remove(attempt_dir.attempt);
         lock(&self.watchers).remove(&attempt_dir.attempt);
         let Some(group) = self.groups.path(attempt_dir.attempt) else {
@@ -74,7 +74,7 @@ impl StatsReader {
 
     /// Creates the cgroup of an attempt whose container is about to start, and watches it for OOM
     /// kills.
-    pub(super) async fn start(&self, attempt: AttemptId, container: &str) {
+    pub(crate) async fn start(&self, attempt: AttemptId, container: &str) {
         let Some(group) = self.groups.path(attempt) else {
             return;
         };
@@ -85,26 +85,22 @@ impl StatsReader {
             && !paths.unified
             && fs::create_dir_all(&paths.memory).is_ok()
         {
-            self.start_watcher(attempt, || Ok(paths));
+            self.watch_oom(attempt, || Some(paths));
         }
     }
 
-    /// Watches the cgroup of a running container for OOM kills.
-    pub(super) fn watch_running(&self, attempt: AttemptId, pid: u32) {
-        self.start_watcher(attempt, || CgroupPaths::of_pid(pid));
-    }
-
-    fn start_watcher(
+    /// Watches the cgroup of a container for OOM kills, unless it is watched already.
+    pub(crate) fn watch_oom(
         &self,
         attempt: AttemptId,
-        group: impl FnOnce() -> Result<CgroupPaths, UsageError>,
+        group: impl FnOnce() -> Option<CgroupPaths>,
     ) {
         let mut watchers = lock(&self.watchers);
         if watchers.contains_key(&attempt) {
             return;
         }
-        // Fails if the container has exited, or if the engine runs on another host.
-        if let Ok(group) = group()
+        // Fails with cgroup v2, and if the container has exited.
+        if let Some(group) = group()
             && let Ok(watcher) = OomWatcher::start(group)
         {
             watchers.insert(attempt, Arc::new(watcher));
@@ -112,7 +108,7 @@ impl StatsReader {
     }
 
     /// True if a process of an exited attempt is known to have been killed by the OOM killer.
-    pub(super) async fn oom_killed(&self, attempt: AttemptId) -> bool {
+    pub(crate) async fn oom_killed(&self, attempt: AttemptId) -> bool {
         let watcher = lock(&self.watchers).get(&attempt).cloned();
         if let Some(watcher) = watcher {
             return watcher.has_killed().await;
@@ -126,7 +122,7 @@ impl StatsReader {
 
     /// Adds a sample of the attempt's usage and returns the accumulated one. If the cgroup is gone,
     /// returns the last known usage.
-    pub(super) fn accumulate(
+    pub(crate) fn accumulate(
         &self,
         attempt: AttemptId,
         sample: Result<UsageSample, UsageError>,
@@ -144,7 +140,7 @@ impl StatsReader {
     }
 
     /// Reads the attempt's cgroup, or its container's if that is running.
-    pub(super) fn read(
+    pub(crate) fn read(
         &self,
         attempt_dir: &AttemptDir,
         pid: Option<u32>,
@@ -168,7 +164,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn start_slice(slice: &str, attempt: AttemptId) {
+/// Starts the slice of an attempt, with accounting.
+pub(crate) async fn start_slice(slice: &str, attempt: AttemptId) {
     let description = format!("GO-Docker job {attempt}");
     // Without systemd on this host, the engine runs on another one.
     if systemd::is_booted()

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 const MOUNTINFO_BYTES_MAX: u64 = 1 << 20;
 
 /// Finds the writable layer by the container's first process. `None` if the root is not an overlay.
-pub(super) fn find(pid: u32) -> Option<PathBuf> {
+pub(crate) fn find(pid: u32) -> Option<PathBuf> {
     let mounts = File::open(format!("/proc/{pid}/mountinfo")).ok()?;
     let lines = BufReader::new(mounts.take(MOUNTINFO_BYTES_MAX)).lines();
     lines

@@ -155,6 +155,7 @@ impl MockRecord {
                 exit,
                 // The host rebooted, which killed everything on it.
                 killed_by_engine: start.boot_id != boot_id,
+                shim: None,
             },
         };
         ContainerStatus {

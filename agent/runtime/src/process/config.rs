@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use agent_core::attempt_dir::AttemptDir;
 use model::{ClusterId, NodeId};
 
 use crate::systemd;
@@ -9,15 +10,15 @@ use crate::systemd;
 /// Configuration of the process runtime.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProcessConfig {
-    /// Parent of the attempts' state directories, each with a spec and records.
-    pub state: PathBuf,
+    /// The directory of the shims.
+    pub shims: PathBuf,
     /// The agent's data directory, hidden from attempts.
-    pub masked_paths: PathBuf,
+    pub data_dir: PathBuf,
     /// The shared storage of job directories, hidden from attempts.
     pub shared: Option<PathBuf>,
     /// Parent cgroup of the attempts, relative to the root of every hierarchy.
     pub cgroup: String,
-    /// Run each attempt in its own systemd scope, whose cgroup replaces one below `cgroup`.
+    /// Run the attempts in a systemd scope, whose cgroup replaces `cgroup`.
     pub scopes: bool,
     /// User and group id of jobs whose owner has no Unix account.
     pub default_ids: (u32, u32),
@@ -25,8 +26,6 @@ pub struct ProcessConfig {
     pub host_network: bool,
     /// Maximum number of processes and threads of an attempt.
     pub pids_max: u32,
-    /// The executable that has the `shim` command.
-    pub program: PathBuf,
 }
 
 impl ProcessConfig {
@@ -34,16 +33,28 @@ impl ProcessConfig {
     pub fn new(data_dir: &Path, cluster: ClusterId, node: NodeId) -> ProcessConfig {
         let cluster: String = cluster.to_string().chars().take(12).collect();
         ProcessConfig {
-            state: data_dir.join("process"),
-            masked_paths: data_dir.to_path_buf(),
+            shims: data_dir.join("shims"),
+            data_dir: data_dir.to_path_buf(),
             shared: None,
             cgroup: format!("godocker/{cluster}-{node}"),
             scopes: systemd::is_booted(),
             default_ids: (65_534, 65_534),
             host_network: false,
             pids_max: 4_096,
-            // Not the file's path: an upgrade may replace the executable while the agent runs.
-            program: PathBuf::from("/proc/self/exe"),
         }
+    }
+
+    /// The attempt's cgroup, relative to the root of every hierarchy.
+    pub fn cgroup_path(&self, attempt_dir: &AttemptDir) -> String {
+        let in_scope = |scope| format!("{}/{scope}", systemd::PARENT_SLICE);
+        let parent = self.scope().map_or_else(|| self.cgroup.clone(), in_scope);
+        let (name, token) = (attempt_dir.name(), attempt_dir.fencing_token);
+        format!("{parent}/{name}-{token}")
+    }
+
+    /// The systemd scope of all attempts; `None` without scopes.
+    pub(super) fn scope(&self) -> Option<String> {
+        let name = self.cgroup.replace('/', "-");
+        self.scopes.then(|| format!("{name}.scope"))
     }
 }

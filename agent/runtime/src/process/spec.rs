@@ -1,4 +1,4 @@
-//! Checks whether an assignment can run without a container engine, and writes the shim's spec.
+//! Checks whether an assignment can run without a container engine, and describes its sandbox.
 
 use std::path::{Component, Path};
 
@@ -6,16 +6,22 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
 use model::account::UnixIds;
 use model::assignment::{Assignment, Mount};
+use model::attempt::StartInfo;
 use model::policy::Network;
 use model::spec::Program;
+use nix::sys::resource::{Resource, getrlimit};
+use shim::sandbox::{Namespaces, Rlimit, Sandbox};
 
 use super::config::ProcessConfig;
-use super::records::{ProcessSpec, SPEC_VERSION, StateDir};
-use super::state::{disk_error, read_spec};
-use crate::blocking::blocking;
+use super::mounts::mounts;
 use crate::nesting::check_nesting;
-use crate::{SECRETS_DIR, environment, output_bytes, script};
+use crate::sandbox::cgroup::Cgroup;
+use crate::sandbox::{SandboxInfo, SandboxSpec};
+use crate::shim::{LaunchSpec, io_error};
+use crate::{SECRETS_DIR, environment};
 
+/// Maximum number of open files of a job's process.
+const FILES_MAX: u64 = 65_536;
 /// Default `PATH` of jobs.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -41,6 +47,7 @@ pub(super) fn check(assignment: &Assignment) -> Result<(), RuntimeError> {
     }
     if let Program::Exec(argv) = &assignment.spec.program
         && argv.is_empty()
+        && !assignment.spec.runs_shell()
     {
         return invalid_request("the job has no command, and no image that has one".into());
     }
@@ -51,7 +58,7 @@ pub(super) fn check(assignment: &Assignment) -> Result<(), RuntimeError> {
     if secrets.is_some() {
         // An empty mount point; each attempt mounts its own secrets there in its mount namespace.
         let created = std::fs::create_dir_all(SECRETS_DIR);
-        created.map_err(|error| disk_error(Path::new(SECRETS_DIR), error))?;
+        created.map_err(|error| io_error(Path::new(SECRETS_DIR), error))?;
     }
     let writable = assignment.mounts.iter().filter(|mount| mount.writable);
     let writable = writable.map(|mount| Path::new(&mount.mount_path));
@@ -104,80 +111,55 @@ fn invalid_request(reason: String) -> Result<(), RuntimeError> {
     Err(RuntimeError::InvalidRequest { reason })
 }
 
-/// Writes the script and the spec, unless the spec exists.
-pub(super) async fn write_spec(
-    config: &ProcessConfig,
-    state: &StateDir,
-    assignment: &Assignment,
-    attempt_dir: &AttemptDir,
-) -> Result<(), RuntimeError> {
-    let state_dir = state.clone();
-    if blocking("create", move || read_spec(&state_dir))
-        .await?
-        .is_some()
-    {
-        return Ok(());
-    }
-    let ids = assignment.runs_as(config.default_ids);
-    script::write_files(attempt_dir, assignment, (ids.uid, ids.gid)).await?;
-    let (config, state) = (config.clone(), state.clone());
-    let (assignment, attempt_dir) = (assignment.clone(), attempt_dir.clone());
-    blocking("create", move || {
-        let write = || {
-            state.make_tmp()?;
-            let shim_spec = process_spec(&config, &assignment, &attempt_dir, &ids, &state)?;
-            state.write_spec(&shim_spec)?;
-            state.liveness_path().map(|_| ())
-        };
-        write().map_err(|error| disk_error(&state.0, error))
-    })
-    .await
-}
-
-fn process_spec(
+/// Describes the sandbox of an attempt whose temporary files are in `tmp`. Blocking.
+pub(super) fn sandbox_spec(
     config: &ProcessConfig,
     assignment: &Assignment,
     attempt_dir: &AttemptDir,
-    ids: &UnixIds,
-    state: &StateDir,
-) -> std::io::Result<ProcessSpec> {
+    tmp: &Path,
+) -> std::io::Result<SandboxSpec> {
     let work = attempt_dir.work().canonicalize()?;
-    let dir = attempt_dir.dir.canonicalize()?;
-    let data_dir = config.masked_paths.canonicalize()?;
-    let shared = config.shared.as_ref();
-    let shared = shared.and_then(|root| root.canonicalize().ok());
-    let (job_root, other_root) = match shared {
-        Some(root) if dir.starts_with(&root) => (root, Some(data_dir)),
-        other => (data_dir, other),
-    };
-    let output = |path: std::path::PathBuf| dir.join(path.file_name().unwrap_or_default());
     let (host_network, hostname) = match assignment.spec.network.unwrap_or_default() {
         Network::None => (false, attempt_dir.name()),
         Network::Bridge => (config.host_network, attempt_dir.name()),
         // As with Docker. Programs resolve their host name, and send it to their peers.
         Network::Host => (true, nix::unistd::gethostname()?.to_string_lossy().into()),
     };
-    Ok(ProcessSpec {
-        version: SPEC_VERSION,
-        attempt: attempt_dir.attempt,
-        fencing_token: attempt_dir.fencing_token,
-        hostname,
-        cgroup: config.cgroup_path(attempt_dir),
+    let cgroup = Cgroup(config.cgroup_path(attempt_dir));
+    let UnixIds { uid, gid, groups } = assignment.runs_as(config.default_ids);
+    let open_files = getrlimit(Resource::RLIMIT_NOFILE)?.1.min(FILES_MAX);
+    let rlimit = |resource: Resource, limit| Rlimit {
+        resource: resource as u32,
+        soft: limit,
+        hard: limit,
+    };
+    let argv = argv(&assignment.spec.program, &work);
+    let mut launch = LaunchSpec::new(assignment, argv, work.clone());
+    launch.launch.env.extend(environment(assignment, &work));
+    launch.launch.sandbox = Some(Sandbox {
+        namespaces: Namespaces::Host {
+            hostname,
+            host_network,
+        },
+        mounts: mounts(config, assignment, &work, tmp)?,
+        cgroup_files: cgroup.join_files(),
+        uid,
+        gid,
+        groups,
+        rlimits: vec![
+            rlimit(Resource::RLIMIT_CORE, 0),
+            rlimit(Resource::RLIMIT_NOFILE, open_files),
+        ],
+        seccomp_filters: Vec::new(),
+        apparmor_profile: None,
+    });
+    let start_info = StartInfo::default();
+    Ok(SandboxSpec {
+        launch,
+        info: SandboxInfo { cgroup, start_info },
         limits: assignment.spec.resources,
-        processes: config.pids_max,
-        argv: argv(&assignment.spec.program, &work),
-        env: environment(assignment, &work),
-        stdout: output(attempt_dir.stdout()),
-        stderr: output(attempt_dir.stderr()),
-        output_bytes: output_bytes(assignment.spec.output_limit),
-        work,
-        tmp: state.tmp().canonicalize()?,
-        ids: (ids.uid, ids.gid),
-        groups: ids.groups.clone(),
-        mounts: assignment.mounts.clone(),
-        job_root,
-        other_root,
-        host_network,
+        pids_max: config.pids_max,
+        container: None,
     })
 }
 

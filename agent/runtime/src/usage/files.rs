@@ -1,10 +1,14 @@
-//! Reads cgroup files that cgroups-rs does not support or reads inexactly.
+//! Reads the files of cgroups.
 //!
 //! A missing cgroup directory is [`UsageError::Gone`]. A missing file in an existing directory
 //! means that the kernel does not provide the value.
 
-use std::io::ErrorKind;
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
+
+/// Bytes of a file that one system call reads: all of `memory.stat`.
+const READ_BYTES: usize = 4_096;
 
 /// Why usage cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +48,7 @@ pub(super) fn check_exists(dir: &Path) -> Result<(), UsageError> {
 
 /// Reads a file; `None` if the kernel does not provide it.
 pub(super) fn text(path: &Path) -> Result<Option<String>, UsageError> {
-    match std::fs::read_to_string(path) {
+    match read(path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == ErrorKind::NotFound => {
             check_exists(path.parent().unwrap_or(path))?;
@@ -61,9 +65,24 @@ pub(super) fn text(path: &Path) -> Result<Option<String>, UsageError> {
     }
 }
 
+/// Unlike `fs::read_to_string`, makes no system calls to find the size: cgroup files have none.
+fn read(path: &Path) -> io::Result<String> {
+    let mut text = String::with_capacity(READ_BYTES);
+    File::open(path)?.take(u64::MAX).read_to_string(&mut text)?;
+    Ok(text)
+}
+
 /// Reads a file with one number; `None` if it is missing or contains `max`.
-pub(super) fn number(path: &Path) -> Option<u64> {
-    text(path).ok()??.trim().parse().ok()
+pub(super) fn number(path: &Path) -> Result<Option<u64>, UsageError> {
+    Ok(text(path)?.and_then(|text| text.trim().parse().ok()))
+}
+
+/// Reads a file with one number that every cgroup has.
+pub(super) fn required_number(path: &Path) -> Result<u64, UsageError> {
+    number(path)?.ok_or_else(|| UsageError::File {
+        path: path.to_path_buf(),
+        reason: "the file is missing or contains no number".into(),
+    })
 }
 
 /// Finds the value of `key` in lines of `key value`.

@@ -225,37 +225,29 @@ async fn start_that_the_engine_lost_is_not_repeated() {
     });
     fixture.restart().await;
 
-    for (attempt_dir, code) in [(&exited, Some(7)), (&running, None)] {
+    for attempt_dir in [&exited, &running] {
         assert!(!fixture.runtime.remove_unstarted(attempt_dir).await.unwrap());
         fixture.runtime.start(attempt_dir).await.unwrap();
-        let state = fixture.state(attempt_dir).await;
-        let Some(ContainerState::Exited {
-            exit,
-            killed_by_engine,
-            ..
-        }) = state
-        else {
-            panic!("not exited: {state:?}");
-        };
-        assert_eq!((exit.code, killed_by_engine), (code, code.is_none()));
+    }
+    // Even a start that the agent did not request runs nothing.
+    let name = fixture.runtime.container_name(&exited);
+    run(docker(&engine.socket).args(["start", &name]));
+    assert_eq!(fixture.runtime.wait(&exited).await.unwrap().code, Some(7));
+    let state = fixture.state(&running).await;
+    assert!(
+        matches!(state, Some(ContainerState::Running(_))),
+        "{state:?}"
+    );
+    for attempt_dir in [&exited, &running] {
+        fixture.runtime.remove(attempt_dir).await.unwrap();
         assert_eq!(read_text(&attempt_dir.work().join("runs")), "run\n");
     }
     assert!(cgroup.pids().is_empty());
-    // Even a start that the agent did not request runs nothing.
-    let ids = run(docker(&engine.socket).args(["ps", "--all", "--quiet"]));
-    assert_eq!(ids.lines().count(), 2);
-    for id in ids.lines() {
-        run(docker(&engine.socket).args(["start", id]));
-        run(docker(&engine.socket).args(["wait", id]));
-    }
-    assert_eq!(read_text(&running.work().join("runs")), "run\n");
-    assert_eq!(fixture.runtime.wait(&exited).await.unwrap().code, Some(7));
-    assert_eq!(read_text(&exited.work().join("runs")), "run\n");
     drop(fixture);
     drop(engine);
 }
 
-/// With a stopped engine every call times out, and no attempt is reported as exited.
+/// With a stopped engine its calls time out, and running attempts are still supervised.
 async fn test_hang(engine: &TestEngine, fixture: &mut Fixture) {
     let attempt_dir = fixture.attempt_dir(7, 10);
     fixture
@@ -291,15 +283,18 @@ async fn test_hang(engine: &TestEngine, fixture: &mut Fixture) {
     timeout(TEST_TIMEOUT, output_copied)
         .await
         .expect("output is written without the engine");
+    let state = runtime.inspect(&attempt_dir).await.unwrap().unwrap().state;
+    assert!(matches!(state, ContainerState::Running(_)), "{state:?}");
+    let kill = agent_core::container::Signal::Kill;
+    runtime.signal(&attempt_dir, kill).await.unwrap();
+    assert_eq!(runtime.wait(&attempt_dir).await.unwrap().code, Some(137));
+    let new = fixture.attempt_dir(9, 10);
     let results = [
-        runtime.inspect(&attempt_dir).await.map(|_| ()),
-        runtime.start(&attempt_dir).await.map(|_| ()),
         runtime
-            .signal(&attempt_dir, agent_core::container::Signal::Kill)
+            .create(&assignment(&new, script("true")), &new)
             .await,
         runtime.list().await.map(|_| ()),
         runtime.remove(&attempt_dir).await,
-        runtime.wait(&attempt_dir).await.map(|_| ()),
         DockerRuntime::connect(short_timeouts).await.map(|_| ()),
     ];
     for result in results {
@@ -309,15 +304,6 @@ async fn test_hang(engine: &TestEngine, fixture: &mut Fixture) {
         );
     }
     engine.signal(Signal::SIGCONT);
-    // The engine may execute the kill and the removal late, so only require an answer.
-    let status = timeout(TEST_TIMEOUT, async {
-        loop {
-            if let Ok(status) = runtime.inspect(&attempt_dir).await {
-                return status;
-            }
-        }
-    });
-    status.await.unwrap();
     fixture.runtime.remove(&attempt_dir).await.unwrap();
 }
 
@@ -335,7 +321,7 @@ async fn missing_engine_fails_without_waiting() {
     );
 }
 
-/// A wait continues if the engine's socket disappears for a while.
+/// Only the engine knows how a shim was killed. A wait continues while its socket is missing.
 #[tokio::test]
 async fn wait_survives_missing_socket() {
     let dir = tempfile::tempdir().unwrap();
@@ -346,15 +332,10 @@ async fn wait_survives_missing_socket() {
     fixture.config.socket = format!("unix://{}", path.display());
     fixture.restart().await;
     let attempt_dir = fixture.attempt_dir(1, 10);
-    fixture
-        .launch(
-            &attempt_dir,
-            script("while [ ! -e go ]; do sleep 0.05; done; exit 3"),
-        )
-        .await
-        .unwrap();
+    let started = fixture.launch(&attempt_dir, argv(&["sleep", "600"])).await;
 
     std::fs::remove_file(&path).unwrap();
+    run(docker(socket()).args(["kill", &started.unwrap().container]));
     let result = fixture.runtime.inspect(&attempt_dir).await;
     assert!(
         matches!(result, Err(RuntimeError::Unavailable { .. })),
@@ -367,9 +348,8 @@ async fn wait_survives_missing_socket() {
         "the wait must not fail"
     );
     std::os::unix::fs::symlink(&real_socket, &path).unwrap();
-    std::fs::write(attempt_dir.work().join("go"), "").unwrap();
     assert_eq!(
         timeout(TEST_TIMEOUT, wait).await.unwrap().unwrap().code,
-        Some(3)
+        Some(137)
     );
 }

@@ -7,13 +7,20 @@ use model::attempt::ExitStatus;
 use runtime::Runtime;
 use tokio::time::timeout;
 
-use crate::fixture::{Fixture, TEST_TIMEOUT, argv, script};
+use crate::fixture::{Fixture, TEST_TIMEOUT, argv, docker, read_text, run, script, socket};
 
 fn code(code: i32) -> ExitStatus {
     ExitStatus {
         code: Some(code),
         signal: None,
         oom_killed: false,
+    }
+}
+
+fn signal(number: u8) -> ExitStatus {
+    ExitStatus {
+        signal: Some(number),
+        ..code(128 + i32::from(number))
     }
 }
 
@@ -54,14 +61,14 @@ async fn every_exit_code_is_reported() {
 }
 
 #[tokio::test]
-async fn signal_is_reported_as_128_plus_its_number() {
+async fn signal_is_reported_with_exit_code_128_plus_its_number() {
     let fixture = Fixture::new().await;
-    for (job, (signal, expected)) in (1..).zip([("KILL", 137), ("TERM", 143), ("SEGV", 139)]) {
+    for (job, (name, number)) in (1..).zip([("KILL", 9), ("TERM", 15), ("SEGV", 11)]) {
         let attempt_dir = fixture.attempt_dir(job, 10);
         let exit = fixture
-            .run(&attempt_dir, script(&format!("kill -{signal} $$")))
+            .run(&attempt_dir, script(&format!("kill -{name} $$")))
             .await;
-        assert_eq!(exit, code(expected), "{signal}");
+        assert_eq!(exit, signal(number), "{name}");
     }
 }
 
@@ -71,7 +78,10 @@ async fn oom_kill_is_reported_for_every_exit_code() {
     let main_process = fixture
         .run(&fixture.attempt_dir(1, 10), argv(&["tail", "/dev/zero"]))
         .await;
-    assert_eq!(main_process, out_of_memory(137));
+    assert_eq!(
+        (main_process.code, main_process.oom_killed),
+        (Some(137), true)
+    );
     let exit_0 = fixture
         .run(
             &fixture.attempt_dir(2, 10),
@@ -89,24 +99,46 @@ async fn oom_kill_is_reported_for_every_exit_code() {
 }
 
 #[tokio::test]
-async fn job_cannot_forge_the_report_of_its_init() {
+async fn job_sees_only_the_executable_of_its_shim() {
     let fixture = Fixture::new().await;
-    for (job, exit_code) in [(1, 127), (2, 0)] {
-        // The padding would hide lines that the init appends.
-        let forge = format!(
-            "exec 3>/.godocker/status; chmod 0 /.godocker/status
-            printf 'starting\\nfailed 127 forged\\noom\\nexit 3\\n%5000s\\n' x >&3
-            exit {exit_code}"
-        );
+    let attempt_dir = fixture.attempt_dir(1, 10);
+    let mut spec = script("cd /.godocker; touch x || chmod 0 goshim || ls");
+    spec.run_as_root = true;
+    fixture.run(&attempt_dir, spec).await;
+    assert_eq!(read_text(&attempt_dir.stdout()), "goshim\n");
+}
+
+/// Neither has recorded an exit. The engine knows how the first has ended.
+#[tokio::test]
+async fn killed_container_fails_the_job_and_removed_one_does_not() {
+    let fixture = Fixture::new().await;
+    for (job, command, code) in [(1, &["kill"][..], Some(137)), (2, &["rm", "-f"], None)] {
         let attempt_dir = fixture.attempt_dir(job, 10);
-        let exit = fixture.run(&attempt_dir, script(&forge)).await;
-        assert_eq!(exit, code(exit_code));
+        let started = fixture.launch(&attempt_dir, argv(&["sleep", "600"])).await;
+        run(docker(socket())
+            .args(command)
+            .arg(started.unwrap().container));
+        let state = fixture.state(&attempt_dir).await;
+        let Some(ContainerState::Exited {
+            exit,
+            killed_by_engine,
+            ..
+        }) = state
+        else {
+            panic!("not exited: {state:?}");
+        };
+        assert_eq!((exit.code, killed_by_engine), (code, code.is_none()));
+        let missing = fixture.runtime.missing_output(&attempt_dir).await.unwrap();
+        assert!(missing.is_some());
+        fixture.runtime.remove(&attempt_dir).await.unwrap();
     }
+    let files = std::fs::read_dir(fixture.config.shims.join("attempts")).unwrap();
+    assert_eq!(files.count(), 0);
 }
 
 /// The kernel permits reading `environ` and tracing by the same check.
 #[tokio::test]
-async fn job_cannot_trace_its_init() {
+async fn job_cannot_trace_its_shim() {
     let fixture = Fixture::new().await;
     let read = script("cat /proc/$$/environ || exit 1; cat /proc/1/environ || exit 2");
     assert_eq!(
@@ -132,10 +164,7 @@ async fn term_handler_determines_exit_code() {
         .unwrap()
         .unwrap();
     assert_eq!(exit, code(9));
-    assert_eq!(
-        crate::fixture::read_text(&attempt_dir.stdout()),
-        "up\nbye\n"
-    );
+    assert_eq!(read_text(&attempt_dir.stdout()), "up\nbye\n");
 }
 
 #[tokio::test]
@@ -155,7 +184,7 @@ async fn term_without_handler_stops_the_job() {
         .await
         .unwrap()
         .unwrap();
-    assert_eq!(exit, code(143));
+    assert_eq!(exit, signal(15));
 }
 
 #[tokio::test]
@@ -181,7 +210,7 @@ async fn kill_stops_job_that_ignores_term_and_is_idempotent() {
         .await
         .unwrap()
         .unwrap();
-    assert_eq!(exit, code(137));
+    assert_eq!(exit, signal(9));
     for signal in [Signal::Term, Signal::Kill] {
         fixture.runtime.signal(&attempt_dir, signal).await.unwrap();
         fixture

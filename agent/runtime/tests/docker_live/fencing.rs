@@ -48,6 +48,23 @@ async fn every_step_is_idempotent() {
     ));
 }
 
+/// The agent has crashed between the start of the container and the launch of its shim.
+#[tokio::test]
+async fn container_that_was_not_launched_runs_its_job_once() {
+    let mut fixture = Fixture::new().await;
+    let attempt_dir = fixture.attempt_dir(1, 10);
+    let spec = assignment(&attempt_dir, script("echo once"));
+    fixture.runtime.create(&spec, &attempt_dir).await.unwrap();
+    let name = fixture.runtime.container_name(&attempt_dir);
+    crate::fixture::run(docker(socket()).args(["start", &name]));
+    let state = fixture.state(&attempt_dir).await;
+    assert_eq!(state, Some(ContainerState::Created));
+    fixture.restart().await;
+    assert_eq!(fixture.state(&attempt_dir).await, None);
+    fixture.run(&attempt_dir, script("echo once")).await;
+    assert_eq!(crate::fixture::read_text(&attempt_dir.stdout()), "once\n");
+}
+
 #[tokio::test]
 async fn newer_fencing_token_replaces_older_container() {
     let fixture = Fixture::new().await;
@@ -133,6 +150,7 @@ async fn restarted_agent_lists_only_its_own_containers() {
 
     let mut other_node = fixture.config.clone();
     other_node.node = model::NodeId(99);
+    other_node.shims = fixture.attempts.path().join("other-shims");
     let other_node = runtime::docker::DockerRuntime::connect(other_node)
         .await
         .unwrap();

@@ -96,7 +96,7 @@ impl Fixture {
         cluster[..8].copy_from_slice(&unique().to_be_bytes());
         let attempts = tempfile::tempdir().unwrap();
         let config = DockerConfig {
-            init: attempts.path().join("init"),
+            shims: attempts.path().join("shims"),
             private_images: attempts.path().join("private-repositories"),
             pulled_images: attempts.path().join("pulled-images"),
             timeouts: Timeouts {

@@ -94,6 +94,14 @@ async fn image_cannot_create_files_in_a_volume() {
 }
 
 #[tokio::test]
+async fn image_cannot_replace_the_shim() {
+    let fixture = Fixture::new().await;
+    let image = TestImage::new("shim-link", "ln -s /mnt/go-docker/link /.godocker", &[]);
+    let reason = image.rejection(&fixture, Vec::new()).await;
+    assert!(reason.contains("/.godocker is a link"), "{reason}");
+}
+
+#[tokio::test]
 async fn large_configurations_and_account_files_are_rejected() {
     let fixture = Fixture::new().await;
     let label = |name: &str| format!("LABEL {name}={}", "x".repeat(60_000));
@@ -117,7 +125,7 @@ async fn labels_of_an_image_identify_no_attempt() {
          godocker.directory={}",
         config.cluster,
         config.node,
-        config.init.display()
+        config.shims.display()
     );
     let image = TestImage::new("forged", "true", &[labels]);
     let id = run(docker(socket()).args(["create", &image.0, "true"]));
@@ -138,7 +146,7 @@ async fn image_container_of_an_interrupted_call_is_removed() {
     for label in [
         format!("godocker.cluster={cluster}"),
         format!("godocker.node={}", config.node),
-        format!("godocker.directory={}", config.init.display()),
+        format!("godocker.directory={}", config.shims.display()),
     ] {
         create.args(["--label", &label]);
     }

@@ -60,7 +60,7 @@ async fn job_has_limits_and_no_privileges() {
         ("cpu", "500"),
         ("net", "lo"),
         ("pwd", "/mnt/go-docker"),
-        ("init", "init"),
+        ("init", "goshim"),
         ("writable", "yes"),
     ] {
         assert_eq!(
@@ -203,7 +203,7 @@ async fn processes_are_frozen_and_killed_by_their_cgroup() {
     // An agent that crashes does not thaw it.
     std::mem::forget(cgroup.freeze().unwrap());
     let killed = cgroup.kill().unwrap();
-    assert!(killed >= 2, "the init and the job: {killed}");
+    assert!(killed >= 2, "the shim and the job: {killed}");
     let exit = tokio::time::timeout(TEST_TIMEOUT, fixture.runtime.wait(&attempt_dir)).await;
     assert_eq!(exit.unwrap().unwrap().code, Some(137));
 }

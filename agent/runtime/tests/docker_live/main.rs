@@ -5,13 +5,17 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod built_image;
 mod engine;
 mod exits;
 mod fencing;
 mod fixture;
 mod hostile_images;
+mod image_shapes;
 mod images;
 mod isolation;
 mod output;
 mod probe;
 mod program;
+mod requests;
+mod warm_isolation;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use model::assignment::Mount;
+use model::spec::{JobSpec, Program};
 use model::{Bytes, JobId, MilliCpus, NodeId, Resources};
 
 use super::*;
@@ -39,11 +40,7 @@ fn request_json(assignment: &Assignment) -> serde_json::Value {
             cpus: MilliCpus(2_000),
         },
         image: &image(),
-        init_mounts: &[InitMount {
-            source: "/var/lib/init".into(),
-            target: "/.godocker/init",
-            read_only: true,
-        }],
+        mounts: &[ReadOnlyMount::of_shim("/var/lib/shim".into())],
     };
     let body = create_body(&config(), context, assignment, &attempt_dir());
     serde_json::to_value(body).unwrap()
@@ -107,8 +104,7 @@ fn container_has_exactly_these_settings() {
             {"Type": "bind", "Source": "/var/lib/attempts/12-0-2/work",
                 "Target": "/mnt/go-docker", "ReadOnly": false},
             {"Type": "bind", "Source": "/srv/data", "Target": "/data", "ReadOnly": true},
-            {"Type": "bind", "Source": "/var/lib/init", "Target": "/.godocker/init",
-                "ReadOnly": true},
+            {"Type": "bind", "Source": "/var/lib/shim", "Target": "/.godocker", "ReadOnly": true},
         ],
         "NanoCpus": 1_500_000_000,
         "NetworkMode": "none",
@@ -120,6 +116,8 @@ fn container_has_exactly_these_settings() {
     });
     assert_eq!(host, expected);
     assert_eq!(request["User"], "1000:1001");
+    let entrypoint = serde_json::json!(["/.godocker/goshim", "init"]);
+    assert_eq!(request["Entrypoint"], entrypoint);
     let mut keys: Vec<_> = request.as_object().unwrap().keys().cloned().collect();
     keys.sort();
     assert_eq!(request["Image"], "sha256:1234");
@@ -193,7 +191,7 @@ fn script_replaces_entrypoint_and_argv_keeps_it() {
             entrypoint,
             ..JobSpec::default()
         };
-        command(&spec, &image())
+        command(&spec, &image().entrypoint, &image().cmd)
     };
     let script = |text: &str| Program::Script {
         text: text.into(),
@@ -209,20 +207,6 @@ fn script_replaces_entrypoint_and_argv_keeps_it() {
     assert_eq!(run(argv(&[]), None), ["/bin/entry", "usual"]);
     assert_eq!(run(argv(&["a"]), custom_entrypoint()), ["/bin/x", "y", "a"]);
     assert_eq!(run(argv(&[]), custom_entrypoint()), ["/bin/x", "y"]);
-}
-
-#[test]
-fn init_gets_the_output_limit() {
-    let mut assignment = assignment(Program::default());
-    assert_eq!(
-        request_json(&assignment)["Entrypoint"][1],
-        u64::MAX.to_string()
-    );
-    Arc::make_mut(&mut assignment.spec).output_limit = Some(Bytes(5_000));
-    assert_eq!(
-        request_json(&assignment)["Entrypoint"],
-        serde_json::json!(["/.godocker/init", "5001"])
-    );
 }
 
 #[test]

@@ -1,0 +1,371 @@
+//! Warm containers: tasks that need the same container run in it one after the other.
+//!
+//! PID 1 of a warm container does nothing. Each task is a sandbox ([`crate::sandbox`]) that joins
+//! the container's file system and network, and gets its restrictions ([`profile`]). The container
+//! is removed if a task leaves anything in what they share ([`baseline`]).
+//!
+//! The pool exists only in memory. A restarted agent lets running tasks finish, and removes all
+//! containers of its predecessor.
+
+mod baseline;
+mod container;
+mod pool;
+mod profile;
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use agent_core::attempt_dir::AttemptDir;
+use agent_core::runtime_error::RuntimeError;
+use model::assignment::{Assignment, AttemptRef};
+use model::attempt::{ContainerUse, StartInfo};
+use model::spec::{ContainerReuse, JobSpec};
+use tokio::sync::Notify;
+
+use super::engine::Engine;
+use super::responses::Image;
+use super::{DockerRuntime, create};
+use crate::container::{JOB_DIR, wants_reuse};
+use crate::sandbox::{SandboxInfo, SandboxSpec, Sandboxes};
+use crate::shim::{LaunchSpec, ShimState, Shims};
+use crate::{blocking, environment, script};
+use container::WarmContainer;
+use pool::{Acquired, Pool, Pooled};
+use profile::Unsupported;
+
+/// Interval at which unused containers are looked for.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long it is remembered that a container cannot be reused.
+const UNSUPPORTED_TTL: Duration = Duration::from_secs(600);
+/// The engine's `PATH` for images without one.
+const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// The warm containers of a node and their tasks.
+pub(super) struct WarmContainers {
+    pub(super) sandboxes: Sandboxes,
+    engine: Engine,
+    state: Mutex<State>,
+    /// Notified when [`Pool::acquire`] may have another result.
+    changed: Notify,
+}
+
+struct State {
+    pool: Pool<Key, Arc<WarmContainer>>,
+    in_use: BTreeMap<AttemptRef, (Key, Pooled<Arc<WarmContainer>>)>,
+    /// The names of the containers that this process has created and not given up.
+    names: HashSet<String>,
+    unsupported: HashMap<Key, (Unsupported, Instant)>,
+    /// [`WarmContainers::remove_unused`] is running.
+    is_expiring: bool,
+}
+
+/// Everything that the tasks of a container must have in common, serialized.
+type Key = Arc<str>;
+
+/// A start of a container. If it does not succeed, other attempts may try.
+struct PendingStart<'a> {
+    warm: &'a WarmContainers,
+    key: &'a Key,
+    succeeded: bool,
+}
+
+impl DockerRuntime {
+    /// Creates the attempt as a task of a warm container, if it should and can be one. Returns how
+    /// it uses containers; `None` if reuse was not asked for.
+    pub(super) async fn create_warm_task(
+        &self,
+        assignment: &Assignment,
+        attempt_dir: &AttemptDir,
+        image: &Image,
+    ) -> Result<Option<ContainerUse>, RuntimeError> {
+        if !wants_reuse(assignment) {
+            return Ok(None);
+        }
+        if let Some(reason) = needs_own_container(assignment) {
+            return Ok(Some(ContainerUse::Fresh(reason.into())));
+        }
+        self.warm.sandboxes.remove_older(attempt_dir).await?;
+        let ids = assignment.runs_as(self.config.default_ids);
+        script::write_files(attempt_dir, assignment, (ids.uid, ids.gid)).await?;
+        let key = key(assignment, image);
+        let pooled = match self.acquire(&key, assignment, image).await? {
+            Ok(pooled) => pooled,
+            Err(reason) => return Ok(Some(ContainerUse::Fresh(reason))),
+        };
+        let container = pooled.container.clone();
+        let entry = (key, pooled);
+        let mut state = self.warm.state();
+        state.in_use.insert(attempt_dir.attempt_ref(), entry);
+        drop(state);
+        let spec = self.task_spec(assignment, attempt_dir, image, &container);
+        let created = spec.and_then(|spec| self.warm.sandboxes.create(attempt_dir, spec));
+        if created.is_err() {
+            self.warm.release(attempt_dir, false);
+        }
+        created.map(|()| Some(ContainerUse::Warm))
+    }
+
+    /// Takes an unused container, starts one, or waits for either.
+    async fn acquire(
+        &self,
+        key: &Key,
+        assignment: &Assignment,
+        image: &Image,
+    ) -> Result<Result<Pooled<Arc<WarmContainer>>, Unsupported>, RuntimeError> {
+        let warm = &self.warm;
+        loop {
+            let mut changed = std::pin::pin!(warm.changed.notified());
+            changed.as_mut().enable();
+            match warm.try_acquire(key) {
+                Err(reason) => return Ok(Err(reason)),
+                Ok(Acquired::Idle(pooled)) if pooled.container.is_running() => {
+                    return Ok(Ok(pooled));
+                }
+                Ok(Acquired::Idle(pooled)) => warm.put_back(key, pooled, false),
+                Ok(Acquired::Wait) => changed.await,
+                Ok(Acquired::Start) => break,
+            }
+        }
+        let mut pending = PendingStart {
+            warm,
+            key,
+            succeeded: false,
+        };
+        let started = Box::pin(self.start_warm_container(assignment, image)).await?;
+        pending.succeeded = started.is_ok();
+        if let Err(reason) = &started {
+            let entry = (reason.clone(), Instant::now());
+            warm.state().unsupported.insert(key.clone(), entry);
+        }
+        Ok(started.map(|container| Pooled::new(Arc::new(container), Instant::now())))
+    }
+
+    fn task_spec(
+        &self,
+        assignment: &Assignment,
+        attempt_dir: &AttemptDir,
+        image: &Image,
+        container: &WarmContainer,
+    ) -> Result<SandboxSpec, RuntimeError> {
+        let argv = create::program(assignment, image)?;
+        let mut launch = LaunchSpec::new(assignment, argv, JOB_DIR.into());
+        // Later entries win, as in the engine.
+        let defaults = [("PATH", DEFAULT_PATH), ("HOSTNAME", &container.hostname)];
+        let of_image = image.env.iter().filter_map(|line| line.split_once('='));
+        let inherited = defaults.into_iter().chain(of_image);
+        let env = &mut launch.launch.env;
+        env.extend(inherited.map(|(name, value)| (name.into(), value.into())));
+        env.extend(environment::variables(assignment, JOB_DIR, &image.env));
+        let name = self.shims.shim(attempt_dir);
+        let cgroup = container.profile.cgroup.child(name.name());
+        let (work, tmp) = (attempt_dir.work(), self.warm.sandboxes.tmp_dir(attempt_dir));
+        let work = std::path::absolute(&work).unwrap_or(work);
+        launch.launch.sandbox = Some(container.profile.sandbox(assignment, &cgroup, work, tmp));
+        let start_info = StartInfo {
+            container: container.name().into(),
+            image_digest: image.id.clone(),
+            reuse: Some(ContainerUse::Warm),
+            ..StartInfo::default()
+        };
+        let mut limits = assignment.spec.resources;
+        limits.cpu = limits.cpu.min(self.info.cpus);
+        Ok(SandboxSpec {
+            launch,
+            info: SandboxInfo { cgroup, start_info },
+            limits,
+            pids_max: self.config.pids_max,
+            container: Some(container.pidfd.clone()),
+        })
+    }
+
+    /// The directory of a task's temporary files, and the writable parts of its container.
+    pub(super) async fn warm_task_files(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Vec<PathBuf>, RuntimeError> {
+        let sandboxes = &self.warm.sandboxes;
+        let mut files = match self.warm.container_of(attempt_dir) {
+            Some(container) => container.writable_files.clone(),
+            None => {
+                let info = sandboxes.info(attempt_dir).ok_or(RuntimeError::NotFound)?;
+                let found = self.inspect_container(&info.start_info.container).await?;
+                found
+                    .and_then(container::writable_files)
+                    .unwrap_or_default()
+            }
+        };
+        files.push(sandboxes.tmp_dir(attempt_dir));
+        Ok(files)
+    }
+
+    /// Starts a task. If its sandbox cannot be set up, the worker creates it again: in another warm
+    /// container if this one has exited, else in a fresh one.
+    pub(super) async fn start_warm_task(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<StartInfo, RuntimeError> {
+        let error = match self.warm.sandboxes.start(attempt_dir).await {
+            Err(error) if self.launched(attempt_dir)?.is_none() => error,
+            result => return result,
+        };
+        tracing::warn!(attempt = %attempt_dir.attempt, %error, "cannot use a warm container");
+        self.warm.mark_unsupported(attempt_dir, error.to_string());
+        self.remove_warm_task(attempt_dir).await?;
+        // It has not started, so the worker does not report it as missing.
+        Err(RuntimeError::NotFound)
+    }
+
+    /// Removes a task, and gives its container to the next one if it has left nothing.
+    pub(super) async fn remove_warm_task(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<(), RuntimeError> {
+        let warm = &self.warm;
+        let has_ended_normally = match self.launched(attempt_dir)?.map(|status| status.state) {
+            Some(ShimState::Exited(exit)) => !exit.oom_killed,
+            None | Some(ShimState::StartFailed { .. }) => true,
+            Some(_) => false,
+        };
+        let info = warm.sandboxes.info(attempt_dir);
+        warm.sandboxes.remove(attempt_dir).await?;
+        let Some(container) = warm.container_of(attempt_dir) else {
+            let name = info.map(|info| info.start_info.container);
+            Box::pin(warm.remove_if_stale(&name.unwrap_or_default())).await;
+            return Ok(());
+        };
+        let is_unchanged = blocking("remove", move || Ok(container.baseline.is_current()));
+        warm.release(attempt_dir, has_ended_normally && is_unchanged.await?);
+        Ok(())
+    }
+}
+
+impl WarmContainers {
+    pub(super) fn new(shims: Shims, engine: Engine) -> Arc<WarmContainers> {
+        Arc::new(WarmContainers {
+            sandboxes: Sandboxes::new(shims, None),
+            engine,
+            state: Mutex::new(State {
+                pool: Pool::new(),
+                in_use: BTreeMap::new(),
+                names: HashSet::new(),
+                unsupported: HashMap::new(),
+                is_expiring: false,
+            }),
+            changed: Notify::new(),
+        })
+    }
+
+    /// The runner of the attempt, if it is a task of a warm container.
+    pub(super) fn sandboxes_with(&self, attempt_dir: &AttemptDir) -> Option<&Sandboxes> {
+        self.sandboxes.info(attempt_dir).map(|_| &self.sandboxes)
+    }
+
+    fn try_acquire(
+        self: &Arc<Self>,
+        key: &Key,
+    ) -> Result<Acquired<Arc<WarmContainer>>, Unsupported> {
+        let mut state = self.state();
+        let unsupported = &mut state.unsupported;
+        unsupported.retain(|_, (_, since)| since.elapsed() < UNSUPPORTED_TTL);
+        if let Some((reason, _)) = unsupported.get(key) {
+            return Err(reason.clone());
+        }
+        if !std::mem::replace(&mut state.is_expiring, true) {
+            tokio::spawn(self.clone().remove_unused());
+        }
+        Ok(state.pool.acquire(key))
+    }
+
+    /// Gives fresh containers to attempts like this one, unless its container has merely exited.
+    fn mark_unsupported(&self, attempt_dir: &AttemptDir, reason: Unsupported) {
+        let state = &mut *self.state();
+        if let Some((key, pooled)) = state.in_use.get(&attempt_dir.attempt_ref())
+            && pooled.container.is_running()
+        {
+            state
+                .unsupported
+                .insert(key.clone(), (reason, Instant::now()));
+        }
+    }
+
+    fn container_of(&self, attempt_dir: &AttemptDir) -> Option<Arc<WarmContainer>> {
+        let state = self.state();
+        let (_, pooled) = state.in_use.get(&attempt_dir.attempt_ref())?;
+        Some(pooled.container.clone())
+    }
+
+    fn release(&self, attempt_dir: &AttemptDir, is_clean: bool) {
+        let entry = self.state().in_use.remove(&attempt_dir.attempt_ref());
+        if let Some((key, pooled)) = entry {
+            self.put_back(&key, pooled, is_clean);
+        }
+    }
+
+    fn put_back(&self, key: &Key, pooled: Pooled<Arc<WarmContainer>>, is_clean: bool) {
+        let now = Instant::now();
+        // Dropped after the lock is released, which removes the container.
+        let _retired = self.state().pool.release(key, pooled, is_clean, now);
+        self.changed.notify_waiters();
+    }
+
+    /// Runs as long as there are containers.
+    async fn remove_unused(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(EXPIRY_INTERVAL).await;
+            let (_expired, is_expiring) = {
+                let mut state = self.state();
+                let expired = state.pool.expire(Instant::now());
+                state.is_expiring = !state.pool.is_empty();
+                (expired, state.is_expiring)
+            };
+            if !is_expiring {
+                return;
+            }
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for PendingStart<'_> {
+    fn drop(&mut self) {
+        self.warm.state().pool.on_started(self.key, self.succeeded);
+        self.warm.changed.notify_waiters();
+    }
+}
+
+/// Why an attempt cannot share a container. Completes "fresh, because".
+fn needs_own_container(assignment: &Assignment) -> Option<&'static str> {
+    let spec = &assignment.spec;
+    let reasons = [
+        (!nix::unistd::geteuid().is_root(), "goagent is not root"),
+        (spec.run_as_root, "the job runs as root"),
+        (!assignment.gpus.is_empty(), "the job has GPUs"),
+        (!spec.ports.is_empty(), "the job publishes ports"),
+        (!assignment.hosts().is_empty(), "the job has several nodes"),
+    ];
+    let mut reasons = reasons.into_iter();
+    reasons.find_map(|(applies, reason)| applies.then_some(reason))
+}
+
+fn key(assignment: &Assignment, image: &Image) -> Key {
+    let JobSpec {
+        project,
+        resources,
+        network,
+        volumes,
+        secrets,
+        container_reuse,
+        ..
+    } = &*assignment.spec;
+    let job = (*container_reuse != ContainerReuse::Warm).then_some(assignment.attempt.task.job);
+    let mounts = assignment.mounts.iter();
+    let mounts: Vec<_> = mounts.map(|it| (&it.mount_path, it.writable)).collect();
+    let user = (&assignment.owner, &assignment.ids, project, job);
+    let container = (&image.id, resources, network, volumes, secrets, mounts);
+    format!("{user:?} {container:?}").into()
+}

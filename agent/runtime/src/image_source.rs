@@ -1,0 +1,25 @@
+//! Source of images for a node that does not pull them from their registries.
+
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use model::store::BoxFuture;
+use transport::message::{Descriptor, ImageError, ImageRequest};
+
+/// The bytes of a manifest or blob.
+pub type ImageContent = BoxStream<'static, Result<Bytes, ImageError>>;
+
+/// Reads manifests and blobs from the image cache of the cluster.
+pub trait ImageSource: Send + Sync {
+    /// True if the images of this registry come from the cache.
+    fn serves(&self, registry: &str) -> bool;
+
+    /// Reads a part of an attempt's image, which comes from this registry.
+    ///
+    /// # Errors
+    /// Why no head sends it.
+    fn read(
+        &self,
+        registry: &str,
+        request: ImageRequest,
+    ) -> BoxFuture<'static, Result<(Descriptor, ImageContent), ImageError>>;
+}

@@ -1,0 +1,194 @@
+//! Creates an attempt: provides its image, writes its files and describes its container.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_core::attempt_dir::AttemptDir;
+use agent_core::runtime_error::RuntimeError;
+use model::assignment::Assignment;
+use model::attempt::{ContainerUse, StartInfo};
+use model::image::Reference;
+use model::policy::Network;
+use model::spec::{JobSpec, PullPolicy};
+
+use super::PluginRuntime;
+use super::protocol::{Container, Image, InspectImage, Limits, Mount, User};
+use crate::container::{self, JOB_DIR, PIDS_MAX, ROOT_CAPABILITIES};
+use crate::nesting::check_nesting;
+use crate::shim::LaunchSpec;
+use crate::shim::container::MOUNT_POINT;
+use crate::{environment, script};
+
+/// Timeout of pulling one image.
+const PULL_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// Where engines mount files of their own.
+const ENGINE_MOUNT_POINTS: [&str; 6] = [
+    "/etc/group",
+    "/etc/hostname",
+    "/etc/hosts",
+    "/etc/passwd",
+    "/etc/resolv.conf",
+    "/run/.containerenv",
+];
+
+/// An attempt that can be started.
+pub(super) struct CreatedAttempt {
+    /// Without what [`PluginRuntime::run_container`] adds.
+    pub(super) container: Container,
+    /// Without the time and the container.
+    pub(super) start_info: StartInfo,
+    pub(super) spec: LaunchSpec,
+}
+
+impl PluginRuntime {
+    /// Creates the attempt with this fencing token; removes one with an older token.
+    pub(super) async fn create_attempt(
+        &self,
+        assignment: &Assignment,
+        attempt_dir: &AttemptDir,
+    ) -> Result<(), RuntimeError> {
+        self.remove_older(attempt_dir).await?;
+        if self.status(attempt_dir.attempt_ref()).await?.is_some() {
+            return Ok(());
+        }
+        let image = self.ensure_image(&assignment.spec).await?;
+        let argv = container::command(&assignment.spec, &image.entrypoint, &image.cmd);
+        let argv = container::require_program(&assignment.spec, argv)?;
+        let mut spec = LaunchSpec::in_container(assignment, argv, JOB_DIR.into());
+        let variables = environment::variables(assignment, JOB_DIR, &image.env);
+        spec.launch.env = variables.into_iter().collect();
+        let container = describe(assignment, attempt_dir, &image, self.config.default_ids)?;
+        let ids = assignment.runs_as(self.config.default_ids);
+        script::write_files(attempt_dir, assignment, (ids.uid, ids.gid)).await?;
+        let fresh = || ContainerUse::Fresh("the node uses a runtime plugin".into());
+        let created = Arc::new(CreatedAttempt {
+            container,
+            start_info: StartInfo {
+                image_digest: image.digest,
+                reuse: container::wants_reuse(assignment).then(fresh),
+                ..StartInfo::default()
+            },
+            spec,
+        });
+        let mut local_state = self.local_state();
+        local_state
+            .created
+            .insert(attempt_dir.attempt_ref(), created);
+        Ok(())
+    }
+
+    async fn remove_older(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
+        let attempt = attempt_dir.attempt;
+        for other in self.attempts()?.iter().filter(|it| it.attempt == attempt) {
+            let fencing_token = other.fencing_token;
+            if fencing_token > attempt_dir.fencing_token {
+                let reason = format!("{attempt} exists with newer fencing token {fencing_token}");
+                return Err(RuntimeError::InvalidRequest { reason });
+            }
+            if fencing_token < attempt_dir.fencing_token {
+                let older = AttemptDir {
+                    fencing_token,
+                    ..attempt_dir.clone()
+                };
+                self.remove_attempt(&older).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Provides the job's image, as the pull policy says. The plugin gets the full reference, never
+    /// the user's text, which could be the id of an image that no policy has allowed.
+    async fn ensure_image(&self, spec: &JobSpec) -> Result<Image, RuntimeError> {
+        let image_error = |reason| RuntimeError::Image {
+            image: spec.image.clone(),
+            reason,
+        };
+        let parsed = Reference::parse(&spec.image).map_err(|reason| image_error(reason.into()))?;
+        let reference = &parsed.to_string();
+        let request = |pull| InspectImage { reference, pull };
+        if spec.pull != PullPolicy::Always {
+            match self.call(&request(false)).await {
+                Err(RuntimeError::Image { .. }) if spec.pull == PullPolicy::Missing => {}
+                result => return result,
+            }
+        }
+        let _permit = self.pulls.acquire().await;
+        match self.program.call(&request(true), PULL_TIMEOUT).await {
+            Err(RuntimeError::TimedOut { seconds, .. }) => {
+                Err(image_error(format!("not pulled within {seconds} s")))
+            }
+            result => result,
+        }
+    }
+}
+
+/// The container of a job.
+fn describe(
+    assignment: &Assignment,
+    attempt_dir: &AttemptDir,
+    image: &Image,
+    default_ids: (u32, u32),
+) -> Result<Container, RuntimeError> {
+    let spec = &assignment.spec;
+    let ids = container::runs_as(assignment, default_ids);
+    let (name, home, capabilities) = match spec.run_as_root {
+        true => ("root", "/root", ROOT_CAPABILITIES.into()),
+        false => (assignment.owner.0.as_str(), JOB_DIR, Vec::new()),
+    };
+    let work = Mount {
+        source: attempt_dir.work().to_string_lossy().into_owned(),
+        target: JOB_DIR.into(),
+        read_only: false,
+    };
+    let volumes = assignment.mounts.iter().map(|volume| Mount {
+        source: volume.host_path.clone(),
+        target: volume.mount_path.clone(),
+        read_only: !volume.writable,
+    });
+    let mounts: Vec<Mount> = std::iter::once(work).chain(volumes).collect();
+    Ok(Container {
+        image: Some(image.id.clone()),
+        user: User {
+            name: name.into(),
+            home,
+            uid: ids.uid,
+            gid: ids.gid,
+            groups: ids.groups,
+        },
+        capabilities,
+        limits: Limits {
+            millicpus: spec.resources.cpu.0,
+            memory_bytes: spec.resources.memory.0,
+            pids: PIDS_MAX,
+        },
+        gpus: assignment.gpus.clone(),
+        no_links: paths_without_links(&mounts)?,
+        mounts,
+        hostname: attempt_dir.name(),
+        network: match spec.network.unwrap_or_default() {
+            Network::None => "none",
+            Network::Bridge => "bridge",
+            Network::Host => "host",
+        },
+        ports: spec.ports.clone(),
+        ..Container::default()
+    })
+}
+
+/// The paths at which a link would let an image replace the shim, or create files in a writable
+/// volume. Rejects a mount point inside of such a volume.
+fn paths_without_links(mounts: &[Mount]) -> Result<Vec<String>, RuntimeError> {
+    let writable = mounts.iter().filter(|mount| !mount.read_only);
+    let writable: Vec<&Path> = writable.map(|mount| Path::new(&mount.target)).collect();
+    let mut paths = BTreeSet::from([Path::new(MOUNT_POINT)]);
+    if writable.iter().any(|path| *path != Path::new(JOB_DIR)) {
+        let targets = mounts.iter().map(|mount| mount.target.as_str());
+        for point in targets.chain(ENGINE_MOUNT_POINTS).map(Path::new) {
+            check_nesting(point, writable.iter().copied())?;
+            paths.extend(point.ancestors().filter(|path| path.parent().is_some()));
+        }
+    }
+    Ok(paths.iter().map(|it| it.display().to_string()).collect())
+}

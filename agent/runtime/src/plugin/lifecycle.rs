@@ -1,0 +1,163 @@
+//! The lifecycle of a created attempt: start, status, wait, remove. Every step is idempotent.
+
+use std::collections::BTreeSet;
+
+use agent_core::attempt_dir::AttemptDir;
+use agent_core::clock;
+use agent_core::container::{ContainerState, ContainerStatus};
+use agent_core::runtime_error::RuntimeError;
+use model::assignment::AttemptRef;
+use model::attempt::{ExitStatus, StartInfo};
+
+use super::create::CreatedAttempt;
+use super::{ContainerInfo, PluginRuntime};
+use crate::shim::{ShimState, ShimStatus};
+use crate::usage::CgroupPaths;
+use crate::{Runtime, force};
+
+/// Exit code of a container that SIGKILL has ended.
+const KILLED: i32 = 137;
+
+impl PluginRuntime {
+    /// Starts a container and launches its shim, unless the attempt was launched before.
+    pub(super) async fn start_attempt(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<StartInfo, RuntimeError> {
+        let key = attempt_dir.attempt_ref();
+        if let Some(status) = self.launched(key)? {
+            return status.start_result(start_info(&status));
+        }
+        let created = self.local_state().created.get(&key).cloned();
+        let created = created.ok_or(RuntimeError::NotFound)?;
+        let name = &self.new_name(attempt_dir).name;
+        let result = self.launch(name, &created, attempt_dir).await;
+        if self.launched(key)?.is_some() {
+            self.local_state().created.remove(&key);
+        } else if let Err(error) = self.remove_container(name).await {
+            // It is removed later, as a stale one.
+            tracing::debug!(name, %error, "cannot remove the container of a failed start");
+        }
+        result
+    }
+
+    async fn launch(
+        &self,
+        name: &str,
+        created: &CreatedAttempt,
+        attempt_dir: &AttemptDir,
+    ) -> Result<StartInfo, RuntimeError> {
+        let running = self.run_container(name, created.container.clone(), attempt_dir);
+        let running = running.await?;
+        let cgroup = || CgroupPaths::of_pid(running.pid).ok();
+        self.stats.watch_oom(attempt_dir.attempt, cgroup);
+        let info = ContainerInfo {
+            start_info: StartInfo {
+                at: clock::now(),
+                container: name.into(),
+                ..created.start_info.clone()
+            },
+            ports: running.ports,
+            pid: running.pid,
+        };
+        let mut spec = created.spec.clone();
+        spec.metadata = serde_json::to_vec(&info).unwrap_or_default();
+        let shim = self.shims.shim(attempt_dir);
+        let status = shim.launch(running.connection, &spec, attempt_dir, None);
+        status.await?.start_result(info.start_info)
+    }
+
+    /// The status of an attempt; `None` if it must be created, or was removed.
+    pub(super) async fn status(
+        &self,
+        key: AttemptRef,
+    ) -> Result<Option<ContainerStatus>, RuntimeError> {
+        let state = match self.shims.shim_of(key).wait_launched().await? {
+            Some(status) => self.state_of(key, &status).await,
+            None if self.local_state().created.contains_key(&key) => ContainerState::Created,
+            None => return Ok(None),
+        };
+        Ok(Some(ContainerStatus {
+            attempt: key.attempt,
+            fencing_token: key.fencing_token,
+            state,
+        }))
+    }
+
+    /// Like [`ShimStatus::container_state`], but a shim that the OOM killer has killed is no
+    /// failure of the node.
+    async fn state_of(&self, key: AttemptRef, status: &ShimStatus) -> ContainerState {
+        let mut state = status.container_state(start_info(status));
+        if let ContainerState::Exited {
+            exit,
+            killed_by_engine,
+            ..
+        } = &mut state
+            && status.state == ShimState::Crashed
+            && self.stats.oom_killed(key.attempt).await
+        {
+            (exit.code, exit.oom_killed, *killed_by_engine) = (Some(KILLED), true, false);
+        }
+        state
+    }
+
+    pub(super) async fn list_statuses(&self) -> Result<Vec<ContainerStatus>, RuntimeError> {
+        let mut statuses = Vec::new();
+        for key in self.attempts()? {
+            statuses.extend(self.status(key).await?);
+        }
+        Ok(statuses)
+    }
+
+    pub(super) async fn wait_attempt(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<ExitStatus, RuntimeError> {
+        // For an attempt that an earlier agent has started.
+        let cgroup = || CgroupPaths::of_pid(self.pid(attempt_dir)?).ok();
+        self.stats.watch_oom(attempt_dir.attempt, cgroup);
+        self.shims.shim(attempt_dir).wait().await?;
+        let status = self.status(attempt_dir.attempt_ref()).await?;
+        match status.map(|status| status.state) {
+            Some(ContainerState::Exited { exit, .. }) => Ok(exit),
+            Some(_) | None => Err(RuntimeError::NotFound),
+        }
+    }
+
+    /// Kills the attempt, and removes its container, cgroup and files.
+    pub(super) async fn remove_attempt(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<(), RuntimeError> {
+        let (key, shim) = (attempt_dir.attempt_ref(), self.shims.shim(attempt_dir));
+        let status = shim.status()?;
+        if status.as_ref().is_some_and(|it| it.state.is_alive()) {
+            force::kill(key.attempt, self.cgroup(attempt_dir)).await;
+        }
+        if let Some(info) = status.as_ref().and_then(ContainerInfo::of) {
+            self.remove_container(&info.start_info.container).await?;
+        }
+        let was_created = self.local_state().created.remove(&key).is_some();
+        // Otherwise the cgroup may belong to an assignment with another fencing token.
+        if status.is_some() || was_created {
+            self.stats.remove(attempt_dir).await;
+        }
+        shim.remove()
+    }
+
+    /// All attempts that were created or launched.
+    pub(super) fn attempts(&self) -> Result<BTreeSet<AttemptRef>, RuntimeError> {
+        let mut all = BTreeSet::from_iter(self.local_state().created.keys().copied());
+        all.extend(self.shims.list()?);
+        Ok(all)
+    }
+
+    /// The status of the attempt's shim; `None` if the attempt may still be launched.
+    fn launched(&self, key: AttemptRef) -> Result<Option<ShimStatus>, RuntimeError> {
+        self.shims.shim_of(key).launched()
+    }
+}
+
+fn start_info(status: &ShimStatus) -> StartInfo {
+    ContainerInfo::of(status).unwrap_or_default().start_info
+}

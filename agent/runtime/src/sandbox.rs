@@ -1,0 +1,344 @@
+//! Runs attempts whose isolation `goshim` sets up: those of the `process` runtime, and tasks in
+//! warm containers. Each has a shim, a cgroup and a directory for temporary files. Needs root.
+//!
+//! The shims outlive the agent. This side only sends requests and reads their status files, so a
+//! restarted agent continues where the last one stopped. An attempt that was created but not
+//! started exists only in memory, and is then created again.
+
+pub(crate) mod cgroup;
+mod fork_server;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, Permissions};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use agent_core::attempt_dir::AttemptDir;
+use agent_core::container::{ContainerState, ContainerStatus, Signal};
+use agent_core::runtime_error::RuntimeError;
+use model::assignment::AttemptRef;
+use model::attempt::{ExitStatus, StartInfo, Usage};
+use model::resource::Resources;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use crate::blocking;
+use crate::shim::{LaunchSpec, STATUS, ShimState, ShimStatus, Shims, io_error};
+use crate::usage::{CgroupPaths, UsageSamples};
+use cgroup::Cgroup;
+use fork_server::ForkServer;
+
+/// Timeout of calls that only use this host's kernel and disk.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Extension of the directory that is an attempt's `/tmp`.
+const TMP: &str = "tmp";
+/// Permissions of `/tmp`: writable for everybody, with the sticky bit.
+const TMP_MODE: u32 = 0o1777;
+
+/// The sandboxed attempts of a node.
+pub(crate) struct Sandboxes {
+    shims: Shims,
+    server: ForkServer,
+    /// The attempts that this process has created.
+    created: Mutex<BTreeMap<AttemptRef, Arc<SandboxSpec>>>,
+    samples: UsageSamples,
+}
+
+/// How to start a sandboxed attempt.
+pub(crate) struct SandboxSpec {
+    pub(crate) launch: LaunchSpec,
+    pub(crate) info: SandboxInfo,
+    pub(crate) limits: Resources,
+    /// Maximum number of processes and threads.
+    pub(crate) pids_max: u32,
+    /// A pidfd of the container whose namespaces it joins.
+    pub(crate) container: Option<Arc<OwnedFd>>,
+}
+
+/// What is stored about a sandboxed attempt in its status file.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct SandboxInfo {
+    pub(crate) cgroup: Cgroup,
+    /// Reported with the time of the start.
+    #[serde(flatten)]
+    pub(crate) start_info: StartInfo,
+}
+
+impl Sandboxes {
+    /// `scope`: a systemd scope for the shims, if the cgroups of the attempts are below it.
+    pub(crate) fn new(shims: Shims, scope: Option<String>) -> Sandboxes {
+        Sandboxes {
+            server: ForkServer::new(shims.clone(), scope),
+            shims,
+            created: Mutex::default(),
+            samples: UsageSamples::default(),
+        }
+    }
+
+    pub(crate) fn shims(&self) -> &Shims {
+        &self.shims
+    }
+
+    /// The directory on the host that a sandbox mounts as `/tmp`.
+    pub(crate) fn tmp_dir(&self, attempt_dir: &AttemptDir) -> PathBuf {
+        self.shims.shim(attempt_dir).path(TMP)
+    }
+
+    /// The cgroup and start of a sandboxed attempt; `None` for any other.
+    pub(crate) fn info(&self, attempt_dir: &AttemptDir) -> Option<SandboxInfo> {
+        if let Some(spec) = self.spec(attempt_dir) {
+            return Some(spec.info.clone());
+        }
+        let status = self.shims.shim(attempt_dir).launched().ok()??;
+        serde_json::from_slice(&status.metadata).ok()
+    }
+
+    /// True if an attempt runs in the container of this name, or if that is unknown.
+    pub(crate) fn has_attempt_in(&self, container: &str) -> bool {
+        let Ok(attempts) = self.attempts() else {
+            return true;
+        };
+        let mut infos = attempts
+            .into_iter()
+            .filter_map(|it| self.info(&without_dir(it)));
+        infos.any(|info| info.start_info.container == container)
+    }
+
+    /// Removes the attempt's predecessors with older fencing tokens.
+    ///
+    /// # Errors
+    /// [`RuntimeError::InvalidRequest`] if there is one with a newer token.
+    pub(crate) async fn remove_older(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
+        let attempt = attempt_dir.attempt;
+        for other in self.attempts()?.iter().filter(|it| it.attempt == attempt) {
+            let token = other.fencing_token;
+            if token > attempt_dir.fencing_token {
+                let reason = format!("{attempt} exists with newer fencing token {token}");
+                return Err(RuntimeError::InvalidRequest { reason });
+            }
+            if token < attempt_dir.fencing_token {
+                self.remove(&without_dir(*other)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Creates an attempt that does not exist.
+    pub(crate) fn create(
+        &self,
+        attempt_dir: &AttemptDir,
+        mut spec: SandboxSpec,
+    ) -> Result<(), RuntimeError> {
+        let metadata = serde_json::to_vec(&spec.info);
+        spec.launch.metadata = metadata.map_err(|error| unavailable("create", &error))?;
+        let oom_counter = spec.info.cgroup.oom_counter();
+        spec.launch.launch.oom_counters = oom_counter.into_iter().collect();
+        let tmp = self.tmp_dir(attempt_dir);
+        let created = fs::create_dir_all(&tmp);
+        let created =
+            created.and_then(|()| fs::set_permissions(&tmp, Permissions::from_mode(TMP_MODE)));
+        created.map_err(|error| io_error(&tmp, error))?;
+        self.created()
+            .insert(attempt_dir.attempt_ref(), Arc::new(spec));
+        Ok(())
+    }
+
+    /// Starts the attempt, unless it is running or has run.
+    pub(crate) async fn start(&self, attempt_dir: &AttemptDir) -> Result<StartInfo, RuntimeError> {
+        let status = with_timeout("start", self.launch(attempt_dir)).await?;
+        status.start_result(start_info(&status))
+    }
+
+    async fn launch(&self, attempt_dir: &AttemptDir) -> Result<ShimStatus, RuntimeError> {
+        let shim = self.shims.shim(attempt_dir);
+        if let Some(status) = shim.wait_launched().await? {
+            return Ok(status);
+        }
+        let spec = self.spec(attempt_dir).ok_or(RuntimeError::NotFound)?;
+        // First, because the server's scope contains the cgroup.
+        let connection = self.server.fork().await?;
+        let shared_spec = spec.clone();
+        let container = blocking("start", move || {
+            let spec = shared_spec;
+            let created = spec.info.cgroup.create(&spec.limits, spec.pids_max);
+            let container = spec.container.as_deref().map(OwnedFd::try_clone);
+            let result = created.and(container.transpose());
+            result.map_err(|error| unavailable("start", &error))
+        });
+        let container = container.await?;
+        shim.launch(connection, &spec.launch, attempt_dir, container)
+            .await
+    }
+
+    /// Waits for the attempt to exit. Cancel safe.
+    pub(crate) async fn wait(&self, attempt_dir: &AttemptDir) -> Result<ExitStatus, RuntimeError> {
+        self.shims.shim(attempt_dir).wait().await?;
+        match self.inspect(attempt_dir).await?.map(|status| status.state) {
+            Some(ContainerState::Exited { exit, .. }) => Ok(exit),
+            Some(_) => Err(unavailable("wait", &"the attempt was never started")),
+            None => Err(RuntimeError::NotFound),
+        }
+    }
+
+    /// The status of the attempt; `None` if it must be created.
+    pub(crate) async fn inspect(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Option<ContainerStatus>, RuntimeError> {
+        let shim = self.shims.shim(attempt_dir);
+        let state = match shim.wait_launched().await? {
+            Some(status) => {
+                if status.state == ShimState::Crashed {
+                    // The kernel is killing the job, and may not have finished.
+                    self.force_kill(attempt_dir).await?;
+                }
+                status.container_state(start_info(&status))
+            }
+            None if self.spec(attempt_dir).is_some() => ContainerState::Created,
+            None => return Ok(None),
+        };
+        Ok(Some(ContainerStatus {
+            attempt: attempt_dir.attempt,
+            fencing_token: attempt_dir.fencing_token,
+            state,
+        }))
+    }
+
+    pub(crate) async fn list(&self) -> Result<Vec<ContainerStatus>, RuntimeError> {
+        let mut all = Vec::new();
+        for attempt_dir in self.attempts()?.into_iter().map(without_dir) {
+            all.extend(self.inspect(&attempt_dir).await?);
+        }
+        Ok(all)
+    }
+
+    pub(crate) async fn signal(
+        &self,
+        attempt_dir: &AttemptDir,
+        signal: Signal,
+    ) -> Result<(), RuntimeError> {
+        match self.shims.shim(attempt_dir).signal(signal).await {
+            Err(_) if signal == Signal::Kill => self.force_kill(attempt_dir).await,
+            result => result,
+        }
+    }
+
+    pub(crate) fn missing_output(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Option<String>, RuntimeError> {
+        let status = self.shims.shim(attempt_dir).status()?;
+        Ok(status.and_then(ShimStatus::missing_output))
+    }
+
+    pub(crate) fn cgroup(&self, attempt_dir: &AttemptDir) -> Option<CgroupPaths> {
+        self.info(attempt_dir)?.cgroup.paths().ok()
+    }
+
+    /// The usage of the attempt, or the last known one if its cgroup does not exist.
+    pub(crate) fn usage(&self, attempt_dir: &AttemptDir) -> Result<Usage, RuntimeError> {
+        let cgroup = self.cgroup(attempt_dir).ok_or(RuntimeError::NotFound)?;
+        Ok(match cgroup.read() {
+            Ok(sample) => self.samples.add(attempt_dir.attempt, sample),
+            Err(_) => self.samples.last(attempt_dir.attempt),
+        })
+    }
+
+    /// Kills the attempt, and removes its cgroup and files. Succeeds if it does not exist.
+    pub(crate) async fn remove(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
+        let shim = self.shims.shim(attempt_dir);
+        let status = shim.wait_launched().await?;
+        if status.is_some_and(|it| !matches!(it.state, ShimState::Exited(_))) {
+            self.force_kill(attempt_dir).await?;
+            with_timeout("remove", shim.wait()).await?;
+        }
+        let info = self.info(attempt_dir);
+        blocking("remove", move || {
+            let deleted = info.map_or(Ok(()), |info| info.cgroup.delete());
+            deleted.map_err(|error| unavailable("remove", &error))?;
+            let tmp = shim.path(TMP);
+            if fs::remove_dir(&tmp).is_err() {
+                // The job's directories may be nested deeply.
+                let removed = safepath::remove_all(&tmp).map_err(std::io::Error::other);
+                removed.map_err(|error| io_error(&tmp, error))?;
+            }
+            shim.remove()
+        })
+        .await?;
+        self.created().remove(&attempt_dir.attempt_ref());
+        self.samples.remove(attempt_dir.attempt);
+        Ok(())
+    }
+
+    /// Kills the attempts of an earlier node that lost this data directory. Returns their names.
+    pub(crate) async fn kill_orphaned(&self) -> Result<Vec<String>, RuntimeError> {
+        let dir = self.shims.attempts_dir();
+        blocking("list", move || fork_server::kill_orphaned(&dir)).await
+    }
+
+    /// Kills the job without its shim. Also kills a shim that is stuck in the start.
+    async fn force_kill(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
+        let Some(SandboxInfo { cgroup, .. }) = self.info(attempt_dir) else {
+            return Ok(());
+        };
+        let (shim, dir) = (self.shims.shim(attempt_dir), self.shims.attempts_dir());
+        blocking("kill", move || {
+            if shim
+                .status()?
+                .is_some_and(|it| it.state == ShimState::Starting)
+            {
+                fork_server::kill_shim(&dir, &shim.path(STATUS))?;
+            }
+            cgroup.kill().map_err(|error| unavailable("kill", &error))
+        })
+        .await
+    }
+
+    /// All attempts that were created or launched, also by other runtimes.
+    fn attempts(&self) -> Result<BTreeSet<AttemptRef>, RuntimeError> {
+        let mut all = BTreeSet::from_iter(self.shims.list()?);
+        all.extend(self.created().keys());
+        Ok(all)
+    }
+
+    fn spec(&self, attempt_dir: &AttemptDir) -> Option<Arc<SandboxSpec>> {
+        self.created().get(&attempt_dir.attempt_ref()).cloned()
+    }
+
+    fn created(&self) -> MutexGuard<'_, BTreeMap<AttemptRef, Arc<SandboxSpec>>> {
+        self.created.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Only a start needs the job directory.
+fn without_dir(attempt_ref: AttemptRef) -> AttemptDir {
+    AttemptDir {
+        attempt: attempt_ref.attempt,
+        fencing_token: attempt_ref.fencing_token,
+        dir: PathBuf::new(),
+    }
+}
+
+fn start_info(status: &ShimStatus) -> StartInfo {
+    let info = serde_json::from_slice::<SandboxInfo>(&status.metadata);
+    info.map(|info| info.start_info).unwrap_or_default()
+}
+
+async fn with_timeout<T>(
+    call: &'static str,
+    work: impl Future<Output = Result<T, RuntimeError>>,
+) -> Result<T, RuntimeError> {
+    let seconds = CALL_TIMEOUT.as_secs();
+    let result = timeout(CALL_TIMEOUT, work).await;
+    result.unwrap_or(Err(RuntimeError::TimedOut { call, seconds }))
+}
+
+pub(crate) fn unavailable(call: &'static str, reason: &dyn std::fmt::Display) -> RuntimeError {
+    RuntimeError::Unavailable {
+        call,
+        reason: reason.to_string(),
+    }
+}

@@ -1,0 +1,211 @@
+//! Launches an attempt: creates the files of its shim, and sends them with the launch message.
+//!
+//! Invariant: the status file exists on disk before the program is executed, and is replaced only
+//! if it proves that the program was not. So an attempt runs once, also across a power failure.
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::net::UnixListener;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use agent_core::attempt_dir::AttemptDir;
+use agent_core::clock;
+use agent_core::runtime_error::RuntimeError;
+use model::Millis;
+use model::assignment::Assignment;
+use nix::fcntl::OFlag;
+use shim::deadline::Deadlines;
+use shim::launch::{Launch, LaunchFiles, Terminal};
+use shim::request::WindowSize;
+use shim::status::{self, Record};
+use tokio::time::{sleep, timeout};
+
+use super::state::BOOT_ID;
+use super::{Connection, POLL_INTERVAL, STATUS, Shim, ShimState, ShimStatus};
+use super::{StopTime, ignore_missing, io_error};
+use crate::{blocking, output_bytes};
+
+/// How long a shim may take to execute the program. Then the attempt counts as running, so that
+/// limits and stop requests apply to it.
+const EXEC_TIMEOUT: Duration = Duration::from_secs(10);
+/// Permissions of the output files.
+const OUTPUT_MODE: u32 = 0o640;
+
+/// Everything that is needed to launch an attempt.
+#[derive(Clone, Debug)]
+pub struct LaunchSpec {
+    /// The message for the shim.
+    pub launch: Launch,
+    /// Stored in the status file for the runtime: [`ShimStatus::metadata`].
+    pub metadata: Vec<u8>,
+    time_limit: Option<Millis>,
+    grace_period: Millis,
+}
+
+impl LaunchSpec {
+    /// Runs `argv` in `workdir` with the limits of the assignment, in the shim's own environment.
+    pub fn new(assignment: &Assignment, argv: Vec<String>, workdir: PathBuf) -> LaunchSpec {
+        let spec = &assignment.spec;
+        let terminal = spec.terminal.map(|terminal| Terminal {
+            size: WindowSize {
+                rows: terminal.rows,
+                columns: terminal.columns,
+            },
+            detach_timeout_ms: Some(terminal.detach_timeout.0),
+        });
+        LaunchSpec {
+            launch: Launch {
+                // The shim finds the shell. A runtime may have filled in the image's command.
+                argv: if spec.runs_shell() { Vec::new() } else { argv },
+                workdir,
+                terminal,
+                output_bytes: output_bytes(spec.output_limit),
+                stop_on_lease_expiry: assignment.stop_on_lease_expiry,
+                ..Launch::default()
+            },
+            metadata: Vec::new(),
+            time_limit: spec.time_limit,
+            grace_period: spec.grace_period,
+        }
+    }
+
+    /// The deadlines until the worker sets them.
+    fn deadlines(&self) -> Deadlines {
+        let at = self.time_limit.map(|limit| clock::boottime().plus(limit));
+        StopTime::time_limit(at, self.grace_period).into()
+    }
+}
+
+impl Shim {
+    /// Launches the attempt with the shim at the other end of `connection`, unless it was launched
+    /// before. Waits until the program is running or has failed. `namespaces` is
+    /// [`LaunchFiles::namespaces`]. May be dropped and called again with a new connection.
+    ///
+    /// # Errors
+    /// [`RuntimeError::Io`], [`RuntimeError::TimedOut`]. Errors of the shim are in the status.
+    pub async fn launch(
+        &self,
+        mut connection: Connection,
+        spec: &LaunchSpec,
+        attempt_dir: &AttemptDir,
+        namespaces: Option<OwnedFd>,
+    ) -> Result<ShimStatus, RuntimeError> {
+        let (shim, attempt_dir) = (self.clone(), attempt_dir.clone());
+        let (deadlines, metadata) = (spec.deadlines(), spec.metadata.clone());
+        let files = blocking("start", move || {
+            shim.create_files(&attempt_dir, deadlines, metadata)
+        });
+        let files = files.await?;
+        let launch = async {
+            if let Some(files) = files {
+                let files = LaunchFiles {
+                    namespaces,
+                    ..files
+                };
+                let message = (shim::VERSION, &spec.launch);
+                // If this fails, the status shows that the shim has not started the program.
+                let sent = connection.send(&message, &files.into_vec()).await;
+                if sent.is_ok() {
+                    connection.closed().await;
+                }
+            }
+            self.wait_started().await?.ok_or(RuntimeError::NotFound)
+        };
+        let timed_out = RuntimeError::TimedOut {
+            call: "execute the program",
+            seconds: EXEC_TIMEOUT.as_secs(),
+        };
+        timeout(EXEC_TIMEOUT, launch).await.or(Err(timed_out))?
+    }
+
+    /// Like [`Shim::launched`], but first waits up to [`EXEC_TIMEOUT`] for a start in progress.
+    ///
+    /// # Errors
+    /// [`RuntimeError::Io`].
+    pub async fn wait_launched(&self) -> Result<Option<ShimStatus>, RuntimeError> {
+        match timeout(EXEC_TIMEOUT, self.wait_started()).await {
+            Ok(status) => Ok(status?.filter(ShimStatus::is_launched)),
+            Err(_) => self.launched(),
+        }
+    }
+
+    async fn wait_started(&self) -> Result<Option<ShimStatus>, RuntimeError> {
+        loop {
+            match self.status()? {
+                Some(status) if status.state == ShimState::Starting => sleep(POLL_INTERVAL).await,
+                status => return Ok(status),
+            }
+        }
+    }
+
+    /// Returns `None` if the attempt was launched before.
+    fn create_files(
+        &self,
+        attempt_dir: &AttemptDir,
+        deadlines: Deadlines,
+        metadata: Vec<u8>,
+    ) -> Result<Option<LaunchFiles>, RuntimeError> {
+        match self.status()?.map(|status| status.state) {
+            Some(ShimState::NotStarted(_)) => self.remove()?,
+            Some(_) => return Ok(None),
+            None => {}
+        }
+        let state_error = |error| io_error(&self.path(STATUS), error);
+        let Some(status) = self
+            .create_status(deadlines, metadata)
+            .map_err(state_error)?
+        else {
+            return Ok(None);
+        };
+        let dir = &self.shims.0;
+        let output = |path: PathBuf| create_output(&path).map_err(|error| io_error(&path, error));
+        let files = LaunchFiles {
+            status: status.into(),
+            listener: self.listen().map_err(state_error)?.into(),
+            lease: File::open(dir.path.join("lease"))
+                .map_err(state_error)?
+                .into(),
+            stdout: output(attempt_dir.stdout())?,
+            stderr: output(attempt_dir.stderr())?,
+            namespaces: None,
+        };
+        dir.attempts.sync_all().map_err(state_error)?;
+        Ok(Some(files))
+    }
+
+    /// Creates the status file, complete and locked; `None` if a concurrent call has.
+    fn create_status(&self, deadlines: Deadlines, metadata: Vec<u8>) -> io::Result<Option<File>> {
+        let mut file = tempfile::Builder::new();
+        let file = file.append(true).tempfile_in(self.shims.attempts_dir())?;
+        file.as_file().lock()?;
+        let boot_id = *BOOT_ID;
+        let created = Record::Created { boot_id, metadata };
+        status::create(file.as_file(), deadlines, &created)?;
+        match file.persist_noclobber(self.path(STATUS)) {
+            Ok(file) => Ok(Some(file)),
+            Err(error) if error.error.kind() == io::ErrorKind::AlreadyExists => Ok(None),
+            Err(error) => Err(error.error),
+        }
+    }
+
+    fn listen(&self) -> io::Result<UnixListener> {
+        let path = self.socket_path();
+        ignore_missing(fs::remove_file(&path))?;
+        let listener = UnixListener::bind(&path)?;
+        listener.set_nonblocking(true)?;
+        Ok(listener)
+    }
+}
+
+/// Opens an output file. It belongs to the agent, in a directory that the job cannot write to.
+fn create_output(path: &Path) -> io::Result<OwnedFd> {
+    let mut options = File::options();
+    options.create(true).append(true).mode(OUTPUT_MODE);
+    let file = options.custom_flags(OFlag::O_NOFOLLOW.bits()).open(path)?;
+    // Whatever the umask is.
+    file.set_permissions(Permissions::from_mode(OUTPUT_MODE))?;
+    Ok(file.into())
+}

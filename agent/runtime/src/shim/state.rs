@@ -1,0 +1,244 @@
+//! The state of an attempt, from the status file of its shim.
+
+use std::fs::{File, TryLockError};
+use std::io::{self, ErrorKind, Read};
+use std::sync::LazyLock;
+
+use agent_core::clock;
+use agent_core::container::{ContainerState, ShimExit, ShimStop};
+use agent_core::runtime_error::{RuntimeError, first_line};
+use model::Timestamp;
+use model::attempt::{ExitStatus, StartInfo};
+use shim::status::{self, Exit, Record, StopReason};
+
+use super::{STATUS, Shim, io_error};
+
+/// Longest status file to read, in bytes.
+const STATUS_BYTES_MAX: u64 = 1 << 20;
+
+pub(super) static BOOT_ID: LazyLock<u128> = LazyLock::new(clock::boot_id);
+
+/// What the status file of an attempt says.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ShimStatus {
+    /// The state.
+    pub state: ShimState,
+    /// When the program has started, if that was recorded.
+    pub started_at: Option<Timestamp>,
+    /// [`super::LaunchSpec::metadata`]. May be empty after a power failure.
+    pub metadata: Vec<u8>,
+}
+
+/// The state of a launched attempt.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ShimState {
+    /// The shim has exited without executing the program, for this reason. It may be launched
+    /// again.
+    NotStarted(String),
+    /// The shim is starting the program.
+    Starting,
+    /// The program cannot be executed.
+    StartFailed {
+        /// Exit code: 126 not executable, 127 not found.
+        code: u8,
+        /// The reason.
+        reason: String,
+    },
+    /// The program is running.
+    Running,
+    /// All processes of the job have exited.
+    Exited(Exit),
+    /// The shim was killed, or the host has restarted. The program may have run.
+    Crashed,
+}
+
+impl Shim {
+    /// The status of the attempt; `None` if it was never launched. Reads a small local file.
+    ///
+    /// # Errors
+    /// [`RuntimeError::Io`].
+    pub fn status(&self) -> Result<Option<ShimStatus>, RuntimeError> {
+        let path = self.path(STATUS);
+        match File::open(&path).and_then(read) {
+            Ok(status) => Ok(Some(status)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(io_error(&path, error)),
+        }
+    }
+
+    /// The status of the attempt; `None` if it may still be launched.
+    ///
+    /// # Errors
+    /// [`RuntimeError::Io`].
+    pub fn launched(&self) -> Result<Option<ShimStatus>, RuntimeError> {
+        Ok(self.status()?.filter(ShimStatus::is_launched))
+    }
+}
+
+fn read(file: File) -> io::Result<ShimStatus> {
+    // The lock first: once the shim has released it, no more records are written.
+    let is_locked = match file.try_lock_shared() {
+        Ok(()) => false,
+        Err(TryLockError::WouldBlock) => true,
+        Err(TryLockError::Error(error)) => return Err(error),
+    };
+    let mut content = Vec::with_capacity(1 << 10);
+    file.take(STATUS_BYTES_MAX).read_to_end(&mut content)?;
+    Ok(ShimStatus::new(
+        status::parse(&content),
+        is_locked,
+        *BOOT_ID,
+    ))
+}
+
+impl ShimStatus {
+    fn new(records: Vec<Record>, is_locked: bool, current_boot: u128) -> ShimStatus {
+        let if_locked = |locked, unlocked| if is_locked { locked } else { unlocked };
+        let mut status = ShimStatus {
+            state: ShimState::Crashed,
+            started_at: None,
+            metadata: Vec::new(),
+        };
+        for record in records {
+            status.state = match record {
+                Record::Created { boot_id, metadata } => {
+                    status.metadata = metadata;
+                    let exited = ShimState::NotStarted("the shim has exited".into());
+                    match boot_id == current_boot {
+                        true => if_locked(ShimState::Starting, exited),
+                        false => ShimState::Crashed,
+                    }
+                }
+                Record::Starting => if_locked(ShimState::Starting, ShimState::Crashed),
+                Record::SetupFailed(reason) => ShimState::NotStarted(first_line(&reason)),
+                Record::StartFailed { code, reason } => ShimState::StartFailed {
+                    code,
+                    reason: first_line(&reason),
+                },
+                Record::Started { at } => {
+                    status.started_at = Some(Timestamp(at));
+                    if_locked(ShimState::Running, ShimState::Crashed)
+                }
+                Record::Exited(exit) => ShimState::Exited(exit),
+            };
+        }
+        status
+    }
+
+    pub(super) fn is_launched(&self) -> bool {
+        !matches!(self.state, ShimState::NotStarted(_))
+    }
+
+    /// The result of a start: `start_info` with the time of the start.
+    ///
+    /// # Errors
+    /// [`RuntimeError::StartFailed`]; [`RuntimeError::Unavailable`] if it may be tried again.
+    pub fn start_result(&self, start_info: StartInfo) -> Result<StartInfo, RuntimeError> {
+        let unavailable = |reason: &str| RuntimeError::Unavailable {
+            call: "start",
+            reason: reason.into(),
+        };
+        match &self.state {
+            ShimState::NotStarted(reason) => Err(unavailable(reason)),
+            ShimState::Starting => Err(unavailable("the program is still being started")),
+            ShimState::StartFailed { code, reason } => Err(RuntimeError::StartFailed {
+                reason: reason.clone(),
+                code: (*code).into(),
+            }),
+            ShimState::Running | ShimState::Exited(_) | ShimState::Crashed => Ok(StartInfo {
+                at: self.started_at.unwrap_or(start_info.at),
+                ..start_info
+            }),
+        }
+    }
+
+    /// The state as runtimes report it. A program that cannot be executed counts as created:
+    /// starting it returns the error.
+    pub fn container_state(&self, start_info: StartInfo) -> ContainerState {
+        if self.state == ShimState::Starting {
+            return ContainerState::Running(start_info);
+        }
+        let Ok(start_info) = self.start_result(start_info) else {
+            return ContainerState::Created;
+        };
+        match &self.state {
+            ShimState::Exited(exit) => ContainerState::Exited {
+                start_info,
+                exit: ExitStatus {
+                    code: Some(exit.program.code.into()),
+                    signal: exit.program.signal,
+                    oom_killed: exit.oom_killed,
+                },
+                killed_by_engine: exit.stopped == Some(StopReason::ContainerExited),
+                shim: Some(ShimExit {
+                    at: Timestamp(exit.at),
+                    stop: exit.stopped.and_then(shim_stop),
+                }),
+            },
+            ShimState::Crashed => ContainerState::Exited {
+                start_info,
+                exit: ExitStatus::default(),
+                killed_by_engine: true,
+                shim: None,
+            },
+            _ => ContainerState::Running(start_info),
+        }
+    }
+
+    /// Why output of an exited attempt is missing, or may be.
+    pub fn missing_output(self) -> Option<String> {
+        match self.state {
+            ShimState::Exited(exit) => exit.output_lost.as_deref().map(first_line),
+            ShimState::Crashed => Some("killed before all output was copied".into()),
+            _ => None,
+        }
+    }
+}
+
+fn shim_stop(reason: StopReason) -> Option<ShimStop> {
+    match reason {
+        StopReason::Deadline => Some(ShimStop::Deadline),
+        StopReason::LeaseExpired => Some(ShimStop::LeaseExpired),
+        StopReason::Detached => Some(ShimStop::Detached),
+        StopReason::ShimFailed => Some(ShimStop::Failed),
+        StopReason::ContainerExited => None,
+    }
+}
+
+impl ShimState {
+    /// True while processes of the job may be running.
+    pub fn is_alive(&self) -> bool {
+        matches!(self, ShimState::Starting | ShimState::Running)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_attempt_that_cannot_have_run_may_be_launched_again() {
+        let created = |boot_id| Record::Created {
+            boot_id,
+            metadata: Vec::new(),
+        };
+        let setup_failed = Record::SetupFailed("no space".into());
+        for (records, is_locked, may_launch) in [
+            (vec![created(1)], false, true),
+            (
+                vec![created(1), Record::Starting, setup_failed],
+                false,
+                true,
+            ),
+            (vec![created(1)], true, false),
+            (vec![created(1), Record::Starting], false, false),
+            // A power failure may have lost any number of records.
+            (vec![created(2)], false, false),
+            (vec![], false, false),
+        ] {
+            let state = ShimStatus::new(records.clone(), is_locked, 1).state;
+            let is_not_started = matches!(state, ShimState::NotStarted(_));
+            assert_eq!(is_not_started, may_launch, "{records:?}");
+        }
+    }
+}

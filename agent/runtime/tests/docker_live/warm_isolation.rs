@@ -1,0 +1,135 @@
+//! A task in a warm container has the restrictions of a single container, and sees nothing of the
+//! tasks before it.
+
+use std::time::{Duration, Instant};
+
+use agent_core::attempt_dir::AttemptDir;
+use agent_core::container::Signal;
+use model::attempt::ContainerUse;
+use model::spec::{ContainerReuse, JobSpec};
+use runtime::Runtime;
+
+use crate::built_image::{BuiltImage, ImageBuilder, rows};
+use crate::fixture::{Fixture, TEST_TIMEOUT, read_text, script};
+
+/// Fills an image with BusyBox and with files that the job's user may change.
+const IMAGE_FILES: &str = "shell; mkdir -p etc tmp var/tmp volume open/dir; chmod 1777 tmp var/tmp
+    echo 'nobody:x:65534:65534::/:/bin/sh' > etc/passwd
+    echo original > open/file; chown -R 65534:65534 open volume
+    touch -d yesterday open open/file";
+/// Prints the first of these files of the job's cgroup that exists, with cgroup v1 or v2.
+const CGROUP_FUNCTION: &str =
+    "cgroup() { cat /sys/fs/cgroup/memory/$1 2> /dev/null || cat /sys/fs/cgroup/$2; }";
+
+fn task(image: &BuiltImage, container_reuse: ContainerReuse, text: &str) -> JobSpec {
+    JobSpec {
+        image: image.0.clone(),
+        container_reuse,
+        ..script(text)
+    }
+}
+
+async fn wait_for_output(attempt_dir: &AttemptDir) {
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while read_text(&attempt_dir.stdout()).is_empty() {
+        let errors = read_text(&attempt_dir.stderr());
+        assert!(errors.is_empty() && Instant::now() < deadline, "{errors}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+#[tokio::test]
+async fn next_task_finds_nothing_that_a_task_has_left() {
+    let cases = rows(include_str!("data/leftovers.txt"));
+    let image = ImageBuilder::new().build("leftovers", IMAGE_FILES, &["VOLUME /volume"]);
+    let fixture = Fixture::new().await;
+    // Only equal jobs share a container, so all have the same script and read their command.
+    let text = format!("{CGROUP_FUNCTION}\n. ./command");
+    let (mut jobs, mut failures, mut possible) = (1.., Vec::new(), 0);
+    let mut run = |command: String| {
+        let job = jobs.next().unwrap();
+        std::fs::write(fixture.writable_dir(job).work().join("command"), command).unwrap();
+        fixture.run_task(job, task(&image, ContainerReuse::Warm, &text))
+    };
+    for [container, leave, find] in cases {
+        // The first task shows that the second command finds what the first one leaves.
+        let first = run(format!("{{ {leave}; }} || exit 100\n{find}")).await;
+        let next = run(find.into()).await;
+        let is_denied = container == "denied";
+        possible += usize::from(!is_denied);
+        let is_warm = [&first, &next].map(|it| it.started.reuse == Some(ContainerUse::Warm));
+        let is_kept = first.started.container == next.started.container;
+        for (has_failed, what) in [
+            (is_warm != [true; 2], "not in a warm container"),
+            (
+                first.exit.code != Some(if is_denied { 100 } else { 0 }),
+                "wrong exit of first task",
+            ),
+            (next.exit.code != Some(1), "found by the next task"),
+            (next.exit.oom_killed, "the next task has an OOM kill"),
+            (container != "any" && !is_kept, "the container was replaced"),
+        ] {
+            if has_failed {
+                let (reuse, errors) = (&first.started.reuse, [&first.stderr, &next.stderr]);
+                failures.push(format!("{leave}: {what} ({reuse:?}, {errors:?})"));
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert!(possible >= 30);
+}
+
+#[tokio::test]
+async fn warm_task_has_the_restrictions_of_a_single_container() {
+    let image = ImageBuilder::new().build("profile", IMAGE_FILES, &["ENV FROM_IMAGE=1"]);
+    let fixture = Fixture::new().await;
+    let spec = |reuse| task(&image, reuse, include_str!("data/profile.sh"));
+    let single = fixture.run_task(1, spec(ContainerReuse::Fresh)).await;
+    for line in [
+        "Seccomp:\t2",
+        "NoNewPrivs:\t1",
+        "pids.max: 4096",
+        "device: /dev/null",
+    ] {
+        assert!(single.stdout.contains(line), "{line}: {}", single.stdout);
+    }
+    let only_in = |one: &str, other: &str| -> Vec<String> {
+        let lines = one
+            .lines()
+            .filter(|it| !other.lines().any(|line| line == *it));
+        lines.map(Into::into).collect()
+    };
+    let mut containers = Vec::new();
+    for job in [2, 3] {
+        let warm = fixture.run_task(job, spec(ContainerReuse::Warm)).await;
+        assert_eq!(warm.started.reuse, Some(ContainerUse::Warm));
+        assert!(
+            warm.stdout == single.stdout && warm.stderr == single.stderr,
+            "only single: {:#?}\nonly warm: {:#?}\n{}",
+            only_in(&single.stdout, &warm.stdout),
+            only_in(&warm.stdout, &single.stdout),
+            warm.stderr,
+        );
+        containers.push(warm.started.container);
+    }
+    assert_eq!(containers[0], containers[1]);
+}
+
+#[tokio::test]
+async fn files_outside_the_job_directory_count_towards_the_disk_limit() {
+    let image = ImageBuilder::new().build("layer", IMAGE_FILES, &[]);
+    let fixture = Fixture::new().await;
+    let text = "touch /tmp/in-tmp /open/in-layer; echo up; sleep 600";
+    for (job, reuse) in [(1, ContainerReuse::Fresh), (2, ContainerReuse::Warm)] {
+        let (attempt_dir, spec) = (fixture.writable_dir(job), task(&image, reuse, text));
+        let started = fixture.launch(&attempt_dir, spec).await.unwrap();
+        wait_for_output(&attempt_dir).await;
+        let dirs = fixture.runtime.extra_files(&attempt_dir).await.unwrap();
+        let exists = |path: &str| dirs.iter().any(|dir| dir.join(path).exists());
+        assert!(exists("open/in-layer"), "{reuse:?}: {dirs:?}");
+        assert!(exists("in-tmp") || exists("tmp/in-tmp"), "{dirs:?}");
+        let killed = fixture.runtime.signal(&attempt_dir, Signal::Kill).await;
+        killed.unwrap();
+        fixture.finish(&attempt_dir, started).await;
+    }
+}
