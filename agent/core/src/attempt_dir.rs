@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 
+use model::assignment::AttemptRef;
 use model::{AttemptId, FencingToken};
 
 /// Identifies an attempt and the directory of its files on this node.
@@ -22,6 +23,14 @@ impl AttemptDir {
         name(self.attempt)
     }
 
+    /// The attempt with its fencing token.
+    pub fn attempt_ref(&self) -> AttemptRef {
+        AttemptRef {
+            attempt: self.attempt,
+            fencing_token: self.fencing_token,
+        }
+    }
+
     /// The job's working directory, mounted read-write.
     pub fn work(&self) -> PathBuf {
         self.dir.join("work")
@@ -35,6 +44,11 @@ impl AttemptDir {
     /// The file with the attempt's standard error.
     pub fn stderr(&self) -> PathBuf {
         self.dir.join("stderr.log")
+    }
+
+    /// The recorded resource usage of the attempt.
+    pub fn usage(&self) -> PathBuf {
+        self.dir.join("usage.json")
     }
 
     /// The summary of the finished attempt.

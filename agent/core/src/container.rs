@@ -1,7 +1,7 @@
 //! The state of an attempt's container, as its runtime reports it, and the signals to stop it.
 
 use model::attempt::{ExitStatus, StartInfo};
-use model::{AttemptId, FencingToken};
+use model::{AttemptId, FencingToken, Timestamp};
 
 pub use model::signal::Signal;
 
@@ -31,5 +31,29 @@ pub enum ContainerState {
         exit: ExitStatus,
         /// True if the engine itself failed, so that the exit code is not the job's.
         killed_by_engine: bool,
+        /// What the attempt's shim has recorded; `None` if it has none, or was killed.
+        shim: Option<ShimExit>,
     },
+}
+
+/// The end of an attempt, as its shim has recorded it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ShimExit {
+    /// When the program has exited.
+    pub at: Timestamp,
+    /// Why the shim has stopped the job on its own, if it has.
+    pub stop: Option<ShimStop>,
+}
+
+/// Why a shim stops a job on its own.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ShimStop {
+    /// The time limit has passed, or the grace period of a stop request.
+    Deadline,
+    /// The lease of the node has expired.
+    LeaseExpired,
+    /// No client was attached to its terminal for too long.
+    Detached,
+    /// The shim could not supervise the job any more.
+    Failed,
 }

@@ -5,6 +5,7 @@
 //! has changed, before it executes a step or reports an event.
 
 use model::control::{ControlEvent, DesiredState};
+use model::idle::IdlePolicy;
 use model::limits::SUSPENDED_GRACE_PERIOD_MAX;
 use model::signal::Signal;
 use model::spec::JobSpec;
@@ -169,9 +170,25 @@ impl Running {
         Some(limit?.max(self.control.time_limit_min))
     }
 
+    /// When it reaches its time limit; `None` without one, and while it is suspended.
+    pub fn time_limit_at(&self, spec: &JobSpec) -> Option<Millis> {
+        let limit = self.time_limit(spec).filter(|_| !self.is_suspended())?;
+        let start = Millis(self.boot_ms).plus(self.control.suspended_for);
+        Some(start.plus(limit))
+    }
+
     /// True if the processes are frozen and the time stands still.
     pub fn is_suspended(&self) -> bool {
         self.control.suspended_since.is_some()
+    }
+
+    /// The report that is due for an attempt that has been idle for this long, if any.
+    pub fn idle_event(&self, idle_for: Millis, policy: &IdlePolicy) -> Option<ControlEvent> {
+        let status = self.control.desired.unwrap_or_default().idle;
+        // The time of the level, so that the event stays the same until it is committed.
+        let (_, time) = policy.level(idle_for);
+        let is_due = !self.is_suspended() && policy.is_new_report(status, time);
+        is_due.then_some(ControlEvent::Idle(time))
     }
 
     /// Records that [`Step::Warn`] was executed.

@@ -36,6 +36,11 @@ impl LeaseDeadline {
         })
     }
 
+    /// When the lease expires.
+    pub fn until(&self) -> Millis {
+        self.until
+    }
+
     /// Remaining time; zero once the lease has expired.
     pub fn remaining(&self, now: Millis) -> Millis {
         Millis(self.until.0.saturating_sub(now.0))

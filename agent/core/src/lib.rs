@@ -22,6 +22,7 @@ pub mod runtime_error;
 pub mod session_state;
 pub mod status_updates;
 pub mod update_inbox;
+pub mod usage_recorder;
 pub mod worker_view;
 
 /// The `User-Agent` header of all HTTP requests of the daemon.

@@ -50,8 +50,9 @@ pub fn next_action(
                 start_info: started,
                 exit,
                 killed_by_engine,
+                shim,
             }),
-        ) => Action::Finalize(exited(started, *exit, *killed_by_engine, stop)),
+        ) => Action::Finalize(exited(started, *exit, *killed_by_engine, *shim, stop)),
         (AttemptProgress::Accepted, None) => match stop {
             Some(cause) => Action::Finalize(never_started(cause)),
             None => Action::Create,
@@ -143,6 +144,7 @@ mod tests {
             start_info: StartInfo::default(),
             exit,
             killed_by_engine: false,
+            shim: None,
         }
     }
 

@@ -4,6 +4,7 @@ use model::assignment::{ExitReport, StopCause};
 use model::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use model::{Bytes, Timestamp};
 
+use crate::container::{ShimExit, ShimStop, Signal};
 use crate::progress::AttemptProgress;
 use crate::runtime_error::{RuntimeError, first_line};
 
@@ -18,6 +19,8 @@ pub struct AttemptOutcome {
     pub exit: ExitStatus,
     /// Message for the user.
     pub message: String,
+    /// When the program has exited, if that was recorded.
+    pub exited_at: Option<Timestamp>,
 }
 
 impl AttemptOutcome {
@@ -54,6 +57,7 @@ pub fn terminal_error(error: &RuntimeError) -> Option<AttemptOutcome> {
         outcome,
         exit,
         message: error.to_string(),
+        exited_at: None,
     })
 }
 
@@ -91,6 +95,7 @@ pub fn input_failed(message: String) -> AttemptOutcome {
         outcome: Outcome::InputFailed,
         exit: ExitStatus::default(),
         message,
+        exited_at: None,
     }
 }
 
@@ -128,26 +133,43 @@ pub(crate) fn exited(
     started: &StartInfo,
     exit: ExitStatus,
     killed_by_engine: bool,
+    shim: Option<ShimExit>,
     stop: Option<StopCause>,
 ) -> AttemptOutcome {
+    let shim_stop = shim.and_then(|shim| shim.stop);
+    // A worker that was away finds its lease expired. The shim has enforced the lease meanwhile, so
+    // an attempt that the worker did not have to kill keeps its own outcome.
+    let is_killed = shim_stop.is_none() && exit.signal == Some(Signal::Kill.number());
+    let stop = stop.filter(|it| *it != StopCause::LeaseExpired || shim.is_none() || is_killed);
+    let stopped = |cause| (outcome_of(cause), stop_message(cause));
     let failed = exit.code != Some(0);
-    let outcome = match stop {
-        Some(cause) => outcome_of(cause),
-        None if killed_by_engine => Outcome::SystemError,
-        None if failed && exit.oom_killed => Outcome::OutOfMemory,
-        None if failed => Outcome::Failed,
-        None => Outcome::Succeeded,
-    };
-    let message = match (stop, killed_by_engine) {
-        (Some(cause), _) => stop_message(cause).into(),
-        (None, true) => "the container engine failed and stopped the container".into(),
-        (None, false) => String::new(),
+    let (outcome, message) = match (stop, shim_stop) {
+        (Some(cause), _) => stopped(cause),
+        (None, Some(ShimStop::Deadline)) => stopped(StopCause::TimeLimit),
+        (None, Some(ShimStop::LeaseExpired)) => stopped(StopCause::LeaseExpired),
+        (None, Some(ShimStop::Detached)) => (
+            Outcome::Cancelled,
+            "stopped: no client was attached to its terminal for too long",
+        ),
+        // Not a failure of the node, because any job can cause it.
+        (None, Some(ShimStop::Failed)) => (
+            Outcome::Failed,
+            "stopped: goshim (PID 1) failed; a job must not lower its resource limits",
+        ),
+        (None, None) if killed_by_engine => (
+            Outcome::SystemError,
+            "the container engine failed and stopped the container",
+        ),
+        (None, None) if failed && exit.oom_killed => (Outcome::OutOfMemory, ""),
+        (None, None) if failed => (Outcome::Failed, ""),
+        (None, None) => (Outcome::Succeeded, ""),
     };
     AttemptOutcome {
         started: Some(started.clone()),
         outcome,
         exit,
-        message,
+        message: message.into(),
+        exited_at: shim.map(|shim| shim.at),
     }
 }
 
@@ -158,6 +180,7 @@ pub fn not_started(reason: &str) -> AttemptOutcome {
         outcome: Outcome::NotStarted,
         exit: ExitStatus::default(),
         message: format!("the node could not start the attempt: {reason}"),
+        exited_at: None,
     }
 }
 
@@ -168,6 +191,7 @@ pub(crate) fn never_started(cause: StopCause) -> AttemptOutcome {
         outcome: outcome_of(cause),
         exit: ExitStatus::default(),
         message: format!("{} before it started", stop_message(cause)),
+        exited_at: None,
     }
 }
 
@@ -181,6 +205,7 @@ pub(crate) fn container_missing(
         outcome: stop.map_or(Outcome::SystemError, outcome_of),
         exit: ExitStatus::default(),
         message: "the container is missing: it was removed by something other than goagent".into(),
+        exited_at: None,
     }
 }
 
@@ -213,6 +238,34 @@ mod tests {
     use super::*;
 
     #[test]
+    fn outcome_follows_the_shim_unless_the_worker_has_stopped_the_attempt() {
+        use Outcome::{Cancelled, Failed, NodeFailed, Succeeded, TimedOut};
+        let (lease, cancel) = (Some(StopCause::LeaseExpired), Some(StopCause::Cancel));
+        for (signal, by_shim, by_worker, expected) in [
+            (None, Some(ShimStop::Deadline), None, TimedOut),
+            (Some(9), Some(ShimStop::Deadline), cancel, Cancelled),
+            (Some(9), Some(ShimStop::Deadline), lease, TimedOut),
+            (Some(9), Some(ShimStop::LeaseExpired), None, NodeFailed),
+            (Some(1), Some(ShimStop::Detached), None, Cancelled),
+            (Some(9), Some(ShimStop::Failed), None, Failed),
+            (Some(9), None, lease, NodeFailed),
+            (None, None, lease, Succeeded),
+            (None, None, cancel, Cancelled),
+        ] {
+            let exit = ExitStatus {
+                code: Some(signal.map_or(0, |signal: u8| 128 + i32::from(signal))),
+                signal,
+                oom_killed: false,
+            };
+            let (at, stop) = (Timestamp(7), by_shim);
+            let shim = Some(ShimExit { at, stop });
+            let result = exited(&StartInfo::default(), exit, false, shim, by_worker);
+            assert_eq!(result.outcome, expected, "{by_shim:?} {by_worker:?}");
+            assert_eq!(result.exited_at, Some(at));
+        }
+    }
+
+    #[test]
     fn exit_message_is_one_line_of_bounded_length() {
         let long = format!("denied: {}\nmore {}", "x".repeat(6 << 20), "y".repeat(99));
         let result = AttemptOutcome {
@@ -220,6 +273,7 @@ mod tests {
             outcome: Outcome::ImagePullFailed,
             exit: ExitStatus::default(),
             message: long,
+            exited_at: None,
         };
         let report = exit_report(
             result,

@@ -78,7 +78,10 @@ pub fn text_bytes(event: &AttemptEvent) -> usize {
         AttemptEvent::Control(ControlEvent::NotFrozen(_, reason)) => (None, reason.len()),
         AttemptEvent::Control(_) => (None, 0),
     };
-    message + started.map_or(0, |start| start.container.len() + start.image_digest.len())
+    let start = started.map_or(0, |start| {
+        start.container.len() + start.image_digest.len() + start.fresh_reason().map_or(0, str::len)
+    });
+    message + start
 }
 
 #[cfg(test)]

@@ -1,12 +1,15 @@
-//! Client for the heads: one session per head. Each carries heartbeats and the head's requests for
-//! output and files; the leader's session also carries commands and status updates.
+//! Client for the heads: one session per head. Each carries heartbeats; the leader's session also
+//! carries commands and status updates. A head's requests have a second connection.
 
 mod client;
 mod credit_sender;
+mod data_connection;
 mod files;
 mod free_space;
+mod job_session;
 mod limit;
 mod requests;
+mod samples;
 mod session;
 
 use std::collections::BTreeMap;

@@ -6,17 +6,20 @@
 mod files;
 mod head_client;
 mod health;
+mod images;
 mod lease;
 mod runner;
 mod secrets;
 mod staging;
 mod state_db;
+mod usage;
 mod volumes;
 
 pub use files::attempt_dirs::AttemptDirs;
 pub use files::disk_limit::{DiskLimitExcess, wait_disk_limit};
 pub use files::shared::{SharedStorage, init_shared};
 pub use head_client::{HeadClient, HeadClientConfig, PersistHeads};
+pub use images::ImageClient;
 pub use lease::Lease;
 pub use runner::{Runner, RunnerOptions};
 pub use secrets::SecretsClient;

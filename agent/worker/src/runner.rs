@@ -34,6 +34,7 @@ use tokio::sync::{mpsc, watch};
 use crate::files::disk_usage::{DiskUsageTable, QuotaReservation, REPORT_INTERVAL};
 use crate::health::Health;
 use crate::state_db::{RestoredState, StateDb, StateDbError};
+use crate::usage::UsageTable;
 use shared::Shared;
 
 pub use shared::RunnerOptions;
@@ -76,10 +77,13 @@ impl Runner {
             options,
             health,
             disk_usage,
+            usage: UsageTable::new(),
             table: Mutex::new(table),
+            shim_lease: Mutex::default(),
             outbox: watch::Sender::new(0),
             failed,
         });
+        shared.extend_shim_lease(lease.until());
         for handle in handles {
             shared.clone().run(handle);
         }
@@ -138,6 +142,12 @@ impl Runner {
     /// Suspends or resumes attempts, or changes their time limits.
     pub fn set_desired(&self, states: &[(AttemptRef, DesiredState)]) {
         self.shared.table().set_desired(states);
+    }
+
+    /// Tells the shims when the lease expires, in milliseconds since boot. Must be called before
+    /// the lease itself is renewed, or they would kill attempts that have just been started.
+    pub fn extend_shim_lease(&self, until: Millis) {
+        self.shared.extend_shim_lease(until);
     }
 
     /// Stops all attempts that may be requeued, after the lease has expired. Returns how many.
@@ -227,6 +237,11 @@ impl Runner {
         self.shared.runtime.usage(&attempt_dir).await.ok().or(last)
     }
 
+    /// The recorded usage of the attempts.
+    pub(crate) fn samples(&self) -> &UsageTable {
+        &self.shared.usage
+    }
+
     /// Returns the directory of an attempt, which may have been removed already.
     pub fn attempt_dir(&self, attempt_ref: AttemptRef) -> AttemptDir {
         self.shared
@@ -265,6 +280,23 @@ impl Runner {
     /// True if the attempt is on this node and has not exited.
     pub fn is_running(&self, attempt: AttemptId) -> bool {
         self.shared.table().is_running(attempt)
+    }
+
+    /// Returns the attempt if it is running and belongs to this user.
+    pub(crate) fn running_attempt(
+        &self,
+        attempt: AttemptId,
+        user: &UserName,
+    ) -> Option<AttemptRef> {
+        let table = self.shared.table();
+        let is_allowed = table.is_running(attempt) && table.owner(attempt) == Some(user);
+        let mut attempts = table.attempts().into_iter();
+        attempts.find(|it| is_allowed && it.attempt == attempt)
+    }
+
+    /// Returns the shim of an attempt; `None` if the runtime has no shims.
+    pub(crate) fn shim(&self, attempt_dir: &AttemptDir) -> Option<runtime::shim::Shim> {
+        Some(self.shared.runtime.shims()?.shim(attempt_dir))
     }
 
     /// Returns a predicate that is true for the directory names of attempts on this node.

@@ -5,6 +5,7 @@
 //! after a moment.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,6 +63,13 @@ impl SecretsClient {
         });
         let client = self.clone();
         HeadGuard { client, head }
+    }
+
+    /// The connected heads with their addresses.
+    pub(crate) fn head_addrs(&self) -> Vec<(NodeId, SocketAddr)> {
+        let heads = self.heads.borrow();
+        let addr = |(head, connection): (&NodeId, &Connection)| (*head, connection.remote_addr());
+        heads.iter().map(addr).collect()
     }
 
     /// Returns the secrets that the attempt gets as files.

@@ -25,6 +25,8 @@ use super::measured_usage::{MeasuredUsage, measured};
 
 /// Minimum interval at which a running attempt is measured.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
+/// Time before the first measurement.
+const FIRST_MEASURE_DELAY: Duration = Duration::from_millis(500);
 /// Pause between two measurements, as a multiple of their duration, up to [`PAUSE_MAX`]. Between
 /// two with frozen processes there is no upper limit.
 const PAUSE_FACTOR: u32 = 20;
@@ -153,6 +155,8 @@ pub async fn wait_disk_limit(
         extra_files: Vec::new(),
         cgroup: None,
     };
+    // Short jobs end before this, and cause no request to the engine.
+    sleep(FIRST_MEASURE_DELAY).await;
     let mut next_freeze = Instant::now();
     loop {
         // Both are constant while the attempt runs. If the engine does not respond, the rest is

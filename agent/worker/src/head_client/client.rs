@@ -24,12 +24,20 @@ const REQUESTS_MAX: usize = 256;
 const LOGS_MAX: usize = 256;
 /// Maximum number of concurrent log streams of one user.
 const LOGS_PER_USER_MAX: usize = 32;
+/// Maximum number of concurrent streams of usage samples.
+const USAGE_MAX: usize = 128;
+/// Maximum number of concurrent streams of usage samples of one user.
+const USAGE_PER_USER_MAX: usize = 16;
 /// Maximum number of concurrent file requests, each with a thread and a few frames of memory.
 const FILES_MAX: usize = 64;
 /// Maximum number of concurrent file requests for one user.
 const FILES_PER_USER_MAX: usize = 16;
 /// Maximum number of archives of one user that are packed concurrently. Each can use a CPU.
 const ARCHIVES_PER_USER_MAX: usize = 2;
+/// Maximum number of job sessions, each with a few descriptors and frames.
+const JOB_SESSIONS_MAX: usize = 512;
+/// Maximum number of job sessions of one user.
+const JOB_SESSIONS_PER_USER_MAX: usize = 128;
 
 /// Persists the heads' addresses.
 pub type PersistHeads = Box<dyn Fn(&[HeadAddr]) + Send + Sync>;
@@ -48,8 +56,10 @@ pub struct HeadClient {
     pub(super) requests: Arc<Semaphore>,
     pub(super) secrets: Arc<SecretsClient>,
     pub(super) logs: ConcurrencyLimit,
+    pub(super) usage_streams: ConcurrencyLimit,
     pub(super) files: ConcurrencyLimit,
     pub(super) archives: ConcurrencyLimit,
+    pub(super) job_sessions: ConcurrencyLimit,
     pub(super) free_space: FreeSpaceCache,
     pub(super) failed: mpsc::Sender<StateDbError>,
 }
@@ -99,8 +109,14 @@ impl HeadClient {
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
             secrets: config.secrets,
             logs: ConcurrencyLimit::new("log streams", LOGS_MAX, LOGS_PER_USER_MAX),
+            usage_streams: ConcurrencyLimit::new("usage streams", USAGE_MAX, USAGE_PER_USER_MAX),
             files: ConcurrencyLimit::new("file requests", FILES_MAX, FILES_PER_USER_MAX),
             archives: ConcurrencyLimit::new("archives", FILES_MAX, ARCHIVES_PER_USER_MAX),
+            job_sessions: ConcurrencyLimit::new(
+                "sessions",
+                JOB_SESSIONS_MAX,
+                JOB_SESSIONS_PER_USER_MAX,
+            ),
             free_space: FreeSpaceCache::default(),
             failed: config.storage_errors,
         })

@@ -11,7 +11,7 @@ use model::{AttemptId, FencingToken};
 use tokio::fs::{File, OpenOptions};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 use tokio::sync::OwnedSemaphorePermit;
-use transport::limits::DATA_FRAME_MAX;
+use transport::limits::FILE_FRAME_MAX;
 use transport::message::{LogRequest, LogResponse, LogStart, StreamRequest, UsageResponse};
 use transport::{FrameSender, Stream, TransportError};
 
@@ -34,7 +34,7 @@ pub(super) async fn handle(client: Arc<HeadClient>, stream: Stream) {
     }
 }
 
-/// Log streams and files have limits of their own per user; the permit covers everything else.
+/// Logs, files and job sessions have limits of their own per user; the permit covers the rest.
 async fn try_handle(
     client: &HeadClient,
     mut stream: Stream,
@@ -67,9 +67,16 @@ async fn try_handle(
             };
             stream.sender.send(&UsageResponse(usage)).await?;
         }
+        Some(StreamRequest::Samples(request)) => {
+            super::samples::serve(client, request, &mut stream.sender, permit).await?;
+        }
         Some(StreamRequest::Files(request)) => {
             drop(permit);
             super::files::serve(client, request, &mut stream).await?;
+        }
+        Some(StreamRequest::JobSession(request)) => {
+            drop(permit);
+            return super::job_session::serve(client, request, stream).await;
         }
         Some(StreamRequest::Session(_) | StreamRequest::Secrets(_)) | None => {}
     }
@@ -133,7 +140,7 @@ async fn send_log(
     .await
 }
 
-async fn open_log(path: &Path) -> std::io::Result<File> {
+pub(super) async fn open_log(path: &Path) -> std::io::Result<File> {
     let mut options = OpenOptions::from(files::log_options());
     options.read(true).open(path).await
 }
@@ -168,7 +175,7 @@ async fn send_file(
     file.seek(SeekFrom::Start(offset))
         .await
         .map_err(read_error)?;
-    let mut buffer = vec![0; DATA_FRAME_MAX];
+    let mut buffer = vec![0; FILE_FRAME_MAX];
     loop {
         // Checked before reading: everything written before the exit is then sent.
         let may_grow = follow();

@@ -12,10 +12,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use transport::limits::SESSION_PRIORITY;
 use transport::message::{HeartbeatAck, Hello, StreamRequest, ToHead, ToWorker, WorkerCommand};
-use transport::{Connection, FrameReceiver, FrameSender, Protocol, TransportError};
+use transport::{FrameReceiver, FrameSender, Protocol, TransportError};
 
 use super::client::HeadClient;
-use super::requests;
+use super::data_connection;
 use crate::state_db::StateDbError;
 
 /// Lower limit of the heartbeat interval that a head requests.
@@ -48,6 +48,9 @@ impl From<StateDbError> for SessionError {
 
 struct Session<'a> {
     client: &'a Arc<HeadClient>,
+    head: (NodeId, &'a str),
+    /// The task of the data connection, if there is one.
+    data: JoinSet<()>,
     sender: FrameSender,
     state: SessionState,
     last_heartbeat: Instant,
@@ -75,11 +78,13 @@ pub(super) async fn run(
     let _secrets_guard = client.secrets.enter(node, connection.clone());
     let session = Session {
         client,
+        head: (node, addr),
+        data: JoinSet::new(),
         sender,
         state: SessionState::default(),
         last_heartbeat: Instant::now(),
     };
-    let result = session.run(&connection, &mut receiver).await;
+    let result = session.run(&mut receiver).await;
     if let Err(SessionError::Transport(error)) = &result {
         // The head logs the reason.
         connection.close(&error.to_string());
@@ -88,11 +93,7 @@ pub(super) async fn run(
 }
 
 impl Session<'_> {
-    async fn run(
-        mut self,
-        connection: &Connection,
-        receiver: &mut FrameReceiver,
-    ) -> Result<(), SessionError> {
+    async fn run(mut self, receiver: &mut FrameReceiver) -> Result<(), SessionError> {
         let mut interval = self.client.heartbeat.subscribe();
         let mut heartbeat = ticker(Duration::from_millis(interval.borrow_and_update().0));
         let mut resend = ticker(RESEND_INTERVAL);
@@ -105,7 +106,6 @@ impl Session<'_> {
         }
         let mut disk_usage = self.client.runner.disk_usage();
         disk_usage.mark_changed();
-        let mut requests = JoinSet::new();
         loop {
             tokio::select! {
                 _ = unhealthy.changed() => {
@@ -134,10 +134,6 @@ impl Session<'_> {
                     self.state.resend();
                     self.send_updates().await?;
                 }
-                stream = connection.accept() => {
-                    requests.spawn(requests::handle(self.client.clone(), stream?));
-                }
-                Some(_) = requests.join_next() => {}
             }
         }
     }
@@ -156,6 +152,15 @@ impl Session<'_> {
     async fn handle_message(&mut self, message: ToWorker) -> Result<(), SessionError> {
         match message {
             ToWorker::HeartbeatAck(ack) => self.on_heartbeat_ack(ack).await,
+            ToWorker::ConnectData => {
+                self.data.try_join_next();
+                if self.data.is_empty() {
+                    let (client, (head, addr)) = (self.client.clone(), self.head);
+                    self.data
+                        .spawn(data_connection::run(client, head, addr.into()));
+                }
+                Ok(())
+            }
             ToWorker::Command { term, command } => {
                 if !self.client.check_term(term).await? {
                     tracing::warn!(term, "rejected a command of a stale leader");
@@ -180,8 +185,10 @@ impl Session<'_> {
         if !self.client.check_term(leader.term).await? {
             return Ok(());
         }
+        (self.client.runner.samples().idle_policy).send_replace(Some(ack.idle));
         if let Some(sent_at) = sent_at {
             let duration = Millis(leader.lease_ms);
+            self.client.runner.extend_shim_lease(sent_at.plus(duration));
             self.client
                 .lease
                 .renew(sent_at, duration, &self.client.state_db)

@@ -4,11 +4,13 @@
 //! attempt that has never started is given up, after a limited number of tries.
 
 mod control;
+mod deadlines;
 mod end;
 mod extend;
 mod limits;
 mod running;
 mod staging;
+mod usage;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +30,7 @@ use agent_core::runtime_error::RuntimeError;
 use model::assignment::{Assignment, AttemptEvent, AttemptRef};
 use model::attempt::{StartInfo, Usage};
 use runtime::blocking;
-use runtime::usage::merge;
+use runtime::shim::StopTime;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -67,12 +69,16 @@ pub(super) struct AttemptRunner {
     /// The attempt may have started, but its container is missing: processes may still be running.
     container_missing: bool,
     usage: Usage,
+    /// When it started, by the clock of its usage series.
+    start_since_boot: Option<model::Millis>,
     /// The port bindings have been reported, or there are none.
     ports_reported: bool,
     /// How it exceeds its disk limit, if it does.
     disk_excess: DiskLimitExcess,
     /// When the stop request was first handled; start of the grace period.
     stopping_since: Option<Instant>,
+    /// When the shim would stop the attempt; `None` if that is not known.
+    stop_time: Option<StopTime>,
     control: control::ControlState,
 }
 
@@ -114,9 +120,11 @@ impl AttemptRunner {
             start_requested: false,
             container_missing: false,
             usage: Usage::default(),
+            start_since_boot: None,
             ports_reported,
             disk_excess: DiskLimitExcess::default(),
             stopping_since: None,
+            stop_time: None,
         }
     }
 
@@ -159,7 +167,7 @@ impl AttemptRunner {
                 Action::Create => self.create().await?,
                 Action::Start => self.start().await?,
                 Action::WaitForPrevious => self.wait_for_previous().await,
-                Action::RecordStarted(started) => self.record_started(started).await?,
+                Action::RecordStarted(started) => self.record_started(started, None).await?,
                 Action::Wait => self.watch().await,
                 Action::Finalize(result) => self.finalize(result).await?,
                 Action::RemoveUnstarted(result) => self.remove_unstarted(result).await?,
@@ -254,6 +262,7 @@ impl AttemptRunner {
         if let Err(error) = self.mount_all().await {
             return self.handle_start_error("mount volumes", Err(error)).await;
         }
+        let first_request = (!self.start_requested).then(Instant::now);
         let result = {
             let mut started = self.shared.runtime.start(&self.attempt_dir);
             match timeout(SLOW_START, &mut started).await {
@@ -267,7 +276,7 @@ impl AttemptRunner {
         // A missing container cannot have been started.
         self.start_requested |= !matches!(result, Err(RuntimeError::NotFound));
         match result {
-            Ok(started) => self.record_started(started).await,
+            Ok(started) => self.record_started(started, first_request).await,
             Err(error) => self.handle_start_error("start", Err(error)).await,
         }
     }
@@ -312,7 +321,12 @@ impl AttemptRunner {
         Ok(())
     }
 
-    async fn record_started(&mut self, started: StartInfo) -> Result<(), StateDbError> {
+    /// `requested_at`: when the call began that has launched the attempt, if that is known.
+    async fn record_started(
+        &mut self,
+        started: StartInfo,
+        requested_at: Option<Instant>,
+    ) -> Result<(), StateDbError> {
         let boot_ms = clock::boottime().0.saturating_sub(self.input_millis());
         self.failures = 0;
         self.persisted.progress = AttemptProgress::Running(Running {
@@ -320,6 +334,9 @@ impl AttemptRunner {
             boot_ms,
             control: Default::default(),
         });
+        if let Some(requested_at) = requested_at {
+            self.keep_launch_deadlines(requested_at);
+        }
         self.save().await?;
         if self.ports_reported {
             self.shared
@@ -335,18 +352,5 @@ impl AttemptRunner {
             let _ = unmounted.await;
         }
         Ok(())
-    }
-
-    /// Reads the resource usage for the last time.
-    async fn sample_final_usage(&mut self) {
-        let sampled = self.shared.table().usage(self.attempt_ref.attempt);
-        let sampled = sampled.and_then(|(_, usage)| usage);
-        let now = self.shared.runtime.usage(&self.attempt_dir).await.ok();
-        for usage in sampled.into_iter().chain(now) {
-            self.usage = merge(self.usage, usage);
-        }
-        self.shared
-            .table()
-            .set_usage(self.attempt_ref.attempt, self.usage);
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use agent_core::attempt_table::AttemptTable;
 use model::assignment::{AttemptEvent, AttemptRef};
+use model::unit::Millis;
 use runtime::Runtime;
 use tokio::sync::{mpsc, watch};
 
@@ -13,6 +14,7 @@ use crate::files::disk_usage::DiskUsageTable;
 use crate::health::Health;
 use crate::secrets::SecretsClient;
 use crate::state_db::{StateDb, StateDbError};
+use crate::usage::UsageTable;
 use crate::volumes::Volumes;
 
 /// State shared by the tasks of a [`Runner`](super::Runner).
@@ -22,7 +24,10 @@ pub(super) struct Shared {
     pub(super) options: RunnerOptions,
     pub(super) health: Arc<Health>,
     pub(super) disk_usage: DiskUsageTable,
+    pub(super) usage: UsageTable,
     pub(super) table: Mutex<AttemptTable>,
+    /// The expiry of the lease that the shims know.
+    pub(super) shim_lease: Mutex<Option<Millis>>,
     /// Incremented with each change of the outbox.
     pub(super) outbox: watch::Sender<u64>,
     pub(super) failed: mpsc::Sender<StateDbError>,
@@ -46,6 +51,18 @@ pub struct RunnerOptions {
 impl Shared {
     pub(super) fn table(&self) -> MutexGuard<'_, AttemptTable> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// See [`super::Runner::extend_shim_lease`].
+    pub(super) fn extend_shim_lease(&self, until: Millis) {
+        let known = self.shim_lease.lock();
+        let mut known = known.unwrap_or_else(PoisonError::into_inner);
+        if let Some(shims) = self.runtime.shims().filter(|_| *known < Some(until)) {
+            match shims.set_lease(until) {
+                Ok(()) => *known = Some(until),
+                Err(error) => tracing::warn!(%error, "cannot write the lease for the shims"),
+            }
+        }
     }
 
     /// Puts an event into the outbox.

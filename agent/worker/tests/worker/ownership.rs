@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 use transport::message::{
     ArchiveKind, FileError, FileOperation, FilesRequest, FilesResponse, HeadAddr, LogRequest,
-    LogResponse, LogStart, LogStream, StreamRequest, UsageResponse,
+    LogResponse, LogStart, LogStream, StreamRequest, ToWorker, UsageResponse,
 };
 use transport::tls::{Ca, NodeKey};
 use transport::{Connection, Endpoint, Identity};
@@ -43,7 +43,7 @@ fn identity(ca: &Ca, node: u64, role: NodeRole) -> Identity {
     }
 }
 
-/// A node with the mock runtime, and its connection as the only head sees it.
+/// A node with the mock runtime, and its data connection as the only head sees it.
 struct Fixture {
     runner: Arc<Runner>,
     head: Connection,
@@ -69,9 +69,10 @@ impl Fixture {
         let (runner, client) = node(dir.path(), &identity(&ca, 2, NodeRole::Worker), addr);
         let client_task = tokio::spawn(client.run());
         let connected = async {
-            let head = endpoint.accept().await.unwrap();
-            let session = head.accept().await.unwrap();
-            (head, session)
+            let control = endpoint.accept().await.unwrap();
+            let mut session = control.accept().await.unwrap();
+            session.sender.send(&ToWorker::ConnectData).await.unwrap();
+            (endpoint.accept().await.unwrap(), session)
         };
         let (head, session) = tokio::time::timeout(TEST_TIMEOUT, connected).await.unwrap();
         Fixture {
@@ -145,6 +146,7 @@ fn node(dir: &Path, identity: &Identity, head: String) -> (Arc<Runner>, Arc<Head
             version: "1".into(),
             peer_addr: String::new(),
             api_addr: String::new(),
+            ssh_addr: String::new(),
             address: String::new(),
             gpus: Vec::new(),
         },

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
-use transport::limits::DATA_FRAME_MAX;
+use transport::limits::FILE_FRAME_MAX;
 use transport::message::{ByteRange, FileError, FilesResponse};
 use transport::{Stream, TransportError};
 
@@ -50,11 +50,11 @@ async fn send_range(
         .await
         .map_err(closed)?;
     let mut sender = CreditSender::new(stream);
-    let mut buffer = vec![0; DATA_FRAME_MAX];
+    let mut buffer = vec![0; FILE_FRAME_MAX];
     let mut remaining = range.length;
     while remaining > 0 {
         let max =
-            usize::try_from(remaining).map_or(DATA_FRAME_MAX, |length| length.min(DATA_FRAME_MAX));
+            usize::try_from(remaining).map_or(FILE_FRAME_MAX, |length| length.min(FILE_FRAME_MAX));
         let count = file.read(&mut buffer[..max]).await.map_err(closed)?;
         if count == 0 {
             return Err(TransportError::Closed(

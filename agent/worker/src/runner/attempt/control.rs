@@ -24,6 +24,8 @@ pub(super) struct ControlState {
     pub(super) desired: watch::Receiver<Option<DesiredState>>,
     /// The extension that the job requests.
     pub(super) extension: watch::Sender<Millis>,
+    /// How long the attempt has been idle; `None` before its first sample.
+    pub(super) idle_for: watch::Sender<Option<Millis>>,
     /// Locked by whoever uses the freezer. True while the processes must stay frozen.
     pub(super) suspended: Arc<Mutex<bool>>,
     /// What the state database contains.
@@ -40,6 +42,7 @@ impl ControlState {
             reconciler: AttemptReconciler::default(),
             desired,
             extension: watch::Sender::new(Millis(0)),
+            idle_for: watch::Sender::new(None),
             suspended: Arc::new(Mutex::new(saved.suspended_since.is_some())),
             saved,
         }
@@ -68,6 +71,7 @@ impl AttemptRunner {
     pub(super) async fn control_until_time_limit(&mut self) {
         let (spec, is_stopping) = (self.assignment.spec.clone(), self.persisted.stop.is_some());
         let mut extension = self.control.extension.subscribe();
+        let mut idle_for = self.control.idle_for.subscribe();
         loop {
             let AttemptProgress::Running(running) = &mut self.persisted.progress else {
                 return std::future::pending().await;
@@ -76,6 +80,9 @@ impl AttemptRunner {
             running.set_desired(*self.control.desired.borrow_and_update(), &spec, now);
             let step = reconciler.next_step(running, &spec, is_stopping, now);
             let event = reconciler.event(running, *extension.borrow_and_update());
+            let idle = (*idle_for.borrow_and_update()).filter(|_| !is_stopping);
+            let policy = || *self.shared.usage.idle_policy.borrow();
+            let event = event.or_else(|| running.idle_event(idle?, &policy()?));
             let progress = running.control;
             if progress != self.control.saved {
                 // The process then exits. Until it does, the limits are still enforced.
@@ -83,6 +90,9 @@ impl AttemptRunner {
                     let _ = self.shared.failed.try_send(error);
                 }
                 self.control.saved = progress;
+            }
+            if !is_stopping {
+                self.publish_time_limit(step == Step::Freeze);
             }
             if self
                 .shared
@@ -97,6 +107,7 @@ impl AttemptRunner {
                     () = sleep(time.map_or(Duration::MAX, |it| Duration::from_millis(it.0))) => {}
                     Ok(()) = self.control.desired.changed() => {}
                     _ = extension.changed() => {}
+                    _ = idle_for.changed() => {}
                 },
                 Step::Freeze | Step::Thaw | Step::Warn(_) => self.execute(step).await,
             }

@@ -25,9 +25,9 @@ impl AttemptRunner {
         mut result: AttemptOutcome,
     ) -> Result<(), StateDbError> {
         // Taken first, because the steps below may take long.
-        let mut at = clock::now();
-        if result.started.is_some() {
-            self.sample_final_usage().await;
+        let mut at = result.exited_at.unwrap_or_else(clock::now);
+        if let Some(started) = &result.started {
+            self.sample_final_usage(started).await;
             result = self.finalize_output(result).await;
         }
         let spec = &self.assignment.spec;

@@ -8,8 +8,7 @@ use agent_core::runtime_error::RuntimeError;
 use model::assignment::{AttemptEvent, StopCause};
 use model::port::PortBinding;
 use model::unit::Millis;
-use runtime::usage::merge;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{AttemptRunner, BACKOFF};
 use crate::files;
@@ -18,8 +17,8 @@ use crate::files;
 const KILL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl AttemptRunner {
-    /// Returns when the attempt has exited, or when the next action must be decided. No branch
-    /// awaits anything in its handler, so that exit, limits and SIGKILL are always polled.
+    /// Returns when the attempt has exited, or when the next action must be decided. Until the
+    /// exit, no branch awaits anything in its handler, so that limits and SIGKILL are polled.
     pub(super) async fn watch(&mut self) {
         if !self.prepare_stop().await {
             return;
@@ -56,6 +55,10 @@ impl AttemptRunner {
                     return;
                 }
                 () = self.control_until_time_limit() => {
+                    // It may have exited in time while this process was frozen.
+                    if self.has_shim_exited() {
+                        return exit.await;
+                    }
                     self.stop_for(StopCause::TimeLimit, spec.grace_period);
                     return;
                 }
@@ -81,23 +84,6 @@ impl AttemptRunner {
                         failures += 1;
                         sleep(BACKOFF.delay(failures)).await;
                     }
-                }
-            }
-        }
-    }
-
-    /// Samples the resource usage at intervals. Never returns.
-    fn sample_usage(&self) -> impl Future<Output = ()> + use<> {
-        let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());
-        let mut usage = self.usage;
-        async move {
-            let mut ticker = interval(shared.options.usage_interval);
-            ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            loop {
-                ticker.tick().await;
-                if let Ok(now) = shared.runtime.usage(&attempt_dir).await {
-                    usage = merge(usage, now);
-                    shared.table().set_usage(attempt_dir.attempt, usage);
                 }
             }
         }
@@ -141,8 +127,16 @@ impl AttemptRunner {
         let since = stop.map(|_| *self.stopping_since.get_or_insert_with(Instant::now));
         // Neither a longer grace period of a cancellation nor a restart extends the time limit.
         let deadline = self.time_limit_deadline(self.assignment.spec.grace_period);
+        let stop = stop.zip(since).map(|(stop, since)| {
+            let grace_end = since + Duration::from_millis(stop.grace.0);
+            (stop, deadline.map_or(grace_end, |it| it.min(grace_end)))
+        });
+        // The shim enforces the lease itself, and must not record its expiry as a deadline.
+        if let Some((_, at)) = stop.filter(|(stop, _)| stop.cause != StopCause::LeaseExpired) {
+            self.publish_kill_time(at);
+        }
         async move {
-            let Some((stop, since)) = stop.zip(since) else {
+            let Some((stop, kill_at)) = stop else {
                 return std::future::pending().await;
             };
             if stop.grace > Millis(0) {
@@ -152,8 +146,7 @@ impl AttemptRunner {
                     tracing::warn!(%attempt, %error, "{signal} failed");
                     shared.health.report_failure();
                 }
-                let grace_end = since + Duration::from_millis(stop.grace.0);
-                sleep_until(deadline.map_or(grace_end, |deadline| deadline.min(grace_end))).await;
+                sleep_until(kill_at).await;
             }
             loop {
                 let sent = shared.runtime.signal(&attempt_dir, Signal::Kill).await;

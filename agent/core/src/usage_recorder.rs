@@ -1,0 +1,169 @@
+//! Turns the readings of an attempt's counters into a series, and measures how long it is idle.
+//!
+//! No I/O and no clock. The counters are totals since the start, so a gap in the readings, such as
+//! a restart of `goagent`, loses detail but no usage.
+
+use model::attempt::Usage;
+use model::idle::IdlePolicy;
+use model::unit::{Bytes, MilliCpus, Millis};
+use model::usage_series::{GpuUsage, Traffic, UsagePoint, UsageSeries};
+use serde::{Deserialize, Serialize};
+
+/// The kernel counts CPU time in ticks, so shorter intervals would show false peaks.
+const CPU_PEAK_INTERVAL_MIN: Millis = Millis(500);
+/// Idleness is judged by the means over this time, so that a short burst does not end it.
+const IDLE_WINDOW: Millis = Millis::seconds(60);
+/// CPUs are idle below this percentage of one CPU, or of the request if that is smaller.
+const IDLE_CPU_PERCENT: u64 = 2;
+/// An attempt without GPUs is not idle if it reads, writes, sends and receives this much a second.
+const IDLE_TRANSFER_MAX: Bytes = Bytes(100 << 10);
+/// GPUs are idle below this utilisation.
+const IDLE_GPU_PERCENT: u64 = 1;
+
+/// The counters of an attempt at one time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Reading {
+    /// Time since the start of the attempt, including suspensions.
+    pub at: Millis,
+    /// Totals and peaks since the start.
+    pub usage: Usage,
+    /// The totals of its network namespace, if it has one with an interface.
+    pub traffic: Option<Traffic>,
+    /// Mean utilisation of its GPUs in percent, and their memory in use.
+    pub gpus: Option<(u8, Bytes)>,
+}
+
+/// What decides whether an attempt is idle.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct IdleRule {
+    /// The CPUs of the attempt.
+    pub cpu: MilliCpus,
+    /// True if it has GPUs. Then only they count.
+    pub has_gpus: bool,
+    /// The policy of the cluster.
+    pub policy: IdlePolicy,
+    /// The most that one point adds to the idle time: the attempt may have been suspended in a gap.
+    pub point_max: Millis,
+}
+
+/// The recorded usage of one attempt.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct UsageRecorder {
+    /// The series.
+    pub series: UsageSeries,
+    /// How long the attempt has been idle, without suspensions.
+    pub idle_for: Millis,
+    /// The totals and peaks of the last reading.
+    totals: Usage,
+    /// The last totals of the network namespace; `None` if they are unknown.
+    traffic: Option<Traffic>,
+    /// The points that are not yet judged for idleness, and the time that they count for.
+    #[serde(skip)]
+    window: Option<(UsagePoint, Millis)>,
+}
+
+impl UsageRecorder {
+    /// Creates the recorder of an attempt. `shares_network`: earlier tasks have used its network
+    /// namespace, so that its traffic counts from the first reading.
+    pub fn new(shares_network: bool) -> UsageRecorder {
+        UsageRecorder {
+            series: UsageSeries::default(),
+            idle_for: Millis(0),
+            totals: Usage::default(),
+            traffic: (!shares_network).then(Traffic::default),
+            window: None,
+        }
+    }
+
+    /// The totals and peaks of the last reading.
+    pub fn totals(&self) -> Usage {
+        self.totals
+    }
+
+    /// Adds the interval since the previous reading, and returns it. `None` if no time has passed.
+    pub fn add(&mut self, reading: &Reading) -> Option<UsagePoint> {
+        let start = self.series.points().last().map(|point| point.end);
+        let length = reading.at.minus(start.unwrap_or_default());
+        if length == Millis(0) {
+            return None;
+        }
+        let (before, now) = (self.totals, reading.usage);
+        let increase = |before: Bytes, now: Bytes| Bytes(now.0.saturating_sub(before.0));
+        // A peak that has grown was reached in this interval, perhaps between the readings.
+        let peak = |before: u64, now: u64, current: u64| match now > before {
+            true => now.max(current),
+            false => current,
+        };
+        let mut point = UsagePoint {
+            end: reading.at,
+            length,
+            cpu_micros: now.cpu_micros.saturating_sub(before.cpu_micros),
+            cpu_peak: MilliCpus(0),
+            memory: now.memory,
+            memory_peak: Bytes(peak(before.memory_peak.0, now.memory_peak.0, now.memory.0)),
+            processes: peak(before.processes_peak, now.processes_peak, now.processes),
+            io_read: increase(before.io_read, now.io_read),
+            io_written: increase(before.io_written, now.io_written),
+            network: reading.traffic.map(|now| {
+                let before = self.traffic.replace(now).unwrap_or(now);
+                Traffic {
+                    received: increase(before.received, now.received),
+                    sent: increase(before.sent, now.sent),
+                }
+            }),
+            gpu: reading.gpus.map(|(percent, memory)| GpuUsage {
+                busy: Millis(length.0.saturating_mul(percent.into()) / 100),
+                percent_peak: percent,
+                memory_peak: memory,
+            }),
+        };
+        point.cpu_peak = MilliCpus(point.cpu_micros / length.max(CPU_PEAK_INTERVAL_MIN).0);
+        self.totals = now;
+        self.series.push(point);
+        Some(point)
+    }
+
+    /// Counts a point in which the attempt was not suspended towards [`UsageRecorder::idle_for`].
+    pub fn track_idle(&mut self, point: &UsagePoint, rule: &IdleRule) {
+        let counted = point.length.min(rule.point_max);
+        let (window, time) = match self.window.take() {
+            Some((mut window, time)) => {
+                window.merge(point);
+                (window, time.plus(counted))
+            }
+            None => (*point, counted),
+        };
+        // Short times of the policy need a shorter window.
+        let times = [rule.policy.warning, rule.policy.timeout].into_iter();
+        let halves = times.filter(|it| it.0 > 0).map(|it| Millis(it.0 / 2));
+        if window.length < halves.fold(IDLE_WINDOW, Millis::min) {
+            self.window = Some((window, time));
+            return;
+        }
+        // Every process has used some CPU time: without any, the runtime cannot read the usage.
+        self.idle_for = match self.totals.cpu_micros > 0 && rule.is_idle(&window) {
+            true => self.idle_for.plus(time),
+            false => Millis(0),
+        };
+    }
+}
+
+impl IdleRule {
+    fn is_idle(&self, window: &UsagePoint) -> bool {
+        let millis = window.length.0;
+        if self.has_gpus {
+            let busy_max = millis.saturating_mul(IDLE_GPU_PERCENT) / 100;
+            return window.gpu.is_some_and(|gpu| gpu.busy.0 < busy_max);
+        }
+        let micros_max = millis.saturating_mul(self.cpu.0.min(1_000) * IDLE_CPU_PERCENT) / 100;
+        let Traffic { received, sent } = window.network.unwrap_or_default();
+        let transfers = [window.io_read, window.io_written, received, sent];
+        let bytes = transfers.map(|it| it.0).into_iter();
+        window.cpu_micros < micros_max
+            && bytes.fold(0, u64::saturating_add)
+                < millis.saturating_mul(IDLE_TRANSFER_MAX.0) / 1000
+    }
+}
+
+#[cfg(test)]
+mod tests;
