@@ -277,6 +277,7 @@ pub fn node_info(config: &Config, role: NodeRole) -> NodeInfo {
         }
     };
     let head = role == NodeRole::Head;
+    let ssh = config.node.ssh_address().filter(|_| head);
     NodeInfo {
         version: env!("CARGO_PKG_VERSION").into(),
         peer_addr: if head {
@@ -289,6 +290,7 @@ pub fn node_info(config: &Config, role: NodeRole) -> NodeInfo {
         } else {
             String::new()
         },
+        ssh_addr: ssh.map(|ssh| addr(ssh.port())).unwrap_or_default(),
         address: host,
         ..NodeInfo::default()
     }

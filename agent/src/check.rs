@@ -6,6 +6,7 @@
 
 mod engine;
 mod machine;
+mod plugin;
 mod ports;
 mod result;
 mod storage;
@@ -22,13 +23,12 @@ pub use result::{CheckResult, CheckStatus};
 /// Runs all checks that apply to this configuration.
 pub async fn run(config: &Config) -> Vec<CheckResult> {
     let mut results = vec![machine::privileges(config)];
-    let docker = match config.runtime.kind {
-        RuntimeChoice::Auto | RuntimeChoice::Docker => true,
-        RuntimeChoice::Process | RuntimeChoice::Mock | RuntimeChoice::None => false,
-    };
-    if docker {
-        results.extend(engine::run(config, ClusterId([0; 16]), NodeId(0)).await);
-    }
+    let (cluster, node) = (ClusterId([0; 16]), NodeId(0));
+    results.extend(match &config.runtime.kind {
+        RuntimeChoice::Auto | RuntimeChoice::Docker => engine::run(config, cluster, node).await,
+        RuntimeChoice::Exec(program) => plugin::run(config, program, cluster, node).await,
+        RuntimeChoice::Process | RuntimeChoice::Mock | RuntimeChoice::None => Vec::new(),
+    });
     results.extend(machine::units().await);
     results.extend(machine::control_groups());
     results.extend(storage::run(&config.node.data_dir));

@@ -3,11 +3,15 @@
 //! Every key has a default, `GODOCKER_SECTION__KEY` in the environment overrides the file, and an
 //! unknown key is an error. Cluster-wide policies are replicated and not part of this file.
 
+mod runtime_choice;
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use head::InfluxConfig;
+use head::{ImageCacheConfig, InfluxConfig};
 use serde::{Deserialize, Serialize};
+
+pub use runtime_choice::RuntimeChoice;
 
 /// Default path of the file.
 pub const DEFAULT_PATH: &str = "/etc/godocker/goagent.toml";
@@ -24,6 +28,8 @@ pub struct Config {
     pub runtime: RuntimeConfig,
     /// `[storage]`: job directories.
     pub storage: StorageConfig,
+    /// `[image_cache]`: pulling images through the heads.
+    pub image_cache: ImageCacheConfig,
     /// `[raft]`: elections, snapshots and disk space; heads only.
     pub raft: RaftConfig,
     /// `[log]`: logging.
@@ -44,6 +50,8 @@ pub struct NodeConfig {
     pub peer_listen: SocketAddr,
     /// Address of the REST API (HTTPS over TCP); heads only.
     pub api_listen: SocketAddr,
+    /// Address of the SSH gateway into jobs (TCP); empty: no gateway. Heads only.
+    pub ssh_listen: String,
     /// Host name or address that others connect to, if it differs from the listen address. Jobs on
     /// several nodes find it in their host file.
     pub advertise: String,
@@ -62,7 +70,8 @@ pub struct NodeConfig {
 #[serde(default, deny_unknown_fields)]
 pub struct RuntimeConfig {
     /// `docker`, `process`, `mock`, `none` (no jobs) or `auto` (docker if available, else process).
-    /// `mock` simulates jobs and is not included in released packages.
+    /// `exec:PATH` runs containers with a plugin. `mock` simulates jobs and is not included in
+    /// released packages.
     pub kind: RuntimeChoice,
     /// Socket of the Docker engine.
     pub docker_socket: String,
@@ -126,23 +135,6 @@ impl StorageConfig {
     }
 }
 
-/// Value of `runtime.kind`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum RuntimeChoice {
-    /// Docker if available, else `process`.
-    #[default]
-    Auto,
-    /// Docker engine.
-    Docker,
-    /// Processes in namespaces and cgroups, without images.
-    Process,
-    /// Simulated jobs, for tests.
-    Mock,
-    /// The node runs no jobs.
-    None,
-}
-
 /// `[raft]`: elections, snapshots and disk space; heads only.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -172,6 +164,13 @@ pub struct LogConfig {
     pub json: bool,
 }
 
+impl NodeConfig {
+    /// Address of the SSH gateway, unless it is turned off.
+    pub fn ssh_address(&self) -> Option<SocketAddr> {
+        self.ssh_listen.parse().ok()
+    }
+}
+
 impl Default for NodeConfig {
     fn default() -> Self {
         NodeConfig {
@@ -179,6 +178,7 @@ impl Default for NodeConfig {
             data_dir: PathBuf::from("/var/lib/godocker"),
             peer_listen: SocketAddr::from(([0, 0, 0, 0], 8443)),
             api_listen: SocketAddr::from(([0, 0, 0, 0], 8443)),
+            ssh_listen: "0.0.0.0:2222".into(),
             advertise: String::new(),
             tls_names: Vec::new(),
             identity_programs: "/etc/godocker/identity".into(),
@@ -360,7 +360,12 @@ impl Config {
             let reason = format!("`{}` is not an absolute path", self.node.data_dir.display());
             return invalid("node.data_dir", reason);
         }
-        if let Some((field, reason)) = self.influxdb.invalid_field() {
+        if !self.node.ssh_listen.is_empty() && self.node.ssh_address().is_none() {
+            let reason = "must be an IP address and a port, as in `0.0.0.0:2222`, or empty";
+            return invalid("node.ssh_listen", reason.into());
+        }
+        let image_cache = self.image_cache.invalid_field();
+        if let Some((field, reason)) = self.influxdb.invalid_field().or(image_cache) {
             return invalid(field, reason);
         }
         if let Some(shared) = self.storage.shared_dir()

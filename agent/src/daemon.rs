@@ -18,7 +18,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use head::{ApiBackend, LeaderLoop, Sessions};
+use head::{ApiBackend, ImageCache, LeaderLoop, Sessions};
 use model::NodeId;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -45,6 +45,7 @@ struct Head {
     leader: Arc<LeaderLoop>,
     ca: Arc<Ca>,
     joins: Joins,
+    image_cache: Option<Arc<ImageCache>>,
 }
 
 impl Head {
@@ -204,9 +205,9 @@ impl Node<'_> {
             dir.raft_dir(),
             head.raft.clone(),
         ));
-        let (addr, identity) = (config.node.api_listen, dir.identity(file)?);
+        let (node, identity) = (&config.node, dir.identity(file)?);
         let backend = head.api_backend(config);
-        tasks.spawn(api_server::serve(addr, &identity, backend, api_stop_rx)?);
+        tasks.spawn(api_server::serve(node, &identity, backend, api_stop_rx)?);
         Ok(Some(head))
     }
 }
@@ -268,11 +269,32 @@ async fn start_head(
     let leader = LeaderLoop::new(raft.clone(), sessions.clone(), cipher, influx, programs);
     let ca = Arc::new(ca);
     Ok(Head {
+        image_cache: open_image_cache(config, dir, &raft, &leader),
         joins: Joins::new(Arc::new(raft.clone()), ca.clone()),
         raft,
         sessions,
         leader,
         ca,
+    })
+}
+
+/// Opens the image cache, if this head has one. The head also runs without it.
+fn open_image_cache(
+    config: &Config,
+    dir: &DataDir,
+    raft: &raft::RaftNode,
+    leader: &Arc<LeaderLoop>,
+) -> Option<Arc<ImageCache>> {
+    let mut settings = config.image_cache.clone();
+    if settings.dir.as_os_str().is_empty() {
+        settings.dir = dir.image_cache();
+    }
+    let reserves = [config.raft.min_free_mib, config.storage.min_free_mib];
+    let min_free_mib = reserves.into_iter().fold(0, u64::saturating_add);
+    let min_free = min_free_mib.saturating_mul(1 << 20);
+    ImageCache::open(&settings, min_free, raft.clone(), leader.clone()).unwrap_or_else(|reason| {
+        tracing::error!(reason, "cannot open the image cache");
+        None
     })
 }
 
@@ -302,12 +324,16 @@ async fn accept(endpoint: Arc<Endpoint>, head: Arc<Head>) {
 async fn serve(head: Arc<Head>, connection: Connection) {
     match connection.protocol() {
         Protocol::Raft => head.raft.serve(connection).await,
-        Protocol::Worker => {
+        Protocol::Worker | Protocol::Data => {
             head.sessions
                 .clone()
                 .serve(connection, head.leader.clone())
                 .await;
         }
         Protocol::Join => head.joins.serve(connection).await,
+        Protocol::Images => match head.image_cache.clone() {
+            Some(cache) => cache.serve(connection).await,
+            None => connection.close("this head has no image cache"),
+        },
     }
 }

@@ -8,14 +8,16 @@ mod cleanup;
 mod cluster;
 mod node;
 
-pub use args::{DevArgs, DevRuntime};
+pub use args::DevArgs;
+
+use crate::config::RuntimeChoice;
 
 /// Runs the cluster until SIGINT or SIGTERM, or until a node fails to start.
 ///
 /// # Errors
 /// If a node cannot start.
 pub async fn run(args: DevArgs) -> anyhow::Result<()> {
-    let is_available = cfg!(feature = "mock") || args.runtime != DevRuntime::Mock;
+    let is_available = cfg!(feature = "mock") || args.runtime != RuntimeChoice::Mock;
     anyhow::ensure!(is_available, crate::error::MOCK_UNAVAILABLE);
     let mut cluster = cluster::Cluster::new(args).await?;
     let result = tokio::select! {

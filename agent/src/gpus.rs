@@ -1,14 +1,7 @@
 //! The GPUs that this node offers: those in `runtime.gpus`, or those that `nvidia-smi` lists.
 
-use std::io::ErrorKind;
-use std::time::Duration;
-
 use model::gpu::{self, Gpu};
 use model::limits::GPUS_MAX;
-use tokio::process::Command;
-
-/// Timeout of `nvidia-smi`, which can hang if a GPU is broken.
-const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Parses `runtime.gpus`; `None` for `auto`.
 ///
@@ -39,16 +32,8 @@ pub(crate) async fn offered(setting: &str) -> Vec<Gpu> {
 }
 
 async fn discover() -> Result<Vec<Gpu>, String> {
-    let mut command = Command::new("nvidia-smi");
-    command.args(["--query-gpu=uuid,name", "--format=csv,noheader"]);
-    let output = tokio::time::timeout(DISCOVERY_TIMEOUT, command.kill_on_drop(true).output());
-    let output = match output.await.map_err(|error| error.to_string())? {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        other => other.map_err(|error| error.to_string())?,
-    };
-    let text = String::from_utf8_lossy(&output.stdout);
-    let gpus = parse_list(text.lines(), ',').filter(|_| output.status.success());
-    gpus.ok_or_else(|| format!("{}: {}", output.status, text.trim()))
+    let text = runtime::usage::gpus::query("uuid,name").await?;
+    parse_list(text.lines(), ',').ok_or_else(|| format!("invalid output: {}", text.trim()))
 }
 
 /// Parses items that consist of an id, the separator and a model.

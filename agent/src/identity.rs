@@ -122,14 +122,19 @@ impl DataDir {
         self.0.join("private-images")
     }
 
+    /// Default directory of a head's image cache.
+    pub fn image_cache(&self) -> PathBuf {
+        self.0.join("image-cache")
+    }
+
     /// Record of the images that this node has pulled.
     pub fn pulled_images(&self) -> PathBuf {
         self.0.join("pulled-images")
     }
 
-    /// Init program of containers.
-    pub fn container_init(&self) -> PathBuf {
-        self.0.join("init")
+    /// The executable of the shim, and the files of running shims.
+    pub fn shims(&self) -> PathBuf {
+        self.0.join("shims")
     }
 
     /// Bind mounts of the attempts' volumes.

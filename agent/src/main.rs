@@ -12,7 +12,7 @@ use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use model::policy::Timeouts;
 use model::unit::Millis;
-use runtime::{kernel, shim};
+use runtime::kernel;
 
 /// Timeout for running tasks when the process restarts itself.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -67,8 +67,6 @@ enum Command {
     Check,
     /// Initialize the directory `storage.shared_dir` as this cluster's storage: once, on one node
     InitStorage,
-    #[command(hide = true)]
-    Shim { dir: PathBuf },
 }
 
 #[derive(Args)]
@@ -92,12 +90,6 @@ struct InitArgs {
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
-    match &cli.command {
-        // Before any thread exists: the shim forks and changes namespaces.
-        Command::Shim { dir } => return shim::main(dir),
-        Command::Init(_) | Command::Join { .. } | Command::Run { .. } => {}
-        Command::Dev(_) | Command::Check | Command::InitStorage => {}
-    }
     // After a restart through /proc/self/exe the process would be called `exe`.
     let _ = nix::sys::prctl::set_name(c"goagent");
     match serve(cli) {
@@ -137,7 +129,6 @@ fn serve(cli: Cli) -> anyhow::Result<ExitCode> {
             Command::Dev(args) => dev::run(args).await.map(|()| ExitCode::SUCCESS),
             Command::Check => check_host(&config).await,
             Command::InitStorage => init_storage(&config),
-            Command::Shim { .. } => Ok(ExitCode::FAILURE),
         };
         code.map(ExitReason::With)
     });

@@ -5,6 +5,8 @@
 
 mod download;
 mod files;
+mod job_session;
+mod samples;
 mod worker_client;
 
 use std::path::{Path, PathBuf};
@@ -12,6 +14,8 @@ use std::sync::Arc;
 
 use agent_core::join_token::JoinToken;
 use api::backend::files::FileBackend;
+use api::backend::samples::SampleBackend;
+use api::backend::sessions::{NodeSession, OpenSession, SessionError};
 use api::backend::{
     Backend, BackendError, ClusterCa, Counters, LogRequest, LogResponse, RaftMember, RaftRole,
     RaftStatus,
@@ -36,7 +40,9 @@ pub struct ApiBackend {
     scheduler_metrics: Arc<SchedulerMetrics>,
     delivery_metrics: Arc<DeliveryMetrics>,
     files: files::WorkerFiles,
+    samples: samples::WorkerSamples,
     ca: ClusterCa,
+    ssh_host_key: Option<[u8; 32]>,
     cipher: Option<transport::tls::SecretCipher>,
     identity_programs: PathBuf,
 }
@@ -57,10 +63,12 @@ impl ApiBackend {
         ApiBackend {
             raft,
             files: files::WorkerFiles(sessions.clone()),
+            samples: samples::WorkerSamples(sessions.clone()),
             sessions,
             scheduler_metrics: leader.scheduler_metrics(),
             delivery_metrics: leader.delivery_metrics(),
             ca: cluster_ca,
+            ssh_host_key: ca.ssh_host_key(),
             cipher: ca.secret_cipher(),
             identity_programs,
         }
@@ -92,8 +100,19 @@ impl Backend for ApiBackend {
         Box::pin(worker_client::open_log(&self.sessions, request))
     }
 
+    fn open_session(
+        &self,
+        request: OpenSession,
+    ) -> BoxFuture<'_, Result<NodeSession, SessionError>> {
+        Box::pin(job_session::open(&self.sessions, request))
+    }
+
     fn files(&self) -> &dyn FileBackend {
         &self.files
+    }
+
+    fn samples(&self) -> &dyn SampleBackend {
+        &self.samples
     }
 
     fn usage(
@@ -167,6 +186,10 @@ impl Backend for ApiBackend {
 
     fn identity_programs(&self) -> &Path {
         &self.identity_programs
+    }
+
+    fn ssh_host_key(&self) -> Option<[u8; 32]> {
+        self.ssh_host_key
     }
 
     fn cluster_ca(&self) -> ClusterCa {

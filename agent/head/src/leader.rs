@@ -175,6 +175,10 @@ impl LeaderStatus for LeaderLoop {
         is_leader.then_some(LeaderLease { term, lease_ms })
     }
 
+    fn idle_policy(&self) -> model::idle::IdlePolicy {
+        self.raft.read().policy().jobs.idle
+    }
+
     fn heartbeat(&self) -> Millis {
         self.raft.read().policy().timeouts.heartbeat
     }

@@ -4,10 +4,12 @@
 //! them to Raft and to the workers.
 
 mod api_backend;
+mod image_cache;
 mod leader;
 mod sessions;
 
 pub use api_backend::ApiBackend;
+pub use image_cache::{ImageCache, ImageCacheConfig};
 pub use leader::influx::config::InfluxConfig;
 pub use leader::{LeaderLoop, head_addresses};
 pub use sessions::{ChangedNodes, LeaderStatus, Sessions};

@@ -5,6 +5,7 @@
 //! make no decisions; the leader loops read them and send through them.
 
 mod changes;
+mod data_connection;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,10 +27,11 @@ use transport::message::{
     HeadAddr, HeartbeatAck, Hello, LeaderLease, SecretRequest, SecretResponse, StreamRequest,
     ToHead, ToWorker, WorkerCommand,
 };
-use transport::{Connection, FrameReceiver, FrameSender, Stream, TransportError};
+use transport::{Connection, FrameReceiver, FrameSender, Protocol, Stream, TransportError};
 
 pub use changes::ChangedNodes;
 use changes::Subscribers;
+use data_connection::DataConnection;
 
 /// Maximum number of commands queued for a slow worker; beyond it the session is closed.
 const OUTGOING_CAPACITY: usize = 1_024;
@@ -44,6 +46,8 @@ pub trait LeaderStatus: Send + Sync {
     fn leader_lease(&self) -> Option<LeaderLease>;
     /// Heartbeat interval for workers.
     fn heartbeat(&self) -> Millis;
+    /// When workers report idle attempts.
+    fn idle_policy(&self) -> model::idle::IdlePolicy;
     /// Addresses of the heads.
     fn heads(&self) -> Vec<HeadAddr>;
     /// Handles a request for an attempt's secrets by the node that it is assigned to.
@@ -69,8 +73,9 @@ pub struct Session {
     pub node: NodeId,
     /// Info that the node has sent.
     pub info: NodeInfo,
-    /// Connection, for requests about attempts.
+    /// The connection of the session. Requests about attempts use [`Session::open_stream`].
     pub connection: Connection,
+    data: DataConnection,
     id: u64,
     outgoing: mpsc::Sender<ToWorker>,
     /// Response to the latest heartbeat. It covers earlier ones, and is sent before any command.
@@ -100,6 +105,12 @@ impl Sessions {
         let Some(peer) = connection.peer() else {
             return;
         };
+        if connection.protocol() == Protocol::Data {
+            return match self.get(peer.node) {
+                Some(session) => session.serve_data(connection).await,
+                None => connection.close("the node has no session"),
+            };
+        }
         let opened = tokio::time::timeout(OPEN_TIMEOUT, open(&connection)).await;
         let Ok(Ok((hello, sender, receiver))) = opened else {
             connection.close("no session opened");
@@ -119,6 +130,7 @@ impl Sessions {
         if peer.role == NodeRole::Worker {
             // Only heads accept connections.
             (info.peer_addr, info.api_addr) = (String::new(), String::new());
+            info.ssh_addr.clear();
         }
         let (outgoing, commands) = mpsc::channel(OUTGOING_CAPACITY);
         let (heartbeat_ack, acks) = watch::channel(None);
@@ -128,6 +140,7 @@ impl Sessions {
             node: peer.node,
             info,
             connection: connection.clone(),
+            data: DataConnection::default(),
             id: self.opened.fetch_add(1, Ordering::Relaxed),
             outgoing,
             heartbeat_ack,
@@ -267,6 +280,7 @@ impl Sessions {
                             .filter(|_| !self.lease_suspended(session.node)),
                         heartbeat_ms: status.heartbeat().0,
                         heads: status.heads(),
+                        idle: status.idle_policy(),
                     }));
                 }
                 ToHead::Attempts { term, attempts } => {
@@ -390,8 +404,10 @@ async fn open(
         Some(
             StreamRequest::Secrets(_)
             | StreamRequest::Files(_)
+            | StreamRequest::JobSession(_)
             | StreamRequest::Log { .. }
-            | StreamRequest::Usage { .. },
+            | StreamRequest::Usage { .. }
+            | StreamRequest::Samples(_),
         )
         | None => Err(TransportError::Closed("expected a session request".into())),
     }
@@ -430,8 +446,10 @@ async fn serve_secret(
         Some(
             StreamRequest::Session(_)
             | StreamRequest::Files(_)
+            | StreamRequest::JobSession(_)
             | StreamRequest::Log { .. }
-            | StreamRequest::Usage { .. },
+            | StreamRequest::Usage { .. }
+            | StreamRequest::Samples(_),
         )
         | None => {}
     }

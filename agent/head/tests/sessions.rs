@@ -31,6 +31,10 @@ impl LeaderStatus for FixedLeader {
         Some(LeaderLease { term, lease_ms })
     }
 
+    fn idle_policy(&self) -> model::idle::IdlePolicy {
+        Default::default()
+    }
+
     fn heartbeat(&self) -> Millis {
         Millis(1_000)
     }
@@ -221,4 +225,31 @@ async fn subscriber_gets_all_sessions_and_then_only_those_that_change() {
     fixture.sessions.suspend_leases(vec![NodeId(3)]);
     fixture.sessions.suspend_leases(Vec::new());
     assert_eq!(take(), [one, BTreeSet::new()]);
+}
+
+#[tokio::test]
+async fn data_connection_is_opened_on_demand_and_ends_with_the_session() {
+    let fixture = Fixture::new();
+    let (control, mut stream, endpoint) = fixture.open(2, NodeInfo::default()).await;
+    let addr = fixture.head.local_addr().unwrap().to_string();
+    let test = async {
+        stream.sender.send(&ToHead::Heartbeat(1)).await.unwrap();
+        stream.receiver.receive::<ToWorker>().await.unwrap();
+        let session = fixture.sessions.get(NodeId(2)).unwrap();
+        let connect = async {
+            let request = stream.receiver.receive().await;
+            assert_eq!(request, Ok(Some(ToWorker::ConnectData)));
+            endpoint.connect(&addr, None, Protocol::Data).await.unwrap()
+        };
+        let (opened, data) = tokio::join!(session.open_stream(), connect);
+        // A second stream needs no new connection.
+        for mut opened in [opened.unwrap(), session.open_stream().await.unwrap()] {
+            opened.sender.send(&7_u8).await.unwrap();
+            let mut accepted = data.accept().await.unwrap();
+            assert_eq!(accepted.receiver.receive().await, Ok(Some(7_u8)));
+        }
+        control.close("test");
+        assert_eq!(data.closed().await.to_string(), "closed: session ended");
+    };
+    tokio::time::timeout(TEST_TIMEOUT, test).await.unwrap();
 }

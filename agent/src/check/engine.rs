@@ -20,7 +20,7 @@ pub(super) async fn run(config: &Config, cluster: ClusterId, node: NodeId) -> Ve
     let socket = config.runtime.docker_socket.clone();
     let mut options = DockerConfig::new(socket.clone(), cluster, node);
     options.network = config.runtime.docker_network.clone();
-    options.init = DataDir(config.node.data_dir.clone()).container_init();
+    options.shims = DataDir(config.node.data_dir.clone()).shims();
     options.timeouts.probe = PROBE_TIMEOUT;
     match DockerRuntime::connect(options).await {
         Ok(docker) => {
@@ -54,6 +54,7 @@ fn unavailable(config: &Config, socket: &str, reason: &str) -> CheckResult {
         RuntimeChoice::Docker => CheckResult::fail(NAME, detail, install),
         RuntimeChoice::Auto
         | RuntimeChoice::Process
+        | RuntimeChoice::Exec(_)
         | RuntimeChoice::Mock
         | RuntimeChoice::None => {
             let hint =

@@ -18,7 +18,10 @@ pub(super) fn privileges(config: &Config) -> CheckResult {
     }
     let detail = "not running as root";
     match config.runtime.kind {
-        RuntimeChoice::Process | RuntimeChoice::Auto | RuntimeChoice::Docker => {
+        RuntimeChoice::Process
+        | RuntimeChoice::Auto
+        | RuntimeChoice::Docker
+        | RuntimeChoice::Exec(_) => {
             let hint = "run goagent as root: job directories belong to the users";
             CheckResult::fail(name, detail, hint)
         }

@@ -9,7 +9,7 @@ use crate::config::NodeConfig;
 pub(super) fn run(node: &NodeConfig) -> Vec<CheckResult> {
     let udp = UdpSocket::bind(node.peer_listen).map(drop);
     let tcp = TcpListener::bind(node.api_listen).map(drop);
-    vec![
+    let mut results = vec![
         evaluate(
             "peer port",
             "udp",
@@ -18,7 +18,12 @@ pub(super) fn run(node: &NodeConfig) -> Vec<CheckResult> {
             udp,
         ),
         evaluate("api port", "tcp", "node.api_listen", node.api_listen, tcp),
-    ]
+    ];
+    if let Some(addr) = node.ssh_address() {
+        let bound = TcpListener::bind(addr).map(drop);
+        results.push(evaluate("ssh port", "tcp", "node.ssh_listen", addr, bound));
+    }
+    results
 }
 
 /// An address in use is only a warning: this node may be running, and workers do not listen.

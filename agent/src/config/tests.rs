@@ -28,10 +28,11 @@ fn variables_override_the_file() {
 #[test]
 fn errors_name_the_key() {
     type Case<'a> = (&'a str, &'a [(&'a str, &'a str)], &'a str);
-    let cases: [Case<'_>; 10] = [
+    let cases: [Case<'_>; 11] = [
         ("[node]\nnmae = \"a\"\n", &[], "unknown field `nmae`"),
         ("[nodes]\n", &[], "unknown field `nodes`"),
         ("[runtime]\nkind = \"podman\"\n", &[], "podman"),
+        ("[runtime]\nkind = \"exec:podman\"\n", &[], "absolute path"),
         (
             "[raft]\nelection_timeout_min_ms = 10\n",
             &[],

@@ -1,5 +1,5 @@
-//! REST API server of a head, on a tokio runtime of its own, so that API load cannot delay Raft
-//! heartbeats.
+//! REST API server and SSH gateway of a head, on a tokio runtime of their own, so that their load
+//! cannot delay Raft heartbeats.
 
 use std::net::{SocketAddr, TcpListener};
 use std::num::NonZero;
@@ -10,6 +10,7 @@ use head::ApiBackend;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 
+use crate::config::NodeConfig;
 use crate::error::AgentError;
 
 /// Maximum number of API threads that block on disk I/O, password hashing or identity providers.
@@ -50,12 +51,16 @@ impl Drop for ApiRuntime {
 
 /// Listens, and serves until the shutdown signal.
 pub(super) fn serve(
-    addr: SocketAddr,
+    node: &NodeConfig,
     identity: &transport::Identity,
     backend: ApiBackend,
     mut stop: watch::Receiver<bool>,
 ) -> Result<impl Future<Output = ()> + Send + use<>, AgentError> {
-    let listener = TcpListener::bind(addr).map_err(AgentError::io(format!("listen on {addr}")))?;
+    let listener = listen(node.api_listen, "node.api_listen")?;
+    let ssh = node.ssh_address();
+    let ssh = ssh
+        .map(|addr| listen(addr, "node.ssh_listen"))
+        .transpose()?;
     let tls = transport::tls::https_config(identity)?;
     let runtime =
         ApiRuntime::start().map_err(AgentError::io("start the threads of the REST API"))?;
@@ -67,11 +72,16 @@ pub(super) fn serve(
     Ok(async move {
         // Dropped when the server has stopped, which the sender's `closed()` waits for.
         let _stopped = stopped;
-        let api = api::serve(listener, tls, Arc::new(backend), shutdown);
+        let api = api::serve(listener, ssh, tls, Arc::new(backend), shutdown);
         match runtime.handle.spawn(api).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::error!(%error, "REST API server failed"),
             Err(error) => tracing::error!(%error, "REST API server panicked"),
         }
     })
+}
+
+/// Listens on the address that the configuration has under `key`.
+fn listen(addr: SocketAddr, key: &str) -> Result<TcpListener, AgentError> {
+    TcpListener::bind(addr).map_err(AgentError::io(format!("listen on {addr} ({key})")))
 }

@@ -1,5 +1,6 @@
 //! Selects the container runtime of a node: as configured, or detected.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,8 +9,9 @@ use model::assignment::Assignment;
 use model::node::RuntimeKind;
 use model::{ClusterId, NodeId};
 use runtime::docker::{DockerConfig, DockerRuntime, ImageGc};
+use runtime::plugin::{LaunchedAttempts, PluginConfig, PluginRuntime};
 use runtime::process::{ProcessConfig, ProcessRuntime};
-use runtime::{CredentialProvider, Runtime};
+use runtime::{CredentialProvider, ImageSource, Runtime};
 
 use crate::config::{Config, RuntimeChoice};
 use crate::error::AgentError;
@@ -37,35 +39,60 @@ impl NodeIdentity {
     }
 }
 
+/// What a runtime needs to pull images.
+pub(crate) struct RegistryAccess {
+    pub(crate) credentials: Arc<dyn CredentialProvider>,
+    /// The image cache of the heads.
+    pub(crate) cache: Option<Arc<dyn ImageSource>>,
+}
+
 /// Kind of the attempts that a restarted node takes over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ExistingAttempts {
     Nothing,
     Containers(usize),
     Programs(usize),
+    /// Containers of a plugin.
+    Plugin(usize),
 }
 
 impl ExistingAttempts {
     /// A node's attempts all belong to one runtime: it never changes runtimes while any exists.
-    fn of(attempts: &[(Assignment, PersistedAttempt)]) -> ExistingAttempts {
+    fn of(
+        attempts: &[(Assignment, PersistedAttempt)],
+        launched: LaunchedAttempts,
+        chosen: &RuntimeChoice,
+    ) -> ExistingAttempts {
         let in_container = |(assignment, _): &&(Assignment, _)| !assignment.spec.image.is_empty();
         match attempts.iter().filter(in_container).count() {
             0 if attempts.is_empty() => ExistingAttempts::Nothing,
             0 => ExistingAttempts::Programs(attempts.len()),
+            // Attempts that were not launched can be started by any runtime with images.
+            containers
+                if launched.plugin > 0
+                    || (launched.other == 0 && matches!(chosen, RuntimeChoice::Exec(_))) =>
+            {
+                ExistingAttempts::Plugin(containers)
+            }
             containers => ExistingAttempts::Containers(containers),
         }
     }
 
     /// Returns an error message if the configured runtime cannot see these attempts. They would be
     /// reported as lost while they continue to run.
-    fn conflict(self, chosen: RuntimeChoice) -> Option<String> {
+    fn conflict(self, chosen: &RuntimeChoice) -> Option<String> {
         let (count, what, needed) = match (self, chosen) {
-            (ExistingAttempts::Containers(count), RuntimeChoice::Process) => {
-                (count, "containers", "docker")
-            }
-            (ExistingAttempts::Programs(count), RuntimeChoice::Docker) => {
+            (
+                ExistingAttempts::Containers(count),
+                RuntimeChoice::Process | RuntimeChoice::Exec(_),
+            ) => (count, "containers", "docker"),
+            (ExistingAttempts::Programs(count), RuntimeChoice::Docker | RuntimeChoice::Exec(_)) => {
                 (count, "processes", "process")
             }
+            (
+                ExistingAttempts::Plugin(count),
+                RuntimeChoice::Auto | RuntimeChoice::Docker | RuntimeChoice::Process,
+            ) => (count, "containers of a plugin", "exec:PATH"),
             _ => return None,
         };
         Some(format!(
@@ -82,9 +109,16 @@ pub(crate) async fn for_existing_attempts(
     dir: &DataDir,
     owner: NodeIdentity,
     attempts: &[(Assignment, PersistedAttempt)],
-    credentials: &Arc<dyn CredentialProvider>,
+    registries: &RegistryAccess,
 ) -> Result<Option<Arc<dyn Runtime>>, AgentError> {
-    let (chosen, existing) = (config.runtime.kind, ExistingAttempts::of(attempts));
+    let chosen = &config.runtime.kind;
+    let launched = match attempts {
+        [] => LaunchedAttempts::default(),
+        _ => LaunchedAttempts::count(&dir.shims()).map_err(|error| AgentError::Runtime {
+            reason: error.to_string(),
+        })?,
+    };
+    let existing = ExistingAttempts::of(attempts, launched, chosen);
     if let Some(reason) = existing.conflict(chosen) {
         return Err(AgentError::Runtime { reason });
     }
@@ -93,10 +127,10 @@ pub(crate) async fn for_existing_attempts(
         (RuntimeChoice::Auto, ExistingAttempts::Programs(_)) => {
             return process(config, dir, owner).map(Some);
         }
-        _ => return runtime(config, dir, owner, credentials).await,
+        _ => return runtime(config, dir, owner, registries).await,
     }
     loop {
-        match docker(config, dir, owner, credentials).await {
+        match docker(config, dir, owner, registries).await {
             Ok(docker) => return Ok(Some(docker)),
             Err(error) => {
                 let count = attempts.len();
@@ -121,11 +155,9 @@ pub(crate) async fn wait_for_engine(
     if config.runtime.kind != RuntimeChoice::Auto || current != RuntimeKind::Process {
         return std::future::pending().await;
     }
-    let options = DockerConfig::new(
-        config.runtime.docker_socket.clone(),
-        ClusterId::default(),
-        NodeId(0),
-    );
+    let socket = config.runtime.docker_socket.clone();
+    let mut options = DockerConfig::new(socket, ClusterId::default(), NodeId(0));
+    options.shims = DataDir(config.node.data_dir.clone()).shims();
     loop {
         tokio::time::sleep(ENGINE_POLL_INTERVAL).await;
         if is_idle() && DockerRuntime::connect(options.clone()).await.is_ok() {
@@ -139,14 +171,15 @@ pub(crate) async fn runtime(
     config: &Config,
     dir: &DataDir,
     owner: NodeIdentity,
-    credentials: &Arc<dyn CredentialProvider>,
+    registries: &RegistryAccess,
 ) -> Result<Option<Arc<dyn Runtime>>, AgentError> {
-    Ok(Some(match config.runtime.kind {
+    Ok(Some(match &config.runtime.kind {
         RuntimeChoice::None => return Ok(None),
-        RuntimeChoice::Docker => docker(config, dir, owner, credentials).await?,
+        RuntimeChoice::Docker => docker(config, dir, owner, registries).await?,
         RuntimeChoice::Process => process(config, dir, owner)?,
+        RuntimeChoice::Exec(program) => Arc::new(plugin(config, program, dir, owner)?),
         RuntimeChoice::Mock => mock(config, dir)?,
-        RuntimeChoice::Auto => match docker(config, dir, owner, credentials).await {
+        RuntimeChoice::Auto => match docker(config, dir, owner, registries).await {
             Ok(docker) => docker,
             Err(error) => {
                 tracing::warn!(
@@ -163,7 +196,7 @@ async fn docker(
     config: &Config,
     dir: &DataDir,
     owner: NodeIdentity,
-    credentials: &Arc<dyn CredentialProvider>,
+    registries: &RegistryAccess,
 ) -> Result<Arc<dyn Runtime>, AgentError> {
     let socket = config.runtime.docker_socket.clone();
     let mut options = DockerConfig::new(socket, owner.cluster, owner.node);
@@ -177,9 +210,13 @@ async fn docker(
         high_percent: config.runtime.image_gc_high_percent,
         low_percent: config.runtime.image_gc_low_percent,
     };
-    options.init = dir.container_init();
+    options.shims = dir.shims();
     match DockerRuntime::connect(options).await {
-        Ok(docker) => Ok(Arc::new(docker.with_credentials(credentials.clone()))),
+        Ok(docker) => Ok(Arc::new(
+            docker
+                .with_credentials(registries.credentials.clone())
+                .with_image_source(registries.cache.clone()),
+        )),
         Err(error) => Err(AgentError::Runtime {
             reason: error.to_string(),
         }),
@@ -201,6 +238,26 @@ fn process(
             reason: error.to_string(),
         }),
     }
+}
+
+/// Creates the runtime of a plugin. Succeeds even if the program does not work, because running
+/// attempts do not need it.
+pub(crate) fn plugin(
+    config: &Config,
+    program: &Path,
+    dir: &DataDir,
+    owner: NodeIdentity,
+) -> Result<PluginRuntime, AgentError> {
+    let options = PluginConfig {
+        program: program.into(),
+        cluster: owner.cluster,
+        node: owner.node,
+        default_ids: (config.runtime.default_uid, config.runtime.default_gid),
+        shims: dir.shims(),
+    };
+    PluginRuntime::new(options).map_err(|error| AgentError::Runtime {
+        reason: error.to_string(),
+    })
 }
 
 #[cfg(not(feature = "mock"))]
@@ -260,8 +317,10 @@ mod tests {
 
     #[test]
     fn runtime_that_cannot_see_existing_attempts_is_rejected() {
-        let conflict =
-            |images: &[&str], chosen| ExistingAttempts::of(&attempts(images)).conflict(chosen);
+        let conflict = |images: &[&str], chosen| {
+            let launched = LaunchedAttempts::default();
+            ExistingAttempts::of(&attempts(images), launched, &chosen).conflict(&chosen)
+        };
         let reason =
             conflict(&["debian:12"], RuntimeChoice::Process).expect("containers need docker");
         assert!(reason.contains("runtime.kind to `docker`"), "{reason}");
@@ -271,5 +330,22 @@ mod tests {
         }
         assert_eq!(conflict(&[""], RuntimeChoice::Process), None);
         assert_eq!(conflict(&[], RuntimeChoice::Process), None);
+    }
+
+    #[test]
+    fn plugin_and_docker_do_not_take_over_running_containers_of_each_other() {
+        let exec = RuntimeChoice::Exec("/plugin".into());
+        for (plugin, other, chosen, has_conflict) in [
+            (1, 0, &exec, false),
+            (0, 0, &exec, false),
+            (0, 1, &exec, true),
+            (1, 0, &RuntimeChoice::Auto, true),
+            (0, 1, &RuntimeChoice::Auto, false),
+        ] {
+            let launched = LaunchedAttempts { plugin, other };
+            let existing = ExistingAttempts::of(&attempts(&["debian:12"]), launched, chosen);
+            let conflict = existing.conflict(chosen);
+            assert_eq!(conflict.is_some(), has_conflict, "{launched:?} {chosen:?}");
+        }
     }
 }

@@ -4,23 +4,20 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use agent_core::progress::AttemptProgress;
-use model::assignment::Assignment;
+use agent_core::attempt_dir;
 use model::node::{NodeInfo, NodeRole, RuntimeKind};
-use model::{AttemptId, Bytes, ClusterId, MilliCpus, Resources};
-use runtime::CredentialProvider;
+use model::{Bytes, MilliCpus, Resources};
 use runtime::disabled::DisabledRuntime;
-use runtime::docker::find_cgroup;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use transport::Endpoint;
 use worker::{
-    AttemptDirs, HeadClient, HeadClientConfig, Lease, PersistHeads, RestoredState, Runner,
-    RunnerOptions, SecretsClient, StateDb, StateDbError, Volumes,
+    AttemptDirs, HeadClient, HeadClientConfig, ImageClient, Lease, PersistHeads, RestoredState,
+    Runner, RunnerOptions, SecretsClient, StateDb, StateDbError, Volumes,
 };
 
-use super::runtime_detection::{self, for_existing_attempts};
+use super::runtime_detection::{self, RegistryAccess, for_existing_attempts};
 use crate::bootstrap;
 use crate::config::{Config, RuntimeConfig};
 use crate::error::AgentError;
@@ -31,8 +28,6 @@ use crate::identity::{DataDir, NodeRecord};
 const GC_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Interval at which free disk space is checked.
 const FREE_SPACE_INTERVAL: Duration = Duration::from_secs(10);
-/// Interval at which a kill is repeated while the engine does not respond.
-const KILL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Restores the persisted attempts and creates the client for the heads.
 pub(super) async fn start(
@@ -45,15 +40,20 @@ pub(super) async fn start(
     let (state_db, restored) = StateDb::open(&dir.state_db())?;
     let owner = runtime_detection::NodeIdentity::of(&file, dir)?;
     let secrets_client = SecretsClient::new();
-    let credentials: Arc<dyn CredentialProvider> = secrets_client.clone();
+    let cached = config.image_cache.domains().map(|(domain, _)| domain);
+    let images = ImageClient::new(endpoint.clone(), secrets_client.clone(), cached.collect());
+    let registries = RegistryAccess {
+        credentials: secrets_client.clone(),
+        cache: Some(Arc::new(images)),
+    };
     let retention = Retention::of(config);
     let storage = AttemptDirs::new(dir.attempts(), owner.cluster)
         .with_shared(config.storage.shared_dir())
         .with_min_free(config.storage.min_free_mib.saturating_mul(1 << 20));
     let attempts = &restored.attempts;
-    let waiting = without_engine(&storage, owner.cluster, &restored, retention.min_age);
+    let waiting = without_engine(&storage, &restored, retention.min_age);
     let runtime = tokio::select! {
-        runtime = for_existing_attempts(config, dir, owner, attempts, &credentials) => runtime?,
+        runtime = for_existing_attempts(config, dir, owner, attempts, &registries) => runtime?,
         never = waiting => match never {},
     };
     if runtime.is_none() && !attempts.is_empty() {
@@ -111,36 +111,18 @@ async fn node_info(config: &Config, file: &NodeRecord, runtime: Option<RuntimeKi
     }
 }
 
-/// Runs while the node waits for the engine of its attempts: kills those whose lease has expired,
-/// and removes old directories when space is short. Never returns.
+/// Removes old directories when space is short, while the node waits for the engine of its
+/// attempts. Never returns.
 async fn without_engine(
     storage: &AttemptDirs,
-    cluster: ClusterId,
     restored: &RestoredState,
     age: Duration,
 ) -> Infallible {
-    let lease = Lease::resume(restored.lease);
-    let attempt_dir =
-        |assignment: &Assignment| storage.attempt_dir(assignment.attempt, assignment.fencing_token);
-    let all = restored
-        .attempts
-        .iter()
-        .map(|(assignment, _)| attempt_dir(assignment));
-    let names: Vec<String> = all.map(|dir| dir.name()).collect();
-    let stop_on_expiry: Vec<(AttemptId, &str)> = restored
-        .attempts
-        .iter()
-        .filter(|(assignment, _)| assignment.stop_on_lease_expiry)
-        .filter(|(_, persisted)| !matches!(persisted.progress, AttemptProgress::Finished(_)))
-        .map(|(assignment, persisted)| (assignment.attempt, container_id(&persisted.progress)))
+    let attempts = restored.attempts.iter();
+    let names: Vec<String> = attempts
+        .map(|(assignment, _)| attempt_dir::name(assignment.attempt))
         .collect();
     loop {
-        if !lease.is_valid() {
-            for (attempt, container) in &stop_on_expiry {
-                let cgroup = find_cgroup(cluster, *attempt, container);
-                runtime::force::kill(*attempt, cgroup).await;
-            }
-        }
         let (storage, names) = (storage.clone(), names.clone());
         let removed = spawn_blocking(move || {
             storage.gc_to_min_free(age, |name| names.iter().any(|in_use| in_use == name))
@@ -148,15 +130,7 @@ async fn without_engine(
         if let Err(error) = removed.await {
             tracing::error!(%error, "garbage collection of attempt directories failed");
         }
-        sleep(KILL_INTERVAL).await;
-    }
-}
-
-/// Empty if the start of the container was not recorded.
-fn container_id(progress: &AttemptProgress) -> &str {
-    match progress {
-        AttemptProgress::Running(running) => &running.started.container,
-        AttemptProgress::Accepted | AttemptProgress::Finished(_) => "",
+        sleep(FREE_SPACE_INTERVAL).await;
     }
 }
 

@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::{Args, ValueEnum};
+use clap::Args;
+
+use crate::config::RuntimeChoice;
 
 /// Options of `goagent dev`.
 #[derive(Args, Clone, Debug)]
@@ -13,9 +15,10 @@ pub struct DevArgs {
     /// Number of workers; with 0 the heads run jobs themselves
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(0..=32))]
     pub workers: u32,
-    /// Container runtime of the nodes
-    #[arg(long, value_enum, default_value_t = DevRuntime::Auto)]
-    pub runtime: DevRuntime,
+    /// Container runtime of the nodes: docker, process (without images), auto (docker if available,
+    /// else process), exec:PATH (a plugin) or mock (only in builds with that cargo feature)
+    #[arg(long, default_value = "auto")]
+    pub runtime: RuntimeChoice,
     /// Store everything in this directory instead of a temporary one; a cluster that it already
     /// contains is started again with its data and settings, without the jobs that were running
     #[arg(long, value_name = "DIR")]
@@ -65,19 +68,6 @@ impl DevArgs {
         );
         Ok(())
     }
-}
-
-/// Container runtime of a development cluster.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum DevRuntime {
-    /// Docker if available, else `process`
-    Auto,
-    /// Docker engine
-    Docker,
-    /// Processes in namespaces and cgroups, without images
-    Process,
-    /// Simulated jobs (only in builds with the cargo feature `mock`)
-    Mock,
 }
 
 #[cfg(test)]

@@ -2,15 +2,13 @@
 //! cgroups.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use agent_core::runtime_error::RuntimeError;
 use model::ClusterId;
-use runtime::CredentialProvider;
 use worker::{AttemptDirs, SecretsClient};
 
 use crate::config::Config;
-use crate::daemon::runtime_detection::{self, NodeIdentity};
+use crate::daemon::runtime_detection::{self, NodeIdentity, RegistryAccess};
 use crate::error::AgentError;
 use crate::identity::DataDir;
 
@@ -25,8 +23,11 @@ pub(super) async fn cleanup(config: &Config) -> Result<(), AgentError> {
     }
     let owner = NodeIdentity::of(&dir.load()?, &dir)?;
     // No image is pulled here, so it needs no heads.
-    let credentials: Arc<dyn CredentialProvider> = SecretsClient::new();
-    let Some(runtime) = runtime_detection::runtime(config, &dir, owner, &credentials).await? else {
+    let registries = RegistryAccess {
+        credentials: SecretsClient::new(),
+        cache: None,
+    };
+    let Some(runtime) = runtime_detection::runtime(config, &dir, owner, &registries).await? else {
         return Ok(());
     };
     let to_error = |error: RuntimeError| AgentError::Runtime {
@@ -37,6 +38,8 @@ pub(super) async fn cleanup(config: &Config) -> Result<(), AgentError> {
         let attempt_dir = storage.attempt_dir(status.attempt, status.fencing_token);
         runtime.remove(&attempt_dir).await.map_err(to_error)?;
     }
+    // Warm containers belong to no attempt.
+    runtime.remove_stale().await.map_err(to_error)?;
     remove_cgroups(owner.cluster);
     Ok(())
 }

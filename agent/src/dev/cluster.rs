@@ -18,10 +18,9 @@ use model::unit::{Millis, Timestamp};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::args::{DevArgs, DevRuntime};
+use super::args::DevArgs;
 use super::cleanup::cleanup;
 use super::node::Node;
-use crate::config::RuntimeChoice;
 use crate::{bootstrap, identity};
 
 /// Timeout for the start of a node.
@@ -340,12 +339,7 @@ fn configure(node: &mut Node, args: &DevArgs) {
     }
     config.runtime.usage_interval_ms = 250;
     if runs_jobs {
-        config.runtime.kind = match args.runtime {
-            DevRuntime::Auto => RuntimeChoice::Auto,
-            DevRuntime::Docker => RuntimeChoice::Docker,
-            DevRuntime::Process => RuntimeChoice::Process,
-            DevRuntime::Mock => RuntimeChoice::Mock,
-        };
+        config.runtime.kind = args.runtime.clone();
     }
 }
 

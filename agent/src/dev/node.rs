@@ -49,7 +49,9 @@ impl Node {
             let (quic, quic_lock) = free_address(|address| UdpSocket::bind(address).map(drop))?;
             let (https, https_lock) = free_address(|address| TcpListener::bind(address).map(drop))?;
             (config.node.peer_listen, config.node.api_listen) = (quic, https);
-            port_locks = vec![quic_lock, https_lock];
+            let (ssh, ssh_lock) = free_address(|address| TcpListener::bind(address).map(drop))?;
+            config.node.ssh_listen = ssh.to_string();
+            port_locks = vec![quic_lock, https_lock, ssh_lock];
         }
         let dir = dir.to_path_buf();
         Ok(Node {
@@ -75,9 +77,10 @@ impl Node {
         node.config = Config::read(&node.config_path(), true, std::iter::empty())?;
         if head {
             let addresses = [node.config.node.peer_listen, node.config.node.api_listen];
+            let addresses = addresses.into_iter().chain(node.config.node.ssh_address());
             // If another cluster has taken a port meanwhile, the start of the node reports it.
             let locks = addresses.map(|address| lock_port(address.port()));
-            node._port_locks = locks.into_iter().flatten().collect();
+            node._port_locks = locks.flatten().collect();
         }
         Ok(node)
     }

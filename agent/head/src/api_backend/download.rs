@@ -1,7 +1,7 @@
 //! Receives logs, files and archives from a node, with credit-based flow control.
 //!
 //! Data that a slow reader has not read waits in a bounded buffer of this head, never on the
-//! connection, where it would delay the node's heartbeats.
+//! connection, where it would stop other streams.
 
 use api::backend::BackendError;
 use api::backend::files::Content;

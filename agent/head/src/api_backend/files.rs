@@ -13,7 +13,7 @@ use model::disk_usage::RemainingQuota;
 use model::store::BoxFuture;
 use tokio::time::timeout;
 use transport::Stream;
-use transport::limits::{DATA_FRAME_MAX, DATA_WINDOW_FRAMES};
+use transport::limits::{DATA_WINDOW_FRAMES, FILE_FRAME_MAX};
 use transport::message::{
     self, ByteRange, FileOperation, FilesRequest, FilesResponse, StreamRequest,
 };
@@ -135,7 +135,7 @@ async fn upload(mut stream: Stream, mut content: Content) -> Result<u64, Backend
     while let Some(chunk) = content.next().await {
         // An error drops the stream: the node then discards the upload.
         let chunk = chunk?;
-        for frame in chunk.chunks(DATA_FRAME_MAX) {
+        for frame in chunk.chunks(FILE_FRAME_MAX) {
             while in_flight >= DATA_WINDOW_FRAMES {
                 match receive(&mut stream).await? {
                     FilesResponse::WindowUpdate(count) => {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use api::backend::files::FileError;
 use api::backend::{BackendError, LogRequest, LogResponse, LogStart, LogStream};
 use model::NodeId;
+use model::text::truncated;
 use tokio::time::timeout;
 use transport::message::{self, StreamRequest};
 use transport::{Stream, TransportError};
@@ -26,7 +27,7 @@ pub(super) async fn call<T: serde::de::DeserializeOwned>(
         BackendError::Unreachable(format!("node {node} is not connected to this head"))
     })?;
     let exchange = async {
-        let mut stream = session.connection.open().await?;
+        let mut stream = session.open_stream().await?;
         stream.sender.send(&request).await?;
         let response = stream.receiver.receive::<T>().await?;
         let response =
@@ -70,7 +71,7 @@ pub(super) async fn open_log(
     match call::<message::LogResponse>(sessions, request.node, request_message).await? {
         (message::LogResponse::Missing, _) => Err(BackendError::Missing),
         (message::LogResponse::Busy(reason), _) => {
-            Err(BackendError::File(FileError::Retry, reason))
+            Err(BackendError::File(FileError::Retry, truncated(reason)))
         }
         (message::LogResponse::Found { offset }, stream) => Ok(LogResponse {
             offset,

@@ -61,6 +61,7 @@ pub(super) fn sentence(item: &Notification) -> String {
 fn counts(digest: &Digest) -> String {
     let counts = digest.counts.iter().map(|(kind, count)| match kind {
         NotificationKind::Started => format!("{count} started"),
+        NotificationKind::Idle => format!("{count} idle"),
         NotificationKind::TimeUsed(percent) => format!("{count} at {percent}% of the time limit"),
         NotificationKind::Finished(outcome) => format!("{count} {}", outcome.as_str()),
     });
@@ -70,6 +71,7 @@ fn counts(digest: &Digest) -> String {
 fn verb(kind: NotificationKind) -> String {
     let outcome = match kind {
         NotificationKind::Started => return "started".into(),
+        NotificationKind::Idle => return "is idle".into(),
         NotificationKind::TimeUsed(percent) => return format!("used {percent}% of its time limit"),
         NotificationKind::Finished(outcome) => outcome,
     };
@@ -99,7 +101,10 @@ fn next_commands(item: &Notification) -> Vec<String> {
     let id = item.job;
     let mut commands = vec![format!("goctl show {id}")];
     let NotificationKind::Finished(outcome) = item.kind else {
-        commands.push(format!("goctl watch {id}"));
+        commands.push(match item.kind == NotificationKind::Idle {
+            true => "goctl top".into(),
+            false => format!("goctl watch {id}"),
+        });
         return commands;
     };
     if !item.is_array && item.elapsed.is_some() {

@@ -169,6 +169,7 @@ fn item(notification: &Notification) -> Value {
 fn kind_name(kind: NotificationKind) -> String {
     match kind {
         NotificationKind::Started => "started".into(),
+        NotificationKind::Idle => "idle".into(),
         NotificationKind::TimeUsed(percent) => format!("time{percent}"),
         NotificationKind::Finished(outcome) => outcome.as_str().into(),
     }

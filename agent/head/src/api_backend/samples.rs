@@ -1,0 +1,90 @@
+//! Requests usage samples from workers.
+
+use std::sync::Arc;
+
+use api::backend::BackendError;
+use api::backend::files::FileError;
+use api::backend::samples::{AttemptLocation, PointStream, SampleBackend};
+use futures_util::{StreamExt, stream};
+use model::NodeId;
+use model::account::UserName;
+use model::assignment::AttemptRef;
+use model::store::BoxFuture;
+use model::text::truncated;
+use model::usage_series::UsagePoint;
+use transport::Stream;
+use transport::limits::USAGE_POINT_FRAME_MAX;
+use transport::message::{SamplesRequest, SamplesResponse, StreamRequest};
+
+use super::worker_client;
+use crate::sessions::Sessions;
+
+/// The samples of the workers that have a session with this head.
+pub(super) struct WorkerSamples(pub(super) Arc<Sessions>);
+
+impl WorkerSamples {
+    async fn request_points(
+        &self,
+        node: NodeId,
+        request: SamplesRequest,
+    ) -> Result<(Vec<UsagePoint>, Stream), BackendError> {
+        match worker_client::call(&self.0, node, StreamRequest::Samples(request)).await? {
+            (SamplesResponse::Points(points), stream) => Ok((points, stream)),
+            (SamplesResponse::Busy(reason), _) => {
+                Err(BackendError::File(FileError::Retry, truncated(reason)))
+            }
+            (SamplesResponse::Latest(_), _) => Err(unexpected_response()),
+        }
+    }
+}
+
+impl SampleBackend for WorkerSamples {
+    fn series(&self, at: AttemptLocation) -> BoxFuture<'_, Result<Vec<UsagePoint>, BackendError>> {
+        let request = SamplesRequest::Series {
+            owner: at.owner,
+            attempt: at.attempt,
+        };
+        Box::pin(async move { Ok(self.request_points(at.node, request).await?.0) })
+    }
+
+    fn follow(
+        &self,
+        at: AttemptLocation,
+        requester: UserName,
+    ) -> BoxFuture<'_, Result<PointStream, BackendError>> {
+        let request = SamplesRequest::Follow {
+            owner: at.owner,
+            requester,
+            attempt: at.attempt,
+        };
+        Box::pin(async move {
+            let (_, mut stream) = self.request_points(at.node, request).await?;
+            stream.receiver.set_limit(USAGE_POINT_FRAME_MAX);
+            let points = stream::try_unfold(stream, |mut stream| async move {
+                match stream.receiver.receive::<UsagePoint>().await {
+                    Ok(point) => Ok(point.map(|point| (point, stream))),
+                    Err(error) => Err(BackendError::Unreachable(error.to_string())),
+                }
+            });
+            Ok(points.boxed())
+        })
+    }
+
+    fn latest(
+        &self,
+        node: NodeId,
+        attempts: Vec<AttemptRef>,
+    ) -> BoxFuture<'_, Result<Vec<Option<UsagePoint>>, BackendError>> {
+        let request = StreamRequest::Samples(SamplesRequest::Latest(attempts));
+        Box::pin(async move {
+            match worker_client::call(&self.0, node, request).await?.0 {
+                SamplesResponse::Latest(points) => Ok(points),
+                SamplesResponse::Points(_) | SamplesResponse::Busy(_) => Err(unexpected_response()),
+            }
+        })
+    }
+}
+
+fn unexpected_response() -> BackendError {
+    BackendError::Unreachable("its response does not match the request".into())
+}
