@@ -4,6 +4,8 @@
 //! its Raft status, and access to the nodes. Handlers use nothing else outside this crate.
 
 pub mod files;
+pub mod samples;
+pub mod sessions;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,6 +22,8 @@ use model::node::NodeRole;
 use model::store::{BoxFuture, ReplicatedStore, StoreError};
 use model::{AttemptId, LogIndex, NodeId, Timestamp};
 
+use self::sessions::{NodeSession, OpenSession, SessionError};
+
 /// A head, as used by its REST API.
 pub trait Backend: Send + Sync {
     /// The replicated store.
@@ -34,8 +38,20 @@ pub trait Backend: Send + Sync {
     /// See [`BackendError`].
     fn open_log(&self, request: LogRequest) -> BoxFuture<'_, Result<LogResponse, BackendError>>;
 
+    /// Opens a session in a running attempt, with a timeout.
+    ///
+    /// # Errors
+    /// See [`SessionError`].
+    fn open_session(
+        &self,
+        request: OpenSession,
+    ) -> BoxFuture<'_, Result<NodeSession, SessionError>>;
+
     /// Access to job files.
     fn files(&self) -> &dyn files::FileBackend;
+
+    /// Access to usage samples.
+    fn samples(&self) -> &dyn samples::SampleBackend;
 
     /// Current resource usage of an attempt. `None` if the attempt does not run on the node, or
     /// belongs to another user.
@@ -87,6 +103,10 @@ pub trait Backend: Send + Sync {
 
     /// CA certificate of the cluster.
     fn cluster_ca(&self) -> ClusterCa;
+
+    /// The private Ed25519 key of the SSH gateway, which all heads have. `None` if it cannot be
+    /// derived.
+    fn ssh_host_key(&self) -> Option<[u8; 32]>;
 
     /// Encodes a join token: role, addresses of the heads, fingerprint of the CA, ID and secret.
     fn encode_join_token(&self, id: &TokenId, secret: &str, role: NodeRole) -> String;

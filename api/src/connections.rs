@@ -12,6 +12,7 @@ use std::future::Future;
 use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
@@ -39,7 +40,7 @@ use crate::write_timeout::WriteTimeout;
 
 /// All open connections of a server.
 #[derive(Debug)]
-struct Connections {
+pub(crate) struct Connections {
     anonymous: Mutex<Anonymous>,
     users: Pool,
     rate: RateLimit<Client>,
@@ -68,28 +69,34 @@ struct ConnectionState {
     id: u64,
     connections: Arc<Connections>,
     close: CancellationToken,
+    has_write_timeout: Arc<AtomicBool>,
     user: Mutex<Option<Permit>>,
     unfinished: Arc<Semaphore>,
 }
 
 impl Default for Connections {
     fn default() -> Self {
-        Connections {
-            anonymous: Mutex::default(),
-            users: Pool::new(PoolSize {
-                resource: "connections",
-                total: USER_CONNECTIONS_MAX,
-                per_client: USER_CONNECTIONS_PER_USER_MAX,
-                active: 1,
-            }),
-            rate: RateLimit::new(CONNECTIONS_BURST, CONNECTION_INTERVAL),
-        }
+        Connections::new(PoolSize {
+            resource: "connections",
+            total: USER_CONNECTIONS_MAX,
+            per_client: USER_CONNECTIONS_PER_USER_MAX,
+            active: 1,
+        })
     }
 }
 
 impl Connections {
+    /// Creates the limits of a server, with this pool for the connections of users.
+    pub(crate) fn new(users: PoolSize) -> Connections {
+        Connections {
+            anonymous: Mutex::default(),
+            users: Pool::new(users),
+            rate: RateLimit::new(CONNECTIONS_BURST, CONNECTION_INTERVAL),
+        }
+    }
+
     /// Registers a new connection. `None` if its address opens too many.
-    fn open(self: &Arc<Self>, address: IpAddr, now: Instant) -> Option<Connection> {
+    pub(crate) fn open(self: &Arc<Self>, address: IpAddr, now: Instant) -> Option<Connection> {
         let (client, close) = (Client::at(address), CancellationToken::new());
         if !self.rate.wait(&client, now).is_zero() {
             return None;
@@ -119,6 +126,7 @@ impl Connections {
             id,
             connections: self.clone(),
             close,
+            has_write_timeout: Arc::new(AtomicBool::new(true)),
             user: Mutex::default(),
             unfinished: Arc::new(Semaphore::new(UNFINISHED_REQUESTS_MAX)),
         })))
@@ -154,11 +162,16 @@ impl Anonymous {
 }
 
 impl Connection {
+    /// Cancelled when the connection must be closed in favor of another.
+    pub(crate) fn evicted(&self) -> CancellationToken {
+        self.0.close.clone()
+    }
+
     /// Counts the connection against a user. Later calls have no effect.
     ///
     /// # Errors
     /// "Too many requests" if the user has too many connections.
-    fn set_user(&self, caller: &Caller) -> Result<(), Error> {
+    pub(crate) fn set_user(&self, caller: &Caller) -> Result<(), Error> {
         let mut user = self.0.user.lock().unwrap_or_else(PoisonError::into_inner);
         if user.is_some() {
             return Ok(());
@@ -171,6 +184,11 @@ impl Connection {
             self.0.connections.rate.refund(&connection.client, 1);
         }
         Ok(())
+    }
+
+    /// Lets the client stop reading for any time. For protocols with a keep-alive of their own.
+    pub(crate) fn disable_write_timeout(&self) {
+        self.0.has_write_timeout.store(false, Ordering::Relaxed);
     }
 
     /// Takes a permit for a request whose body is read before the client is authenticated.
@@ -244,13 +262,13 @@ where
         };
         let accepted = self.inner.accept(stream, service);
         Box::pin(async move {
-            let close = connection.0.close.clone();
+            let close = connection.evicted();
             let (stream, inner) = tokio::select! {
                 accepted = accepted => accepted?,
                 () = close.cancelled() => return Err(io::ErrorKind::ConnectionAborted.into()),
             };
             Ok((
-                WriteTimeout::new(stream, close),
+                WriteTimeout::new(stream, close, connection.0.has_write_timeout.clone()),
                 WithConnection { inner, connection },
             ))
         })

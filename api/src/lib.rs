@@ -1,8 +1,8 @@
 //! What users can do with a cluster, and the REST API for it.
 //!
 //! `service` authorizes and validates requests, converts them to commands, and proposes these to
-//! the replicated log. `v1` is a front end on it. It makes no scheduling decisions and keeps no
-//! durable state. [`Backend`] is its only interface to the head that runs it.
+//! the replicated log. `v1` and `ssh` are front ends on it. It makes no scheduling decisions and
+//! keeps no durable state. [`Backend`] is its only interface to the head that runs it.
 
 pub mod backend;
 pub mod credentials;
@@ -25,10 +25,12 @@ mod router;
 mod server;
 mod write_timeout;
 
+mod ssh;
 mod v1;
 
 pub use backend::{Backend, BackendError};
 pub use error::ServeError;
+pub use rate_limit::RateLimit;
 pub use router::router;
 pub use server::serve;
 pub use service::convert::node::status_name;

@@ -3,6 +3,8 @@
 //! Error responses name the limit and its value. Limits of the replicated state are in
 //! `model::limits` and apply to all commands.
 
+pub mod ssh;
+
 use std::time::Duration;
 
 /// Maximum number of connections without an authenticated request. Beyond it, the address with the
@@ -126,12 +128,38 @@ pub const EVENT_READS_ACTIVE_PER_USER_MAX: usize = 2;
 pub const NODE_REQUESTS_MAX: usize = 128;
 /// Maximum number of concurrent requests to one node per user.
 pub const NODE_REQUESTS_PER_USER_MAX: usize = 32;
+/// Maximum number of open sessions in jobs.
+pub const SESSIONS_MAX: usize = 2_048;
+/// Maximum number of open sessions in jobs per user.
+pub const SESSIONS_PER_USER_MAX: usize = 256;
+/// Interval at which a session checks that its credential is still valid.
+pub const SESSION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Size of the read buffer of a WebSocket, in bytes.
+pub const WEBSOCKET_BUFFER_BYTES: usize = 32 << 10;
+/// Time that a client has to read the output that was sent before the end of its session.
+pub const WEBSOCKET_LINGER_TIMEOUT: Duration = Duration::from_secs(600);
+/// Time that a client has to read why this head has ended its session.
+pub const WEBSOCKET_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of usage reports in progress.
 pub const REPORTS_MAX: usize = 64;
 /// Maximum number of usage reports in progress per user. They run one after the other.
 pub const REPORTS_PER_USER_MAX: usize = 4;
 /// Maximum number of usage reports that read from disk concurrently.
 pub const SCANS_MAX: usize = 2;
+/// Maximum number of requests for `GET /top` in progress.
+pub const TOP_REQUESTS_MAX: usize = 64;
+/// Maximum number of requests for `GET /top` in progress per user. They run one after the other.
+pub const TOP_REQUESTS_PER_USER_MAX: usize = 4;
+/// Maximum number of tasks on nodes that `GET /top` searches.
+pub const TOP_SCAN_MAX: usize = 200_000;
+/// Maximum number of nodes whose usage `GET /top` reads.
+pub const TOP_NODES_MAX: usize = 128;
+/// Time after which `GET /top` responds without the usage of a node.
+pub const TOP_NODE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Default length of each list in `GET /top`.
+pub const TOP_ROWS_DEFAULT: u32 = 100;
+/// Maximum length of each list in `GET /top`.
+pub const TOP_ROWS_MAX: u32 = 1_000;
 /// Number of days of accounting records that a report reads at once.
 pub const SCAN_DAYS: u64 = 31;
 /// Maximum number of requests in progress that explain a job or report fair share.

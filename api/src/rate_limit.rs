@@ -12,7 +12,7 @@ const KEYS_CAPACITY: usize = 10_000;
 
 /// A burst per key, then one unit per interval.
 #[derive(Debug)]
-pub(crate) struct RateLimit<K> {
+pub struct RateLimit<K> {
     interval: Duration,
     burst: u32,
     /// Time at which the costs of a key are used up: GCRA's theoretical arrival time.
@@ -20,7 +20,8 @@ pub(crate) struct RateLimit<K> {
 }
 
 impl<K: Eq + Hash> RateLimit<K> {
-    pub(crate) fn new(burst: u32, interval: Duration) -> RateLimit<K> {
+    /// Allows `burst` units at once, and one more per `interval`.
+    pub fn new(burst: u32, interval: Duration) -> RateLimit<K> {
         RateLimit {
             interval,
             burst,
@@ -29,14 +30,14 @@ impl<K: Eq + Hash> RateLimit<K> {
     }
 
     /// Time to wait until the next unit is allowed. Zero if it is allowed now.
-    pub(crate) fn wait(&self, key: &K, now: Instant) -> Duration {
+    pub fn wait(&self, key: &K, now: Instant) -> Duration {
         let arrival_time = self.lock().get(key).copied().unwrap_or(now);
         let ahead = arrival_time.saturating_duration_since(now);
         (ahead + self.interval).saturating_sub(self.interval * self.burst)
     }
 
     /// Counts a cost, even if it exceeds the limit.
-    pub(crate) fn count(&self, key: K, cost: u32, now: Instant) {
+    pub fn count(&self, key: K, cost: u32, now: Instant) {
         let mut arrival_times = self.lock();
         if arrival_times.len() >= KEYS_CAPACITY {
             arrival_times.retain(|_, at| *at > now);

@@ -20,16 +20,17 @@ use crate::limits::{
     PING_INTERVAL, PING_TIMEOUT, REQUEST_HEADER_TIMEOUT, SHUTDOWN_TIMEOUT, STREAM_WINDOW_BYTES,
     STREAMS_MAX,
 };
-use crate::router;
 use crate::service::Service;
+use crate::{router, ssh};
 
-/// Serves the REST API until `shutdown` resolves. Streams then end at once, and requests in
-/// progress have [`SHUTDOWN_TIMEOUT`] to finish.
+/// Serves the REST API, and the SSH gateway if it has a listener, until `shutdown` resolves.
+/// Streams then end at once, and requests in progress have [`SHUTDOWN_TIMEOUT`] to finish.
 ///
 /// # Errors
 /// [`ServeError::Serve`] when the socket fails.
 pub async fn serve(
     listener: TcpListener,
+    ssh_listener: Option<TcpListener>,
     mut tls: rustls::ServerConfig,
     backend: Arc<dyn Backend>,
     shutdown: impl Future<Output = ()>,
@@ -37,6 +38,8 @@ pub async fn serve(
     tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     let stopping = CancellationToken::new();
     let service = Service::new(backend, stopping.clone());
+    let gateway = ssh_listener.map(|listener| ssh::start(listener, &service, &stopping));
+    let gateway = gateway.transpose()?;
     let app = AppState::new(service.clone());
     let routes = router::build(&app).into_make_service_with_connect_info::<SocketAddr>();
     let handle = Handle::new();
@@ -71,6 +74,10 @@ pub async fn serve(
     stopping.cancel();
     handle.graceful_shutdown(Some(SHUTDOWN_TIMEOUT));
     let served = serving.await;
+    if let Some(gateway) = gateway {
+        let _ = gateway.await;
+    }
+    service.sessions.wait_ended().await;
     service.flush_audit(true).await;
     Ok(served?)
 }

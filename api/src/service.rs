@@ -24,6 +24,7 @@ pub(crate) mod audit;
 pub(crate) mod events;
 pub(crate) mod files;
 pub(crate) mod logs;
+pub(crate) mod sessions;
 
 mod accounts;
 mod auth;
@@ -36,6 +37,7 @@ pub(crate) mod job_stream;
 mod job_updates;
 mod jobs;
 mod join_tokens;
+pub(crate) mod key_login;
 mod keys;
 mod login;
 mod nodes;
@@ -52,13 +54,15 @@ mod results;
 mod secrets;
 mod submit;
 mod tokens;
+mod top;
 mod usage;
+mod usage_series;
 mod users;
 mod volumes;
 mod why;
 
 use std::ops::Deref;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use model::command::{Command, Precondition, Reply};
@@ -72,6 +76,7 @@ use self::command_rate::CommandRate;
 use self::concurrency::ConcurrencyLimits;
 use self::error::Error;
 use self::identity_clients::IdentityClients;
+use self::sessions::JobSessions;
 use self::simulation_limits::SimulationLimits;
 use self::throttle::LoginThrottle;
 use crate::backend::Backend;
@@ -86,11 +91,13 @@ pub(crate) struct Service(Arc<Inner>);
 pub(crate) struct Inner {
     backend: Arc<dyn Backend>,
     concurrency: ConcurrencyLimits,
+    pub(crate) sessions: JobSessions,
     simulations: SimulationLimits,
     throttle: Mutex<LoginThrottle>,
     command_rate: CommandRate,
     audit_buffer: AuditBuffer,
     identity_clients: IdentityClients,
+    ssh_host_key: OnceLock<Option<ssh_key::PrivateKey>>,
     /// Last result of the quorum check, and its time.
     ready: tokio::sync::Mutex<Option<(Instant, Result<(), StoreError>)>>,
     stopping: CancellationToken,
@@ -134,11 +141,13 @@ impl Service {
         Service(Arc::new(Inner {
             backend,
             concurrency: ConcurrencyLimits::default(),
+            sessions: JobSessions::default(),
             simulations: SimulationLimits::default(),
             throttle: Mutex::default(),
             command_rate: CommandRate::default(),
             audit_buffer: AuditBuffer::default(),
             identity_clients: IdentityClients::default(),
+            ssh_host_key: OnceLock::new(),
             ready: tokio::sync::Mutex::default(),
             stopping,
         }))

@@ -31,8 +31,10 @@ mod raft;
 mod reservations;
 mod results;
 mod secrets;
+mod sessions;
 mod tokens;
 mod usage;
+mod usage_series;
 mod users;
 mod volumes;
 mod why;
@@ -241,9 +243,13 @@ fn long_running_routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::default()
         .routes(routes!(jobs::wait_job))
         .routes(routes!(jobs::job_usage))
+        .routes(routes!(usage_series::usage_series))
+        .routes(routes!(usage_series::follow_usage))
+        .routes(routes!(usage_series::show_top))
         .routes(routes!(results::job_progress))
         .routes(routes!(results::job_summary))
         .routes(routes!(logs::job_logs))
+        .routes(routes!(sessions::open_session))
         .routes(routes!(files::list_files))
         .routes(routes!(
             files::download::read_file,

@@ -6,6 +6,8 @@
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -20,14 +22,16 @@ pub(crate) struct WriteTimeout<S> {
     inner: S,
     /// Runs while a write is pending.
     write_timer: Option<Pin<Box<Sleep>>>,
+    is_enabled: Arc<AtomicBool>,
     closed: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
 impl<S> WriteTimeout<S> {
-    pub(crate) fn new(inner: S, close: CancellationToken) -> Self {
+    pub(crate) fn new(inner: S, close: CancellationToken, is_enabled: Arc<AtomicBool>) -> Self {
         WriteTimeout {
             inner,
             write_timer: None,
+            is_enabled,
             closed: Box::pin(close.cancelled_owned()),
         }
     }
@@ -50,6 +54,9 @@ impl<S> WriteTimeout<S> {
             return polled;
         }
         self.check_open(context)?;
+        if !self.is_enabled.load(Ordering::Relaxed) {
+            return Poll::Pending;
+        }
         let write_timer = self
             .write_timer
             .get_or_insert_with(|| Box::pin(sleep(WRITE_TIMEOUT)));

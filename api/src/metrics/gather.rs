@@ -37,8 +37,27 @@ pub(crate) fn gather(service: &Service, requests: &RequestMetrics) -> Vec<Family
         None,
         service.open_streams() as f64,
     ));
+    families.extend(sessions(service));
     families.extend(requests.families());
     families
+}
+
+fn sessions(service: &Service) -> [Family; 2] {
+    let ended = service.sessions.ended().clone().into_iter();
+    let ended = ended.map(|(reason, count)| (vec![("reason", reason.as_str().into())], count));
+    [
+        gauge(
+            "job_sessions",
+            "Open sessions in jobs on this head: processes, attached clients and forwarded ports.",
+            None,
+            service.sessions.open() as f64,
+        ),
+        counter(
+            "job_sessions_ended",
+            "Sessions in jobs that have ended on this head, by reason.",
+            ended.collect(),
+        ),
+    ]
 }
 
 fn jobs(state: &State, counters: &Counters) -> [Family; 4] {

@@ -24,7 +24,7 @@ pub(crate) use super::audit_buffer::Outcome;
 /// Reason recorded for requests that did not finish.
 pub(crate) const ABORTED: &str = "aborted";
 
-/// The audit event of a request that changes job files. Recorded when dropped.
+/// The audit event of a change of job files, or of a session. Recorded when dropped.
 pub(crate) struct PendingEvent {
     service: Service,
     kind: Kind,
@@ -70,10 +70,15 @@ impl Caller {
 
     /// Starts the event of a request that changes a job file.
     pub(crate) fn start_event(&self, path: &str) -> PendingEvent {
+        self.start_event_of(self.request.text.clone(), path)
+    }
+
+    /// Starts an event with this text. Events that differ only in `path` are aggregated.
+    pub(super) fn start_event_of(&self, request: String, path: &str) -> PendingEvent {
         let outcome = Outcome::Failed(ABORTED.into());
         PendingEvent {
             service: self.service.clone(),
-            kind: event_kind(self, self.request.text.clone(), outcome),
+            kind: event_kind(self, request, outcome),
             path: path.chars().take(PATH_CHARS_MAX).collect(),
         }
     }

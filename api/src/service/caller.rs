@@ -61,10 +61,11 @@ impl Caller {
         &self.user.name
     }
 
-    /// Public ID of the token. Empty for other credentials.
+    /// Public ID of the token, or fingerprint of the SSH key. Empty for a password.
     pub(super) fn token_id(&self) -> &str {
         match &self.credential {
             Credential::Token(id) => &id.0,
+            Credential::SshKey(fingerprint) => fingerprint,
             Credential::Password => "",
         }
     }
@@ -215,6 +216,7 @@ impl Caller {
     pub(super) fn is_valid(&self, state: &State, now: Timestamp) -> bool {
         let has_credential = match &self.credential {
             Credential::Token(id) => state.token(id).is_some(),
+            Credential::SshKey(fingerprint) => state.ssh_key(self.name(), fingerprint).is_some(),
             Credential::Password => true,
         };
         let user = state.user(&self.user.name.0);

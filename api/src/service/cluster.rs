@@ -1,6 +1,8 @@
 //! Public information about the cluster, and its readiness.
 
 use api_types::cluster::{ClusterInfo, Head, ReadyResponse};
+use ssh_key::private::Ed25519Keypair;
+use ssh_key::{HashAlg, PrivateKey};
 
 use super::Service;
 use super::error::public_text;
@@ -16,8 +18,12 @@ impl Service {
             id: node.id.0,
             name: node.name.clone(),
             url: format!("https://{}", node.info.api_addr),
+            ssh_addr: Some(node.info.ssh_addr.clone()).filter(|addr| !addr.is_empty()),
             leader: leader == Some(node.id),
         });
+        let host_key = self.ssh_host_key().map(PrivateKey::public_key);
+        let fingerprint = host_key.map(|key| key.fingerprint(HashAlg::Sha256).to_string());
+        let host_key = host_key.and_then(|key| key.to_openssh().ok());
         ClusterInfo {
             name: state.meta().name.clone(),
             id: state.meta().cluster.to_string(),
@@ -26,7 +32,15 @@ impl Service {
             heads: heads.collect(),
             ca_sha256: hex(&ca.sha256),
             ca_pem: ca.pem,
+            ssh_host_key: host_key.unwrap_or_default(),
+            ssh_host_key_fingerprint: fingerprint.unwrap_or_default(),
         }
+    }
+
+    /// The host key of the SSH gateway.
+    pub(crate) fn ssh_host_key(&self) -> Option<&PrivateKey> {
+        let derive = || Some(Ed25519Keypair::from_seed(&self.backend.ssh_host_key()?).into());
+        self.ssh_host_key.get_or_init(derive).as_ref()
     }
 
     /// Checks that a quorum responds, so that this head can process changes. Needs no token.

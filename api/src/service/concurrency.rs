@@ -27,6 +27,7 @@ pub(super) struct ConcurrencyLimits {
     hashes: Arc<Semaphore>,
     token_lookups: Pool,
     pub(super) reports: Pool,
+    pub(super) overviews: Pool,
     /// Reports that read from disk.
     pub(super) scans: Semaphore,
 }
@@ -77,6 +78,12 @@ impl Default for ConcurrencyLimits {
                 "usage reports in progress",
                 limits::REPORTS_MAX,
                 limits::REPORTS_PER_USER_MAX,
+                1,
+            ),
+            overviews: pool(
+                "requests of top in progress",
+                limits::TOP_REQUESTS_MAX,
+                limits::TOP_REQUESTS_PER_USER_MAX,
                 1,
             ),
             scans: Semaphore::new(limits::SCANS_MAX),

@@ -18,6 +18,7 @@ pub(crate) mod request;
 mod retry;
 pub(crate) mod scheduler_policy;
 mod staging;
+mod terminal;
 pub(crate) mod why;
 
 use model::Timestamp;

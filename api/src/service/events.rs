@@ -101,6 +101,7 @@ fn is_about(event: &Event, job: JobId) -> bool {
         | Event::AttemptStarted { attempt, .. }
         | Event::AttemptSuspended { attempt, .. }
         | Event::AttemptResumed { attempt, .. }
+        | Event::AttemptIdle { attempt, .. }
         | Event::AttemptFinished { attempt, .. } => attempt.task.job == job,
         Event::NodeJoined { .. }
         | Event::NodeStatus { .. }

@@ -13,16 +13,16 @@ use model::command::{self, CancelJobs, Command, MarkJobLost, Reply};
 use model::index_set::IndexSet;
 use model::limits::{GRACE_PERIOD_MAX, SELECTED_JOBS_MAX};
 use model::{JobId, JobRef, Millis};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::caller::Caller;
 use super::convert::array::INDICES_HINT;
 use super::convert::job::View;
 use super::error::Error;
 use super::job_record::task_not_found;
+use super::usage_series::from_node;
 use super::{Snapshot, convert};
-use crate::backend::BackendError;
-use crate::limits::{NODE_TIMEOUT, WAIT_SECONDS_DEFAULT, WAIT_SECONDS_MAX};
+use crate::limits::{WAIT_SECONDS_DEFAULT, WAIT_SECONDS_MAX};
 
 impl Caller {
     /// Returns a job. This is a linearizable read unless the query allows a stale one.
@@ -99,9 +99,7 @@ impl Caller {
                 self.service
                     .backend()
                     .usage(attempt.id, attempt.node, record.owner().clone());
-            let result = timeout(NODE_TIMEOUT, usage).await;
-            let timed_out = || BackendError::Unreachable("request timed out".into());
-            let usage = result.unwrap_or_else(|_| Err(timed_out()))?;
+            let usage = from_node(usage).await?;
             response.live = usage.is_some();
             response.usage = usage.as_ref().map(convert::job::usage);
         }

@@ -1,7 +1,7 @@
 //! SSH public keys of the caller.
 
 use api_types::key::{SshKey, SshKeyList, SshKeyRequest};
-use model::account;
+use model::account::{self, Role, Scope};
 use model::command::{Command, RemoveSshKey};
 use model::name::is_printable_name;
 use ssh_key::{HashAlg, PublicKey};
@@ -25,6 +25,8 @@ impl Caller {
 
     /// Adds an SSH public key for the caller.
     pub(crate) async fn add_key(&self, request: SshKeyRequest) -> Result<SshKey, Error> {
+        // The key must not be able to do more than the token that adds it.
+        self.require(Scope::Jobs, Role::User)?;
         let parsed = parse(&request.key)?;
         let label = request
             .label
@@ -82,7 +84,7 @@ fn parse(text: &str) -> Result<PublicKey, Error> {
         ));
     }
     if let Some(rsa) = parsed.key_data().rsa() {
-        let bits = rsa.n.as_positive_bytes().map_or(0, |bytes| bytes.len() * 8);
+        let bits = rsa.key_size() as usize;
         if bits < RSA_BITS_MIN {
             return Err(invalid_key(format!(
                 "RSA key has {bits} bits, must have at least {RSA_BITS_MIN}"

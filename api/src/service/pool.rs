@@ -205,8 +205,32 @@ impl Permit {
     /// # Errors
     /// See [`Pool::acquire`].
     pub(crate) fn grow(&mut self, more: usize) -> Result<(), Error> {
-        let mut additional = self.pool.acquire(&self.client, more)?;
-        self.count += std::mem::take(&mut additional.count);
+        self.merge(self.pool.acquire(&self.client, more)?);
+        Ok(())
+    }
+
+    /// Takes over permits of the same pool and client.
+    pub(crate) fn merge(&mut self, mut other: Permit) {
+        self.count += std::mem::take(&mut other.count);
+    }
+
+    /// Takes or returns permits, to hold `count` of them.
+    ///
+    /// # Errors
+    /// See [`Pool::acquire`]. Returning permits never fails.
+    pub(crate) fn resize(&mut self, count: usize) -> Result<(), Error> {
+        if count > self.count {
+            return self.grow(count - self.count);
+        }
+        if count < self.count {
+            drop(Permit {
+                pool: self.pool.clone(),
+                client: self.client.clone(),
+                count: self.count - count,
+                active: self.active.clone(),
+            });
+            self.count = count;
+        }
         Ok(())
     }
 
@@ -342,6 +366,9 @@ mod tests {
         permit.grow(5).unwrap();
         assert!(permit.grow(40).is_err());
         assert_eq!((permit.count(), pool.in_use()), (35, 35));
+        assert!(permit.resize(90).is_err());
+        permit.resize(10).unwrap();
+        assert_eq!((permit.count(), pool.in_use()), (10, 10));
         drop(permit);
         assert_eq!(pool.in_use(), 0);
     }

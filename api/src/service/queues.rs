@@ -57,6 +57,6 @@ impl Caller {
 }
 
 /// True if the caller may submit jobs to a queue. Operators see all queues.
-fn is_visible(state: &State, caller: &Caller, queue: &project::Queue) -> bool {
+pub(super) fn is_visible(state: &State, caller: &Caller, queue: &project::Queue) -> bool {
     caller.can_view_all() || caller.is_listed(state, &queue.access)
 }

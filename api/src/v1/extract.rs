@@ -92,7 +92,7 @@ fn check_media_type(headers: &HeaderMap) -> Result<(), ApiError> {
 }
 
 /// Parses JSON. "Bad request" for invalid JSON, "invalid" if it does not match the schema.
-fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+pub(super) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     if let Err(error) = std::str::from_utf8(bytes) {
         let detail = format!("the body is not UTF-8 at byte {}", error.valid_up_to());
         return Err(Error::unreadable(detail, "send JSON in UTF-8"));

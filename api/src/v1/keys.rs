@@ -13,7 +13,7 @@ pub(crate) async fn list_keys(caller: Caller) -> Result<axum::Json<SshKeyList>, 
     Ok(axum::Json(caller.list_keys()?))
 }
 
-/// Add an SSH public key for the caller.
+/// Add an SSH public key for the caller. The token also needs the scope `jobs`.
 #[utoipa::path(
     post, path = "/keys", tag = "keys", request_body = SshKeyRequest,
     responses((status = 201, body = SshKey)),

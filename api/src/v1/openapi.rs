@@ -2,6 +2,7 @@
 //! security requirements and error responses.
 
 use api_types::problem::{MEDIA_TYPE, Problem};
+use api_types::session::{ClientMessage, SessionRequest};
 use axum::http::StatusCode;
 use utoipa::openapi::content::ContentBuilder;
 use utoipa::openapi::path::{Operation, ParameterIn};
@@ -138,6 +139,14 @@ pub(crate) fn frame() -> OpenApi {
     let mut schemas = Vec::new();
     Problem::schemas(&mut schemas);
     schemas.push((Problem::name().into_owned(), Problem::schema()));
+    // Messages of a WebSocket, which no operation has as its body.
+    SessionRequest::schemas(&mut schemas);
+    schemas.push((
+        SessionRequest::name().into_owned(),
+        SessionRequest::schema(),
+    ));
+    ClientMessage::schemas(&mut schemas);
+    schemas.push((ClientMessage::name().into_owned(), ClientMessage::schema()));
     components.schemas.extend(schemas);
     let error_responses = ERROR_RESPONSES
         .iter()

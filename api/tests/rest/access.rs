@@ -30,7 +30,7 @@ enum Access {
 use Access::{Admins, Operators, Public, Users};
 
 /// Alice has the pending job 1 and the finished job 2, bob the pending jobs 3 and 4.
-const ROWS: [Row; 97] = [
+const ROWS: [Row; 100] = [
     ("GET", "/cluster", "/cluster", "", Public),
     ("GET", "/livez", "/livez", "", Public),
     ("GET", "/readyz", "/readyz", "", Public),
@@ -97,6 +97,21 @@ const ROWS: [Row; 97] = [
         Users,
     ),
     ("GET", "/jobs/{id}/usage", "/jobs/2/usage", "", Users),
+    (
+        "GET",
+        "/jobs/{id}/usage/series",
+        "/jobs/2/usage/series",
+        "",
+        Users,
+    ),
+    (
+        "GET",
+        "/jobs/{id}/usage/stream",
+        "/jobs/2/usage/stream",
+        "",
+        Users,
+    ),
+    ("GET", "/top", "/top", "", Users),
     ("GET", "/jobs/{id}/progress", "/jobs/2/progress", "", Users),
     ("GET", "/jobs/{id}/summary", "/jobs/2/summary", "", Users),
     ("POST", "/jobs/{id}/cancel", "/jobs/4/cancel", "", Operators),
@@ -333,7 +348,8 @@ const TIMEOUTS: &str = concat!(
 );
 
 /// Operations that succeed only once or need other setup. They are tested elsewhere.
-const ONCE: [(&str, &str); 9] = [
+const ONCE: [(&str, &str); 10] = [
+    ("GET", "/jobs/{id}/session"),
     ("DELETE", "/secrets/{name}"),
     ("POST", "/logout"),
     ("PUT", "/jobs/{id}/files/content"),
@@ -345,7 +361,7 @@ const ONCE: [(&str, &str); 9] = [
     ("DELETE", "/join-tokens/{id}"),
 ];
 
-async fn prepare() -> TestHead {
+pub(crate) async fn prepare() -> TestHead {
     let head = TestHead::new().await;
     head.join("n2", NodeRole::Worker).await;
     head.request("admin", "PUT", "/projects/secret", "{}")
@@ -384,9 +400,10 @@ async fn operation_is_allowed_for_its_roles_only() {
             let one_time = path.ends_with("mark-lost") || method == "DELETE";
             let already_gone =
                 response.status == StatusCode::NOT_FOUND && one_time && user == "admin";
+            let key_is_taken = response.status == StatusCode::CONFLICT && body == KEY;
             assert!(
                 if allowed {
-                    response.status.is_success() || already_gone
+                    response.status.is_success() || already_gone || key_is_taken
                 } else {
                     rejected
                 },
@@ -433,57 +450,6 @@ async fn only_public_operations_work_without_a_token() {
         );
         assert_eq!(response.status == 401, access != Public, "{method} {path}");
     }
-}
-
-/// The responses for another user's job and for an unknown job are identical.
-#[tokio::test]
-async fn job_of_another_user_is_not_found() {
-    let head = prepare().await;
-    let tested = [
-        ("GET", ""),
-        ("GET", "/wait?timeout=1"),
-        ("GET", "/logs"),
-        ("GET", "/files"),
-        ("GET", "/files/archive"),
-        ("GET", "/files/content?path=stdout.log"),
-        ("PUT", "/files/content?path=work/a"),
-        ("DELETE", "/files/content?path=work/a"),
-        ("GET", "/usage"),
-        ("GET", "/why"),
-        ("GET", "/priority"),
-        ("POST", "/cancel"),
-    ];
-    for (method, suffix) in tested {
-        for (other_job, unknown) in [(3, 99), (2, 99)] {
-            let user = if other_job == 3 { "alice" } else { "bob" };
-            let hidden = head
-                .request(user, method, &format!("/jobs/{other_job}{suffix}"), "")
-                .await;
-            let absent = head
-                .request(user, method, &format!("/jobs/{unknown}{suffix}"), "")
-                .await;
-            let hidden = hidden.problem(404, "NOT_FOUND").detail;
-            let absent = absent.problem(404, "NOT_FOUND").detail;
-            assert_eq!(
-                hidden.replace(&other_job.to_string(), "N"),
-                absent.replace("99", "N")
-            );
-        }
-    }
-    let body = r#"{"ids":[1,2,3,99]}"#;
-    let items = head
-        .request("alice", "POST", "/jobs:cancel", body)
-        .await
-        .expect(200);
-    let results: Vec<_> = (0..4)
-        .map(|i| items["items"][i]["result"].clone())
-        .collect();
-    assert_eq!(
-        results,
-        ["cancelled", "already_finished", "not_found", "not_found"]
-    );
-    let other_job = head.request("bob", "GET", "/jobs/3", "").await.expect(200);
-    assert_eq!(other_job["state"], "pending");
 }
 
 /// The body of requests about several jobs.

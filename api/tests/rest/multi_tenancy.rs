@@ -319,6 +319,12 @@ async fn ssh_key_is_stored_by_fingerprint() {
         (&created["fingerprint"], &created["label"]),
         (&json!(FINGERPRINT), &json!("alice@laptop"))
     );
+    head.request("bob", "POST", "/keys", &body)
+        .await
+        .expect(409);
+    head.request("alice", "POST", "/keys", &body)
+        .await
+        .expect(201);
     let list = head.request("bob", "GET", "/keys", "").await.expect(200);
     assert_eq!(list["items"], json!([]));
     let path = format!("/keys/{}", FINGERPRINT.replace('/', "%2F"));
@@ -326,6 +332,9 @@ async fn ssh_key_is_stored_by_fingerprint() {
         .await
         .problem(404, "NOT_FOUND");
     head.request("alice", "DELETE", &path, "").await.expect(204);
+    head.request("bob", "POST", "/keys", &body)
+        .await
+        .expect(201);
     for wrong in [
         "",
         "ssh-ed25519 AAAA",

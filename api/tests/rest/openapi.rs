@@ -130,7 +130,8 @@ async fn operation_documents_its_summary_and_errors() {
             );
         }
         for (status, response) in responses {
-            let is_success = status.starts_with('2') || (&*path, &**status) == ("/readyz", "503");
+            let is_success =
+                status.starts_with(['1', '2']) || (&*path, &**status) == ("/readyz", "503");
             let problem =
                 resolve(&document, response)["content"][api_types::problem::MEDIA_TYPE].clone();
             assert_ne!(is_success, problem.is_object(), "{method} {path} {status}");

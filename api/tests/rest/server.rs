@@ -4,6 +4,9 @@
 
 mod anonymous;
 mod client;
+#[allow(dead_code, reason = "shared with the end-to-end tests")]
+mod session_client;
+mod sessions;
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -43,7 +46,7 @@ impl TestServer {
         let (tls, host) = (server_config(), head.backend.clone());
         let serving = tokio::spawn(async move {
             let shutdown = async { stopped.await.unwrap_or(()) };
-            api::serve(listener, tls, host, shutdown).await
+            api::serve(listener, None, tls, host, shutdown).await
         });
         TestServer {
             head,

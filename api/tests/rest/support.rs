@@ -360,6 +360,7 @@ impl TestHead {
             at: NOW,
             container: "c1".into(),
             image_digest: "sha256:1".into(),
+            reuse: None,
         };
         self.report(job, AttemptEvent::Running(started)).await;
     }

@@ -20,6 +20,12 @@ pub struct ClusterInfo {
     pub ca_sha256: String,
     /// CA certificate (PEM). Compare its fingerprint before you trust it.
     pub ca_pem: String,
+    /// Public host key of the SSH gateways of all heads: key type and key, as in `known_hosts`.
+    #[serde(default)]
+    pub ssh_host_key: String,
+    /// Fingerprint of that key, as `ssh` prints it.
+    #[serde(default)]
+    pub ssh_host_key_fingerprint: String,
 }
 
 /// A head and its REST API.
@@ -31,6 +37,9 @@ pub struct Head {
     pub name: String,
     /// URL of the REST API: `https://host:port`.
     pub url: String,
+    /// Address of the SSH gateway, `host:port`. Absent if it is turned off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ssh_addr: Option<String>,
     /// True if this head is the leader, as far as the responding head knows.
     pub leader: bool,
 }

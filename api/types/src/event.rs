@@ -64,6 +64,8 @@ pub mod kind {
     pub const JOB_SUBMITTED: &str = "job.submitted";
     /// Cancellation of a job was requested: `job`, `owner`, `by`.
     pub const JOB_CANCEL_REQUESTED: &str = "job.cancel_requested";
+    /// An attempt has not used its CPUs or GPUs for long: `job`, `attempt`, `owner`, `node`.
+    pub const JOB_IDLE: &str = "job.idle";
     /// A job has finished: `job`, `owner`, `state`.
     pub const JOB_FINISHED: &str = "job.finished";
     /// An attempt was assigned to a node: `job`, `attempt`, `owner`, `node`.
@@ -87,9 +89,10 @@ pub mod kind {
     pub const NODE_REMOVED: &str = "node.removed";
 
     /// Every event type.
-    pub const ALL: [&str; 12] = [
+    pub const ALL: [&str; 13] = [
         JOB_SUBMITTED,
         JOB_CANCEL_REQUESTED,
+        JOB_IDLE,
         JOB_FINISHED,
         ATTEMPT_ASSIGNED,
         ATTEMPT_STARTED,

@@ -66,6 +66,10 @@ pub struct Job {
     /// Seconds for which the current or last attempt has been suspended, if it has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspended_seconds: Option<u64>,
+    /// Since when the current attempt has not used its GPUs, or its CPUs if it has no GPUs. Only
+    /// set after the warning time of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idle_since: Option<String>,
     /// Time at which the job finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<String>,
@@ -184,7 +188,7 @@ pub struct TaskGroup {
 /// A cancellation request. It cannot be withdrawn.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Cancel {
-    /// User who requested the cancellation. Absent if an array has reached a limit.
+    /// User who requested the cancellation. Absent for a limit of an array or an idle timeout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
     /// Time of the request.
@@ -219,6 +223,12 @@ pub struct Attempt {
     /// Digest that the image reference resolved to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_digest: Option<String>,
+    /// True if its container runs several tasks, one after the other.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub warm: bool,
+    /// Why it has a container of its own although the job allows sharing one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fresh_reason: Option<String>,
     /// Published ports. Only set while the attempt runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<PublishedPort>,

@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 
 use crate::notification::NotifyEvent;
 use crate::staging::{Input, Output};
+use crate::terminal::JobTerminal;
 
 /// A job description: the request body of `POST /jobs`, the job file of `goctl submit -f`, and the
 /// output of `goctl show --spec`. `script` and `argv` exclude each other.
@@ -116,6 +117,9 @@ pub struct JobRequest {
     /// Run as root inside the container. Requires permission from the cluster policy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub run_as_root: bool,
+    /// Which tasks may share a container. Default: the tasks of one array.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container_reuse: Option<ContainerReuse>,
     /// Maximum number of bytes that the job may write to stdout and stderr. It is stopped if it
     /// exceeds the limit. Default: set by the cluster policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -182,6 +186,10 @@ pub struct JobRequest {
     /// Submit the job in the state `held`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hold: bool,
+    /// Run the program on a terminal, to which clients attach. Without `script`, `argv` and
+    /// `entrypoint`, the program is the shell of the image. Not for arrays.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub terminal: Option<JobTerminal>,
 }
 
 /// Rejects an empty list, which would run one task instead of none.
@@ -234,6 +242,16 @@ pub enum PullPolicy {
     Always,
     /// Never. The attempt fails if the image is not on the node.
     Never,
+}
+
+/// Which tasks may run one after the other in the same container.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ContainerReuse {
+    /// None: each attempt gets a new container.
+    Fresh,
+    /// The tasks of one array, and equal jobs of one user and project that also have this option.
+    Warm,
 }
 
 /// A volume to mount into a job.

@@ -14,7 +14,12 @@ pub mod notification;
 pub mod priority;
 pub mod query;
 pub mod results;
+pub mod session;
+pub mod ssh;
 pub mod staging;
+pub mod terminal;
+pub mod top;
+pub mod usage_series;
 pub mod why;
 
 pub mod event;

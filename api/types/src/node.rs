@@ -38,7 +38,7 @@ pub struct Node {
     /// True if the node is the leader, as far as the responding head knows.
     #[serde(default)]
     pub leader: bool,
-    /// Container runtime: `docker`, `process` or `mock`.
+    /// Container runtime: `docker`, `process`, `plugin` or `mock`.
     pub runtime: String,
     /// Resources available to jobs. Absent if the node runs no jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]

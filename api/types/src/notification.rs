@@ -23,6 +23,8 @@ pub enum NotifyEvent {
     Time80,
     /// The job has used 90 % of its time limit.
     Time90,
+    /// The job has not used its CPUs or GPUs for the warning time of the cluster.
+    Idle,
 }
 
 impl NotifyEvent {
@@ -35,6 +37,7 @@ impl NotifyEvent {
             NotifyEvent::Time50 => "time50",
             NotifyEvent::Time80 => "time80",
             NotifyEvent::Time90 => "time90",
+            NotifyEvent::Idle => "idle",
         }
     }
 }

@@ -104,6 +104,13 @@ pub struct JobPolicy {
     /// Seconds that a job may request in addition to its time limit, with `$GO_EXTEND`.
     #[serde(default)]
     pub max_extension_seconds: u64,
+    /// Seconds without use of its CPUs or GPUs after which a task is reported as idle. 0: never.
+    /// Default: 3600.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idle_warning_seconds: Option<u64>,
+    /// Seconds without use of its CPUs or GPUs after which a task is cancelled. 0: never.
+    #[serde(default)]
+    pub idle_timeout_seconds: u64,
     /// Networks that the inputs of all jobs may come from, for example `10.1.0.0/16`. Other
     /// addresses must be public, and require the permission to use the `bridge` network.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

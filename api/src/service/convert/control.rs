@@ -36,6 +36,7 @@ pub(super) fn with_control(job: Job, spec: &JobSpec, attempt: &Attempt, now: Tim
     Job {
         time_limit_seconds: attempt.time_limit(spec).map(|limit| limit.0.div_ceil(1000)),
         suspended_seconds: suspended_seconds(attempt.suspended_for(now)),
+        idle_since: control.idle.since.map(super::time),
         reason: job.reason.or(reason),
         message: (!control.message.is_empty()).then(|| control.message.clone()),
         ..job

@@ -18,6 +18,7 @@ pub(crate) fn owner(event: &Event) -> Option<&UserName> {
         | Event::AttemptStarted { owner, .. }
         | Event::AttemptSuspended { owner, .. }
         | Event::AttemptResumed { owner, .. }
+        | Event::AttemptIdle { owner, .. }
         | Event::AttemptFinished { owner, .. }
         | Event::JobFinished { owner, .. } => Some(owner),
         Event::NodeJoined { .. }
@@ -37,6 +38,7 @@ pub(crate) fn kind_of(event: &Event) -> &'static str {
         Event::AttemptStarted { .. } => kind::ATTEMPT_STARTED,
         Event::AttemptSuspended { .. } => kind::ATTEMPT_SUSPENDED,
         Event::AttemptResumed { .. } => kind::ATTEMPT_RESUMED,
+        Event::AttemptIdle { .. } => kind::JOB_IDLE,
         Event::AttemptFinished { .. } => kind::ATTEMPT_FINISHED,
         Event::NodeJoined { .. } => kind::NODE_JOINED,
         Event::NodeStatus { .. } => kind::NODE_STATUS,
@@ -47,10 +49,7 @@ pub(crate) fn kind_of(event: &Event) -> &'static str {
 
 /// Converts one event of a log entry. The names of nodes come from `state`.
 pub(crate) fn event(state: &State, entry: &EventBatch, sequence: usize, event: &Event) -> ApiEvent {
-    let node_name = |id: NodeId| {
-        let node = state.node(id);
-        Some(node.map_or_else(|| id.to_string(), |node| node.name.clone()))
-    };
+    let node_name = |id| Some(state.node(id).map_or(id.to_string(), |it| it.name.clone()));
     let base = ApiEvent {
         index: entry.index.0,
         sequence: u32::try_from(sequence).unwrap_or(u32::MAX),
@@ -89,6 +88,7 @@ pub(crate) fn event(state: &State, entry: &EventBatch, sequence: usize, event: &
         Event::AttemptPlaced { attempt, node, .. }
         | Event::AttemptSuspended { attempt, node, .. }
         | Event::AttemptResumed { attempt, node, .. }
+        | Event::AttemptIdle { attempt, node, .. }
         | Event::AttemptStarted { attempt, node, .. } => of_attempt(*attempt, *node),
         Event::AttemptFinished {
             attempt,

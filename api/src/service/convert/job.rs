@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api_types::job as api;
 use api_types::job::JobState;
 use model::array::{Array, ArraySpec};
-use model::attempt::{Attempt, AttemptResult, Outcome, Usage};
+use model::attempt::{Attempt, AttemptResult, ContainerUse, Outcome, Usage};
 use model::index_set::IndexSet;
 use model::job::{FinishedJob, Job};
 use model::port::PortBinding;
@@ -304,6 +304,7 @@ fn from_spec(
         usage: None,
         result: None,
         has_summary: false,
+        idle_since: None,
         delivery_failures: Vec::new(),
         attempts: Vec::new(),
         spec: (view == View::Full).then(|| match id.task {
@@ -326,6 +327,8 @@ fn current_attempt(state: &State, task: TaskId, attempt: &Attempt, job: &api::Jo
         finished_at: None,
         container: started.and_then(|started| non_empty(&started.container)),
         image_digest: started.and_then(|started| non_empty(&started.image_digest)),
+        warm: started.is_some_and(|started| started.reuse == Some(ContainerUse::Warm)),
+        fresh_reason: started.and_then(|started| non_empty(started.fresh_reason()?)),
         ports: attempt.ports.iter().map(port).collect(),
         gpus: attempt.gpus.clone(),
         exit_code: None,
@@ -356,6 +359,8 @@ fn finished_attempt(task: TaskId, result: &AttemptResult) -> api::Attempt {
         finished_at: Some(time(result.finished_at)),
         container: started.and_then(|started| non_empty(&started.container)),
         image_digest: started.and_then(|started| non_empty(&started.image_digest)),
+        warm: started.is_some_and(|started| started.reuse == Some(ContainerUse::Warm)),
+        fresh_reason: started.and_then(|started| non_empty(started.fresh_reason()?)),
         ports: Vec::new(),
         gpus: Vec::new(),
         exit_code: result.exit.code,

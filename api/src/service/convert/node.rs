@@ -28,6 +28,7 @@ pub(crate) fn node(state: &State, node: &Node, leader: Option<NodeId>) -> api::N
         runtime: match node.info.runtime {
             RuntimeKind::Docker => "docker".into(),
             RuntimeKind::Process => "process".into(),
+            RuntimeKind::Plugin => "plugin".into(),
             RuntimeKind::Mock => "mock".into(),
         },
         capacity: node.info.capacity.map(|_| amount(&node.capacity())),
@@ -66,7 +67,7 @@ fn gpus(state: &State, node: &Node) -> Vec<api::Gpu> {
     gpus.collect()
 }
 
-fn amount(resources: &Resources) -> api::Amount {
+pub(crate) fn amount(resources: &Resources) -> api::Amount {
     api::Amount {
         cpu: cpu(resources.cpu),
         memory_bytes: resources.memory.0,

@@ -145,7 +145,7 @@ fn smtp_from_api(
 
 convert_enum! {
     event, event_from_api: NotifyEvent => api::NotifyEvent,
-    [Begin, End, Fail, Time50, Time80, Time90]
+    [Begin, End, Fail, Time50, Time80, Time90, Idle]
 }
 
 convert_enum! {

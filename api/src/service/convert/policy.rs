@@ -77,6 +77,8 @@ fn job_policy(job_policy: &JobPolicy) -> api::JobPolicy {
         suspend_keeps_cpu: job_policy.suspend_keeps_cpu,
         max_suspend_seconds: Some(job_policy.max_suspend_time.0 / 1000),
         max_extension_seconds: job_policy.max_extension.0 / 1000,
+        idle_warning_seconds: Some(job_policy.idle.warning.0 / 1000),
+        idle_timeout_seconds: job_policy.idle.timeout.0 / 1000,
         input_networks: job_policy.input_networks.clone(),
     }
 }
@@ -110,6 +112,10 @@ pub(crate) fn job_policy_from_api(request: api::JobPolicy) -> Result<JobPolicy, 
         max_suspend_time: (request.max_suspend_seconds)
             .map_or(defaults.max_suspend_time, Millis::seconds),
         max_extension: Millis::seconds(request.max_extension_seconds),
+        idle: model::idle::IdlePolicy {
+            warning: (request.idle_warning_seconds).map_or(defaults.idle.warning, Millis::seconds),
+            timeout: Millis::seconds(request.idle_timeout_seconds),
+        },
         input_networks: request.input_networks,
     })
 }

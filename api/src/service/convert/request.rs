@@ -10,10 +10,12 @@ use api_types::problem::FieldError;
 use model::limits::{self, NAME_BYTES_MAX};
 use model::policy::Network;
 use model::project::DEFAULT;
-use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
+use model::spec::{ContainerReuse, JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
 use model::{Bytes, MilliCpus, Millis, Resources, image};
 
-use super::{array, convert_enum, notification, parse_time, placement, retry, staging, time};
+use super::{
+    array, convert_enum, notification, parse_time, placement, retry, staging, terminal, time,
+};
 
 /// Maximum nice value of a job.
 pub(crate) const NICE_MAX: u16 = 10_000;
@@ -71,6 +73,7 @@ pub(crate) fn spec(mut request: JobRequest, prefix: &str) -> Result<JobSpec, Vec
         entrypoint: request.entrypoint,
         network: request.network.map(network_from_api),
         run_as_root: request.run_as_root,
+        container_reuse: container_reuse_from_api(request.container_reuse),
         output_limit: request.output_limit_bytes.map(Bytes),
         secrets: request.secrets.into_iter().map(secret).collect(),
         ports: request.ports,
@@ -119,6 +122,7 @@ fn scheduling(request: &mut JobRequest) -> Result<JobSpec, FieldError> {
         placement: placement::spec(request)?,
         begin_at,
         hold: request.hold,
+        terminal: request.terminal.map(terminal::spec),
         warning_signal: signal?,
         notify: notification::spec(request),
         ..JobSpec::default()
@@ -260,6 +264,7 @@ pub(crate) fn request(spec: &JobSpec) -> JobRequest {
         entrypoint: spec.entrypoint.clone(),
         network: spec.network.map(network),
         run_as_root: spec.run_as_root,
+        container_reuse: container_reuse(spec.container_reuse),
         output_limit_bytes: spec.output_limit.map(|bytes| bytes.0),
         ports: spec.ports.clone(),
         disk_limit_bytes: spec.disk_limit.map(|bytes| bytes.0),
@@ -277,6 +282,7 @@ pub(crate) fn request(spec: &JobSpec) -> JobRequest {
         dependency: spec.dependency.as_ref().map(ToString::to_string),
         begin_at: spec.begin_at.map(time),
         hold: spec.hold,
+        terminal: spec.terminal.map(terminal::request),
         signal: spec.warning_signal.map(|signal| signal.to_string()),
         ..notification::with_request(rest, spec.notify.as_deref())
     }
@@ -321,6 +327,7 @@ fn default_name(request: &JobRequest) -> String {
         .find(|line| !line.is_empty() && !line.starts_with('#'));
     let word = line.and_then(|line| line.split_whitespace().next());
     let word = word.or(request.argv.first().map(String::as_str));
+    let word = word.or(request.terminal.map(|_| "shell"));
     let word = word.or(request.image.as_deref()).unwrap_or("job");
     let base = word
         .rsplit('/')
@@ -341,6 +348,22 @@ fn default_name(request: &JobRequest) -> String {
 convert_enum! {
     pull, pull_from_api: PullPolicy => api::PullPolicy,
     [Missing, Always, Never]
+}
+
+fn container_reuse(reuse: ContainerReuse) -> Option<api::ContainerReuse> {
+    match reuse {
+        ContainerReuse::Default => None,
+        ContainerReuse::Fresh => Some(api::ContainerReuse::Fresh),
+        ContainerReuse::Warm => Some(api::ContainerReuse::Warm),
+    }
+}
+
+fn container_reuse_from_api(reuse: Option<api::ContainerReuse>) -> ContainerReuse {
+    match reuse {
+        None => ContainerReuse::Default,
+        Some(api::ContainerReuse::Fresh) => ContainerReuse::Fresh,
+        Some(api::ContainerReuse::Warm) => ContainerReuse::Warm,
+    }
 }
 
 fn volume(volume: api::VolumeMount) -> VolumeMount {
@@ -373,6 +396,7 @@ pub(crate) fn api_field(field: &str) -> String {
         "time_limit" => "time_limit_seconds".into(),
         "grace_period" => "grace_period_seconds".into(),
         "output_limit" => "output_limit_bytes".into(),
+        "terminal.detach_timeout" => "terminal.detach_timeout_seconds".into(),
         "disk_limit" => "disk_limit_bytes".into(),
         "idempotency_key" => api_types::header::IDEMPOTENCY_KEY.into(),
         unchanged => unchanged.into(),

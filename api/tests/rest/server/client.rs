@@ -46,7 +46,9 @@ impl RawResponse {
     }
 }
 
-pub struct Client(StreamOwned<ClientConnection, TcpStream>);
+pub type Tls = StreamOwned<ClientConnection, TcpStream>;
+
+pub struct Client(pub Tls);
 
 impl Client {
     pub fn connect(addr: SocketAddr, name: &str) -> io::Result<Client> {

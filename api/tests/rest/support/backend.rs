@@ -5,6 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use api::Backend;
 use api::backend::files::FileBackend;
+use api::backend::samples::{AttemptLocation, PointStream, SampleBackend};
+use api::backend::sessions::{NodeSession, OpenSession, Output, SessionError, SessionInfo};
 use api::backend::{
     BackendError, ClusterCa, Counters, LogRequest, LogResponse, LogStart, RaftMember, RaftRole,
     RaftStatus,
@@ -12,16 +14,21 @@ use api::backend::{
 use bytes::Bytes;
 use futures_util::stream;
 use model::account::{TokenId, UserName};
+use model::assignment::AttemptRef;
 use model::attempt::Usage;
 use model::id::FIRST_HEAD_ID;
 use model::node::NodeRole;
 use model::store::{BoxFuture, ReplicatedStore};
+use model::usage_series::UsagePoint;
 use model::{AttemptId, LogIndex, NodeId, Timestamp};
 use tokio::sync::mpsc;
 
 use super::NOW;
 use super::files::MockFiles;
 use super::store::MemoryStore;
+
+/// The request with its input, and the output.
+pub type MockSession = (OpenSession, mpsc::Sender<Output>);
 
 pub struct MockBackend {
     store: Arc<MemoryStore>,
@@ -35,6 +42,8 @@ pub struct MockBackend {
     pub counters: Mutex<Counters>,
     /// A live stdout stream, which replaces `output` for the next request.
     pub follow: Mutex<Option<mpsc::Receiver<Result<Bytes, BackendError>>>>,
+    /// Receives the node's side of each session. Without it, the attempt is not running.
+    pub sessions: Mutex<Option<mpsc::UnboundedSender<MockSession>>>,
     /// How the backend treats requests to nodes.
     pub mode: Mutex<BackendMode>,
     /// The current time. Changes only if a test sets it.
@@ -74,6 +83,7 @@ impl MockBackend {
             transfer: Mutex::new(Ok(())),
             counters: Mutex::default(),
             follow: Mutex::new(None),
+            sessions: Mutex::default(),
             mode: Mutex::default(),
             now: Mutex::new(NOW),
             requested: Mutex::default(),
@@ -121,8 +131,30 @@ impl Backend for MockBackend {
         })
     }
 
+    fn open_session(
+        &self,
+        request: OpenSession,
+    ) -> BoxFuture<'_, Result<NodeSession, SessionError>> {
+        Box::pin(async move {
+            let node = self.sessions.lock().unwrap().clone();
+            let (sender, mut output) = mpsc::channel(1);
+            let info = SessionInfo {
+                attempt: request.attempt.to_string(),
+                ..SessionInfo::default()
+            };
+            let node = node.ok_or(SessionError::NotRunning)?;
+            node.send((request, sender)).unwrap();
+            let output = Box::pin(stream::poll_fn(move |context| output.poll_recv(context)));
+            Ok(NodeSession { info, output })
+        })
+    }
+
     fn files(&self) -> &dyn FileBackend {
         &self.files
+    }
+
+    fn samples(&self) -> &dyn SampleBackend {
+        self
     }
 
     fn usage(
@@ -206,6 +238,10 @@ impl Backend for MockBackend {
         Path::new("/")
     }
 
+    fn ssh_host_key(&self) -> Option<[u8; 32]> {
+        Some([0xcd; 32])
+    }
+
     fn cluster_ca(&self) -> ClusterCa {
         ClusterCa {
             pem: "-----BEGIN CERTIFICATE-----\n".into(),
@@ -215,5 +251,45 @@ impl Backend for MockBackend {
 
     fn encode_join_token(&self, id: &TokenId, secret: &str, role: NodeRole) -> String {
         format!("GOJ1-{}-{secret}-{role:?}", id.0)
+    }
+}
+
+/// The sample of an attempt: it uses as many CPUs as its job ID says.
+fn sample(attempt: AttemptId) -> UsagePoint {
+    UsagePoint {
+        length: model::Millis::seconds(1),
+        cpu_micros: attempt.task.job.0 * 1_000_000,
+        ..UsagePoint::default()
+    }
+}
+
+impl SampleBackend for MockBackend {
+    fn series(&self, at: AttemptLocation) -> BoxFuture<'_, Result<Vec<UsagePoint>, BackendError>> {
+        Box::pin(async move {
+            self.hang_or_panic().await;
+            Ok(vec![sample(at.attempt)])
+        })
+    }
+
+    fn follow(
+        &self,
+        at: AttemptLocation,
+        _: UserName,
+    ) -> BoxFuture<'_, Result<PointStream, BackendError>> {
+        Box::pin(async move {
+            let points = self.series(at).await?.into_iter().map(Ok);
+            Ok(Box::pin(stream::iter(points)) as PointStream)
+        })
+    }
+
+    fn latest(
+        &self,
+        _: NodeId,
+        attempts: Vec<AttemptRef>,
+    ) -> BoxFuture<'_, Result<Vec<Option<UsagePoint>>, BackendError>> {
+        Box::pin(async move {
+            self.hang_or_panic().await;
+            Ok(attempts.iter().map(|it| Some(sample(it.attempt))).collect())
+        })
     }
 }

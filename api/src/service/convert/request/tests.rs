@@ -66,6 +66,26 @@ fn specification_converts_back_to_the_same_request() {
 }
 
 #[test]
+fn terminal_needs_no_command_and_has_limits() {
+    let convert = |json: &str| spec(serde_json::from_str(json).unwrap_or_default(), "");
+    let shell = convert(r#"{"terminal": {}}"#).unwrap_or_default();
+    assert!(shell.runs_shell() && shell.name == "shell");
+    assert_eq!(spec(request(&shell), ""), Ok(shell));
+    for (json, field) in [
+        (r#"{"terminal": {"columns": 0}}"#, "terminal"),
+        (r#"{"terminal": {}, "array": "1-2"}"#, "terminal"),
+        (r#"{"terminal": {}, "nodes": 2}"#, "terminal"),
+        (
+            r#"{"terminal": {"detach_timeout_seconds": 0}}"#,
+            "terminal.detach_timeout_seconds",
+        ),
+    ] {
+        let errors = convert(json).err().unwrap_or_default();
+        assert!(errors.iter().any(|error| error.field == field), "{json}");
+    }
+}
+
+#[test]
 fn nice_can_only_lower_the_priority() {
     assert_eq!(
         [None, Some(0), Some(10_000)].map(nice),
