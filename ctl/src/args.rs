@@ -4,8 +4,10 @@
 
 pub mod account;
 pub mod admin;
+pub mod container_reuse;
 pub mod files;
 pub mod gpus_and_licenses;
+pub mod interactive;
 pub mod job;
 pub mod jobs;
 pub mod notify;
@@ -14,6 +16,8 @@ pub mod project;
 pub mod retry;
 pub mod simulate;
 mod slurm;
+pub mod ssh;
+pub mod usage;
 mod usage_error;
 pub mod why;
 
@@ -33,13 +37,17 @@ use crate::parse;
 const GLOBAL: &str = "Global options";
 
 /// The subcommands as `goctl help` groups them.
-const GROUPS: [(&str, &[&str]); 5] = [
+const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Jobs",
         &[
             "submit", "run", "ps", "show", "why", "logs", "files", "wait", "watch", "cancel",
             "hold", "release", "suspend", "resume", "requeue", "update", "rerun",
         ],
+    ),
+    (
+        "Inside a job",
+        &["shell", "exec", "attach", "port-forward", "cp"],
     ),
     (
         "Projects and limits",
@@ -57,6 +65,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Cluster",
         &[
+            "top",
             "nodes",
             "reservations",
             "licenses",
@@ -68,7 +77,17 @@ const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Account",
         &[
-            "login", "logout", "whoami", "can-i", "passwd", "token", "key", "secret", "context",
+            "login",
+            "logout",
+            "whoami",
+            "can-i",
+            "passwd",
+            "token",
+            "key",
+            "ssh-config",
+            "ssh-proxy",
+            "secret",
+            "context",
             "config",
         ],
     ),
@@ -94,7 +113,8 @@ const EXIT_CODES: &str = "Exit codes:
 run, submit --wait and wait for a single job exit with the exit code of the job: 128+N if signal N
 killed it, 124 if it reached its time limit, 126 or 127 if it could not be started. For these
 commands 125 means that goctl or the cluster failed, not the job (set GOCTL_EXIT_ERROR to use
-another number); 2, 8 and 130 keep their meaning.
+another number); 2, 8 and 130 keep their meaning. The same holds for shell, attach and exec; exec
+exits with 255 if its session is lost.
 
 Environment: GOCTL_CONFIG sets the path of the configuration file, GOCTL_CONTEXT the context.
 GOCTL_SERVER (comma-separated URLs of heads), GOCTL_TOKEN and GOCTL_CA_FILE override the context.
@@ -223,6 +243,16 @@ pub enum Command {
     Update(jobs::Update),
     /// Submit a job, or some of its tasks, again as a new job
     Rerun(job::Rerun),
+    /// Submit an interactive job, and open its shell when it starts
+    Shell(interactive::Shell),
+    /// Run a command in a running job
+    Exec(interactive::Exec),
+    /// Connect to the terminal or the output of a running job
+    Attach(interactive::Attach),
+    /// Forward local TCP ports to a running job
+    PortForward(interactive::PortForward),
+    /// Copy files and directories to or from a running job
+    Cp(interactive::Cp),
     /// List nodes
     #[command(alias = "node")]
     Nodes(jobs::Nodes),
@@ -250,9 +280,10 @@ pub enum Command {
     Queue(project::Queue),
     /// Show limits and current usage
     Quota(project::Quota),
-    /// Report allocated and used resources
-    #[command(subcommand)]
-    Usage(jobs::Usage),
+    /// Show the resource usage of a job over time, or sums over many jobs
+    Usage(usage::Usage),
+    /// Show running jobs with their current usage, nodes and queues, on the full screen
+    Top(usage::Top),
     /// Show the shares and the recent usage that decide whose jobs start first
     Fairshare(why::Fairshare),
     /// Compare requested and used resources of finished jobs, and suggest requests
@@ -276,6 +307,10 @@ pub enum Command {
     /// Manage SSH public keys for interactive sessions
     #[command(visible_alias = "keys")]
     Key(account::Key),
+    /// Configure ssh, scp, rsync and editors, so that they reach job 42 as the host 42.go
+    SshConfig(ssh::SshConfig),
+    /// Connect ssh to a job through any head; the proxy command of ssh-config
+    SshProxy(ssh::SshProxy),
     /// Manage secrets for jobs, and registry passwords
     #[command(visible_alias = "secrets")]
     Secret(account::Secret),
@@ -308,6 +343,7 @@ impl Command {
     pub fn propagates_exit_code(&self) -> bool {
         match self {
             Command::Run(_) | Command::Wait(_) | Command::Watch(_) => true,
+            Command::Shell(_) | Command::Exec(_) | Command::Attach(_) => true,
             Command::Submit(submit) => submit.wait,
             Command::Rerun(rerun) => rerun.wait,
             _ => false,

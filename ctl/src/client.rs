@@ -9,6 +9,7 @@ pub mod follow;
 mod preconditions;
 pub mod request;
 mod send_error;
+pub mod socket;
 pub mod tls;
 
 pub use request::{Request, percent_encode};
@@ -20,7 +21,7 @@ use std::time::Duration;
 
 use api_types::problem::code;
 use api_types::{PREFIX, header};
-use reqwest::{Response, StatusCode};
+use reqwest::{ClientBuilder, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
@@ -38,6 +39,8 @@ pub struct Client {
     http: reqwest::Client,
     /// Has no read timeout, because the server responds only after the whole upload.
     uploads: reqwest::Client,
+    /// Has no TCP user timeout, which would end a session whose job does not read its input.
+    sessions: reqwest::Client,
     heads: Vec<String>,
     first: Cell<usize>,
     responded: Cell<bool>,
@@ -69,8 +72,9 @@ impl Client {
         }
         heads.iter().try_for_each(|head| check_url(head))?;
         Ok(Client {
-            http: http_client(trust, true)?,
-            uploads: http_client(trust, false)?,
+            http: http_client(trust, |it| it.read_timeout(READ_TIMEOUT))?,
+            uploads: http_client(trust, |it| it)?,
+            sessions: http_client(trust, without_user_timeout)?,
             heads,
             first: Cell::new(0),
             responded: Cell::new(false),
@@ -310,6 +314,7 @@ impl Client {
         let url = format!("{head}{PREFIX}{}", request.path);
         let http = match request.upload {
             Some(_) => &self.uploads,
+            None if request.is_upgrade => &self.sessions,
             None => &self.http,
         };
         let mut sent = http.request(request.method.clone(), &url);
@@ -352,6 +357,7 @@ impl Client {
         self.versions.record_etag(request, &response);
         let status = response.status();
         if status.is_success()
+            || (request.is_upgrade && status == StatusCode::SWITCHING_PROTOCOLS)
             || (request.accepts_unavailable && status == StatusCode::SERVICE_UNAVAILABLE)
         {
             return Ok(response);
@@ -396,17 +402,23 @@ impl Client {
     }
 }
 
-fn http_client(trust: tls::ServerTrust<'_>, bounded: bool) -> Result<reqwest::Client, CliError> {
-    let mut builder = reqwest::Client::builder()
+fn without_user_timeout(builder: ClientBuilder) -> ClientBuilder {
+    #[cfg(target_os = "linux")]
+    let builder = builder.tcp_user_timeout(None);
+    builder
+}
+
+fn http_client(
+    trust: tls::ServerTrust<'_>,
+    configure: fn(ClientBuilder) -> ClientBuilder,
+) -> Result<reqwest::Client, CliError> {
+    let builder = reqwest::Client::builder()
         .tls_backend_preconfigured(tls::config(trust)?)
         .connect_timeout(CONNECT_TIMEOUT)
         .no_proxy()
         .redirect(reqwest::redirect::Policy::none())
         .user_agent(concat!("goctl/", env!("CARGO_PKG_VERSION")));
-    if bounded {
-        builder = builder.read_timeout(READ_TIMEOUT);
-    }
-    let built = builder.build();
+    let built = configure(builder).build();
     built.map_err(|error| CliError::failed(root_cause(&error)))
 }
 

@@ -16,11 +16,19 @@ pub mod wait;
 pub mod watch;
 pub mod why;
 
+pub mod attach;
+pub mod cp;
+pub mod exec;
+pub mod port_forward;
+pub mod shell;
+
 pub mod admin;
+mod enter;
 pub mod events;
 pub mod licenses;
 pub mod nodes;
 pub mod reservations;
+pub mod top;
 pub mod volumes;
 
 pub mod access_list;
@@ -37,6 +45,8 @@ pub mod key;
 pub mod login;
 pub mod results;
 pub mod secret;
+pub mod ssh_config;
+pub mod ssh_proxy;
 pub mod token;
 
 pub mod about;
@@ -59,6 +69,11 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::CanI(args) => return can_i::can_i(session, &args).await,
         Command::Cancel(args) => return cancel::cancel(session, args).await,
         Command::Rerun(args) => return Box::pin(rerun::rerun(session, args)).await,
+        Command::Shell(args) => return Box::pin(shell::shell(session, args)).await,
+        Command::Exec(args) => return Box::pin(exec::exec(session, &args)).await,
+        Command::Attach(args) => return Box::pin(attach::attach(session, args)).await,
+        Command::PortForward(args) => Box::pin(port_forward::port_forward(session, &args)).await,
+        Command::Cp(args) => Box::pin(cp::cp(session, &args)).await,
         Command::Hold(args) => update::hold(session, &args, true).await,
         Command::Release(args) => update::hold(session, &args, false).await,
         Command::Update(args) => update::update(session, &args).await,
@@ -86,6 +101,7 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::Queues => queue::list(session).await,
         Command::Queue(args) => queue::run(session, args).await,
         Command::Quota(args) => quota::quota(session, &args).await,
+        Command::Top(args) => Box::pin(top::top(session, args)).await,
         Command::Usage(args) => usage::run(session, args).await,
         Command::Fairshare(args) => fairshare::fairshare(session, args).await,
         Command::Eff(args) => eff::efficiency(session, &args).await,
@@ -96,6 +112,8 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::Passwd(args) => account::passwd(session, &args).await,
         Command::Token(args) => token::run(session, args).await,
         Command::Key(args) => key::run(session, args.action).await,
+        Command::SshConfig(args) => ssh_config::run(session, &args).await,
+        Command::SshProxy(args) => ssh_proxy::run(session, &args).await,
         Command::Secret(args) => secret::run(session, args.action).await,
         Command::Context(args) => context::context(session, args),
         Command::Config(args) => context::config(session, &args),

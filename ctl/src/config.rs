@@ -244,8 +244,17 @@ fn read<T: DeserializeOwned + Default>(path: &Path) -> Result<T, CliError> {
 }
 
 fn write<T: Serialize>(path: &Path, value: &T) -> Result<(), CliError> {
+    let text = toml::to_string_pretty(value);
+    let text = text.map_err(|error| CliError::failed(format!("{}: {error}", path.display())))?;
+    write_text(path, &text)
+}
+
+/// Replaces a file atomically. Only the user can read it.
+///
+/// # Errors
+/// Returns an error with the path if the file or its directory cannot be written.
+pub fn write_text(path: &Path, text: &str) -> Result<(), CliError> {
     let invalid = |what: String| CliError::failed(format!("{}: {what}", path.display()));
-    let text = toml::to_string_pretty(value).map_err(|error| invalid(error.to_string()))?;
     create_parent_dir(path).map_err(|error| invalid(error.to_string()))?;
     // Write through a symbolic link: some users keep their configuration elsewhere.
     let path = &path.canonicalize().unwrap_or_else(|_| path.to_owned());

@@ -6,6 +6,8 @@ use std::fmt;
 
 use api_types::problem::{Problem, code};
 
+use crate::output::format::sanitize;
+
 /// Kinds of error, each with its own exit code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ErrorKind {
@@ -119,6 +121,7 @@ impl CliError {
 
     /// Converts the problem details of an error response.
     pub fn from_response(mut problem: Problem) -> CliError {
+        sanitize_problem(&mut problem);
         problem.hint = problem.hint.as_deref().map(hint::replace_api_path);
         for invalid in &mut problem.errors {
             invalid.hint = hint::replace_api_path(&invalid.hint);
@@ -164,6 +167,19 @@ impl CliError {
         self.problem
             .as_ref()
             .is_some_and(|problem| problem.code == code)
+    }
+}
+
+/// Makes a problem safe for a terminal. It may contain texts of a node or a job.
+fn sanitize_problem(problem: &mut Problem) {
+    let errors = problem.errors.iter_mut();
+    let texts = errors
+        .flat_map(|error| [&mut error.field, &mut error.message, &mut error.hint])
+        .chain([&mut problem.title, &mut problem.detail])
+        .chain([&mut problem.code, &mut problem.request_id])
+        .chain(&mut problem.hint);
+    for text in texts {
+        *text = sanitize(text);
     }
 }
 
@@ -216,5 +232,20 @@ impl From<std::io::Error> for CliError {
             std::io::ErrorKind::BrokenPipe => CliError::new(ErrorKind::BrokenPipe, "broken pipe"),
             _ => CliError::failed(error.to_string()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn response_cannot_control_the_terminal() {
+        let error = CliError::from_response(Problem {
+            detail: "a\x1b[2J".into(),
+            hint: Some("b\x07c".into()),
+            ..Problem::default()
+        });
+        assert_eq!(error.to_string(), "error: a [2J\n  hint: b c");
     }
 }

@@ -54,11 +54,11 @@ pub fn load_program(
     warnings: &mut Vec<String>,
 ) -> Result<Program, CliError> {
     if job.tty {
-        return Err(
-            CliError::usage("-t is not supported: jobs have no terminal and no input")
-                .field("--tty")
-                .hint("omit -it: `goctl run` streams the output (for a time limit use --time)"),
-        );
+        return Err(CliError::usage(
+            "-t is not supported: a batch job has no terminal and no input",
+        )
+        .field("--tty")
+        .hint("use goctl shell, or omit -it (for a time limit use --time)"));
     }
     if let Some(line) = &job.wrap {
         if line.trim().is_empty() {
@@ -334,6 +334,9 @@ pub fn name_options(mut error: CliError) -> CliError {
 
 /// The option that sets a field of a job request, or the field itself if there is none.
 fn option_of(field: &str) -> String {
+    if field == "terminal.detach_timeout_seconds" {
+        return "--detach-timeout".into();
+    }
     let (name, part) = field.split_at(field.find(['.', '[']).unwrap_or(field.len()));
     let line = DirectiveLine::command();
     let mut options = line.get_arguments();

@@ -17,6 +17,7 @@ pub mod resolve;
 pub mod client;
 pub mod config;
 pub mod output;
+pub mod terminal;
 
 pub mod entries;
 pub mod environment;
@@ -55,7 +56,11 @@ pub fn main() -> ExitCode {
         .enable_all()
         .build()
         .map_err(CliError::from)
-        .and_then(|runtime| runtime.block_on(commands::run(&session, cli.command)));
+        .and_then(|runtime| {
+            let result = runtime.block_on(commands::run(&session, cli.command));
+            runtime.shutdown_timeout(limits::SHUTDOWN_TIMEOUT);
+            result
+        });
     session.close();
     match result {
         Ok(code) => ExitCode::from(code),

@@ -82,6 +82,8 @@ pub const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 pub const WATCH_ROWS_MAX: usize = 20;
 /// With more jobs, `watch` pauses at least this many times as long as reading them took.
 pub const WATCH_PAUSE_FACTOR: u32 = 4;
+/// Maximum number of bars in a sparkline.
+pub const SPARKLINE_WIDTH_MAX: usize = 60;
 /// Delay before `run` and `submit --wait` first check why a job is pending.
 pub const PENDING_CHECK_DELAY: Duration = Duration::from_secs(1);
 /// Maximum delay between two such checks.
@@ -114,3 +116,12 @@ pub const SIMULATED_NODES_MAX: u32 = 10_000;
 pub const EXIT_CLI_ERROR: u8 = 125;
 /// Exit code of `wait` if at least one of several jobs did not succeed.
 pub const EXIT_SOME_FAILED: u8 = 10;
+
+/// Time for the SSH gateway of a head to identify itself, before the next head is tried.
+pub const SSH_GATEWAY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Exit code of `exec` if the session ends before the command, as with `ssh`.
+pub const EXIT_SESSION_LOST: u8 = 255;
+/// Connections that `port-forward` serves at once. Further ones wait.
+pub const FORWARDED_CONNECTIONS_MAX: usize = 128;
+/// Time for writes that are still in progress when a command has ended. One to a pipe can block.
+pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);

@@ -228,25 +228,25 @@ pub fn use_color(color: Color, environment: &Environment, tty: bool) -> bool {
 
 /// Prints an error to standard error: as JSON if that is the output format. `exit` is the exit code
 /// of goctl.
-pub fn print_error(print_error: &CliError, format: Format, exit: u8) {
-    if print_error.kind == ErrorKind::BrokenPipe {
+pub fn print_error(error: &CliError, format: Format, exit: u8) {
+    if error.kind == ErrorKind::BrokenPipe {
         return;
     }
     match format {
         Format::Json | Format::Jsonl => {
-            let problem = print_error.problem.as_deref();
+            let problem = error.problem.as_deref();
             let code = problem.map_or("", |problem| &problem.code);
             let code = if code.is_empty() {
-                print_error.kind.code()
+                error.kind.code()
             } else {
                 code
             };
             let field = problem.and_then(|problem| problem.field.as_ref());
-            let field = field.or(print_error.field.as_ref());
+            let field = field.or(error.field.as_ref());
             let body = serde_json::json!({"error": {
                 "code": code,
-                "message": print_error.message,
-                "hint": print_error.hint,
+                "message": error.message,
+                "hint": error.hint,
                 "status": problem.map(|problem| problem.status),
                 "field": field,
                 "errors": problem.map(|problem| &problem.errors),
@@ -256,7 +256,7 @@ pub fn print_error(print_error: &CliError, format: Format, exit: u8) {
             print_stderr(&body.to_string());
         }
         Format::Table | Format::Wide | Format::Yaml | Format::Csv | Format::Name => {
-            print_stderr(&print_error.to_string());
+            print_stderr(&error.to_string());
         }
     }
 }

@@ -11,6 +11,7 @@ use clap::{Args, Parser};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
+use super::container_reuse::ReuseOptions;
 use super::gpus_and_licenses::GpusAndLicenses;
 use super::notify::NotifyOptions;
 use super::placement::PlacementOptions;
@@ -118,7 +119,7 @@ pub struct JobArgs {
     /// True if the words follow `--`.
     #[arg(skip)]
     pub is_command: bool,
-    /// `docker run -t`: rejected with an explanation, because jobs have no terminal.
+    /// `docker run -t`: rejected with a hint to `goctl shell`.
     #[arg(short, long, hide = true)]
     pub tty: bool,
     /// `docker run --rm`: ignored, because containers are always removed.
@@ -208,6 +209,9 @@ pub struct JobOptions {
     /// Run as root in the container, if permitted
     #[arg(long = "root")]
     pub run_as_root: bool,
+    /// Whether tasks share containers.
+    #[command(flatten)]
+    pub reuse: ReuseOptions,
     /// Override the entry point of the image, for example '/bin/sh -c'
     #[arg(long, value_name = "WORDS", value_parser = words)]
     pub entrypoint: Option<Words>,
@@ -320,12 +324,7 @@ impl JobOptions {
         self.gpus_and_licenses.apply(request);
         self.placement.apply(request);
         for (name, value) in self.env {
-            let value = value.or_else(|| variables.get(&name).cloned());
-            let value = value.ok_or_else(|| {
-                CliError::usage(format!("--env {name}: {name} is not set"))
-                    .field("--env")
-                    .hint(format!("use --env {name}=VALUE"))
-            })?;
+            let value = variable_value(&name, value, variables)?;
             request.env.insert(name, value);
         }
         request.name = self.name.or(request.name.take());
@@ -342,6 +341,7 @@ impl JobOptions {
         request.queue = self.queue.or(request.queue.take());
         request.network = self.network.or(request.network);
         request.run_as_root |= self.run_as_root;
+        request.container_reuse = self.reuse.value().or(request.container_reuse);
         let entrypoint = self.entrypoint.map(|words| words.0);
         request.entrypoint = entrypoint.or(request.entrypoint.take());
         request.output_limit_bytes =
@@ -392,6 +392,23 @@ impl JobOptions {
         request.hold |= self.hold;
         Ok(())
     }
+}
+
+/// The value of `--env NAME[=VALUE]`: the given one, or else that in `variables`.
+///
+/// # Errors
+/// Returns a usage error if there is neither.
+pub fn variable_value(
+    name: &str,
+    value: Option<String>,
+    variables: &BTreeMap<String, String>,
+) -> Result<String, CliError> {
+    let value = value.or_else(|| variables.get(name).cloned());
+    value.ok_or_else(|| {
+        CliError::usage(format!("--env {name}: {name} is not set"))
+            .field("--env")
+            .hint(format!("use --env {name}=VALUE"))
+    })
 }
 
 /// Parses a local time, a delay such as `+2h` or `now+2h`, or `none`.

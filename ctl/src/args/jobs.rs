@@ -1,8 +1,8 @@
 //! Arguments of commands that list, show, follow and cancel jobs, and of `nodes` and `events`.
 
 use api_types::usage::UsageBy;
+use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Args, Subcommand};
 
 use crate::parse;
 use crate::parse::enums::usage_by;
@@ -102,14 +102,6 @@ pub struct Show {
     /// Print a job file for `goctl submit -f`
     #[arg(long)]
     pub spec: bool,
-}
-
-/// `goctl usage …`.
-#[derive(Subcommand, Debug)]
-pub enum Usage {
-    /// Sum allocated and used resources of your attempts, of those of a project that you manage,
-    /// or, for operators, of all
-    Report(Report),
 }
 
 /// `goctl usage report`.

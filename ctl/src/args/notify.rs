@@ -10,7 +10,7 @@ use crate::parse::update::{Update, text_or_none};
 #[derive(Args, Clone, Debug, Default)]
 pub struct NotifyOptions {
     /// Send a notification at these events: begin, end, fail, time50, time80, time90 (percent of
-    /// the time limit), all (begin and end), none
+    /// the time limit), idle, all (begin and end), none
     #[arg(long, alias = "mail-type", value_name = "EVENTS", value_parser = events)]
     pub notify: Option<Events>,
     /// Send mail to this address [default: that of your account, unless --webhook is given]
@@ -41,7 +41,7 @@ impl NotifyOptions {
 
 /// Parses events, also by their names in Slurm's `--mail-type`.
 fn events(text: &str) -> Result<Events, String> {
-    use NotifyEvent::{Begin, End, Fail, Time50, Time80, Time90};
+    use NotifyEvent::{Begin, End, Fail, Idle, Time50, Time80, Time90};
     let mut events = Vec::new();
     for name in text.split(',') {
         events.extend_from_slice(match name.trim().to_ascii_lowercase().as_str() {
@@ -53,9 +53,10 @@ fn events(text: &str) -> Result<Events, String> {
             "time50" | "time_limit_50" => &[Time50],
             "time80" | "time_limit_80" => &[Time80],
             "time90" | "time_limit_90" => &[Time90],
+            "idle" => &[Idle],
             "array_tasks" => return Err("an array notifies as one job: omit ARRAY_TASKS".into()),
             _ => {
-                let known = "begin, end, fail, time50, time80, time90, all or none";
+                let known = "begin, end, fail, time50, time80, time90, idle, all or none";
                 return Err(format!("`{name}` is not an event: use {known}"));
             }
         });

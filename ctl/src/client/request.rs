@@ -17,6 +17,7 @@ pub struct Request {
     pub(super) is_idempotent: bool,
     pub(super) accepts_unavailable: bool,
     pub(super) long_poll: bool,
+    pub(super) is_upgrade: bool,
     pub(super) upload: Option<PathBuf>,
 }
 
@@ -37,6 +38,7 @@ impl Request {
             is_idempotent,
             accepts_unavailable: false,
             long_poll: false,
+            is_upgrade: false,
             upload: None,
         }
     }
@@ -100,6 +102,13 @@ impl Request {
     pub fn long_poll(mut self) -> Request {
         self.long_poll = true;
         self
+    }
+
+    /// Asks the server to switch the connection to another protocol.
+    pub fn upgrade(mut self, protocol: &str) -> Request {
+        self.is_upgrade = true;
+        self.header("Connection", "Upgrade")
+            .header("Upgrade", protocol)
     }
 
     /// Accepts status 503 as a response instead of trying another head.

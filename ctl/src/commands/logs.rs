@@ -9,6 +9,7 @@ use api_types::header::{LOG_ATTEMPT, LOG_OFFSET};
 use api_types::job::{Job, JobRef, JobState};
 use api_types::problem::code;
 use api_types::query::LogQuery;
+use api_types::session::AttachRequest;
 use reqwest::Response;
 use tokio::time::Instant;
 
@@ -132,6 +133,24 @@ pub async fn follow_both(client: &Client, job: JobRef) -> Result<(), CliError> {
     Box::pin(futures_util::future::try_join(out.follow(), err.follow()))
         .await
         .map(drop)
+}
+
+/// Prints the rest of the output of an attempt that has ended.
+pub(super) async fn print_from(
+    client: &Client,
+    job: JobRef,
+    attempt: Option<u32>,
+    offsets: AttachRequest,
+) -> Result<(), CliError> {
+    let streams = [
+        (Stream::Out, offsets.stdout_offset),
+        (Stream::Err, offsets.stderr_offset),
+    ];
+    for (stream, offset) in streams {
+        let reader = Reader::new(client, job, stream, offset.unwrap_or(0), attempt);
+        Box::pin(reader.print_existing()).await?;
+    }
+    Ok(())
 }
 
 /// State of an attempt without output.

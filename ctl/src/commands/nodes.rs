@@ -171,7 +171,7 @@ fn used(node: &Node, part: fn(&Amount) -> String) -> String {
     }
 }
 
-fn status_name(status: NodeStatus) -> &'static str {
+pub(super) fn status_name(status: NodeStatus) -> &'static str {
     match status {
         NodeStatus::Initializing => "initializing",
         NodeStatus::Ready => "ready",

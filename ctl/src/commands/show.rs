@@ -1,5 +1,6 @@
 //! `show`: print the details of a job, or its job file.
 
+mod container;
 mod scheduling;
 
 use api_types::job::{ArrayStatus, Attempt, Job, JobState, LiveUsage, Usage};
@@ -170,6 +171,7 @@ fn job_fields(job: &Job, usage_error: Option<&str>, view: &View) -> Vec<Field> {
         ),
         ("message", job.message.as_deref().map(format::sanitize)),
         ("cancel", cancel(job, view)),
+        ("idle", super::usage::idle(job, view)),
         ("tasks", job.array.as_ref().map(tasks)),
         ("entry", job.entry.as_deref().and_then(text)),
         (
@@ -182,6 +184,7 @@ fn job_fields(job: &Job, usage_error: Option<&str>, view: &View) -> Vec<Field> {
         ("queue", text(&job.queue)),
         ("tags", text(&job.tags.join(", "))),
         ("image", text(&job.image)),
+        ("container", container::describe(job)),
         ("command", spec.map(command)),
         ("options", spec.and_then(options)),
         ("resources", Some(resources(job))),
@@ -282,7 +285,9 @@ fn command(spec: &JobRequest) -> String {
         None => {
             let entrypoint = spec.entrypoint.as_deref().unwrap_or_default();
             let words = [entrypoint, &spec.argv].concat();
-            if words.is_empty() {
+            if words.is_empty() && spec.terminal.is_some() {
+                "shell of the image".into()
+            } else if words.is_empty() {
                 "default command of the image".into()
             } else {
                 quoted(&words)

@@ -124,6 +124,11 @@ async fn interrupts(client: &Client, id: JobRef) -> CliError {
     {
         return wait::detached(id);
     }
+    cancel(client, id).await
+}
+
+/// Cancels a job after an interrupt, and returns the error that ends the command.
+pub(super) async fn cancel(client: &Client, id: JobRef) -> CliError {
     let cancel = Request::new(Method::POST, format!("/jobs/{id}/cancel")).idempotent();
     match client.execute(&cancel).await {
         Ok(()) => CliError::new(ErrorKind::Interrupted, format!("job {id} is stopping")),
@@ -155,7 +160,7 @@ fn build_request(session: &Session, job: &JobArgs) -> Result<JobRequest, CliErro
 }
 
 /// Submits one job.
-async fn send(
+pub(super) async fn send(
     client: &Client,
     job: &JobArgs,
     request: &JobRequest,

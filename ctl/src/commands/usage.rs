@@ -1,12 +1,18 @@
-//! `usage report`: sums of allocated and used resources.
+//! `usage`: the resource usage of a job, and sums of allocated and used resources.
 
+pub(crate) mod points;
+mod series;
+
+use api_types::job::Job;
 use api_types::usage::{UsageQuery, UsageReport, UsageRow};
 
-use crate::args::jobs::{Report, Usage};
+use crate::args::jobs::Report;
+use crate::args::usage::{Usage, UsageAction};
 use crate::client::Request;
 use crate::error::CliError;
 use crate::output::table::{Column, ColumnPriority};
-use crate::output::{Format, format};
+use crate::output::{Format, View, format};
+use crate::resolve;
 use crate::session::Session;
 
 /// `goctl usage …`.
@@ -14,9 +20,30 @@ use crate::session::Session;
 /// # Errors
 /// Returns the error of the server.
 pub async fn run(session: &Session, args: Usage) -> Result<(), CliError> {
-    match args {
-        Usage::Report(args) => report(session, args).await,
+    let has_options = args.live || args.attempt.is_some();
+    let selector = match (args.job, args.action) {
+        (Some(selector), None) => selector,
+        (None, Some(UsageAction::Report(args))) if !has_options => {
+            return report(session, args).await;
+        }
+        _ => return Err(CliError::usage("report takes no job, --live or --attempt")),
+    };
+    let client = session.client()?;
+    let id = resolve::one(client, &selector).await?;
+    match args.live {
+        true => Box::pin(client.with_timeout(series::live(session, id))).await,
+        false => series::stored(session, id, args.attempt).await,
     }
+}
+
+/// Describes a job that is idle, for `goctl show`.
+pub(super) fn idle(job: &Job, view: &View) -> Option<String> {
+    let seconds = format::seconds_between(job.idle_since.as_deref()?, None, view.now)?;
+    let (time, id) = (format::duration(seconds), job.reference());
+    let resource = if job.gpus.is_some() { "GPUs" } else { "CPUs" };
+    Some(format!(
+        "has not used its {resource} for {time}: see goctl usage {id}"
+    ))
 }
 
 async fn report(session: &Session, args: Report) -> Result<(), CliError> {

@@ -1,7 +1,7 @@
 //! Job requests built from arguments, scripts and job files.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
-use api_types::job_request::{PullPolicy, SecretRef, VolumeMount};
+use api_types::job_request::{ContainerReuse, PullPolicy, SecretRef, VolumeMount};
 
 use super::*;
 use crate::parse::update::Update;
@@ -28,13 +28,14 @@ fn build(program: Program, typed: JobOptions) -> JobRequest {
 fn directives_are_applied_to_the_request() {
     let text = "#!/bin/bash\n#GO --name align -i bwa:1 --cpu 0.5 --mem 2G --time 1h30m\n\n\
         # a remark\n#GO -v genomes:ro -v home -e A=1 --env HOME --tag x --tag y --pull never\n\
-        #GO --requeue --grace 5s\necho\n#GO --cpu 64\n";
+        #GO --requeue --grace 5s --fresh\n#GO --warm\necho\n#GO --cpu 64\n";
     let request = build(script(text), JobOptions::default());
     let expected = JobRequest {
         name: Some("align".into()),
         tags: vec!["x".into(), "y".into()],
         image: Some("bwa:1".into()),
         pull: Some(PullPolicy::Never),
+        container_reuse: Some(ContainerReuse::Warm),
         script: Some(text.into()),
         args: vec!["a b".into()],
         env: [
@@ -239,11 +240,8 @@ fn every_option_is_named_after_the_field_that_it_sets() {
             Ok(_) => false,
             Err(error) => error.to_string().contains("unknown field"),
         };
-        assert_eq!(
-            unknown,
-            ["no_requeue", "no_exclusive", "from_json"].contains(&field),
-            "{field}"
-        );
+        let others = ["no_requeue", "no_exclusive", "from_json", "fresh", "warm"];
+        assert_eq!(unknown, others.contains(&field), "{field}");
     }
 }
 

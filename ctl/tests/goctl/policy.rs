@@ -20,6 +20,7 @@ fn policy() -> Value {
             "output_limit_bytes": 1_073_741_824, "disk_limit_bytes": 10_737_418_240_u64,
             "publish_access": {"everyone": false, "projects": ["lab"]},
             "suspend_keeps_cpu": true, "max_suspend_seconds": 3600, "max_extension_seconds": 600,
+            "idle_warning_seconds": 1800, "idle_timeout_seconds": 0,
         },
         "history": {"max_age_seconds": 34_560_000, "segment_bytes": 2_097_152},
     })
@@ -53,6 +54,8 @@ publish            projects lab
 suspend-keeps-cpu  yes
 max-suspend-time   1:00:00
 max-extension      10:00
+idle-warning       30:00
+idle-timeout       never
 heartbeat          250ms
 suspect-after      2s
 lease              60s

@@ -150,6 +150,12 @@ pub struct JobPolicySet {
     /// Time that a job may request in addition to its time limit, with $GO_EXTEND [initially: 0]
     #[arg(long, value_name = "TIME", value_parser = parse::seconds)]
     pub max_extension: Option<u64>,
+    /// Time with idle CPUs or GPUs after which a task is reported; 0: never [initially: 1h]
+    #[arg(long, value_name = "TIME", value_parser = parse::seconds)]
+    pub idle_warning: Option<u64>,
+    /// Time with idle CPUs or GPUs after which a task is cancelled; 0: never [initially: 0]
+    #[arg(long, value_name = "TIME", value_parser = parse::seconds)]
+    pub idle_timeout: Option<u64>,
     /// Networks that the inputs of all jobs may come from, for example 10.1.0.0/16, or none
     #[arg(long, value_name = "CIDRS", value_parser = names)]
     pub input_networks: Option<Names>,

@@ -174,6 +174,8 @@ fn changed_jobs(changes: JobPolicySet, current: JobPolicy) -> JobPolicy {
         max_extension_seconds: changes
             .max_extension
             .unwrap_or(current.max_extension_seconds),
+        idle_warning_seconds: changes.idle_warning.or(current.idle_warning_seconds),
+        idle_timeout_seconds: changes.idle_timeout.unwrap_or(current.idle_timeout_seconds),
         input_networks: changes
             .input_networks
             .map_or(current.input_networks, |names| names.0),
@@ -281,8 +283,17 @@ fn job_fields(jobs: &JobPolicy) -> Vec<(&'static str, Option<String>)> {
             "max-extension",
             Some(format::duration(jobs.max_extension_seconds)),
         ),
+        ("idle-warning", jobs.idle_warning_seconds.map(or_never)),
+        ("idle-timeout", Some(or_never(jobs.idle_timeout_seconds))),
         ("input-networks", (!networks.is_empty()).then_some(networks)),
     ]
+}
+
+fn or_never(seconds: u64) -> String {
+    match seconds {
+        0 => "never".into(),
+        1.. => format::duration(seconds),
+    }
 }
 
 fn drain_after(failures: u32) -> String {
