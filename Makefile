@@ -51,11 +51,12 @@ test-robustness: ## run fault injection and attacks for hours; ARGS selects part
 bench dist: export GODOCKER_PROFILE := release
 
 bench: ## measure throughput, failover and memory; writes target/bench/report.json
-	@packaging/setup.sh
+	@packaging/setup.sh bench
 	@$(ENV); cargo build --locked --profile $(PROFILE) --workspace --bins --features tests/bench; \
 	engine=$$(packaging/docker.sh start); eval "$$engine"; \
 	export DOCKER_HOST GODOCKER_TEST_DOCKER=$$DOCKER_HOST; packaging/images.sh godocker/busybox:1; \
 	export GODOCKER_BIN_DIR=$$CARGO_TARGET_DIR/$(PROFILE:dev=debug) TMPDIR=$$GODOCKER_CACHE; \
+	HYPERQUEUE_PYTHON=$$GODOCKER_CACHE/hyperqueue/bin/python \
 	IDLE_HOST=1 $$GODOCKER_BIN_DIR/end_to_end
 
 compare-policies: ## replay traces under each scheduling policy; writes the plots of the docs

@@ -86,6 +86,15 @@ part_arrays() {
         TASKS="${TASKS:-100}" MAX_RUNNING="${MAX_RUNNING:-20}" \
         PAUSE_SECONDS="${PAUSE_SECONDS:-10}" WATCH_SECONDS="${WATCH_SECONDS:-60}"
 }
+part_shapes() {
+    start_engine
+    run_tests 'binary_id(runtime::docker_live) and test(/^image_shapes::/)' SHAPES="${SHAPES:-100}"
+}
+part_ssh() {
+    start_engine
+    run_tests 'binary_id(tests::e2e) and test(/^ssh::/)' \
+        TRANSFER_MIB="${TRANSFER_MIB:-2048}" SILENCE_SECONDS="${SILENCE_SECONDS:-900}"
+}
 part_priority() {
     run_tests 'binary_id(tests::e2e) and test(/^jobs::priority::/)' \
         JOBS="${JOBS:-2000}" JOB_SECONDS="${JOB_SECONDS:-5}" PROJECTS="${PROJECTS:-10}" \
@@ -130,7 +139,7 @@ build_commit() {
 }
 
 PARTS=(crash pause partition packet_loss steady_state overload security engine arrays dependencies
-    priority property simulation raft power_loss rolling_upgrade)
+    shapes priority property simulation raft power_loss rolling_upgrade ssh)
 
 if [ "${1:-}" = --list ]; then
     printf '%s\n' "${PARTS[@]}"

@@ -7,6 +7,7 @@
 #   packaging/setup.sh            all dependencies of `make test`
 #   packaging/setup.sh demo       build dependencies and a container engine
 #   packaging/setup.sh build      only build dependencies (no container engine)
+#   packaging/setup.sh bench      all dependencies of `make bench`
 #   packaging/setup.sh fuzz       build dependencies and those of `make fuzz-api`
 #   packaging/setup.sh vm         build dependencies and those of `make test-vm`
 set -euo pipefail
@@ -16,6 +17,7 @@ source packaging/env.sh
 export PATH=$PATH:/usr/sbin:/sbin
 
 NEXTEST_VERSION=0.9.143
+HYPERQUEUE_VERSION=0.27.0
 
 log() { printf 'setup: %s\n' "$*"; }
 fail() { printf 'setup: %s\n' "$@" >&2; exit 1; }
@@ -74,12 +76,21 @@ has_command nft            | nftables
 has_command losetup        | mount
 has_command mkfs.ext4      | e2fsprogs
 has_command unzip          | unzip
+has_command musl-gcc       | musl-tools
 has_command slapd          | slapd
 has_command ldapwhoami     | ldap-utils
 has_command sslscan        | sslscan
+has_command ssh            | openssh-client
+has_command ssh-audit      | ssh-audit
+has_command rsync          | rsync
+has_command podman         | podman
 has_aiosmtpd               | python3-aiosmtpd
 has_command curl           | curl
 has_command jq             | jq
+'
+
+BENCH='
+has_venv                   | python3-venv
 '
 
 FUZZ='
@@ -216,20 +227,30 @@ install_promtool() {
     rm -rf "$dir"
 }
 
+# The benchmarks compare with HyperQueue. Does nothing if this version is installed.
+install_hyperqueue() {
+    local venv=$GODOCKER_CACHE/hyperqueue
+    [ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
+    "$venv/bin/pip" install --quiet --disable-pip-version-check "hyperqueue==$HYPERQUEUE_VERSION" ||
+        fail "cannot install HyperQueue from PyPI: check the network, then run this again"
+}
+
 main() {
     case ${1:-all} in
         all) install_missing "$BUILD$ENGINE$TEST" ;;
         demo) install_missing "$BUILD$ENGINE" ;;
         build) install_missing "$BUILD" ;;
+        bench) install_missing "$BUILD$ENGINE$BENCH" ;;
         fuzz) install_missing "$BUILD$FUZZ" ;;
         vm) install_missing "$BUILD$VM" ;;
-        *) fail "usage: packaging/setup.sh [demo|build|fuzz|vm]" ;;
+        *) fail "usage: packaging/setup.sh [demo|build|bench|fuzz|vm]" ;;
     esac
     check_rust
     if [ "${1:-all}" = all ]; then
         has_command cargo-nextest || install_nextest
         has_command promtool || install_promtool
     fi
+    [ "${1:-all}" != bench ] || install_hyperqueue
     packaging/rocksdb.sh
 }
 

@@ -66,7 +66,7 @@ has_finished() { [ "$(field "$1" .finished_at)" != null ]; }
 # Prints the control group of the main process of job $1.
 cgroup_of() {
     find "$CGROUP_DIR" -path "*_$1_0_1.slice/docker-*.scope" -prune -print \
-        -o -path "*-$1-0-1-*.scope/job" -prune -print
+        -o -path "*.scope/$1-0-1-*" -prune -print
 }
 
 # Creates the file `go`, for which job $1 waits, in the job's working directory.
@@ -201,7 +201,37 @@ has_no_process() {
     [ -z "$group" ] || [ -z "$(cat "$group/cgroup.procs")" ]
 }
 
+# Tasks in a warm container have the restrictions and limits of a single container.
+check_warm_containers() {
+    local single array task
+    # shellcheck disable=SC2016 # expanded by the job's shell
+    local probe='busybox grep -E "^(Cap|NoNewPrivs|Seccomp|Uid|Gid)" /proc/self/status
+        cd /sys/fs/cgroup; cat /proc/self/attr/current /proc/self/cgroup cpu.max memory.max pids.max
+        busybox unshare -U true 2>&1; busybox ls /tmp /dev/shm; echo >/tmp/left >/dev/shm/left'
+    single=$(submit --wrap "$probe")
+    array=$(submit --array 1-3%1 --wrap "$probe")
+    wait_until has_finished "$single"
+    wait_until has_finished "$array"
+    for task in "${array}_1" "${array}_3"; do
+        expect "$task: container" warm "$(goctl show "$task" | sed -n 's/^container *//p')"
+        expect "$task: restrictions" "$(goctl logs "$single")" "$(goctl logs "$task")"
+    done
+    task=$(submit --warm -- busybox tail /dev/zero)
+    wait_until has_finished "$task"
+    expect "warm task over its memory limit" out_of_memory "$(field "$task" .state)"
+    task=$(submit --warm --wrap 'echo ready; busybox sleep 1000')
+    wait_until has_output "$task"
+    systemctl kill --signal KILL goagent
+    wait_for_service
+    wait_until goctl exec "$task" -- busybox true
+    goctl cancel "$task" >/dev/null
+    wait_until has_finished "$task"
+}
+
 check_leftovers() {
+    # The fork server exits with goagent.
+    systemctl restart goagent
+    wait_for_service
     wait_until has_no_units
     expect "$KIND: remaining units" '' "$(units)"
     expect "$KIND: remaining control groups" '' \
@@ -267,6 +297,7 @@ step_jobs() {
     check_finish_without_goagent
     check_suspension
     check_retry_with_more_memory
+    [ "$KIND" = process ] || check_warm_containers
     check_leftovers
 }
 
@@ -291,6 +322,7 @@ step_postreboot() {
     wait_until is_in_state "$requeued" running
     expect "$KIND: attempts of the requeued job" 2 "$(field "$requeued" '.attempts | length')"
     goctl cancel "$requeued" >/dev/null
+    wait_until has_finished "$requeued"
     check_leftovers
 }
 

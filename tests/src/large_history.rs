@@ -94,7 +94,8 @@ impl NewHead {
         let (peer, api) = (free_address()?, free_address()?);
         let text = format!(
             "[node]\nname = {NEW_HEAD:?}\ndata_dir = {data:?}\nadvertise = \"127.0.0.1\"\n\
-             peer_listen = \"{peer}\"\napi_listen = \"{api}\"\n[runtime]\nkind = \"none\"\n"
+             peer_listen = \"{peer}\"\napi_listen = \"{api}\"\nssh_listen = \"\"\n\
+             [runtime]\nkind = \"none\"\n"
         );
         std::fs::write(&config, text)?;
         let mut join = Process::new(binary("goagent")?);
@@ -231,6 +232,7 @@ async fn run(raft: &RaftNode, result: &AttemptResult, tasks: Vec<TaskId>) -> any
                 at: now,
                 container: format!("godocker-0123456789ab-{task}-1"),
                 image_digest: format!("sha256:{}", "0123456789abcdef".repeat(4)),
+                reuse: None,
             }),
             exited_at: now,
             outcome: result.outcome,

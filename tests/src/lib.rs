@@ -11,6 +11,7 @@ pub mod live_cluster;
 pub mod logs;
 pub mod lossy_proxy;
 pub mod netns;
+pub mod podman;
 pub mod ports;
 pub mod registry;
 pub mod robustness;

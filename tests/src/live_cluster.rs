@@ -81,19 +81,39 @@ impl LiveCluster {
         LiveCluster::start("docker", 3, 2, extra_args)
     }
 
+    /// Starts a cluster with three heads and two workers on an engine, with environment variables
+    /// for every process.
+    ///
+    /// # Errors
+    /// If the cluster does not start.
+    pub fn replicated_with(engine: &str, env: &[(&str, &str)]) -> anyhow::Result<LiveCluster> {
+        let live = LiveCluster::with_nodes(engine, 3, 2, env)?;
+        tolerate_stalls(&live.cluster)?;
+        Ok(live)
+    }
+
     /// Starts a cluster with several heads and one worker on an engine, with environment variables
     /// for every process.
     ///
     /// # Errors
     /// If the cluster does not start.
     pub fn with(engine: &str, heads: u32, env: &[(&str, &str)]) -> anyhow::Result<LiveCluster> {
+        LiveCluster::with_nodes(engine, heads, 1, env)
+    }
+
+    fn with_nodes(
+        engine: &str,
+        heads: u32,
+        workers: u32,
+        env: &[(&str, &str)],
+    ) -> anyhow::Result<LiveCluster> {
         let dir = tempfile::Builder::new()
             .prefix("godocker-test-")
             .tempdir()?;
         let extra_args = ["--docker-socket", engine, "--cpus", "64"];
         let layout = Layout {
             heads,
-            workers: 1,
+            workers,
             runtime: "docker",
             extra_args: extra_args.map(String::from).into(),
         };
@@ -117,6 +137,16 @@ impl LiveCluster {
     /// If the cluster does not start.
     pub fn processes(workers: u32) -> anyhow::Result<LiveCluster> {
         LiveCluster::start("process", 1, workers, Vec::new())
+    }
+
+    /// Starts a cluster with one worker on a runtime plugin, `exec:PATH`. Its jobs have an image.
+    ///
+    /// # Errors
+    /// If the cluster does not start.
+    pub fn plugin(runtime: String) -> anyhow::Result<LiveCluster> {
+        let mut live = LiveCluster::start(runtime.leak(), 1, 1, Vec::new())?;
+        live.docker = true;
+        Ok(live)
     }
 
     fn start(

@@ -2,6 +2,8 @@
 //! (<https://distribution.github.io/distribution/spec/api/>) as an engine needs to pull one image
 //! with one empty layer.
 
+mod firewalled;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -11,6 +13,8 @@ use std::thread::JoinHandle;
 use anyhow::Context;
 use serde_json::json;
 use sha2::{Digest, Sha256};
+
+pub use firewalled::{Fault, FirewalledRegistry, PRIVATE};
 
 /// Most bytes of a request's head.
 const HEAD_MAX: u64 = 64 << 10;
@@ -182,27 +186,38 @@ fn serve(listener: &TcpListener, content: &Arc<Content>) {
     }
 }
 
+/// The head of an HTTP request.
+struct Request {
+    method: String,
+    path: String,
+    headers: Vec<String>,
+}
+
+impl Request {
+    fn read(stream: &TcpStream) -> std::io::Result<Request> {
+        let mut lines = BufReader::new(stream.take(HEAD_MAX)).lines();
+        let first = lines.next().transpose()?.unwrap_or_default();
+        let mut words = first.split(' ').map(String::from);
+        let headers = lines.take_while(|line| !line.as_ref().is_ok_and(String::is_empty));
+        Ok(Request {
+            method: words.next().unwrap_or_default(),
+            path: words.next().unwrap_or_default(),
+            headers: headers.collect::<Result<_, _>>()?,
+        })
+    }
+
+    fn header(&self, wanted: &str) -> Option<&str> {
+        let mut headers = self.headers.iter().filter_map(|line| line.split_once(':'));
+        let found = headers.find(|(name, _)| name.eq_ignore_ascii_case(wanted));
+        found.map(|(_, value)| value.trim())
+    }
+}
+
 /// Handles one request and closes the connection.
 fn handle(mut stream: TcpStream, content: &Content) -> std::io::Result<()> {
-    let mut lines = BufReader::new(stream.try_clone()?.take(HEAD_MAX)).lines();
-    let request = lines.next().transpose()?.unwrap_or_default();
-    let mut authorization = None;
-    for line in lines {
-        let line = line?;
-        if line.is_empty() {
-            break;
-        }
-        if let Some((name, value)) = line.split_once(':')
-            && name.eq_ignore_ascii_case("authorization")
-        {
-            authorization = Some(value.trim().to_owned());
-        }
-    }
-    let mut words = request.split(' ');
-    let (method, path) = (
-        words.next().unwrap_or_default(),
-        words.next().unwrap_or_default(),
-    );
+    let request = Request::read(&stream)?;
+    let (method, path) = (request.method.as_str(), request.path.as_str());
+    let authorization = request.header("authorization").map(String::from);
     if let Some(claimed_digest) = &content.claimed_digest {
         let headers = format!("Docker-Content-Digest: {claimed_digest}\r\n");
         return match path {

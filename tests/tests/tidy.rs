@@ -18,7 +18,7 @@ const LINE_CHARS_MAX: usize = 100;
 const VAGUE_NAMES: [&str; 6] = ["utils", "util", "common", "helpers", "helper", "misc"];
 
 /// External crates, and the packages that may depend on them.
-const RESTRICTED_CRATES: [(&[&str], &[&str]); 20] = [
+const RESTRICTED_CRATES: [(&[&str], &[&str]); 22] = [
     (&["openraft", "rocksdb"], &["raft"]),
     (&["turmoil"], &["raft"]),
     (&["quinn", "ring", "x509-parser"], &["transport"]),
@@ -38,6 +38,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 20] = [
         ],
         &["api"],
     ),
+    (&["russh"], &["api", "tests"]),
     (&["utoipa"], &["api", "api-types"]),
     (&["bollard", "cgroups-rs", "zbus"], &["runtime"]),
     (&["redb"], &["worker"]),
@@ -49,6 +50,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 20] = [
             "safepath",
             "runtime",
             "worker",
+            "head",
             "agent",
             "identity",
             "plugin",
@@ -56,7 +58,8 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 20] = [
             "tests",
         ],
     ),
-    (&["rustix", "tar", "zip", "flate2"], &["safepath"]),
+    (&["rustix"], &["safepath", "shim", "runtime"]),
+    (&["tar", "zip", "flate2"], &["safepath"]),
     (&["clap"], &["ctl", "agent"]),
     (
         &[

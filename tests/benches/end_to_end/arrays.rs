@@ -23,13 +23,26 @@ fn array(indices: &str) -> JobRequest {
 }
 
 /// Returns the CPU time that each node has used.
-fn cpu_times(cluster: &Cluster) -> anyhow::Result<Vec<(String, Duration)>> {
+pub(crate) fn cpu_times(cluster: &Cluster) -> anyhow::Result<Vec<(String, Duration)>> {
     let nodes = cluster.heads().into_iter().chain(cluster.ready_nodes()?);
     let times = nodes.map(|node| {
         let clock = clock_getcpuclockid(Pid::from_raw(cluster.node(&node)?.pid))?;
         Ok((node, clock.now()?.into()))
     });
     times.collect()
+}
+
+/// Prints the CPU time of each node since `before`, divided by the number of tasks.
+pub(crate) fn print_cpu_per_task(
+    cluster: &Cluster,
+    before: Vec<(String, Duration)>,
+    tasks: usize,
+) -> anyhow::Result<()> {
+    for ((node, after), (_, before)) in cpu_times(cluster)?.into_iter().zip(before) {
+        let per_task = (after - before) / u32::try_from(tasks)?;
+        print_line(&format!("{node}: {per_task:.0?} of CPU for each task"));
+    }
+    Ok(())
 }
 
 pub(crate) fn measure(bench: &mut Bench, cluster: &Cluster) -> anyhow::Result<()> {
@@ -41,10 +54,7 @@ pub(crate) fn measure(bench: &mut Bench, cluster: &Cluster) -> anyhow::Result<()
         client.submit(&array(&format!("1-{TASKS}"))).await?;
         wait_idle(&client).await?;
         let elapsed = began.elapsed();
-        for ((node, after), (_, before)) in cpu_times(cluster)?.into_iter().zip(before) {
-            let per_task = (after - before) / u32::try_from(TASKS)?;
-            print_line(&format!("{node}: {per_task:.0?} of CPU for each task"));
-        }
+        print_cpu_per_task(cluster, before, TASKS)?;
         let load = client.submit(&array("1-100000000%20")).await?;
         for _ in 0..ROUNDS {
             let began = Instant::now();

@@ -18,7 +18,7 @@ use crate::job_throughput::wait_idle;
 use crate::report::{Better, print_line, rate};
 use crate::rest::HeadClient;
 
-const IMAGE: &str = "godocker/busybox:1";
+pub(crate) const IMAGE: &str = "godocker/busybox:1";
 /// Containers per round.
 const ROUND: usize = 64;
 const ROUNDS: usize = 3;
@@ -30,9 +30,13 @@ const JOB_MIB: u64 = 64;
 /// Timeout of an engine call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The socket of the engine.
+pub(crate) fn socket() -> anyhow::Result<String> {
+    std::env::var("GODOCKER_TEST_DOCKER").context("GODOCKER_TEST_DOCKER is not set: use make bench")
+}
+
 pub(crate) fn measure(bench: &mut Bench) -> anyhow::Result<()> {
-    let socket = std::env::var("GODOCKER_TEST_DOCKER")
-        .context("GODOCKER_TEST_DOCKER is not set: use make bench")?;
+    let socket = socket()?;
     let extra_args = [
         "--cpus",
         NODE_CPUS,
@@ -62,10 +66,9 @@ pub(crate) fn measure(bench: &mut Bench) -> anyhow::Result<()> {
         "containers of `true`, {CONCURRENCY} at once: {job_rate:.2}/s as jobs, \
          {direct_rate:.2}/s directly"
     ));
-    let metric = "docker_rate_ratio";
-    bench
-        .report
-        .add(metric, job_rate / direct_rate, "", Better::Higher);
+    let (report, ratio) = (&mut bench.report, job_rate / direct_rate);
+    report.add("docker_raw_per_s", direct_rate, "1/s", Better::Higher);
+    report.add("docker_rate_ratio", ratio, "", Better::Higher);
     Ok(())
 }
 

@@ -22,6 +22,7 @@ mod memory;
 mod plan;
 mod report;
 mod rest;
+mod short_tasks;
 mod start_latency;
 mod submissions;
 mod workers;
@@ -31,7 +32,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 10] = [
+const PARTS: [&str; 11] = [
     "plan",
     "start",
     "throughput",
@@ -41,6 +42,7 @@ const PARTS: [&str; 10] = [
     "failover",
     "history",
     "engine",
+    "tasks",
     "workers",
 ];
 
@@ -87,6 +89,9 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("engine") {
         engine::measure(&mut bench)?;
+    }
+    if is_selected("tasks") {
+        short_tasks::measure(&mut bench)?;
     }
     if is_selected("workers") {
         workers::measure(&mut bench)?;

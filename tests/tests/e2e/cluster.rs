@@ -141,7 +141,7 @@ fn head_can_be_replaced_under_load() -> anyhow::Result<()> {
     let data = cluster.path().join("head-new");
     let text = format!(
         "[node]\nname = \"head-new\"\ndata_dir = {data:?}\nadvertise = \"127.0.0.1\"\n\
-         peer_listen = \"{}\"\napi_listen = \"{}\"\n\
+         peer_listen = \"{}\"\napi_listen = \"{}\"\nssh_listen = \"\"\n\
          [runtime]\nkind = \"none\"\n",
         free_address()?,
         free_address()?

@@ -51,8 +51,9 @@ impl LocalNode {
     pub(crate) fn configure(&self, more: &str) -> anyhow::Result<()> {
         let text = format!(
             "[node]\nname = \"local\"\ndata_dir = {:?}\nadvertise = \"127.0.0.1\"\n\
-             peer_listen = \"{}\"\napi_listen = \"{}\"\n{more}",
+             peer_listen = \"{}\"\napi_listen = \"{}\"\nssh_listen = \"{}\"\n{more}",
             self.data(),
+            free_address()?,
             free_address()?,
             free_address()?
         );

@@ -8,6 +8,8 @@ mod files;
 mod fixture;
 mod history;
 mod influxdb;
+mod interactive;
+mod job_sessions;
 mod jobs;
 mod ldap_login;
 mod local_node;
@@ -17,6 +19,7 @@ mod notifications;
 mod peer_protocol;
 mod scheduler_plugin;
 mod simulate;
+mod ssh;
 
 #[allow(dead_code, reason = "shared with the tests of the identity package")]
 #[path = "../../../api/identity/tests/providers/ldap/ca.rs"]

@@ -52,7 +52,7 @@ impl HeadUnderTest {
 }
 
 /// Reads a worker's identity. `agent` can do that too, but would link all of it into this binary.
-fn read_identity(worker: &NodeProcess) -> anyhow::Result<Identity> {
+pub(crate) fn read_identity(worker: &NodeProcess) -> anyhow::Result<Identity> {
     let read = |name: &str| std::fs::read_to_string(worker.data_dir.join(name));
     let record: serde_json::Value = serde_json::from_str(&read("node.json")?)?;
     let cluster = record["cluster"].as_str().context("no cluster id")?;

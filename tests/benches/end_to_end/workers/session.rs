@@ -145,6 +145,7 @@ fn handle(
                 attempts: Vec::new(),
             })
         }
+        ToWorker::ConnectData => None,
         ToWorker::Command { command, .. } => {
             let WorkerCommand::Assign(assignments) = command else {
                 return None;
@@ -165,6 +166,7 @@ fn succeeded(assignment: &Assignment) -> StatusUpdate {
         at: clock::now(),
         container: String::new(),
         image_digest: String::new(),
+        reuse: None,
     };
     StatusUpdate {
         attempt: assignment.attempt,

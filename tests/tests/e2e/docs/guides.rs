@@ -177,7 +177,9 @@ fn admin_guide_examples_work_as_shown() -> anyhow::Result<()> {
     let password = cluster.goctl(&["admin", "user", "create", "eve", "--role", "admin"])?;
     let mut session = session(&cluster, dir.path(), password.trim())?;
     session.replies.push(visible_reply("[y/N] ", "y"));
+    let repository = format!("{}/..", env!("CARGO_MANIFEST_DIR"));
     let names = [
+        ("/usr/share/doc/godocker", repository.as_str()),
         ("-u admin", "-u eve"),
         ("head3", "head-3"),
         ("node7", "worker-2"),

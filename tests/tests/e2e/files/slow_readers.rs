@@ -22,7 +22,7 @@ const LOG_BYTES: usize = 32 << 20;
 /// Memory per reader in a head or an agent: the flow control window (`transport::limits`), and as
 /// much again for TLS, HTTP and the current frame.
 const READER_BYTES: u64 =
-    2 * transport::limits::DATA_WINDOW_FRAMES as u64 * transport::limits::DATA_FRAME_MAX as u64;
+    2 * transport::limits::DATA_WINDOW_FRAMES as u64 * transport::limits::FILE_FRAME_MAX as u64;
 /// Growth of a process for other reasons.
 const OTHER_BYTES: u64 = 24 << 20;
 /// Most bytes per reader in the kernel's socket buffers.

@@ -21,7 +21,7 @@ fn wait_for_output(live: &LiveCluster, task: &str) -> anyhow::Result<()> {
     })
 }
 
-fn suspended_task_stands_still(live: &mut LiveCluster) -> anyhow::Result<()> {
+pub(super) fn suspended_task_stands_still(live: &mut LiveCluster) -> anyhow::Result<()> {
     let id = submit(live, &["--array", "0-2", "--disk-limit", "10M"], COUNTER)?;
     let [job, running, resumed, cancelled] =
         ["", "_0", "_1", "_2"].map(|task| format!("{id}{task}"));

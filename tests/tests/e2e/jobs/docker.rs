@@ -5,7 +5,10 @@ use tests::live_cluster::{LiveCluster, Program, TestJob};
 
 #[test]
 fn missing_image_fails_the_job_with_the_reason() -> anyhow::Result<()> {
-    let live = LiveCluster::docker()?;
+    check_missing_images(&LiveCluster::docker()?)
+}
+
+pub(super) fn check_missing_images(live: &LiveCluster) -> anyhow::Result<()> {
     let program = Program::Script("true");
     for args in [
         &["--image", "godocker/absent:1", "--pull", "never"] as &[&str],

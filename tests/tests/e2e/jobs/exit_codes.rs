@@ -69,7 +69,7 @@ fn cases() -> Vec<Case> {
     ]
 }
 
-fn check_all(live: &LiveCluster) -> anyhow::Result<()> {
+pub(super) fn check_all(live: &LiveCluster) -> anyhow::Result<()> {
     let cases = cases();
     let mut ids = Vec::new();
     for case in &cases {
@@ -95,7 +95,7 @@ fn check_all(live: &LiveCluster) -> anyhow::Result<()> {
 }
 
 /// Waits until a job has installed its signal handler.
-fn wait_ready(live: &LiveCluster, id: u64) -> anyhow::Result<()> {
+pub(super) fn wait_ready(live: &LiveCluster, id: u64) -> anyhow::Result<()> {
     live.wait_running(id)?;
     eventually("the job is ready", || {
         Ok((live.logs(id, &[])? == b"ready\n").then_some(()))

@@ -11,7 +11,7 @@ const OUTPUTS: [(&str, &[u8], &[u8]); 2] = [
     (r"printf '\000\001\377\r\n'", b"\x00\x01\xff\r\n", b""),
 ];
 
-fn check_outputs(live: &LiveCluster) -> anyhow::Result<()> {
+pub(super) fn check_outputs(live: &LiveCluster) -> anyhow::Result<()> {
     for (script, stdout, stderr) in OUTPUTS {
         let id = live.submit(&TestJob {
             args: &[],

@@ -26,7 +26,10 @@ fn node_port(job: &Value, port: u64) -> Option<u16> {
 
 #[test]
 fn published_port_is_reachable_while_the_job_runs() -> anyhow::Result<()> {
-    let live = LiveCluster::docker()?;
+    check_published_port(&LiveCluster::docker()?)
+}
+
+pub(super) fn check_published_port(live: &LiveCluster) -> anyhow::Result<()> {
     let program = Program::Script("while :; do echo from inside | nc -l -p 8080; done");
     let args = &["--publish", "8080", "-p", "9090"];
     let rejected = live.submit(&TestJob { args, program });
@@ -38,7 +41,7 @@ fn published_port_is_reachable_while_the_job_runs() -> anyhow::Result<()> {
     );
     ensure!(message.contains("publishing ports"), "{message}");
 
-    set_policy(&live, &["--publish-everyone"])?;
+    set_policy(live, &["--publish-everyone"])?;
     let id = live.submit(&TestJob { args, program })?;
     let port = eventually("the job reports its port", || {
         Ok(node_port(&live.show(id)?, 8080))

@@ -13,7 +13,7 @@ use tests::registry::Registry;
 use super::secrets::{canary, set_secret};
 
 /// `ada:open sesame`.
-const CREDENTIALS: &str = "YWRhOm9wZW4gc2VzYW1l";
+pub(super) const CREDENTIALS: &str = "YWRhOm9wZW4gc2VzYW1l";
 
 /// The state of a job that got the image: the image contains no program.
 const NO_PROGRAM: &str = "start_failed";

@@ -51,7 +51,7 @@ fn run_with_input(mut command: Command, input: &str) -> anyhow::Result<Output> {
     Ok(child.wait_with_output()?)
 }
 
-fn check_secret_mount(live: &LiveCluster) -> anyhow::Result<()> {
+pub(super) fn check_secret_mount(live: &LiveCluster) -> anyhow::Result<()> {
     let value = canary("db-");
     set_secret(live, &["db"], &value)?;
     set_secret(live, &["token"], "another")?;

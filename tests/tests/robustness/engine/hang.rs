@@ -84,7 +84,9 @@ fn engine_hangs(engine: &Dockerd, live: &LiveCluster) -> anyhow::Result<()> {
     let new = submit(live, &[], START_SCRIPT)?;
     wait_fault_duration()?;
     wait_not_ready(live)?;
-    for job in [running, exiting, new] {
+    // The shim has recorded the exit.
+    wait_single_attempt(live, exiting, "failed", 4)?;
+    for job in [running, new] {
         let job = live.show(job)?;
         ensure!(
             !job["finished_at"].is_string(),
@@ -92,7 +94,6 @@ fn engine_hangs(engine: &Dockerd, live: &LiveCluster) -> anyhow::Result<()> {
         );
     }
     engine.signal(Signal::SIGCONT)?;
-    wait_single_attempt(live, exiting, "failed", 4)?;
     for job in [running, new] {
         live.wait_running(job)?;
         create_file(live, WORKER, job, "go")?;
@@ -138,26 +139,15 @@ fn containerd_hangs(engine: &Dockerd, live: &mut LiveCluster) -> anyhow::Result<
         ensure!(containers.lines().any(is_created), "{containers}");
         Ok(Some(()))
     })?;
-    let log = live.cluster.log_of(WORKER).len();
     live.cluster
         .goctl(&["cancel", &killed.to_string(), "--grace", "0s"])?;
-    eventually("a kill timed out", || {
-        let log_text = live.cluster.log_of(WORKER);
-        Ok(log_text[log..].contains("KILL failed").then_some(()))
-    })?;
+    wait_single_attempt(live, killed, "cancelled", 137)?;
     wait_fault_duration()?;
     wait_not_ready(live)?;
-    for job in [killed, new] {
-        let job = live.show(job)?;
-        ensure!(
-            !job["finished_at"].is_string(),
-            "reported as finished: {job:#}"
-        );
-    }
+    ensure!(!live.show(new)?["finished_at"].is_string());
     live.cluster.kill(WORKER)?;
     live.cluster.restart(WORKER)?;
     engine.signal_containerd(Signal::SIGCONT)?;
-    wait_single_attempt(live, killed, "cancelled", 137)?;
     live.wait_running(new)?;
     create_file(live, WORKER, new, "go")?;
     wait_single_attempt(live, new, "succeeded", 0)?;

@@ -285,6 +285,7 @@ async fn keep_session(
         {
             match received? {
                 None => return Ok(()),
+                Some(ToWorker::ConnectData) => {}
                 Some(ToWorker::HeartbeatAck(ack)) => {
                     let term_now = ack.leader.map(|lead| lead.term);
                     if let Some(new) = term_now.filter(|new| *new > term) {

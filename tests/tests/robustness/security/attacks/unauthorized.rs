@@ -151,6 +151,7 @@ fn reads(job: u64) -> Vec<Probe> {
         format!("/jobs/{job}"),
         format!("/jobs/{job}/wait?timeout=1"),
         format!("/jobs/{job}/logs"),
+        format!("/jobs/{job}/session"),
         format!("/jobs/{job}/files"),
         format!("/jobs/{job}/files/archive"),
         format!("/jobs/{job}/usage"),

@@ -1,0 +1,94 @@
+//! Throughput of short tasks that really run: an array of `true` on one worker with three heads, in
+//! warm containers and with the `process` runtime. HyperQueue runs the same program for comparison,
+//! without replication and isolation.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use api_types::job_request::JobRequest;
+use serde_json::Value;
+use tests::cluster::{Cluster, Layout};
+
+use crate::Bench;
+use crate::arrays::{cpu_times, print_cpu_per_task};
+use crate::engine::{IMAGE, socket};
+use crate::job_throughput::wait_idle;
+use crate::report::{Better, rate};
+use crate::rest::HeadClient;
+
+/// Tasks of each array, unless `SHORT_TASKS` is set.
+const TASKS: usize = 10_000;
+/// Tasks that fit on the worker at once.
+const SLOTS: &str = "32";
+const TASK_MIB: u64 = 64;
+
+pub(crate) fn measure(bench: &mut Bench) -> anyhow::Result<()> {
+    let tasks = std::env::var("SHORT_TASKS").map_or(Ok(TASKS), |text| text.parse())?;
+    let process = run_array(bench, "process", None, tasks)?;
+    let hyperqueue = run_hyperqueue(tasks)?;
+    let docker = run_array(bench, "docker", Some(IMAGE), tasks)?;
+    for (metric, elapsed) in [
+        ("process_tasks_per_s", process),
+        ("hyperqueue_tasks_per_s", hyperqueue),
+        ("array_tasks_docker_per_s", docker),
+    ] {
+        let report = &mut bench.report;
+        report.add(metric, rate(tasks, elapsed), "1/s", Better::Higher);
+    }
+    Ok(())
+}
+
+/// Returns the time from the submission to the end of the last task.
+fn run_array(
+    bench: &Bench,
+    runtime: &'static str,
+    image: Option<&str>,
+    tasks: usize,
+) -> anyhow::Result<Duration> {
+    let socket = socket()?;
+    let extra_args = ["--cpus", SLOTS, "--log", "warn", "--docker-socket", &socket];
+    let cluster = Cluster::start(&Layout {
+        heads: 3,
+        workers: 1,
+        runtime,
+        extra_args: extra_args.map(str::to_owned).to_vec(),
+    })?;
+    let client = HeadClient::of_leader(&cluster)?;
+    let job = JobRequest {
+        image: image.map(Into::into),
+        argv: vec!["/bin/true".into()],
+        array: Some(format!("1-{tasks}")),
+        cpu: Some(1.0),
+        memory_bytes: Some(TASK_MIB << 20),
+        ..JobRequest::default()
+    };
+    bench.runtime.block_on(async {
+        let (before, began) = (cpu_times(&cluster)?, Instant::now());
+        let id = client.submit(&job).await?;
+        wait_idle(&client).await?;
+        let elapsed = began.elapsed();
+        print_cpu_per_task(&cluster, before, tasks)?;
+        let job: Value = client.get(&format!("/jobs/{id}")).await?;
+        ensure!(job["state"] == "succeeded", "{job}");
+        Ok(elapsed)
+    })
+}
+
+fn run_hyperqueue(tasks: usize) -> anyhow::Result<Duration> {
+    let python = std::env::var("HYPERQUEUE_PYTHON");
+    let python = python.context("HYPERQUEUE_PYTHON is not set: use make bench")?;
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let dir = tempfile::tempdir()?;
+    let output = Command::new(python)
+        .arg(package.join("benches/end_to_end/run_hyperqueue.py"))
+        .args([&tasks.to_string(), SLOTS])
+        .current_dir(&dir)
+        .stdin(Stdio::null())
+        .output()?;
+    ensure!(output.status.success(), "HyperQueue: {output:?}");
+    let seconds = String::from_utf8(output.stdout)?;
+    let seconds = seconds.lines().last().unwrap_or_default().parse()?;
+    Ok(Duration::from_secs_f64(seconds))
+}
