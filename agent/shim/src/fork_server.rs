@@ -26,7 +26,8 @@ const LINGER_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) fn run(cgroup_holders: &Path) -> io::Result<u8> {
     kernel::close_other_files();
     kernel::reset_ignored_signals();
-    rustix::process::setsid()?;
+    // Fails if it leads a session already, as a service of systemd does.
+    let _ = rustix::process::setsid();
     rustix::process::umask(Mode::from_raw_mode(0o022));
     rustix::process::chdir("/")?;
     // `goagent` may be protected from the OOM killer; its jobs must not be.
