@@ -119,7 +119,7 @@ impl CgroupPaths {
     /// [`UsageError`]; `Gone` also if the cgroup is deleted while it is read.
     pub fn read(&self) -> Result<UsageSample, UsageError> {
         let (total, total_peak) = self.read_memory()?;
-        let page_cache = self.read_page_cache()?.min(total);
+        let page_cache = self.read_page_cache(total)?.min(total);
         let (processes, processes_peak) = self.read_processes()?;
         let (io_read, io_written) = self.read_io()?;
         let memory = Bytes(total - page_cache);
@@ -174,18 +174,26 @@ impl CgroupPaths {
 
     /// Reclaimable memory: page cache and slab. The kernel counts shared memory as page cache, but
     /// it is not reclaimable.
-    fn read_page_cache(&self) -> Result<u64, UsageError> {
-        let (cached_key, shared_key) = if self.unified {
-            ("file", "shmem")
+    fn read_page_cache(&self, total: u64) -> Result<u64, UsageError> {
+        let [anonymous_key, cached_key, shared_key] = if self.unified {
+            ["anon", "file", "shmem"]
         } else {
-            ("total_cache", "total_shmem")
+            ["total_rss", "total_cache", "total_shmem"]
         };
         let Some(stat) = files::text(&self.memory.join("memory.stat"))? else {
             return Ok(0);
         };
         let bytes = |key| files::key(&stat, key).unwrap_or(0);
-        let slab = bytes("slab_reclaimable");
-        Ok(bytes(cached_key).saturating_sub(bytes(shared_key)) + slab)
+        let cache = bytes(cached_key).saturating_sub(bytes(shared_key)) + bytes("slab_reclaimable");
+        // The statistics can be two seconds older than the total. What they miss must not count as
+        // memory in use, because a peak is never corrected.
+        let listed = files::key(&stat, anonymous_key).map_or(total, |anonymous| {
+            anonymous + bytes(cached_key) + bytes("kernel")
+        });
+        Ok(match listed < total / 2 {
+            true => cache + (total - listed),
+            false => cache,
+        })
     }
 
     fn read_processes(&self) -> Result<(u64, u64), UsageError> {

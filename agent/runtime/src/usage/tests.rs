@@ -109,6 +109,20 @@ fn v2_usage_is_read_from_one_directory() {
 }
 
 #[test]
+fn outdated_statistics_do_not_turn_page_cache_into_a_peak() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = [
+        ("cpu.stat", "usage_usec 1\n"),
+        ("memory.current", "50000000\n"),
+        ("memory.stat", "anon 4096\nfile 0\n"),
+        ("pids.current", "0\n"),
+    ];
+    write_files(dir.path(), &files);
+    let sample = CgroupPaths::unified(dir.path()).read().unwrap();
+    assert_eq!(sample.usage.memory_peak, Bytes(4_096));
+}
+
+#[test]
 fn missing_peaks_default_to_current_values() {
     let dir = tempfile::tempdir().unwrap();
     write_files(
