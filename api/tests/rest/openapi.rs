@@ -191,7 +191,9 @@ fn walk(value: &Value, visit: &mut dyn FnMut(&serde_json::Map<String, Value>)) {
 #[tokio::test]
 async fn references_and_ids_and_parameters_are_consistent() {
     let document = document();
-    let mut used = BTreeSet::new();
+    // Messages of a WebSocket are the body of no operation.
+    let messages = ["SessionRequest", "ClientMessage"];
+    let mut used = BTreeSet::from(messages.map(|name| format!("#/components/schemas/{name}")));
     walk(&document, &mut |object| {
         if let Some(Value::String(reference)) = object.get("$ref") {
             let target = document.pointer(reference.strip_prefix('#').unwrap());

@@ -40,6 +40,7 @@ pub struct TopQuery {
     pub node: Option<String>,
     /// Order of the lists. Default: `cpu`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[param(inline)]
     pub sort: Option<TopSort>,
     /// Maximum length of each list: 1 to 1000. Default: 100.
     #[serde(default, skip_serializing_if = "Option::is_none")]
