@@ -3,15 +3,15 @@
 Usage: python run_hyperqueue.py TASKS SLOTS. The output files are written to the working directory.
 """
 
+import os
 import sys
 import time
-from pathlib import Path
 
 from hyperqueue import Job, LocalCluster
 from hyperqueue.cluster import WorkerConfig
 
 tasks, slots = map(int, sys.argv[1:])
-with LocalCluster(Path("server").absolute(), WorkerConfig(cores=slots)) as cluster:
+with LocalCluster(os.getcwd(), WorkerConfig(cores=slots)) as cluster:
     client = cluster.client()
     job = Job()
     for _ in range(tasks):

@@ -112,8 +112,11 @@ fn socket_disappears(engine: &Dockerd, live: &LiveCluster) -> anyhow::Result<()>
     engine.hide_socket(true)?;
     create_file(live, WORKER, exiting, "go")?;
     let new = submit(live, &[], "echo new")?;
-    wait_fault_duration()?;
-    ensure!(!live.show(new)?["finished_at"].is_string());
+    // Not for a fixed time: after a few seconds, the node would give the attempt up.
+    eventually("the agent misses the socket", || {
+        let failure = format!("create failed attempt={new}_0#1");
+        Ok(live.cluster.log_of(WORKER).contains(&failure).then_some(()))
+    })?;
     engine.hide_socket(false)?;
     wait_single_attempt(live, exiting, "failed", 4)?;
     wait_single_attempt(live, new, "succeeded", 0)?;

@@ -21,7 +21,8 @@ const ATTACKS: [(&str, &[&str]); 8] = [
     ("address-space", &["failed"]),
     ("cpu-time", &["failed"]),
     ("oom", &["out_of_memory"]),
-    ("orphans", &["timed_out"]),
+    // On a busy host, orphans that are not reaped yet can use up the job's memory.
+    ("orphans", &["timed_out", "out_of_memory"]),
     ("fork-bomb", &["timed_out", "out_of_memory"]),
 ];
 
