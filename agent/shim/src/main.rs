@@ -53,6 +53,8 @@ fn main() -> ExitCode {
 fn run_in_container(program: &Path) -> io::Result<u8> {
     // The job has the same user id. This denies it `ptrace` and the files in `/proc/1`.
     set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
+    // The engine passes on those that it ignores itself.
+    kernel::reset_ignored_signals();
     let socket = program.with_file_name(shim::LAUNCH_SOCKET);
     let mut interval = CONNECT_INTERVAL_MIN;
     loop {
