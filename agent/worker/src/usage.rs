@@ -1,7 +1,7 @@
 //! The recorded usage of this node's attempts (ADR 32).
 //!
 //! An attempt gets an entry with its first sample, after [`FIRST_SAMPLE`]. Its series is written to
-//! its directory once it has run for [`STORE_AFTER`], or somebody has read its samples.
+//! its directory once it has run for [`STORE_AFTER`], or a user has read its samples.
 
 mod file;
 

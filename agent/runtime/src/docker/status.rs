@@ -96,7 +96,7 @@ impl DockerRuntime {
     }
 
     /// How and when a shim has exited that has not recorded it. `None` if the engine does not know:
-    /// it has crashed, or somebody has removed the container or started it again.
+    /// it has crashed, or another program has removed or restarted the container.
     async fn exit_of_shim(
         &self,
         attempt_dir: &AttemptDir,

@@ -58,7 +58,7 @@ async fn next_task_finds_nothing_that_a_task_has_left() {
         let is_denied = container == "denied";
         possible += usize::from(!is_denied);
         let is_warm = [&first, &next].map(|it| it.started.reuse == Some(ContainerUse::Warm));
-        let is_kept = first.started.container == next.started.container;
+        let is_same = first.started.container == next.started.container;
         for (has_failed, what) in [
             (is_warm != [true; 2], "not in a warm container"),
             (
@@ -67,7 +67,7 @@ async fn next_task_finds_nothing_that_a_task_has_left() {
             ),
             (next.exit.code != Some(1), "found by the next task"),
             (next.exit.oom_killed, "the next task has an OOM kill"),
-            (container != "any" && !is_kept, "the container was replaced"),
+            (container != "any" && !is_same, "the container was replaced"),
         ] {
             if has_failed {
                 let (reuse, errors) = (&first.started.reuse, [&first.stderr, &next.stderr]);

@@ -187,7 +187,7 @@ impl WarmContainer {
         &self.name.name
     }
 
-    /// False if the engine or somebody else has stopped it.
+    /// False if the engine or another program has stopped it.
     pub(super) fn is_running(&self) -> bool {
         let mut exited = [PollFd::new(&self.pidfd, PollFlags::IN)];
         poll(&mut exited, Some(&Timespec::default())) == Ok(0)
