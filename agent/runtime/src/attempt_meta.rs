@@ -2,10 +2,10 @@
 //!
 //! The state database forgets an attempt once its exit is committed, but the directory stays for
 //! weeks. So the metadata is written before the job starts, on the node's own disk, where no user
-//! can write.
+//! can write. The file is a sequence of JSON objects, of which the last complete one counts.
 
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use model::account::{UnixIds, UserName};
@@ -91,13 +91,27 @@ impl AttemptMeta {
         replace_file(path, &serde_json::to_vec(self)?, 0o600)
     }
 
+    /// Appends this version to the existing file. That needs no new file and no sync, but a power
+    /// failure may undo it.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub fn append(&self, path: &Path) -> io::Result<()> {
+        let mut file = fs::File::options().append(true).open(path)?;
+        file.write_all(&serde_json::to_vec(self)?)
+    }
+
     /// Reads the file; `None` if it does not exist.
     ///
     /// # Errors
     /// If it cannot be read.
     pub fn read(path: &Path) -> io::Result<Option<AttemptMeta>> {
         match fs::read(path) {
-            Ok(bytes) => Ok(Some(serde_json::from_slice(&bytes)?)),
+            Ok(bytes) => {
+                let mut versions = serde_json::Deserializer::from_slice(&bytes).into_iter();
+                let first = versions.next().ok_or(ErrorKind::UnexpectedEof)??;
+                Ok(Some(versions.map_while(Result::ok).last().unwrap_or(first)))
+            }
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         }
@@ -136,6 +150,12 @@ mod tests {
         assert!(meta.is_owned_by(&"alice".into()) && !meta.is_owned_by(&"bob".into()));
         let names: Vec<_> = fs::read_dir(dir.path()).unwrap().collect();
         assert_eq!(names.len(), 1);
+        let bytes = Some(500);
+        let measured = AttemptMeta { bytes, ..meta };
+        measured.append(&path).unwrap();
+        let mut file = fs::File::options().append(true).open(&path).unwrap();
+        file.write_all(br#"{"owner":"#).unwrap();
+        assert_eq!(AttemptMeta::read(&path).unwrap(), Some(measured));
     }
 
     #[test]

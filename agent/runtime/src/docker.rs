@@ -31,6 +31,7 @@ mod pull;
 mod pull_cached;
 mod pull_endpoint;
 mod pull_error;
+mod read_only_mount;
 mod responses;
 mod start_limit;
 pub(crate) mod stats;
@@ -73,6 +74,8 @@ pub struct DockerRuntime {
     warm: Arc<warm::WarmContainers>,
     start_limit: start_limit::StartLimit,
     probe_deadline: probe_deadline::ProbeDeadline,
+    /// Held during a probe, because all have the same container name.
+    probe_lock: tokio::sync::Mutex<()>,
     accounts: accounts::AccountsCache,
     checked_mount_points: checked_mount_points::CheckedMountPoints,
     /// Name of the bridge of the `godocker` network; empty until the network is first needed.
@@ -115,6 +118,7 @@ impl DockerRuntime {
             shims,
             start_limit: start_limit::StartLimit::new(config.timeouts.start),
             probe_deadline: probe_deadline::ProbeDeadline::new(config.timeouts),
+            probe_lock: tokio::sync::Mutex::default(),
             accounts: accounts::AccountsCache::default(),
             checked_mount_points: checked_mount_points::CheckedMountPoints::default(),
             bridge: Mutex::default(),
@@ -281,6 +285,10 @@ impl Runtime for DockerRuntime {
 
     fn remove_stale(&self) -> BoxFuture<'_, Result<Vec<String>, RuntimeError>> {
         Box::pin(self.remove_stale_containers())
+    }
+
+    fn prepare_containers(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.start_spare_containers())
     }
 
     fn gc_images(&self) -> BoxFuture<'_, Result<usize, RuntimeError>> {

@@ -171,6 +171,11 @@ pub trait Runtime: Send + Sync {
         Box::pin(async { Ok(Vec::new()) })
     }
 
+    /// Starts containers that later attempts will need, until dropped.
+    fn prepare_containers(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::pending())
+    }
+
     /// Removes unused images while the engine's disk is nearly full. Returns how many.
     fn gc_images(&self) -> BoxFuture<'_, Result<usize, RuntimeError>> {
         Box::pin(async { Ok(0) })

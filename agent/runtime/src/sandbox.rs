@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::blocking;
-use crate::shim::{LaunchSpec, STATUS, ShimState, ShimStatus, Shims, io_error};
+use crate::shim::{LaunchSpec, STATUS, ShimState, ShimStatus, Shims, io_error, older_attempts};
 use crate::usage::{CgroupPaths, UsageSamples};
 use cgroup::Cgroup;
 use fork_server::ForkServer;
@@ -112,16 +112,8 @@ impl Sandboxes {
     /// # Errors
     /// [`RuntimeError::InvalidRequest`] if there is one with a newer token.
     pub(crate) async fn remove_older(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
-        let attempt = attempt_dir.attempt;
-        for other in self.attempts()?.iter().filter(|it| it.attempt == attempt) {
-            let token = other.fencing_token;
-            if token > attempt_dir.fencing_token {
-                let reason = format!("{attempt} exists with newer fencing token {token}");
-                return Err(RuntimeError::InvalidRequest { reason });
-            }
-            if token < attempt_dir.fencing_token {
-                self.remove(&without_dir(*other)).await?;
-            }
+        for older in older_attempts(&self.attempts()?, attempt_dir)? {
+            self.remove(&older).await?;
         }
         Ok(())
     }
@@ -238,13 +230,19 @@ impl Sandboxes {
         self.info(attempt_dir)?.cgroup.paths().ok()
     }
 
-    /// The usage of the attempt, or the last known one if its cgroup does not exist.
+    /// The usage of the attempt, or the last known one if its cgroup does not exist. After its
+    /// exit, it includes the CPU time of the shim, which is outside of the cgroup.
     pub(crate) fn usage(&self, attempt_dir: &AttemptDir) -> Result<Usage, RuntimeError> {
         let cgroup = self.cgroup(attempt_dir).ok_or(RuntimeError::NotFound)?;
-        Ok(match cgroup.read() {
+        let mut usage = match cgroup.read() {
             Ok(sample) => self.samples.add(attempt_dir.attempt, sample),
             Err(_) => self.samples.last(attempt_dir.attempt),
-        })
+        };
+        let status = self.shims.shim(attempt_dir).status()?;
+        if let Some(ShimState::Exited(exit)) = status.map(|status| status.state) {
+            usage.cpu_micros = usage.cpu_micros.saturating_add(exit.shim_cpu_micros);
+        }
+        Ok(usage)
     }
 
     /// Kills the attempt, and removes its cgroup and files. Succeeds if it does not exist.

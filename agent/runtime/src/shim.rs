@@ -9,6 +9,7 @@ pub mod session;
 mod state;
 mod stop_time;
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
@@ -220,6 +221,29 @@ impl Shim {
         }
         Ok(())
     }
+}
+
+/// The predecessors of an attempt among `all`: those with older fencing tokens.
+///
+/// # Errors
+/// [`RuntimeError::InvalidRequest`] if there is one with a newer token.
+pub(crate) fn older_attempts(
+    all: &BTreeSet<AttemptRef>,
+    attempt_dir: &AttemptDir,
+) -> Result<Vec<AttemptDir>, RuntimeError> {
+    let attempt = attempt_dir.attempt;
+    let same = all.iter().filter(|it| it.attempt == attempt);
+    let tokens = same.map(|it| it.fencing_token);
+    if let Some(token) = tokens.clone().find(|it| *it > attempt_dir.fencing_token) {
+        let reason = format!("{attempt} exists with newer fencing token {token}");
+        return Err(RuntimeError::InvalidRequest { reason });
+    }
+    let with_token = |fencing_token| AttemptDir {
+        fencing_token,
+        ..attempt_dir.clone()
+    };
+    let older = tokens.filter(|it| *it < attempt_dir.fencing_token);
+    Ok(older.map(with_token).collect())
 }
 
 /// Parses `JOB-TASK-ATTEMPT-TOKEN.status`.

@@ -88,13 +88,14 @@ pub(crate) fn run(
             });
         }
     };
-    let started_at = boot_millis();
+    let (started_at, setup_micros) = (boot_millis(), cpu_micros());
     let result = status::append(&status, &Record::Started { at: unix_millis() });
     drop(agent);
     if result.and_then(|()| attempt.supervise()).is_err() {
         attempt.stopped.get_or_insert(StopReason::ShimFailed);
     }
-    let exit = attempt.finish();
+    // Closed after the record is written, because `goagent` reads it when its connection ends.
+    let (exit, _sessions) = attempt.finish(setup_micros);
     let code = exit.program.code;
     if let Some((networks, uid)) = networks.zip(network_owner) {
         // Fails if there are enough.
@@ -267,8 +268,9 @@ impl Attempt {
         true
     }
 
-    /// Kills the remaining processes, and completes the output.
-    fn finish(mut self) -> Exit {
+    /// Kills the remaining processes, and completes the output. `setup_micros` is the CPU time of
+    /// the shim at the start of the program.
+    fn finish(mut self, setup_micros: u64) -> (Exit, Sessions) {
         let at = unix_millis();
         kill_job();
         while self.reap(WaitOptions::empty()) {}
@@ -278,13 +280,15 @@ impl Attempt {
             code: FAILED,
             signal: None,
         };
-        Exit {
+        let exit = Exit {
             at,
             program: self.exit.unwrap_or(failed),
             oom_killed: self.oom_counter.is_some_and(has_oom_kills),
             stopped: self.stopped,
             output_lost,
-        }
+            shim_cpu_micros: cpu_micros().saturating_sub(setup_micros),
+        };
+        (exit, self.sessions)
     }
 }
 
@@ -307,6 +311,11 @@ fn has_oom_kills(mut counter: File) -> bool {
 
 fn boot_millis() -> u64 {
     millis(Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default())
+}
+
+fn cpu_micros() -> u64 {
+    let time = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
 fn unix_millis() -> u64 {

@@ -60,6 +60,8 @@ pub struct Exit {
     pub stopped: Option<StopReason>,
     /// Why output is missing; `None` if it is complete up to the output limit.
     pub output_lost: Option<String>,
+    /// The CPU time of the shim itself since the start of the program, in microseconds.
+    pub shim_cpu_micros: u64,
 }
 
 /// Why the shim stops a job on its own.

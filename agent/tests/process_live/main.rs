@@ -5,6 +5,7 @@
 
 mod fixture;
 mod inheritance;
+mod nested_volumes;
 mod orphans;
 mod recovery;
 mod temporary_files;
@@ -184,6 +185,17 @@ async fn term_can_be_handled_or_ignored_but_kill_cannot() {
         .signal(&attempt_dir, Signal::Kill)
         .await
         .unwrap();
+    fixture.remove_and_verify(&attempt_dir).await;
+}
+
+#[tokio::test]
+async fn cpu_time_of_the_shim_is_charged() {
+    let fixture = Fixture::new();
+    let attempt_dir = fixture.start(&script(45, "head -c 9m /dev/zero")).await;
+    fixture.wait_exit(&attempt_dir).await;
+    let charged = fixture.runtime.usage(&attempt_dir).await.unwrap();
+    let cgroup = fixture.runtime.cgroup(&attempt_dir).unwrap();
+    assert!(charged.cpu_micros > cgroup.read().unwrap().usage.cpu_micros);
     fixture.remove_and_verify(&attempt_dir).await;
 }
 

@@ -160,7 +160,8 @@ async fn call(request: reqwest::RequestBuilder) -> anyhow::Result<Value> {
     Ok(serde_json::from_str(&text).unwrap_or_default())
 }
 
-/// Returns the container options that the agent uses for a job of this size.
+/// Returns the options that `docker run` sends for the limits and isolation of a job of this size.
+/// The agent also sets `NetworkDisabled`, which `docker run` cannot, and which makes starts faster.
 fn body(work: &str) -> Value {
     json!({
         "Image": IMAGE,

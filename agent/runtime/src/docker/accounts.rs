@@ -2,8 +2,6 @@
 //! their user and images do not contain the site's accounts.
 
 use std::collections::HashMap;
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -11,9 +9,8 @@ use agent_core::runtime_error::RuntimeError;
 use model::account::UnixIds;
 use tokio::sync::OnceCell;
 
-use super::container::ReadOnlyMount;
+use super::read_only_mount::ReadOnlyMount;
 use crate::container::JOB_DIR;
-use crate::shim::io_error;
 
 /// Number of images and bytes of their files above which the cache is emptied.
 const IMAGES_MAX: usize = 1_000;
@@ -74,13 +71,7 @@ impl ImageAccounts {
 
     /// Writes both files to this directory, and returns their mounts. Blocking.
     pub(super) fn write(&self, dir: &Path) -> Result<[ReadOnlyMount; 2], RuntimeError> {
-        let write = |name, target, text: &str| {
-            let source = dir.join(name);
-            fs::write(&source, text)
-                .and_then(|()| fs::set_permissions(&source, Permissions::from_mode(0o644)))
-                .map_err(|error| io_error(&source, error))?;
-            Ok::<_, RuntimeError>(ReadOnlyMount { source, target })
-        };
+        let write = |name, target, text| ReadOnlyMount::of_text(dir.join(name), target, text);
         Ok([
             write("passwd", "/etc/passwd", &self.passwd)?,
             write("group", "/etc/group", &self.group)?,

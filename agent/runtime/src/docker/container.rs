@@ -4,7 +4,7 @@
 //! Nothing in a job's spec can relax the sandbox; the security settings are constants.
 
 use std::collections::HashMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use agent_core::attempt_dir::{self, AttemptDir};
 use bollard::models::{
@@ -18,11 +18,12 @@ use model::{AttemptId, ClusterId, FencingToken, MilliCpus};
 
 use super::config::DockerConfig;
 use super::ports;
+use super::read_only_mount::ReadOnlyMount;
 use super::responses::Image;
 use crate::container::{JOB_DIR, LABEL_DIRECTORY, ROOT_CAPABILITIES};
 use crate::container::{cluster_prefix, command, runs_as};
 use crate::environment;
-use crate::shim::container::{MOUNT_POINT, entrypoint};
+use crate::shim::container::entrypoint;
 
 /// Label with the cluster's id.
 pub(super) const LABEL_CLUSTER: &str = "godocker.cluster";
@@ -90,23 +91,8 @@ pub(super) struct HostLimits<'a> {
 pub(super) struct HostContext<'a> {
     pub(super) limits: HostLimits<'a>,
     pub(super) image: &'a Image,
-    /// The shim's directory and the account files.
+    /// The shim's directory and the files in `/etc`.
     pub(super) mounts: &'a [ReadOnlyMount],
-}
-
-/// A read-only bind mount of a file or directory that the agent provides.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct ReadOnlyMount {
-    pub(super) source: PathBuf,
-    pub(super) target: &'static str,
-}
-
-impl ReadOnlyMount {
-    /// The mount of a directory with the executable of the shim.
-    pub(super) fn of_shim(source: PathBuf) -> ReadOnlyMount {
-        let target = MOUNT_POINT;
-        ReadOnlyMount { source, target }
-    }
 }
 
 /// The body of the request that creates the container.
@@ -120,7 +106,7 @@ pub(super) fn create_body(
     let HostContext { image, .. } = context;
     let vars = environment::variables(assignment, JOB_DIR, &image.env);
     let env = vars.iter().map(|(name, value)| format!("{name}={value}"));
-    let shares_hostname = shares_hostname(&network(config, assignment));
+    let network = network(config, assignment);
     ContainerCreateBody {
         // By id, because the name may meanwhile refer to another image.
         image: Some(image.id.clone()),
@@ -128,7 +114,9 @@ pub(super) fn create_body(
         // Only for `docker ps`: the shim receives the program in its launch message.
         cmd: Some(command(&assignment.spec, &image.entrypoint, &image.cmd)),
         user: Some(format!("{uid}:{gid}")),
-        hostname: (!shares_hostname).then(|| attempt_dir.name()),
+        hostname: (!shares_hostname(&network)).then(|| attempt_dir.name()),
+        // Otherwise the engine manages the empty network, which can take half of a start.
+        network_disabled: (network == NO_NETWORK).then_some(true),
         working_dir: Some(JOB_DIR.into()),
         env: Some(env.collect()),
         labels: Some(labels(config, assignment)),
@@ -200,9 +188,6 @@ fn host_config(
         cgroup_parent: machine.cgroup_parent.map(str::to_owned),
         cgroupns_mode: Some(HostConfigCgroupnsModeEnum::PRIVATE),
         mounts: Some(mounts(config, binds, assignment, attempt_dir)),
-        // Programs look up the address of their own host name.
-        extra_hosts: (network == NO_NETWORK)
-            .then(|| vec![format!("{}:127.0.0.1", attempt_dir.name())]),
         network_mode: Some(network),
         port_bindings: ports::bindings(&config.ports, &spec.ports),
         ipc_mode: Some("private".into()),
@@ -249,6 +234,14 @@ pub(super) fn network(config: &DockerConfig, assignment: &Assignment) -> String 
         Network::Bridge => config.network.clone(),
         Network::Host => HOST_NETWORK.into(),
     }
+}
+
+/// The content of `/etc/hosts`; `None` if the engine provides the file. Programs look up the
+/// address of their own host name.
+pub(super) fn hosts(config: &DockerConfig, assignment: &Assignment) -> Option<String> {
+    let name = attempt_dir::name(assignment.attempt);
+    (network(config, assignment) == NO_NETWORK)
+        .then(|| format!("127.0.0.1 localhost\n::1 localhost ip6-localhost\n127.0.0.1 {name}\n"))
 }
 
 /// True if a container with this network mode uses the host name of the host or another container.

@@ -12,11 +12,11 @@ use bollard::models::ContainerCreateBody;
 use model::assignment::Assignment;
 use model::attempt::{ContainerUse, StartInfo};
 
-use super::container::{self, ReadOnlyMount};
 use super::engine::ApiError;
+use super::read_only_mount::ReadOnlyMount;
 use super::responses::Image;
 use super::start_limit::Call;
-use super::{DockerRuntime, exit_reason};
+use super::{DockerRuntime, container, exit_reason};
 use crate::blocking::blocking;
 use crate::container::{JOB_DIR, command, require_program, runs_as};
 use crate::script;
@@ -95,8 +95,9 @@ impl DockerRuntime {
         Ok(())
     }
 
-    /// Creates `dir` with the executable of the shim, and with `/etc/passwd` and `/etc/group` if
-    /// the image lacks the job's user. Returns their mounts.
+    /// Creates `dir` with the executable of the shim, with `/etc/passwd` and `/etc/group` if the
+    /// image lacks the job's user, and with `/etc/hosts` if it has no network. Returns their
+    /// mounts.
     pub(super) async fn create_mounts(
         &self,
         dir: PathBuf,
@@ -106,12 +107,19 @@ impl DockerRuntime {
         let ids = runs_as(assignment, self.config.default_ids);
         let user = (assignment.owner.0.as_str(), &ids);
         let accounts = self.accounts(image, assignment.attempt, user).await?;
-        let shims = self.shims.clone();
+        let (shims, hosts) = (
+            self.shims.clone(),
+            container::hosts(&self.config, assignment),
+        );
         blocking("create", move || {
             shims.create_mount_source(&dir)?;
             let accounts = accounts.map(|files| files.write(&dir)).transpose()?;
-            let shim = std::iter::once(ReadOnlyMount::of_shim(dir));
-            Ok(shim.chain(accounts.into_iter().flatten()).collect())
+            let hosts =
+                hosts.map(|it| ReadOnlyMount::of_text(dir.join("hosts"), "/etc/hosts", &it));
+            let files = accounts.into_iter().flatten().chain(hosts.transpose()?);
+            Ok(std::iter::once(ReadOnlyMount::of_shim(dir))
+                .chain(files)
+                .collect())
         })
         .await
     }

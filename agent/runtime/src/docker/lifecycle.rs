@@ -17,14 +17,16 @@ use super::inspect::ContainerPhase;
 use super::start_limit::Call;
 use super::status;
 use super::{DockerRuntime, exit_reason};
-use crate::shim::Shim;
-use crate::shim::container::{MOUNT_POINT, executes_shim};
+use crate::shim::container::{LaunchListener, MOUNT_POINT, is_shim_covered};
+use crate::shim::{Connection, Shim};
 use crate::{Runtime, force};
 
 /// Pause before a failed request is retried.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// Poll interval while a container is changing its state.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Interval at which a container is inspected while its shim has not connected.
+const SHIM_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the engine may take to notice that a shim has exited, before its container is removed
 /// by force. For that the engine runs the OCI runtime once more.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,10 +51,7 @@ impl DockerRuntime {
                 .remove(&attempt_dir.attempt_ref());
         }
         started?;
-        let connection = match listener.accept().await {
-            Ok(connection) => connection,
-            Err(error) => return Err(self.shim_replaced(id, &shim).await.unwrap_or(error)),
-        };
+        let connection = self.accept_shim(listener, id, &shim).await?;
         let start_info = StartInfo {
             at: clock::now(),
             ..created.start_info.clone()
@@ -67,22 +66,45 @@ impl DockerRuntime {
         Ok(start_info)
     }
 
-    /// The error of a container whose PID 1 is or was not the shim. Links in an image can make the
-    /// engine mount something else over it.
-    async fn shim_replaced(&self, id: &str, shim: &Shim) -> Option<RuntimeError> {
-        let is_replaced = match self.inspect_container(id).await.ok()??.phase {
-            ContainerPhase::Running { pid } => {
-                executes_shim(pid, &shim.container_dir()) == Some(false)
+    /// Waits until the shim of a started container connects. Fails early if PID 1 is another
+    /// program, which would run without a time limit and without being charged.
+    async fn accept_shim(
+        &self,
+        listener: LaunchListener,
+        id: &str,
+        shim: &Shim,
+    ) -> Result<Connection, RuntimeError> {
+        let replaced = async {
+            sleep(SHIM_CHECK_INTERVAL).await;
+            while self.is_shim_replaced(id, shim).await != Some(true) {
+                sleep(SHIM_CHECK_INTERVAL).await;
             }
-            // A shim waits until it is launched or killed.
-            ContainerPhase::Exited { exit, .. } => !matches!(exit.code, None | Some(137 | 255)),
-            ContainerPhase::Created => false,
         };
-        is_replaced.then(|| RuntimeError::InvalidRequest {
-            reason: format!(
-                "PID 1 has failed: check that no link in the image leads to {MOUNT_POINT}, and \
-                 that no variable such as MALLOC_* makes the C library fail"
-            ),
+        let connection = tokio::select! {
+            biased;
+            accepted = listener.accept() => accepted?,
+            () = Box::pin(replaced) => return Err(shim_replaced()),
+        };
+        let pid = connection.0.peer_cred().ok().and_then(|peer| peer.pid());
+        match pid.is_some_and(|pid| is_shim_covered(pid.cast_unsigned(), &shim.container_dir())) {
+            true => Err(shim_replaced()),
+            false => Ok(connection),
+        }
+    }
+
+    /// True if PID 1 of a container that was not launched is or was not the shim; `None` if the
+    /// engine does not know.
+    async fn is_shim_replaced(&self, id: &str, shim: &Shim) -> Option<bool> {
+        let info = self.inspect_container(id).await.ok()??;
+        Some(match info.phase {
+            ContainerPhase::Running { pid } => is_shim_covered(pid, &shim.container_dir()),
+            // A shim waits until it is launched, or killed by a restart of the engine.
+            ContainerPhase::Exited { exit, .. } if matches!(exit.code?, 137 | 255) => {
+                let engine_start = exit_reason::daemon_start_time(&self.config.socket).await;
+                engine_start.ok()?? < info.started_at
+            }
+            ContainerPhase::Exited { .. } => true,
+            ContainerPhase::Created => false,
         })
     }
 
@@ -99,6 +121,10 @@ impl DockerRuntime {
                 reason,
             }) if reason.contains("No such container") => Err(RuntimeError::NotFound),
             Err(ApiError::Status { status, reason }) => {
+                // If the shim runs in the container of the probe, the image has made it fail.
+                if reason.contains(MOUNT_POINT) && Box::pin(self.probe_engine()).await.is_ok() {
+                    return Err(shim_replaced());
+                }
                 Err(exit_reason::classify_start_error(status, reason))
             }
             Err(ApiError::Transport(error)) => Err(error),
@@ -224,4 +250,12 @@ impl DockerRuntime {
             seconds: limit.as_secs(),
         })
     }
+}
+
+fn shim_replaced() -> RuntimeError {
+    let reason = format!(
+        "PID 1 has failed: check that no link in the image leads to {MOUNT_POINT}, and that no \
+         variable such as MALLOC_* makes the C library fail"
+    );
+    RuntimeError::InvalidRequest { reason }
 }

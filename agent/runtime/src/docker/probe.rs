@@ -14,8 +14,8 @@ use model::{ClusterId, NodeId};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::config::DockerConfig;
-use super::container::ReadOnlyMount;
 use super::engine::ApiError;
+use super::read_only_mount::ReadOnlyMount;
 use super::{DockerRuntime, container};
 use crate::shim::container::executable;
 
@@ -31,6 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 impl DockerRuntime {
     /// Checks that the engine can run attempts.
     pub(super) async fn probe_engine(&self) -> Result<(), RuntimeError> {
+        let _only_probe = self.probe_lock.lock().await;
         let started_at = Instant::now();
         let outcome = self.probe_within(self.probe_deadline.current()).await;
         self.probe_deadline.record(started_at.elapsed(), &outcome);

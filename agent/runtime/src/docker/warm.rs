@@ -4,6 +4,8 @@
 //! the container's file system and network, and gets its restrictions ([`profile`]). The container
 //! is removed if a task leaves anything in what they share ([`baseline`]).
 //!
+//! While tasks run that each use up a container, those of the next tasks are started ahead.
+//!
 //! The pool exists only in memory. A restarted agent lets running tasks finish, and removes all
 //! containers of its predecessor.
 
@@ -49,16 +51,26 @@ pub(super) struct WarmContainers {
     state: Mutex<State>,
     /// Notified when [`Pool::acquire`] may have another result.
     changed: Notify,
+    /// Notified when [`Pool::start_spare`] may have another result.
+    wants_spare: Notify,
 }
 
 struct State {
     pool: Pool<Key, Arc<WarmContainer>>,
-    in_use: BTreeMap<AttemptRef, (Key, Pooled<Arc<WarmContainer>>)>,
+    in_use: BTreeMap<AttemptRef, Task>,
     /// The names of the containers that this process has created and not given up.
     names: HashSet<String>,
     unsupported: HashMap<Key, (Unsupported, Instant)>,
     /// [`WarmContainers::remove_unused`] is running.
     is_expiring: bool,
+}
+
+/// A task and its container.
+struct Task {
+    key: Key,
+    pooled: Pooled<Arc<WarmContainer>>,
+    /// Describes spare containers for the next tasks.
+    template: Arc<(Assignment, Image)>,
 }
 
 /// Everything that the tasks of a container must have in common, serialized.
@@ -69,6 +81,13 @@ struct PendingStart<'a> {
     warm: &'a WarmContainers,
     key: &'a Key,
     succeeded: bool,
+}
+
+/// A start of a spare container. Dropping it gives the result to the pool.
+struct PendingSpare<'a> {
+    warm: &'a WarmContainers,
+    key: &'a Key,
+    container: Option<Arc<WarmContainer>>,
 }
 
 impl DockerRuntime {
@@ -95,10 +114,15 @@ impl DockerRuntime {
             Err(reason) => return Ok(Some(ContainerUse::Fresh(reason))),
         };
         let container = pooled.container.clone();
-        let entry = (key, pooled);
+        let task = Task {
+            key,
+            pooled,
+            template: Arc::new((assignment.clone(), image.clone())),
+        };
         let mut state = self.warm.state();
-        state.in_use.insert(attempt_dir.attempt_ref(), entry);
+        state.in_use.insert(attempt_dir.attempt_ref(), task);
         drop(state);
+        self.warm.wants_spare.notify_one();
         let spec = self.task_spec(assignment, attempt_dir, image, &container);
         let created = spec.and_then(|spec| self.warm.sandboxes.create(attempt_dir, spec));
         if created.is_err() {
@@ -140,6 +164,27 @@ impl DockerRuntime {
             warm.state().unsupported.insert(key.clone(), entry);
         }
         Ok(started.map(|container| Pooled::new(Arc::new(container), Instant::now())))
+    }
+
+    /// Starts spare containers, one at a time. Never returns.
+    pub(super) async fn start_spare_containers(&self) {
+        let warm = &self.warm;
+        loop {
+            let Some(key) = warm.state().pool.start_spare() else {
+                warm.wants_spare.notified().await;
+                continue;
+            };
+            let mut spare = PendingSpare {
+                warm,
+                key: &key,
+                container: None,
+            };
+            if let Some((assignment, image)) = warm.template(&key).as_deref() {
+                // The next task then starts its own, and reports the error.
+                let started = Box::pin(self.start_warm_container(assignment, image)).await;
+                spare.container = started.ok().and_then(Result::ok).map(Arc::new);
+            }
+        }
     }
 
     fn task_spec(
@@ -254,6 +299,7 @@ impl WarmContainers {
                 is_expiring: false,
             }),
             changed: Notify::new(),
+            wants_spare: Notify::new(),
         })
     }
 
@@ -281,7 +327,7 @@ impl WarmContainers {
     /// Gives fresh containers to attempts like this one, unless its container has merely exited.
     fn mark_unsupported(&self, attempt_dir: &AttemptDir, reason: Unsupported) {
         let state = &mut *self.state();
-        if let Some((key, pooled)) = state.in_use.get(&attempt_dir.attempt_ref())
+        if let Some(Task { key, pooled, .. }) = state.in_use.get(&attempt_dir.attempt_ref())
             && pooled.container.is_running()
         {
             state
@@ -292,13 +338,20 @@ impl WarmContainers {
 
     fn container_of(&self, attempt_dir: &AttemptDir) -> Option<Arc<WarmContainer>> {
         let state = self.state();
-        let (_, pooled) = state.in_use.get(&attempt_dir.attempt_ref())?;
-        Some(pooled.container.clone())
+        let task = state.in_use.get(&attempt_dir.attempt_ref())?;
+        Some(task.pooled.container.clone())
+    }
+
+    /// The template of the latest task with this key, whose volumes stay mounted longest.
+    fn template(&self, key: &Key) -> Option<Arc<(Assignment, Image)>> {
+        let state = self.state();
+        let task = state.in_use.values().rfind(|task| task.key == *key)?;
+        Some(task.template.clone())
     }
 
     fn release(&self, attempt_dir: &AttemptDir, is_clean: bool) {
         let entry = self.state().in_use.remove(&attempt_dir.attempt_ref());
-        if let Some((key, pooled)) = entry {
+        if let Some(Task { key, pooled, .. }) = entry {
             self.put_back(&key, pooled, is_clean);
         }
     }
@@ -308,6 +361,7 @@ impl WarmContainers {
         // Dropped after the lock is released, which removes the container.
         let _retired = self.state().pool.release(key, pooled, is_clean, now);
         self.changed.notify_waiters();
+        self.wants_spare.notify_one();
     }
 
     /// Runs as long as there are containers.
@@ -334,6 +388,14 @@ impl WarmContainers {
 impl Drop for PendingStart<'_> {
     fn drop(&mut self) {
         self.warm.state().pool.on_started(self.key, self.succeeded);
+        self.warm.changed.notify_waiters();
+    }
+}
+
+impl Drop for PendingSpare<'_> {
+    fn drop(&mut self) {
+        let (container, now) = (self.container.take(), Instant::now());
+        (self.warm.state().pool).on_spare_started(self.key, container, now);
         self.warm.changed.notify_waiters();
     }
 }

@@ -17,8 +17,8 @@ use super::PluginRuntime;
 use super::protocol::{Container, Image, InspectImage, Limits, Mount, User};
 use crate::container::{self, JOB_DIR, PIDS_MAX, ROOT_CAPABILITIES};
 use crate::nesting::check_nesting;
-use crate::shim::LaunchSpec;
 use crate::shim::container::MOUNT_POINT;
+use crate::shim::{LaunchSpec, older_attempts};
 use crate::{environment, script};
 
 /// Timeout of pulling one image.
@@ -49,7 +49,9 @@ impl PluginRuntime {
         assignment: &Assignment,
         attempt_dir: &AttemptDir,
     ) -> Result<(), RuntimeError> {
-        self.remove_older(attempt_dir).await?;
+        for older in older_attempts(&self.attempts()?, attempt_dir)? {
+            self.remove_attempt(&older).await?;
+        }
         if self.status(attempt_dir.attempt_ref()).await?.is_some() {
             return Ok(());
         }
@@ -76,25 +78,6 @@ impl PluginRuntime {
         local_state
             .created
             .insert(attempt_dir.attempt_ref(), created);
-        Ok(())
-    }
-
-    async fn remove_older(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
-        let attempt = attempt_dir.attempt;
-        for other in self.attempts()?.iter().filter(|it| it.attempt == attempt) {
-            let fencing_token = other.fencing_token;
-            if fencing_token > attempt_dir.fencing_token {
-                let reason = format!("{attempt} exists with newer fencing token {fencing_token}");
-                return Err(RuntimeError::InvalidRequest { reason });
-            }
-            if fencing_token < attempt_dir.fencing_token {
-                let older = AttemptDir {
-                    fencing_token,
-                    ..attempt_dir.clone()
-                };
-                self.remove_attempt(&older).await?;
-            }
-        }
         Ok(())
     }
 

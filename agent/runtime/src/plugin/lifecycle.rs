@@ -84,8 +84,8 @@ impl PluginRuntime {
         }))
     }
 
-    /// Like [`ShimStatus::container_state`], but a shim that the OOM killer has killed is no
-    /// failure of the node.
+    /// Like [`ShimStatus::container_state`], but the death of a shim is a failure of the node only
+    /// if the host has restarted. Any job can cause it, with its memory or with `prlimit`.
     async fn state_of(&self, key: AttemptRef, status: &ShimStatus) -> ContainerState {
         let mut state = status.container_state(start_info(status));
         if let ContainerState::Exited {
@@ -94,9 +94,10 @@ impl PluginRuntime {
             ..
         } = &mut state
             && status.state == ShimState::Crashed
-            && self.stats.oom_killed(key.attempt).await
+            && status.is_of_current_boot
         {
-            (exit.code, exit.oom_killed, *killed_by_engine) = (Some(KILLED), true, false);
+            exit.oom_killed = self.stats.oom_killed(key.attempt).await;
+            (exit.code, *killed_by_engine) = (Some(KILLED), false);
         }
         state
     }

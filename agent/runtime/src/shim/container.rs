@@ -160,6 +160,18 @@ pub(crate) fn executes_shim(pid: u32, dir: &Path) -> Option<bool> {
     Some(running == identity(&dir.join(shim::EXECUTABLE))?)
 }
 
+/// True if the container of a process has something else than the shim of `dir` at its path. Links
+/// in an image can make the engine mount over it. False if the process is not visible.
+pub(crate) fn is_shim_covered(pid: u32, dir: &Path) -> bool {
+    let identity = |path: PathBuf| fs::symlink_metadata(path).map(|it| (it.dev(), it.ino()));
+    let mounted = PathBuf::from(format!("/proc/{pid}/root{MOUNT_POINT}"));
+    let differs = |name| match (identity(mounted.join(name)), identity(dir.join(name))) {
+        (Ok(found), Ok(own)) => found != own,
+        (Err(_), _) | (_, Err(_)) => false,
+    };
+    differs("") || differs(shim::EXECUTABLE)
+}
+
 fn ignore_existing(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),

@@ -27,6 +27,8 @@ pub struct ShimStatus {
     pub started_at: Option<Timestamp>,
     /// [`super::LaunchSpec::metadata`]. May be empty after a power failure.
     pub metadata: Vec<u8>,
+    /// The host has not restarted since the launch.
+    pub is_of_current_boot: bool,
 }
 
 /// The state of a launched attempt.
@@ -98,13 +100,15 @@ impl ShimStatus {
             state: ShimState::Crashed,
             started_at: None,
             metadata: Vec::new(),
+            is_of_current_boot: false,
         };
         for record in records {
             status.state = match record {
                 Record::Created { boot_id, metadata } => {
                     status.metadata = metadata;
+                    status.is_of_current_boot = boot_id == current_boot;
                     let exited = ShimState::NotStarted("the shim has exited".into());
-                    match boot_id == current_boot {
+                    match status.is_of_current_boot {
                         true => if_locked(ShimState::Starting, exited),
                         false => ShimState::Crashed,
                     }

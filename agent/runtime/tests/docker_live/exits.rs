@@ -99,13 +99,13 @@ async fn oom_kill_is_reported_for_every_exit_code() {
 }
 
 #[tokio::test]
-async fn job_sees_only_the_executable_of_its_shim() {
+async fn job_sees_no_private_file_of_its_shim() {
     let fixture = Fixture::new().await;
     let attempt_dir = fixture.attempt_dir(1, 10);
     let mut spec = script("cd /.godocker; touch x || chmod 0 goshim || ls");
     spec.run_as_root = true;
     fixture.run(&attempt_dir, spec).await;
-    assert_eq!(read_text(&attempt_dir.stdout()), "goshim\n");
+    assert_eq!(read_text(&attempt_dir.stdout()), "goshim\nhosts\n");
 }
 
 /// Neither has recorded an exit. The engine knows how the first has ended.

@@ -1,6 +1,7 @@
 //! Tests of images that are made to harm other users or the node.
 
 use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
 
 use agent_core::runtime_error::RuntimeError;
@@ -99,6 +100,32 @@ async fn image_cannot_replace_the_shim() {
     let image = TestImage::new("shim-link", "ln -s /mnt/go-docker/link /.godocker", &[]);
     let reason = image.rejection(&fixture, Vec::new()).await;
     assert!(reason.contains("/.godocker is a link"), "{reason}");
+}
+
+/// A link makes the engine mount something over the shim. That is no failure of the node.
+#[tokio::test]
+async fn image_that_covers_the_shim_fails_permanently() {
+    let fixture = Fixture::new().await;
+    let link = "mkdir -p /mnt && ln -s /.godocker /mnt/go-docker";
+    let image = TestImage::new("covered", link, &[]);
+    // Nothing in place of the shim, a program that stays, and one that seems to be killed.
+    for (job, program) in [(1, None), (2, Some("sleep 600")), (3, Some("exit 137"))] {
+        let attempt_dir = fixture.attempt_dir(job, 10);
+        if let Some(program) = program {
+            let path = attempt_dir.work().join("goshim");
+            fs::write(&path, format!("#!/bin/sh\n{program}\n")).unwrap();
+            fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        let spec = JobSpec {
+            image: image.0.clone(),
+            ..script("true")
+        };
+        match fixture.launch(&attempt_dir, spec).await {
+            Err(RuntimeError::InvalidRequest { reason }) if reason.contains("PID 1") => {}
+            other => panic!("{program:?}: {other:?}"),
+        }
+        fixture.runtime.remove(&attempt_dir).await.unwrap();
+    }
 }
 
 #[tokio::test]

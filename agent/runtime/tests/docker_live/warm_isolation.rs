@@ -10,7 +10,7 @@ use model::spec::{ContainerReuse, JobSpec};
 use runtime::Runtime;
 
 use crate::built_image::{BuiltImage, ImageBuilder, rows};
-use crate::fixture::{Fixture, TEST_TIMEOUT, read_text, script};
+use crate::fixture::{Fixture, TEST_TIMEOUT, docker, read_text, run, script, socket};
 
 /// Fills an image with BusyBox and with files that the job's user may change.
 const IMAGE_FILES: &str = "shell; mkdir -p etc tmp var/tmp volume open/dir; chmod 1777 tmp var/tmp
@@ -113,6 +113,39 @@ async fn warm_task_has_the_restrictions_of_a_single_container() {
         containers.push(warm.started.container);
     }
     assert_eq!(containers[0], containers[1]);
+}
+
+#[tokio::test]
+async fn container_of_the_next_task_is_started_while_a_task_runs() {
+    let image = ImageBuilder::new().build("spare", IMAGE_FILES, &[]);
+    let fixture = Fixture::new().await;
+    let text = "cat /open/file; echo changed > /open/file; [ $GO_JOB_ID != 2 ] || sleep 600";
+    let spec = || task(&image, ContainerReuse::Warm, text);
+    let label = format!("label=godocker.cluster={}", fixture.config.cluster);
+    let list = ["ps", "--format={{.Names}}", "--filter", &label];
+    let tasks = async {
+        let first = fixture.run_task(1, spec()).await.started;
+        let attempt_dir = fixture.writable_dir(2);
+        let second = fixture.launch(&attempt_dir, spec()).await.unwrap();
+        wait_for_output(&attempt_dir).await;
+        let is_spare = |name: &&str| *name != first.container && *name != second.container;
+        let spare = loop {
+            if let Some(name) = run(docker(socket()).args(list)).lines().find(is_spare) {
+                break name.to_owned();
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        };
+        let killed = fixture.runtime.signal(&attempt_dir, Signal::Kill).await;
+        killed.unwrap();
+        fixture.finish(&attempt_dir, second).await;
+        let third = fixture.run_task(3, spec()).await;
+        assert_eq!(third.started.container, spare);
+        assert_eq!(third.stdout, "original\n");
+    };
+    tokio::select! {
+        () = fixture.runtime.prepare_containers() => panic!("it never returns"),
+        result = tokio::time::timeout(TEST_TIMEOUT, tasks) => result.unwrap(),
+    }
 }
 
 #[tokio::test]

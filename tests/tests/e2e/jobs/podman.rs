@@ -61,6 +61,18 @@ fn check_root_and_writable_layer(live: &LiveCluster) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn check_killed_shim(live: &LiveCluster, podman: &Podman) -> anyhow::Result<()> {
+    let id = submit(live, &[], "echo ready; sleep 600")?;
+    exit_codes::wait_ready(live, id)?;
+    let job = live.show(id)?;
+    let name = job["attempts"][0]["container"].as_str();
+    // As the kernel does if the job has lowered the shim's limit of CPU time.
+    podman.run(&["kill", name.context("no name")?])?;
+    let job = live.wait_finished(id)?;
+    ensure!(job["state"] == "failed", "{job:#}");
+    Ok(())
+}
+
 /// Also with an image that has a link in place of a mount point.
 fn check_volumes(live: &LiveCluster, podman: &Podman) -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
@@ -166,7 +178,7 @@ fn podman_plugin_runs_jobs_like_docker() -> anyhow::Result<()> {
     check_preflight(&podman)?;
     let mut live = LiveCluster::plugin(podman.runtime())?;
     goctl(&live, "admin policy set --bridge-everyone --root-everyone")?;
-    let checks: [Check<'_>; 9] = [
+    let checks: [Check<'_>; 10] = [
         &exit_codes::check_all,
         &output::check_outputs,
         &docker::check_missing_images,
@@ -174,6 +186,7 @@ fn podman_plugin_runs_jobs_like_docker() -> anyhow::Result<()> {
         &ports_and_disk::check_published_port,
         &check_profile,
         &check_root_and_writable_layer,
+        &|live| check_killed_shim(live, &podman),
         &|live| check_volumes(live, &podman),
         &|live| check_jobs_cannot_reach_each_other(live, &podman),
     ];

@@ -94,7 +94,6 @@ fn container_has_exactly_these_settings() {
         "CapDrop": ["ALL"],
         "CgroupParent": "/godocker-abcdef01/12-0-2",
         "CgroupnsMode": "private",
-        "ExtraHosts": ["12-0-2:127.0.0.1"],
         "GroupAdd": ["2000", "2001"],
         "IpcMode": "private",
         "LogConfig": {"Type": "none"},
@@ -136,6 +135,7 @@ fn container_has_exactly_these_settings() {
             "Hostname",
             "Image",
             "Labels",
+            "NetworkDisabled",
             "User",
             "WorkingDir"
         ]
@@ -166,8 +166,8 @@ fn host_network_adds_no_privileges() {
     let mut expected = request_json(&assignment);
     Arc::make_mut(&mut assignment.spec).network = Some(Network::Host);
     expected.as_object_mut().unwrap().remove("Hostname");
+    expected.as_object_mut().unwrap().remove("NetworkDisabled");
     let host = expected["HostConfig"].as_object_mut().unwrap();
-    host.remove("ExtraHosts");
     host["NetworkMode"] = "host".into();
     assert_eq!(request_json(&assignment), expected);
 }

@@ -20,13 +20,14 @@ use super::WarmContainers;
 use super::baseline::Baseline;
 use super::profile::{Profile, Unsupported};
 use crate::blocking;
-use crate::docker::container::{self, HostContext, HostLimits, LABEL_OWNER, ReadOnlyMount};
+use crate::docker::container::{self, HostContext, HostLimits, LABEL_OWNER};
 use crate::docker::groups::Groups;
 use crate::docker::inspect::{ContainerInfo, ContainerPhase};
+use crate::docker::read_only_mount::ReadOnlyMount;
 use crate::docker::responses::Image;
 use crate::docker::{DockerRuntime, writable_layer};
 use crate::sandbox::unavailable;
-use crate::shim::container::{entrypoint, executes_shim};
+use crate::shim::container::{entrypoint, executes_shim, is_shim_covered};
 use crate::shim::io_error;
 
 /// Memory of a container beyond the limit of its tasks, so that only their own limit applies.
@@ -165,7 +166,7 @@ impl WarmContainer {
         let not_visible = "the container is not a process of this host";
         let pidfd = Pid::from_raw(pid.cast_signed()).map(|it| pidfd_open(it, PidfdFlags::empty()));
         let pidfd = pidfd.and_then(Result::ok).ok_or(not_visible)?;
-        if !wait_for_shim(pid, shim_dir) {
+        if is_shim_covered(pid, shim_dir) || !wait_for_shim(pid, shim_dir) {
             return Err(not_visible.into());
         }
         let profile = Profile::read(pid, &shim_dir.join(shim::EXECUTABLE), assignment)?;

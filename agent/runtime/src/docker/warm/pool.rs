@@ -12,6 +12,8 @@ const AGE_MAX: Duration = Duration::from_secs(30 * 60);
 const TASKS_MAX: u32 = 10_000;
 /// Unused containers of a node. Each occupies a few MiB in the engine, for which no job pays.
 const IDLE_CONTAINERS_MAX: usize = 128;
+/// Containers of one key that are started ahead, if as many of its tasks are running.
+const SPARES_MAX: usize = 4;
 
 /// Containers `C` by the key `K`, which contains everything that their tasks must have in common.
 #[derive(Debug)]
@@ -25,6 +27,8 @@ struct Group<C> {
     idle: Vec<(Pooled<C>, Instant)>,
     busy: usize,
     starting: usize,
+    /// The last task has used up a new container, so the running ones probably do too.
+    needs_spares: bool,
 }
 
 /// A container and how much it was used.
@@ -60,6 +64,7 @@ impl<K: Clone + Eq + Hash, C> Pool<K, C> {
             idle: Vec::new(),
             busy: 0,
             starting: 0,
+            needs_spares: false,
         });
         if let Some((pooled, _)) = group.idle.pop() {
             group.busy += 1;
@@ -80,6 +85,30 @@ impl<K: Clone + Eq + Hash, C> Pool<K, C> {
         }
     }
 
+    /// Returns a key for which a container should be started ahead. Start it, then call
+    /// [`Pool::on_spare_started`].
+    pub(super) fn start_spare(&mut self) -> Option<K> {
+        if self.idle() >= IDLE_CONTAINERS_MAX {
+            return None;
+        }
+        let (key, group) = (self.groups.iter_mut())
+            .filter(|(_, group)| group.needs_spares)
+            .filter(|(_, group)| group.idle.len() < group.busy.min(SPARES_MAX))
+            .min_by_key(|(_, group)| group.idle.len())?;
+        group.starting += 1;
+        Some(key.clone())
+    }
+
+    /// Ends the start of a spare container. A failed one is not repeated before a task has ended.
+    pub(super) fn on_spare_started(&mut self, key: &K, container: Option<C>, now: Instant) {
+        if let Some(group) = self.groups.get_mut(key) {
+            group.starting -= 1;
+            group.needs_spares &= container.is_some();
+            let spare = container.map(|it| (Pooled::new(it, now), now));
+            group.idle.extend(spare);
+        }
+    }
+
     /// Takes a container back. Returns it if it must be removed.
     pub(super) fn release(
         &mut self,
@@ -89,15 +118,15 @@ impl<K: Clone + Eq + Hash, C> Pool<K, C> {
         now: Instant,
     ) -> Option<C> {
         pooled.tasks += 1;
-        let idle: usize = self.groups.values().map(|group| group.idle.len()).sum();
         let is_reusable = is_clean
             && pooled.tasks < TASKS_MAX
             && now.duration_since(pooled.created_at) < AGE_MAX
-            && idle < IDLE_CONTAINERS_MAX;
+            && self.idle() < IDLE_CONTAINERS_MAX;
         let Some(group) = self.groups.get_mut(key) else {
             return Some(pooled.container);
         };
         group.busy -= 1;
+        group.needs_spares = !is_reusable && pooled.tasks == 1;
         if !is_reusable {
             return Some(pooled.container);
         }
@@ -109,6 +138,11 @@ impl<K: Clone + Eq + Hash, C> Pool<K, C> {
     pub(super) fn expire(&mut self, now: Instant) -> Vec<C> {
         let mut expired = Vec::new();
         self.groups.retain(|_, group| {
+            if group.needs_spares && group.busy > 0 {
+                // They wait for the running tasks to end.
+                let spares = group.idle.iter_mut().rev().take(SPARES_MAX);
+                spares.for_each(|(_, since)| *since = now);
+            }
             let is_expired = |(_, since): &mut (_, Instant)| now.duration_since(*since) >= IDLE_MAX;
             expired.extend(
                 group
@@ -123,6 +157,10 @@ impl<K: Clone + Eq + Hash, C> Pool<K, C> {
 
     pub(super) fn is_empty(&self) -> bool {
         self.groups.is_empty()
+    }
+
+    fn idle(&self) -> usize {
+        self.groups.values().map(|group| group.idle.len()).sum()
     }
 }
 
@@ -168,6 +206,20 @@ mod tests {
         assert!(pool.expire(now + IDLE_MAX / 2).is_empty());
         assert_eq!(pool.expire(now + IDLE_MAX), [1]);
         assert!(pool.is_empty());
+    }
+
+    #[test]
+    fn spares_are_kept_while_tasks_run_that_use_up_their_containers() {
+        let (mut pool, now) = (Pool::new(), Instant::now());
+        let [first, second] = [1, 2].map(|id| start(&mut pool, 'a', id, now));
+        assert_eq!(pool.start_spare(), None);
+        pool.release(&'a', first, false, now);
+        assert_eq!(pool.start_spare(), Some('a'));
+        pool.on_spare_started(&'a', Some(3), now);
+        assert_eq!(pool.start_spare(), None, "one for each running task");
+        assert!(pool.expire(now + IDLE_MAX).is_empty());
+        pool.release(&'a', second, false, now);
+        assert_eq!(pool.expire(now + IDLE_MAX * 2), [3]);
     }
 
     #[test]
