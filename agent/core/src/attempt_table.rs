@@ -3,7 +3,7 @@
 //! No I/O and no clock. Everything that is inserted has been persisted before. The tasks that run
 //! the attempts receive stop requests and acknowledgements through watch channels.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -28,6 +28,8 @@ pub struct AttemptTable {
     /// Outbox: attempts with a status update, by sequence number.
     outbox: BTreeMap<u64, AttemptId>,
     last_sequence: u64,
+    /// Attempts that have had no status update yet.
+    starting: BTreeSet<AttemptId>,
 }
 
 #[derive(Debug)]
@@ -135,6 +137,7 @@ impl AttemptTable {
             entry.request_stop(LEASE_EXPIRED);
         }
         self.entries.insert(attempt_ref.attempt, entry);
+        self.starting.insert(attempt_ref.attempt);
         if let Some(event) = pending_event(&assignment.spec, &persisted.progress) {
             self.set_update(attempt_ref, event);
         }
@@ -258,6 +261,7 @@ impl AttemptTable {
     /// Removes an attempt.
     pub fn remove(&mut self, attempt: AttemptId) {
         let entry = self.entries.remove(&attempt);
+        self.starting.remove(&attempt);
         if let Some((sequence, _)) = entry.and_then(|entry| entry.report) {
             self.outbox.remove(&sequence);
         }
@@ -268,6 +272,7 @@ impl AttemptTable {
         let Some(entry) = self.entries.get_mut(&attempt_ref.attempt) else {
             return;
         };
+        self.starting.remove(&attempt_ref.attempt);
         self.last_sequence += 1;
         let report = StatusUpdate {
             attempt: attempt_ref.attempt,
@@ -280,6 +285,11 @@ impl AttemptTable {
             self.outbox.remove(&sequence);
         }
         self.outbox.insert(self.last_sequence, attempt_ref.attempt);
+    }
+
+    /// The number of attempts that have had no status update yet.
+    pub fn starting(&self) -> usize {
+        self.starting.len()
     }
 
     /// Stores the latest usage sample of an attempt.

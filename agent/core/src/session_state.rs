@@ -13,6 +13,8 @@ const UNANSWERED_MAX: usize = 10;
 
 /// Close reason that a head sends to a removed node once it has no attempts left.
 pub const NODE_REMOVED: &str = "this node was removed from the cluster";
+/// Begins the reason with which a head refuses a node that does not support the cluster version.
+pub const INCOMPATIBLE_RELEASE: &str = "incompatible release";
 
 /// State of one session with a head.
 #[derive(Clone, Debug, Default)]

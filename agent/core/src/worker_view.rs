@@ -7,7 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::assignment::{Assignment, AttemptRef, StopRequest};
+use model::assignment::{
+    Assignment, AttemptEvent, AttemptRef, ExitReport, StatusUpdate, StopRequest,
+};
+use model::attempt::{ExitStatus, Outcome, Usage};
 use model::unit::Millis;
 use model::{NodeId, State};
 use transport::message::WorkerCommand;
@@ -87,6 +90,36 @@ impl WorkerView {
         let control = diff.control.chunks(COMMANDS_PER_MESSAGE);
         commands.extend(control.map(|chunk| WorkerCommand::Control(chunk.to_vec())));
         commands
+    }
+
+    /// Returns an exit for each attempt from before a recovery that the worker does not have. It
+    /// may have ended in the lost part of the log, so it is not assigned again.
+    pub fn lost_attempts(&self, term: u64, node: NodeId, state: &State) -> Vec<StatusUpdate> {
+        if !self.is_synced(term) || state.fence().is_none() {
+            return Vec::new();
+        }
+        let placed = state.tasks_on(node).filter_map(|(_, task)| {
+            Some(AttemptRef {
+                attempt: task.attempt_id()?,
+                fencing_token: task.attempt()?.fencing_token,
+            })
+        });
+        let lost = placed
+            .filter(|it| state.predates_recovery(it.fencing_token) && !self.attempts.contains(it));
+        let exit = |lost: AttemptRef| StatusUpdate {
+            attempt: lost.attempt,
+            fencing_token: lost.fencing_token,
+            event: AttemptEvent::Exited(ExitReport {
+                start_info: None,
+                exited_at: state.now(),
+                outcome: Outcome::NodeFailed,
+                status: ExitStatus::default(),
+                usage: Usage::default(),
+                message: "its result was lost in a recovery of the cluster".into(),
+                results: None,
+            }),
+        };
+        lost.map(exit).collect()
     }
 
     /// True if the stop has not been sent yet, or now has a shorter grace period.

@@ -17,9 +17,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::backoff::Backoff;
-use agent_core::session_state::NODE_REMOVED;
+use agent_core::session_state::{INCOMPATIBLE_RELEASE, NODE_REMOVED};
 use model::NodeId;
 use tokio::task::JoinSet;
+use transport::TransportError;
+use transport::message::HeadAddr;
 
 pub use client::{HeadClient, HeadClientConfig, PersistHeads};
 
@@ -36,6 +38,7 @@ impl HeadClient {
         let mut tasks = JoinSet::new();
         tasks.spawn(self.runner.clone().run_health_checks());
         tasks.spawn(self.runner.clone().report_disk_usage());
+        tasks.spawn(self.runner.clone().prepare_containers());
         let runner = self.runner.clone();
         tasks.spawn(async move { runner.reconcile().await });
         let mut sessions: BTreeMap<NodeId, (String, tokio::task::AbortHandle)> = BTreeMap::new();
@@ -73,13 +76,28 @@ impl HeadClient {
                     let _ = self.failed.try_send(error);
                     return;
                 }
+                // A newer head has the address: the cluster may have been restored there.
+                Err(session::SessionError::Transport(TransportError::WrongNode {
+                    addr,
+                    found,
+                    ..
+                })) if found > node && !self.heads.borrow().contains_key(&found) => {
+                    self.update_heads(&[HeadAddr { node: found, addr }], false);
+                }
                 Err(session::SessionError::Transport(error)) => {
+                    if let TransportError::OwnExpired { .. } | TransportError::Untrusted { .. } =
+                        error
+                    {
+                        self.endpoint.request_renewal();
+                    }
                     let reason = error.to_string();
                     if reason != last_error && reason.contains(NODE_REMOVED) {
                         let hint = "join again with an empty data directory";
                         tracing::error!(
                             head = %node, reason, hint, "node removed from the cluster"
                         );
+                    } else if reason != last_error && reason.contains(INCOMPATIBLE_RELEASE) {
+                        tracing::error!(head = %node, reason, "the head refuses this node");
                     } else {
                         tracing::debug!(head = %node, addr, reason, "session ended");
                     }

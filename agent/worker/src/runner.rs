@@ -186,6 +186,11 @@ impl Runner {
         session.unsent_updates(&self.shared.table())
     }
 
+    /// The number of attempts that are still being started.
+    pub(crate) fn starting(&self) -> usize {
+        self.shared.table().starting()
+    }
+
     /// Notifies of changes of the outbox.
     pub fn outbox_changes(&self) -> watch::Receiver<u64> {
         self.shared.outbox.subscribe()
@@ -205,6 +210,11 @@ impl Runner {
             ..
         } = &*self.shared;
         health.run(&**runtime, &options.storage).await;
+    }
+
+    /// Starts containers that later attempts will need, until dropped.
+    pub async fn prepare_containers(self: Arc<Self>) {
+        self.shared.runtime.prepare_containers().await;
     }
 
     /// Subscribes to the disk usage of finished attempts.

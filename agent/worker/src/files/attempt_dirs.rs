@@ -121,6 +121,20 @@ impl AttemptDirs {
         meta.write(&meta_path(&self.local_dir(attempt)))
     }
 
+    /// Stores the disk usage of an attempt. The first measurement is cheap and not durable: if it
+    /// is lost, the directory is measured again.
+    pub(super) fn write_usage(
+        &self,
+        attempt: AttemptId,
+        meta: &mut AttemptMeta,
+        bytes: u64,
+    ) -> io::Result<()> {
+        match meta.bytes.replace(bytes) {
+            None => meta.append(&meta_path(&self.local_dir(attempt))),
+            Some(_) => self.write_meta(attempt, meta),
+        }
+    }
+
     /// Returns all attempts with metadata.
     pub fn list_meta(&self) -> impl Iterator<Item = AttemptId> + use<> {
         let entries = fs::read_dir(&self.attempts).into_iter().flatten().flatten();

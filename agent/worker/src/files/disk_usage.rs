@@ -161,8 +161,8 @@ impl DiskUsageTable {
         if !attempt_dir.dir.exists() {
             return;
         }
-        match measured(attempt_dir, &meta) {
-            Ok(usage) => meta.bytes = Some(usage.at_least(meta.disk_limit)),
+        let bytes = match measured(attempt_dir, &meta) {
+            Ok(usage) => usage.at_least(meta.disk_limit),
             Err(error) => {
                 tracing::warn!(
                     attempt = %attempt_dir.attempt,
@@ -171,8 +171,11 @@ impl DiskUsageTable {
                 );
                 return;
             }
-        }
-        if let Err(error) = self.storage.write_meta(attempt_dir.attempt, &meta) {
+        };
+        if let Err(error) = self
+            .storage
+            .write_usage(attempt_dir.attempt, &mut meta, bytes)
+        {
             tracing::warn!(attempt = %attempt_dir.attempt, %error, "cannot write attempt metadata");
         }
         self.insert(attempt_dir.attempt, &meta);

@@ -132,24 +132,21 @@ impl HeadClient {
         self.runner.attempts().is_empty()
     }
 
-    /// Updates and persists the heads' addresses.
-    pub(super) fn update_heads(&self, heads: &[HeadAddr]) {
-        if heads.is_empty() {
-            return;
-        }
-        let new: BTreeMap<NodeId, String> = heads
-            .iter()
-            .map(|head| (head.node, head.addr.clone()))
-            .collect();
+    /// Updates and persists the heads' addresses. Only the current leader removes heads: others may
+    /// be from before a recovery.
+    pub(super) fn update_heads(&self, heads: &[HeadAddr], is_leader: bool) {
         let changed = self.heads.send_if_modified(|current| {
-            let differs = *current != new;
-            if differs {
-                *current = new;
+            let mut new = current.clone();
+            if is_leader && !heads.is_empty() {
+                new.clear();
             }
-            differs
+            new.extend(heads.iter().map(|head| (head.node, head.addr.clone())));
+            std::mem::replace(current, new) != *current
         });
         if changed {
-            (self.save_heads)(heads);
+            let heads = self.heads.borrow().clone().into_iter();
+            let heads = heads.map(|(node, addr)| HeadAddr { node, addr });
+            (self.save_heads)(&heads.collect::<Vec<_>>());
         }
     }
 

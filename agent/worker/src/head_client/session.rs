@@ -9,7 +9,7 @@ use model::NodeId;
 use model::assignment::Assignment;
 use model::unit::Millis;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use transport::limits::SESSION_PRIORITY;
 use transport::message::{HeartbeatAck, Hello, StreamRequest, ToHead, ToWorker, WorkerCommand};
 use transport::{FrameReceiver, FrameSender, Protocol, TransportError};
@@ -23,6 +23,11 @@ const HEARTBEAT_INTERVAL_MIN: Millis = Millis(10);
 
 /// Status updates per message: few, so that a heartbeat is not delayed for long on a slow link.
 const UPDATES_PER_MESSAGE: usize = 128;
+/// While this many attempts are being started, the node has enough work, and collects its status
+/// updates. The heads then need fewer log entries and scheduling passes.
+const BUSY_STARTS: usize = 4;
+/// How long a busy node collects status updates.
+const COLLECT_TIME: Duration = Duration::from_millis(50);
 /// Interval at which unacknowledged status updates are resent.
 const RESEND_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -54,6 +59,8 @@ struct Session<'a> {
     sender: FrameSender,
     state: SessionState,
     last_heartbeat: Instant,
+    /// When the collected status updates are due, if there are any.
+    updates_due: Option<Instant>,
 }
 
 /// Opens a session and runs it until the connection fails.
@@ -83,6 +90,7 @@ pub(super) async fn run(
         sender,
         state: SessionState::default(),
         last_heartbeat: Instant::now(),
+        updates_due: None,
     };
     let result = session.run(&mut receiver).await;
     if let Err(SessionError::Transport(error)) = &result {
@@ -106,8 +114,14 @@ impl Session<'_> {
         }
         let mut disk_usage = self.client.runner.disk_usage();
         disk_usage.mark_changed();
+        let mut certificate = self.client.endpoint.certificate();
+        certificate.mark_changed();
         loop {
             tokio::select! {
+                _ = certificate.changed() => {
+                    let certificate = *certificate.borrow_and_update();
+                    self.sender.send(&ToHead::Certificate(certificate)).await?;
+                }
                 _ = unhealthy.changed() => {
                     let reason = unhealthy.borrow_and_update().clone();
                     self.sender.send(&ToHead::Condition(reason)).await?;
@@ -128,6 +142,15 @@ impl Session<'_> {
                 },
                 _ = outbox.changed(), if self.state.is_leader() => {
                     outbox.borrow_and_update();
+                    if self.client.runner.starting() < BUSY_STARTS {
+                        self.send_updates().await?;
+                    } else {
+                        self.updates_due.get_or_insert_with(|| Instant::now() + COLLECT_TIME);
+                    }
+                }
+                () = sleep_until(self.updates_due.unwrap_or(self.last_heartbeat)),
+                    if self.updates_due.is_some() && self.state.is_leader() =>
+                {
                     self.send_updates().await?;
                 }
                 _ = resend.tick(), if self.state.is_leader() => {
@@ -177,15 +200,20 @@ impl Session<'_> {
             let new = Millis(ack.heartbeat_ms).max(HEARTBEAT_INTERVAL_MIN);
             std::mem::replace(interval, new) != new
         });
-        self.client.update_heads(&ack.heads);
         let Some(leader) = ack.leader else {
+            self.client.update_heads(&ack.heads, false);
             self.state.on_follower();
             return Ok(());
         };
         if !self.client.check_term(leader.term).await? {
             return Ok(());
         }
+        self.client.update_heads(&ack.heads, true);
         (self.client.runner.samples().idle_policy).send_replace(Some(ack.idle));
+        let own = self.client.endpoint.certificate().borrow().profile;
+        if ack.certificate.supersedes(&own) {
+            self.client.endpoint.request_renewal();
+        }
         if let Some(sent_at) = sent_at {
             let duration = Millis(leader.lease_ms);
             self.client.runner.extend_shim_lease(sent_at.plus(duration));
@@ -228,6 +256,7 @@ impl Session<'_> {
     /// Sends the status updates that this session has not sent yet, and heartbeats in between: a
     /// long list must not let the lease expire.
     async fn send_updates(&mut self) -> Result<(), SessionError> {
+        self.updates_due = None;
         let updates = self.client.runner.pending_updates(&mut self.state);
         for chunk in updates.chunks(UPDATES_PER_MESSAGE) {
             self.sender

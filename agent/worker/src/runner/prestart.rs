@@ -33,6 +33,9 @@ pub(super) async fn mount_volumes(
     attempt_dir: AttemptDir,
     assignment: Arc<Assignment>,
 ) -> Result<Assignment, RuntimeError> {
+    if assignment.mounts.is_empty() {
+        return Ok(Assignment::clone(&assignment));
+    }
     blocking("mount volumes", move || {
         let ids = assignment.runs_as(shared.options.default_ids);
         shared

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use model::assignment::{Assignment, AttemptRef};
 use model::attempt::Usage;
+use model::certificate::LIFETIME_DEFAULT;
 use model::node::{NodeInfo, NodeRole, RuntimeKind};
 use model::{ClusterId, FencingToken, JobId, NodeId};
 use runtime::attempt_meta::meta_path;
@@ -32,7 +33,13 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 fn identity(ca: &Ca, node: u64, role: NodeRole) -> Identity {
     let key = NodeKey::generate().unwrap();
     let request = key.csr_pem().unwrap();
-    let cert = ca.sign(&request, NodeId(node), role, &["127.0.0.1".into()], 30);
+    let cert = ca.sign(
+        &request,
+        NodeId(node),
+        role,
+        &["127.0.0.1".into()],
+        LIFETIME_DEFAULT,
+    );
     Identity {
         cluster: ClusterId([1; 16]),
         node: NodeId(node),
@@ -147,6 +154,7 @@ fn node(dir: &Path, identity: &Identity, head: String) -> (Arc<Runner>, Arc<Head
             peer_addr: String::new(),
             api_addr: String::new(),
             ssh_addr: String::new(),
+            cluster_versions: Default::default(),
             address: String::new(),
             gpus: Vec::new(),
         },

@@ -142,10 +142,10 @@ impl AttemptRunner {
             let message = &mut result.message;
             message.push_str(&format!(" (the logs may be incomplete: {reason})"));
         }
-        if !self.shared.runtime.uses_workdir() {
+        let (attempt_dir, limit) = (self.attempt_dir.clone(), self.assignment.spec.output_limit);
+        if limit.is_none() || !self.shared.runtime.uses_workdir() {
             return result;
         }
-        let (attempt_dir, limit) = (self.attempt_dir.clone(), self.assignment.spec.output_limit);
         let truncated = blocking("truncate output", move || {
             files::truncate_output(&attempt_dir, limit).map_err(|source| RuntimeError::Io {
                 path: attempt_dir.dir.clone(),
@@ -168,6 +168,9 @@ impl AttemptRunner {
 
     /// Unmounts the attempt's volumes and secrets.
     async fn unmount_volumes(&self) {
+        if self.assignment.mounts.is_empty() && self.assignment.spec.secrets.is_empty() {
+            return;
+        }
         let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());
         let assignment = self.assignment.clone();
         let unmounted = blocking("unmount", move || {
