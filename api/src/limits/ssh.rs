@@ -31,7 +31,7 @@ pub const QUEUED_MESSAGES_BYTES_MAX: usize = 256 << 10;
 pub const BACKLOG_BYTES_MAX: usize = 2 << 20;
 /// Maximum memory that a connection retains for closed channels: some 20,000 of them.
 pub const CLOSED_CHANNELS_BYTES_MAX: usize = 16 << 20;
-/// Maximum memory of all backlogs and queued messages other than data, including closed channels.
+/// Maximum memory of all backlogs, queued data and other messages, including closed channels.
 pub const QUEUES_BYTES_MAX: usize = 256 << 20;
 /// The same per user.
 pub const QUEUES_BYTES_PER_USER_MAX: usize = 48 << 20;

@@ -408,14 +408,21 @@ impl russh::server::Handler for Handler {
         Ok(())
     }
 
+    async fn data(&mut self, id: ChannelId, data: &[u8], _: &mut Session) -> Result<(), Error> {
+        if let Some(state) = self.channels.get(&id) {
+            state.input.count_data(data.len());
+        }
+        Ok(())
+    }
+
     async fn extended_data(
         &mut self,
         id: ChannelId,
         _kind: u32,
-        _data: &[u8],
-        _: &mut Session,
+        data: &[u8],
+        session: &mut Session,
     ) -> Result<(), Error> {
         self.on_message(id, 0);
-        Ok(())
+        self.data(id, data, session).await
     }
 }

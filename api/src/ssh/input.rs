@@ -66,9 +66,13 @@ struct Queue {
     /// Size of the messages other than data since `channel` was last empty.
     queued_bytes: usize,
     queued_bytes_peak: usize,
+    /// Bytes of all data that `russh` has put into `channel`, and of that taken from it. Data may
+    /// be taken before it is counted as received.
+    received_bytes: u64,
+    taken_bytes: u64,
     backlog: VecDeque<Event>,
     backlog_bytes: usize,
-    /// Bytes of the queue without its data, and of the backlog.
+    /// Bytes of the queue and of the backlog.
     memory: Permit,
     reader: Waker,
 }
@@ -80,6 +84,8 @@ impl Input {
                 channel: Some(channel),
                 queued_bytes: 0,
                 queued_bytes_peak: 0,
+                received_bytes: 0,
+                taken_bytes: 0,
                 backlog: VecDeque::new(),
                 backlog_bytes: 0,
                 memory,
@@ -94,13 +100,26 @@ impl Input {
         poll_fn(|context| {
             let mut queue = self.lock();
             queue.reader.clone_from(context.waker());
-            let Some(event) = queue.backlog.pop_front() else {
-                return queue.poll_channel();
+            let event = match queue.backlog.pop_front() {
+                Some(event) => {
+                    queue.backlog_bytes -= event.size();
+                    Poll::Ready(Some(event))
+                }
+                None => queue.poll_channel(),
             };
-            queue.backlog_bytes -= event.size();
-            Poll::Ready(Some(event))
+            queue.reserve_memory();
+            event
         })
         .await
+    }
+
+    /// Counts data that `russh` has queued.
+    pub(super) fn count_data(&self, bytes: usize) {
+        let mut queue = self.lock();
+        if queue.channel.is_some() {
+            queue.received_bytes += bytes as u64;
+            self.close_if_full(queue);
+        }
     }
 
     /// Counts a message other than data that `russh` has queued, with the size of its content.
@@ -117,6 +136,10 @@ impl Input {
                 queue.backlog.push_back(event);
             }
         }
+        self.close_if_full(queue);
+    }
+
+    fn close_if_full(&self, mut queue: MutexGuard<'_, Queue>) {
         if queue.backlog_bytes > BACKLOG_BYTES_MAX || !queue.reserve_memory() {
             drop(queue);
             self.overflow.cancel();
@@ -151,7 +174,8 @@ impl Queue {
     fn reserve_memory(&mut self) -> bool {
         // The queue of `russh` grows by doubling, and never shrinks.
         let bytes = CHANNEL_BYTES + 2 * self.queued_bytes_peak + self.backlog_bytes;
-        self.memory.resize(bytes).is_ok()
+        let data = self.received_bytes.saturating_sub(self.taken_bytes);
+        usize::try_from(data).is_ok_and(|data| self.memory.resize(bytes + data).is_ok())
     }
 
     /// Takes the next input from the queue of `russh`, which wakes the reader if it is empty.
@@ -161,6 +185,12 @@ impl Queue {
         };
         loop {
             let polled = pin!(channel.wait()).poll(&mut Context::from_waker(&self.reader));
+            if let Poll::Ready(Some(
+                ChannelMsg::Data { data } | ChannelMsg::ExtendedData { data, .. },
+            )) = &polled
+            {
+                self.taken_bytes += data.len() as u64;
+            }
             match polled.map(|message| message.map(Event::of)) {
                 Poll::Ready(Some(None)) => {}
                 Poll::Ready(event) => return Poll::Ready(event.flatten()),

@@ -190,6 +190,7 @@ fn openssh_clients_work_in_a_process_and_only_for_its_owner() -> anyhow::Result<
         (REFUSALS, denied),
     ];
     check_all(&user, &cases)?;
+    requests::check_memory(&user)?;
     let check_cut = |(script, expected)| user.check(&format!("{CUT_BY}{script}"), expected);
     CUTS.into_iter().try_for_each(check_cut)
 }

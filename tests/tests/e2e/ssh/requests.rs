@@ -13,6 +13,8 @@ use super::workstation::Workstation;
 /// Limits of the gateway.
 const CHANNELS_PER_CONNECTION_MAX: usize = 64;
 const CONNECTIONS_PER_USER_MAX: usize = 32;
+const QUEUES_BYTES_PER_USER_MAX: usize = 48 << 20;
+const WINDOW_BYTES: usize = 512 << 10;
 
 struct Client;
 
@@ -34,6 +36,15 @@ pub(super) fn check(user: &Workstation) -> anyhow::Result<()> {
         flood_ends_only_its_channel(&client).await?;
         channels_and_connections_are_limited(user).await
     };
+    run(checks)
+}
+
+/// Uses up the memory of the user, until the connections are closed.
+pub(super) fn check_memory(user: &Workstation) -> anyhow::Result<()> {
+    run(unread_input_is_limited(user))
+}
+
+fn run(checks: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
     runtime.block_on(async { tokio::time::timeout(TIMEOUT, Box::pin(checks)).await })?
 }
@@ -110,6 +121,24 @@ async fn flood_ends_only_its_channel(client: &Handle<Client>) -> anyhow::Result<
     let mut other = client.channel_open_session().await?;
     other.exec(true, "echo alive").await?;
     expect(&mut other, "alive").await
+}
+
+/// Each channel stays within its window, but together they exceed the memory of the user.
+async fn unread_input_is_limited(user: &Workstation) -> anyhow::Result<()> {
+    let data = bytes::Bytes::from(vec![0; WINDOW_BYTES]);
+    let (mut clients, mut channels) = (Vec::new(), Vec::new());
+    for index in 0..=QUEUES_BYTES_PER_USER_MAX / data.len() {
+        if index % CHANNELS_PER_CONNECTION_MAX == 0 {
+            clients.push(login(user).await?);
+        }
+        let client = clients.last().context("no connection")?;
+        let channel = client.channel_open_session().await?;
+        channel.data_bytes(data.clone()).await?;
+        channels.push(channel);
+    }
+    let last = channels.last_mut().context("no channel")?;
+    last.exec(true, "sleep 600").await?;
+    expect(last, "does not read").await
 }
 
 async fn channels_and_connections_are_limited(user: &Workstation) -> anyhow::Result<()> {
