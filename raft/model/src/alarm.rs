@@ -7,8 +7,13 @@ use crate::unit::Timestamp;
 
 /// The name of the alarm that is raised while the program of the scheduling policy fails.
 pub const SCHEDULER_PLUGIN: &str = "scheduler_plugin";
+/// The name of the alarm that is raised while a connected node fails to renew its certificate,
+/// or delays a rotation of the CA.
+pub const CERTIFICATE_RENEWAL: &str = "certificate_renewal";
+/// The name of the alarm that is raised when a scheduled backup fails, until one succeeds.
+pub const BACKUP: &str = "backup";
 
-/// An active alarm. The leader raises and clears it.
+/// An active alarm. Heads raise and clear it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Alarm {
     /// The unique name.

@@ -11,6 +11,7 @@ mod audit;
 mod authorize;
 mod auto_drain;
 mod cancel;
+mod certificate;
 mod control;
 mod dependencies;
 mod disk_usage;
@@ -27,10 +28,12 @@ mod plan;
 mod policy;
 mod preempt;
 mod project;
+mod recovery;
 mod retry;
 mod scheduling;
 mod secret;
 mod submit;
+mod template;
 mod update;
 
 use alloc::collections::BTreeSet;
@@ -140,6 +143,7 @@ impl ApplyContext<'_> {
             Command::ResetUsage(subject) => self.reset_usage(subject),
             Command::SetJobPolicy(job_policy) => self.set_job_policy(job_policy),
             Command::SetRetention(retention) => self.set_retention(retention),
+            Command::SetAnnouncement(announcement) => self.set_announcement(announcement),
             Command::PurgeHistory(point) => Ok(self.purge_history(point)),
             Command::SyncUser(sync) => self.sync_user(sync),
             Command::PutIdentityProvider(provider) => self.put_identity_provider(provider),
@@ -161,6 +165,13 @@ impl ApplyContext<'_> {
             Command::PutReservation(reservation) => self.put_reservation(reservation),
             Command::RemoveReservation(name) => self.remove_reservation(&name),
             Command::SetAlarm(set) => self.set_alarm(set),
+            Command::PutTemplate(template) => self.put_template(template),
+            Command::RemoveTemplate(remove) => self.remove_template(remove),
+            Command::ChangeCa(change) => self.change_ca(change),
+            Command::ReportCertificate(report) => self.report_certificate(report),
+            Command::AuthorizeBackup => Ok(Reply::Done),
+            Command::RecordBackup(taken_at) => Ok(self.record_backup(taken_at)),
+            Command::Recover(recover) => self.recover(*recover),
         }
     }
 

@@ -166,4 +166,15 @@ pub enum Event {
         /// The node's name.
         name: String,
     },
+    /// A user held, released or changed a job, or requested to suspend, resume or requeue it.
+    JobUpdated {
+        /// The job.
+        job: JobId,
+        /// The job's owner.
+        owner: UserName,
+        /// The user who did it.
+        by: UserName,
+        /// The change in words: `held`, `nice 5, queue gpu`.
+        change: String,
+    },
 }

@@ -20,17 +20,20 @@ pub use jobs::{
 pub use reply::{CancelResult, ObjectKind, PlacementError, Rejection, Reply, UpdateResult};
 
 use crate::account::{IdentityProvider, Role, SshKey, Token, TokenId, UnixIds, User, UserName};
+use crate::certificate::{CaChange, ReportCertificate};
 use crate::disk_usage::DiskUsage;
 use crate::history::{PurgePoints, Retention};
 use crate::id::{ClusterId, NodeId};
 use crate::node::{DesiredRaftRole, NodeInfo, NodeRole, NodeStatus};
 use crate::notification::{NotificationPolicy, UpdateNotifications};
-use crate::policy::{JobPolicy, PreviousLeases, Timeouts, Volume};
+use crate::policy::{Announcement, JobPolicy, PreviousLeases, Timeouts, Volume};
 use crate::project::{Project, Queue};
 use crate::quota::{Quota, QuotaSubject};
+use crate::recovery::Recover;
 use crate::reservation::Reservation;
 use crate::scheduler_policy::SchedulerPolicy;
 use crate::secret::Secret;
+use crate::template::Template;
 use crate::unit::Timestamp;
 
 /// A command, the payload of one log entry.
@@ -149,6 +152,22 @@ pub enum Command {
     RemoveReservation(String),
     /// Raises or clears an alarm.
     SetAlarm(SetAlarm),
+    /// Sets or removes the message to all users.
+    SetAnnouncement(Option<Announcement>),
+    /// Creates or updates a template.
+    PutTemplate(Template),
+    /// Removes a template.
+    RemoveTemplate(RemoveTemplate),
+    /// Sets the lifetime of node certificates, or begins or ends a rotation of the CA.
+    ChangeCa(CaChange),
+    /// Records the certificate that a node uses.
+    ReportCertificate(ReportCertificate),
+    /// Changes nothing. An administrator receives a backup only after its audit event is committed.
+    AuthorizeBackup,
+    /// Records that the backup taken at this time is complete.
+    RecordBackup(Timestamp),
+    /// Continues the cluster with one head after a part of the log was lost. Written offline.
+    Recover(Box<Recover>),
 }
 
 impl Command {
@@ -430,4 +449,13 @@ pub struct RemoveSecret {
     pub name: String,
     /// The user who removes it: the owner, or a manager of the project.
     pub by: UserName,
+}
+
+/// See [`Command::RemoveTemplate`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RemoveTemplate {
+    /// The owner.
+    pub user: UserName,
+    /// The name of the template.
+    pub name: String,
 }

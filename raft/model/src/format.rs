@@ -4,10 +4,12 @@
 //! files (`raft/model/golden/README.md`). After it, such a change needs a new version, which may
 //! only be written once the cluster version ([`crate::state::Meta::version`]) allows it.
 
+use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use crate::id::JobId;
 use crate::table::Table;
@@ -21,6 +23,48 @@ pub const FIRST_CLUSTER_VERSION: u8 = 1;
 /// The newest cluster version that this release supports. Increment it with every change of a
 /// stored or sent type, and with every change of how `apply` handles an entry.
 pub const CLUSTER_VERSION: u8 = 1;
+
+const _: () = assert!(ClusterVersions::up_to(CLUSTER_VERSION).oldest <= FIRST_CLUSTER_VERSION);
+
+/// The cluster versions that a release supports. The default is those of this release.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ClusterVersions {
+    /// The oldest.
+    pub oldest: u8,
+    /// The newest.
+    pub newest: u8,
+}
+
+impl Default for ClusterVersions {
+    fn default() -> Self {
+        ClusterVersions::up_to(CLUSTER_VERSION)
+    }
+}
+
+impl ClusterVersions {
+    /// A release supports its own cluster version and the one before.
+    pub const fn up_to(newest: u8) -> ClusterVersions {
+        let oldest = if newest > 1 { newest - 1 } else { newest };
+        ClusterVersions { oldest, newest }
+    }
+
+    /// Why the release cannot be part of a cluster with this version, and the remedy.
+    pub fn incompatibility(self, cluster: u8) -> Option<String> {
+        let ClusterVersions { oldest, newest } = self;
+        if cluster > newest {
+            return Some(format!(
+                "the cluster has version {cluster}, and this release supports up to {newest}: \
+                 install the release that the heads run"
+            ));
+        }
+        (cluster < oldest).then(|| {
+            format!(
+                "the cluster has version {cluster}, and this release needs at least {oldest}: \
+                 a release was skipped; upgrade all nodes to the releases in between first"
+            )
+        })
+    }
+}
 
 /// A record cannot be decoded. Never skip such a record: stop instead.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -15,6 +15,8 @@ pub const ACTIVE_JOBS_MAX: usize = 2_000_000;
 pub const ACTIVE_SPEC_BYTES_MAX: usize = 1 << 30;
 /// Memory of a string in a spec besides its text.
 pub const STRING_OVERHEAD_BYTES: usize = 32;
+/// Highest id at which a recovery continues; later ids must stay exact in JSON.
+pub const RECOVERED_JOB_ID_MAX: u64 = 1 << 50;
 /// Jobs in one submission.
 pub const SUBMIT_BATCH_MAX: usize = 10_000;
 /// Placements in one plan, and entries in each of its other lists.
@@ -120,6 +122,8 @@ pub const ENV_MAX: usize = 1_024;
 pub const NAME_BYTES_MAX: usize = 128;
 /// Bytes of an image reference.
 pub const IMAGE_BYTES_MAX: usize = 512;
+/// Bytes of the text in the event of an update.
+pub const CHANGE_BYTES_MAX: usize = 200;
 /// Tags of a job.
 pub const TAGS_MAX: usize = 64;
 /// Volumes of a job.
@@ -267,6 +271,8 @@ pub const PATH_BYTES_MAX: usize = 4_096;
 pub const SSH_KEYS_PER_USER_MAX: usize = 100;
 /// Bytes of an SSH public key.
 pub const SSH_KEY_BYTES_MAX: usize = 16 << 10;
+/// Maximum length of the announcement, in bytes.
+pub const ANNOUNCEMENT_BYTES_MAX: usize = 1_024;
 /// Secrets in the whole cluster.
 pub const SECRETS_MAX: usize = 100_000;
 /// Secrets of one user or project.
@@ -277,6 +283,12 @@ pub const SECRET_BYTES_MAX: usize = 64 << 10;
 pub const CIPHERTEXT_OVERHEAD_MAX: usize = 64;
 /// Secrets of a job.
 pub const JOB_SECRETS_MAX: usize = 32;
+/// Templates in the whole cluster.
+pub const TEMPLATES_MAX: usize = 10_000;
+/// Templates of one user.
+pub const TEMPLATES_PER_USER_MAX: usize = 50;
+/// Bytes of the job request in a template.
+pub const TEMPLATE_BYTES_MAX: usize = 64 << 10;
 /// Actions in one [`crate::Command::RecordActions`].
 pub const AUDITED_ACTIONS_MAX: usize = 1_000;
 /// Bytes of each text of an audit event; longer ones are truncated.

@@ -8,6 +8,8 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::account::{TokenId, UserName};
+use crate::certificate::NodeCertificate;
+use crate::format::ClusterVersions;
 use crate::gpu::{self, Gpu};
 use crate::id::{LogIndex, NodeId};
 use crate::label::{LabelSelector, Labels};
@@ -79,6 +81,8 @@ pub struct NodeInfo {
     pub runtime: RuntimeKind,
     /// Its `goagent` version.
     pub version: String,
+    /// The cluster versions that its release supports.
+    pub cluster_versions: ClusterVersions,
     /// The address of its QUIC endpoint, `host:port`; empty if it only makes outgoing connections.
     pub peer_addr: String,
     /// The address of its REST API, `host:port`; empty for workers.
@@ -118,6 +122,8 @@ pub struct Node {
     pub raft_role: DesiredRaftRole,
     /// SHA-256 of the public key in its certificate.
     pub key_hash: [u8; 32],
+    /// Its certificate, as it last reported it.
+    pub certificate: Option<NodeCertificate>,
     /// The most that jobs may use: what the node offered when it joined or was last resumed by an
     /// operator. A node cannot attract more jobs by reporting a larger capacity.
     pub approved_capacity: Option<Resources>,

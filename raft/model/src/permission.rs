@@ -30,19 +30,19 @@ impl Command {
     /// The permission that an API client needs to send this command; `None` if clients cannot send
     /// it.
     pub fn permission(&self) -> Option<Permission<'_>> {
-        let (scope, role, subject) = match self {
+        let permission = match self {
             Command::SubmitJobs(submit) => own(Scope::Jobs, &submit.by),
             Command::CancelJobs(cancel) => own(Scope::Jobs, &cancel.by),
             Command::UpdateJobs(update) => own(Scope::Jobs, &update.by),
             Command::ControlJobs(control) => own(Scope::Jobs, &control.by),
-            Command::MarkJobLost(mark) => (Scope::Admin, Role::Operator, Subject::Caller(&mark.by)),
+            Command::PutTemplate(template) => own(Scope::Jobs, &template.user),
+            Command::RemoveTemplate(remove) => own(Scope::Jobs, &remove.user),
+            Command::MarkJobLost(mark) => as_role(Role::Operator, Subject::Caller(&mark.by)),
             Command::DrainNode(_)
             | Command::LabelNode(_)
             | Command::PutReservation(_)
-            | Command::RemoveReservation(_) => (Scope::Admin, Role::Operator, Subject::Any),
-            Command::CreateJoinToken(create) => {
-                (Scope::Admin, Role::Admin, Subject::Caller(&create.by))
-            }
+            | Command::RemoveReservation(_) => as_role(Role::Operator, Subject::Any),
+            Command::CreateJoinToken(create) => as_role(Role::Admin, Subject::Caller(&create.by)),
             Command::SetPassword(set) => managed(Scope::Account, &set.user),
             Command::RevokeTokens(user) => managed(Scope::Account, user),
             Command::RevokeToken(revoke) => match &revoke.user {
@@ -64,6 +64,8 @@ impl Command {
             | Command::RemoveVolume(_)
             | Command::SetTimeouts(_)
             | Command::SetRetention(_)
+            | Command::SetAnnouncement(_)
+            | Command::AuthorizeBackup
             | Command::PutProject(_)
             | Command::RemoveProject(_)
             | Command::PutQueue(_)
@@ -74,6 +76,7 @@ impl Command {
             | Command::SetSchedulerPolicy(_)
             | Command::PutIdentityProvider(_)
             | Command::SetNotificationPolicy(_)
+            | Command::ChangeCa(_)
             | Command::RemoveIdentityProvider(_) => admin(),
             Command::InitCluster(_)
             | Command::CommitPlan(_)
@@ -83,34 +86,46 @@ impl Command {
             | Command::RedeemJoinToken(_)
             | Command::Expire
             | Command::SetAlarm(_)
+            | Command::RecordBackup(_)
+            | Command::Recover(_)
             | Command::PurgeHistory(_)
             | Command::ClearPreviousLeases(_)
             | Command::ReportNodeCondition(_)
             | Command::SyncUser(_)
             | Command::Audited(_)
             | Command::ReportDiskUsage(_)
+            | Command::ReportCertificate(_)
             | Command::RecordActions(_)
             | Command::UpdateNotifications(_)
             | Command::SetClusterVersion(_) => return None,
         };
-        Some(Permission {
-            scope,
-            role,
-            subject,
-        })
+        Some(permission)
     }
 }
 
-type RequiredPermission<'a> = (Scope, Role, Subject<'a>);
-
-fn own(scope: Scope, user: &UserName) -> RequiredPermission<'_> {
-    (scope, Role::User, Subject::Caller(user))
+fn own(scope: Scope, user: &UserName) -> Permission<'_> {
+    Permission {
+        scope,
+        role: Role::User,
+        subject: Subject::Caller(user),
+    }
 }
 
-fn managed(scope: Scope, user: &UserName) -> RequiredPermission<'_> {
-    (scope, Role::User, Subject::Managed(user))
+fn managed(scope: Scope, user: &UserName) -> Permission<'_> {
+    Permission {
+        subject: Subject::Managed(user),
+        ..own(scope, user)
+    }
 }
 
-fn admin() -> RequiredPermission<'static> {
-    (Scope::Admin, Role::Admin, Subject::Any)
+fn as_role(role: Role, subject: Subject<'_>) -> Permission<'_> {
+    Permission {
+        scope: Scope::Admin,
+        role,
+        subject,
+    }
+}
+
+fn admin() -> Permission<'static> {
+    as_role(Role::Admin, Subject::Any)
 }

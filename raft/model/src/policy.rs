@@ -254,6 +254,17 @@ pub struct Policy {
     pub notifications: NotificationPolicy,
     /// How much history the heads keep.
     pub retention: Retention,
+    /// The message to all users.
+    pub announcement: Option<Announcement>,
+}
+
+/// A message from the administrators to all users.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Announcement {
+    /// One line of at most [`ANNOUNCEMENT_BYTES_MAX`](crate::limits::ANNOUNCEMENT_BYTES_MAX) bytes.
+    pub text: String,
+    /// When it is no longer shown. `None`: until it is removed.
+    pub expires_at: Option<Timestamp>,
 }
 
 /// Leases granted before the timeouts were shortened. A worker that has been disconnected since

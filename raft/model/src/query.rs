@@ -3,7 +3,6 @@
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::ops::Bound;
 
 use crate::account::UserName;
 use crate::id::{JobId, NodeId};
@@ -90,16 +89,13 @@ fn pending_state(job: &Job) -> ActiveState {
     }
 }
 
-impl State {
-    /// The state of an unfinished job, as users see it.
-    pub fn active_state(&self, job: &Job) -> ActiveState {
-        let mut attempts = job.tasks.values().filter_map(Task::attempt);
-        let all_down = job.array.is_some() && attempts.all(|attempt| self.is_down(attempt.node));
-        match (&job.array, job.placed_count, &job.cancel) {
-            (None, ..) => self.task_state(job, 0),
-            (Some(_), 0, _) => pending_state(job),
-            (Some(_), ..) if all_down => ActiveState::Unknown,
-            (Some(_), placed, None) if placed == job.control_totals().frozen => {
+impl Job {
+    /// The state as users see it, unless its nodes are down; see [`State::active_state`].
+    pub fn state(&self) -> ActiveState {
+        match (&self.array, self.placed_count, &self.cancel) {
+            (None, ..) => self.task_state(0),
+            (Some(_), 0, _) => pending_state(self),
+            (Some(_), placed, None) if placed == self.control_totals().frozen => {
                 ActiveState::Suspended
             }
             (Some(_), _, None) => ActiveState::Running,
@@ -107,15 +103,12 @@ impl State {
         }
     }
 
-    /// The state of an unfinished task, as users see it.
-    pub fn task_state(&self, job: &Job, index: u32) -> ActiveState {
-        let task = job.tasks.get(&index);
+    fn task_state(&self, index: u32) -> ActiveState {
+        let task = self.tasks.get(&index);
         let Some((task, attempt)) = task.zip(task.and_then(Task::attempt)) else {
-            return pending_state(job);
+            return pending_state(self);
         };
-        if self.is_down(attempt.node) {
-            ActiveState::Unknown
-        } else if job.is_stopping(task) {
+        if self.is_stopping(task) {
             ActiveState::Stopping
         } else if attempt.frozen_at().is_some() {
             ActiveState::Suspended
@@ -123,6 +116,26 @@ impl State {
             ActiveState::Running
         } else {
             ActiveState::Starting
+        }
+    }
+}
+
+impl State {
+    /// The state of an unfinished job, as users see it.
+    pub fn active_state(&self, job: &Job) -> ActiveState {
+        let mut attempts = job.tasks.values().filter_map(Task::attempt);
+        match job.placed_count > 0 && attempts.all(|attempt| self.is_down(attempt.node)) {
+            true => ActiveState::Unknown,
+            false => job.state(),
+        }
+    }
+
+    /// The state of an unfinished task, as users see it.
+    pub fn task_state(&self, job: &Job, index: u32) -> ActiveState {
+        let attempt = job.tasks.get(&index).and_then(Task::attempt);
+        match attempt.is_some_and(|attempt| self.is_down(attempt.node)) {
+            true => ActiveState::Unknown,
+            false => job.task_state(index),
         }
     }
 
@@ -150,8 +163,7 @@ impl State {
         filter: &'a JobFilter,
         before: Option<JobId>,
     ) -> impl Iterator<Item = &'a Job> {
-        let end = before.map_or(Bound::Unbounded, Bound::Excluded);
-        let jobs = self.jobs_between((Bound::Unbounded, end)).rev();
+        let jobs = self.candidates(filter, before);
         jobs.filter(move |job| self.matches(filter, job))
     }
 

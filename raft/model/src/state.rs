@@ -11,6 +11,7 @@ mod disk_usage;
 mod gpus_and_licenses;
 mod indexes;
 mod invariants;
+mod job_groups;
 mod job_id_bitmap;
 mod job_indexes;
 mod job_invariants;
@@ -22,6 +23,7 @@ mod records;
 mod scheduling;
 mod secrets;
 mod staging;
+mod templates;
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -32,6 +34,7 @@ use crate::account::{IdentityProvider, SshKey, Token, TokenId, User, UserName};
 use crate::alarm::Alarm;
 use crate::allocation::NodeAllocation;
 use crate::association::Association;
+use crate::certificate::Authority;
 use crate::class::JobClass;
 use crate::dependency::{FinishedParent, Trigger};
 use crate::disk_usage::DiskUsage;
@@ -49,10 +52,12 @@ use crate::reservation::Reservation;
 use crate::resource::Resources;
 use crate::secret::Secret;
 use crate::spec::JobSpec;
+use crate::template::Template;
 use crate::unit::{Bytes, Timestamp};
 
 pub use dependencies::DependencyStatus;
 pub(crate) use indexes::entry;
+pub use job_groups::{GroupStatus, JobGroup};
 pub use job_id_bitmap::JobIdBitmap;
 pub use journal::Journal;
 
@@ -89,6 +94,8 @@ pub struct State {
     /// By user and project. No inner map is empty.
     pub(crate) associations: Map<UserName, Map<String, Association>>,
     pub(crate) alarms: Map<String, Alarm>,
+    pub(crate) templates: Map<(UserName, String), Template>,
+    pub(crate) authority: Arc<Authority>,
     /// Specs that were loaded before their jobs; empty once loading is complete.
     pub(crate) loaded_specs: Map<JobId, Arc<JobSpec>>,
 
@@ -148,6 +155,10 @@ pub struct Meta {
     pub now: Timestamp,
     /// Up to where the history is purged.
     pub purged: PurgePoints,
+    /// When the newest complete backup was taken, on a schedule or for an administrator.
+    pub last_backup: Option<Timestamp>,
+    /// All recoveries of the cluster, oldest first.
+    pub recoveries: Arc<alloc::vec::Vec<crate::recovery::Recovery>>,
 }
 
 /// The jobs that were created with an idempotency key.
@@ -170,6 +181,8 @@ pub struct UserIndex {
     pub jobs: JobIdBitmap,
     /// The jobs by name. No set is empty.
     pub names: Map<String, JobIdBitmap>,
+    /// The jobs by group. No set is empty.
+    pub groups: Map<JobGroup, JobIdBitmap>,
     /// Their number by class. No count is zero.
     pub classes: Map<JobClass, usize>,
     /// Their total [`JobSpec::reserved_bytes`].

@@ -124,6 +124,10 @@ tables! {
     Association(user: UserName, project: String) = b'a', "association";
     /// Active alarms by name.
     Alarm(name: String) = b'A', "alarm";
+    /// Templates by user and name.
+    Template(user: UserName, name: String) = b'e', "template";
+    /// A single record, absent while it has its defaults: the settings of the CA.
+    Authority = b'C', "authority";
 }
 
 fn join(parts: &[&dyn KeyPart]) -> Vec<u8> {

@@ -43,6 +43,9 @@ pub fn reconcile(state: &State, node: NodeId, running: &BTreeSet<AttemptRef>) ->
             actions.stop.push(stop_orphan(orphan));
         }
         if running.next_if_eq(&&expected).is_none() {
+            if state.predates_recovery(attempt.fencing_token) {
+                continue;
+            }
             let spec = specs.entry(job.id).or_insert_with(|| job.spec.for_task());
             let mut spec = Arc::clone(spec);
             let resources = job.resources_of(Some(task));

@@ -155,7 +155,7 @@ impl Oracle {
                 self.check_end(command, *attempt, *node)?;
                 self.attempt_finished(*attempt, *node, *requeued, changes)
             }
-            Event::AttemptIdle { .. } => Ok(()),
+            Event::AttemptIdle { .. } | Event::JobUpdated { .. } => Ok(()),
             Event::AttemptSuspended { attempt, .. } => self.suspended(command, *attempt),
             Event::AttemptResumed { attempt, node, .. } => self.resumed(command, *attempt, *node),
             Event::JobFinished { job, outcome, .. } => self.job_finished(*job, *outcome, changes),

@@ -205,11 +205,12 @@ fn event_line(event: &Event) -> String {
             attempt,
             owner,
             node,
-        } => {
-            format!("{attempt} of {owner} started on node {node}")
-        }
+        } => format!("{attempt} of {owner} started on node {node}"),
         Event::AttemptSuspended { attempt, .. } => format!("{attempt} is suspended"),
         Event::AttemptResumed { attempt, .. } => format!("{attempt} is resumed"),
+        Event::JobUpdated {
+            job, by, change, ..
+        } => format!("{by} updates job {job}: {change}"),
         Event::AttemptIdle { attempt, .. } => format!("{attempt} is idle"),
         Event::AttemptFinished {
             attempt,
@@ -230,9 +231,7 @@ fn event_line(event: &Event) -> String {
             job,
             owner,
             outcome,
-        } => {
-            format!("job {job} of {owner} finished: {}", outcome.as_str())
-        }
+        } => format!("job {job} of {owner} finished: {}", outcome.as_str()),
         Event::NodeJoined { node, name } => format!("node {node} joined as {name}"),
         Event::NodeStatus { node, status } => format!("node {node} is {}", node_status(*status)),
         Event::NodeDrain {
@@ -389,7 +388,7 @@ fn finished_job(job: &FinishedJob) -> String {
 fn record(key: &RecordKey) -> String {
     let table = key.table();
     match key {
-        RecordKey::Meta | RecordKey::Policy => table.name().into(),
+        RecordKey::Meta | RecordKey::Policy | RecordKey::Authority => table.name().into(),
         RecordKey::Task(id) => format!("{} {id}", table.name()),
         RecordKey::UnsuccessfulJobs(word) => format!("{} {word}", table.name()),
         RecordKey::User(name) => format!("{} {name}", table.name()),
@@ -403,6 +402,7 @@ fn record(key: &RecordKey) -> String {
         | RecordKey::Alarm(name)
         | RecordKey::IdentityProvider(name) => format!("{} {name}", table.name()),
         RecordKey::Secret(owner, name) => format!("{} {owner}/{name}", table.name()),
+        RecordKey::Template(user, name) => format!("{} {user}/{name}", table.name()),
         RecordKey::UsageHistory(subject) => format!("{} {subject}", table.name()),
         RecordKey::Node(id) | RecordKey::NodeCondition(id) | RecordKey::DiskUsage(id) => {
             format!("{} {id}", table.name())

@@ -71,7 +71,20 @@ impl ApplyContext<'_> {
             ControlAction::Resume => self.resume(&selection),
             ControlAction::Requeue => self.requeue(&selection),
         };
-        result.map_or_else(UpdateResult::Denied, |()| UpdateResult::Updated)
+        if let Err(reason) = result {
+            return UpdateResult::Denied(reason);
+        }
+        let verb = match command.action {
+            ControlAction::Suspend => "suspend",
+            ControlAction::Resume => "resume",
+            ControlAction::Requeue => "requeue",
+        };
+        let change = match &command.tasks {
+            Some(tasks) => format!("request to {verb} tasks {tasks}"),
+            None => format!("request to {verb}"),
+        };
+        self.emit_update(&job, &command.by, change);
+        UpdateResult::Updated
     }
 
     /// The highest role of a user who may change the job.

@@ -51,6 +51,8 @@ impl ApplyContext<'_> {
             name: init.name,
             next_job: 1,
             purged: PurgePoints::default(),
+            last_backup: None,
+            recoveries: Arc::default(),
             now,
         };
         self.state.policy = Arc::new(Policy {
@@ -122,6 +124,7 @@ impl ApplyContext<'_> {
             images: Arc::default(),
             raft_role,
             key_hash,
+            certificate: None,
             approved_capacity: None,
             failures: BTreeMap::new(),
         });
@@ -237,6 +240,14 @@ impl ApplyContext<'_> {
         let mut node = self.node(set.node)?;
         if node.role != NodeRole::Head {
             let what = format!("node {} is a worker: join it again as a head", node.name);
+            return Err(Rejection::Conflict { what });
+        }
+        let is_fenced = self.state.fence().is_some_and(|it| it.excludes(node.id));
+        if is_fenced && set.raft_role != DesiredRaftRole::None {
+            let what = format!(
+                "a recovery has excluded {}: remove the node and join it again",
+                node.name
+            );
             return Err(Rejection::Conflict { what });
         }
         if set.raft_role != DesiredRaftRole::Voter {

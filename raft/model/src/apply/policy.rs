@@ -11,7 +11,7 @@ use crate::ip_network::IpNetwork;
 use crate::limits;
 use crate::mount;
 use crate::name::is_valid_name;
-use crate::policy::{JobPolicy, Network, Policy, Volume};
+use crate::policy::{Announcement, JobPolicy, Network, Policy, Volume};
 use crate::table::RecordKey;
 
 impl ApplyContext<'_> {
@@ -72,6 +72,25 @@ impl ApplyContext<'_> {
             jobs: policy,
             ..(*self.state.policy).clone()
         });
+        self.mark_dirty(RecordKey::Policy);
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn set_announcement(
+        &mut self,
+        announcement: Option<Announcement>,
+    ) -> Result<Reply, Rejection> {
+        if let Some(Announcement { text, expires_at }) = &announcement {
+            let max = limits::ANNOUNCEMENT_BYTES_MAX;
+            if text.len() > max || text.contains(char::is_control) {
+                let message = format!("one line of at most {max} bytes");
+                return Err(invalid("announcement.text", message));
+            }
+            if expires_at.is_some_and(|at| at <= self.now()) {
+                return Err(invalid("announcement.expires_at", "in the future"));
+            }
+        }
+        Arc::make_mut(&mut self.state.policy).announcement = announcement;
         self.mark_dirty(RecordKey::Policy);
         Ok(Reply::Done)
     }

@@ -1,14 +1,19 @@
 //! Holds, releases and changes jobs.
 
 use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
 use core::num::NonZeroU32;
 
 use super::{ApplyContext, invalid, limit_exceeded};
 use crate::account::{Role, UserName};
+use crate::change::Event;
 use crate::command::{Rejection, Reply, UpdateJobs, UpdateResult};
 use crate::id::JobId;
 use crate::job::Job;
 use crate::limits;
+use crate::text::truncated_to;
 
 impl ApplyContext<'_> {
     pub(super) fn update_jobs(&mut self, update: &UpdateJobs) -> Result<Reply, Rejection> {
@@ -78,7 +83,18 @@ impl ApplyContext<'_> {
             self.forfeit_promotion(&job);
         }
         self.forfeit_blocked_promotion(id);
+        self.emit_update(&job, &update.by, describe(update));
         UpdateResult::Updated
+    }
+
+    /// Publishes that a user has changed a job.
+    pub(super) fn emit_update(&mut self, job: &Job, by: &UserName, change: String) {
+        self.emit(Event::JobUpdated {
+            job: job.id,
+            owner: job.owner.clone(),
+            by: by.clone(),
+            change: truncated_to(change, limits::CHANGE_BYTES_MAX),
+        });
     }
 
     /// The owner can release their own hold, a manager of the project any but that of an operator.
@@ -96,4 +112,22 @@ impl ApplyContext<'_> {
             .is_some_and(|holder| holder.role == Role::User);
         is_user && self.state.manages(by, &job.spec.project)
     }
+}
+
+/// The new values in words.
+fn describe(update: &UpdateJobs) -> String {
+    let hold = |hold| String::from(if hold { "held" } else { "released" });
+    let max_running = |count| match count {
+        0 => "any number of tasks at once".into(),
+        count => format!("at most {count} tasks at once"),
+    };
+    let changes = [
+        update.hold.map(hold),
+        (update.time_limit).map(|limit| format!("time limit {} s", limit.0 / 1000)),
+        update.nice.map(|nice| format!("nice {nice}")),
+        update.queue.as_ref().map(|queue| format!("queue {queue}")),
+        update.max_running.map(max_running),
+        update.tags.as_ref().map(|_| "tags replaced".into()),
+    ];
+    changes.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }

@@ -179,6 +179,8 @@ pub enum ObjectKind {
     Volume,
     /// A reservation.
     Reservation,
+    /// A template.
+    Template,
 }
 
 impl fmt::Display for ObjectKind {
@@ -197,6 +199,7 @@ impl fmt::Display for ObjectKind {
             ObjectKind::User => "user",
             ObjectKind::Volume => "volume",
             ObjectKind::Reservation => "reservation",
+            ObjectKind::Template => "template",
         })
     }
 }

@@ -3,7 +3,7 @@
 use alloc::string::String;
 
 use super::indexes::entry;
-use super::{JobIdBitmap, Map, State};
+use super::{GroupStatus, JobGroup, JobIdBitmap, Map, State};
 use crate::allocation::Allocation;
 use crate::class::JobClass;
 use crate::id::{JobId, TaskId};
@@ -21,6 +21,7 @@ struct Indexed {
     /// [`Job::eligible_at`], if the job is in its class.
     schedulable_since: Option<Timestamp>,
     wait: Option<Wait>,
+    status: Option<GroupStatus>,
 }
 
 impl Indexed {
@@ -29,6 +30,7 @@ impl Indexed {
             usage: QuotaUsage::of(job),
             schedulable_since: job.is_schedulable().then_some(job.eligible_at),
             wait: job.wait.as_deref().copied(),
+            status: Some(GroupStatus::of(job)),
         }
     }
 }
@@ -197,6 +199,19 @@ impl State {
         let index = entry(&mut self.user_indexes, &class.owner);
         index.usage = update(&index.usage);
         update_in(&mut index.queues, &class.spec.queue, update);
+        if before.status != after.status {
+            let group = |status| JobGroup {
+                status,
+                project: class.spec.project.clone(),
+                queue: class.spec.queue.clone(),
+            };
+            if let Some(status) = before.status {
+                remove_from(&mut index.groups, &group(status), id);
+            }
+            if let Some(status) = after.status {
+                entry(&mut index.groups, &group(status)).insert(id);
+            }
+        }
         update_in(&mut self.project_usages, &class.spec.project, update);
         match after.schedulable_since {
             _ if before.schedulable_since == after.schedulable_since => {}

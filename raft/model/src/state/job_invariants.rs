@@ -48,6 +48,7 @@ impl State {
             return Err(String::from("an index of the jobs differs from the jobs"));
         }
         self.check_classes()?;
+        self.check_job_groups()?;
         self.check_waiting_jobs()?;
         self.check_spec_bytes()?;
         self.check_usage()?;

@@ -20,14 +20,6 @@ impl State {
         self.jobs.values()
     }
 
-    /// Unfinished jobs with an id in the range, by id.
-    pub fn jobs_between(
-        &self,
-        range: impl core::ops::RangeBounds<JobId>,
-    ) -> impl DoubleEndedIterator<Item = &Job> {
-        self.jobs.range(range).map(|(_, job)| job)
-    }
-
     /// Number of unfinished jobs.
     pub fn active_jobs(&self) -> usize {
         self.jobs.size()
@@ -35,25 +27,12 @@ impl State {
 
     /// True if the job id has been assigned. The job may have finished.
     pub fn was_issued(&self, id: JobId) -> bool {
-        id.0 > 0 && id.0 < self.meta.next_job
+        id.0 > 0 && id.0 < self.meta.next_job && !self.is_skipped(id)
     }
 
     /// Jobs with pending tasks, in order of submission.
     pub fn pending(&self) -> impl Iterator<Item = &Job> {
         self.jobs().filter(|job| job.pending_count() > 0)
-    }
-
-    /// Unfinished jobs of one user with an id in the range, by id.
-    pub fn jobs_of_between(
-        &self,
-        owner: &UserName,
-        range: impl core::ops::RangeBounds<JobId> + Clone,
-    ) -> impl DoubleEndedIterator<Item = &Job> {
-        self.user_indexes
-            .get(owner)
-            .into_iter()
-            .flat_map(move |index| index.jobs.range(range.clone()))
-            .filter_map(|id| self.jobs.get(&id))
     }
 
     /// Number of unfinished jobs of one user.

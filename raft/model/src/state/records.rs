@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use core::iter;
 
 use super::{Map, State, entry};
+use crate::certificate::Authority;
 use crate::format::{FormatError, decode, encode};
 use crate::job::Job;
 use crate::spec::JobSpec;
@@ -50,6 +51,8 @@ impl State {
             RecordKey::Reservation(name) => self.reservations.get(name).map(encode),
             RecordKey::Association(user, project) => self.association(user, project).map(encode),
             RecordKey::Alarm(name) => self.alarms.get(name).map(encode),
+            RecordKey::Template(user, name) => self.template(user, name).map(encode),
+            RecordKey::Authority => self.stored_authority().map(encode),
         }
     }
 
@@ -111,6 +114,10 @@ impl State {
                 entry(&mut self.associations, &user).insert_mut(project, decode(bytes)?)
             }
             RecordKey::Alarm(name) => self.alarms.insert_mut(name, decode(bytes)?),
+            RecordKey::Template(user, name) => {
+                self.templates.insert_mut((user, name), decode(bytes)?)
+            }
+            RecordKey::Authority => self.authority = Arc::new(decode(bytes)?),
         }
         Ok(())
     }
@@ -118,6 +125,10 @@ impl State {
     /// The keys of all records, table by table in key order: the contents of a full snapshot.
     pub fn records(&self) -> impl Iterator<Item = RecordKey> {
         Table::ALL.into_iter().flat_map(|table| self.keys(table))
+    }
+
+    fn stored_authority(&self) -> Option<&Authority> {
+        Some(&*self.authority).filter(|authority| **authority != Authority::default())
     }
 
     /// The keys of one table, in order.
@@ -159,6 +170,12 @@ impl State {
                 }))
             }
             Table::Alarm => keys(&self.alarms, RecordKey::Alarm),
+            Table::Template => keys(&self.templates, |(user, name)| {
+                RecordKey::Template(user, name)
+            }),
+            Table::Authority => {
+                Box::new((self.stored_authority().into_iter()).map(|_| RecordKey::Authority))
+            }
         }
     }
 }

@@ -8,9 +8,9 @@ use model::command::{
     CommitPlan, ControlAction, ControlJobs, CreateJoinToken, DrainNode, IdempotencyKey,
     InitCluster, MarkJobLost, ObjectKind, Placement, PlacementError, Precondition, Preemption,
     ProjectRole, PutMember, PutUser, RedeemJoinToken, RegisterNode, Rejection, RemoveNode,
-    RemoveSecret, RemoveSshKey, Reply, ReportDiskUsage, ReportNodeCondition, RevokeToken,
-    RotateToken, SetPassword, SetQuota, SetRaftRole, SubmitJobs, SyncUser, UpdateAttempts,
-    UpdateJobs, UpdateNodeStatus, UpdateResult,
+    RemoveSecret, RemoveSshKey, RemoveTemplate, Reply, ReportDiskUsage, ReportNodeCondition,
+    RevokeToken, RotateToken, SetPassword, SetQuota, SetRaftRole, SubmitJobs, SyncUser,
+    UpdateAttempts, UpdateJobs, UpdateNodeStatus, UpdateResult,
 };
 use model::node::{DesiredRaftRole, NodeRole, NodeStatus};
 use model::policy::PreviousLeases;
@@ -20,7 +20,7 @@ use model::{Caller, ClusterId, Credential, JobId, NodeId, RecordKey};
 
 use crate::fixtures::{
     disk_usage, exit_report, finished_parent, ids, node_info, secret, spec, start_info,
-    status_update, timeouts,
+    status_update, template, timeouts,
 };
 use crate::harness::{Samples, variants};
 use crate::policy_fixtures::{
@@ -39,7 +39,11 @@ pub(crate) fn commands(samples: &mut Samples) {
         PutSshKey, RemoveSshKey, RotateToken, Audited, PutSecret,
         RemoveSecret, ReportDiskUsage, RecordActions, SetClusterVersion, RevokeTokens,
         UpdateJobs, SetNotificationPolicy, UpdateNotifications, ControlJobs, SetRetention,
-        PurgeHistory, SetSchedulerPolicy, LabelNode, PutReservation, RemoveReservation, SetAlarm);
+        PurgeHistory, SetSchedulerPolicy, LabelNode, PutReservation, RemoveReservation, SetAlarm,
+        SetAnnouncement,
+        PutTemplate, RemoveTemplate,
+        ChangeCa, ReportCertificate,
+        AuthorizeBackup, RecordBackup, Recover);
     samples.put_all(all, &values(), &form());
 }
 
@@ -53,8 +57,25 @@ pub(crate) fn values() -> Vec<Command> {
         requests(),
         crate::notification_fixtures::commands(),
         crate::scheduling_fixtures::commands(),
+        crate::certificate_fixtures::commands(),
+        backups(),
     ]
     .concat()
+}
+
+fn backups() -> Vec<Command> {
+    vec![
+        Command::AuthorizeBackup,
+        Command::RecordBackup(model::Timestamp(1_700_000_000_000)),
+        Command::Recover(Box::new(model::recovery::Recover {
+            head: model::NodeId(17),
+            name: "h2".into(),
+            info: crate::fixtures::node_info(),
+            key_hash: [3; 32],
+            next_job: model::JobId(1_000_301),
+            request: "goagent recover on h2".into(),
+        })),
+    ]
 }
 
 fn projects_and_identities() -> Vec<Command> {
@@ -77,6 +98,7 @@ fn projects_and_identities() -> Vec<Command> {
         Command::ResetUsage(QuotaSubject::Project("lab".into())),
         Command::SetJobPolicy(job_policy()),
         Command::SetRetention(retention()),
+        Command::SetAnnouncement(None),
         Command::PurgeHistory(purge_point()),
         Command::SyncUser(SyncUser {
             name: alice(),
@@ -145,6 +167,11 @@ fn requests() -> Vec<Command> {
             owner: QuotaSubject::User(alice()),
             name: "db".into(),
             by: alice(),
+        }),
+        Command::PutTemplate(template()),
+        Command::RemoveTemplate(RemoveTemplate {
+            user: alice(),
+            name: "align".into(),
         }),
         Command::ReportDiskUsage(ReportDiskUsage {
             node: NodeId(17),
@@ -320,7 +347,7 @@ fn accounts() -> Vec<Command> {
 
 fn object_kinds(samples: &mut Samples) {
     let all = variants!(ObjectKind: Attempt, IdentityProvider, Job, JoinToken, SshKey, Node,
-        Project, Queue, Secret, Token, User, Volume, Reservation);
+        Project, Queue, Secret, Token, User, Volume, Reservation, Template);
     let kinds = [
         ObjectKind::Attempt,
         ObjectKind::IdentityProvider,
@@ -335,6 +362,7 @@ fn object_kinds(samples: &mut Samples) {
         ObjectKind::User,
         ObjectKind::Volume,
         ObjectKind::Reservation,
+        ObjectKind::Template,
     ];
     samples.put_all(all, &kinds, &part());
 }

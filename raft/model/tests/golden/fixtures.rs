@@ -27,6 +27,7 @@ use model::signal::Signal;
 use model::spec::{ContainerReuse, JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
 use model::staging::{Input, Output, Staging, StagingAccess, VolumeAccess};
 use model::task::Cancel;
+use model::template::Template;
 use model::unit::{Bytes, MilliCpus, Millis, Timestamp};
 use model::{AttemptId, FencingToken, JobId, NodeId, Resources};
 
@@ -96,6 +97,7 @@ pub(crate) fn node_info() -> NodeInfo {
         api_addr: "head1:8444".into(),
         ssh_addr: "head1:2222".into(),
         address: "head1".into(),
+        cluster_versions: model::format::ClusterVersions::up_to(3),
         gpus: vec![model::gpu::Gpu {
             id: "GPU-1f".into(),
             model: "a100".into(),
@@ -231,6 +233,15 @@ pub(crate) fn secret() -> Secret {
         created_at: Timestamp(1_700_000_000_000),
         changed_at: Timestamp(1_700_000_000_500),
         changed_by: "bob".into(),
+    }
+}
+
+pub(crate) fn template() -> Template {
+    Template {
+        user: "alice".into(),
+        name: "align".into(),
+        request: r#"{"cpu":2.0}"#.into(),
+        changed_at: Timestamp(1_700_000_000_000),
     }
 }
 

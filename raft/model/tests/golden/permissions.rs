@@ -17,6 +17,8 @@ const TABLE: &str = "
     CancelJobs jobs user
     UpdateJobs jobs user
     ControlJobs jobs user
+    PutTemplate jobs user
+    RemoveTemplate jobs user
     MarkJobLost admin operator
     DrainNode admin operator
     LabelNode admin operator
@@ -50,8 +52,11 @@ const TABLE: &str = "
     SetTimeouts admin admin
     SetNotificationPolicy admin admin
     SetRetention admin admin
+    SetAnnouncement admin admin
     PutIdentityProvider admin admin
     RemoveIdentityProvider admin admin
+    ChangeCa admin admin
+    ReportCertificate - -
     InitCluster - -
     CommitPlan - -
     UpdateAttempts - -
@@ -60,6 +65,9 @@ const TABLE: &str = "
     RedeemJoinToken - -
     Expire - -
     SetAlarm - -
+    AuthorizeBackup admin admin
+    RecordBackup - -
+    Recover - -
     PurgeHistory - -
     ClearPreviousLeases - -
     ReportNodeCondition - -

@@ -16,6 +16,7 @@ use model::task::{FinishedTask, Task, TaskState};
 use model::unit::{Millis, Timestamp};
 use model::{ClusterId, JobId, LogIndex, NodeId, RecordKey, ResourceTime, Table};
 
+use crate::certificate_fixtures::{authority, certificate};
 use crate::fixtures::{
     array, attempt, attempt_id, attempt_result, cancel, disk_usage, finished_parent, ids,
     node_info, resources, secret, spec, timeouts,
@@ -66,6 +67,7 @@ fn node() -> Node {
         images: Arc::new(vec!["registry/bwa:1".into()]),
         raft_role: DesiredRaftRole::Voter,
         key_hash: [7; 32],
+        certificate: Some(certificate()),
         approved_capacity: node_info().capacity,
         failures: [("alice".into(), failures)].into(),
     }
@@ -129,6 +131,16 @@ fn record(samples: &mut Samples, table: Table) {
                 cluster: ClusterId([9; 16]),
                 name: "lab".into(),
                 next_job: 301,
+                last_backup: Some(Timestamp(1_699_000_000_000)),
+                recoveries: std::sync::Arc::new(vec![model::recovery::Recovery {
+                    at: Timestamp(1_698_000_000_000),
+                    fence: model::recovery::Fence {
+                        index: model::LogIndex(200),
+                        head: model::NodeId(17),
+                    },
+                    former_heads: vec!["h1:8443".into()],
+                    skipped_jobs: 100..200,
+                }]),
                 purged: purge_point(),
                 now: Timestamp(1_700_000_000_000),
             };
@@ -166,6 +178,8 @@ fn record(samples: &mut Samples, table: Table) {
         Table::Reservation => samples.put(name, &reservation(), &form()),
         Table::Association => samples.put(name, &association(), &form()),
         Table::Alarm => samples.put(name, &alarm(), &form()),
+        Table::Template => samples.put(name, &crate::fixtures::template(), &form()),
+        Table::Authority => samples.put(name, &authority(), &form()),
         Table::Job => samples.put(name, &job(), &form()),
         Table::IdempotencyKey => {
             let record = IdempotencyRecord {
@@ -204,6 +218,10 @@ fn policy(samples: &mut Samples, name: &str) {
         scheduler: crate::scheduling_fixtures::policy(),
         notifications: crate::notification_fixtures::policy(),
         retention: retention(),
+        announcement: Some(model::policy::Announcement {
+            text: "maintenance on Friday".into(),
+            expires_at: Some(Timestamp(1_700_000_075_000)),
+        }),
     };
     samples.put(name, &policy, &form());
 }
@@ -285,7 +303,7 @@ pub(crate) fn keys(samples: &mut Samples) {
     let all = variants!(RecordKey: Meta, Policy, User, Token, JoinToken, Volume, Node, Spec, Job,
         IdempotencyKey, NodeCondition, Project, Queue, UsageHistory, IdentityProvider, SshKey,
         Secret, Task, UnsuccessfulJobs, FinishedParent, DiskUsage, Outbox, Reservation, Association,
-        Alarm);
+        Alarm, Template, Authority);
     let keys = [
         RecordKey::Meta,
         RecordKey::Policy,
@@ -314,6 +332,8 @@ pub(crate) fn keys(samples: &mut Samples) {
         RecordKey::Reservation("course".into()),
         RecordKey::Association("alice".into(), "lab".into()),
         RecordKey::Alarm("scheduler_plugin".into()),
+        RecordKey::Template("alice".into(), "align".into()),
+        RecordKey::Authority,
     ];
     let form = Codec {
         encode: |key: &RecordKey| [key.table().name().as_bytes(), b"=", &key.bytes()].concat(),
@@ -333,7 +353,7 @@ pub(crate) fn keys(samples: &mut Samples) {
 pub(crate) fn events(samples: &mut Samples) {
     let all = variants!(Event: JobsSubmitted, CancelRequested, AttemptPlaced, AttemptStarted,
         AttemptFinished, JobFinished, NodeJoined, NodeStatus, NodeDrain, NodeRemoved,
-        AttemptSuspended, AttemptResumed, AttemptIdle);
+        AttemptSuspended, AttemptResumed, AttemptIdle, JobUpdated);
     let events = [job_events(), node_events()].concat();
     samples.put_all(all, &events, &part());
     let batch = EventBatch {
@@ -372,6 +392,12 @@ fn job_events() -> Vec<Event> {
             attempt: attempt_id(),
             owner: "alice".into(),
             node,
+        },
+        Event::JobUpdated {
+            job: attempt_id().task.job,
+            owner: "alice".into(),
+            by: "bob".into(),
+            change: "held".into(),
         },
         Event::AttemptIdle {
             attempt: attempt_id(),

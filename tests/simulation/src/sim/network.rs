@@ -131,8 +131,8 @@ impl World {
                 let inbox = self.heads[head].inboxes.entry(node).or_default();
                 inbox.put(reports);
             }
-            // Disk usage is not simulated.
-            ToHead::StatusUpdates(_) | ToHead::DiskUsage(_) => {}
+            // Disk usage and certificates are not simulated.
+            ToHead::StatusUpdates(_) | ToHead::DiskUsage(_) | ToHead::Certificate(_) => {}
         }
     }
 
@@ -150,6 +150,7 @@ impl World {
             leader,
             heartbeat_ms: timeouts.heartbeat.0,
             idle: Default::default(),
+            certificate: Default::default(),
             heads: Vec::new(),
         };
         self.send_to_agent(link, ToWorker::HeartbeatAck(ack));
