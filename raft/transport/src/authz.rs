@@ -11,6 +11,7 @@
 //! | message | protocol | sender |
 //! |---|---|---|
 //! | [`JoinRequest`] | join | a node without a certificate |
+//! | [`RenewRequest`] | renew | a node without a certificate |
 //! | [`StreamRequest::Session`], [`StreamRequest::Secrets`] | agent | the node that connected |
 //! | [`ToHead`] | agent | the node that connected |
 //! | [`ToWorker`] | agent | the head that accepted the connection |
@@ -20,7 +21,7 @@
 
 use quinn::Side;
 
-use crate::message::{ImageRequest, JoinRequest, StreamRequest, ToHead, ToWorker};
+use crate::message::{ImageRequest, JoinRequest, RenewRequest, StreamRequest, ToHead, ToWorker};
 use crate::protocol::Protocol;
 
 /// The role of the peer on a connection.
@@ -42,8 +43,8 @@ impl PeerRole {
             (Protocol::Raft, Side::Client | Side::Server)
             | (Protocol::Worker | Protocol::Data | Protocol::Join, Side::Client) => PeerRole::Head,
             (Protocol::Worker | Protocol::Data, Side::Server) => PeerRole::Worker,
-            (Protocol::Join, Side::Server) => PeerRole::Unauthenticated,
-            (Protocol::Images, Side::Client) => PeerRole::Head,
+            (Protocol::Join | Protocol::Renew, Side::Server) => PeerRole::Unauthenticated,
+            (Protocol::Images | Protocol::Renew, Side::Client) => PeerRole::Head,
             (Protocol::Images, Side::Server) => PeerRole::Worker,
         }
     }
@@ -65,6 +66,14 @@ pub trait Authorize {
 
 impl Authorize for JoinRequest {
     const PROTOCOL: Protocol = Protocol::Join;
+
+    fn sender(&self) -> PeerRole {
+        PeerRole::Unauthenticated
+    }
+}
+
+impl Authorize for RenewRequest {
+    const PROTOCOL: Protocol = Protocol::Renew;
 
     fn sender(&self) -> PeerRole {
         PeerRole::Unauthenticated
@@ -110,7 +119,8 @@ impl Authorize for ToHead {
             | ToHead::Attempts { .. }
             | ToHead::StatusUpdates(_)
             | ToHead::Condition(_)
-            | ToHead::DiskUsage(_) => PeerRole::Worker,
+            | ToHead::DiskUsage(_)
+            | ToHead::Certificate(_) => PeerRole::Worker,
         }
     }
 }

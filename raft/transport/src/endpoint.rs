@@ -15,7 +15,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use model::NodeId;
-use tokio::sync::mpsc;
+use model::certificate::NodeCertificate;
+use tokio::sync::{Notify, mpsc, watch};
 
 pub use connection::{Connection, FrameReceiver, FrameSender, Stream};
 pub use datagrams::Datagrams;
@@ -33,7 +34,10 @@ use acceptor::Acceptor;
 /// Dropping it stops accepting connections. Open connections live until they are closed or dropped.
 pub struct Endpoint {
     quic: quinn::Endpoint,
-    identity: Identity,
+    is_server: bool,
+    identity: watch::Sender<Identity>,
+    certificate: watch::Sender<NodeCertificate>,
+    renewal: Notify,
     acceptor: Arc<Acceptor>,
     accepted: tokio::sync::Mutex<mpsc::Receiver<Connection>>,
     accept_task: tokio::task::JoinHandle<()>,
@@ -61,15 +65,15 @@ impl Endpoint {
         );
         let quic = quinn::Endpoint::new(config, Some(server), socket, runtime);
         let quic = quic.map_err(|error| listen_error(addr.to_string(), &error))?;
-        Ok(Endpoint::from_quic(quic, identity))
+        Endpoint::from_quic(quic, identity, true)
     }
 
     /// Binds to any free port, only to open connections.
     ///
     /// # Errors
-    /// [`TransportError::Listen`] if no port is available.
+    /// [`TransportError::Listen`] if no port is available; [`TransportError::Certificate`].
     pub fn dialer(identity: &Identity) -> Result<Endpoint, TransportError> {
-        Ok(Endpoint::from_quic(client_endpoint()?, identity))
+        Endpoint::from_quic(client_endpoint()?, identity, false)
     }
 
     /// Uses a custom datagram transport instead of a UDP socket, for the simulator. A fixed `seed`
@@ -89,10 +93,15 @@ impl Endpoint {
         let socket = Arc::new(datagrams::Socket(datagrams));
         let quic = quinn::Endpoint::new_with_abstract_socket(config, server, socket, runtime);
         let quic = quic.map_err(|error| listen_error("the custom socket".into(), &error))?;
-        Ok(Endpoint::from_quic(quic, identity))
+        Endpoint::from_quic(quic, identity, true)
     }
 
-    fn from_quic(quic: quinn::Endpoint, identity: &Identity) -> Endpoint {
+    fn from_quic(
+        quic: quinn::Endpoint,
+        identity: &Identity,
+        is_server: bool,
+    ) -> Result<Endpoint, TransportError> {
+        let certificate = watch::Sender::new(identity.certificate()?);
         let acceptor = Arc::new(Acceptor::new(identity.cluster));
         let (sender, accepted) = mpsc::channel(limits::ACCEPTED_MAX);
         let accept_task = tokio::spawn(acceptor::accept_loop(
@@ -100,13 +109,54 @@ impl Endpoint {
             quic.clone(),
             sender,
         ));
-        Endpoint {
+        Ok(Endpoint {
             quic,
-            identity: identity.clone(),
+            is_server,
+            identity: watch::Sender::new(identity.clone()),
+            certificate,
+            renewal: Notify::new(),
             acceptor,
             accepted: tokio::sync::Mutex::new(accepted),
             accept_task,
+        })
+    }
+
+    /// The identity that new connections use.
+    pub fn identity(&self) -> Identity {
+        self.identity.borrow().clone()
+    }
+
+    /// The certificate of that identity, and its changes.
+    pub fn certificate(&self) -> watch::Receiver<NodeCertificate> {
+        self.certificate.subscribe()
+    }
+
+    /// Uses a new certificate for new connections. If the identity trusts another CA than before,
+    /// the connections with all nodes are closed.
+    ///
+    /// # Errors
+    /// [`TransportError::Certificate`]; nothing is changed then.
+    pub fn set_identity(&self, identity: Identity) -> Result<(), TransportError> {
+        let certificate = identity.certificate()?;
+        if self.is_server {
+            (self.quic).set_server_config(Some(dial::server_config(&identity)?));
         }
+        let ca_pem = identity.ca_pem.clone();
+        if self.identity.send_replace(identity).ca_pem != ca_pem {
+            self.acceptor.end_epoch();
+        }
+        self.certificate.send_replace(certificate);
+        Ok(())
+    }
+
+    /// Reports that the certificate is outdated, or that a peer has rejected it.
+    pub fn request_renewal(&self) {
+        self.renewal.notify_one();
+    }
+
+    /// Waits for [`Endpoint::request_renewal`]. For one task only.
+    pub async fn renewal_requested(&self) {
+        self.renewal.notified().await;
     }
 
     /// The local address of the socket.
@@ -135,9 +185,10 @@ impl Endpoint {
         protocol: Protocol,
     ) -> Result<Connection, TransportError> {
         let expect = expect.map_or(ExpectedPeer::AnyHead, ExpectedPeer::Node);
-        let verified = crate::tls::client_config(&self.identity, expect, protocol)?;
+        let epoch = self.acceptor.epoch();
+        let verified = crate::tls::client_config(&self.identity(), expect, protocol)?;
         let connection = dial(&self.quic, addr, verified, protocol).await?;
-        self.acceptor.register(&connection)?;
+        self.acceptor.register(&connection, epoch)?;
         Ok(connection)
     }
 

@@ -68,6 +68,9 @@ pub const SESSION_PRIORITY: i32 = 1;
 pub const JOIN_WINDOW: u32 = 256 << 10;
 /// DNS names and IP addresses of the REST API in a head's certificate.
 pub const NAMES_MAX: usize = 64;
+/// Former CAs to which the chain of a certificate leads. Nodes and clients that trust an older one
+/// cannot verify the heads.
+pub const CA_PREDECESSORS_MAX: usize = 3;
 /// Logs and files use credit-based flow control: at most this many frames may be sent that the
 /// receiver has not yet acknowledged. This bounds the memory that a slow reader occupies.
 pub const DATA_WINDOW_FRAMES: u32 = 4;

@@ -14,6 +14,7 @@ mod secret;
 use model::account::UserName;
 use model::assignment::{Assignment, AttemptRef, StatusUpdate, StopRequest};
 use model::attempt::Usage;
+use model::certificate::{CertificateProfile, NodeCertificate};
 use model::control::DesiredState;
 use model::disk_usage::DiskUsage;
 use model::idle::IdlePolicy;
@@ -95,6 +96,8 @@ pub enum ToHead {
     /// Disk usage of ended attempts on the node. Sent once it is measured, and again whenever it
     /// changes.
     DiskUsage(#[serde(deserialize_with = "bounded::disk_usage")] DiskUsage),
+    /// The certificate that the node uses. Sent in each session, and again after a renewal.
+    Certificate(NodeCertificate),
 }
 
 /// Messages from a head to a worker in a session.
@@ -142,6 +145,8 @@ pub struct HeartbeatAck {
     pub heads: Vec<HeadAddr>,
     /// When the worker must report idle attempts. Only that of the leader counts.
     pub idle: IdlePolicy,
+    /// The certificate that the worker should have. Only that of the leader counts.
+    pub certificate: CertificateProfile,
 }
 
 /// Leader lease granted to a worker.
@@ -257,9 +262,34 @@ pub struct JoinAccepted {
     pub certificate_pem: String,
     /// The cluster's CA certificate, PEM.
     pub ca_pem: String,
-    /// The CA's private key, PEM. Only heads receive it, because they sign certificates of new
-    /// nodes.
+    /// The CA's private keys, PEM. Only heads receive them, because they sign certificates.
     pub ca_key_pem: Option<String>,
     /// Addresses of all heads.
     pub heads: Vec<HeadAddr>,
+}
+
+/// What a node sends on the renew protocol.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RenewRequest {
+    /// The node.
+    pub node: NodeId,
+    /// Certificate signing request (PKCS #10, PEM) for the key with which the node has joined.
+    pub request_pem: String,
+    /// Host names and IP addresses under which users reach the node's REST API.
+    #[serde(deserialize_with = "bounded::names")]
+    pub names: Vec<String>,
+}
+
+/// Response to a [`RenewRequest`]. It contains nothing secret.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum RenewResponse {
+    /// The new certificate.
+    Issued {
+        /// The node's certificate with its chain, PEM.
+        certificate_pem: String,
+        /// The certificate of the CA that the node should trust, PEM.
+        ca_pem: String,
+    },
+    /// Rejected for this reason.
+    Rejected(String),
 }

@@ -15,16 +15,19 @@ pub enum Protocol {
     Join,
     /// Images: the agent of any node reads them from the cache of a head.
     Images,
+    /// A node that needs a new certificate. It presents none, because its own may be invalid.
+    Renew,
 }
 
 impl Protocol {
     /// Every protocol.
-    pub const ALL: [Protocol; 5] = [
+    pub const ALL: [Protocol; 6] = [
         Protocol::Raft,
         Protocol::Worker,
         Protocol::Data,
         Protocol::Join,
         Protocol::Images,
+        Protocol::Renew,
     ];
 
     /// The ALPN protocol name.
@@ -35,6 +38,7 @@ impl Protocol {
             Protocol::Data => b"godocker-data/1",
             Protocol::Join => b"godocker-join/1",
             Protocol::Images => b"godocker-images/1",
+            Protocol::Renew => b"godocker-renew/1",
         }
     }
 
@@ -48,7 +52,7 @@ impl Protocol {
         match self {
             Protocol::Raft => limits::RAFT_FRAME_MAX,
             Protocol::Worker | Protocol::Data => limits::FRAME_MAX,
-            Protocol::Join => limits::JOIN_FRAME_MAX,
+            Protocol::Join | Protocol::Renew => limits::JOIN_FRAME_MAX,
             Protocol::Images => limits::IMAGE_FRAME_MAX,
         }
     }

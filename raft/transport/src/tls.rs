@@ -1,17 +1,22 @@
 //! The cluster's certificate authority (CA), node keys and certificates, and TLS configurations.
 //!
 //! The identity of a node is a DNS name in its certificate:
-//! `node-ID.ROLE.CLUSTER.godocker.internal`. TLS 1.3 only, Ed25519 keys, *ring* as crypto provider.
+//! `node-ID.ROLE.CLUSTER.godocker.internal`. TLS 1.3 only, with *ring* as crypto provider. Keys are
+//! ECDSA P-256, because browsers do not accept Ed25519 in certificates.
 
 mod ca;
+mod certificate;
 mod cipher;
 mod config;
+mod passphrase;
 mod verify;
 
 pub use ca::{Ca, NodeKey, request_key_hash};
+pub use certificate::{CLOCK_SKEW, CaCertificate};
 pub use cipher::SecretCipher;
-pub use config::https_config;
+pub use config::HttpsCertificate;
 pub(crate) use config::{VerifiedClientConfig, client_config, join_config, server_config};
+pub use passphrase::PassphraseCipher;
 pub(crate) use verify::{ExpectedPeer, peer_from_certificate};
 
 use model::node::NodeRole;
@@ -37,11 +42,11 @@ pub struct Identity {
     pub node: NodeId,
     /// The role in its certificate.
     pub role: NodeRole,
-    /// Its certificate, PEM.
+    /// Its certificate, and the chain to older CAs if there are any, PEM.
     pub cert_pem: String,
     /// Its private key, PEM.
     pub key_pem: String,
-    /// The CA's certificate, PEM.
+    /// The certificate of the CA that it trusts, PEM.
     pub ca_pem: String,
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::{HashSet, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use model::node::NodeRole;
 use model::{ClusterId, NodeId};
@@ -20,6 +20,7 @@ use crate::tls::Peer;
 use crate::{limits, tls};
 
 const NODE_REMOVED: &str = "this node was removed from the cluster";
+const CA_REPLACED: &str = "the CA of the cluster was replaced";
 /// Minimum number of connections before closed ones are removed from the list.
 const SWEEP_MIN: usize = 64;
 
@@ -32,6 +33,8 @@ pub(super) struct Acceptor {
 #[derive(Default)]
 struct Connections {
     removed: HashSet<NodeId>,
+    /// How often the trusted CA was replaced.
+    epoch: u64,
     /// Connections of nodes, including closed ones that are not yet removed.
     open: Vec<WeakConnection>,
     /// Length of `open` at which closed connections are removed next.
@@ -77,12 +80,33 @@ impl Acceptor {
         }
     }
 
-    /// Registers a connection, or closes it if its node was removed.
-    pub(super) fn register(&self, connection: &Connection) -> Result<(), TransportError> {
-        let mut connections = self
-            .connections
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+    fn connections(&self) -> MutexGuard<'_, Connections> {
+        (self.connections.lock()).unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Identifies the CA that is trusted now. Read it before a handshake begins.
+    pub(super) fn epoch(&self) -> u64 {
+        self.connections().epoch
+    }
+
+    /// Closes the connections of all nodes, because they were verified with a CA that is no longer
+    /// trusted.
+    pub(super) fn end_epoch(&self) {
+        let mut connections = self.connections();
+        connections.epoch += 1;
+        for connection in connections.open.drain(..).filter_map(|open| open.upgrade()) {
+            connection.close(CA_REPLACED);
+        }
+    }
+
+    /// Registers a connection, or closes it if its node was removed, or if the CA was replaced
+    /// during its handshake.
+    pub(super) fn register(
+        &self,
+        connection: &Connection,
+        epoch: u64,
+    ) -> Result<(), TransportError> {
+        let mut connections = self.connections();
         let Some(peer) = connection.peer() else {
             connections.add_joining(connection);
             return Ok(());
@@ -91,16 +115,17 @@ impl Acceptor {
             connection.forbid(NODE_REMOVED);
             return Err(TransportError::Forbidden(NODE_REMOVED.into()));
         }
+        if epoch != connections.epoch {
+            connection.close(CA_REPLACED);
+            return Err(TransportError::Closed(CA_REPLACED.into()));
+        }
         connections.sweep();
         connections.open.push(connection.downgrade());
         Ok(())
     }
 
     pub(super) fn revoke(&self, nodes: HashSet<NodeId>) {
-        let mut connections = self
-            .connections
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.connections();
         connections.removed = nodes;
         connections.open.retain(WeakConnection::is_open);
         for connection in connections.open.iter().filter_map(WeakConnection::upgrade) {
@@ -112,7 +137,7 @@ impl Acceptor {
     }
 
     /// Runs the handshake with one client.
-    async fn handshake(&self, incoming: quinn::Incoming) -> Option<Connection> {
+    async fn handshake(&self, incoming: quinn::Incoming, epoch: u64) -> Option<Connection> {
         let from = incoming.remote_address();
         let handshake = tokio::time::timeout(limits::HANDSHAKE_TIMEOUT, incoming).await;
         let quic = match handshake {
@@ -131,7 +156,7 @@ impl Acceptor {
                 connection::raise_limits(&quic, protocol);
             }
             let connection = Connection::new(quic.clone(), protocol, peer);
-            self.register(&connection).map(|()| connection)
+            self.register(&connection, epoch).map(|()| connection)
         });
         match accepted {
             Ok(connection) => Some(connection),
@@ -170,8 +195,8 @@ impl Acceptor {
                 Ok((protocol, peer))
             }
             // A node joins without its certificate, even if it had one before.
-            (Protocol::Join, None) => Ok((protocol, None)),
-            (Protocol::Join, Some(NodeRole::Head | NodeRole::Worker)) => {
+            (Protocol::Join | Protocol::Renew, None) => Ok((protocol, None)),
+            (Protocol::Join | Protocol::Renew, Some(NodeRole::Head | NodeRole::Worker)) => {
                 forbidden("the node is already in the cluster: join without a certificate")
             }
         }
@@ -192,9 +217,10 @@ pub(super) async fn accept_loop(
             let _ = incoming.retry();
             continue;
         }
+        let epoch = acceptor.epoch();
         let (acceptor, sender) = (acceptor.clone(), sender.clone());
         handshakes.spawn(incoming.remote_address(), async move {
-            if let Some(connection) = acceptor.handshake(incoming).await {
+            if let Some(connection) = acceptor.handshake(incoming, epoch).await {
                 // An error means that the endpoint was dropped; the connection is dropped too.
                 let _ = sender.send(connection).await;
             }

@@ -177,7 +177,7 @@ pub(super) fn raise_limits(quic: &quinn::Connection, protocol: Protocol) {
         Protocol::Raft => limits::STREAMS_MAX,
         Protocol::Worker => limits::WORKER_STREAMS_MAX,
         Protocol::Data => 0,
-        Protocol::Join => limits::JOIN_STREAMS_MAX,
+        Protocol::Join | Protocol::Renew => limits::JOIN_STREAMS_MAX,
         Protocol::Images => limits::IMAGE_STREAMS_MAX,
     };
     quic.set_max_concurrent_bi_streams(streams.into());

@@ -37,7 +37,7 @@ pub(crate) async fn dial(
     let mut config = quinn::ClientConfig::new(Arc::new(crypto));
     let keep_alive = match protocol {
         Protocol::Raft => limits::RAFT_KEEP_ALIVE_INTERVAL,
-        Protocol::Worker | Protocol::Data | Protocol::Join | Protocol::Images => {
+        Protocol::Worker | Protocol::Data | Protocol::Join | Protocol::Images | Protocol::Renew => {
             limits::KEEP_ALIVE_INTERVAL
         }
     };

@@ -1,6 +1,6 @@
 //! Encryption of secrets in the replicated log (AES-256-GCM).
 //!
-//! The key is derived from the CA's private key with HKDF, so only heads can decrypt. A secret can
+//! The key is derived from the cluster key with HKDF, so only heads can decrypt. A secret can
 //! be bound to its owner and name (associated data): someone with write access to the log cannot
 //! move the ciphertext of one user's secret to another user.
 
@@ -12,7 +12,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 const VERSION: u8 = 1;
 /// First byte of a ciphertext that is bound to a context.
 const VERSION_WITH_AAD: u8 = 2;
-/// HKDF salt. It separates these keys from other uses of the CA key.
+/// HKDF salt. It separates these keys from other uses of the cluster key.
 const SALT: &[u8] = b"GO-Docker: secrets in the log";
 
 /// HKDF info strings.
@@ -39,10 +39,10 @@ pub struct SecretCipher {
 }
 
 impl SecretCipher {
-    /// Derives the key from a CA's private key (DER). `None` only if HKDF rejects the output
+    /// Derives the key from the cluster key (DER). `None` only if HKDF rejects the output
     /// lengths, which are constant.
-    pub(super) fn from_ca_key(ca_key: &[u8]) -> Option<SecretCipher> {
-        let derived = Salt::new(HKDF_SHA256, SALT).extract(ca_key);
+    pub(super) fn from_cluster_key(cluster_key: &[u8]) -> Option<SecretCipher> {
+        let derived = Salt::new(HKDF_SHA256, SALT).extract(cluster_key);
         let mut id = KeyId::default();
         let id_material = derived.expand(KEY_ID_INFO, KeyIdLength).ok()?;
         id_material.fill(&mut id).ok()?;
@@ -95,7 +95,7 @@ impl SecretCipher {
             return None;
         }
         if *id != self.id {
-            tracing::error!("cannot decrypt a secret: it was encrypted with the key of another CA");
+            tracing::error!("cannot decrypt a secret: it has the key of another cluster");
             return None;
         }
         let unique_nonce = Nonce::assume_unique_for_key(*nonce);
@@ -119,13 +119,13 @@ mod tests {
 
     #[test]
     fn modified_ciphertext_or_wrong_key_is_rejected() {
-        let cipher = SecretCipher::from_ca_key(b"key").unwrap();
+        let cipher = SecretCipher::from_cluster_key(b"key").unwrap();
         let ciphertext = cipher.encrypt(b"secret").unwrap();
         assert_eq!(cipher.decrypt(&ciphertext).unwrap(), b"secret");
         assert_ne!(cipher.encrypt(b"secret").unwrap(), ciphertext);
         assert!(!ciphertext.windows(6).any(|part| part == b"secret"));
         assert_eq!(
-            SecretCipher::from_ca_key(b"other")
+            SecretCipher::from_cluster_key(b"other")
                 .unwrap()
                 .decrypt(&ciphertext),
             None
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn ciphertext_is_bound_to_its_context() {
-        let cipher = SecretCipher::from_ca_key(b"key").unwrap();
+        let cipher = SecretCipher::from_cluster_key(b"key").unwrap();
         let ciphertext = cipher.encrypt_for("user alice/db", b"secret").unwrap();
         assert_eq!(
             cipher.decrypt_for("user alice/db", &ciphertext).unwrap(),

@@ -1,12 +1,15 @@
 //! TLS configurations for the QUIC protocols and the REST API.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::{
+    ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier,
+};
+use rustls::sign::CertifiedKey;
 use rustls::version::TLS13;
 
 use super::verify::{ExpectedPeer, HeadVerifier, Rejection, TrustAnchor};
@@ -32,19 +35,23 @@ struct Parsed {
 
 /// The chain includes the CA certificate, so that a joining node can check its fingerprint.
 fn parse(identity: &Identity) -> Result<Parsed, TransportError> {
-    let own = CertificateDer::from_pem_slice(identity.cert_pem.as_bytes()).map_err(cert_error)?;
+    let chain = CertificateDer::pem_slice_iter(identity.cert_pem.as_bytes());
+    let mut chain = chain.collect::<Result<Vec<_>, _>>().map_err(cert_error)?;
     let ca = CertificateDer::from_pem_slice(identity.ca_pem.as_bytes()).map_err(cert_error)?;
     let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes()).map_err(cert_error)?;
     let mut roots = RootCertStore::empty();
     roots.add(ca.clone()).map_err(cert_error)?;
+    if !chain.contains(&ca) {
+        chain.push(ca);
+    }
     Ok(Parsed {
-        chain: vec![own, ca],
+        chain,
         key,
         roots: Arc::new(roots),
     })
 }
 
-/// Server side of every QUIC protocol. Clients without a certificate can only join.
+/// Server side of every QUIC protocol. Clients without a certificate can only join and renew.
 pub(crate) fn server_config(identity: &Identity) -> Result<rustls::ServerConfig, TransportError> {
     let parsed = parse(identity)?;
     let verifier = WebPkiClientVerifier::builder_with_provider(parsed.roots, provider())
@@ -88,8 +95,11 @@ pub(crate) fn client_config(
     Ok(VerifiedClientConfig { config, rejection })
 }
 
-/// Client side for a joining node, which knows only the SHA-256 of the CA certificate.
-pub(crate) fn join_config(ca: [u8; 32]) -> Result<VerifiedClientConfig, TransportError> {
+/// Client side for a node without a valid certificate, which knows the SHA-256 of the CA's.
+pub(crate) fn join_config(
+    ca: [u8; 32],
+    protocol: Protocol,
+) -> Result<VerifiedClientConfig, TransportError> {
     let provider = provider();
     let verifier = HeadVerifier::new(
         TrustAnchor::Fingerprint(ca),
@@ -104,22 +114,57 @@ pub(crate) fn join_config(ca: [u8; 32]) -> Result<VerifiedClientConfig, Transpor
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
-    config.alpn_protocols = vec![Protocol::Join.alpn().to_vec()];
+    config.alpn_protocols = vec![protocol.alpn().to_vec()];
     Ok(VerifiedClientConfig { config, rejection })
 }
 
-/// Server side of the REST API. Clients have no certificates.
-///
-/// # Errors
-/// [`TransportError::Certificate`] if a certificate or key of the identity is malformed.
-pub fn https_config(identity: &Identity) -> Result<rustls::ServerConfig, TransportError> {
+/// The certificate of the REST API, which can be replaced while the server runs.
+#[derive(Debug)]
+pub struct HttpsCertificate(RwLock<Arc<CertifiedKey>>);
+
+impl HttpsCertificate {
+    /// Uses the certificate of a node.
+    ///
+    /// # Errors
+    /// [`TransportError::Certificate`] if it is malformed, or does not match the node's key.
+    pub fn new(identity: &Identity) -> Result<Arc<HttpsCertificate>, TransportError> {
+        let key = certified_key(identity)?;
+        Ok(Arc::new(HttpsCertificate(RwLock::new(key))))
+    }
+
+    /// Uses another certificate for new connections.
+    ///
+    /// # Errors
+    /// As [`HttpsCertificate::new`].
+    pub fn replace(&self, identity: &Identity) -> Result<(), TransportError> {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = certified_key(identity)?;
+        Ok(())
+    }
+
+    /// Server side of the REST API. Clients have no certificates.
+    ///
+    /// # Errors
+    /// [`TransportError::Certificate`] if the crypto provider lacks TLS 1.3.
+    pub fn server_config(self: Arc<Self>) -> Result<rustls::ServerConfig, TransportError> {
+        let mut config = rustls::ServerConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[&TLS13])
+            .map_err(cert_error)?
+            .with_no_client_auth()
+            .with_cert_resolver(self);
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        Ok(config)
+    }
+}
+
+impl ResolvesServerCert for HttpsCertificate {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let key = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        Some(key.clone())
+    }
+}
+
+fn certified_key(identity: &Identity) -> Result<Arc<CertifiedKey>, TransportError> {
     let parsed = parse(identity)?;
-    let mut config = rustls::ServerConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])
-        .map_err(cert_error)?
-        .with_no_client_auth()
-        .with_single_cert(parsed.chain, parsed.key)
-        .map_err(cert_error)?;
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    Ok(config)
+    let key = CertifiedKey::from_der(parsed.chain, parsed.key, &provider());
+    key.map(Arc::new).map_err(cert_error)
 }

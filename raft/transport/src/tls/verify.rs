@@ -116,7 +116,7 @@ impl HeadVerifier {
         let roots = self.roots(intermediates)?;
         let parsed = ParsedCertificate::try_from(end_entity).map_err(reject_reason)?;
         let algorithms = self.algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], now, algorithms)
+        verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, algorithms)
             .map_err(reject_reason)?;
         let Some((peer, cluster)) = peer_from_certificate(end_entity) else {
             return untrusted("its certificate has no node name");

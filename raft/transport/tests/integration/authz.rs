@@ -12,8 +12,8 @@ use transport::authz::{Authorize, PeerRole};
 use transport::codec;
 use transport::message::{
     FileOperation, FilesRequest, HeartbeatAck, Hello, ImageObject, ImageRequest, JobSessionKind,
-    JobSessionRequest, JoinRequest, LogRequest, LogStart, LogStream, SamplesRequest, SecretRequest,
-    SecretRequestKind, StreamRequest, ToHead, ToWorker, WorkerCommand,
+    JobSessionRequest, JoinRequest, LogRequest, LogStart, LogStream, RenewRequest, SamplesRequest,
+    SecretRequest, SecretRequestKind, StreamRequest, ToHead, ToWorker, WorkerCommand,
 };
 use transport::{Endpoint, FrameReceiver, Identity, Protocol, TransportError};
 
@@ -34,6 +34,7 @@ impl Authorize for RaftMessage {
 /// A message of any type.
 enum Message {
     Join(JoinRequest),
+    Renew(RenewRequest),
     Image(ImageRequest),
     Stream(StreamRequest),
     ToHead(ToHead),
@@ -114,6 +115,7 @@ impl Message {
             leader: None,
             heartbeat_ms: 250,
             idle: Default::default(),
+            certificate: Default::default(),
             heads: Vec::new(),
         };
         let command = ToWorker::Command {
@@ -129,9 +131,15 @@ impl Message {
             Message::ToHead(ToHead::StatusUpdates(Vec::new())),
             Message::ToHead(ToHead::Condition(None)),
             Message::ToHead(ToHead::DiskUsage(DiskUsage::default())),
+            Message::ToHead(ToHead::Certificate(Default::default())),
             Message::ToWorker(ToWorker::HeartbeatAck(ack)),
             Message::ToWorker(command),
             Message::RaftMessage(RaftMessage),
+            Message::Renew(RenewRequest {
+                node: NodeId(5),
+                request_pem: String::new(),
+                names: Vec::new(),
+            }),
         ]
     }
 
@@ -140,6 +148,7 @@ impl Message {
     fn name(&self) -> &'static str {
         match self {
             Message::Join(_) => "join",
+            Message::Renew(_) => "renew",
             Message::Image(_) => "image",
             Message::Stream(StreamRequest::Session(_)) => "session",
             Message::Stream(StreamRequest::Secrets(_)) => "secrets",
@@ -152,6 +161,7 @@ impl Message {
             Message::ToHead(ToHead::StatusUpdates(_)) => "status updates",
             Message::ToHead(ToHead::Condition(_)) => "condition",
             Message::ToHead(ToHead::DiskUsage(_)) => "disk usage",
+            Message::ToHead(ToHead::Certificate(_)) => "certificate",
             Message::ToWorker(ToWorker::HeartbeatAck(_)) => "heartbeat ack",
             Message::ToWorker(ToWorker::Command { .. }) => "command",
             Message::ToWorker(ToWorker::ConnectData) => "connect data",
@@ -163,6 +173,7 @@ impl Message {
     fn body(&self) -> Vec<u8> {
         match self {
             Message::Join(message) => codec::encode(message),
+            Message::Renew(message) => codec::encode(message),
             Message::Image(message) => codec::encode(message),
             Message::Stream(message) => codec::encode(message),
             Message::ToHead(message) => codec::encode(message),
@@ -175,6 +186,10 @@ impl Message {
     /// True if a receiver that expects this type of message accepts it.
     async fn is_accepted(&self, receiver: &mut FrameReceiver) -> bool {
         let accepted = match self {
+            Message::Renew(_) => receiver
+                .receive_authorized::<RenewRequest>()
+                .await
+                .map(|message| message.is_some()),
             Message::Join(_) => receiver
                 .receive_authorized::<JoinRequest>()
                 .await
@@ -216,17 +231,19 @@ fn node_info() -> NodeInfo {
         peer_addr: String::new(),
         api_addr: String::new(),
         ssh_addr: String::new(),
+        cluster_versions: Default::default(),
         address: String::new(),
         gpus: Vec::new(),
     }
 }
 
-const PROTOCOLS: [(Protocol, &str, &[u8]); 5] = [
+const PROTOCOLS: [(Protocol, &str, &[u8]); 6] = [
     (Protocol::Data, "data", b"godocker-data/1"),
     (Protocol::Raft, "raft", b"godocker-raft/1"),
     (Protocol::Worker, "agent", b"godocker-worker/1"),
     (Protocol::Join, "join", b"godocker-join/1"),
     (Protocol::Images, "images", b"godocker-images/1"),
+    (Protocol::Renew, "renew", b"godocker-renew/1"),
 ];
 
 /// The messages that a head accepts from `dialer`, of all messages on all protocols.
@@ -280,12 +297,17 @@ async fn head_accepts_only_messages_of_the_client_role() {
         "status updates on agent",
         "condition on agent",
         "disk usage on agent",
+        "certificate on agent",
     ];
     let head_messages = [&worker_messages[..], &["raft on raft"]].concat();
     let hour = Duration::from_secs(3_600);
     let two = [cluster.head_name(2), cluster.head_name(3)];
     let cases: [(&str, Option<Identity>, &[&str]); 9] = [
-        ("a node without certificate", None, &["join on join"]),
+        (
+            "a node without certificate",
+            None,
+            &["join on join", "renew on renew"],
+        ),
         ("a worker", Some(cluster.worker(5)), &worker_messages),
         ("another worker", Some(cluster.worker(6)), &worker_messages),
         ("a head", Some(cluster.head(2)), &head_messages),
@@ -318,7 +340,7 @@ async fn node_accepts_only_messages_head_messages() {
                 Protocol::Images => cluster.worker(6),
                 Protocol::Worker | Protocol::Data => cluster.worker(5),
                 // Only `transport::join` connects with it, and it receives no requests.
-                Protocol::Join => continue,
+                Protocol::Join | Protocol::Renew => continue,
             };
             let dialer = Endpoint::dialer(&dialer).unwrap();
             let client = timeout(dialer.connect(&addr, None, protocol))

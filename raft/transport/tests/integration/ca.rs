@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use model::NodeId;
+use model::certificate::LIFETIME_DEFAULT;
 use model::node::NodeRole;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
-use transport::tls::{Ca, NodeKey, https_config, request_key_hash};
+use transport::tls::{Ca, HttpsCertificate, NodeKey, request_key_hash};
 use transport::{Identity, Peer, Protocol, TransportError};
 
 use crate::fixture::{Cluster, pair};
@@ -14,7 +15,9 @@ use crate::fixture::{Cluster, pair};
 fn sign(cluster: &Cluster, role: NodeRole, names: &[&str]) -> Result<String, TransportError> {
     let request = NodeKey::generate()?.csr_pem()?;
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-    cluster.ca.sign(&request, NodeId(2), role, &names, 30)
+    cluster
+        .ca
+        .sign(&request, NodeId(2), role, &names, LIFETIME_DEFAULT)
 }
 
 #[tokio::test]
@@ -25,7 +28,7 @@ async fn requested_subject_name_is_ignored() {
     let request = params.serialize_request(&key).unwrap().pem().unwrap();
     let signed = cluster
         .ca
-        .sign(&request, NodeId(7), NodeRole::Worker, &[], 30)
+        .sign(&request, NodeId(7), NodeRole::Worker, &[], LIFETIME_DEFAULT)
         .unwrap();
     let dialer = cluster.identity(7, NodeRole::Worker, signed, key.serialize_pem());
     let pair = pair(&cluster.head(1), &dialer, Protocol::Worker).await;
@@ -107,7 +110,10 @@ fn https_accepts(cluster: &Cluster, node: &Identity, name: &str) -> bool {
         .with_no_client_auth();
     let name = ServerName::try_from(name.to_owned()).unwrap();
     let mut user = rustls::ClientConnection::new(Arc::new(config), name).unwrap();
-    let config = https_config(node).unwrap();
+    let config = HttpsCertificate::new(node)
+        .unwrap()
+        .server_config()
+        .unwrap();
     let mut head = rustls::ServerConnection::new(Arc::new(config)).unwrap();
     while user.is_handshaking() || head.is_handshaking() {
         let mut wire = Vec::new();

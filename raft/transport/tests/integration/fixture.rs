@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use model::certificate::LIFETIME_DEFAULT;
 use model::node::NodeRole;
 use model::{ClusterId, NodeId};
 use rustls::pki_types::pem::PemObject;
@@ -40,7 +41,9 @@ impl Cluster {
         let key = NodeKey::generate().unwrap();
         let request = key.csr_pem().unwrap();
         let names = ["head.example".to_owned(), "127.0.0.1".to_owned()];
-        let signed = self.ca.sign(&request, NodeId(node), role, &names, 30);
+        let signed = self
+            .ca
+            .sign(&request, NodeId(node), role, &names, LIFETIME_DEFAULT);
         self.identity(node, role, signed.unwrap(), key.pem())
     }
 

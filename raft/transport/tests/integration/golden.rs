@@ -24,9 +24,10 @@ use transport::codec::VERSION;
 use transport::message::{
     ArchiveKind, ByteRange, FileEntry, FileError, FileKind, FileOperation, FilesRequest,
     FilesResponse, HeadAddr, HeartbeatAck, Hello, JoinAccepted, JoinRequest, JoinResponse,
-    LeaderLease, LogRequest, LogResponse, LogStart, LogStream, RegistryCredentials, SamplesRequest,
-    SamplesResponse, SecretBytes, SecretFile, SecretRequest, SecretRequestKind, SecretResponse,
-    StreamRequest, ToHead, ToWorker, UsageResponse, WindowUpdate, WorkerCommand,
+    LeaderLease, LogRequest, LogResponse, LogStart, LogStream, RegistryCredentials, RenewRequest,
+    RenewResponse, SamplesRequest, SamplesResponse, SecretBytes, SecretFile, SecretRequest,
+    SecretRequestKind, SecretResponse, StreamRequest, ToHead, ToWorker, UsageResponse,
+    WindowUpdate, WorkerCommand,
 };
 
 #[test]
@@ -302,9 +303,10 @@ fn session_messages(samples: &mut Samples) {
         ]),
         ToHead::Condition(Some("no runc".into())),
         ToHead::DiskUsage(fixtures::disk_usage()),
+        ToHead::Certificate(Default::default()),
     ];
     samples.put_all(
-        variants!(ToHead: Heartbeat, Attempts, StatusUpdates, Condition, DiskUsage),
+        variants!(ToHead: Heartbeat, Attempts, StatusUpdates, Condition, DiskUsage, Certificate),
         &to_head,
         &framed(),
     );
@@ -325,6 +327,7 @@ fn session_messages(samples: &mut Samples) {
         }),
         heartbeat_ms: 250,
         idle: Default::default(),
+        certificate: Default::default(),
         heads: heads(),
     };
     let command = ToWorker::Command {
@@ -371,5 +374,20 @@ fn join_messages(samples: &mut Samples) {
         JoinResponse::Retry("no leader".into()),
     ];
     let all = variants!(JoinResponse: Accepted, Rejected, Retry);
+    samples.put_all(all, &responses, &framed());
+    let request = RenewRequest {
+        node: NodeId(17),
+        request_pem: request.request_pem,
+        names: request.names,
+    };
+    samples.put("renew", &request, &framed());
+    let responses = [
+        RenewResponse::Issued {
+            certificate_pem: "CERT".into(),
+            ca_pem: "CA".into(),
+        },
+        RenewResponse::Rejected("removed".into()),
+    ];
+    let all = variants!(RenewResponse: Issued, Rejected);
     samples.put_all(all, &responses, &framed());
 }
