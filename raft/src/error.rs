@@ -68,6 +68,14 @@ pub enum RaftError {
         /// The newest version that this release supports.
         supported: u8,
     },
+    /// The data has an older cluster version than this release supports. It was not changed.
+    #[error("{path}: {reason}")]
+    ReleaseSkipped {
+        /// The database directory.
+        path: PathBuf,
+        /// The versions and the remedy.
+        reason: String,
+    },
     /// Acknowledged entries are missing on this head's disk. It must not vote under its old id:
     /// remove it and join again as a new node.
     #[error("acknowledged data is missing in {path}: {what}; {RECOVERY_HINT}")]
@@ -84,6 +92,12 @@ pub enum RaftError {
         /// The node id.
         node: NodeId,
     },
+    /// The cluster was recovered without this head. It must never start from its data again.
+    #[error(
+        "the cluster was recovered without this head, on node {}; {RECOVERY_HINT}",
+        .0.head
+    )]
+    Fenced(model::recovery::Fence),
     /// Only the leader can do this.
     #[error("not the leader (leader: {leader:?})")]
     NotLeader {

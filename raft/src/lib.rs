@@ -6,6 +6,7 @@
 //! A command is acknowledged once a quorum has it on disk. When the local disk fails, the head
 //! stops ([`RaftNode::failed`]) and acknowledges nothing more.
 
+mod backup;
 mod codec;
 mod config;
 mod database;
@@ -17,6 +18,7 @@ mod limits;
 mod log_store;
 mod network;
 mod node;
+mod recovery;
 mod snapshot;
 mod state_machine;
 mod status;
@@ -26,10 +28,12 @@ mod types;
 #[cfg(test)]
 mod tests;
 
+pub use backup::{Export, Import};
 pub use config::Config;
 pub use env::Env;
 pub use error::RaftError;
 pub use failpoints::{Failpoint, Failpoints};
-pub use node::{Metrics, RaftNode};
+pub use node::{Metrics, RaftNode, is_head_running};
+pub use recovery::{DATA_FILES, Recovery};
 pub use state_machine::history::UsageCursor;
 pub use status::{Member, RaftStatus, Role};

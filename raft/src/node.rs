@@ -4,6 +4,7 @@ mod batcher;
 mod check_quorum;
 mod clock;
 mod cluster_version;
+pub(crate) mod fence;
 mod heartbeat;
 mod history;
 mod limiter;
@@ -27,6 +28,7 @@ use tokio_util::task::TaskTracker;
 use transport::{Connection, Endpoint};
 
 use batcher::ProposalBatcher;
+pub use fence::is_head_running;
 use limiter::AdaptiveLimiter;
 pub use metrics::Metrics;
 
@@ -83,9 +85,11 @@ impl RaftNode {
         let opened = config.env.run(move || Ok(open(&args.0, args.1)));
         let (log, state_machine) = opened.await.map_err(fatal)??;
         let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
+        let announce = fence::announce(state_machine.clone(), endpoint.clone());
         let peers = Peers::new(
             endpoint,
             log.clone(),
+            state_machine.clone(),
             failed.clone(),
             tasks.clone(),
             cancel.clone(),
@@ -117,6 +121,8 @@ impl RaftNode {
         }));
         node.spawn_tasks(queue);
         node.spawn_history_tasks();
+        let announce = node.cancel().clone().run_until_cancelled_owned(announce);
+        node.0.tasks.spawn(announce);
         Ok(node)
     }
 

@@ -2,6 +2,7 @@
 //! TLS handshake carries the version of all messages.
 
 use model::Reply;
+use model::recovery::Fence;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use serde::{Deserialize, Serialize};
 use transport::Protocol;
@@ -43,6 +44,9 @@ pub(crate) enum Request {
     Segment(u64),
     /// Response: the segments before this number that the head lacks (`Vec<Range<u64>>`).
     MissingSegments(u64),
+    /// Replaces [`Request::Hello`], and ends the connection. Has the caller's fence, or none if it
+    /// only looks for a running head. Response: `()`.
+    Fence(Option<Fence>),
 }
 
 impl Authorize for Request {
@@ -61,6 +65,7 @@ impl Authorize for Request {
             | Request::ReadIndex
             | Request::Segment(_)
             | Request::MissingSegments(_)
+            | Request::Fence(_)
             | Request::Clock => PeerRole::Head,
         }
     }
@@ -83,6 +88,8 @@ pub(crate) enum PeerHelloAck {
     Accepted { incarnation: [u8; 16], version: u8 },
     /// The caller's node id is known with another data directory.
     IdentityConflict,
+    /// A recovery has excluded the caller.
+    Fenced(Fence),
 }
 
 /// Outcome of a forwarded command.

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use model::NodeId;
+use model::recovery::Fence;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -16,6 +17,7 @@ use crate::env::Env;
 use crate::error::RaftError;
 use crate::limits;
 use crate::log_store::LogStore;
+use crate::state_machine::StateMachine;
 use crate::status::RaftStatus;
 
 /// Priority of a stream; higher values are sent first.
@@ -39,6 +41,7 @@ pub(crate) enum RpcError {
 pub(crate) struct Peers {
     endpoint: Arc<Endpoint>,
     log: LogStore,
+    state_machine: StateMachine,
     links: Mutex<BTreeMap<u64, Link>>,
     /// The newest cluster version that each head supports, as of its last connection.
     versions: Mutex<BTreeMap<u64, u8>>,
@@ -61,6 +64,7 @@ impl Peers {
     pub(crate) fn new(
         endpoint: Arc<Endpoint>,
         log: LogStore,
+        state_machine: StateMachine,
         failed: watch::Sender<Option<RaftError>>,
         tasks: TaskTracker,
         cancel: CancellationToken,
@@ -69,6 +73,7 @@ impl Peers {
         Arc::new(Peers {
             endpoint,
             log,
+            state_machine,
             links,
             versions: Mutex::default(),
             failed,
@@ -210,7 +215,23 @@ impl Peers {
                     "this head has a replaced data directory".into(),
                 ))
             }
+            Some(PeerHelloAck::Fenced(fence)) => {
+                self.obey(NodeId(node), fence);
+                Err(TransportError::Forbidden("this head is fenced".into()))
+            }
             None => Err(TransportError::Closed("no response to hello".into())),
+        }
+    }
+
+    /// Stops this head if the fence that `sender` has sent excludes it, and is valid.
+    pub(crate) fn obey(&self, sender: NodeId, fence: Fence) {
+        if !fence.excludes(NodeId(self.log.owner().node)) {
+            return;
+        }
+        let (view, now) = (self.state_machine.view(), self.env().now());
+        match crate::node::fence::check(&view.state, view.index, now, sender, fence) {
+            Ok(()) => RaftError::Fenced(fence).report(&self.failed),
+            Err(reason) => tracing::warn!(%sender, reason, "ignored the fence of another head"),
         }
     }
 

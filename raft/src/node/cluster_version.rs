@@ -1,7 +1,7 @@
-//! Cluster version: the leader raises it once every member supports a newer one.
+//! Cluster version: the leader raises it once every node supports a newer one.
 //!
 //! An old release cannot apply entries in a newer format, so every head writes entries in the
-//! format of the cluster version, which follows the oldest member.
+//! format of the cluster version, which follows the oldest node.
 //!
 //! A head whose state machine has a newer cluster version than it supports starts no Raft. With
 //! an older state machine it may still receive newer entries, if it joined with an old release or
@@ -9,7 +9,8 @@
 
 use std::sync::Weak;
 
-use model::{Command, store::ReplicatedStore};
+use model::node::DesiredRaftRole;
+use model::{Command, NodeId, store::ReplicatedStore};
 use tokio_util::sync::CancellationToken;
 
 use super::{Inner, RaftNode};
@@ -43,12 +44,23 @@ async fn check(head: &RaftNode) {
     if common <= Some(state.meta().version) {
         return;
     }
-    if let Some(version) = common {
+    // Other nodes do not read the log, but the messages of the heads.
+    let others = (state.nodes()).filter(|node| node.raft_role == DesiredRaftRole::None);
+    let others = others.map(|node| node.info.cluster_versions.newest);
+    let common = common.map(|members| others.fold(members, u8::min));
+    if let Some(version) = common.filter(|version| *version > state.meta().version) {
         let raised = head.propose(Command::SetClusterVersion(version)).await;
         match raised {
             Ok(_) => tracing::info!(version, "cluster version raised"),
             Err(error) => tracing::debug!(%error, "cluster version not raised"),
         }
+    }
+}
+
+impl RaftNode {
+    /// True if this head has a Raft connection to the other one.
+    pub fn is_connected_to(&self, head: NodeId) -> bool {
+        self.0.peers.version(head.0).is_some()
     }
 }
 

@@ -63,6 +63,12 @@ async fn serve_streams(head: &RaftNode, connection: &Connection) -> Result<(), T
 async fn handshake(head: &RaftNode, connection: &Connection) -> Result<bool, TransportError> {
     let mut stream = connection.accept().await?;
     let request = stream.receiver.receive_authorized::<Request>().await?;
+    if let Some(Request::Fence(fence)) = request {
+        if let Some((sender, fence)) = connection.peer().map(|peer| peer.node).zip(fence) {
+            head.obey(sender, fence);
+        }
+        return respond_last(stream, &()).await;
+    }
     let Some(Request::Hello(PeerHello {
         node,
         incarnation,
@@ -75,6 +81,10 @@ async fn handshake(head: &RaftNode, connection: &Connection) -> Result<bool, Tra
         return Err(TransportError::Malformed(
             "the node id in hello does not match the certificate",
         ));
+    }
+    if let Some(fence) = head.fence().filter(|it| it.excludes(model::NodeId(node))) {
+        tracing::warn!(node, "rejected a head from before the recovery");
+        return respond_last(stream, &PeerHelloAck::Fenced(fence)).await;
     }
     let own = head.log().owner().incarnation;
     if expected.is_some_and(|expected| expected != own) {
@@ -99,6 +109,17 @@ async fn handshake(head: &RaftNode, connection: &Connection) -> Result<bool, Tra
     Ok(known)
 }
 
+/// Sends the only response on a connection, and waits until the peer has received it.
+async fn respond_last(
+    mut stream: Stream,
+    response: &(impl serde::Serialize + Sync),
+) -> Result<bool, TransportError> {
+    stream.sender.send(response).await?;
+    stream.sender.finish()?;
+    stream.sender.stopped().await;
+    Ok(false)
+}
+
 async fn handle(head: &RaftNode, mut stream: Stream) -> Result<(), TransportError> {
     let Some(request) = stream.receiver.receive_authorized::<Request>().await? else {
         return Ok(());
@@ -107,6 +128,7 @@ async fn handle(head: &RaftNode, mut stream: Stream) -> Result<(), TransportErro
     let sender = &mut stream.sender;
     match request {
         Request::Hello(_) => return Err(TransportError::Malformed("hello was sent twice")),
+        Request::Fence(_) => return Err(TransportError::Malformed("a fence must be sent first")),
         Request::Append(request) => {
             sender
                 .send(&raft.append_entries(request).await.map_err(closed)?)

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use model::format::ClusterVersions;
 use model::{State, Table};
 use serde::{Deserialize, Serialize};
 
@@ -64,6 +65,12 @@ pub(crate) fn open(dir: &Path, kind: Kind, supported: u8) -> Result<OpenedDataba
             supported,
         });
     }
+    if loaded.state.is_initialized()
+        && let Some(reason) = ClusterVersions::up_to(supported).incompatibility(found)
+    {
+        let path = db.path().to_owned();
+        return Err(RaftError::ReleaseSkipped { path, reason });
+    }
     // The recovered records may come from a write-ahead log that was never synced.
     db.flush().map_err(|error| storage(db.path(), error))?;
     Ok(OpenedDatabase {
@@ -86,7 +93,8 @@ pub(crate) fn set_current(dir: &Path, generation: u64) -> io::Result<()> {
     )
 }
 
-fn current(dir: &Path) -> Result<Option<u64>, RaftError> {
+/// The current generation; `None` in a new directory.
+pub(crate) fn current(dir: &Path) -> Result<Option<u64>, RaftError> {
     let path = dir.join("CURRENT");
     match std::fs::read(&path) {
         Ok(bytes) => {

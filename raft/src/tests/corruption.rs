@@ -45,6 +45,7 @@ fn error_path(error: &RaftError) -> &Path {
         | RaftError::Corrupted { path, .. }
         | RaftError::Unreadable { path, .. }
         | RaftError::Unsupported { path, .. }
+        | RaftError::ReleaseSkipped { path, .. }
         | RaftError::DataLoss { path, .. } => path,
         RaftError::Config(_)
         | RaftError::WrongNode { .. }
@@ -54,6 +55,7 @@ fn error_path(error: &RaftError) -> &Path {
         | RaftError::Membership { .. }
         | RaftError::TimedOut(_)
         | RaftError::Fatal(_)
+        | RaftError::Fenced(_)
         | RaftError::Stopped => panic!("{error}"),
     }
 }

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use model::certificate::LIFETIME_DEFAULT;
 use model::node::NodeRole;
 use model::store::{CommitResult, ReplicatedStore, StoreError};
 use model::{ClusterId, Command, NodeId};
@@ -148,7 +149,13 @@ impl Heads {
             let key = NodeKey::generate().unwrap();
             let request = key.csr_pem().unwrap();
             let names = ["127.0.0.1".to_owned()];
-            let cert = ca.sign(&request, NodeId(node), NodeRole::Head, &names, 30);
+            let cert = ca.sign(
+                &request,
+                NodeId(node),
+                NodeRole::Head,
+                &names,
+                LIFETIME_DEFAULT,
+            );
             Identity {
                 cluster,
                 node: NodeId(node),

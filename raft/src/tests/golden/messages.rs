@@ -18,6 +18,11 @@ use crate::network::message::{
 use crate::snapshot::transfer::{Chunk, FileInfo};
 use crate::types::{Blob, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 
+const FENCE: model::recovery::Fence = model::recovery::Fence {
+    index: model::LogIndex(300),
+    head: model::NodeId(17),
+};
+
 fn vote() -> Vote {
     Vote::new_committed(7, 17)
 }
@@ -78,9 +83,10 @@ fn requests(samples: &mut Samples) {
         Request::Clock,
         Request::Segment(300),
         Request::MissingSegments(300),
+        Request::Fence(Some(FENCE)),
     ];
     let all = variants!(Request: Hello, Append, StreamAppend, Vote, PreVote, TransferLeader,
-        Snapshot, Propose, ReadIndex, Clock, Segment, MissingSegments);
+        Snapshot, Propose, ReadIndex, Clock, Segment, MissingSegments, Fence);
     samples.put_all(all, &requests, &framed());
     samples.put("append", &append(), &framed());
     let chunk = Chunk {
@@ -99,9 +105,10 @@ fn responses(samples: &mut Samples) {
             version: 2,
         },
         PeerHelloAck::IdentityConflict,
+        PeerHelloAck::Fenced(FENCE),
     ];
     samples.put_all(
-        variants!(PeerHelloAck: Accepted, IdentityConflict),
+        variants!(PeerHelloAck: Accepted, IdentityConflict, Fenced),
         &acks,
         &framed(),
     );

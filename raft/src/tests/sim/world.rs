@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use model::certificate::LIFETIME_DEFAULT;
 use model::node::NodeRole;
 use model::{ClusterId, NodeId, Timestamp};
 use tokio::sync::{mpsc, oneshot};
@@ -67,7 +68,7 @@ impl World {
         World {
             seed,
             dir: dir.to_owned(),
-            ca: Ca::create(ClusterId([9; 16])).unwrap(),
+            ca: Ca::with_key(ClusterId([9; 16]), &NodeKey::generate_ed25519().unwrap()).unwrap(),
             now_us: AtomicU64::new(0),
             trace: Mutex::default(),
             oracle: Mutex::default(),
@@ -79,9 +80,11 @@ impl World {
 
     /// Adds a new head.
     pub(super) fn add_head(&self, node: u64) {
-        let key = NodeKey::generate().unwrap();
+        let key = NodeKey::generate_ed25519().unwrap();
         let (request, head) = (key.csr_pem().unwrap(), NodeRole::Head);
-        let cert = self.ca.sign(&request, NodeId(node), head, &[], 30);
+        let cert = self
+            .ca
+            .sign(&request, NodeId(node), head, &[], LIFETIME_DEFAULT);
         let identity = Identity {
             cluster: ClusterId([9; 16]),
             node: NodeId(node),
