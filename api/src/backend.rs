@@ -17,6 +17,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use model::account::{TokenId, UserName};
 use model::attempt::{Outcome, Usage};
+use model::certificate::CaRotation;
 use model::histogram::Histogram;
 use model::node::NodeRole;
 use model::store::{BoxFuture, ReplicatedStore, StoreError};
@@ -83,6 +84,15 @@ pub trait Backend: Send + Sync {
     /// See [`BackendError`]; [`BackendError::NotLeading`] if this head is not the leader.
     fn transfer_leadership(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), BackendError>>;
 
+    /// Takes a backup, and returns its encrypted file.
+    ///
+    /// # Errors
+    /// [`StoreError::Overloaded`] while this head sends another one.
+    fn save_snapshot(
+        &self,
+        passphrase: String,
+    ) -> BoxFuture<'_, Result<SnapshotStream, BackendError>>;
+
     /// True if a head has history that most other voters have yet to fetch.
     fn is_history_source(&self, node: NodeId) -> BoxFuture<'_, bool>;
 
@@ -104,6 +114,18 @@ pub trait Backend: Send + Sync {
     /// CA certificate of the cluster.
     fn cluster_ca(&self) -> ClusterCa;
 
+    /// SHA-256 fingerprints of the last CAs that were replaced and are no longer trusted.
+    fn retired_cas(&self) -> Vec<[u8; 32]>;
+
+    /// Creates the successor of the CA. It has no effect until it is committed.
+    ///
+    /// # Errors
+    /// [`BackendError::Failed`] if key generation fails.
+    fn create_ca(&self) -> Result<CaRotation, BackendError>;
+
+    /// True if this head has a Raft connection to the other one.
+    fn is_connected_to(&self, head: NodeId) -> bool;
+
     /// The private Ed25519 key of the SSH gateway, which all heads have. `None` if it cannot be
     /// derived.
     fn ssh_host_key(&self) -> Option<[u8; 32]>;
@@ -111,6 +133,9 @@ pub trait Backend: Send + Sync {
     /// Encodes a join token: role, addresses of the heads, fingerprint of the CA, ID and secret.
     fn encode_join_token(&self, id: &TokenId, secret: &str, role: NodeRole) -> String;
 }
+
+/// The file of a backup. An error means that it is incomplete.
+pub type SnapshotStream = Pin<Box<dyn Stream<Item = Result<Bytes, BackendError>> + Send>>;
 
 /// An output stream of a job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -173,6 +198,10 @@ pub struct ClusterCa {
     pub pem: String,
     /// SHA-256 fingerprint of the certificate (DER).
     pub sha256: [u8; 32],
+    /// The number of the CA in this cluster.
+    pub generation: u32,
+    /// When the certificate expires.
+    pub expires_at: Timestamp,
 }
 
 /// Raft role of a head.

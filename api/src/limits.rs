@@ -214,6 +214,14 @@ pub const AUDIT_PAGE_DEFAULT: u32 = 100;
 pub const SCAN_MAX: usize = 50_000;
 /// Maximum number of pending jobs per page whose pending reason is computed.
 pub const EXPLAIN_MAX: usize = 100;
+/// Maximum number of active jobs that are scanned for counts that no index provides.
+pub const COUNT_SCAN_MAX: usize = 20_000;
+/// Maximum number of groups in a response with counts.
+pub const COUNT_GROUPS_MAX: usize = 100;
+/// Maximum number of queues, and of groups of waiting jobs, in `GET /overview`.
+pub const OVERVIEW_ROWS_MAX: usize = 10;
+/// Number of hours in `GET /overview`.
+pub const OVERVIEW_HOURS: u64 = 24;
 /// Maximum length of a cursor.
 pub const CURSOR_BYTES_MAX: usize = 256;
 
@@ -250,6 +258,8 @@ pub const TOKEN_LOOKUPS_PER_CLIENT_MAX: usize = 8;
 
 /// Lifetime of a token created by a login, in seconds.
 pub const LOGIN_TOKEN_SECONDS: u64 = 7 * 86_400;
+/// Lifetime of a login code, in seconds.
+pub const LOGIN_CODE_SECONDS: u64 = 120;
 /// Default lifetime of a token, in seconds.
 pub const TOKEN_SECONDS_DEFAULT: u64 = 30 * 86_400;
 /// Minimum lifetime of a token, in seconds.

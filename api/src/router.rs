@@ -2,13 +2,18 @@
 
 use std::sync::Arc;
 
+use api_types::header::RETIRED_CAS;
 use axum::Router;
-use axum::middleware::{from_fn, from_fn_with_state};
+use axum::extract::State;
+use axum::http::{HeaderName, HeaderValue};
+use axum::middleware::{from_fn, from_fn_with_state, map_response_with_state};
+use axum::response::Response;
 use tokio_util::sync::CancellationToken;
 use tower_http::catch_panic::CatchPanicLayer;
 
 use crate::app::AppState;
 use crate::backend::Backend;
+use crate::credentials::hex;
 use crate::denied_requests::record_denied;
 use crate::drain_body::drain_rejected_body;
 use crate::metrics::requests::count_requests;
@@ -30,6 +35,23 @@ pub(crate) fn build(app: &AppState) -> Router {
         .layer(CatchPanicLayer::custom(on_panic))
         .layer(from_fn_with_state(app.metrics.clone(), count_requests))
         .layer(from_fn(v1::error::write_problems))
+        .layer(map_response_with_state(
+            app.service.clone(),
+            name_retired_cas,
+        ))
         .layer(from_fn(log_request))
         .layer(from_fn(drain_rejected_body))
+}
+
+/// Tells clients that still trust a former CA to replace it.
+async fn name_retired_cas(State(service): State<Service>, mut response: Response) -> Response {
+    let retired = service.backend().retired_cas();
+    let retired: Vec<String> = retired.iter().map(|sha256| hex(sha256)).collect();
+    if !retired.is_empty()
+        && let Ok(name) = HeaderName::try_from(RETIRED_CAS)
+        && let Ok(value) = HeaderValue::try_from(retired.join(","))
+    {
+        response.headers_mut().insert(name, value);
+    }
+    response
 }

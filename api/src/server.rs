@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::pin::pin;
 use std::sync::Arc;
 
+use axum::Router;
 use axum_server::Handle;
 use axum_server::accept::NoDelayAcceptor;
 use axum_server::tls_rustls::{RustlsAcceptor, RustlsConfig};
@@ -26,6 +27,8 @@ use crate::{router, ssh};
 /// Serves the REST API, and the SSH gateway if it has a listener, until `shutdown` resolves.
 /// Streams then end at once, and requests in progress have [`SHUTDOWN_TIMEOUT`] to finish.
 ///
+/// `wrap` receives the routes of the API and returns those to serve. It adds the web UI.
+///
 /// # Errors
 /// [`ServeError::Serve`] when the socket fails.
 pub async fn serve(
@@ -33,6 +36,7 @@ pub async fn serve(
     ssh_listener: Option<TcpListener>,
     mut tls: rustls::ServerConfig,
     backend: Arc<dyn Backend>,
+    wrap: impl FnOnce(Router) -> Router,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
     tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
@@ -41,7 +45,7 @@ pub async fn serve(
     let gateway = ssh_listener.map(|listener| ssh::start(listener, &service, &stopping));
     let gateway = gateway.transpose()?;
     let app = AppState::new(service.clone());
-    let routes = router::build(&app).into_make_service_with_connect_info::<SocketAddr>();
+    let routes = wrap(router::build(&app)).into_make_service_with_connect_info::<SocketAddr>();
     let handle = Handle::new();
     // Without TCP_NODELAY, the response after the handshake waits for a delayed acknowledgement.
     let acceptor = RustlsAcceptor::new(RustlsConfig::from_config(Arc::new(tls)))

@@ -8,6 +8,7 @@
 //! local state of this head unless the operation says otherwise.
 
 pub(crate) mod blocking;
+mod ca;
 pub(crate) mod caller;
 pub(crate) mod convert;
 pub(crate) mod error;
@@ -31,6 +32,7 @@ mod auth;
 mod cluster;
 mod file_changes;
 mod identity_providers;
+mod job_counts;
 mod job_list;
 mod job_record;
 pub(crate) mod job_stream;
@@ -40,7 +42,9 @@ mod join_tokens;
 pub(crate) mod key_login;
 mod keys;
 mod login;
+mod login_code;
 mod nodes;
+mod overview;
 mod pagination;
 mod parents;
 mod policy;
@@ -52,9 +56,12 @@ mod raft;
 mod reservations;
 mod results;
 mod secrets;
+mod snapshots;
 mod submit;
+mod templates;
 mod tokens;
 mod top;
+mod upgrade;
 mod usage;
 mod usage_series;
 mod users;
@@ -100,6 +107,7 @@ pub(crate) struct Inner {
     ssh_host_key: OnceLock<Option<ssh_key::PrivateKey>>,
     /// Last result of the quorum check, and its time.
     ready: tokio::sync::Mutex<Option<(Instant, Result<(), StoreError>)>>,
+    hourly_usage: tokio::sync::Mutex<overview::HourlyUsage>,
     stopping: CancellationToken,
 }
 
@@ -149,6 +157,7 @@ impl Service {
             identity_clients: IdentityClients::default(),
             ssh_host_key: OnceLock::new(),
             ready: tokio::sync::Mutex::default(),
+            hourly_usage: tokio::sync::Mutex::default(),
             stopping,
         }))
     }

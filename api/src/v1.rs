@@ -13,6 +13,7 @@ mod openapi;
 mod response;
 
 mod audit;
+mod ca;
 mod cluster;
 mod events;
 mod files;
@@ -24,6 +25,7 @@ mod login;
 mod logs;
 mod metrics;
 mod nodes;
+mod overview;
 mod policy;
 mod projects;
 mod queues;
@@ -32,7 +34,10 @@ mod reservations;
 mod results;
 mod secrets;
 mod sessions;
+mod snapshots;
+mod templates;
 mod tokens;
+mod upgrade;
 mod usage;
 mod usage_series;
 mod users;
@@ -107,9 +112,11 @@ async fn describe_api() -> ([(HeaderName, &'static str); 1], &'static str) {
     ([(header::CONTENT_TYPE, "application/json")], text)
 }
 
-/// The login route, which needs no token.
+/// The login routes, which need no token.
 fn login_routes() -> OpenApiRouter<AppState> {
-    OpenApiRouter::default().routes(routes!(login::log_in))
+    OpenApiRouter::default()
+        .routes(routes!(login::log_in))
+        .routes(routes!(login::log_in_with_code))
 }
 
 /// Routes that need no token and no concurrency permit.
@@ -135,6 +142,8 @@ fn short_routes() -> OpenApiRouter<AppState> {
 fn job_routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::default()
         .routes(routes!(jobs::list_jobs, jobs::submit_job))
+        .routes(routes!(overview::count_jobs))
+        .routes(routes!(overview::show_overview))
         .routes(routes!(jobs::submit_batch))
         .routes(routes!(jobs::cancel_jobs))
         .routes(routes!(jobs::update_jobs))
@@ -164,6 +173,7 @@ fn job_routes() -> OpenApiRouter<AppState> {
 fn account_routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::default()
         .routes(routes!(login::log_out))
+        .routes(routes!(login::create_login_code))
         .routes(routes!(login::who_am_i))
         .routes(routes!(users::list_users))
         .routes(routes!(users::show_user, users::put_user))
@@ -185,6 +195,12 @@ fn account_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(keys::remove_key))
         .routes(routes!(secrets::list_secrets))
         .routes(routes!(secrets::put_secret, secrets::remove_secret))
+        .routes(routes!(templates::list_templates))
+        .routes(routes!(
+            templates::show_template,
+            templates::put_template,
+            templates::remove_template
+        ))
         .routes(routes!(projects::list_projects))
         .routes(routes!(
             projects::show_project,
@@ -228,6 +244,10 @@ fn cluster_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(raft::state_hash))
         .routes(routes!(raft::put_raft_member))
         .routes(routes!(raft::transfer_leadership))
+        .routes(routes!(ca::show_ca, ca::put_ca))
+        .routes(routes!(ca::rotate_ca))
+        .routes(routes!(ca::finish_ca_rotation))
+        .routes(routes!(upgrade::upgrade_status))
         .routes(routes!(policy::show_policy, policy::put_policy))
         .routes(routes!(policy::list_licenses))
         .routes(routes!(reservations::list_reservations))
@@ -258,4 +278,5 @@ fn long_running_routes() -> OpenApiRouter<AppState> {
         ))
         .routes(routes!(files::download::archive_files))
         .routes(routes!(events::follow_events))
+        .routes(routes!(snapshots::save_snapshot))
 }

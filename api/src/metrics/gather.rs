@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use model::node::NodeStatus;
 use model::quota_usage::QuotaUsage;
 use model::{Resources, State};
 use prometheus_client::registry::Unit;
@@ -30,6 +31,8 @@ pub(crate) fn gather(service: &Service, requests: &RequestMetrics) -> Vec<Family
     families.extend(log(&state, &raft, &counters));
     families.extend(scheduler(&counters));
     families.push(alarms(&state));
+    families.push(certificates(service, &state));
+    families.push(last_backup(&state));
     families.extend(notifications(&state, &counters));
     families.push(gauge(
         "api_streams",
@@ -97,7 +100,7 @@ fn jobs(state: &State, counters: &Counters) -> [Family; 4] {
         counter(
             "jobs_submitted",
             "Jobs submitted to the cluster since its creation. The same on every head.",
-            vec![(Vec::new(), state.meta().next_job.saturating_sub(1))],
+            vec![(Vec::new(), state.submitted_jobs())],
         ),
         counter(
             "jobs_finished",
@@ -287,8 +290,37 @@ fn scheduler(counters: &Counters) -> [Family; 3] {
     ]
 }
 
+fn last_backup(state: &State) -> Family {
+    let millis = state.meta().last_backup.map_or(0, |at| at.0);
+    gauge(
+        "backup_last_success_timestamp",
+        "When the newest complete backup was taken; 0 if there is none. The same on every head.",
+        Some(Unit::Seconds),
+        millis as f64 / 1_000.0,
+    )
+}
+
+fn certificates(service: &Service, state: &State) -> Family {
+    let is_connected = |status| matches!(status, NodeStatus::Ready | NodeStatus::NotReady);
+    let nodes = state.nodes().filter(|node| is_connected(node.status));
+    let node = nodes.filter_map(|node| Some(node.certificate?.expires_at));
+    let ca = service.backend().cluster_ca().expires_at;
+    let values = [("ca", Some(ca)), ("node", node.min())].into_iter();
+    let values = values.filter_map(|(kind, at)| Some((label("kind", kind), at?.0 as f64 / 1e3)));
+    labelled(
+        "certificate_expiry_timestamp",
+        "When the certificate of the CA expires, and the first certificate of a connected node.",
+        Some(Unit::Seconds),
+        values.collect(),
+    )
+}
+
 fn alarms(state: &State) -> Family {
-    let mut values = BTreeMap::from([(model::alarm::SCHEDULER_PLUGIN, 0.0)]);
+    let mut values = BTreeMap::from([
+        (model::alarm::BACKUP, 0.0),
+        (model::alarm::CERTIFICATE_RENEWAL, 0.0),
+        (model::alarm::SCHEDULER_PLUGIN, 0.0),
+    ]);
     values.extend(state.alarms().map(|alarm| (alarm.name.as_str(), 1.0)));
     let values = values.into_iter();
     let values = values.map(|(name, value)| (label("alarm", name), value));

@@ -39,11 +39,21 @@ impl Service {
         if !credentials::constant_time_eq(&token.hash, &credentials::digest(secret)) {
             return Err(invalid());
         }
-        let user = token_user(&state, token, self.now())?;
+        self.token_caller(&state, token, request).await
+    }
+
+    /// The caller who has proven to hold this token.
+    pub(super) async fn token_caller(
+        &self,
+        state: &State,
+        token: &Token,
+        request: RequestInfo,
+    ) -> Result<Caller, Error> {
+        let user = token_user(state, token, self.now())?;
         Ok(Caller {
             service: self.clone(),
-            user: self.sync_user(&state, user).await?,
-            credential: Credential::Token(id),
+            user: self.sync_user(state, user).await?,
+            credential: Credential::Token(token.id.clone()),
             scopes: token.scopes.clone(),
             expires_at: token.expires_at,
             request,

@@ -13,7 +13,7 @@ use futures_util::Stream;
 use model::account::{Role, Scope, UserName};
 use model::change::{Event, EventBatch};
 use model::limits::EVENTS_READ_MAX;
-use model::{JobId, LogIndex, State};
+use model::{JobId, LogIndex, State, Timestamp};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::caller::Caller;
@@ -96,7 +96,9 @@ fn is_about(event: &Event, job: JobId) -> bool {
         Event::JobsSubmitted { first, count, .. } => {
             job >= *first && job.0 - first.0 < u64::from(*count)
         }
-        Event::CancelRequested { job: id, .. } | Event::JobFinished { job: id, .. } => *id == job,
+        Event::CancelRequested { job: id, .. }
+        | Event::JobUpdated { job: id, .. }
+        | Event::JobFinished { job: id, .. } => *id == job,
         Event::AttemptPlaced { attempt, .. }
         | Event::AttemptStarted { attempt, .. }
         | Event::AttemptSuspended { attempt, .. }
@@ -121,6 +123,8 @@ struct EventStream {
     sent: usize,
     /// The stream ends at this log index. `None`: it does not end.
     until: Option<LogIndex>,
+    /// The stream also ends before the first entry at or after this time.
+    until_time: Option<Timestamp>,
     ready: VecDeque<EventItem>,
     /// Earliest time of the next read. Events in between are read together.
     next_read: Instant,
@@ -142,10 +146,18 @@ impl Caller {
         let follow = query.follow.unwrap_or(true);
         let history = if follow { 0 } else { EVENTS_HISTORY };
         let start = LogIndex(now.0.saturating_sub(history));
-        let after = query.after.map_or(start, LogIndex);
+        let mut after = query.after.map_or(start, LogIndex);
         if after > now {
             self.service.check_index(after).await?;
         }
+        if let Some(since) = &query.since {
+            let since = convert::parse_time("since", since)?;
+            let _active = permit.active().await;
+            let first = self.service.index_before(since, now).await?;
+            after = first.max(LogIndex(query.after.unwrap_or(0)));
+        }
+        let until = query.until.as_deref();
+        let until_time = until.map(|text| convert::parse_time("until", text));
         let filter = EventFilter {
             owner: (!self.can_view_all()).then(|| self.name().clone()),
             job: query.job.map(JobId),
@@ -153,6 +165,7 @@ impl Caller {
         };
         let mut stream = EventStream {
             until: (!follow).then_some(now),
+            until_time: until_time.transpose()?,
             caller: self.clone(),
             filter,
             after,
@@ -178,6 +191,20 @@ impl Caller {
 }
 
 impl Service {
+    /// Finds the lowest index, up to `last`, after which no event is deleted or older than `time`.
+    async fn index_before(&self, time: Timestamp, last: LogIndex) -> Result<LogIndex, Error> {
+        let (mut low, mut high) = (0, last.0);
+        while low < high {
+            let middle = low.midpoint(high);
+            let next = self.store().events(LogIndex(middle), 1).await?;
+            match next.is_some_and(|next| next.iter().all(|entry| entry.time >= time)) {
+                true => high = middle,
+                false => low = middle + 1,
+            }
+        }
+        Ok(LogIndex(low))
+    }
+
     /// Rejects an index after the end of the log. This head may lag, so ask the quorum for the end.
     async fn check_index(&self, after: LogIndex) -> Result<(), Error> {
         let last = self.barrier(BARRIER_TIMEOUT).await?;
@@ -250,6 +277,10 @@ impl EventStream {
         };
         let state = store.read();
         for entry in &entries {
+            if self.until_time.is_some_and(|until| entry.time >= until) {
+                self.ended = true;
+                return Ok(true);
+            }
             if !self.enqueue(&state, entry) {
                 return Ok(true);
             }

@@ -28,14 +28,7 @@ impl Caller {
         let limit = pagination::job_limit(query.limit)?;
         let start = pagination::position(&query, &self.name().0)?;
         let search = job_query(&snapshot, self, &query)?;
-        let filter = query.conditions.as_deref().map(str::parse::<ResultFilter>);
-        let filter = filter.transpose().map_err(|message| {
-            Error::invalid(
-                "where",
-                message,
-                "compare a field with =, !=, <, <=, > or >=",
-            )
-        })?;
+        let filter = result_filter(&query)?;
         let page = pagination::page(
             &*self.service.store(),
             &snapshot.data,
@@ -69,8 +62,19 @@ impl Caller {
     }
 }
 
+/// Parses the conditions on results.
+pub(super) fn result_filter(query: &JobQuery) -> Result<Option<ResultFilter>, Error> {
+    let filter = query.conditions.as_deref().map(str::parse::<ResultFilter>);
+    let hint = "compare a field with =, !=, <, <=, > or >=";
+    (filter.transpose()).map_err(|message| Error::invalid("where", message, hint))
+}
+
 /// Converts query parameters to a search for jobs that the caller may see.
-fn job_query(snapshot: &Snapshot, caller: &Caller, query: &JobQuery) -> Result<JobSearch, Error> {
+pub(super) fn job_query(
+    snapshot: &Snapshot,
+    caller: &Caller,
+    query: &JobQuery,
+) -> Result<JobSearch, Error> {
     let owner = owner(snapshot, caller, query)?;
     let states = states(query.state.as_deref())?;
     let (mut active_states, mut outcomes) = (Vec::new(), Vec::new());

@@ -18,7 +18,7 @@ use crate::limits::LOGIN_TOKEN_SECONDS;
 /// Length of a device ID in bytes.
 const DEVICE_BYTES: usize = 16;
 /// Label of tokens that are created by a login.
-const LABEL: &str = "login";
+pub(super) const LABEL: &str = "login";
 
 impl Caller {
     /// Changes the password if the request has a new one. Fails if a new one is required.
@@ -61,7 +61,7 @@ impl Caller {
 
     /// Stores the token of a login. If the user has reached the token limit, revokes the oldest
     /// login.
-    async fn store_login_token(&self, token: Token) -> Result<(), Error> {
+    pub(super) async fn store_login_token(&self, token: Token) -> Result<(), Error> {
         let command = Command::CreateToken(token);
         let result = self.propose(command.clone()).await?;
         let rejection = match result.reply {
@@ -103,6 +103,7 @@ impl Caller {
             token: self.token_id().into(),
             expires_at: convert::time(self.expires_at),
             cluster: state.meta().name.clone(),
+            announcement: self.service.announcement(&state),
         })
     }
 }

@@ -5,8 +5,6 @@
 //! but is never missing. Each page scans a limited number of rows: it may be short or empty
 //! although there is a next page.
 
-use std::ops::Bound;
-
 use api_types::query::JobQuery;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -134,15 +132,9 @@ fn active_jobs_page<'a>(
     before: Option<JobId>,
     limit: usize,
 ) -> Page<&'a Job> {
-    let end = before.map_or(Bound::Unbounded, Bound::Excluded);
-    let range = (Bound::Unbounded, end);
-    let jobs: Box<dyn Iterator<Item = &Job>> = match &filter.owner {
-        Some(owner) => Box::new(state.jobs_of_between(owner, range).rev()),
-        None => Box::new(state.jobs_between(range).rev()),
-    };
     let (mut rows, mut scanned) = (Vec::new(), 0);
     let mut last = None;
-    for job in jobs {
+    for job in state.candidates(filter, before) {
         if rows.len() == limit || scanned == SCAN_MAX {
             return Page {
                 rows,

@@ -10,8 +10,17 @@ use model::command::Command;
 use model::scheduler_policy::PolicyKind;
 
 use super::caller::Caller;
-use super::convert;
 use super::error::Error;
+use super::{Service, convert};
+
+impl Service {
+    /// The message to all users, unless it has expired.
+    pub(super) fn announcement(&self, state: &State) -> Option<String> {
+        let announcement = state.policy().announcement.as_ref()?;
+        let is_current = announcement.expires_at.is_none_or(|at| at > self.now());
+        is_current.then(|| announcement.text.clone())
+    }
+}
 
 impl Caller {
     /// Returns the cluster policy. In access lists, users only see themselves and their own
@@ -19,6 +28,7 @@ impl Caller {
     pub(crate) fn show_policy(&self) -> Result<Policy, Error> {
         let state = self.read()?;
         let mut response = convert::policy::policy(state.policy());
+        (response.announcement).take_if(|_| self.service.announcement(&state).is_none());
         (response.notifications).take_if(|_| !self.has_role(Role::Admin));
         if let Some(job_policy) = response.jobs.as_mut().filter(|_| !self.can_view_all()) {
             for access_list in [
@@ -85,6 +95,11 @@ impl Caller {
         }
         if let Some(retention) = request.history.map(convert::policy::retention_from_api) {
             caller.apply(Command::SetRetention(retention)).await?;
+            caller.precondition = None;
+        }
+        if let Some(announcement) = &request.announcement {
+            let announcement = convert::policy::announcement_from_api(announcement)?;
+            caller.apply(Command::SetAnnouncement(announcement)).await?;
             caller.precondition = None;
         }
         if let Some(job_policy) = job_policy {

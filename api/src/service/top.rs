@@ -67,7 +67,7 @@ impl Caller {
         let requests = (selection.attempts.iter()).map(|(node, it)| self.latest(*node, it));
         let samples = join_all(requests).await;
         let (caller, limit) = (self.clone(), limit as usize);
-        let overview = move || caller.overview(&state, &query, (&selection, &samples), limit);
+        let overview = move || caller.tables(&state, &query, (&selection, &samples), limit);
         blocking::run_if(true, overview).await
     }
 
@@ -125,7 +125,7 @@ impl Caller {
         response.ok().and_then(Result::ok).unwrap_or_default()
     }
 
-    fn overview(
+    fn tables(
         &self,
         state: &State,
         query: &TopQuery,
@@ -145,11 +145,7 @@ impl Caller {
             }));
         }
         let sort = query.sort.unwrap_or_default();
-        let mut queues: BTreeMap<&str, QuotaUsage> = BTreeMap::new();
-        for (queue, usage) in state.queue_usages() {
-            let total = queues.entry(queue).or_default();
-            *total = total.plus(usage);
-        }
+        let queues = queue_usages(state);
         Top {
             cluster: totals(state, queues.values()),
             nodes: nodes(state, query, &rows, limit),
@@ -197,7 +193,7 @@ impl Caller {
         tasks.collect()
     }
 
-    fn queues(
+    pub(super) fn queues(
         &self,
         state: &State,
         usages: &BTreeMap<&str, QuotaUsage>,
@@ -218,6 +214,16 @@ impl Caller {
     }
 }
 
+/// The usage of all users in each queue.
+pub(super) fn queue_usages(state: &State) -> BTreeMap<&str, QuotaUsage> {
+    let mut queues: BTreeMap<&str, QuotaUsage> = BTreeMap::new();
+    for (queue, usage) in state.queue_usages() {
+        let total = queues.entry(queue).or_default();
+        *total = total.plus(usage);
+    }
+    queues
+}
+
 fn has_prefix(node: &Node, query: &TopQuery) -> bool {
     (query.node.as_ref()).is_none_or(|prefix| node.name.starts_with(prefix))
 }
@@ -236,7 +242,10 @@ fn workers(state: &State) -> impl Iterator<Item = &Node> {
     state.nodes().filter(|node| node.info.capacity.is_some())
 }
 
-fn totals<'a>(state: &State, queues: impl Iterator<Item = &'a QuotaUsage>) -> ClusterTotals {
+pub(super) fn totals<'a>(
+    state: &State,
+    queues: impl Iterator<Item = &'a QuotaUsage>,
+) -> ClusterTotals {
     let usage = queues.fold(QuotaUsage::default(), |sum, usage| sum.plus(usage));
     let sum = |of: &dyn Fn(&Node) -> Resources| {
         amount(&workers(state).fold(Resources::default(), |sum, node| sum.plus(&of(node))))

@@ -138,7 +138,7 @@ convert_enum! {
     [User, Project, Queue, Image, Node, State, Day]
 }
 
-fn row(by: api::UsageBy, key: &str, sum: &UsageTotals) -> UsageRow {
+pub(super) fn row(by: api::UsageBy, key: &str, sum: &UsageTotals) -> UsageRow {
     let key = match by {
         api::UsageBy::Day => day(key),
         api::UsageBy::Image => image::familiar(key),

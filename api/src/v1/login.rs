@@ -1,6 +1,6 @@
 //! Login, logout, and the current user.
 
-use api_types::login::{LoginRequest, LoginResponse, WhoAmI};
+use api_types::login::{LoginCode, LoginRequest, LoginResponse, WhoAmI};
 use api_types::problem::{MEDIA_TYPE, Problem};
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -32,6 +32,36 @@ pub(crate) async fn log_in(
     Json(request): Json<LoginRequest, PASSWORD_REQUEST_BYTES_MAX>,
 ) -> Result<axum::Json<LoginResponse>, Error> {
     Ok(axum::Json(service.log_in(info, request).await?))
+}
+
+/// Create a one-time code that logs the caller in elsewhere, such as in a browser.
+#[utoipa::path(
+    post, path = "/login-codes", tag = "login", responses((status = 201, body = LoginCode)),
+)]
+pub(crate) async fn create_login_code(
+    caller: Caller,
+) -> Result<(StatusCode, axum::Json<LoginCode>), Error> {
+    let code = caller.create_login_code().await?;
+    Ok((StatusCode::CREATED, axum::Json(code)))
+}
+
+/// Log in with a one-time code and create a bearer token.
+///
+/// The token has the scopes of the one that created the code, and does not expire after it.
+#[utoipa::path(
+    post, path = "/login:code", tag = "login", request_body = LoginCode,
+    responses(
+        (status = 200, body = LoginResponse),
+        (status = 401, body = Problem, content_type = MEDIA_TYPE,
+            description = "The code is invalid, has expired, or has been used"),
+    ),
+)]
+pub(crate) async fn log_in_with_code(
+    State(service): State<Service>,
+    info: RequestInfo,
+    Json(request): Json<LoginCode, PASSWORD_REQUEST_BYTES_MAX>,
+) -> Result<axum::Json<LoginResponse>, Error> {
+    Ok(axum::Json(service.log_in_with_code(info, &request).await?))
 }
 
 /// Revoke the token of this request.

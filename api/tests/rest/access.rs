@@ -30,7 +30,7 @@ enum Access {
 use Access::{Admins, Operators, Public, Users};
 
 /// Alice has the pending job 1 and the finished job 2, bob the pending jobs 3 and 4.
-const ROWS: [Row; 100] = [
+const ROWS: [Row; 112] = [
     ("GET", "/cluster", "/cluster", "", Public),
     ("GET", "/livez", "/livez", "", Public),
     ("GET", "/readyz", "/readyz", "", Public),
@@ -42,6 +42,7 @@ const ROWS: [Row; 100] = [
         r#"{"user":"alice","password":"open sesame"}"#,
         Public,
     ),
+    ("POST", "/login-codes", "/login-codes", "", Users),
     ("GET", "/whoami", "/whoami", "", Users),
     ("GET", "/jobs", "/jobs?include_finished=true", "", Users),
     ("GET", "/jobs", "/jobs?user=bob", "", Operators),
@@ -111,6 +112,15 @@ const ROWS: [Row; 100] = [
         "",
         Users,
     ),
+    ("GET", "/job-counts/{by}", "/job-counts/name", "", Users),
+    (
+        "GET",
+        "/job-counts/{by}",
+        "/job-counts/name?user=bob",
+        "",
+        Operators,
+    ),
+    ("GET", "/overview", "/overview", "", Users),
     ("GET", "/top", "/top", "", Users),
     ("GET", "/jobs/{id}/progress", "/jobs/2/progress", "", Users),
     ("GET", "/jobs/{id}/summary", "/jobs/2/summary", "", Users),
@@ -219,6 +229,12 @@ const ROWS: [Row; 100] = [
         Admins,
     ),
     ("POST", "/raft/transfer", "/raft/transfer", "", Admins),
+    ("POST", "/snapshots", "/snapshots", PASSPHRASE, Admins),
+    ("GET", "/ca", "/ca", "", Operators),
+    ("PUT", "/ca", "/ca", LIFETIME, Admins),
+    ("POST", "/ca/rotate", "/ca/rotate", "", Admins),
+    ("POST", "/ca/finish", "/ca/finish", "", Admins),
+    ("GET", "/upgrade", "/upgrade", "", Operators),
     ("GET", "/can-i", "/can-i?method=get&path=/jobs/7", "", Users),
     ("GET", "/projects", "/projects", "", Users),
     ("GET", "/projects/{name}", "/projects/default", "", Users),
@@ -287,6 +303,8 @@ const ROWS: [Row; 100] = [
     ),
     ("GET", "/keys", "/keys", "", Users),
     ("POST", "/keys", "/keys", KEY, Users),
+    ("GET", "/templates", "/templates", "", Users),
+    ("PUT", "/templates/{name}", "/templates/align", "{}", Users),
     ("GET", "/secrets", "/secrets", "", Users),
     (
         "PUT",
@@ -337,6 +355,7 @@ const ROWS: [Row; 100] = [
     ("PUT", "/policy", "/policy", TIMEOUTS, Admins),
 ];
 
+const PASSPHRASE: &str = r#"{"passphrase":"correct horse battery"}"#;
 const KEY: &str = concat!(
     r#"{"key":"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAILM+rvN+ot98qgEN796jTiQfZfG1KaT0PtFDJ/XF"#,
     r#"SqtI alice@laptop"}"#
@@ -348,7 +367,10 @@ const TIMEOUTS: &str = concat!(
 );
 
 /// Operations that succeed only once or need other setup. They are tested elsewhere.
-const ONCE: [(&str, &str); 10] = [
+const ONCE: [(&str, &str); 13] = [
+    ("GET", "/templates/{name}"),
+    ("DELETE", "/templates/{name}"),
+    ("POST", "/login:code"),
     ("GET", "/jobs/{id}/session"),
     ("DELETE", "/secrets/{name}"),
     ("POST", "/logout"),
@@ -400,10 +422,9 @@ async fn operation_is_allowed_for_its_roles_only() {
             let one_time = path.ends_with("mark-lost") || method == "DELETE";
             let already_gone =
                 response.status == StatusCode::NOT_FOUND && one_time && user == "admin";
-            let key_is_taken = response.status == StatusCode::CONFLICT && body == KEY;
             assert!(
                 if allowed {
-                    response.status.is_success() || already_gone || key_is_taken
+                    response.status.is_success() || already_gone
                 } else {
                     rejected
                 },
@@ -452,5 +473,7 @@ async fn only_public_operations_work_without_a_token() {
     }
 }
 
+/// The body of a request that sets the lifetime of certificates.
+const LIFETIME: &str = r#"{"certificate_lifetime_seconds":86400}"#;
 /// The body of requests about several jobs.
 const IDS: &str = r#"{"ids":[1]}"#;

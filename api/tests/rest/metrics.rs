@@ -77,7 +77,7 @@ fn check_labels(labels: &str, line: &str) {
     while !rest.is_empty() {
         let (name, tail) = rest.split_once("=\"").unwrap();
         let known = [
-            "state", "queue", "head", "method", "route", "status", "le", "version", "alarm",
+            "state", "queue", "head", "method", "route", "status", "le", "version", "alarm", "kind",
         ];
         assert!(
             known.contains(&name),

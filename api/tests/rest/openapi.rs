@@ -9,7 +9,14 @@ use crate::support::{TestHead, request};
 
 const REGENERATE: &str = "make reference";
 /// Paths that need no token. All others must reject requests without one.
-const PUBLIC: [&str; 5] = ["/cluster", "/livez", "/login", "/openapi.json", "/readyz"];
+const PUBLIC: [&str; 6] = [
+    "/cluster",
+    "/livez",
+    "/login",
+    "/login:code",
+    "/openapi.json",
+    "/readyz",
+];
 
 pub fn document() -> Value {
     serde_json::from_str(&api::openapi_text()).unwrap()

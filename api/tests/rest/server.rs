@@ -46,7 +46,7 @@ impl TestServer {
         let (tls, host) = (server_config(), head.backend.clone());
         let serving = tokio::spawn(async move {
             let shutdown = async { stopped.await.unwrap_or(()) };
-            api::serve(listener, None, tls, host, shutdown).await
+            api::serve(listener, None, tls, host, |api| api, shutdown).await
         });
         TestServer {
             head,

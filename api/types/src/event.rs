@@ -35,7 +35,10 @@ pub struct Event {
     /// Owner of the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
-    /// User who requested the cancellation.
+    /// What was changed, in words: `held`, `nice 5, queue gpu`, `request to suspend`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<String>,
+    /// User who requested the cancellation or the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
     /// Node name.
@@ -64,6 +67,9 @@ pub mod kind {
     pub const JOB_SUBMITTED: &str = "job.submitted";
     /// Cancellation of a job was requested: `job`, `owner`, `by`.
     pub const JOB_CANCEL_REQUESTED: &str = "job.cancel_requested";
+    /// A user has held, released or changed a job, or requested to suspend, resume or requeue it:
+    /// `job`, `owner`, `by`, `change`.
+    pub const JOB_UPDATED: &str = "job.updated";
     /// An attempt has not used its CPUs or GPUs for long: `job`, `attempt`, `owner`, `node`.
     pub const JOB_IDLE: &str = "job.idle";
     /// A job has finished: `job`, `owner`, `state`.
@@ -89,9 +95,10 @@ pub mod kind {
     pub const NODE_REMOVED: &str = "node.removed";
 
     /// Every event type.
-    pub const ALL: [&str; 13] = [
+    pub const ALL: [&str; 14] = [
         JOB_SUBMITTED,
         JOB_CANCEL_REQUESTED,
+        JOB_UPDATED,
         JOB_IDLE,
         JOB_FINISHED,
         ATTEMPT_ASSIGNED,
@@ -115,6 +122,12 @@ pub struct EventQuery {
     /// current index, with `follow=false` the one 100,000 entries earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<u64>,
+    /// Only events at or after this time (RFC 3339), as far as they have not been deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<String>,
+    /// Close the stream before the first event at or after this time (RFC 3339).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<String>,
     /// Only events of this job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<u64>,

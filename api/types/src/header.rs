@@ -12,6 +12,10 @@ pub const INDEX: &str = "GoDocker-Index";
 /// Response header: `true` if the response may be stale because no quorum confirmed it.
 pub const STALE: &str = "GoDocker-Stale";
 
+/// Response header after a rotation of the CA: SHA-256 fingerprints of the CAs that were replaced,
+/// separated by commas. A client that trusts one of them should read the new one from `/cluster`.
+pub const RETIRED_CAS: &str = "GoDocker-Retired-CAs";
+
 /// Response header of job logs: byte offset in the stream at which the body begins.
 pub const LOG_OFFSET: &str = "GoDocker-Log-Offset";
 

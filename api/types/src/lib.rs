@@ -11,6 +11,7 @@ pub mod job;
 pub mod job_request;
 pub mod job_update;
 pub mod notification;
+pub mod overview;
 pub mod priority;
 pub mod query;
 pub mod results;
@@ -35,6 +36,7 @@ pub mod usage;
 pub mod user;
 
 pub mod audit;
+pub mod ca;
 pub mod cluster;
 pub mod identity_provider;
 pub mod join_token;
@@ -43,6 +45,9 @@ pub mod policy;
 pub mod reservation;
 pub mod scheduler_policy;
 pub mod secret;
+pub mod snapshot;
+pub mod template;
+pub mod upgrade;
 pub mod volume;
 
 /// Path prefix of this version of the API.

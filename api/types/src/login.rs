@@ -51,4 +51,15 @@ pub struct WhoAmI {
     pub scopes: Vec<Scope>,
     /// Name of the cluster.
     pub cluster: String,
+    /// Current message of the administrators to all users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub announcement: Option<String>,
+}
+
+/// Response of `POST /login-codes`, and request body of `POST /login:code`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LoginCode {
+    /// A code that logs the user in once, within two minutes.
+    pub code: String,
 }

@@ -29,6 +29,20 @@ pub struct Policy {
     /// Retention of finished jobs, accounting and the audit log. Unchanged if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<Retention>,
+    /// Message to all users. Unchanged if absent, removed if its text is empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub announcement: Option<Announcement>,
+}
+
+/// A message from the administrators to all users.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Announcement {
+    /// One line of at most 1024 bytes.
+    pub text: String,
+    /// Time at which it is no longer shown. If absent, it is shown until it is removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<String>,
 }
 
 /// Retention of the history. The oldest segments are purged first. Sizes are those of the records

@@ -37,6 +37,9 @@ pub struct RaftStatus {
     /// Number of segments of the history that this head has yet to fetch from other heads.
     #[serde(default)]
     pub missing_segments: u64,
+    /// When the newest complete backup was taken, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup_at: Option<String>,
     /// Members of the Raft group, ordered by ID.
     pub members: Vec<Member>,
     /// Active alarms of the cluster.

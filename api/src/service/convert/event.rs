@@ -14,6 +14,7 @@ pub(crate) fn owner(event: &Event) -> Option<&UserName> {
     match event {
         Event::JobsSubmitted { owner, .. }
         | Event::CancelRequested { owner, .. }
+        | Event::JobUpdated { owner, .. }
         | Event::AttemptPlaced { owner, .. }
         | Event::AttemptStarted { owner, .. }
         | Event::AttemptSuspended { owner, .. }
@@ -33,6 +34,7 @@ pub(crate) fn kind_of(event: &Event) -> &'static str {
     match event {
         Event::JobsSubmitted { .. } => kind::JOB_SUBMITTED,
         Event::CancelRequested { .. } => kind::JOB_CANCEL_REQUESTED,
+        Event::JobUpdated { .. } => kind::JOB_UPDATED,
         Event::JobFinished { .. } => kind::JOB_FINISHED,
         Event::AttemptPlaced { .. } => kind::ATTEMPT_ASSIGNED,
         Event::AttemptStarted { .. } => kind::ATTEMPT_STARTED,
@@ -49,7 +51,6 @@ pub(crate) fn kind_of(event: &Event) -> &'static str {
 
 /// Converts one event of a log entry. The names of nodes come from `state`.
 pub(crate) fn event(state: &State, entry: &EventBatch, sequence: usize, event: &Event) -> ApiEvent {
-    let node_name = |id| Some(state.node(id).map_or(id.to_string(), |it| it.name.clone()));
     let base = ApiEvent {
         index: entry.index.0,
         sequence: u32::try_from(sequence).unwrap_or(u32::MAX),
@@ -58,6 +59,12 @@ pub(crate) fn event(state: &State, entry: &EventBatch, sequence: usize, event: &
         kind: kind_of(event).into(),
         ..ApiEvent::default()
     };
+    with_details(state, base, event)
+}
+
+/// Adds the fields that depend on the type of the event.
+fn with_details(state: &State, base: ApiEvent, event: &Event) -> ApiEvent {
+    let node_name = |id| Some(state.node(id).map_or(id.to_string(), |it| it.name.clone()));
     let of_attempt = |attempt: AttemptId, node: NodeId| ApiEvent {
         job: Some(attempt.task.job.0),
         attempt: Some(attempt.to_string()),
@@ -78,6 +85,14 @@ pub(crate) fn event(state: &State, entry: &EventBatch, sequence: usize, event: &
             count: tasks.and_then(|count| count.try_into().ok()),
             job: Some(job.0),
             by: Some(by.0.clone()),
+            ..base
+        },
+        Event::JobUpdated {
+            job, by, change, ..
+        } => ApiEvent {
+            job: Some(job.0),
+            by: Some(by.0.clone()),
+            change: Some(change.clone()),
             ..base
         },
         Event::JobFinished { job, outcome, .. } => ApiEvent {

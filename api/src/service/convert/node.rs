@@ -133,6 +133,7 @@ pub(crate) fn raft(state: &State, status: &backend::RaftStatus) -> RaftStatus {
             RaftRole::Shutdown => "shutdown".into(),
         },
         last_log: status.last_log.0,
+        last_backup_at: state.meta().last_backup.map(super::time),
         committed: status.committed.0,
         applied: status.applied.0,
         snapshot: status.snapshot.map(|index| index.0),

@@ -31,7 +31,27 @@ pub(crate) fn policy(policy: &Policy) -> api::Policy {
             max_bytes: policy.retention.max_size.map(|size| size.0),
             segment_bytes: policy.retention.segment_size.0,
         }),
+        announcement: policy
+            .announcement
+            .as_ref()
+            .map(|announcement| api::Announcement {
+                text: announcement.text.clone(),
+                expires_at: announcement.expires_at.map(super::time),
+            }),
     }
+}
+
+/// `None` if the text is empty.
+pub(crate) fn announcement_from_api(
+    request: &api::Announcement,
+) -> Result<Option<policy::Announcement>, Error> {
+    let expires_at = request.expires_at.as_deref();
+    let expires_at = expires_at.map(|at| super::parse_time("announcement.expires_at", at));
+    let announcement = policy::Announcement {
+        text: request.text.trim().into(),
+        expires_at: expires_at.transpose()?,
+    };
+    Ok((!announcement.text.is_empty()).then_some(announcement))
 }
 
 pub(crate) fn retention_from_api(retention: api::Retention) -> Retention {

@@ -179,6 +179,14 @@ impl Backend for MockBackend {
         Box::pin(async { Ok((LogIndex(9), [0xab; 32])) })
     }
 
+    fn save_snapshot(
+        &self,
+        _: String,
+    ) -> BoxFuture<'_, Result<api::backend::SnapshotStream, BackendError>> {
+        let content: api::backend::SnapshotStream = Box::pin(futures_util::stream::empty());
+        Box::pin(async { Ok(content) })
+    }
+
     fn raft_status(&self) -> RaftStatus {
         let member = RaftMember {
             node: FIRST_HEAD_ID,
@@ -246,7 +254,24 @@ impl Backend for MockBackend {
         ClusterCa {
             pem: "-----BEGIN CERTIFICATE-----\n".into(),
             sha256: [0xab; 32],
+            generation: 1,
+            ..ClusterCa::default()
         }
+    }
+
+    fn retired_cas(&self) -> Vec<[u8; 32]> {
+        Vec::new()
+    }
+
+    fn create_ca(&self) -> Result<model::certificate::CaRotation, BackendError> {
+        Ok(model::certificate::CaRotation {
+            generation: 2,
+            ..Default::default()
+        })
+    }
+
+    fn is_connected_to(&self, _: NodeId) -> bool {
+        true
     }
 
     fn encode_join_token(&self, id: &TokenId, secret: &str, role: NodeRole) -> String {

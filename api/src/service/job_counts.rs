@@ -1,0 +1,163 @@
+//! Numbers of jobs, by group and state.
+//!
+//! Active jobs are counted from an index if it covers the filters and the grouping. Otherwise, and
+//! for finished jobs, a limited number of jobs is read.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use api_types::job::JobState;
+use api_types::overview::{CountBy, JobCount, JobCounts, StateCount};
+use api_types::query::JobQuery;
+use model::State;
+use model::account::{Role, Scope, UserName};
+use model::query::JobFilter;
+use model::spec::JobSpec;
+use model::store::FinishedJobQuery;
+
+use super::caller::Caller;
+use super::convert::job::{View, active_state, from_finished, job_state};
+use super::error::Error;
+use super::job_list::{job_query, result_filter};
+use super::{blocking, pagination};
+use crate::limits::{COUNT_GROUPS_MAX, COUNT_SCAN_MAX, PAGE_MAX};
+
+/// Numbers of jobs by group and state.
+#[derive(Default)]
+struct Tally(BTreeMap<String, BTreeMap<JobState, u64>>);
+
+impl Caller {
+    /// Counts the jobs that [`Caller::list_jobs`] would list.
+    pub(crate) async fn count_jobs(&self, by: &str, query: JobQuery) -> Result<JobCounts, Error> {
+        self.require(Scope::Read, Role::User)?;
+        let by = grouping(by)?;
+        if query.cursor.is_some() {
+            return Err(Error::invalid("cursor", "counts have no pages", "omit it"));
+        }
+        let limit = pagination::limit(query.limit, PAGE_MAX)?;
+        let snapshot = self.service.local_snapshot();
+        let search = job_query(&snapshot, self, &query)?;
+        let results = result_filter(&query)?;
+        let (mut tally, mut counts) = (Tally::default(), JobCounts::default());
+        match search.active {
+            Some(filter) if is_indexed(&filter, by) => tally.add_groups(&snapshot.data, filter, by),
+            Some(filter) => {
+                let scan = move || scan(&snapshot.data, &filter, by);
+                (tally, counts.partial_active) = blocking::run_if(true, scan).await?;
+            }
+            None => {}
+        }
+        if let Some(search) = search.finished {
+            let (store, search) = (self.service.store(), FinishedJobQuery { limit, ..search });
+            let page = store.finished_jobs(search).await?;
+            counts.partial_finished = page.next.is_some();
+            for job in &page.jobs {
+                let converted = || from_finished(job, None, View::Minimal);
+                if results.as_ref().is_none_or(|it| it.matches(&converted())) {
+                    tally.add_job(by, &job.owner, &job.spec, job_state(job.outcome));
+                }
+            }
+        }
+        counts.items = tally.largest_first();
+        counts.omitted_groups = counts.items.len().saturating_sub(COUNT_GROUPS_MAX) as u64;
+        counts.items.truncate(COUNT_GROUPS_MAX);
+        Ok(counts)
+    }
+}
+
+fn grouping(name: &str) -> Result<CountBy, Error> {
+    let by = CountBy::ALL.into_iter().find(|by| by.as_str() == name);
+    by.ok_or_else(|| {
+        let names = CountBy::ALL.map(CountBy::as_str).join(", ");
+        Error::invalid("by", "is not a grouping", format!("use one of {names}"))
+    })
+}
+
+fn is_indexed(filter: &JobFilter, by: CountBy) -> bool {
+    let indexed = JobFilter {
+        owner: filter.owner.clone(),
+        project: filter.project.clone(),
+        queue: filter.queue.clone(),
+        states: filter.states.clone(),
+        ..JobFilter::default()
+    };
+    *filter == indexed && !matches!(by, CountBy::Name | CountBy::Tag)
+}
+
+/// Counts among the newest active jobs. Also returns whether there are more.
+fn scan(state: &State, filter: &JobFilter, by: CountBy) -> (Tally, bool) {
+    let (mut tally, mut jobs) = (Tally::default(), state.candidates(filter, None));
+    let newest = jobs.by_ref().take(COUNT_SCAN_MAX);
+    for job in newest.filter(|job| state.matches(filter, job)) {
+        let active = active_state(state.active_state(job));
+        tally.add_job(by, &job.owner, &job.spec, active);
+    }
+    (tally, jobs.next().is_some())
+}
+
+/// The name of the group, if the index has it.
+fn indexed_name<'a>(
+    by: CountBy,
+    (owner, project, queue): (&'a UserName, &'a str, &'a str),
+    state: JobState,
+) -> Option<&'a str> {
+    match by {
+        CountBy::State => Some(state.as_str()),
+        CountBy::User => Some(&owner.0),
+        CountBy::Project => Some(project),
+        CountBy::Queue => Some(queue),
+        CountBy::Name | CountBy::Tag => None,
+    }
+}
+
+impl Tally {
+    fn count(&mut self, group: &str, state: JobState) -> &mut u64 {
+        let states = self.0.entry(group.to_owned()).or_default();
+        states.entry(state).or_default()
+    }
+
+    fn add_job(&mut self, by: CountBy, owner: &UserName, spec: &JobSpec, state: JobState) {
+        match indexed_name(by, (owner, &spec.project, &spec.queue), state) {
+            Some(name) => *self.count(name, state) += 1,
+            None if by == CountBy::Name => *self.count(&spec.name, state) += 1,
+            None => (spec.tags.iter()).for_each(|tag| *self.count(tag, state) += 1),
+        }
+    }
+
+    /// Counts active jobs from the index.
+    fn add_groups(&mut self, state: &State, mut filter: JobFilter, by: CountBy) {
+        let states = std::mem::take(&mut filter.states);
+        let is_selected = |it| states.is_empty() || states.contains(&it);
+        for (owner, group, jobs) in state.job_groups(&filter) {
+            let active = active_state(group.status.state);
+            let name = indexed_name(by, (owner, &group.project, &group.queue), active);
+            if let Some(name) = name.filter(|_| is_selected(group.status.state)) {
+                *self.count(name, active) += jobs.len() as u64;
+            }
+        }
+        // The index has these in their last known state.
+        for job in state.unknown_jobs().filter(|it| state.matches(&filter, it)) {
+            let (spec, known) = (&job.spec, active_state(job.state()));
+            if let Some(name) = indexed_name(by, (&job.owner, &spec.project, &spec.queue), known) {
+                let count = self.count(name, known);
+                *count = count.saturating_sub(1);
+            }
+            if is_selected(state.active_state(job)) {
+                self.add_job(by, &job.owner, spec, JobState::Unknown);
+            }
+        }
+    }
+
+    fn largest_first(self) -> Vec<JobCount> {
+        let groups = self.0.into_iter().map(|(group, states)| JobCount {
+            group,
+            jobs: states.values().sum(),
+            states: (states.into_iter().filter(|(_, jobs)| *jobs > 0))
+                .map(|(state, jobs)| StateCount { state, jobs })
+                .collect(),
+        });
+        let mut groups: Vec<_> = groups.filter(|group| group.jobs > 0).collect();
+        groups.sort_by_key(|group| Reverse(group.jobs));
+        groups
+    }
+}

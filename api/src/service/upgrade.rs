@@ -1,0 +1,126 @@
+//! The progress of an upgrade: the release of each node, and which nodes may restart now.
+
+use api_types::upgrade::{NodeVersion, UpgradeStatus};
+use model::account::{Role, Scope};
+use model::node::{Node, NodeRole};
+use model::{NodeId, State};
+
+use super::caller::Caller;
+use super::convert;
+use super::error::Error;
+use crate::backend::{RaftMember, RaftStatus};
+
+/// A voter that lags behind by more entries than this is still catching up.
+const LAG_MAX: u64 = 1_000;
+
+impl Caller {
+    /// Returns the progress of an upgrade. Only the leader knows which heads lag. For operators.
+    pub(crate) fn upgrade_status(&self) -> Result<UpgradeStatus, Error> {
+        self.require(Scope::Admin, Role::Operator)?;
+        let (state, backend) = (self.service.state(), self.service.backend());
+        let raft = backend.raft_status();
+        let is_healthy = |voter: &RaftMember| {
+            voter.node == raft.node
+                || (backend.is_connected_to(voter.node) && voter.lag.unwrap_or(0) <= LAG_MAX)
+        };
+        let voters = raft.members.iter().filter(|member| member.voter);
+        let voters: Vec<_> = voters.map(|it| (it.node, is_healthy(it))).collect();
+        Ok(status(&state, &raft, &voters))
+    }
+}
+
+/// `voters` has each voter, and whether it is connected and has caught up.
+fn status(state: &State, raft: &RaftStatus, voters: &[(NodeId, bool)]) -> UpgradeStatus {
+    let newest = state.nodes().max_by_key(|node| release(node));
+    let newest_release = newest.map(release);
+    let mut nodes: Vec<&Node> = state.nodes().collect();
+    nodes.sort_by_key(|node| (node.role == NodeRole::Head, raft.leader == Some(node.id)));
+    let nodes = nodes.into_iter().map(|node| {
+        let reason = restart_risk(state, node.id, voters);
+        NodeVersion {
+            name: node.name.clone(),
+            role: convert::node::role(node.role),
+            leader: raft.leader == Some(node.id),
+            status: convert::node::status(node.status),
+            version: node.info.version.clone(),
+            oldest_cluster_version: node.info.cluster_versions.oldest,
+            newest_cluster_version: node.info.cluster_versions.newest,
+            outdated: Some(release(node)) < newest_release,
+            safe_to_restart: reason.is_none(),
+            reason,
+        }
+    });
+    let nodes: Vec<NodeVersion> = nodes.collect();
+    UpgradeStatus {
+        cluster_version: state.meta().version,
+        newest_version: newest.map_or_else(String::new, |node| node.info.version.clone()),
+        complete: nodes.iter().all(|node| !node.outdated),
+        next: next_step(&nodes, state.meta().version),
+        nodes,
+    }
+}
+
+/// Orders the releases of nodes.
+fn release(node: &Node) -> (u8, (Vec<u64>, bool, &str)) {
+    let newest = node.info.cluster_versions.newest;
+    (newest, version_order(&node.info.version))
+}
+
+/// Orders versions by their numbers; a pre-release comes before its release.
+fn version_order(version: &str) -> (Vec<u64>, bool, &str) {
+    let (numbers, pre_release) = version.split_once('-').unwrap_or((version, ""));
+    let numbers = numbers.split('.').map_while(|number| number.parse().ok());
+    (numbers.collect(), pre_release.is_empty(), pre_release)
+}
+
+/// Why the cluster would not serve while this node restarts.
+fn restart_risk(state: &State, node: NodeId, voters: &[(NodeId, bool)]) -> Option<String> {
+    // A worker, a learner, or a voter that is already missing.
+    if !voters.contains(&(node, true)) {
+        return None;
+    }
+    let healthy = voters.iter().filter(|(_, healthy)| *healthy).count();
+    if (healthy - 1) * 2 > voters.len() {
+        return None;
+    }
+    let missing = voters.iter().filter(|(_, healthy)| !healthy);
+    let missing: Vec<&str> = missing
+        .filter_map(|(voter, _)| Some(state.node(*voter)?.name.as_str()))
+        .collect();
+    Some(match missing.is_empty() {
+        true => "fewer than three heads vote: jobs continue, but nothing can be submitted \
+                 while it restarts"
+            .into(),
+        false => format!(
+            "the quorum would be lost: wait for {} to return and catch up",
+            missing.join(", ")
+        ),
+    })
+}
+
+fn next_step(nodes: &[NodeVersion], cluster_version: u8) -> String {
+    let outdated = || nodes.iter().filter(|node| node.outdated);
+    if let Some(node) = outdated().find(|node| node.safe_to_restart) {
+        let left = outdated().count();
+        return format!("upgrade {} ({left} of {} left)", node.name, nodes.len());
+    }
+    if let Some(node) = outdated().next() {
+        let reason = node.reason.as_deref().unwrap_or_default();
+        return format!("upgrade {}, but {reason}", node.name);
+    }
+    match (nodes.iter()).all(|node| node.newest_cluster_version > cluster_version) {
+        true => "the leader raises the cluster version once all heads are connected".into(),
+        false => "nothing: all nodes run the same release".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_are_ordered_by_number() {
+        let versions = ["", "0.9.3", "0.10.0-rc.1", "0.10.0", "1.0.0"];
+        assert!(versions.is_sorted_by(|a, b| version_order(a) < version_order(b)));
+    }
+}
