@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use agent_core::join_token::{InvalidJoinToken, JoinToken};
 use model::account::UserName;
+use model::certificate::LIFETIME_DEFAULT;
 use model::command::InitCluster;
 use model::id::FIRST_HEAD_ID;
 use model::node::{NodeInfo, NodeRole};
@@ -21,8 +22,6 @@ use crate::config::{Config, NodeConfig};
 use crate::error::AgentError;
 use crate::identity::{self, DataDir, NodeRecord};
 
-/// Validity of a node certificate in days.
-pub const CERTIFICATE_DAYS: u32 = 3_650;
 /// Timeout for one head's response to a join request.
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// User name of the first administrator.
@@ -70,7 +69,7 @@ pub async fn init(
         FIRST_HEAD_ID,
         NodeRole::Head,
         &names,
-        CERTIFICATE_DAYS,
+        LIFETIME_DEFAULT,
     )?;
     write_keys(
         &dir,
@@ -308,7 +307,8 @@ fn advertised_host(node: &NodeConfig) -> String {
     }
 }
 
-fn certificate_names(node: &NodeConfig) -> Vec<String> {
+/// The host names and addresses in the certificate of a head.
+pub(crate) fn certificate_names(node: &NodeConfig) -> Vec<String> {
     let mut names = vec![
         advertised_host(node),
         "localhost".into(),
@@ -325,7 +325,7 @@ fn certificate_names(node: &NodeConfig) -> Vec<String> {
     names
 }
 
-fn node_name(node: &NodeConfig) -> String {
+pub(crate) fn node_name(node: &NodeConfig) -> String {
     if node.name.is_empty() {
         host_name()
     } else {

@@ -8,6 +8,7 @@ mod runtime_choice;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use head::backup::BackupConfig;
 use head::{ImageCacheConfig, InfluxConfig};
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +33,8 @@ pub struct Config {
     pub image_cache: ImageCacheConfig,
     /// `[raft]`: elections, snapshots and disk space; heads only.
     pub raft: RaftConfig,
+    /// `[backup]`: backups on a schedule; heads only.
+    pub backup: BackupConfig,
     /// `[log]`: logging.
     pub log: LogConfig,
     /// `[influxdb]`: metrics export by the leader; heads only.
@@ -364,8 +367,8 @@ impl Config {
             let reason = "must be an IP address and a port, as in `0.0.0.0:2222`, or empty";
             return invalid("node.ssh_listen", reason.into());
         }
-        let image_cache = self.image_cache.invalid_field();
-        if let Some((field, reason)) = self.influxdb.invalid_field().or(image_cache) {
+        let others = (self.image_cache.invalid_field()).or(self.backup.invalid_field());
+        if let Some((field, reason)) = self.influxdb.invalid_field().or(others) {
             return invalid(field, reason);
         }
         if let Some(shared) = self.storage.shared_dir()

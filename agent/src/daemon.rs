@@ -5,8 +5,10 @@
 //! continue with state that it can no longer persist.
 
 mod api_server;
+mod certificates;
 mod disk_pressure;
 mod join;
+mod renewals;
 pub(crate) mod runtime_detection;
 mod worker_setup;
 mod worker_task;
@@ -18,6 +20,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use head::backup::Backups;
 use head::{ApiBackend, ImageCache, LeaderLoop, Sessions};
 use model::NodeId;
 use tokio::sync::{mpsc, watch};
@@ -31,6 +34,7 @@ use crate::config::Config;
 use crate::error::AgentError;
 use crate::failpoint;
 use crate::identity::{self, DataDir, NodeRecord};
+use certificates::Certificates;
 use join::Joins;
 use worker_task::WorkerTask;
 
@@ -43,8 +47,9 @@ struct Head {
     raft: raft::RaftNode,
     sessions: Arc<Sessions>,
     leader: Arc<LeaderLoop>,
-    ca: Arc<Ca>,
+    ca: watch::Receiver<Arc<Ca>>,
     joins: Joins,
+    backups: Arc<Backups>,
     image_cache: Option<Arc<ImageCache>>,
 }
 
@@ -54,7 +59,8 @@ impl Head {
             self.raft.clone(),
             self.sessions.clone(),
             &self.leader,
-            &self.ca,
+            self.backups.clone(),
+            self.ca.clone(),
             config.node.identity_programs.clone(),
         )
     }
@@ -113,6 +119,10 @@ pub async fn run(
     let Err(error) = result.map_err(|error| disk_pressure::classify_enospc(error, &dir.0)) else {
         return Ok(());
     };
+    if let AgentError::Raft(fenced @ raft::RaftError::Fenced(_)) = &error {
+        identity::write(&dir.fenced(), format!("{fenced}\n").as_bytes(), 0o644)?;
+        return Err(error);
+    }
     if let AgentError::EngineDetected = error {
         tracing::info!(%error, "restarting");
         return Err(error);
@@ -144,7 +154,11 @@ impl Node<'_> {
         let config = self.config;
         let mut tasks = JoinSet::new();
         let (api_stop_tx, api_stop_rx) = watch::channel(false);
-        let head = self.serve_head(&mut tasks, api_stop_rx).await?;
+        let certificates = Certificates::open(&config.node, self.dir, self.endpoint.clone())?;
+        let head = self
+            .serve_head(&mut tasks, &certificates, api_stop_rx)
+            .await?;
+        tasks.spawn(certificates.run(head.as_ref().map(|head| head.raft.clone())));
         let result = {
             // With existing attempts, the worker waits for their engine before the node is ready.
             let serve = async {
@@ -179,35 +193,54 @@ impl Node<'_> {
         result
     }
 
-    /// Starts the tasks of a head. Returns `None` on a worker, and on a head that cannot read its
-    /// state until it is upgraded: that one continues as a worker.
+    /// Starts the tasks of a head. Returns `None` on a worker, and on a head that is fenced or
+    /// cannot read its state until it is upgraded: those continue as workers.
     async fn serve_head(
         &self,
         tasks: &mut JoinSet<()>,
+        certificates: &Certificates,
         api_stop_rx: watch::Receiver<bool>,
     ) -> Result<Option<Arc<Head>>, AgentError> {
         let (config, dir, file) = (self.config, self.dir, self.file);
-        if !file.head {
+        let Some(ca) = certificates.ca() else {
+            return Ok(None);
+        };
+        if dir.fenced().exists() {
+            let reason = identity::read(&dir.fenced())?;
+            tracing::error!(
+                reason = reason.trim(),
+                "this head is fenced and only runs jobs"
+            );
+            tasks.spawn(reject_connections(
+                self.endpoint.clone(),
+                "the head is fenced",
+            ));
             return Ok(None);
         }
-        let head = match start_head(config, dir, file, self.endpoint.clone()).await {
+        let head = match start_head(config, dir, file, self.endpoint.clone(), ca).await {
             Err(AgentError::Raft(error @ raft::RaftError::Unsupported { .. })) => {
-                tracing::error!(%error, "this head only runs jobs until it is upgraded");
-                tasks.spawn(reject_connections(self.endpoint.clone()));
+                tracing::error!(%error, "this head waits for its upgrade; its jobs continue");
+                tasks.spawn(reject_connections(
+                    self.endpoint.clone(),
+                    "the head must be upgraded",
+                ));
                 return Ok(None);
             }
             started => Arc::new(started?),
         };
         tasks.spawn(accept(self.endpoint.clone(), head.clone()));
         tasks.spawn(head.leader.clone().run());
+        if config.backup.is_enabled() {
+            tasks.spawn(head.backups.clone().run_schedule(config.backup.clone()));
+        }
         tasks.spawn(disk_pressure::watch(
             config.raft.min_free_mib,
             dir.raft_dir(),
             head.raft.clone(),
         ));
-        let (node, identity) = (&config.node, dir.identity(file)?);
+        let (node, https) = (&config.node, certificates.https());
         let backend = head.api_backend(config);
-        tasks.spawn(api_server::serve(node, &identity, backend, api_stop_rx)?);
+        tasks.spawn(api_server::serve(node, https, backend, api_stop_rx)?);
         Ok(Some(head))
     }
 }
@@ -255,8 +288,8 @@ async fn start_head(
     dir: &DataDir,
     file: &NodeRecord,
     endpoint: Arc<Endpoint>,
+    ca: watch::Receiver<Arc<Ca>>,
 ) -> Result<Head, AgentError> {
-    let ca = Ca::from_pem(&identity::read(&dir.ca())?, &identity::read(&dir.ca_key())?)?;
     let node = NodeId(file.node);
     let settings = raft::Config {
         failpoints: failpoint::from_environment()?,
@@ -265,11 +298,12 @@ async fn start_head(
     let raft = raft::RaftNode::start(settings, endpoint).await?;
     let sessions = Sessions::new();
     let influx = config.influxdb.clone();
-    let (cipher, programs) = (ca.secret_cipher(), config.node.scheduler_programs.clone());
+    let cipher = ca.borrow().secret_cipher();
+    let programs = config.node.scheduler_programs.clone();
     let leader = LeaderLoop::new(raft.clone(), sessions.clone(), cipher, influx, programs);
-    let ca = Arc::new(ca);
     Ok(Head {
         image_cache: open_image_cache(config, dir, &raft, &leader),
+        backups: Backups::new(raft.clone(), dir.tls()),
         joins: Joins::new(Arc::new(raft.clone()), ca.clone()),
         raft,
         sessions,
@@ -299,9 +333,9 @@ fn open_image_cache(
 }
 
 /// Closes all incoming connections, so that other nodes do not wait for responses.
-async fn reject_connections(endpoint: Arc<Endpoint>) {
+async fn reject_connections(endpoint: Arc<Endpoint>, reason: &'static str) {
     while let Some(connection) = endpoint.accept().await {
-        connection.close("the head must be upgraded");
+        connection.close(reason);
     }
 }
 
@@ -331,6 +365,7 @@ async fn serve(head: Arc<Head>, connection: Connection) {
                 .await;
         }
         Protocol::Join => head.joins.serve(connection).await,
+        Protocol::Renew => renewals::serve(connection, &head.raft, &head.ca).await,
         Protocol::Images => match head.image_cache.clone() {
             Some(cache) => cache.serve(connection).await,
             None => connection.close("this head has no image cache"),

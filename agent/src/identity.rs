@@ -78,7 +78,8 @@ impl DataDir {
         self.0.join("node.json")
     }
 
-    fn tls(&self) -> PathBuf {
+    /// Directory of the keys and certificates.
+    pub fn tls(&self) -> PathBuf {
         self.0.join("tls")
     }
 
@@ -97,7 +98,7 @@ impl DataDir {
         self.tls().join("ca.crt")
     }
 
-    /// CA key; heads only.
+    /// Keys of the CA and of the cluster; heads only.
     pub fn ca_key(&self) -> PathBuf {
         self.tls().join("ca.key")
     }
@@ -105,6 +106,11 @@ impl DataDir {
     /// Directory of the Raft log and state machine; heads only.
     pub fn raft_dir(&self) -> PathBuf {
         self.0.clone()
+    }
+
+    /// While this file exists, the node does not start as a head. It contains the reason.
+    pub fn fenced(&self) -> PathBuf {
+        self.0.join("fenced")
     }
 
     /// State database.

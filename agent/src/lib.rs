@@ -14,6 +14,7 @@ mod error;
 mod failpoint;
 mod gpus;
 pub mod identity;
+pub mod recovery;
 pub mod telemetry;
 
 pub use error::AgentError;

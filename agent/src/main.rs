@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use agent::config::{self, Config};
 use agent::identity::DataDir;
-use agent::{AgentError, bootstrap, check, daemon, dev, identity, telemetry};
+use agent::{AgentError, bootstrap, check, daemon, dev, identity, recovery, telemetry};
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use model::policy::Timeouts;
@@ -20,7 +20,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How a command ended without an error.
 enum ExitReason {
     With(ExitCode),
-    /// Execute the program again: disk space or a container engine has become available.
+    /// Execute the program again: disk space or a container engine has become available, or the
+    /// head was fenced.
     Restart,
 }
 
@@ -67,6 +68,16 @@ enum Command {
     Check,
     /// Initialize the directory `storage.shared_dir` as this cluster's storage: once, on one node
     InitStorage,
+    /// After most heads are lost: make this stopped head the only one
+    Recover(recovery::RecoverArgs),
+    /// Make this machine the only head of the cluster in a backup
+    Restore(recovery::RestoreArgs),
+    /// After a recovery: tell this node the new address of a head
+    Reconnect {
+        /// The head's address for other nodes
+        #[arg(value_name = "HOST:PORT")]
+        head: String,
+    },
 }
 
 #[derive(Args)]
@@ -129,6 +140,9 @@ fn serve(cli: Cli) -> anyhow::Result<ExitCode> {
             Command::Dev(args) => dev::run(args).await.map(|()| ExitCode::SUCCESS),
             Command::Check => check_host(&config).await,
             Command::InitStorage => init_storage(&config),
+            Command::Recover(args) => print(Box::pin(recovery::recover(&config, &args)).await),
+            Command::Restore(args) => print(Box::pin(recovery::restore(&config, &args)).await),
+            Command::Reconnect { head } => print(recovery::reconnect(&config, head).await),
         };
         code.map(ExitReason::With)
     });
@@ -208,8 +222,15 @@ async fn run(config: Config, ready_file: Option<PathBuf>) -> anyhow::Result<Exit
     match daemon::run(config, ready, stop_signal()?).await {
         Ok(()) => Ok(ExitReason::With(ExitCode::SUCCESS)),
         Err(AgentError::DiskFull { .. } | AgentError::EngineDetected) => Ok(ExitReason::Restart),
+        Err(AgentError::Raft(raft::RaftError::Fenced(_))) => Ok(ExitReason::Restart),
         Err(error) => Err(error.into()),
     }
+}
+
+#[allow(clippy::print_stdout, reason = "output of the command")]
+fn print(text: anyhow::Result<String>) -> anyhow::Result<ExitCode> {
+    print!("{}", text?);
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Resolves at SIGTERM or SIGINT.

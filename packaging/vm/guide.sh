@@ -45,12 +45,16 @@ check_maintenance_examples() {
     run_example upgrade.md#upgrade
     wait_for_service
 
-    mkdir -p /backup
-    run_example backup.md#back-up-the-heads
+    run_example backup.md#backups-on-a-schedule
+    wait_for_service
+    wait_until compgen -G '/var/backups/godocker/*.snap'
+    goctl -q admin snapshot save lab.snap --passphrase-file /etc/godocker/backup.passphrase
+    run_example backup.md#test-a-backup
+    run_example backup.md#most-heads-are-lost-some-are-left
+    wait_for_service
     systemctl stop goagent
     rm -rf /var/lib/godocker/*
-    tar --extract --file /backup/*.tar.gz --directory /var/lib/godocker
-    systemctl start goagent
+    run_example backup.md#restore-a-backup
     wait_for_service
     expect 'exit code of the first job after a restore' 3 "$(field 1 .exit_code)"
 

@@ -22,12 +22,16 @@ use api::backend::{
 };
 use model::account::{TokenId, UserName};
 use model::attempt::Usage;
+use model::certificate::{CA_KEY_AAD, CaRotation};
 use model::node::NodeRole;
 use model::store::{BoxFuture, ReplicatedStore, StoreError};
 use model::{AttemptId, LogIndex, NodeId, Timestamp};
 use raft::RaftError;
+use tokio::sync::watch;
 use transport::message::{StreamRequest, UsageResponse};
+use transport::tls::Ca;
 
+use crate::backup::Backups;
 use crate::leader::notifications::metrics::DeliveryMetrics;
 use crate::leader::scheduler_metrics::SchedulerMetrics;
 use crate::leader::{self, LeaderLoop};
@@ -41,7 +45,8 @@ pub struct ApiBackend {
     delivery_metrics: Arc<DeliveryMetrics>,
     files: files::WorkerFiles,
     samples: samples::WorkerSamples,
-    ca: ClusterCa,
+    backups: Arc<Backups>,
+    ca: watch::Receiver<Arc<Ca>>,
     ssh_host_key: Option<[u8; 32]>,
     cipher: Option<transport::tls::SecretCipher>,
     identity_programs: PathBuf,
@@ -53,23 +58,22 @@ impl ApiBackend {
         raft: raft::RaftNode,
         sessions: Arc<Sessions>,
         leader: &LeaderLoop,
-        ca: &transport::tls::Ca,
+        backups: Arc<Backups>,
+        ca: watch::Receiver<Arc<Ca>>,
         identity_programs: PathBuf,
     ) -> ApiBackend {
-        let cluster_ca = ClusterCa {
-            pem: ca.cert_pem(),
-            sha256: ca.fingerprint(),
-        };
+        let current = ca.borrow().clone();
         ApiBackend {
             raft,
             files: files::WorkerFiles(sessions.clone()),
             samples: samples::WorkerSamples(sessions.clone()),
+            backups,
             sessions,
             scheduler_metrics: leader.scheduler_metrics(),
             delivery_metrics: leader.delivery_metrics(),
-            ca: cluster_ca,
-            ssh_host_key: ca.ssh_host_key(),
-            cipher: ca.secret_cipher(),
+            ca,
+            ssh_host_key: current.ssh_host_key(),
+            cipher: current.secret_cipher(),
             identity_programs,
         }
     }
@@ -151,6 +155,13 @@ impl Backend for ApiBackend {
         })
     }
 
+    fn save_snapshot(
+        &self,
+        passphrase: String,
+    ) -> BoxFuture<'_, Result<api::backend::SnapshotStream, BackendError>> {
+        Box::pin(self.backups.clone().download(passphrase))
+    }
+
     fn is_history_source(&self, node: NodeId) -> BoxFuture<'_, bool> {
         Box::pin(self.raft.is_history_source(node))
     }
@@ -193,7 +204,36 @@ impl Backend for ApiBackend {
     }
 
     fn cluster_ca(&self) -> ClusterCa {
-        self.ca.clone()
+        let trusted = self.ca.borrow().trusted().clone();
+        ClusterCa {
+            pem: trusted.pem,
+            sha256: trusted.fingerprint,
+            generation: trusted.generation,
+            expires_at: trusted.expires_at,
+        }
+    }
+
+    fn retired_cas(&self) -> Vec<[u8; 32]> {
+        let ca = self.ca.borrow();
+        let retired = (ca.generations()).filter(|old| old.generation < ca.trusted().generation);
+        retired.map(|old| old.fingerprint).collect()
+    }
+
+    fn create_ca(&self) -> Result<CaRotation, BackendError> {
+        let ca = self.ca.borrow().create_successor();
+        let ca = ca.map_err(|error| BackendError::Failed(error.to_string()))?;
+        let ciphertext = self.encrypt_for(CA_KEY_AAD, ca.key_pem().as_bytes());
+        let failed = || BackendError::Failed("cannot encrypt the key of the CA".into());
+        Ok(CaRotation {
+            generation: ca.signer().generation,
+            fingerprint: ca.signer().fingerprint,
+            ciphertext: ciphertext.ok_or_else(failed)?,
+            ..CaRotation::default()
+        })
+    }
+
+    fn is_connected_to(&self, head: NodeId) -> bool {
+        self.raft.is_connected_to(head)
     }
 
     fn encode_join_token(&self, id: &TokenId, secret: &str, role: NodeRole) -> String {
@@ -202,7 +242,7 @@ impl Backend for ApiBackend {
         let (id, secret) = (id.0.to_string(), secret.to_owned());
         JoinToken {
             role,
-            ca: self.ca.sha256,
+            ca: self.ca.borrow().fingerprint(),
             id,
             secret,
             heads,

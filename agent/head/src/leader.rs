@@ -5,6 +5,7 @@
 //! leader. It is then notified of changes. The loops run while this head is leader with a quorum,
 //! and stop together.
 
+mod certificates;
 mod context;
 mod dispatch;
 pub(crate) mod influx;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use model::NodeId;
+use model::certificate::CertificateProfile;
 use model::store::ReplicatedStore;
 use model::unit::Millis;
 use tokio::task::JoinSet;
@@ -128,6 +130,7 @@ impl LeaderLoop {
         loops.spawn(supervise("expiry", ctx.clone(), node_lifecycle::expire));
         loops.spawn(supervise("retention", ctx.clone(), retention::run));
         loops.spawn(supervise("membership", ctx.clone(), membership::run));
+        loops.spawn(supervise("certificates", ctx.clone(), certificates::run));
         let notifier = Notifier {
             cipher: self.cipher.clone(),
             metrics: self.delivery_metrics(),
@@ -177,6 +180,15 @@ impl LeaderStatus for LeaderLoop {
 
     fn idle_policy(&self) -> model::idle::IdlePolicy {
         self.raft.read().policy().jobs.idle
+    }
+
+    fn certificate(&self) -> CertificateProfile {
+        self.raft.read().authority().profile()
+    }
+
+    fn cluster_version(&self) -> Option<u8> {
+        let state = self.raft.read();
+        state.is_initialized().then_some(state.meta().version)
     }
 
     fn heartbeat(&self) -> Millis {

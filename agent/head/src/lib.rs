@@ -4,6 +4,7 @@
 //! them to Raft and to the workers.
 
 mod api_backend;
+pub mod backup;
 mod image_cache;
 mod leader;
 mod sessions;

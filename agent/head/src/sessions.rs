@@ -6,6 +6,7 @@
 
 mod changes;
 mod data_connection;
+mod secrets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,30 +14,30 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use agent_core::clock;
+use agent_core::session_state::INCOMPATIBLE_RELEASE;
 use agent_core::update_inbox::UpdateInbox;
 use agent_core::worker_view::{Acks, WorkerView};
 use model::assignment::StatusUpdate;
+use model::certificate::{CertificateProfile, NodeCertificate};
 use model::disk_usage::DiskUsage;
 use model::node::{NodeInfo, NodeRole};
 use model::text::truncated;
 use model::{NodeId, State, unit::Millis};
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
 use transport::limits::SESSION_PRIORITY;
 use transport::message::{
     HeadAddr, HeartbeatAck, Hello, LeaderLease, SecretRequest, SecretResponse, StreamRequest,
     ToHead, ToWorker, WorkerCommand,
 };
-use transport::{Connection, FrameReceiver, FrameSender, Protocol, Stream, TransportError};
+use transport::{Connection, FrameReceiver, FrameSender, Protocol, TransportError};
 
 pub use changes::ChangedNodes;
 use changes::Subscribers;
 use data_connection::DataConnection;
+use secrets::serve_secrets;
 
 /// Maximum number of commands queued for a slow worker; beyond it the session is closed.
 const OUTGOING_CAPACITY: usize = 1_024;
-/// Maximum number of concurrent secret requests of one worker.
-const SECRET_REQUESTS_MAX: usize = 64;
 /// Timeout for a connected node to open its session, and for one secret request.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -48,6 +49,10 @@ pub trait LeaderStatus: Send + Sync {
     fn heartbeat(&self) -> Millis;
     /// When workers report idle attempts.
     fn idle_policy(&self) -> model::idle::IdlePolicy;
+    /// The certificate that nodes should have.
+    fn certificate(&self) -> CertificateProfile;
+    /// The cluster version; `None` until this head has received the state.
+    fn cluster_version(&self) -> Option<u8>;
     /// Addresses of the heads.
     fn heads(&self) -> Vec<HeadAddr>;
     /// Handles a request for an attempt's secrets by the node that it is assigned to.
@@ -85,6 +90,7 @@ pub struct Session {
     view: Mutex<WorkerView>,
     condition: Mutex<Option<String>>,
     disk_usage: Mutex<Option<Arc<DiskUsage>>>,
+    certificate: watch::Sender<Option<NodeCertificate>>,
 }
 
 impl Sessions {
@@ -117,14 +123,9 @@ impl Sessions {
             return;
         };
         let mut info = hello.info;
-        if let Some((field, message)) = info.invalid_field() {
-            tracing::warn!(
-                node = %peer.node,
-                field,
-                message,
-                "rejected a session: invalid node info"
-            );
-            connection.close(&format!("{field}: {message}"));
+        if let Some(reason) = refusal(&info, status.cluster_version()) {
+            tracing::warn!(node = %peer.node, reason, "rejected a session");
+            connection.close(&reason);
             return;
         }
         if peer.role == NodeRole::Worker {
@@ -149,6 +150,7 @@ impl Sessions {
             view: Mutex::default(),
             condition: Mutex::default(),
             disk_usage: Mutex::default(),
+            certificate: watch::Sender::new(None),
         });
         self.insert(session.clone());
         let result = tokio::select! {
@@ -281,6 +283,7 @@ impl Sessions {
                         heartbeat_ms: status.heartbeat().0,
                         heads: status.heads(),
                         idle: status.idle_policy(),
+                        certificate: status.certificate(),
                     }));
                 }
                 ToHead::Attempts { term, attempts } => {
@@ -293,6 +296,10 @@ impl Sessions {
                 }
                 ToHead::DiskUsage(usage) => {
                     *session.current_disk_usage() = Some(Arc::new(usage.bounded()));
+                    self.changed.notify(session.node);
+                }
+                ToHead::Certificate(certificate) => {
+                    session.certificate.send_replace(Some(certificate));
                     self.changed.notify(session.node);
                 }
                 ToHead::StatusUpdates(updates) => {
@@ -319,6 +326,11 @@ impl Session {
     /// Disk usage of finished attempts on the node, as last reported.
     pub fn disk_usage(&self) -> Option<Arc<DiskUsage>> {
         self.current_disk_usage().clone()
+    }
+
+    /// The certificate of the node, as last reported.
+    pub fn certificate(&self) -> Option<NodeCertificate> {
+        *self.certificate.borrow()
     }
 
     /// Removes updates that wait to be committed; see [`UpdateInbox::take`].
@@ -359,6 +371,11 @@ impl Session {
         self.send_commands(term, commands);
     }
 
+    /// See [`WorkerView::lost_attempts`].
+    pub fn lost_attempts(&self, term: u64, state: &State) -> Vec<StatusUpdate> {
+        self.view().lost_attempts(term, self.node, state)
+    }
+
     /// Acknowledges committed status updates.
     pub fn acknowledge(&self, term: u64, acks: Acks) {
         let mut view = self.view();
@@ -390,6 +407,15 @@ impl Session {
     }
 }
 
+/// Why a node that reports this about itself gets no session.
+fn refusal(info: &NodeInfo, cluster_version: Option<u8>) -> Option<String> {
+    if let Some((field, message)) = info.invalid_field() {
+        return Some(format!("{field}: {message}"));
+    }
+    let reason = info.cluster_versions.incompatibility(cluster_version?)?;
+    Some(format!("{INCOMPATIBLE_RELEASE}: {reason}"))
+}
+
 async fn open(
     connection: &Connection,
 ) -> Result<(Hello, FrameSender, FrameReceiver), TransportError> {
@@ -411,49 +437,6 @@ async fn open(
         )
         | None => Err(TransportError::Closed("expected a session request".into())),
     }
-}
-
-/// Handles the worker's secret requests.
-async fn serve_secrets(
-    session: &Session,
-    status: Arc<dyn LeaderStatus>,
-) -> Result<(), TransportError> {
-    let mut requests = JoinSet::new();
-    loop {
-        tokio::select! {
-            stream = session.connection.accept(), if requests.len() < SECRET_REQUESTS_MAX => {
-                let request = serve_secret(session.node, stream?, status.clone());
-                requests.spawn(tokio::time::timeout(OPEN_TIMEOUT, request));
-            }
-            Some(_) = requests.join_next() => {}
-        }
-    }
-}
-
-async fn serve_secret(
-    node: NodeId,
-    mut stream: Stream,
-    status: Arc<dyn LeaderStatus>,
-) -> Result<(), TransportError> {
-    match stream
-        .receiver
-        .receive_authorized::<StreamRequest>()
-        .await?
-    {
-        Some(StreamRequest::Secrets(request)) => {
-            stream.sender.send(&status.secrets(node, request)).await?;
-        }
-        Some(
-            StreamRequest::Session(_)
-            | StreamRequest::Files(_)
-            | StreamRequest::JobSession(_)
-            | StreamRequest::Log { .. }
-            | StreamRequest::Usage { .. }
-            | StreamRequest::Samples(_),
-        )
-        | None => {}
-    }
-    stream.sender.finish()
 }
 
 /// Sends heartbeat responses before commands, so that a long queue cannot let the lease expire.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use head::{LeaderStatus, Sessions};
 use model::assignment::{AttemptEvent, ExitReport, StatusUpdate};
 use model::attempt::{ExitStatus, Outcome, Usage};
+use model::certificate::LIFETIME_DEFAULT;
 use model::limits::TEXT_BYTES_MAX;
 use model::node::{NodeInfo, NodeRole};
 use model::unit::Millis;
@@ -35,6 +36,14 @@ impl LeaderStatus for FixedLeader {
         Default::default()
     }
 
+    fn certificate(&self) -> model::certificate::CertificateProfile {
+        Default::default()
+    }
+
+    fn cluster_version(&self) -> Option<u8> {
+        Some(model::format::CLUSTER_VERSION)
+    }
+
     fn heartbeat(&self) -> Millis {
         Millis(1_000)
     }
@@ -51,7 +60,13 @@ impl LeaderStatus for FixedLeader {
 fn identity(ca: &Ca, node: u64, role: NodeRole) -> Identity {
     let key = NodeKey::generate().unwrap();
     let request = key.csr_pem().unwrap();
-    let cert = ca.sign(&request, NodeId(node), role, &["127.0.0.1".into()], 30);
+    let cert = ca.sign(
+        &request,
+        NodeId(node),
+        role,
+        &["127.0.0.1".into()],
+        LIFETIME_DEFAULT,
+    );
     Identity {
         cluster: ClusterId([1; 16]),
         node: NodeId(node),

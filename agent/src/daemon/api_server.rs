@@ -1,4 +1,4 @@
-//! REST API server and SSH gateway of a head, on a tokio runtime of their own, so that their load
+//! REST API, web UI and SSH gateway of a head, on a tokio runtime of their own, so that their load
 //! cannot delay Raft heartbeats.
 
 use std::net::{SocketAddr, TcpListener};
@@ -9,6 +9,7 @@ use std::thread::available_parallelism;
 use head::ApiBackend;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
+use transport::tls::HttpsCertificate;
 
 use crate::config::NodeConfig;
 use crate::error::AgentError;
@@ -52,7 +53,7 @@ impl Drop for ApiRuntime {
 /// Listens, and serves until the shutdown signal.
 pub(super) fn serve(
     node: &NodeConfig,
-    identity: &transport::Identity,
+    certificate: Arc<HttpsCertificate>,
     backend: ApiBackend,
     mut stop: watch::Receiver<bool>,
 ) -> Result<impl Future<Output = ()> + Send + use<>, AgentError> {
@@ -61,7 +62,7 @@ pub(super) fn serve(
     let ssh = ssh
         .map(|addr| listen(addr, "node.ssh_listen"))
         .transpose()?;
-    let tls = transport::tls::https_config(identity)?;
+    let tls = certificate.server_config()?;
     let runtime =
         ApiRuntime::start().map_err(AgentError::io("start the threads of the REST API"))?;
     let stopped = stop.clone();
@@ -72,7 +73,7 @@ pub(super) fn serve(
     Ok(async move {
         // Dropped when the server has stopped, which the sender's `closed()` waits for.
         let _stopped = stopped;
-        let api = api::serve(listener, ssh, tls, Arc::new(backend), shutdown);
+        let api = api::serve(listener, ssh, tls, Arc::new(backend), web::router, shutdown);
         match runtime.handle.spawn(api).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::error!(%error, "REST API server failed"),

@@ -12,15 +12,18 @@ use model::account::TokenId;
 use model::command::RedeemJoinToken;
 use model::node::NodeRole;
 use model::store::ReplicatedStore;
-use model::{Command, NodeId, Reply};
+use model::{Command, NodeId, Rejection, Reply};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
+use transport::authz::Authorize;
 use transport::message::{JoinAccepted, JoinRequest, JoinResponse};
 use transport::tls::Ca;
 use transport::{Connection, Stream, TransportError};
 
-use crate::bootstrap::{CERTIFICATE_DAYS, JOIN_TIMEOUT, rejection_message};
+use crate::bootstrap::{JOIN_TIMEOUT, rejection_message};
 
 /// Maximum number of nodes with a valid token that are admitted concurrently.
 const ADMISSIONS_MAX: usize = 16;
@@ -29,18 +32,18 @@ const LOOKUPS_MAX: usize = 1;
 /// Delay before such a request is rejected: limits the rate of guesses.
 const REJECT_DELAY: Duration = Duration::from_millis(50);
 /// Timeout for receiving the request, and for the caller to read the response.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Join service of a head.
 pub(crate) struct Joins {
     log: Arc<dyn ReplicatedStore>,
-    ca: Arc<Ca>,
+    ca: watch::Receiver<Arc<Ca>>,
     admissions: Semaphore,
     lookups: Semaphore,
 }
 
 impl Joins {
-    pub(crate) fn new(log: Arc<dyn ReplicatedStore>, ca: Arc<Ca>) -> Joins {
+    pub(crate) fn new(log: Arc<dyn ReplicatedStore>, ca: watch::Receiver<Arc<Ca>>) -> Joins {
         Joins {
             log,
             ca,
@@ -104,7 +107,11 @@ impl Joins {
     async fn check(&self, redeem: &RedeemJoinToken) -> Result<Option<NodeId>, JoinResponse> {
         let check = || {
             let state = self.log.read();
-            state.check_join(redeem, state.now())
+            let joined = state.check_join(redeem, state.now())?;
+            match (redeem.info.cluster_versions).incompatibility(state.meta().version) {
+                Some(what) => Err(Rejection::FailedPrecondition { what }),
+                None => Ok(joined),
+            }
         };
         if let Ok(joined) = check() {
             return Ok(joined);
@@ -126,7 +133,10 @@ impl Joins {
         if let Err(error) = self.log.barrier().await {
             return JoinResponse::Retry(error.to_string());
         }
-        let (state, ca) = (self.log.read(), &self.ca);
+        let (state, ca) = (self.log.read(), self.ca.borrow().clone());
+        if ca.is_outdated() {
+            return JoinResponse::Retry("this head has not yet received the new CA".into());
+        }
         let Some(record) = state.node(node) else {
             return JoinResponse::Retry("the node is not known to this head yet".into());
         };
@@ -136,7 +146,7 @@ impl Joins {
             node,
             record.role,
             &request.names,
-            CERTIFICATE_DAYS,
+            state.authority().lifetime,
         );
         match signed {
             Err(error) => JoinResponse::Rejected(format!("certificate request: {error}")),
@@ -153,18 +163,21 @@ impl Joins {
     }
 }
 
-async fn receive(connection: &Connection) -> Result<(JoinRequest, Stream), TransportError> {
+/// Receives the one request of a connection.
+pub(super) async fn receive<T: DeserializeOwned + Authorize>(
+    connection: &Connection,
+) -> Result<(T, Stream), TransportError> {
     let mut stream = connection.accept().await?;
-    let request = stream.receiver.receive_authorized::<JoinRequest>().await?;
+    let request = stream.receiver.receive_authorized::<T>().await?;
     let request = request.ok_or_else(|| TransportError::Closed("no request".into()))?;
     Ok((request, stream))
 }
 
 /// Sends the response, and waits until the caller has read it.
-async fn respond(
+pub(super) async fn respond(
     connection: &Connection,
     mut stream: Stream,
-    response: &JoinResponse,
+    response: &(impl Serialize + Sync),
 ) -> Result<(), TransportError> {
     stream.sender.send(response).await?;
     stream.sender.finish()?;
@@ -304,7 +317,7 @@ mod tests {
             proposed: AtomicUsize::new(0),
         });
         let ca = Ca::create(ClusterId([7; 16])).unwrap();
-        let joins = Joins::new(log.clone(), Arc::new(ca));
+        let joins = Joins::new(log.clone(), watch::channel(Arc::new(ca)).1);
         let request = |token: &str, secret: &str, name: &str| JoinRequest {
             token: token.into(),
             secret: secret.into(),
@@ -315,7 +328,10 @@ mod tests {
         };
         let mut oversized = request("t", "secret", "n1");
         oversized.info.version = "x".repeat(100_000);
+        let mut too_new = request("t", "secret", "n1");
+        too_new.info.cluster_versions = model::format::ClusterVersions::up_to(u8::MAX);
         let rejected = [
+            too_new,
             request("nobody's", "secret", "n1"),
             request("t", "guessed", "n1"),
             request("t", "secret", "h1"),

@@ -17,6 +17,7 @@ use model::policy::Timeouts;
 use model::unit::{Millis, Timestamp};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use transport::tls::CaCertificate;
 
 use super::args::DevArgs;
 use super::cleanup::cleanup;
@@ -35,7 +36,6 @@ pub(super) struct Cluster {
     temporary: bool,
     nodes: Vec<Node>,
     token: String,
-    ca: String,
     /// The directory contains a cluster of an earlier run.
     exists: bool,
     /// Lock of the directory.
@@ -123,7 +123,6 @@ impl Cluster {
             nodes,
             token: String::new(),
             exists: saved.is_some(),
-            ca: saved.map_or_else(String::new, |saved| saved.ca_sha256),
             _lock: lock,
         })
     }
@@ -216,7 +215,6 @@ impl Cluster {
         )
         .await?;
         self.token = secret;
-        self.ca = identity::hex(&created.ca);
         let heads = vec![first.config.node.peer_listen.to_string()];
         let encode = |(role, id, secret)| {
             JoinToken {
@@ -235,16 +233,22 @@ impl Cluster {
         self.nodes[0].config.node.data_dir.join("tls/ca.crt")
     }
 
+    fn ca(&self) -> anyhow::Result<CaCertificate> {
+        Ok(CaCertificate::from_pem(&identity::read(&self.ca_file())?)?)
+    }
+
     /// Writes the administrator's token, and the configuration of `goctl` with it.
     fn write_goctl_files(&self) -> anyhow::Result<()> {
-        let ca = self.ca_file();
+        // A copy, which `goctl` replaces after a rotation of the CA.
+        let ca = self.ca()?;
         let token_file = self.dir.join("admin.token");
         identity::write(&token_file, self.token.as_bytes(), 0o600)?;
         let apis: Vec<String> = self.nodes.iter().filter(|n| n.head).map(api_url).collect();
         let goctl = format!(
-            "current = \"dev\"\n\n[context.dev]\nheads = {apis:?}\nca_file = {ca:?}\n\
+            "current = \"dev\"\n\n[context.dev]\nheads = {apis:?}\nca = {:?}\n\
              ca_sha256 = {:?}\nuser = \"admin\"\n",
-            self.ca
+            ca.pem,
+            identity::hex(&ca.fingerprint)
         );
         let goctl_config = self.dir.join("goctl.toml");
         identity::write(&goctl_config, goctl.as_bytes(), 0o600)?;
@@ -262,7 +266,7 @@ impl Cluster {
         let file = ClusterFile {
             admin_token_file: self.dir.join("admin.token"),
             ca: self.ca_file(),
-            ca_sha256: self.ca.clone(),
+            ca_sha256: identity::hex(&self.ca()?.fingerprint),
             context: "dev".into(),
             goctl_config: self.dir.join("goctl.toml"),
             heads: describe_all(true)?,

@@ -17,7 +17,7 @@ mod registries;
 mod retries;
 mod scheduling;
 mod secret_leaks;
-mod secrets;
+pub(crate) mod secrets;
 mod shim;
 mod staging;
 mod usage;

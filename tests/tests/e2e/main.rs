@@ -1,6 +1,8 @@
 //! End-to-end tests: clusters of real processes, used through `goctl` and the REST API.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod backup;
+mod certificates;
 mod cluster;
 mod docs;
 mod downgrade;
@@ -20,6 +22,7 @@ mod peer_protocol;
 mod scheduler_plugin;
 mod simulate;
 mod ssh;
+mod upgrade;
 
 #[allow(dead_code, reason = "shared with the tests of the identity package")]
 #[path = "../../../api/identity/tests/providers/ldap/ca.rs"]

@@ -5,8 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use model::NodeId;
+use model::command::UpdateAttempts;
+use model::limits::STATUS_UPDATES_MAX;
 use model::store::ReplicatedStore;
+use model::{Command, NodeId};
 use tokio::time::{Instant, sleep};
 
 use super::context::LeaderContext;
@@ -25,7 +27,12 @@ pub(super) async fn run(ctx: LeaderContext) {
         nodes.extend(changes.take());
         nodes.extend(ctx.raft.read().nodes_with_tasks());
         nodes.retain(|node| dispatch(&ctx, *node));
+        let lost = finish_lost_attempts(&ctx);
         sleep(started.elapsed() * PAUSE_FACTOR).await;
+        if let Some(command) = lost {
+            ctx.propose(command).await;
+            continue;
+        }
         tokio::select! {
             _ = ctx.raft.wait_applied(index) => {}
             () = changes.wait() => {}
@@ -42,4 +49,17 @@ fn dispatch(ctx: &LeaderContext, node: NodeId) -> bool {
         session.dispatch(ctx.term, || ctx.raft.read());
     }
     session.is_synced(ctx.term) && !session.is_idle(ctx.term)
+}
+
+/// The command that finishes attempts whose results a recovery has lost, if there are any.
+fn finish_lost_attempts(ctx: &LeaderContext) -> Option<Command> {
+    let state = ctx.raft.read();
+    state.fence()?;
+    let sessions = (state.nodes_with_tasks()).filter_map(|node| ctx.sessions.get(node));
+    let updates = sessions.flat_map(|session| {
+        let lost = session.lost_attempts(ctx.term, &state).into_iter();
+        lost.map(move |update| (session.node, update))
+    });
+    let updates: Vec<_> = updates.take(STATUS_UPDATES_MAX).collect();
+    (!updates.is_empty()).then_some(Command::UpdateAttempts(UpdateAttempts { updates }))
 }

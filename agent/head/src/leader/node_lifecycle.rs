@@ -9,6 +9,7 @@ use agent_core::clock;
 use agent_core::node_lifecycle::{newly_down, node_changes, still_overdue};
 use agent_core::session_state::NODE_REMOVED;
 use futures_util::{StreamExt, stream};
+use model::certificate::{NodeCertificate, ReportCertificate};
 use model::command::{ReportDiskUsage, UpdateNodeStatus};
 use model::disk_usage::DiskUsage;
 use model::node::{Node, NodeInfo, NodeStatus};
@@ -153,7 +154,10 @@ fn node_updates(
         let ready =
             heartbeat_age < state.policy().timeouts.suspect_after && session.is_synced(ctx.term);
         let condition = session.unhealthy_reason();
-        let commands = node_changes(state, node, &session.info, condition.as_deref());
+        // Before the node is ready again, so that its old certificate raises no alarm.
+        let commands = certificate_change(node, session.certificate()).into_iter();
+        let changes = node_changes(state, node, &session.info, condition.as_deref());
+        let commands = commands.chain(changes);
         let commands = commands.chain(disk_usage_change(state, node.id, session.disk_usage()));
         let commands: Vec<Command> = commands.collect();
         let differs = !commands.is_empty();
@@ -191,6 +195,15 @@ fn is_due(updates: &mut Updates, node: NodeId, now: Millis) -> bool {
         updates.insert(node, now);
     }
     due
+}
+
+/// Returns the command that records a node's certificate, if it has changed.
+fn certificate_change(node: &Node, certificate: Option<NodeCertificate>) -> Option<Command> {
+    let certificate = certificate.filter(|new| Some(*new) != node.certificate)?;
+    Some(Command::ReportCertificate(ReportCertificate {
+        node: node.id,
+        certificate,
+    }))
 }
 
 /// Returns the command that updates a node's disk usage, if it has changed.

@@ -1,15 +1,12 @@
 //! Job arrays. `packaging/robustness.sh arrays` runs the same tests with larger sizes.
 
-#[allow(unreachable_pub, reason = "the source of another package")]
-#[path = "../../../../ctl/src/parse/indices.rs"]
-mod indices;
-
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use api_types::event::{Event, kind};
 use model::index_set::IndexSet;
+use notation::parse::indices;
 use tests::cluster::eventually;
 use tests::live_cluster::{LiveCluster, Program, TestJob};
 use tests::robustness::env::print_line;

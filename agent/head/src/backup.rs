@@ -1,0 +1,257 @@
+//! Backups of the cluster: the state, the history and the cluster's keys in one encrypted file.
+//!
+//! [`api_types::snapshot`] has the format. The first block has the keys, the others are those of
+//! [`raft::Export`].
+
+mod schedule;
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, BufWriter, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use api::backend::{BackendError, SnapshotStream};
+use api_types::snapshot::{Manifest, Reader, Writer};
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, stream};
+use model::store::{ReplicatedStore, StoreError};
+use model::{Command, Timestamp};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::spawn_blocking;
+use transport::tls::{Ca, PassphraseCipher};
+
+pub use schedule::BackupConfig;
+
+/// Pieces of a file that wait for their reader; each has about a mebibyte.
+const PIECES_MAX: usize = 4;
+/// Concurrent downloads from one head. Each keeps a copy of the databases.
+const DOWNLOADS_MAX: usize = 1;
+/// The files of the keys that belong to one node begin with this. They are never copied.
+const NODE_FILE_PREFIX: &str = "node.";
+
+/// The files of the cluster's keys, by name.
+pub type Keys = Vec<(String, Vec<u8>)>;
+
+/// Takes the backups of one head.
+pub struct Backups {
+    raft: raft::RaftNode,
+    keys_dir: PathBuf,
+    downloads: Arc<Semaphore>,
+}
+
+/// A backup that is ready to be written.
+struct Prepared {
+    manifest: Manifest,
+    keys: Keys,
+    export: raft::Export,
+}
+
+impl Backups {
+    /// Creates the service. `keys_dir` has the keys of the cluster and of this node.
+    pub fn new(raft: raft::RaftNode, keys_dir: PathBuf) -> Arc<Backups> {
+        Arc::new(Backups {
+            raft,
+            keys_dir,
+            downloads: Arc::new(Semaphore::new(DOWNLOADS_MAX)),
+        })
+    }
+
+    /// Takes a backup for a client. It counts as the last backup once all of it has been read.
+    pub(crate) async fn download(
+        self: Arc<Self>,
+        passphrase: String,
+    ) -> Result<SnapshotStream, BackendError> {
+        let permit = self.downloads.clone().try_acquire_owned();
+        let permit = permit.map_err(|_| StoreError::Overloaded)?;
+        let failed = |error: io::Error| BackendError::Failed(format!("backup: {error}"));
+        let taken_at = self.raft.now();
+        let content = self.start(taken_at, passphrase).await.map_err(failed)?;
+        let record = stream::once(async move {
+            drop(permit);
+            if let Err(error) = self.raft.propose(Command::RecordBackup(taken_at)).await {
+                tracing::warn!(%error, "cannot record the time of a backup");
+            }
+            None
+        });
+        let content = content.map(move |piece| Some(piece.map_err(failed)));
+        let pieces = content.chain(record).filter_map(std::future::ready);
+        Ok(Box::pin(pieces))
+    }
+
+    /// Copies the databases, and returns the content of the file. Dropping it ends the work.
+    async fn start(
+        &self,
+        taken_at: Timestamp,
+        passphrase: String,
+    ) -> io::Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>> {
+        let (raft, keys_dir) = (self.raft.clone(), self.keys_dir.clone());
+        let prepared = spawn_blocking(move || prepare(&raft, &keys_dir, taken_at)).await??;
+        let (sender, mut pieces) = mpsc::channel(PIECES_MAX);
+        let writer = spawn_blocking(move || prepared.write(&passphrase, Pipe(sender)));
+        let error = stream::once(async move {
+            let result = writer.await.unwrap_or_else(|error| Err(error.into()));
+            result.err().map(Err)
+        });
+        let pieces = stream::poll_fn(move |context| pieces.poll_recv(context));
+        Ok(pieces.map(Ok).chain(error.filter_map(std::future::ready)))
+    }
+}
+
+fn prepare(raft: &raft::RaftNode, keys_dir: &Path, taken_at: Timestamp) -> io::Result<Prepared> {
+    // Before the state, from which a head reads a newer CA.
+    let keys = read_keys(keys_dir)?;
+    load_ca(&keys)?;
+    let export = raft.export()?;
+    let (state, mut id) = (&export.state, [0; 16]);
+    getrandom::fill(&mut id)?;
+    let head = state.node(raft.status().node);
+    let manifest = Manifest {
+        id: format!("{:032x}", u128::from_be_bytes(id)),
+        taken_at: format!("{:.3}", utc(taken_at)),
+        cluster: state.meta().cluster.to_string(),
+        cluster_name: state.meta().name.clone(),
+        head: head.map(|head| head.name.clone()).unwrap_or_default(),
+        version: env!("CARGO_PKG_VERSION").into(),
+        index: export.index.0,
+        nodes: state.nodes().count() as u64,
+        active_jobs: state.active_jobs() as u64,
+        next_job: state.meta().next_job,
+        history_bytes: export.history_bytes,
+        missing_segments: export.missing_segments,
+    };
+    Ok(Prepared {
+        manifest,
+        keys,
+        export,
+    })
+}
+
+/// Reads the keys of the cluster from the directory that also has those of the node. Follows
+/// symbolic links.
+///
+/// # Errors
+/// If a file cannot be read.
+pub fn read_keys(dir: &Path) -> io::Result<Keys> {
+    let mut keys = Keys::new();
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if !is_key_name(&name) {
+            continue;
+        }
+        match fs::metadata(entry.path()) {
+            Ok(metadata) if metadata.is_file() => keys.push((name, fs::read(entry.path())?)),
+            // A restore must be able to replace a broken link.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    Ok(keys)
+}
+
+/// Loads the CA from the keys of the cluster. A backup without it cannot be restored.
+///
+/// # Errors
+/// If its certificate or its key is missing or damaged.
+pub fn load_ca(keys: &Keys) -> io::Result<Ca> {
+    let text = |name: &str| {
+        let file = keys.iter().find(|(found, _)| found == name);
+        let text = file.and_then(|(_, bytes)| std::str::from_utf8(bytes).ok());
+        text.ok_or_else(|| io::Error::other(format!("tls/{name} is missing or damaged")))
+    };
+    let ca = Ca::from_pem(text("ca.crt")?, text("ca.key")?);
+    ca.map_err(|error| io::Error::other(format!("tls/ca.crt or tls/ca.key: {error}")))
+}
+
+/// False for the files of a node, for unfinished ones, and for paths.
+fn is_key_name(name: &str) -> bool {
+    let is_hidden = name.starts_with('.') || name.ends_with(".new");
+    !is_hidden && !name.starts_with(NODE_FILE_PREFIX) && !name.contains('/')
+}
+
+fn utc(at: Timestamp) -> jiff::Timestamp {
+    let millis = i64::try_from(at.0).unwrap_or(i64::MAX);
+    jiff::Timestamp::from_millisecond(millis).unwrap_or(jiff::Timestamp::MAX)
+}
+
+impl Prepared {
+    fn write(mut self, passphrase: &str, output: impl Write) -> io::Result<()> {
+        let (mut writer, salt) = Writer::new(BufWriter::new(output), &self.manifest)?;
+        let mut cipher = cipher(passphrase, &salt)?;
+        let mut next = Some(model::format::encode(&self.keys));
+        while let Some(block) = next {
+            let block = cipher.encrypt(block);
+            writer.write_block(&block.ok_or_else(|| io::Error::other("encryption failed"))?)?;
+            next = self.export.next_block()?;
+        }
+        writer.finish()
+    }
+}
+
+fn cipher(passphrase: &str, salt: &[u8; 32]) -> io::Result<PassphraseCipher> {
+    let cipher = PassphraseCipher::new(passphrase, salt);
+    cipher.ok_or_else(|| io::Error::other("key derivation failed"))
+}
+
+/// Passes bytes from a blocking thread to a task.
+struct Pipe(mpsc::Sender<Bytes>);
+
+impl Write for Pipe {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let sent = self.0.blocking_send(Bytes::copy_from_slice(bytes));
+        sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Decrypts a backup into the empty directory `dir`, for [`raft::Recovery::open`]. Blocks.
+///
+/// # Errors
+/// If the file is damaged, the passphrase is wrong, or a disk fails.
+pub fn unpack(file: &Path, passphrase: &str, dir: &Path) -> io::Result<(Manifest, Keys)> {
+    let open = || Reader::new(BufReader::new(File::open(file)?));
+    // The checksum first: decryption cannot tell damage from a wrong passphrase.
+    open()?.verify()?;
+    let mut reader = open()?;
+    let mut cipher = cipher(passphrase, &reader.salt)?;
+    let wrong = || io::Error::other("wrong passphrase, or the snapshot was modified");
+    let mut next = || -> io::Result<Option<Vec<u8>>> {
+        let block = reader.next_block()?;
+        (block.map(|block| cipher.decrypt(block).ok_or_else(wrong))).transpose()
+    };
+    let keys = model::format::decode::<Keys>(&next()?.unwrap_or_default());
+    let mut keys = keys.map_err(io::Error::other)?;
+    keys.retain(|(name, _)| is_key_name(name));
+    let mut import = raft::Import::new(dir);
+    while let Some(block) = next()? {
+        import.write_block(&block)?;
+    }
+    import.finish()?;
+    Ok((reader.manifest, keys))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn linked_key_is_read_and_keys_without_a_ca_are_refused() {
+        let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let ca = Ca::create(model::ClusterId([7; 16])).unwrap();
+        let target = elsewhere.path().join("key");
+        fs::write(dir.path().join("ca.crt"), ca.cert_pem()).unwrap();
+        std::os::unix::fs::symlink(&target, dir.path().join("ca.key")).unwrap();
+        let load = || load_ca(&read_keys(dir.path()).unwrap()).map(|ca| ca.key_pem());
+
+        let error = load().unwrap_err().to_string();
+        assert!(error.contains("ca.key is missing"), "{error}");
+        fs::write(&target, "not a key").unwrap();
+        assert!(load().is_err());
+        fs::write(&target, ca.key_pem()).unwrap();
+        assert_eq!(load().unwrap(), ca.key_pem());
+    }
+}
