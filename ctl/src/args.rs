@@ -4,18 +4,12 @@
 
 pub mod account;
 pub mod admin;
-pub mod container_reuse;
 pub mod files;
-pub mod gpus_and_licenses;
 pub mod interactive;
 pub mod job;
 pub mod jobs;
-pub mod notify;
-pub mod placement;
 pub mod project;
-pub mod retry;
 pub mod simulate;
-mod slurm;
 pub mod ssh;
 pub mod usage;
 mod usage_error;
@@ -27,7 +21,7 @@ use std::time::Duration;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 
-pub use self::usage_error::{explain, report_usage_error};
+pub use self::usage_error::report_usage_error;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::output::{Color, Format};
@@ -42,7 +36,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
         "Jobs",
         &[
             "submit", "run", "ps", "show", "why", "logs", "files", "wait", "watch", "cancel",
-            "hold", "release", "suspend", "resume", "requeue", "update", "rerun",
+            "hold", "release", "suspend", "resume", "requeue", "update", "rerun", "template",
         ],
     ),
     (
@@ -65,6 +59,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Cluster",
         &[
+            "overview",
             "top",
             "nodes",
             "reservations",
@@ -80,6 +75,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "login",
             "logout",
             "whoami",
+            "open",
             "can-i",
             "passwd",
             "token",
@@ -243,6 +239,9 @@ pub enum Command {
     Update(jobs::Update),
     /// Submit a job, or some of its tasks, again as a new job
     Rerun(job::Rerun),
+    /// Manage templates: saved jobs, which the web UI offers too
+    #[command(visible_alias = "templates")]
+    Template(job::Template),
     /// Submit an interactive job, and open its shell when it starts
     Shell(interactive::Shell),
     /// Run a command in a running job
@@ -282,6 +281,8 @@ pub enum Command {
     Quota(project::Quota),
     /// Show the resource usage of a job over time, or sums over many jobs
     Usage(usage::Usage),
+    /// Show the load of the cluster, its last day, and what jobs wait for
+    Overview,
     /// Show running jobs with their current usage, nodes and queues, on the full screen
     Top(usage::Top),
     /// Show the shares and the recent usage that decide whose jobs start first
@@ -293,6 +294,8 @@ pub enum Command {
     Admin(admin::Admin),
     /// Log in to a cluster and save it as a context
     Login(account::Login),
+    /// Open the web UI in a browser, logged in as you
+    Open(account::Open),
     /// Log out of the current context
     Logout,
     /// Show your account, the cluster and what you can use
@@ -381,8 +384,11 @@ pub fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     let mut command = command();
     let matches = command.try_get_matches_from_mut(args)?;
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
-    if let Command::Submit(job::Submit { job, .. }) | Command::Run(job::Run { job }) =
-        &mut cli.command
+    if let Command::Submit(job::Submit { job, .. })
+    | Command::Run(job::Run { job })
+    | Command::Template(job::Template {
+        action: Some(job::TemplateAction::Set { job, .. }),
+    }) = &mut cli.command
     {
         job.set_raw_flags(args);
     }

@@ -15,7 +15,7 @@ pub mod tls;
 pub use request::{Request, percent_encode};
 pub use send_error::{response_interrupted, timed_out};
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::path::Path;
 use std::time::Duration;
 
@@ -49,8 +49,10 @@ pub struct Client {
     timeout: Option<Duration>,
     started: Instant,
     verbose: bool,
-    /// A CA certificate is configured.
-    has_ca: bool,
+    /// Fingerprint of the trusted CA, if one is configured.
+    ca_sha256: Option<String>,
+    /// A head which has reported that this CA was replaced.
+    ca_retired_at: OnceCell<String>,
     /// Replaces the hint of an error with code `UNAUTHENTICATED`.
     pub login_hint: Option<&'static str>,
 }
@@ -83,7 +85,11 @@ impl Client {
             timeout,
             started: Instant::now(),
             verbose,
-            has_ca: matches!(trust, tls::ServerTrust::Ca(_)),
+            ca_sha256: match trust {
+                tls::ServerTrust::Ca(pem) => Some(tls::fingerprint(pem)?),
+                tls::ServerTrust::Insecure | tls::ServerTrust::None => None,
+            },
+            ca_retired_at: OnceCell::new(),
             login_hint: None,
         })
     }
@@ -96,6 +102,11 @@ impl Client {
     /// True if any head has responded.
     pub fn has_responded(&self) -> bool {
         self.responded.get()
+    }
+
+    /// Returns a head which has reported that the trusted CA was replaced, and the CA's SHA-256.
+    pub fn retired_ca(&self) -> Option<(String, &str)> {
+        (self.ca_retired_at.get().cloned()).zip(self.ca_sha256.as_deref())
     }
 
     /// Returns the remaining time of `--timeout`; `None` without one.
@@ -175,6 +186,7 @@ impl Client {
     pub async fn send(&self, request: &Request) -> Result<Response, CliError> {
         let default_timeout = match (&request.upload, request.long_poll) {
             (Some(_), _) => UPLOAD_TIMEOUT,
+            (None, _) if request.is_slow => UPLOAD_TIMEOUT,
             (None, true) => REQUEST_TIMEOUT + LONG_POLL_TIMEOUT,
             (None, false) => REQUEST_TIMEOUT,
         };
@@ -233,6 +245,7 @@ impl Client {
                 }
                 SendError::Unavailable(cli_error, _)
                 | SendError::Ambiguous(cli_error)
+                | SendError::Untrusted(cli_error)
                 | SendError::Permanent(cli_error) => cli_error,
             })?;
         read(response, request).await
@@ -245,14 +258,11 @@ impl Client {
         timeout: Duration,
         last: &mut Option<CliError>,
     ) -> Result<Response, CliError> {
-        let mut pause = BACKOFF_MIN;
-        let mut unreachable_rounds = 0;
-        let started = Instant::now();
-        let deadline = started + timeout;
-        let mut reported = false;
+        let (mut pause, mut unreachable_rounds) = (BACKOFF_MIN, 0);
+        let (started, mut reported) = (Instant::now(), false);
         for _ in 0..ROUNDS_MAX {
             let mut unreachable = Vec::new();
-            let mut retry_after = None;
+            let (mut retry_after, mut untrusted) = (None, None);
             let first = self.first.get();
             for step in 0..self.heads.len() {
                 let at = (first + step) % self.heads.len();
@@ -269,6 +279,10 @@ impl Client {
                     Err(SendError::ConnectFailed(reason)) => {
                         unreachable.push(format!("{}: {reason}", self.heads[at]))
                     }
+                    Err(SendError::Untrusted(error)) => {
+                        unreachable.push(error.message.clone());
+                        untrusted = Some(error);
+                    }
                     Err(SendError::Unavailable(error, wait)) => {
                         (*last, retry_after) = (Some(error), wait)
                     }
@@ -283,20 +297,18 @@ impl Client {
             }
             if unreachable.len() == self.heads.len() {
                 unreachable_rounds += 1;
-                let error = all_unreachable(&unreachable);
+                let error = untrusted.unwrap_or_else(|| all_unreachable(&unreachable));
                 if unreachable_rounds >= UNREACHABLE_ROUNDS_MAX {
                     return Err(error);
                 }
                 *last = Some(error);
             }
             let wait = retry_after.unwrap_or(pause);
-            if Instant::now() + wait >= deadline {
+            if started.elapsed() + wait >= timeout {
                 break;
             }
-            if let Some(error) = last
-                .as_ref()
-                .filter(|_| started.elapsed() >= RETRY_NOTICE_DELAY && !reported)
-            {
+            let is_notice_due = started.elapsed() >= RETRY_NOTICE_DELAY && !reported;
+            if let Some(error) = last.as_ref().filter(|_| is_notice_due) {
                 let most = timeout.as_secs();
                 crate::output::print_stderr(&format!("{}; retrying for {most} s", error.message));
                 reported = true;
@@ -314,6 +326,7 @@ impl Client {
         let url = format!("{head}{PREFIX}{}", request.path);
         let http = match request.upload {
             Some(_) => &self.uploads,
+            None if request.is_slow => &self.uploads,
             None if request.is_upgrade => &self.sessions,
             None => &self.http,
         };
@@ -344,7 +357,7 @@ impl Client {
             } else if reason.contains("invalid peer certificate")
                 || reason.contains("UnknownIssuer")
             {
-                SendError::Permanent(self.certificate_error(head, &reason))
+                SendError::Untrusted(self.certificate_error(head, &reason))
             } else if error.is_connect() {
                 SendError::ConnectFailed(reason)
             } else {
@@ -355,6 +368,7 @@ impl Client {
             }
         })?;
         self.versions.record_etag(request, &response);
+        self.note_retired_ca(head, &response);
         let status = response.status();
         if status.is_success()
             || (request.is_upgrade && status == StatusCode::SWITCHING_PROTOCOLS)
@@ -372,8 +386,18 @@ impl Client {
         })
     }
 
+    fn note_retired_ca(&self, head: &str, response: &Response) {
+        let retired = response.headers().get(header::RETIRED_CAS);
+        let retired = retired.and_then(|list| list.to_str().ok());
+        if let (Some(retired), Some(own)) = (retired, &self.ca_sha256)
+            && retired.contains(own.as_str())
+        {
+            self.ca_retired_at.get_or_init(|| head.into());
+        }
+    }
+
     fn certificate_error(&self, head: &str, reason: &str) -> CliError {
-        if !self.has_ca {
+        if self.ca_sha256.is_none() {
             let message = format!("{head}: cannot verify the server: no CA certificate configured");
             let hint = format!("run goctl login {head}, or set GOCTL_CA_FILE");
             return CliError::failed(message).hint(hint);
@@ -382,7 +406,7 @@ impl Client {
             "{head}: not a valid certificate of this cluster: {reason}"
         ))
         .hint(format!(
-            "if the cluster was reinstalled: goctl login {head}"
+            "if the cluster was reinstalled or has a new CA: goctl login {head}"
         ))
     }
 

@@ -27,6 +27,7 @@ mod enter;
 pub mod events;
 pub mod licenses;
 pub mod nodes;
+pub mod overview;
 pub mod reservations;
 pub mod top;
 pub mod volumes;
@@ -43,10 +44,12 @@ pub mod can_i;
 pub mod context;
 pub mod key;
 pub mod login;
+pub mod open;
 pub mod results;
 pub mod secret;
 pub mod ssh_config;
 pub mod ssh_proxy;
+pub mod template;
 pub mod token;
 
 pub mod about;
@@ -101,12 +104,14 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::Queues => queue::list(session).await,
         Command::Queue(args) => queue::run(session, args).await,
         Command::Quota(args) => quota::quota(session, &args).await,
+        Command::Overview => overview::overview(session).await,
         Command::Top(args) => Box::pin(top::top(session, args)).await,
         Command::Usage(args) => usage::run(session, args).await,
         Command::Fairshare(args) => fairshare::fairshare(session, args).await,
         Command::Eff(args) => eff::efficiency(session, &args).await,
         Command::Admin(args) => admin::run(session, args).await,
         Command::Login(args) => Box::pin(login::login(session, &args)).await,
+        Command::Open(args) => open::open(session, &args).await,
         Command::Logout => login::logout(session).await,
         Command::Whoami => account::whoami(session).await,
         Command::Passwd(args) => account::passwd(session, &args).await,
@@ -115,6 +120,7 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::SshConfig(args) => ssh_config::run(session, &args).await,
         Command::SshProxy(args) => ssh_proxy::run(session, &args).await,
         Command::Secret(args) => secret::run(session, args.action).await,
+        Command::Template(args) => template::run(session, args.action).await,
         Command::Context(args) => context::context(session, args),
         Command::Config(args) => context::config(session, &args),
         Command::Simulate(args) => Box::pin(simulate::simulate(session, &args)).await,

@@ -4,7 +4,13 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::num::NonZeroU8;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
+use jiff::tz::TimeZone;
+use notation::job::{Client, EntriesFormat};
+use notation::usage_error::UsageError;
+
+use crate::entries;
 use crate::limits::EXIT_CLI_ERROR;
 
 /// The process environment.
@@ -62,6 +68,28 @@ impl Environment {
         let configured = self.get("GOCTL_EXIT_ERROR");
         let configured = configured.and_then(|text| text.parse::<NonZeroU8>().ok());
         configured.map_or(EXIT_CLI_ERROR, NonZeroU8::get)
+    }
+}
+
+impl Client for Environment {
+    fn variable(&self, name: &str) -> Result<String, UsageError> {
+        self.variables.get(name).cloned().ok_or_else(|| {
+            UsageError::new(format!("--env {name}: {name} is not set"))
+                .field("--env")
+                .hint(format!("use --env {name}=VALUE"))
+        })
+    }
+
+    fn entries(&self, path: &Path, format: EntriesFormat) -> Result<Vec<String>, UsageError> {
+        entries::read(path, format).map_err(|error| UsageError {
+            message: error.message,
+            hint: error.hint,
+            field: error.field,
+        })
+    }
+
+    fn time_zone(&self) -> TimeZone {
+        TimeZone::system()
     }
 }
 

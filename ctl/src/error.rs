@@ -5,6 +5,7 @@ mod hint;
 use std::fmt;
 
 use api_types::problem::{Problem, code};
+use notation::usage_error::UsageError;
 
 use crate::output::format::sanitize;
 
@@ -225,6 +226,16 @@ impl fmt::Display for CliError {
 }
 
 impl std::error::Error for CliError {}
+
+impl From<UsageError> for CliError {
+    fn from(error: UsageError) -> CliError {
+        CliError {
+            hint: error.hint,
+            field: error.field,
+            ..CliError::usage(error.message)
+        }
+    }
+}
 
 impl From<std::io::Error> for CliError {
     fn from(error: std::io::Error) -> CliError {

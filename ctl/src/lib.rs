@@ -4,7 +4,6 @@
 //! it. All requests go through [`client`], all output goes through [`output`].
 
 pub mod args;
-pub mod directive;
 pub mod job_request;
 pub mod parse;
 pub mod text;
@@ -58,6 +57,7 @@ pub fn main() -> ExitCode {
         .map_err(CliError::from)
         .and_then(|runtime| {
             let result = runtime.block_on(commands::run(&session, cli.command));
+            runtime.block_on(session.replace_retired_ca());
             runtime.shutdown_timeout(limits::SHUTDOWN_TIMEOUT);
             result
         });

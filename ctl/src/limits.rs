@@ -47,8 +47,6 @@ pub const ENTRIES_BYTES_MAX: u64 = 2 << 20;
 pub const KEY_BYTES_MAX: u64 = 16 << 10;
 /// Maximum bytes of a file with image rules.
 pub const IMAGE_RULES_BYTES_MAX: u64 = 1 << 20;
-/// Bytes at the top of a script that are searched for directives.
-pub const DIRECTIVE_BYTES_MAX: usize = 32 << 10;
 /// Maximum bytes of a configuration or certificate file.
 pub const CONFIG_BYTES_MAX: u64 = 1 << 20;
 /// Time without a response before goctl prints that it is retrying.

@@ -14,7 +14,7 @@ use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{CONCURRENT_REQUESTS_MAX, PAGE_SIZE, RECENT_FINISHED_MAX, SELECTED_JOBS_MAX};
 use crate::parse::selector::{Selector, literal, matches, parse_reference};
-pub use arrays::{jobs_and_tasks, task_indices, tasks, with_finished_tasks};
+pub use arrays::{jobs_and_tasks, tasks, with_finished_tasks};
 
 /// Which jobs the selectors name, tag and `all` match. Selecting by ID ignores the scope.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -1,5 +1,7 @@
 //! State shared by all commands: environment, current cluster and output settings.
 
+mod retired_ca;
+
 use std::cell::OnceCell;
 use std::io::BufRead;
 use std::path::Path;

@@ -66,33 +66,3 @@ fn strip_bom(text: String) -> String {
         None => text,
     }
 }
-
-/// Converts Windows line endings (CRLF) to Unix ones; true if the text had them.
-///
-/// Only the first line is checked: a script whose first line ends with a carriage return cannot
-/// start. Carriage returns in other scripts are data.
-pub fn unix_lines(text: String) -> (String, bool) {
-    let first = text.split('\n').next().unwrap_or_default();
-    if first.ends_with('\r') && text.contains('\n') {
-        (text.replace("\r\n", "\n"), true)
-    } else {
-        (text, false)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_windows_line_endings_are_converted() {
-        let windows = |text: &str| unix_lines(text.into());
-        assert_eq!(
-            windows("#!/bin/sh\r\ntrue\r\n"),
-            ("#!/bin/sh\ntrue\n".into(), true)
-        );
-        let data = "#!/bin/sh\nprintf 'a\r\nb'\n";
-        assert_eq!(windows(data), (data.into(), false));
-        assert_eq!(windows("one line\r"), ("one line\r".into(), false));
-    }
-}

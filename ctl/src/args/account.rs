@@ -228,3 +228,14 @@ pub enum Config {
     /// Print the configuration; it contains no secrets
     Show,
 }
+
+/// `goctl open`.
+#[derive(Args, Debug)]
+pub struct Open {
+    /// Show this job instead of the overview
+    #[arg(value_parser = crate::parse::selector::parse_reference)]
+    pub job: Option<api_types::job::JobRef>,
+    /// Only print the link; it works once, within two minutes
+    #[arg(long)]
+    pub no_browser: bool,
+}

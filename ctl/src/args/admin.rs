@@ -1,11 +1,13 @@
 //! Arguments of the administration commands.
 
+pub mod ca;
 pub mod identity_provider;
 pub mod notifications;
 pub mod policy;
 pub mod project;
 pub mod reservation;
 pub mod scheduler;
+pub mod snapshot;
 
 use std::path::PathBuf;
 
@@ -28,6 +30,9 @@ pub enum Admin {
     /// Manage the heads, the members of the Raft cluster
     #[command(subcommand, visible_alias = "heads")]
     Head(Head),
+    /// Save, inspect, verify and restore backups of the cluster
+    #[command(subcommand)]
+    Snapshot(snapshot::Snapshot),
     /// Label, drain, undrain and remove nodes
     #[command(subcommand)]
     Node(Node),
@@ -37,6 +42,12 @@ pub enum Admin {
     /// Manage join tokens, which allow nodes to join the cluster
     #[command(subcommand)]
     JoinToken(JoinToken),
+    /// Manage the certificate authority (CA) and the certificates of nodes
+    #[command(subcommand)]
+    Ca(ca::Ca),
+    /// Show the progress of an upgrade
+    #[command(subcommand)]
+    Upgrade(ca::Upgrade),
     /// Manage user accounts
     #[command(subcommand)]
     User(User),
@@ -60,11 +71,27 @@ pub enum Admin {
     /// Manage the policy for notifications: mail server, allowed addresses, webhooks
     #[command(subcommand)]
     Notifications(notifications::Notifications),
+    /// Show a message to all users, in the web UI and in `goctl whoami`
+    Announce(Announce),
     /// Print the audit log, newest first
     Audit(policy::Audit),
     /// Manage identity providers, such as LDAP
     #[command(subcommand, visible_alias = "idp")]
     IdentityProvider(identity_provider::IdentityProvider),
+}
+
+/// `goctl admin announce`.
+#[derive(Args, Debug)]
+pub struct Announce {
+    /// The message, which replaces the current one
+    #[arg(required_unless_present = "clear")]
+    pub text: Option<String>,
+    /// Stop showing it at this time, for example +2d or 2026-11-01T18:00
+    #[arg(long, value_name = "TIME")]
+    pub until: Option<String>,
+    /// Remove the current message
+    #[arg(long, conflicts_with_all = ["text", "until"])]
+    pub clear: bool,
 }
 
 /// `goctl admin raft …`.

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::Args;
+use notation::job::options::JobOptions;
 
-use super::job::JobOptions;
 use crate::parse;
 use crate::parse::selector::{Selector, parse_single};
 use crate::terminal::detach_keys::DetachKeys;

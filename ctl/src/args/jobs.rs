@@ -1,11 +1,12 @@
 //! Arguments of commands that list, show, follow and cancel jobs, and of `nodes` and `events`.
 
+use api_types::overview::CountBy;
 use api_types::usage::UsageBy;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
 use crate::parse;
-use crate::parse::enums::usage_by;
+use crate::parse::enums::{count_by, usage_by};
 use crate::parse::selector::{Selector, Selectors, parse_job_id, parse_list, parse_single};
 
 /// Help on job selectors.
@@ -91,6 +92,10 @@ pub struct Ps {
     /// Show each job below a job that it depends on
     #[arg(long)]
     pub tree: bool,
+    /// Count the jobs in groups instead of listing them
+    #[arg(long, value_name = "FIELD", value_parser = count_by(),
+        conflicts_with_all = ["jobs", "limit", "tree"])]
+    pub count_by: Option<CountBy>,
 }
 
 /// `goctl show`.
@@ -280,6 +285,13 @@ pub struct Events {
     /// Show events after this log index [default: the last 1000 entries; with -f: new events only]
     #[arg(long, value_name = "INDEX")]
     pub after: Option<u64>,
+    /// Show events from this time on, as far as they are kept: -6h, 2026-11-01, 2026-11-01T12:00
+    #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
+    pub since: Option<String>,
+    /// Show events before this time
+    #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
+    #[arg(requires = "since", conflicts_with = "follow")]
+    pub until: Option<String>,
     /// Filter by job ID
     #[arg(long, value_parser = parse_job_id)]
     pub job: Option<u64>,

@@ -17,6 +17,7 @@ pub struct Request {
     pub(super) is_idempotent: bool,
     pub(super) accepts_unavailable: bool,
     pub(super) long_poll: bool,
+    pub(super) is_slow: bool,
     pub(super) is_upgrade: bool,
     pub(super) upload: Option<PathBuf>,
 }
@@ -38,6 +39,7 @@ impl Request {
             is_idempotent,
             accepts_unavailable: false,
             long_poll: false,
+            is_slow: false,
             is_upgrade: false,
             upload: None,
         }
@@ -101,6 +103,12 @@ impl Request {
     /// Allows [`LONG_POLL_SECONDS`](crate::limits::LONG_POLL_SECONDS) for each response.
     pub fn long_poll(mut self) -> Request {
         self.long_poll = true;
+        self
+    }
+
+    /// Allows as much time for the response as after an upload.
+    pub fn slow(mut self) -> Request {
+        self.is_slow = true;
         self
     }
 

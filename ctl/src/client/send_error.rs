@@ -13,6 +13,8 @@ use crate::limits::PROBLEM_BYTES_MAX;
 pub(super) enum SendError {
     /// The connection failed; nothing was sent.
     ConnectFailed(String),
+    /// The certificate of the head is invalid; nothing was sent.
+    Untrusted(CliError),
     /// The head cannot serve the request now and changed nothing. With the time from `Retry-After`.
     Unavailable(CliError, Option<Duration>),
     /// The connection broke or the outcome is unknown; the request may have taken effect.

@@ -4,7 +4,7 @@ use std::io::BufRead;
 
 use api_types::login::WhoAmI;
 use api_types::project::{Project, ProjectList};
-use api_types::user::{PasswordRequest, Role, User};
+use api_types::user::{PasswordRequest, User};
 use reqwest::Method;
 use serde::Serialize;
 
@@ -57,7 +57,7 @@ fn page(identity: &Identity, head: String, view: &View) -> String {
     let ends = format::format_time(&me.expires_at, view);
     let mut lines = vec![
         ("user", Some(format::sanitize(&me.user.name))),
-        ("role", Some(role_name(me.user.role).into())),
+        ("role", Some(format::role(me.user.role).into())),
     ];
     lines.extend(account_fields(&me.user, view));
     let projects = &identity.projects;
@@ -68,6 +68,10 @@ fn page(identity: &Identity, head: String, view: &View) -> String {
         ),
         ("cluster", Some(format::sanitize(&me.cluster))),
         ("head", Some(head)),
+        (
+            "announcement",
+            me.announcement.as_deref().map(format::sanitize),
+        ),
         ("token", Some(format!("{}, expires {ends}", me.token))),
         (
             "scopes",
@@ -97,15 +101,6 @@ pub fn account_fields(user: &User, view: &View) -> [(&'static str, Option<String
         ("mail", text(&user.mail)),
         ("provider", provider),
     ]
-}
-
-/// The name of a role.
-pub fn role_name(role_name: Role) -> &'static str {
-    match role_name {
-        Role::User => "user",
-        Role::Operator => "operator",
-        Role::Admin => "admin",
-    }
 }
 
 /// The user and group that jobs of a user run as: `1001:1002`.

@@ -9,7 +9,8 @@ use std::io;
 
 use api_types::session::{DATA_BYTES_MAX, ExecRequest, Program, SessionRequest};
 use russh_sftp::client::error::Error;
-use russh_sftp::client::{Config, SftpSession};
+use russh_sftp::client::{Config, RawSftpSession, SftpSession};
+use tokio::io::DuplexStream;
 
 use super::enter;
 use crate::args::interactive::{Cp, Location};
@@ -29,9 +30,9 @@ const PERMISSION_BITS: u32 = 0o777;
 /// The permissions that the owner of a new directory needs to fill it.
 const OWNER_BITS: u32 = 0o700;
 
-/// A copy in progress.
-struct Transfer {
-    sftp: SftpSession,
+/// A copy in progress, with the SFTP client `S`.
+struct Transfer<S> {
+    sftp: S,
     /// The number of directory entries that were not copied.
     skipped: Cell<u64>,
 }
@@ -43,10 +44,15 @@ struct Transfer {
 pub async fn cp(session: &Session, args: &Cp) -> Result<(), CliError> {
     match (&args.source, &args.destination) {
         (Location::Job(job, from), Location::Local(to)) => {
-            run(session, job, async |it| it.download(from, to).await).await
+            let open = async |stream, config| {
+                let sftp = RawSftpSession::new_with_config(stream, config);
+                sftp.init().await.map(|_| sftp)
+            };
+            run(session, job, open, async |it| it.download(from, to).await).await
         }
         (Location::Local(from), Location::Job(job, to)) => {
-            run(session, job, async |it| it.upload(from, to).await).await
+            let open = SftpSession::new_with_config;
+            run(session, job, open, async |it| it.upload(from, to).await).await
         }
         (Location::Local(_), Location::Local(_)) | (Location::Job(..), Location::Job(..)) => {
             let error = CliError::usage("exactly one of the two paths must be in a job");
@@ -55,10 +61,11 @@ pub async fn cp(session: &Session, args: &Cp) -> Result<(), CliError> {
     }
 }
 
-async fn run(
+async fn run<S>(
     session: &Session,
     job: &Selector,
-    copy: impl AsyncFnOnce(&Transfer) -> Result<(), CliError>,
+    open: impl AsyncFnOnce(DuplexStream, Config) -> Result<S, Error>,
+    copy: impl AsyncFnOnce(&Transfer<S>) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
     let client = session.client()?;
     let id = resolve::one(client, job).await?;
@@ -77,7 +84,7 @@ async fn run(
             request_timeout_secs: REQUEST_TIMEOUT_SECONDS,
             ..Config::default()
         };
-        let sftp = SftpSession::new_with_config(near, config).await;
+        let sftp = open(near, config).await;
         let transfer = Transfer {
             sftp: sftp.map_err(|error| remote_error("SFTP", error))?,
             skipped: Cell::new(0),
@@ -96,7 +103,7 @@ async fn run(
     }
 }
 
-impl Transfer {
+impl<S> Transfer<S> {
     /// Reports a failure to copy an entry of a directory. The copy continues.
     fn report(&self, result: Result<(), CliError>) {
         if let Err(error) = result {
@@ -110,6 +117,10 @@ impl Transfer {
 fn base_name(path: &str) -> Option<&str> {
     let name = path.trim_end_matches('/').rsplit('/').next()?;
     is_file_name(name).then_some(name)
+}
+
+fn join(directory: &str, name: &str) -> String {
+    format!("{}/{name}", directory.trim_end_matches('/'))
 }
 
 /// True if the name, joined to a directory, is an entry of that directory.

@@ -23,6 +23,8 @@ pub async fn events(session: &Session, args: &Events) -> Result<(), CliError> {
     let kinds = args.kind.join(",");
     let query = EventQuery {
         after: None,
+        since: session.timestamp("--since", args.since.as_deref())?,
+        until: session.timestamp("--until", args.until.as_deref())?,
         job: args.job,
         kind: (!kinds.is_empty()).then_some(kinds),
         follow: Some(args.follow),
@@ -32,8 +34,9 @@ pub async fn events(session: &Session, args: &Events) -> Result<(), CliError> {
         collected: Vec::new(),
         header: true,
     };
+    let after = args.after.or(query.since.as_ref().map(|_| 0));
     if args.follow {
-        let after = match args.after {
+        let after = match after {
             Some(after) => after,
             None => resolve::applied_index(client).await?,
         };
@@ -44,7 +47,7 @@ pub async fn events(session: &Session, args: &Events) -> Result<(), CliError> {
         printer.finish()?;
         return followed;
     }
-    match args.after {
+    match after {
         Some(after) => print(client, &query, after, &mut printer).await?,
         None => recent(client, &query, &mut printer).await?,
     }
@@ -192,6 +195,7 @@ fn description(event: &Event) -> String {
             .map(|_| "requeued".to_owned()),
     );
     parts.extend(event.status.clone());
+    parts.extend(event.change.clone());
     match &event.reason {
         Some(reason) => parts.push(format!("drained: {reason}")),
         None if event.kind == kind::NODE_DRAIN => parts.push("undrained".into()),

@@ -4,7 +4,6 @@ use api_types::session::{ClientMessage, ExecRequest, Program, SessionRequest, Si
 use tokio::time::timeout;
 
 use crate::args::interactive::Exec;
-use crate::args::job::variable_value;
 use crate::client::socket::{Sender, ended};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{EXIT_SESSION_LOST, SECOND_INTERRUPT_WINDOW};
@@ -68,7 +67,8 @@ fn request(session: &Session, args: &Exec, has_terminal: bool) -> Result<Session
         request.env.insert("TERM".into(), name.into());
     }
     for (name, value) in &args.env {
-        let value = variable_value(name, value.clone(), &session.environment.variables)?;
+        let current = || notation::job::Client::variable(&session.environment, name);
+        let value = value.clone().map_or_else(current, Ok)?;
         request.env.insert(name.clone(), value);
     }
     Ok(SessionRequest::Exec(request))

@@ -2,7 +2,6 @@
 
 use api_types::priority::{FairShareQuery, FairShareReport, FairShareResources, FairShareRow};
 
-use super::why::span;
 use crate::args::why::Fairshare;
 use crate::client::Request;
 use crate::error::CliError;
@@ -20,7 +19,7 @@ pub async fn fairshare(session: &Session, args: Fairshare) -> Result<(), CliErro
     let report: FairShareReport = session.client()?.request_json(&request).await?;
     session.output.list(&report.items, &columns())?;
     if matches!(session.output.format, Format::Table | Format::Wide) {
-        let half_life = span(report.half_life_seconds);
+        let half_life = format::span(report.half_life_seconds);
         let unused = match report.is_used {
             true => "",
             false => "; the policy of this cluster does not use these factors",

@@ -131,9 +131,10 @@ async fn verified_ca(session: &Session, args: &Login) -> Result<Option<String>, 
                 "{} has a different certificate: its SHA-256 is {shown}",
                 args.url
             );
-            return Err(CliError::failed(message)
-                .field("--ca-sha256")
-                .hint("compare it with the output of `goagent init`; no password was sent"));
+            return Err(CliError::failed(message).field("--ca-sha256").hint(
+                "compare it with the output of `goagent init`, or of `goctl admin ca status` \
+                     if the CA was replaced; no password was sent",
+            ));
         }
         return Ok(Some(info.ca_pem));
     }

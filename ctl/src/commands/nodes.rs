@@ -102,7 +102,7 @@ fn columns(gpu: Column<Node>) -> Vec<Column<Node>> {
         Column::left("status", ColumnPriority::Always, status)
             .csv("status", |node, _| status_name(node.status).into()),
         Column::left("role", ColumnPriority::Normal, |node: &Node, _| role(node))
-            .csv("role", |node, _| role_name(node.role).into())
+            .csv("role", |node, _| format::node_role(node.role).into())
             .csv("leader", |node, _| node.leader.to_string()),
         Column::right("cpu", ColumnPriority::Normal, |node: &Node, _| {
             used(node, |amount| format::cpus(amount.cpu))
@@ -195,13 +195,6 @@ fn status(node: &Node, view: &View) -> String {
         (NodeStatus::Down | NodeStatus::NotReady, _) => "31",
     };
     format!("\u{1b}[{code}m{text}\u{1b}[0m")
-}
-
-fn role_name(role: NodeRole) -> &'static str {
-    match role {
-        NodeRole::Head => "head",
-        NodeRole::Worker => "worker",
-    }
 }
 
 /// Formats the role of a node; the leader has an asterisk.

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::job::{Job, JobState, ReasonCode, TaskGroup};
+use api_types::overview::{CountBy, JobCount, JobCounts};
 use api_types::query::JobQuery;
 use api_types::results::ResultFilter;
 
 use super::{outcome, results};
 use crate::args::jobs::Ps;
+use crate::client::Request;
 use crate::error::CliError;
 use crate::limits::LIST_LIMIT_DEFAULT;
 use crate::output::table::{Column, ColumnPriority};
@@ -34,6 +36,9 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
         let hint = "put it in quotes, or the shell reads > and < as redirections";
         CliError::usage(message).field("--where").hint(hint)
     })?;
+    if let Some(by) = args.count_by {
+        return count(session, &query(session, &args)?, by).await;
+    }
     columns.push(result_column(filter.is_some()));
     if !args.jobs.is_empty() {
         let selection = resolve::jobs(client, &args.jobs.concat(), &Scope::all()).await?;
@@ -75,6 +80,28 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
         });
     }
     footer(session, &listed, only_active);
+    Ok(())
+}
+
+/// `goctl ps --count-by`.
+async fn count(session: &Session, query: &JobQuery, by: CountBy) -> Result<(), CliError> {
+    let request = Request::get(format!("/job-counts/{}", by.as_str())).query(query)?;
+    let counts: JobCounts = session.client()?.request_json(&request).await?;
+    let columns = [
+        Column::left(by.as_str(), ColumnPriority::Always, |it: &JobCount, _| {
+            format::sanitize(&it.group)
+        }),
+        Column::right("jobs", ColumnPriority::Always, |it, _| it.jobs.to_string()),
+        Column::left("states", ColumnPriority::Normal, |it, _| {
+            let states = it.states.iter();
+            let states = states.map(|it| format!("{} {}", it.jobs, it.state.as_str()));
+            states.collect::<Vec<_>>().join(", ")
+        }),
+    ];
+    session.output.list(&counts.items, &columns)?;
+    for note in notation::counts::notes(&counts) {
+        print_stderr(&format!("warning: {note}"));
+    }
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 
 use api_types::job::{Job, JobRef};
 use api_types::results::{Progress, Summary};
+pub use notation::outcome::percent;
 use serde_json::Value;
 
 use crate::client::{Client, Request};
@@ -22,12 +23,6 @@ pub async fn summary(client: &Client, id: JobRef) -> Result<Summary, String> {
         Ok(summary) if summary.markdown.is_empty() => Err("the file was removed".into()),
         result => result.map_err(|error| error.message),
     }
-}
-
-/// The progress in whole percent, 0 to 100, rounded down.
-pub fn percent(progress: &Progress) -> u64 {
-    let is_reached = |percent: &u32| Some(f64::from(*percent) / 100.0) <= progress.fraction;
-    (0..=100).rfind(is_reached).map_or(0, u64::from)
 }
 
 /// Formats a progress: `42% epoch 3`.

@@ -3,6 +3,7 @@
 use api_types::job::{Job, JobRef, JobState};
 use api_types::session::AttachRequest;
 use api_types::terminal::JobTerminal;
+use notation::job::{Program, build_request};
 use tokio::time::sleep;
 
 use super::attach::Attachment;
@@ -11,7 +12,6 @@ use crate::args::interactive::Shell;
 use crate::args::job::JobArgs;
 use crate::client::Client;
 use crate::error::CliError;
-use crate::job_request::{self, Program};
 use crate::limits::{POLL_INTERVAL_MAX, POLL_INTERVAL_MIN};
 use crate::session::Session;
 use crate::terminal::{Signals, window_size};
@@ -26,7 +26,7 @@ const POLL_INTERVAL_DIVISOR: u32 = 20;
 pub async fn shell(session: &Session, args: Shell) -> Result<u8, CliError> {
     let environment = &session.environment;
     let program = Program::Argv(args.argv);
-    let mut request = job_request::build_request(program, args.options, false, environment)?;
+    let mut request = build_request(program, args.options, false, environment)?;
     let size = window_size();
     request.terminal = Some(JobTerminal {
         rows: Some(size.rows),

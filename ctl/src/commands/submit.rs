@@ -140,7 +140,8 @@ fn is_array(request: &JobRequest) -> bool {
     request.array.is_some() || !request.entries.is_empty() || request.nodes.is_some()
 }
 
-fn build_request(session: &Session, job: &JobArgs) -> Result<JobRequest, CliError> {
+/// Loads the program and applies the options.
+pub(super) fn build_request(session: &Session, job: &JobArgs) -> Result<JobRequest, CliError> {
     let from_stdin = job.argv.first().is_some_and(|word| word == "-") && !job.is_command;
     if from_stdin && session.environment.stdin_tty {
         session.output.status("enter the script, then press Ctrl-D");
@@ -150,13 +151,9 @@ fn build_request(session: &Session, job: &JobArgs) -> Result<JobRequest, CliErro
     for warning in warnings {
         crate::output::print_stderr(&format!("warning: {warning}"));
     }
-    let directives = !job.no_directives;
-    job_request::build_request(
-        program,
-        job.options.clone(),
-        directives,
-        &session.environment,
-    )
+    let (options, directives) = (job.options.clone(), !job.no_directives);
+    let request = notation::job::build_request(program, options, directives, &session.environment);
+    Ok(request?)
 }
 
 /// Submits one job.

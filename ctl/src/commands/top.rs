@@ -3,6 +3,8 @@
 mod screen;
 mod tables;
 
+pub(super) use tables::totals;
+
 use api_types::top::{Top, TopQuery};
 
 use crate::args::usage::{Top as TopArgs, TopTable};

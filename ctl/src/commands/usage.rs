@@ -1,6 +1,6 @@
 //! `usage`: the resource usage of a job, and sums of allocated and used resources.
 
-pub(crate) mod points;
+mod points;
 mod series;
 
 use api_types::job::Job;

@@ -1,7 +1,9 @@
 //! `why` and `submit --check`: explain why a job is pending, or would be.
 
 use api_types::job::JobState;
-use api_types::why::{Explanation, StartEstimate, Suggestion};
+use api_types::why::{Explanation, StartEstimate};
+use notation::format::span;
+use notation::why::{FALLBACK, advice};
 
 use super::outcome;
 use crate::args::why::Why;
@@ -10,10 +12,6 @@ use crate::error::CliError;
 use crate::output::{View, fields, format};
 use crate::resolve;
 use crate::session::Session;
-
-/// Shown if a program orders the jobs.
-const FALLBACK: &str =
-    "a program orders the jobs; position and start are those of its fallback, multifactor";
 
 /// `goctl why`.
 ///
@@ -109,71 +107,14 @@ fn estimate(start: &StartEstimate, now: &str, view: &View) -> String {
     }
 }
 
-fn advice(suggestion: &Suggestion, job: Option<u64>) -> String {
-    let options = options(suggestion);
-    let change = match &suggestion.without_constraint {
-        Some(label) => {
-            let quoted = shlex::try_quote(label).unwrap_or_default();
-            format!("without --constraint {quoted}")
-        }
-        None => format!("with {options}"),
-    };
-    let when = if suggestion.starts_now {
-        "now"
-    } else {
-        "sooner"
-    };
-    let how = match (job, suggestion.can_update) {
-        (Some(job), true) => format!(": goctl update {job} {options}"),
-        (Some(_), false) => "; that requires a new job".into(),
-        (None, _) => String::new(),
-    };
-    format::sanitize(&format!("{change} it would start {when}{how}"))
-}
-
-/// The options that make the suggested change.
-fn options(new: &Suggestion) -> String {
-    let model = new.gpu_model.as_ref().map(|model| format!(":{model}"));
-    // `format::size` would round down.
-    let memory = |bytes: u64| match bytes % (1 << 30) {
-        0 => format!("--mem {}G", bytes >> 30),
-        _ => format!("--mem {}M", bytes >> 20),
-    };
-    let options = [
-        new.time_limit_seconds
-            .map(|it| format!("--time {}", span(it))),
-        new.cpu.map(|cpu| format!("--cpu {}", format::cpus(cpu))),
-        new.memory_bytes.map(memory),
-        new.gpus
-            .map(|gpus| format!("--gpus {gpus}{}", model.unwrap_or_default())),
-        new.nodes.map(|nodes| format!("--nodes {nodes}")),
-        new.exclusive.map(|_| "--no-exclusive".into()),
-        new.nice.map(|nice| format!("--nice {nice}")),
-    ];
-    options.into_iter().flatten().collect::<Vec<_>>().join(" ")
-}
-
-/// Formats a duration as `--time` takes it: `1h30m`.
-pub(super) fn span(seconds: u64) -> String {
-    let parts = [
-        (seconds / 86_400, 'd'),
-        (seconds / 3_600 % 24, 'h'),
-        (seconds / 60 % 60, 'm'),
-        (seconds % 60, 's'),
-    ];
-    let parts = parts.into_iter().filter(|(count, _)| *count > 0);
-    parts
-        .map(|(count, unit)| format!("{count}{unit}"))
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use clap::Parser;
+    use notation::job::options::DirectiveLine;
+    use notation::why::options;
     use serde_json::json;
 
-    use super::*;
-    use crate::args::job::DirectiveLine;
+    use crate::environment::Environment;
 
     #[test]
     fn suggested_options_set_the_suggested_fields() -> Result<(), Box<dyn std::error::Error>> {
@@ -188,7 +129,11 @@ mod tests {
             let options = options(&serde_json::from_value(suggestion)?);
             let line = DirectiveLine::try_parse_from(options.split(' '))?;
             let mut request = api_types::job_request::JobRequest::default();
-            assert!(line.options.apply(&mut request, &[].into()).is_ok());
+            assert!(
+                line.options
+                    .apply(&mut request, &Environment::default())
+                    .is_ok()
+            );
             assert_eq!(json!(request), fields, "{options}");
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::table::csv_line;
+use super::format::csv_line;
 
 /// Formats a JSON object. Fields of nested objects are named `outer.inner`; lists of scalars are
 /// joined with spaces, other lists stay JSON.

@@ -6,6 +6,7 @@
 use unicode_width::UnicodeWidthChar;
 
 use super::View;
+use super::format::csv_line;
 use crate::error::CliError;
 
 /// Minimum width of a truncated last column; below that a column is dropped.
@@ -335,23 +336,6 @@ fn plain(cell: &str) -> String {
         }
     };
     cell.chars().map(replace).collect()
-}
-
-/// Formats a CSV record.
-pub fn csv_line(cells: impl Iterator<Item = String>) -> String {
-    let cells: Vec<String> = cells.map(|cell| quoted(&cell)).collect();
-    format!("{}\n", cells.join(","))
-}
-
-fn quoted(cell: &str) -> String {
-    // CSV injection: spreadsheets would evaluate the text of another user as a formula.
-    if cell.len() > 1 && cell.starts_with(['=', '+', '-', '@']) && cell.parse::<f64>().is_err() {
-        return quoted(&format!("'{cell}"));
-    }
-    if cell.contains([',', '"', '\n', '\r']) {
-        return format!("\"{}\"", cell.replace('"', "\"\""));
-    }
-    cell.to_owned()
 }
 
 #[cfg(test)]

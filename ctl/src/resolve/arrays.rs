@@ -8,7 +8,7 @@ use super::{ResolvedJob, Scope, Selection, job, jobs, read, too_many};
 use crate::client::Client;
 use crate::error::{CliError, ErrorKind};
 use crate::limits::SELECTED_JOBS_MAX;
-use crate::parse::indices;
+use crate::parse::indices::task_indices;
 use crate::parse::selector::{ALL_INDICES, Selector};
 
 /// Returns the tasks of an array that are in a list of indices, in ascending order.
@@ -87,24 +87,4 @@ pub async fn jobs_and_tasks(
         lists.entry(job).and_modify(append).or_insert(list);
     }
     Ok((whole, lists))
-}
-
-/// The indices of a list that an array has in some states. Unordered, and may repeat.
-pub fn task_indices(
-    job: &Job,
-    list: &str,
-    in_state: impl Fn(JobState) -> bool,
-) -> impl Iterator<Item = u32> {
-    let selected = indices::parse(list).unwrap_or_default();
-    let groups = job.array.iter().flat_map(|array| &array.states);
-    let groups = groups.filter(move |group| in_state(group.state));
-    let ranges = groups
-        .filter_map(|group| indices::parse(group.indices.as_deref()?))
-        .flatten();
-    ranges.flat_map(move |range| {
-        selected
-            .clone()
-            .into_iter()
-            .flat_map(move |other| range.intersection(other))
-    })
 }

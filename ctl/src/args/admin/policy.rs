@@ -8,10 +8,10 @@ use clap::{Args, Subcommand};
 
 use super::project::{AccessArgs, QuotaLimits};
 use super::scheduler::SchedulerSet;
-use crate::args::gpus_and_licenses::license_count;
 use crate::parse;
 use crate::parse::enums::{network, quota_exceeded_action, root_volumes};
 use crate::parse::update::{Names, Update, count, hours, names, or_none};
+use notation::job::options::license_count;
 
 /// `goctl admin policy …`.
 #[derive(Args, Debug)]

@@ -78,19 +78,10 @@ pub async fn run(session: &Session, args: IdentityProvider) -> Result<(), CliErr
 fn settings(path: &Path) -> Result<Value, CliError> {
     let text = text::read_limited(path, JOB_FILE_BYTES_MAX, SETTINGS_HINT, &mut stdin())
         .map_err(|cli_error| cli_error.field("--file"))?;
-    let parsed: Result<Value, String> = if text.trim_start().starts_with('{') {
-        serde_json::from_str(&text).map_err(|error| error.to_string())
-    } else {
-        toml::from_str(&text).map_err(|error| error.message().to_owned())
-    };
-    let mut settings = parsed.map_err(|reason| {
+    crate::parse::identity_provider_settings(&text).map_err(|reason| {
         CliError::usage(format!("{}: {reason}", path.display()))
             .field("--file")
             .hint("for examples see docs/src/admin/identity-providers.md")
-    })?;
-    Ok(match settings.get_mut("identity_provider") {
-        Some(inner) => inner.take(),
-        None => settings,
     })
 }
 

@@ -3,7 +3,6 @@
 use api_types::join_token::{
     JoinToken as ApiJoinToken, JoinTokenList, JoinTokenRequest, JoinTokenResponse,
 };
-use api_types::node::NodeRole;
 use reqwest::Method;
 
 use crate::args::admin::JoinToken;
@@ -33,7 +32,7 @@ pub async fn run(session: &Session, args: JoinToken) -> Result<(), CliError> {
             let ends = format::format_time(&created.expires_at, &session.output.view);
             session.output.status(&format!(
                 "  for one {}, expires {ends}; on the new node run: goagent join TOKEN",
-                role_name(created.role)
+                format::node_role(created.role)
             ));
             Ok(())
         }
@@ -51,20 +50,13 @@ pub async fn run(session: &Session, args: JoinToken) -> Result<(), CliError> {
     }
 }
 
-fn role_name(role: NodeRole) -> &'static str {
-    match role {
-        NodeRole::Head => "head",
-        NodeRole::Worker => "worker",
-    }
-}
-
 fn columns() -> [Column<ApiJoinToken>; 5] {
     [
         Column::left("token", ColumnPriority::Always, |token, _| {
             format::sanitize(&token.id)
         }),
         Column::left("role", ColumnPriority::Always, |token, _| {
-            role_name(token.role).into()
+            format::node_role(token.role).into()
         }),
         Column::left("by", ColumnPriority::Normal, |token: &ApiJoinToken, _| {
             format::sanitize(&token.created_by)

@@ -11,7 +11,7 @@ use crate::args::admin::Raft;
 use crate::client::{Client, Request};
 use crate::commands::nodes;
 use crate::error::{CliError, ErrorKind};
-use crate::output::table::{Column, ColumnPriority, Layout};
+use crate::output::table::{Column, ColumnPriority};
 use crate::output::{View, format};
 use crate::session::Session;
 
@@ -48,7 +48,7 @@ async fn status(client: &Client, local: bool) -> Result<RaftStatus, CliError> {
     }
 }
 
-async fn leader_url(client: &Client) -> Result<Option<String>, CliError> {
+pub(super) async fn leader_url(client: &Client) -> Result<Option<String>, CliError> {
     let info: ClusterInfo = client.request_json(&Request::get("/cluster")).await?;
     Ok(info
         .heads
@@ -81,27 +81,17 @@ fn name_of(status: &RaftStatus, id: u64) -> String {
 }
 
 fn print(session: &Session, status: &RaftStatus) -> Result<(), CliError> {
-    let output = &session.output;
     let rows: Vec<Row> = status
         .members
         .iter()
         .map(|member| Row::of(member, status))
         .collect();
-    if output.format == crate::output::Format::Csv || output.format == crate::output::Format::Name {
-        return output.rows(&rows, &columns(), !output.no_headers);
-    }
-    let layout = Layout {
-        names: &output.columns,
-        wide: output.format == crate::output::Format::Wide,
-        header: !output.no_headers,
-        width: output.width,
-        view: output.view,
-    };
-    let table = layout.table(&rows, &columns())?;
-    output.print_one(status, |view| {
-        let alarms = status.alarms.iter().map(|it| nodes::alarm(it, view) + "\n");
-        format!("{}{}\n{table}", summary(status), alarms.collect::<String>())
-    })
+    let alarms = (status.alarms.iter()).map(|it| nodes::alarm(it, &session.output.view) + "\n");
+    let backup = status.last_backup_at.iter();
+    let backup = backup.map(|at| format::format_time(at, &session.output.view));
+    let backup = backup.map(|at| format!("last backup {at}\n"));
+    let summary = summary(status) + &backup.chain(alarms).collect::<String>();
+    super::print_with_table(session, status, &summary, &rows, &columns())
 }
 
 /// Formats the status of the whole log.

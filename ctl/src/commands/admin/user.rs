@@ -7,7 +7,7 @@ use reqwest::Method;
 
 use crate::args::admin::{AccountArgs, User};
 use crate::client::{Client, Request, new_idempotency_key, percent_encode};
-use crate::commands::account::{account_fields, role_name, runs_as};
+use crate::commands::account::{account_fields, runs_as};
 use crate::commands::token;
 use crate::error::{CliError, ErrorKind};
 use crate::output::table::{Column, ColumnPriority};
@@ -210,7 +210,7 @@ fn columns() -> [Column<Account>; 6] {
             format::sanitize(&user.name)
         }),
         Column::left("role", ColumnPriority::Always, |user, _| {
-            role_name(user.role).into()
+            format::role(user.role).into()
         }),
         Column::left("runs as", ColumnPriority::Normal, |user, _| {
             runs_as(user).unwrap_or_else(|| "-".into())
@@ -241,7 +241,7 @@ fn login(user: &Account) -> &'static str {
 fn page(user: &Account, view: &crate::output::View) -> String {
     let mut lines = vec![
         ("user", Some(format::sanitize(&user.name))),
-        ("role", Some(role_name(user.role).into())),
+        ("role", Some(format::role(user.role).into())),
     ];
     lines.extend(account_fields(user, view));
     lines[2]

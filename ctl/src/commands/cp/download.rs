@@ -2,27 +2,34 @@
 //!
 //! Below the path that the user has named, no link is followed, every name is a single component,
 //! and no link is created that leads out of the copied directory.
+//!
+//! Uses the requests of SFTP directly: `SftpSession` of `russh-sftp` 3.0 reads a directory into
+//! memory, in quadratic time.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, symlink};
 use std::path::{Component, Path};
 
-use russh_sftp::protocol::{FileAttributes, FileType};
-use tokio::io::AsyncReadExt;
+use futures_util::future::{FutureExt, join_all};
+use russh_sftp::client::RawSftpSession;
+use russh_sftp::client::error::Error;
+use russh_sftp::protocol::{FileAttributes, FileType, OpenFlags, StatusCode};
 
 use super::{BUFFER_BYTES, OWNER_BITS, PERMISSION_BITS, Transfer};
-use super::{base_name, file_error, is_file_name, local_error, remote_error};
+use super::{base_name, file_error, is_file_name, join, local_error, remote_error};
 use crate::error::CliError;
 
 /// Maximum depth of directories.
 const DEPTH_MAX: usize = 128;
+/// Maximum number of concurrent requests for the content of a file.
+const READS_MAX: u64 = 32;
 
-impl Transfer {
+impl Transfer<RawSftpSession> {
     /// Copies a file or directory. If `from` itself is a link, it copies the target.
     pub(super) async fn download(&self, from: &str, to: &Path) -> Result<(), CliError> {
-        let attrs = self.sftp.metadata(from).await;
-        let attrs = attrs.map_err(|error| remote_error(from, error))?;
+        let attrs = self.sftp.stat(from).await;
+        let attrs = attrs.map_err(|error| remote_error(from, error))?.attrs;
         match (base_name(from), to.is_dir(), attrs.file_type()) {
             (Some(name), true, _) => self.download_entry(from, &attrs, &to.join(name), 0).await,
             (None, true, _) => self.download_entries(from, to, 0).await,
@@ -57,8 +64,9 @@ impl Transfer {
                 Box::pin(self.download_entries(from, to, depth)).await
             }
             FileType::Symlink => {
-                let target = self.sftp.read_link(from).await;
-                let target = target.map_err(|error| remote_error(from, error))?;
+                let link = self.sftp.readlink(from).await;
+                let mut names = link.map_err(|error| remote_error(from, error))?.files;
+                let target = names.pop().map(|it| it.filename).unwrap_or_default();
                 if !stays_inside(Path::new(&target), depth) {
                     let reason = format_args!("the link to {target} leaves the copied directory");
                     return Err(file_error(from, reason));
@@ -71,16 +79,24 @@ impl Transfer {
     }
 
     async fn download_entries(&self, from: &str, to: &Path, depth: usize) -> Result<(), CliError> {
-        let entries = self.sftp.read_dir(from).await;
-        for entry in entries.map_err(|error| remote_error(from, error))? {
-            let (name, from, attrs) = (entry.file_name(), entry.path(), entry.metadata());
-            let to = to.join(&name);
-            self.report(match is_file_name(&name) {
-                true => self.download_entry(&from, &attrs, &to, depth + 1).await,
-                false => Err(file_error(from, "invalid file name")),
-            });
-        }
-        Ok(())
+        let failed = |error| remote_error(from, error);
+        let handle = self.sftp.opendir(from).await.map_err(failed)?.handle;
+        let copy = async {
+            while let Some(page) = until_end(self.sftp.readdir(&handle).await).map_err(failed)? {
+                for entry in page.files {
+                    let (name, attrs) = (&entry.filename, &entry.attrs);
+                    let (from, to) = (join(from, name), to.join(name));
+                    self.report(match is_file_name(name) {
+                        true => self.download_entry(&from, attrs, &to, depth + 1).await,
+                        false => Err(file_error(from, "invalid file name")),
+                    });
+                }
+            }
+            Ok(())
+        };
+        let copied = copy.await;
+        self.close(handle);
+        copied
     }
 
     /// Creates the local file only once the source is open.
@@ -91,19 +107,70 @@ impl Transfer {
         to: &Path,
         create: impl FnOnce() -> io::Result<File>,
     ) -> Result<(), CliError> {
-        let source = self.sftp.open(from).await;
-        let mut source = source.map_err(|error| remote_error(from, error))?;
-        let mut file = create().map_err(local_error(to))?;
-        let mut buffer = vec![0; BUFFER_BYTES as usize];
-        let failed = |error| file_error(from, error);
-        while let length @ 1.. = source.read(&mut buffer).await.map_err(failed)? {
-            file.write_all(&buffer[..length]).map_err(local_error(to))?;
+        let failed = |error| remote_error(from, error);
+        let source = self
+            .sftp
+            .open(from, OpenFlags::READ, FileAttributes::empty());
+        let handle = source.await.map_err(failed)?.handle;
+        let copy = async {
+            let mut file = create().map_err(local_error(to))?;
+            let write = |data: &[u8]| file.write_all(data).map_err(local_error(to));
+            self.read_file(from, &handle, attrs.size, write).await?;
+            if file.metadata().is_ok_and(|metadata| metadata.is_file()) {
+                // Only the owner of a file may set its time.
+                let _ = attrs.modified().and_then(|time| file.set_modified(time));
+            }
+            Ok(())
+        };
+        let copied = copy.await;
+        self.close(handle);
+        copied
+    }
+
+    /// Sends the request, and does not wait for the response.
+    fn close(&self, handle: String) {
+        let _ = self.sftp.close(handle).now_or_never();
+    }
+
+    /// Reads an open file to its end. Concurrent requests double while all are answered in full.
+    async fn read_file(
+        &self,
+        path: &str,
+        handle: &str,
+        size: Option<u64>,
+        mut write: impl FnMut(&[u8]) -> Result<(), CliError>,
+    ) -> Result<(), CliError> {
+        let (mut offset, mut reads) = (0, 1);
+        loop {
+            let offsets = (0..reads).map(|index| offset + index * u64::from(BUFFER_BYTES));
+            let responses = join_all(offsets.map(|at| self.sftp.read(handle, at, BUFFER_BYTES)));
+            reads = READS_MAX.min(2 * reads);
+            for response in responses.await {
+                let response = until_end(response).map_err(|error| remote_error(path, error))?;
+                let Some(data) = response.map(|it| it.data).filter(|it| !it.is_empty()) else {
+                    return Ok(());
+                };
+                write(&data)?;
+                offset += data.len() as u64;
+                if data.len() != BUFFER_BYTES as usize {
+                    // Saves a round trip. Files in `/proc` are longer than their size.
+                    if Some(offset) == size {
+                        return Ok(());
+                    }
+                    // The remaining responses are for other offsets.
+                    reads = 1;
+                    break;
+                }
+            }
         }
-        if file.metadata().is_ok_and(|metadata| metadata.is_file()) {
-            // Only the owner of a file may set its time.
-            let _ = attrs.modified().and_then(|time| file.set_modified(time));
-        }
-        Ok(())
+    }
+}
+
+/// `None` at the end of a file or directory.
+fn until_end<T>(response: Result<T, Error>) -> Result<Option<T>, Error> {
+    match response {
+        Err(Error::Status(status)) if status.status_code == StatusCode::Eof => Ok(None),
+        response => response.map(Some),
     }
 }
 

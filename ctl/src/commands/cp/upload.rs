@@ -5,14 +5,15 @@ use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use russh_sftp::client::SftpSession;
 use russh_sftp::protocol::{FileAttributes, OpenFlags};
 use tokio::io::AsyncWriteExt;
 
 use super::{BUFFER_BYTES, OWNER_BITS, PERMISSION_BITS, Transfer};
-use super::{base_name, file_error, local_error, remote_error};
+use super::{base_name, file_error, join, local_error, remote_error};
 use crate::error::CliError;
 
-impl Transfer {
+impl Transfer<SftpSession> {
     /// Copies a file or directory. If `from` itself is a link, it copies the target.
     pub(super) async fn upload(&self, from: &Path, to: &str) -> Result<(), CliError> {
         let metadata = fs::metadata(from).map_err(local_error(from))?;
@@ -111,10 +112,6 @@ impl Transfer {
         let attrs = self.sftp.metadata(path).await;
         attrs.is_ok_and(|attrs| attrs.file_type().is_dir())
     }
-}
-
-fn join(directory: &str, name: &str) -> String {
-    format!("{}/{name}", directory.trim_end_matches('/'))
 }
 
 fn with_mode(mode: u32) -> FileAttributes {

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use api_types::job_request::{BatchSubmitRequest, BatchSubmitResponse, JobRequest};
+use notation::job::options::JobOptions;
+use notation::job::{Program, build_request};
 use serde_json::{Value, json};
 
-use crate::args::job::{JobOptions, Submit};
+use crate::args::job::Submit;
 use crate::error::CliError;
-use crate::job_request::{self, Program};
+use crate::job_request;
 use crate::output::{Format, print_stderr};
 use crate::session::Session;
 
@@ -34,11 +36,11 @@ fn read(session: &Session, path: &Path, args: &Submit) -> Result<BatchSubmitRequ
             let field = format!("jobs[{index}].script");
             let program = load_script(script, field, path, directives, &mut warnings)?;
             let options = JobOptions::default();
-            let script = job_request::build_request(program, options, directives, environment)?;
+            let script = build_request(program, options, directives, environment)?;
             job = with_fields(script, &job)?;
         }
         let (program, options) = (Program::Description(job.into()), args.job.options.clone());
-        let request = job_request::build_request(program, options, false, environment);
+        let request = build_request(program, options, false, environment);
         jobs.push(request.map_err(|mut error| {
             error.message = format!("jobs[{index}]: {}", error.message);
             error

@@ -1,12 +1,12 @@
 //! The tables of `top`, and the lines above them.
 
 use api_types::node::Amount;
-use api_types::top::{Top, TopNode, TopQueue, TopTask};
+use api_types::top::{ClusterTotals, Top, TopNode, TopQueue, TopTask};
 use api_types::usage_series::UsagePoint;
+use notation::usage::{byte_rate, cores, percent};
 
 use crate::args::usage::TopTable;
 use crate::commands::nodes::status_name;
-use crate::commands::usage::points::{byte_rate, cores, percent};
 use crate::error::CliError;
 use crate::output::format::{self, cpus, number, or_empty, sanitize, size};
 use crate::output::table::ColumnPriority::{self, Always, Low, Normal, Wide};
@@ -24,7 +24,12 @@ pub(super) const PARTIAL: &str = "only a part of the tasks was read: narrow with
 
 /// The totals of the cluster.
 pub(super) fn summary(top: &Top) -> Vec<String> {
-    let it = &top.cluster;
+    let partial = top.partial.then(|| PARTIAL.into());
+    totals(&top.cluster).into_iter().chain(partial).collect()
+}
+
+/// The tasks and the allocated resources, in a line each.
+pub(in crate::commands) fn totals(it: &ClusterTotals) -> [String; 2] {
     let of =
         |part: fn(&Amount) -> String| format!("{}/{}", part(&it.allocated), part(&it.capacity));
     let (cpu, memory) = (of(|it| cpus(it.cpu)), of(|it| size(it.memory_bytes)));
@@ -36,8 +41,7 @@ pub(super) fn summary(top: &Top) -> Vec<String> {
         "tasks: {} running, {} pending; nodes: {} of {} schedulable",
         it.running, it.pending, it.schedulable_nodes, it.nodes
     );
-    let partial = top.partial.then(|| PARTIAL.into());
-    [counts, allocated].into_iter().chain(partial).collect()
+    [counts, allocated]
 }
 
 /// Formats one table.

@@ -1,97 +1,13 @@
 //! Formats usage points: as table rows, and as a chart with one sparkline per resource.
 
 use api_types::usage_series::UsagePoint;
+use notation::usage::{METRICS, Metric, whole};
 
 use crate::output::format::{self, number, or_empty};
 use crate::output::table::{Column, ColumnPriority};
 
 /// The heights of a sparkline.
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-
-/// A resource: its name, its value over an interval, its peak in that, and their format.
-struct Metric {
-    name: &'static str,
-    value: fn(&UsagePoint) -> Option<f64>,
-    peak: Option<fn(&UsagePoint) -> Option<f64>>,
-    format: fn(f64) -> String,
-}
-
-const fn metric(
-    name: &'static str,
-    format: fn(f64) -> String,
-    value: fn(&UsagePoint) -> Option<f64>,
-) -> Metric {
-    Metric {
-        name,
-        value,
-        peak: None,
-        format,
-    }
-}
-
-const METRICS: [Metric; 9] = [
-    Metric {
-        peak: Some(|it| Some(it.cpu_peak)),
-        ..metric("cpu", cores, |it| Some(it.cpu))
-    },
-    metric("memory", size, |it| Some(it.memory_peak_bytes as f64)),
-    metric("processes", count, |it| Some(it.processes as f64)),
-    metric("read", rate, |it| Some(per_second(it, it.io_read_bytes))),
-    metric("written", rate, |it| {
-        Some(per_second(it, it.io_written_bytes))
-    }),
-    metric("received", rate, |it| {
-        Some(per_second(it, it.network_received_bytes?))
-    }),
-    metric("sent", rate, |it| {
-        Some(per_second(it, it.network_sent_bytes?))
-    }),
-    Metric {
-        peak: Some(|it| it.gpu_peak_percent.map(f64::from)),
-        ..metric("gpu", percent, |it| it.gpu_percent)
-    },
-    metric("gpu mem", size, |it| Some(it.gpu_memory_bytes? as f64)),
-];
-
-/// Formats a number of CPU cores in use.
-pub(crate) fn cores(count: f64) -> String {
-    format!("{count:.2}")
-}
-
-/// Formats a percentage.
-pub(crate) fn percent(value: f64) -> String {
-    format!("{value:.0}%")
-}
-
-/// Formats the bytes of a point as a rate.
-pub(crate) fn byte_rate(point: &UsagePoint, bytes: u64) -> String {
-    rate(per_second(point, bytes))
-}
-
-fn count(value: f64) -> String {
-    format!("{value:.0}")
-}
-
-fn size(bytes: f64) -> String {
-    format::size(whole(bytes))
-}
-
-fn rate(bytes: f64) -> String {
-    format!("{}/s", size(bytes))
-}
-
-fn per_second(point: &UsagePoint, bytes: u64) -> f64 {
-    bytes as f64 / point.interval_seconds.max(0.001)
-}
-
-#[allow(
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "the cast saturates"
-)]
-fn whole(value: f64) -> u64 {
-    value.round() as u64
-}
 
 /// The time of a point since the start of its attempt.
 pub(super) fn time(point: &UsagePoint) -> String {
@@ -102,20 +18,9 @@ pub(super) fn time(point: &UsagePoint) -> String {
 /// shows the highest of its points, on a scale from 0 to the highest of all.
 pub(super) fn chart(points: &[UsagePoint], width: usize) -> String {
     let lines = METRICS.iter().filter_map(|metric| {
-        let values = || points.iter().filter_map(metric.value);
-        let highest = values().reduce(f64::max)?;
-        let peaks = points
-            .iter()
-            .filter_map(metric.peak.unwrap_or(metric.value));
-        let peak = peaks.fold(highest, f64::max);
-        let known = points
-            .iter()
-            .filter_map(|it| Some(((metric.value)(it)?, it.interval_seconds)));
-        let (sum, seconds) = known.fold((0.0, 0.0), |(sum, seconds), (value, length)| {
-            (sum + value * length, seconds + length)
-        });
+        let highest = points.iter().filter_map(metric.value).reduce(f64::max)?;
         let bars = sparkline(points, metric.value, highest, width);
-        let [mean, peak] = [sum / f64::max(seconds, 0.001), peak].map(metric.format);
+        let [mean, peak] = metric.mean_and_peak(points)?.map(metric.format);
         Some(format!(
             "{:<9}  {bars}  mean {mean}, peak {peak}\n",
             metric.name

@@ -52,7 +52,7 @@ fn license(text: &str) -> Result<(String, u32), String> {
 }
 
 /// Parses `matlab:10`. The number of licenses that a cluster has must not default to one.
-pub(super) fn license_count(text: &str) -> Result<(String, u32), String> {
+pub fn license_count(text: &str) -> Result<(String, u32), String> {
     match text.contains(':') {
         true => license(text),
         false => Err(format!("the number is missing: use for example {text}:10")),

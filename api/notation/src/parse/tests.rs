@@ -194,28 +194,9 @@ fn volumes_can_have_a_sub_path() {
 }
 
 #[test]
-fn states_urls_and_fingerprints_are_validated() {
+fn states_are_validated() {
     assert_eq!(state("Timed-Out"), Ok(JobState::TimedOut));
     assert!(state("done").unwrap_err().contains("succeeded"));
-    assert_eq!(
-        head_url("https://head1:8443/"),
-        Ok("https://head1:8443".into())
-    );
-    assert_eq!(head_url("http://[::1]:80"), Ok("http://[::1]:80".into()));
-    for text in [
-        "head1",
-        "ftp://h",
-        "http://head1:1",
-        "https://h/api",
-        "https://h?x=1",
-        "https://",
-    ] {
-        assert!(head_url(text).is_err(), "{text}");
-    }
-    let plain = "0a".repeat(32);
-    let colons = vec!["0A"; 32].join(":");
-    assert_eq!(fingerprint(&format!("sha256:{colons}")), Ok(plain));
-    assert!(fingerprint("9f2c").is_err() && fingerprint(&"g".repeat(64)).is_err());
 }
 
 #[test]

@@ -41,10 +41,7 @@ fn rule(line: &str) -> Option<ImageRule> {
 pub fn to_text(rules: &[ImageRule]) -> String {
     let line = |rule: &ImageRule| {
         let word = if rule.allow { "allow" } else { "deny" };
-        format!(
-            "{word} {}\n",
-            crate::output::format::sanitize(&rule.pattern)
-        )
+        format!("{word} {}\n", crate::format::sanitize(&rule.pattern))
     };
     rules.iter().map(line).collect()
 }

@@ -3,6 +3,7 @@
 use api_types::job_request::{Network, Placement, PullPolicy};
 use api_types::node::NodeRole;
 use api_types::notification::SmtpSecurity;
+use api_types::overview::CountBy;
 use api_types::policy::{QuotaExceededAction, RootVolumes};
 use api_types::token::Scope;
 use api_types::usage::UsageBy;
@@ -10,43 +11,58 @@ use api_types::user::Role;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde::de::DeserializeOwned;
 
-pub(crate) fn pull() -> impl TypedValueParser<Value = PullPolicy> {
+/// Parses a [`PullPolicy`].
+pub fn pull() -> impl TypedValueParser<Value = PullPolicy> {
     one_of(["missing", "always", "never"])
 }
 
-pub(crate) fn network() -> impl TypedValueParser<Value = Network> {
+/// Parses a [`Network`].
+pub fn network() -> impl TypedValueParser<Value = Network> {
     one_of(["none", "bridge", "host"])
 }
 
-pub(crate) fn placement() -> impl TypedValueParser<Value = Placement> {
+/// Parses a [`Placement`].
+pub fn placement() -> impl TypedValueParser<Value = Placement> {
     one_of(["pack", "spread"])
 }
 
-pub(crate) fn usage_by() -> impl TypedValueParser<Value = UsageBy> {
+/// Parses a [`UsageBy`].
+pub fn usage_by() -> impl TypedValueParser<Value = UsageBy> {
     one_of(["user", "project", "queue", "image", "node", "state", "day"])
 }
 
-pub(crate) fn node_role() -> impl TypedValueParser<Value = NodeRole> {
+/// Parses a [`CountBy`].
+pub fn count_by() -> impl TypedValueParser<Value = CountBy> {
+    one_of(CountBy::ALL.map(CountBy::as_str))
+}
+
+/// Parses a [`NodeRole`].
+pub fn node_role() -> impl TypedValueParser<Value = NodeRole> {
     one_of(["head", "worker"])
 }
 
-pub(crate) fn role() -> impl TypedValueParser<Value = Role> {
+/// Parses a [`Role`].
+pub fn role() -> impl TypedValueParser<Value = Role> {
     one_of(["user", "operator", "admin"])
 }
 
-pub(crate) fn scope() -> impl TypedValueParser<Value = Scope> {
+/// Parses a [`Scope`].
+pub fn scope() -> impl TypedValueParser<Value = Scope> {
     one_of(Scope::ALL.map(Scope::as_str))
 }
 
-pub(crate) fn quota_exceeded_action() -> impl TypedValueParser<Value = QuotaExceededAction> {
+/// Parses a [`QuotaExceededAction`].
+pub fn quota_exceeded_action() -> impl TypedValueParser<Value = QuotaExceededAction> {
     one_of(["wait", "fail"])
 }
 
-pub(crate) fn root_volumes() -> impl TypedValueParser<Value = RootVolumes> {
+/// Parses a [`RootVolumes`].
+pub fn root_volumes() -> impl TypedValueParser<Value = RootVolumes> {
     one_of(["read-only", "denied"])
 }
 
-pub(crate) fn smtp_security() -> impl TypedValueParser<Value = SmtpSecurity> {
+/// Parses a [`SmtpSecurity`].
+pub fn smtp_security() -> impl TypedValueParser<Value = SmtpSecurity> {
     one_of(["starttls", "tls", "none"])
 }
 

@@ -2,7 +2,8 @@
 //!
 //! An invalid line is an error: ignoring `--mem` would be worse than rejecting the script.
 
-use crate::limits::DIRECTIVE_BYTES_MAX;
+/// Bytes at the top of a script that are searched for directives.
+pub const DIRECTIVE_BYTES_MAX: usize = 32 << 10;
 
 /// A parsed `#GO` line.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -43,6 +44,19 @@ pub fn parse(script: &str) -> Result<Vec<Directive>, (usize, String)> {
         });
     }
     Ok(directives)
+}
+
+/// Returns a script without its directives. If they are invalid, it returns the script unchanged.
+pub fn remove(script: &str) -> String {
+    let directives = parse(script).unwrap_or_default();
+    let is_kept = |line| {
+        directives
+            .binary_search_by_key(&line, |it| it.line)
+            .is_err()
+    };
+    let lines = (1..).zip(script.split_inclusive('\n'));
+    let kept = lines.filter(|(line, _)| is_kept(*line));
+    kept.map(|(_, text)| text).collect()
 }
 
 /// Describes why a line cannot be split into words.

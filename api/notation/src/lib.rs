@@ -1,0 +1,13 @@
+//! How people write and read values. `goctl` and the web UI share it, so that both accept and show
+//! the same text. It does no I/O.
+
+pub mod counts;
+pub mod efficiency;
+pub mod format;
+pub mod job;
+pub mod outcome;
+pub mod parse;
+pub mod rerun;
+pub mod usage;
+pub mod usage_error;
+pub mod why;

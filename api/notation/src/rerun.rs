@@ -1,0 +1,138 @@
+//! The request that runs a job, or some of its tasks, again as a new job.
+
+use api_types::job::{Job, JobRef, JobState};
+use api_types::job_request::JobRequest;
+
+use crate::outcome::has_failed;
+use crate::parse::indices::task_indices;
+use crate::parse::selector::ALL_INDICES;
+
+/// The tasks that run again. The default is the whole job.
+#[derive(Clone, Debug, Default)]
+pub struct Selection {
+    /// These indices, such as `1-5,9`.
+    pub tasks: Option<String>,
+    /// The finished tasks that neither succeeded nor were cancelled.
+    pub failed: bool,
+    /// The cancelled tasks.
+    pub cancelled: bool,
+}
+
+/// Why a job cannot run again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Refusal {
+    /// The job has no `spec`, as in lists.
+    NoRequest,
+    /// Single tasks of a gang are selected.
+    PartOfGang,
+    /// Tasks are selected both by index and by state.
+    IndicesAndStates,
+    /// The job has not finished.
+    Unfinished,
+    /// A selected task has not finished.
+    UnfinishedTask,
+    /// No task is in this state: `failed` or `cancelled`.
+    NoTasks(&'static str),
+    /// See [`check_dependency`].
+    DependencyFailed,
+}
+
+impl Refusal {
+    /// The reason in words.
+    pub fn message(self, id: JobRef) -> String {
+        match self {
+            Refusal::NoRequest => "the response contains no job request".into(),
+            Refusal::PartOfGang => format!("the tasks of job {id} run only together"),
+            Refusal::IndicesAndStates => "--failed and --cancelled apply to a whole job".into(),
+            Refusal::Unfinished => format!("job {id} has not finished"),
+            Refusal::UnfinishedTask => format!("a selected task of job {id} has not finished"),
+            Refusal::NoTasks(state) => format!("job {id} has no {state} tasks"),
+            Refusal::DependencyFailed => {
+                format!("the dependency of job {id} has failed, and would fail again")
+            }
+        }
+    }
+}
+
+/// Returns the request for the selected tasks of `job`, which is a whole job.
+///
+/// # Errors
+/// The selected tasks must exist, and must have finished.
+pub fn request(job: &Job, selection: &Selection) -> Result<JobRequest, Refusal> {
+    let mut request = JobRequest {
+        hold: false,
+        max_running: job.array.as_ref().and_then(|array| array.max_running),
+        ..job.spec.clone().ok_or(Refusal::NoRequest)?
+    };
+    remove_implied_requeue(&mut request);
+    let is_gang = request.nodes.is_some();
+    let is_by_state = selection.failed || selection.cancelled;
+    match &selection.tasks {
+        Some(_) if is_gang => return Err(Refusal::PartOfGang),
+        Some(_) if is_by_state => return Err(Refusal::IndicesAndStates),
+        Some(indices) => {
+            let mut unfinished = task_indices(job, indices, |state| !state.is_finished());
+            if unfinished.next().is_some() {
+                return Err(Refusal::UnfinishedTask);
+            }
+            request.only_tasks = Some(indices.clone());
+        }
+        None => {
+            if is_by_state {
+                request.only_tasks = tasks_by_state(job, selection)?.filter(|_| !is_gang);
+            }
+            if (is_gang || !is_by_state) && !job.state.is_finished() {
+                return Err(Refusal::Unfinished);
+            }
+        }
+    }
+    Ok(request)
+}
+
+/// Removes `requeue` from the request of a job if the retry cause `node` implies it. It would
+/// otherwise remain after the retries are changed.
+pub fn remove_implied_requeue(request: &mut JobRequest) {
+    let retries_nodes = request.retry.as_ref().is_some_and(|it| it.contains("node"));
+    request.requeue.take_if(|_| retries_nodes);
+}
+
+/// Checks a request that keeps the dependency of `job`.
+///
+/// # Errors
+/// The dependency of a selected task has failed.
+pub fn check_dependency(job: &Job, request: &JobRequest) -> Result<(), Refusal> {
+    let selected = request.only_tasks.as_deref().unwrap_or(ALL_INDICES);
+    match has_tasks(job, JobState::DependencyFailed, selected) {
+        true => Err(Refusal::DependencyFailed),
+        false => Ok(()),
+    }
+}
+
+/// Whether one of the listed tasks is in a state. For a plain job, whether the job is.
+pub fn has_tasks(job: &Job, wanted: JobState, list: &str) -> bool {
+    match job.array {
+        Some(_) => task_indices(job, list, |state| state == wanted)
+            .next()
+            .is_some(),
+        None => job.state == wanted,
+    }
+}
+
+/// The indices of the failed or cancelled tasks; `None` for a plain job in such a state.
+fn tasks_by_state(job: &Job, selection: &Selection) -> Result<Option<String>, Refusal> {
+    let matches = |state: JobState| match state {
+        JobState::Cancelled => selection.cancelled,
+        other => selection.failed && has_failed(other),
+    };
+    let groups = job.array.iter().flat_map(|array| &array.states);
+    let indices: Vec<&str> = groups
+        .filter(|group| matches(group.state))
+        .filter_map(|group| group.indices.as_deref())
+        .collect();
+    match &job.array {
+        Some(_) if !indices.is_empty() => Ok(Some(indices.join(","))),
+        None if matches(job.state) => Ok(None),
+        Some(_) | None if selection.failed => Err(Refusal::NoTasks("failed")),
+        Some(_) | None => Err(Refusal::NoTasks("cancelled")),
+    }
+}
