@@ -1,0 +1,122 @@
+// What every page has: live parts, running clocks, copy buttons, and errors of the network.
+
+import { isConnected, on } from "./stream.js";
+
+document.documentElement.classList.add("has-script");
+const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+document.cookie = `zone=${zone}; Path=/; Secure; SameSite=Lax`;
+
+// Live parts
+
+// What the user has changed is not overwritten.
+const preserveInput = {
+  beforeNodeMorphed: (node) => !node.matches?.(":popover-open, input, select, textarea"),
+  beforeAttributeUpdated: (name) => name !== "open",
+};
+
+let isUpdating = false;
+let isOutdated = false;
+
+/** Requests the page again, and updates its live parts. */
+export async function update() {
+  isOutdated = true;
+  if (isUpdating) return;
+  isUpdating = true;
+  while (isOutdated && document.querySelector("[data-stream]")) {
+    isOutdated = false;
+    // If this fails, so does the stream, which then reconnects.
+    await updateOnce().catch(() => {});
+  }
+  isUpdating = false;
+}
+
+async function updateOnce() {
+  const response = await fetch(location.href, { headers: { "HX-Request": "true" } });
+  const redirect = response.headers.get("HX-Redirect");
+  if (redirect) return location.assign(redirect);
+  const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  // A form may have replaced the page with its result meanwhile.
+  if (!document.querySelector("[data-stream]")) return;
+  for (const part of page.querySelectorAll("[data-live]")) {
+    const old = document.getElementById(part.id);
+    if (!old) continue;
+    Idiomorph.morph(old, part, { callbacks: preserveInput });
+    htmx.process(old);
+  }
+  document.dispatchEvent(new Event("updated"));
+}
+
+on("changed", update);
+// The session may have ended. If so, the update leads to the login page.
+on("refused", update);
+
+// Clocks, in the formats of the package `notation`
+
+function duration(seconds) {
+  const pad = (number) => String(Math.floor(number)).padStart(2, "0");
+  const [days, hours] = [Math.floor(seconds / 86400), Math.floor(seconds / 3600) % 24];
+  const rest = `${pad((seconds / 60) % 60)}:${pad(seconds % 60)}`;
+  if (days > 0) return `${days}d${pad(hours)}:${rest}`;
+  return hours > 0 ? `${hours}:${rest}` : rest;
+}
+
+function relative(seconds) {
+  const units = [[86400, "d"], [3600, "h"], [60, "m"]];
+  const [length, unit] = units.find(([length]) => Math.abs(seconds) >= length) ?? [1, "s"];
+  const text = `${Math.floor(Math.abs(seconds) / length)}${unit}`;
+  return seconds <= -1 ? `in ${text}` : `${text} ago`;
+}
+
+function setText(element, text) {
+  if (element.textContent !== text) element.textContent = text;
+}
+
+setInterval(() => {
+  if (!isConnected()) return;
+  const since = (time) => (Date.now() - Date.parse(time)) / 1000;
+  for (const clock of document.querySelectorAll("[data-since]")) {
+    setText(clock, duration(Math.max(0, since(clock.dataset.since))));
+  }
+  for (const time of document.querySelectorAll("[data-ago]")) {
+    setText(time, relative(since(time.dateTime)));
+  }
+}, 1000);
+
+// Buttons and forms
+
+document.addEventListener("click", async ({ target }) => {
+  if (!target.matches?.("[data-copy]")) return;
+  await navigator.clipboard.writeText(target.previousElementSibling.textContent);
+  target.textContent = "Copied";
+  setTimeout(() => (target.textContent = "Copy"), 1500);
+});
+
+function showFailure({ detail }) {
+  // A head that is overloaded says so in plain text.
+  const text = detail.xhr.status === 429
+    ? detail.xhr.responseText
+    : "The head did not respond. Check whether the change was made, then try again.";
+  const alert = document.createElement("div");
+  alert.className = "alert bad";
+  alert.role = "alert";
+  for (const textContent of text.trim().split("\n")) {
+    const line = alert.appendChild(document.createElement("p"));
+    Object.assign(line, { className: "sentence", textContent });
+  }
+  detail.elt.querySelector(".form-error")?.replaceChildren(alert);
+}
+
+function focusFirstField({ target, newState }) {
+  if (newState !== "open" || !target.matches(".dialog")) return;
+  if (target.contains(document.activeElement)) return;
+  target.querySelector("input:not([type=hidden]), select, textarea")?.focus();
+}
+
+// The event does not bubble.
+document.addEventListener("toggle", focusFirstField, { capture: true });
+document.addEventListener("htmx:sendError", showFailure);
+document.addEventListener("htmx:responseError", showFailure);
+document.addEventListener("htmx:afterSwap", ({ target }) => {
+  if (target.matches("main")) target.focus({ preventScroll: true });
+  if (target.matches(".form-error")) target.scrollIntoView({ block: "nearest" });
+});

@@ -1,0 +1,116 @@
+//! The sidebar, which is a menu on narrow screens.
+
+use api_types::user::Role::{self, Admin, Operator, User};
+use axum::http::Uri;
+use maud::{Markup, html};
+
+use crate::assets;
+use crate::session::Session;
+
+/// Label, path, and the role that a page needs; `None` if it needs no session.
+type Link = (&'static str, &'static str, Option<Role>);
+
+const GROUPS: [(&str, &[Link]); 5] = [
+    (
+        "",
+        &[
+            ("Overview", "/", Some(User)),
+            ("Jobs", "/jobs", Some(User)),
+            ("Submit", "/submit", Some(User)),
+        ],
+    ),
+    (
+        "Cluster",
+        &[
+            ("Nodes", "/nodes", Some(User)),
+            ("Queues", "/queues", Some(User)),
+            ("Projects", "/projects", Some(User)),
+            ("Fair share", "/fair-share", Some(User)),
+            ("Usage", "/usage", Some(User)),
+        ],
+    ),
+    (
+        "Account",
+        &[
+            ("Profile", "/account", Some(User)),
+            ("Tokens", "/tokens", Some(User)),
+            ("SSH keys", "/keys", Some(User)),
+            ("Secrets", "/secrets", Some(User)),
+        ],
+    ),
+    (
+        "Administration",
+        &[
+            ("Heads", "/admin/heads", Some(Operator)),
+            ("Join tokens", "/admin/join-tokens", Some(Admin)),
+            ("Users", "/admin/users", Some(Admin)),
+            ("Policy", "/admin/policy", Some(Admin)),
+            (
+                "Identity providers",
+                "/admin/identity-providers",
+                Some(Admin),
+            ),
+            ("Announcement", "/admin/announcement", Some(Admin)),
+            ("Audit log", "/admin/audit", Some(Admin)),
+        ],
+    ),
+    (
+        "Help",
+        &[("Handbook", "/docs", None), ("Download", "/download", None)],
+    ),
+];
+
+pub(super) fn sidebar(session: Option<&Session>, uri: &Uri, theme: Option<&str>) -> Markup {
+    let is_visible = |(_, _, role): &&Link| {
+        role.is_none_or(|role| session.is_some_and(|session| session.has_role(role)))
+    };
+    let is_current = |path: &str| {
+        let rest = uri.path().strip_prefix(path);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    html! {
+        header .sidebar {
+            a .brand href="/" {
+                img src=(assets::url("icon.svg")) alt="" width="20" height="20";
+                (session.map_or("GO-Docker", |session| &session.me.cluster))
+            }
+            button .menu-button popovertarget="menu" { "Menu" }
+            nav #menu popover aria-label="Main" {
+                @for (heading, links) in GROUPS {
+                    @if links.iter().any(|link| is_visible(&link)) {
+                        @if !heading.is_empty() { p .group { (heading) } }
+                        @for (label, path, _) in links.iter().filter(is_visible) {
+                            a href=(path) aria-current=[is_current(path).then_some("page")] {
+                                (label)
+                            }
+                        }
+                    }
+                }
+                (footer(session, uri, theme))
+            }
+        }
+    }
+}
+
+fn footer(session: Option<&Session>, uri: &Uri, theme: Option<&str>) -> Markup {
+    let here = uri.path_and_query().map(|path| path.as_str());
+    html! {
+        div .sidebar-footer {
+            form .segments method="post" action="/theme" aria-label="Theme" {
+                input type="hidden" name="next" value=[here];
+                @for (value, label) in [("light", "Light"), ("dark", "Dark"), ("system", "Auto")] {
+                    button name="theme" value=(value)
+                        aria-pressed=(theme.unwrap_or("system") == value) { (label) }
+                }
+            }
+            @if let Some(session) = session {
+                form .row.spread method="post" action="/logout" {
+                    strong .clip { (session.name()) }
+                    button .small { "Log out" }
+                }
+            } @else {
+                a href="/login" { "Log in" }
+            }
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! The web UI: HTML that a head renders from the responses of its own REST API.
+//!
+//! It calls the API in the same process, with the token of the session cookie. So it has the
+//! permissions, limits and audit log of the API, and no state of its own.
+//!
+//! A request passes [`security`], [`session`] and [`budget`], then its handler in [`pages`].
+//! The handler returns a [`page::Page`], which [`layout`] completes.
+
+mod api;
+mod assets;
+mod budget;
+mod error;
+mod form;
+mod layout;
+mod limits;
+mod live;
+mod page;
+mod pages;
+mod security;
+mod session;
+mod settings;
+mod ui;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::middleware::{from_fn, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use tower::ServiceExt;
+use tower_http::catch_panic::CatchPanicLayer;
+use tower_http::compression::{CompressionLayer, CompressionLevel};
+
+use crate::api::Api;
+use crate::budget::Budget;
+use crate::error::Error;
+
+/// Paths of the API that are outside of `/api`.
+const UNVERSIONED_API_PATHS: [&str; 3] = ["/metrics", "/readyz", "/livez"];
+
+/// Adds the web UI to the routes of the REST API.
+pub fn router(api: Router) -> Router {
+    let private = pages::private_routes()
+        .route("/live", get(live::follow))
+        .route_layer(from_fn(session::require));
+    // Only pages are compressed. Downloads keep their length and their ranges.
+    let compression = CompressionLayer::new()
+        .quality(CompressionLevel::Precise(limits::GZIP_LEVEL))
+        .compress_when(|_, _, headers: &_, _: &_| page::is_html(headers));
+    let pages = private
+        .merge(pages::public_routes())
+        .fallback(not_found)
+        .layer(from_fn(layout::render))
+        .layer(compression)
+        .layer(from_fn_with_state(Budget::default(), budget::limit))
+        .layer(from_fn(session::identify))
+        .route("/assets/{version}/{name}", get(assets::serve))
+        .layer(from_fn(security::protect))
+        .layer(CatchPanicLayer::new());
+    Router::new().fallback(dispatch).with_state((api, pages))
+}
+
+/// Passes a request to the API or to the pages, before a router adds its match to the request.
+async fn dispatch(State((api, pages)): State<(Router, Router)>, mut request: Request) -> Response {
+    let path = request.uri().path();
+    if path.starts_with("/api/") || UNVERSIONED_API_PATHS.contains(&path) {
+        return api.oneshot(request).await.into_response();
+    }
+    let client = Api::new(api, request.extensions().clone());
+    request.extensions_mut().insert(client);
+    pages.oneshot(request).await.into_response()
+}
+
+async fn not_found() -> Error {
+    Error::not_found("there is no page at this address")
+}

@@ -1,0 +1,59 @@
+//! The pages. Each module has the routes and handlers of one part of the navigation.
+
+mod account;
+mod announcement;
+mod audit;
+mod download;
+mod fair_share;
+mod handbook;
+mod heads;
+mod identity_providers;
+mod job;
+mod jobs;
+mod join_tokens;
+mod keys;
+mod login;
+mod nodes;
+mod overview;
+mod policy;
+mod projects;
+mod queues;
+mod secrets;
+mod submit;
+mod tokens;
+mod usage;
+mod users;
+
+use axum::Router;
+
+/// Routes that need a session.
+pub(crate) fn private_routes() -> Router {
+    overview::routes()
+        .merge(jobs::routes())
+        .merge(job::routes())
+        .merge(submit::routes())
+        .merge(nodes::routes())
+        .merge(queues::routes())
+        .merge(projects::routes())
+        .merge(fair_share::routes())
+        .merge(usage::routes())
+        .merge(heads::routes())
+        .merge(policy::routes())
+        .merge(account::routes())
+        .merge(tokens::routes())
+        .merge(keys::routes())
+        .merge(secrets::routes())
+        .merge(users::routes())
+        .merge(join_tokens::routes())
+        .merge(identity_providers::routes())
+        .merge(announcement::routes())
+        .merge(audit::routes())
+        .merge(download::private_routes())
+}
+
+/// Routes that need no session.
+pub(crate) fn public_routes() -> Router {
+    login::routes()
+        .merge(handbook::routes())
+        .merge(download::public_routes())
+}

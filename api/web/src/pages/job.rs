@@ -1,0 +1,175 @@
+//! The page of a job or task. Its tabs are submodules, which put their content into [`frame`].
+
+mod actions;
+mod attempt_choice;
+mod buttons;
+mod changes;
+mod dependencies;
+mod events;
+mod files;
+mod log;
+mod markdown;
+mod overview;
+mod spec;
+mod tasks;
+mod terminal;
+mod usage;
+
+use std::time::Duration;
+
+use api_types::job::{Job, JobRef, JobState};
+use api_types::results::Progress;
+use axum::Router;
+use axum::routing::get;
+use jiff::{SignedDuration, Timestamp};
+use maud::{Markup, html};
+use notation::{format, outcome};
+
+use crate::api::path;
+use crate::error::Result;
+use crate::page::Page;
+use crate::session::Session;
+use crate::ui;
+
+/// Time to wait for what a page shows from a node, but can do without.
+const NODE_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) fn routes() -> Router {
+    Router::new()
+        .route("/jobs/{id}", get(overview::show))
+        .route("/jobs/{id}/live", get(changes::follow))
+        .route("/jobs/{id}/usage", get(usage::show))
+        .route("/jobs/{id}/usage/live", get(usage::follow))
+        .route("/jobs/{id}/tasks", get(tasks::show))
+        .route("/jobs/{id}/dependencies", get(dependencies::show))
+        .route("/jobs/{id}/events", get(events::show))
+        .route("/jobs/{id}/spec", get(spec::show))
+        .route("/jobs/{id}/spec.yaml", get(spec::download))
+        .merge(actions::routes())
+        .merge(log::routes())
+        .merge(files::routes())
+        .merge(terminal::routes())
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Tab {
+    Overview,
+    Tasks,
+    Log,
+    Usage,
+    Files,
+    Terminal,
+    Dependencies,
+    Events,
+    Spec,
+}
+
+/// The tabs in their order, with their label and the end of their address.
+const TABS: [(Tab, &str, &str); 9] = [
+    (Tab::Overview, "Overview", ""),
+    (Tab::Tasks, "Tasks", "/tasks"),
+    (Tab::Log, "Log", "/log"),
+    (Tab::Usage, "Usage", "/usage"),
+    (Tab::Files, "Files", "/files"),
+    (Tab::Terminal, "Terminal", "/terminal"),
+    (Tab::Dependencies, "Dependencies", "/dependencies"),
+    (Tab::Events, "Events", "/events"),
+    (Tab::Spec, "Specification", "/spec"),
+];
+
+impl Tab {
+    /// An array has no attempts of its own, and so no log, usage, files or terminal.
+    fn is_offered(self, job: &Job) -> bool {
+        match self {
+            Tab::Tasks => job.array.is_some(),
+            Tab::Log | Tab::Usage | Tab::Files | Tab::Terminal => job.array.is_none(),
+            Tab::Overview | Tab::Dependencies | Tab::Events | Tab::Spec => true,
+        }
+    }
+}
+
+/// Reads the job (`12`) or task (`12_3`) of an address.
+async fn load(session: &Session, id: &str) -> Result<Job> {
+    session.api.get(&["jobs", id]).json().await
+}
+
+/// Puts the content of a tab below the heading, state, actions and tabs of the job.
+///
+/// While the job is active, the page has the stream [`changes::follow`]. A tab with a stream of its
+/// own replaces it, and merges [`changes::of_job`] into that.
+async fn frame(session: &Session, job: &Job, tab: Tab, body: Markup) -> Page {
+    let id = job.reference();
+    let offered = TABS.iter().filter(|(it, ..)| it.is_offered(job));
+    let links = offered.map(|(_, label, end)| (*label, format!("/jobs/{id}{end}")));
+    let current = TABS.iter().find(|(it, ..)| *it == tab);
+    let current = current.map_or("", |(_, label, _)| label);
+    let body = html! { (ui::tabs("Job", &links.collect::<Vec<_>>(), current)) (body) };
+    let kind = if job.task.is_some() { "Task" } else { "Job" };
+    let page = Page::new(format!("{kind} {id} · {}", job.name), body)
+        .status(status(job, progress(session, job).await.as_ref()))
+        .actions(buttons::buttons(session, job).await);
+    match job.state.is_finished() {
+        true => page,
+        false => page.stream(format!("/jobs/{id}/live")),
+    }
+}
+
+/// What a running job has reported, if its node responds.
+async fn progress(session: &Session, job: &Job) -> Option<Progress> {
+    if job.array.is_some() || !matches!(job.state, JobState::Running | JobState::Suspended) {
+        return None;
+    }
+    let id = job.reference().to_string();
+    let request = session.api.get(&["jobs", &id, "progress"]).json();
+    let response = tokio::time::timeout(NODE_TIMEOUT, request).await;
+    let progress: Progress = response.ok()?.ok()?;
+    progress.fraction.is_some().then_some(progress)
+}
+
+fn status(job: &Job, progress: Option<&Progress>) -> Markup {
+    html! {
+        (ui::job_state(job.state))
+        @if let Some(time) = run_time(job) {
+            span .muted.run-time {
+                (time)
+                @if let Some(limit) = job.time_limit_seconds.filter(|_| job.array.is_none()) {
+                    " of " (format::span(limit))
+                }
+            }
+        }
+        @if let Some(progress) = progress {
+            @let percent = outcome::percent(progress);
+            (ui::meter("Progress", percent as f64, 100.0, &format!("{percent}%")))
+            span .muted.clip { (progress.text) }
+        }
+        @if let Some(array) = job.array.as_ref().filter(|_| !job.state.is_finished()) {
+            @let done = outcome::count_tasks(job, JobState::is_finished);
+            @let text = format!("{done} of {} tasks finished", array.count);
+            (ui::meter("Progress", done as f64, array.count as f64, &text))
+        }
+        @if job.task.is_some() {
+            a href={ "/jobs/" (job.id) "/tasks" } { "All tasks" }
+        }
+    }
+}
+
+/// For how long the job has run, without suspensions. The clock goes on while it runs.
+fn run_time(job: &Job) -> Option<Markup> {
+    let seconds = outcome::run_seconds(job, Timestamp::now())?;
+    if job.state != JobState::Running {
+        return Some(html! { (format::duration(seconds)) });
+    }
+    let start: Timestamp = outcome::started_at(job)?.parse().ok()?;
+    let suspended = SignedDuration::from_secs(job.suspended_seconds.unwrap_or(0).cast_signed());
+    let from = start.checked_add(suspended).ok()?;
+    Some(ui::elapsed(&from.to_string(), None))
+}
+
+fn job_link(id: impl Into<JobRef>) -> Markup {
+    let id = id.into();
+    html! { a href={ "/jobs/" (id) } { (id) } }
+}
+
+fn node_link(name: &str) -> Markup {
+    html! { a href=(path(&["nodes", name])) { (name) } }
+}

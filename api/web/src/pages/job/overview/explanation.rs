@@ -1,0 +1,162 @@
+//! Says why a job waits, or how it has ended and what to do about it.
+
+use api_types::job::{Job, JobState};
+use api_types::why::{Explanation, StartEstimate};
+use maud::{Markup, html};
+use notation::efficiency::efficiency_of;
+use notation::outcome::{self, count_tasks, has_failed};
+use notation::{format, why};
+
+use crate::session::Session;
+use crate::ui::{self, Tone};
+
+/// What the user should know first.
+pub(super) fn notices(job: &Job) -> Markup {
+    let cancel = job.cancel.as_ref().map(|cancel| {
+        html! {
+            p {
+                "Cancelled by " (cancel.by.as_deref().unwrap_or("the scheduler"))
+                @if cancel.reason.is_empty() { "." } @else { ": " (cancel.reason) }
+            }
+        }
+    });
+    // `why` shows the reason of a pending job.
+    let reason = job.reason.as_ref().filter(|_| !is_waiting(job));
+    let resource = if job.gpus.is_some() { "GPUs" } else { "CPUs" };
+    html! {
+        @if job.state.is_finished() {
+            div #outcome .alert.(Tone::of(job.state).class()) {
+                p { strong { "It " (outcome::cause(job)) } }
+                @if let Some(cancel) = cancel { (cancel) }
+                @if let Some(advice) = advice(job) { p { (advice) } }
+            }
+        } @else {
+            @if let Some(cancel) = cancel { div .alert.neutral { (cancel) } }
+            @for text in reason.into_iter().chain(&job.message) {
+                div .alert.warn { p .sentence { (text) } }
+            }
+            @if let Some(since) = &job.idle_since {
+                div .alert.warn {
+                    p { "It has not used its " (resource) " for " (ui::elapsed(since, None)) "." }
+                }
+            }
+        }
+        @for failure in &job.delivery_failures {
+            p .alert.warn {
+                "The last notification to " (failure.recipient)
+                @if failure.dropped { " was dropped: " } @else { " is being retried: " }
+                (failure.reason)
+            }
+        }
+    }
+}
+
+/// What to do about a failure.
+fn advice(job: &Job) -> Option<Markup> {
+    let tab = |end, text| html! { a href={ "/jobs/" (job.reference()) "/" (end) } { (text) } };
+    if job.array.is_some() {
+        let advice = html! { "Open one of its " (tab("tasks", "failed tasks")) " for the cause." };
+        return (count_tasks(job, has_failed) > 0).then_some(advice);
+    }
+    let suggested = efficiency_of(job).map(|used| used.suggested);
+    let raise = |what, option| {
+        let mut suggested = suggested.iter().flatten();
+        html! {
+            "Rerun it with " (what)
+            @if let Some(new) = suggested.find(|it| it.starts_with(option)) {
+                ", for example " code { (new) }
+            }
+            "."
+        }
+    };
+    let text = match job.state {
+        JobState::Failed => {
+            return Some(html! { "The end of its " (tab("log", "log")) " usually says why." });
+        }
+        JobState::OutOfMemory => {
+            let limit = format::size(job.memory_bytes);
+            return Some(html! { "It needed more than " (limit) ". " (raise("more", "--mem")) });
+        }
+        JobState::TimedOut => return Some(raise("more time", "--time")),
+        JobState::DependencyFailed => {
+            return Some(html! { "See its " (tab("dependencies", "dependencies")) "." });
+        }
+        JobState::ImagePullFailed => "Check the name and the tag of the image.",
+        JobState::StartFailed => "Check that the program is in the image, and can be executed.",
+        JobState::SystemError | JobState::NodeFailed | JobState::Preempted => {
+            "The job is not at fault. Rerun it."
+        }
+        JobState::QuotaExceeded => "Request less, or ask for a larger quota.",
+        JobState::OutputLimitExceeded => "Print less, or write to a file.",
+        JobState::DiskLimitExceeded => "Write large files to a volume, or raise the disk limit.",
+        JobState::InputFailed => "Check that the input exists, and that you may read it.",
+        JobState::OutputFailed => "Check that the output exists, and that you may write it there.",
+        _ => return None,
+    };
+    Some(html! { (text) })
+}
+
+fn is_waiting(job: &Job) -> bool {
+    count_tasks(job, |it| matches!(it, JobState::Pending | JobState::Held)) > 0
+}
+
+/// Why the job waits, and when it is expected to start.
+pub(super) async fn why(session: &Session, job: &Job) -> Markup {
+    if !is_waiting(job) {
+        return html! {};
+    }
+    let id = job.reference().to_string();
+    let call = session.api.get(&["jobs", &id, "why"]);
+    let content = match call.json::<Explanation>().await {
+        Ok(explanation) if !explanation.pending => return html! {},
+        Ok(explanation) => explain(session, job, &explanation),
+        Err(error) => html! {
+            @if let Some(reason) = &job.reason { p .sentence { (reason) } }
+            p .muted { "No estimate of the start: " (error.0.detail) }
+        },
+    };
+    let heading = match job.array {
+        Some(_) => "Why its next task waits",
+        None => "Why it waits",
+    };
+    let command = ui::copyable(&ui::command_line(["why", &id]));
+    ui::card(heading, html! { (content) (command) })
+}
+
+fn explain(session: &Session, job: &Job, explanation: &Explanation) -> Markup {
+    let start = match (&explanation.start, &explanation.start_unknown) {
+        (Some(start), _) => estimate(session, start, &explanation.time),
+        (None, Some(reason)) => html! { "unknown: " (reason) },
+        (None, None) => html! {},
+    };
+    let nodes = html! { @for it in &explanation.nodes { div { (it.count) ": " (it.message) } } };
+    html! {
+        @for blocker in &explanation.blockers { p .sentence { (blocker.reason) } }
+        @if explanation.blockers.is_empty() { p { "It is about to start." } }
+        div .wide-facts {
+            (ui::facts([
+                ("Expected start", start),
+                ("Place in the queue", html! { (format::or_empty(explanation.position)) }),
+                ("Nodes", nodes),
+            ]))
+        }
+        @if let Some(suggestion) = &explanation.suggestion {
+            p .sentence { (why::advice(suggestion, Some(job.id))) }
+        }
+        @if explanation.is_fallback { p .sentence.muted { (why::FALLBACK) } }
+    }
+}
+
+fn estimate(session: &Session, start: &StartEstimate, now: &str) -> Markup {
+    let time = |at: &str| match format::seconds_between(now, Some(at), jiff::Timestamp::now()) {
+        Some(0) => html! { "now" },
+        _ => ui::time(at, &session.zone),
+    };
+    html! {
+        (time(&start.expected))
+        @if start.latest.as_ref() != Some(&start.earliest) {
+            div .muted { "earliest " (time(&start.earliest)) }
+            @if let Some(latest) = &start.latest { div .muted { "latest " (time(latest)) } }
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The columns of the job list.
+
+use api_types::job::{Job, JobState};
+use jiff::Timestamp;
+use maud::{Markup, html};
+use notation::{format, outcome};
+
+use super::filter::Filter;
+use crate::ui;
+
+pub(super) struct Column {
+    /// The name in the address.
+    pub(super) name: &'static str,
+    /// The heading, as [`ui::table`] takes it.
+    pub(super) heading: &'static str,
+    pub(super) cell: fn(&Job) -> Markup,
+}
+
+const fn column(name: &'static str, heading: &'static str, cell: fn(&Job) -> Markup) -> Column {
+    Column {
+        name,
+        heading,
+        cell,
+    }
+}
+
+impl Column {
+    pub(super) fn label(&self) -> &'static str {
+        self.heading.trim_start_matches('#')
+    }
+}
+
+pub(super) static ALL: [Column; 16] = [
+    column("name", "Name", name),
+    column("state", "State", |job| {
+        html! { td { (ui::job_state(job.state)) } }
+    }),
+    column("owner", "Owner", |job| text(&job.owner)),
+    column("project", "Project", |job| text(&job.project)),
+    column("queue", "Queue", |job| text(&job.queue)),
+    column("cpu", "#CPUs", |job| number(&format::cpus(job.cpu))),
+    column("mem", "#Memory", |job| {
+        number(&format::size(job.memory_bytes))
+    }),
+    column("gpus", "#GPUs", |job| number(&format::or_empty(job.gpus))),
+    column("time", "#Run time", run_time),
+    column("submitted", "#Submitted", |job| {
+        html! { td .number { (ui::ago(&job.submitted_at)) } }
+    }),
+    column("finished", "#Finished", |job| {
+        html! { td .number { @if let Some(at) = &job.finished_at { (ui::ago(at)) } } }
+    }),
+    column("node", "Node", |job| {
+        text(job.node.as_deref().unwrap_or_default())
+    }),
+    column("image", "Image", |job| text(&job.image)),
+    column("tags", "Tags", |job| text(&job.tags.join(", "))),
+    column("result", "Result", |job| {
+        text(&format::or_empty(job.result.as_ref()))
+    }),
+    column("details", "Details", |job| {
+        let details = ui::line(&details(job));
+        html! { td .clip.muted title=[(!details.is_empty()).then_some(&details)] { (details) } }
+    }),
+];
+
+/// The columns of an address that names none.
+pub(super) const DEFAULT: [&str; 7] = [
+    "name",
+    "state",
+    "cpu",
+    "mem",
+    "time",
+    "submitted",
+    "details",
+];
+
+pub(super) fn is_chosen(filter: &Filter, column: &Column) -> bool {
+    match filter.columns.is_empty() {
+        true => DEFAULT.contains(&column.name),
+        false => filter.columns.iter().any(|name| name == column.name),
+    }
+}
+
+/// The chosen columns, and those that the filters need.
+pub(super) fn shown(filter: &Filter) -> Vec<&'static Column> {
+    let is_needed = |column: &Column| match column.name {
+        "owner" => filter.has_several_owners(),
+        "result" => filter.conditions.is_some(),
+        _ => false,
+    };
+    let is_shown = |column: &&Column| is_chosen(filter, column) || is_needed(column);
+    ALL.iter().filter(is_shown).collect()
+}
+
+fn text(text: &str) -> Markup {
+    html! { td .clip { (ui::line(text)) } }
+}
+
+fn number(text: &str) -> Markup {
+    html! { td .number { (text) } }
+}
+
+fn name(job: &Job) -> Markup {
+    html! {
+        td .clip {
+            @if !job.name.trim().is_empty() {
+                a href={ "/jobs/" (job.id) } { (ui::line(&job.name)) }
+            }
+        }
+    }
+}
+
+fn run_time(job: &Job) -> Markup {
+    let is_counting = job.state == JobState::Running && job.suspended_seconds.is_none();
+    let seconds = outcome::run_seconds(job, Timestamp::now());
+    match outcome::started_at(job).filter(|_| is_counting) {
+        Some(start) => html! { td .number { (ui::elapsed(start, None)) } },
+        None => number(&seconds.map(format::duration).unwrap_or_default()),
+    }
+}
+
+/// Why a job waits, where it runs, or why it has failed.
+fn details(job: &Job) -> String {
+    let is_running = job.state == JobState::Running;
+    let exit = outcome::describe_exit(job.state, job.exit_code, job.signal, job.oom_killed);
+    let cancel = job.cancel.as_ref().map(|cancel| cancel.reason.clone());
+    let node = job.node.as_ref().filter(|_| !job.state.is_finished());
+    let parts = [
+        outcome::task_counts(job, |_| String::new()),
+        node.map(|node| format!("on {node}")),
+        job.reason.clone().filter(|_| !is_running),
+        exit.filter(|_| job.state != JobState::Cancelled),
+        cancel.filter(|reason| !reason.is_empty()),
+        job.message.clone(),
+    ];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    parts.join("; ")
+}

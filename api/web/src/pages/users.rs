@@ -1,0 +1,202 @@
+//! User accounts, for administrators.
+
+mod quota;
+
+use api_types::query::PageQuery;
+use api_types::token::TokenList;
+use api_types::user::{PasswordRequest, Role, User, UserList, UserRequest};
+use axum::Router;
+use axum::extract::Path;
+use axum::routing::{get, post};
+use maud::{Markup, html};
+use notation::format;
+use notation::parse::update;
+use serde::Deserialize;
+
+use super::{account, tokens};
+use crate::api::{path, with_query};
+use crate::error::{Error, Result};
+use crate::form::{Form, Query, Redirect, parse_field};
+use crate::limits::ROWS_PER_PAGE;
+use crate::page::Page;
+use crate::session::Session;
+use crate::settings;
+use crate::ui::{self, Tone, field};
+
+pub(super) fn routes() -> Router {
+    Router::new()
+        .route("/admin/users", get(list).post(create))
+        .route("/admin/users/{name}", get(show).post(update))
+        .route("/admin/users/{name}/password", post(reset_password))
+        .route("/admin/users/{name}/logout", post(log_out))
+        .merge(quota::routes())
+}
+
+fn url(name: &str) -> String {
+    path(&["admin", "users", name])
+}
+
+async fn list(session: Session, Query(mut query): Query<PageQuery>) -> Result<Page> {
+    query.limit = Some(ROWS_PER_PAGE);
+    let users: UserList = session.api.get(&["users"]).query(&query).json().await?;
+    let rows = html! {
+        @for user in &users.items {
+            tr {
+                td { a href=(url(&user.name)) { (user.name) } }
+                td { (format::role(user.role)) }
+                td { (login(user)) }
+                td { (account::runs_as(user)) }
+                td .wrap { (user.mail) }
+            }
+        }
+    };
+    let columns = ["User", "Role", "Login", "Jobs run as", "Mail"];
+    let body = html! {
+        (ui::table("Users", &columns, &rows, "No users."))
+        @if let Some(cursor) = &users.next_cursor {
+            p { a href=(with_query("/admin/users", &[("cursor", cursor)])) { "Next page" } }
+        }
+    };
+    let fields = html! { (field::text("Name", "name").required()) (fields(None)) };
+    let form = ui::form("/admin/users", "Create", fields);
+    let page = Page::new("Users", body).command(["admin", "user", "list"]);
+    Ok(page.actions(ui::dialog("create", "Create user", "Create a user", form)))
+}
+
+fn login(user: &User) -> Markup {
+    match &user.identity_provider {
+        _ if user.disabled => ui::badge(Tone::Bad, "disabled"),
+        Some(provider) => ui::badge(Tone::Good, provider),
+        None if !user.has_password => ui::badge(Tone::Neutral, "no password"),
+        None if user.must_change_password => ui::badge(Tone::Warn, "one-time password"),
+        None => ui::badge(Tone::Good, "password"),
+    }
+}
+
+fn fields(user: Option<&User>) -> Markup {
+    let text = |label, name, value: fn(&User) -> String| {
+        field::text(label, name).value(user.map(value).unwrap_or_default())
+    };
+    let roles = [Role::User, Role::Operator, Role::Admin].map(format::role);
+    let role = format::role(user.map_or(Role::User, |user| user.role));
+    html! {
+        div .fields {
+            (field::select("Role", "role", roles.map(|role| (role, role)), role))
+            (text("User ID", "uid", |user| format::or_empty(user.uid)))
+            (text("Group ID", "gid", |user| format::or_empty(user.gid)))
+        }
+        (text("More groups", "groups", account::groups).placeholder("2001,2002"))
+        (text("Home directory", "home", |user| user.home.clone()))
+        (text("Mail", "mail", |user| user.mail.clone()))
+        @if let Some(user) = user {
+            (field::checkbox("Disabled: cannot log in", "disabled", "true", user.disabled))
+        }
+    }
+}
+
+async fn show(session: Session, Path(name): Path<String>) -> Result<Page> {
+    session.require(Role::Admin)?;
+    let (user, version) = settings::load::<User>(&session, &["users", &name]).await?;
+    let tokens: TokenList = session.api.get(&["users", &name, "tokens"]).json().await?;
+    let action = |action| path(&["admin", "users", &name, action]);
+    let edit = ui::form(
+        &url(&name),
+        "Save",
+        html! { (version) (fields(Some(&user))) },
+    );
+    let actions = html! {
+        a .button href=(with_query("/jobs", &[("user", &name)])) { "Jobs" }
+        (ui::dialog("edit", "Edit", &format!("Edit {name}"), edit))
+        @if user.identity_provider.is_none() {
+            (ui::confirmation(&action("password"), "Reset password", &format!("of {name}"), html! {
+                p { "The current password stops working. You get a one-time password to pass on." }
+            }))
+        }
+        (ui::confirmation(&action("logout"), "Revoke tokens", &format!("of {name}"), html! {
+            p { "The user is logged out everywhere, and their programs lose access." }
+        }))
+    };
+    let body = html! {
+        (ui::card("Account", account::facts(&user)))
+        (quota::card(&session, &name).await?)
+        (ui::card("Tokens", tokens::table(&tokens.items, |_| html! {})))
+    };
+    let page = Page::new(format!("User {name}"), body).status(login(&user));
+    let page = page.actions(actions);
+    Ok(page.command(["admin", "user", "show", &name]))
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct UserForm {
+    name: String,
+    role: Role,
+    uid: Option<u32>,
+    gid: Option<u32>,
+    groups: Option<String>,
+    home: String,
+    mail: String,
+    disabled: bool,
+    /// Of the account as the form has shown it.
+    version: String,
+}
+
+impl UserForm {
+    fn request(&self) -> Result<UserRequest> {
+        let groups = parse_field("groups", self.groups.as_deref(), update::groups)?;
+        Ok(UserRequest {
+            role: self.role,
+            uid: self.uid,
+            gid: self.gid,
+            groups: groups.map(|groups| groups.0).unwrap_or_default(),
+            home: self.home.trim().into(),
+            mail: self.mail.trim().into(),
+            disabled: self.disabled,
+        })
+    }
+}
+
+async fn create(session: Session, Form(form): Form<UserForm>) -> Result<Page> {
+    let name = form.name.trim();
+    let call = session.api.put(&["users", name]).body(&form.request()?);
+    call.send_if_absent(name).await?;
+    let page = set_one_time_password(&session, name).await?;
+    Ok(page.command(["admin", "user", "create", name]))
+}
+
+async fn update(
+    session: Session,
+    Path(name): Path<String>,
+    Form(form): Form<UserForm>,
+) -> Result<Redirect> {
+    session.require(Role::Admin)?;
+    let call = session.api.put(&["users", &name]).body(&form.request()?);
+    call.send_if_unchanged(&form.version).await?;
+    Ok(Redirect::to(url(&name)).notice("The account has been saved."))
+}
+
+async fn reset_password(session: Session, Path(name): Path<String>) -> Result<Page> {
+    let page = set_one_time_password(&session, &name).await?;
+    Ok(page.command(["admin", "user", "set-password", &name]))
+}
+
+async fn set_one_time_password(session: &Session, name: &str) -> Result<Page> {
+    let mut random = [0; 16];
+    getrandom::fill(&mut random).map_err(Error::internal)?;
+    let request = PasswordRequest {
+        password: format!("{:032x}", u128::from_be_bytes(random)),
+        current: None,
+        must_change_password: true,
+    };
+    let call = session.api.put(&["users", name, "password"]);
+    call.body(&request).send().await?;
+    let about = html! { (name) " must replace it at the first login." };
+    let body = ui::shown_once(&request.password, &about, &url(name));
+    Ok(Page::new(format!("One-time password of {name}"), body))
+}
+
+async fn log_out(session: Session, Path(name): Path<String>) -> Result<Redirect> {
+    let call = session.api.delete(&["users", &name, "tokens"]);
+    call.send().await?;
+    Ok(Redirect::to(url(&name)).notice("The tokens have been revoked."))
+}
