@@ -126,8 +126,11 @@ pub(super) fn drive_to(
         }
         PowerLossTime::At(point, crossing) => (point, crossing),
     };
+    let failpoint = format!("{}:{crossing}", point.name());
     match point {
-        Failpoint::TruncateWrite | Failpoint::TruncateSynced => prepare_truncation(env, head)?,
+        Failpoint::TruncateWrite | Failpoint::TruncateSynced => {
+            return truncate(env, head, &failpoint).with_context(|| failpoint.clone());
+        }
         Failpoint::SnapshotReceived
         | Failpoint::InstallBeforeMarker
         | Failpoint::InstallAfterMarker => fall_behind(env, head)?,
@@ -145,7 +148,6 @@ pub(super) fn drive_to(
         | Failpoint::SegmentSynced
         | Failpoint::SnapshotCommitted => env.cluster.nodes.kill(head)?,
     }
-    let failpoint = format!("{}:{crossing}", point.name());
     let variables = [("GODOCKER_FAILPOINT", failpoint.as_str())];
     env.cluster.nodes.restart_with(head, &variables)?;
     eventually("the head reaches its failpoint", || {
@@ -179,16 +181,36 @@ pub(super) fn transfer_leadership(
 
 /// Makes a head truncate its log: as leader it loses the followers, writes entries that no one else
 /// has, and is killed, while the others commit different entries.
-fn prepare_truncation(env: &mut RobustnessEnv<DiskFaultCluster>, head: &str) -> anyhow::Result<()> {
+fn truncate(
+    env: &mut RobustnessEnv<DiskFaultCluster>,
+    head: &str,
+    failpoint: &str,
+) -> anyhow::Result<()> {
     for _ in 0..ISOLATIONS_MAX {
-        if isolate_leader(env, head)? {
+        if !isolate_leader(env, head)? {
+            continue;
+        }
+        let committed = status(env, env.client().head(&env.leader()?)?)?.applied;
+        let variables = [("GODOCKER_FAILPOINT", failpoint)];
+        env.cluster.nodes.restart_with(head, &variables)?;
+        // On a slow host, the head can fall so far behind that it gets a snapshot instead.
+        let has_truncated = eventually("the head reaches its failpoint, or catches up", || {
+            if env.cluster.is_stopped(head)? {
+                return Ok(Some(true));
+            }
+            let applied = status(env, env.client().head(head)?)?.applied;
+            Ok((applied > committed).then_some(false))
+        })?;
+        if has_truncated {
             return Ok(());
         }
+        env.cluster.nodes.kill(head)?;
+        env.cluster.nodes.restart(head)?;
     }
-    anyhow::bail!("the isolated leader never writes an entry")
+    anyhow::bail!("the head never truncates its log")
 }
 
-/// One try of [`prepare_truncation`]. Returns false if no command reached the leader before it lost
+/// Prepares one try of [`truncate`]. Returns false if no command reached the leader before it lost
 /// its quorum, as on a slow host.
 fn isolate_leader(env: &mut RobustnessEnv<DiskFaultCluster>, head: &str) -> anyhow::Result<bool> {
     eventually("the head is leader", || {
