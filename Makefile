@@ -7,7 +7,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .PHONY: help setup build demo test test-vm mutants fuzz-api test-robustness bench dist docs \
-    compare-policies reference lint fmt images engine stop clean
+    compare-policies screenshots reference lint fmt images engine stop clean
 
 # Arguments for the script, e.g. make test ARGS='-E "package(raft)"', or make demo ARGS=--keep
 ARGS ?=
@@ -62,6 +62,10 @@ bench: ## measure throughput, failover and memory; writes target/bench/report.js
 compare-policies: ## replay traces under each scheduling policy; writes the plots of the docs
 	@packaging/setup.sh build
 	@packaging/compare-policies.sh $(ARGS)
+
+screenshots: ## take pictures of the web UI, and update those of the docs
+	@packaging/setup.sh
+	@packaging/screenshots.sh
 
 dist: ## build optimised binaries and stage a package's files in dist/ (slow)
 	@packaging/setup.sh build

@@ -51,6 +51,7 @@ has_command pkg-config     | pkg-config
 has_command git            | git
 has_libclang               | libclang-dev
 has_certificates           | ca-certificates
+has_command npm            | npm
 '
 ENGINE='
 has_command dockerd        | docker.io
@@ -84,6 +85,7 @@ has_command ssh            | openssh-client
 has_command ssh-audit      | ssh-audit
 has_command rsync          | rsync
 has_command podman         | podman
+has_command chromium       | chromium
 has_aiosmtpd               | python3-aiosmtpd
 has_command curl           | curl
 has_command jq             | jq
@@ -227,6 +229,14 @@ install_promtool() {
     rm -rf "$dir"
 }
 
+# Installs Playwright and axe-core in the clone, unless they are there for this lock file.
+install_browser_tests() {
+    [ ! tests/web/node_modules/.package-lock.json -nt tests/web/package-lock.json ] || return 0
+    log "installing the packages of the browser tests"
+    npm ci --prefix tests/web --ignore-scripts --no-audit --no-fund --prefer-offline ||
+        fail "npm ci failed in tests/web: check the network, then run this again"
+}
+
 # The benchmarks compare with HyperQueue. Does nothing if this version is installed.
 install_hyperqueue() {
     local venv=$GODOCKER_CACHE/hyperqueue
@@ -249,6 +259,7 @@ main() {
     if [ "${1:-all}" = all ]; then
         has_command cargo-nextest || install_nextest
         has_command promtool || install_promtool
+        install_browser_tests
     fi
     [ "${1:-all}" != bench ] || install_hyperqueue
     packaging/rocksdb.sh

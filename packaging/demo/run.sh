@@ -136,7 +136,8 @@ print_next_steps() {
     else
         printf '   %s\n' "make demo ARGS=--keep        # keeps the cluster running; then:"
     fi
-    printf '   %s\n' "goctl nodes" "goctl ps --finished" "goctl show $merge_job" \
+    printf '   %s\n' "goctl open                   # the web UI" \
+        "goctl nodes" "goctl ps --finished" "goctl show $merge_job" \
         "goctl logs ${chunk_job[1]}" \
         "goctl run --image godocker/bowtie2:1 --pull never -- samtools --version" "" \
         "goctl help                   # all commands" \

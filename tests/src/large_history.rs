@@ -9,6 +9,7 @@ use api_types::raft::RaftStatus;
 use model::array::ArraySpec;
 use model::assignment::{AttemptEvent, ExitReport, StatusUpdate};
 use model::attempt::{AttemptResult, StartInfo, Usage};
+use model::certificate::LIFETIME_DEFAULT;
 use model::command::{CommitPlan, Placement, SubmitJobs, UpdateAttempts};
 use model::job::FinishedJob;
 use model::limits::PLAN_MAX;
@@ -155,7 +156,13 @@ fn unused_endpoint(node: NodeId) -> anyhow::Result<Arc<Endpoint>> {
         cluster,
         node,
         role,
-        cert_pem: ca.sign(&key.csr_pem()?, node, role, &["127.0.0.1".into()], 1)?,
+        cert_pem: ca.sign(
+            &key.csr_pem()?,
+            node,
+            role,
+            &["127.0.0.1".into()],
+            LIFETIME_DEFAULT,
+        )?,
         key_pem: key.pem(),
         ca_pem: ca.cert_pem(),
     };

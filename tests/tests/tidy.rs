@@ -12,13 +12,19 @@ use tests::tidy::{SourceFile, Workspace};
 const FILE_LINES_MAX: usize = 500;
 /// Most lines of a function, from `fn` to its closing brace.
 const FUNCTION_LINES_MAX: usize = 70;
+/// Functions that are one exhaustive `match` with a line per command. Split, they would need a
+/// wildcard, and the compiler would no longer find a missing command.
+const COMMAND_TABLES: [(&str, &str); 2] = [
+    ("raft/model/src/apply.rs", "execute"),
+    ("raft/model/src/permission.rs", "permission"),
+];
 /// Most characters of a line.
 const LINE_CHARS_MAX: usize = 100;
 /// File names that do not describe their content.
 const VAGUE_NAMES: [&str; 6] = ["utils", "util", "common", "helpers", "helper", "misc"];
 
 /// External crates, and the packages that may depend on them.
-const RESTRICTED_CRATES: [(&[&str], &[&str]); 22] = [
+const RESTRICTED_CRATES: [(&[&str], &[&str]); 26] = [
     (&["openraft", "rocksdb"], &["raft"]),
     (&["turmoil"], &["raft"]),
     (&["quinn", "ring", "x509-parser"], &["transport"]),
@@ -26,18 +32,12 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 22] = [
     (&["rcgen"], &["transport", "identity", "tests"]),
     (&["libloading"], &["identity"]),
     (&["tokio-rustls"], &["identity", "tests"]),
+    (&["axum", "tower", "tower-http"], &["api", "web"]),
     (
-        &[
-            "axum",
-            "axum-server",
-            "tower",
-            "tower-http",
-            "utoipa-axum",
-            "argon2",
-            "prometheus-client",
-        ],
+        &["axum-server", "utoipa-axum", "argon2", "prometheus-client"],
         &["api"],
     ),
+    (&["maud", "axum-extra", "pulldown-cmark"], &["web"]),
     (&["russh"], &["api", "tests"]),
     (&["utoipa"], &["api", "api-types"]),
     (&["bollard", "cgroups-rs", "zbus"], &["runtime"]),
@@ -59,18 +59,12 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 22] = [
         ],
     ),
     (&["rustix"], &["safepath", "shim", "runtime"]),
-    (&["tar", "zip", "flate2"], &["safepath"]),
-    (&["clap"], &["ctl", "agent"]),
-    (
-        &[
-            "clap_complete",
-            "clap_mangen",
-            "rpassword",
-            "shlex",
-            "serde_norway",
-        ],
-        &["ctl"],
-    ),
+    (&["tar", "zip"], &["safepath"]),
+    // In `web` only its build script.
+    (&["flate2"], &["safepath", "web"]),
+    (&["clap"], &["ctl", "notation", "agent"]),
+    (&["clap_complete", "clap_mangen", "rpassword"], &["ctl"]),
+    (&["shlex", "serde_norway"], &["ctl", "notation", "web"]),
     // In `head` for InfluxDB and webhooks, in `worker` for the inputs of jobs.
     (&["reqwest"], &["head", "worker", "ctl", "tests"]),
     (&["lettre", "mail-builder"], &["head"]),
@@ -288,7 +282,8 @@ fn files_functions_and_lines_are_small() {
             ));
         }
         for function in file.functions() {
-            if function.lines > FUNCTION_LINES_MAX {
+            let is_table = COMMAND_TABLES.contains(&(&path.to_string(), &function.name));
+            if function.lines > FUNCTION_LINES_MAX && !is_table {
                 violations.push(format!(
                     "{path}:{}: fn {} has {} lines, at most {FUNCTION_LINES_MAX} are allowed: \
                      split it",

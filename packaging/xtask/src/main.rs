@@ -243,7 +243,9 @@ mod tests {
             let Ok(page) = file.strip_prefix("docs/src") else {
                 continue;
             };
-            let is_picture = page.extension().is_some_and(|it| it == "svg");
+            let is_picture = page
+                .extension()
+                .is_some_and(|it| it == "svg" || it == "png");
             let is_listed = summary.contains(&format!("]({})", page.display()));
             assert!(
                 is_listed || is_picture || page == Path::new("SUMMARY.md"),

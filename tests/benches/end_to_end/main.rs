@@ -9,6 +9,8 @@
 //!     BENCH=submit,failover make bench        only these benchmarks, without a report
 //!     HISTORY_TASKS=100000 make bench         a smaller history than 5,000,000 tasks
 //!     WORKERS=1000 make bench                 fewer simulated workers than 10,000
+//!     WEB_JOBS=10000 make bench               fewer jobs than 1,000,000 behind the web pages
+//!     WEB_PAGES=40 WEB_SECONDS=10 make bench  fewer open pages than 1,000, for less than 120 s
 //!
 //! The results are printed. A full run also writes them to `target/bench/report.json`.
 
@@ -25,6 +27,7 @@ mod rest;
 mod short_tasks;
 mod start_latency;
 mod submissions;
+mod web;
 mod workers;
 
 use report::Report;
@@ -32,7 +35,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 11] = [
+const PARTS: [&str; 12] = [
     "plan",
     "start",
     "throughput",
@@ -41,6 +44,7 @@ const PARTS: [&str; 11] = [
     "memory",
     "failover",
     "history",
+    "web",
     "engine",
     "tasks",
     "workers",
@@ -86,6 +90,9 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("history") {
         history::measure(&mut bench)?;
+    }
+    if is_selected("web") {
+        web::measure(&mut bench)?;
     }
     if is_selected("engine") {
         engine::measure(&mut bench)?;

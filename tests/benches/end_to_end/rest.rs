@@ -9,16 +9,21 @@ use api_types::header::IDEMPOTENCY_KEY;
 use api_types::job_request::{
     BatchSubmitRequest, BatchSubmitResponse, CancelRequest, JobRequest, SubmitResponse,
 };
+use api_types::login::LoginResponse;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tests::cluster::Cluster;
 
 /// Most jobs per request.
 pub(crate) const BATCH_MAX: usize = 10_000;
 
+/// Time for which an event stream may be open.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(3_600);
+
 /// The next idempotency key of all clients.
 static NEXT_KEY: AtomicU64 = AtomicU64::new(0);
 
+#[derive(Clone)]
 pub(crate) struct HeadClient {
     http: reqwest::Client,
     url: String,
@@ -54,6 +59,33 @@ impl HeadClient {
             url,
             token: token.trim().into(),
         })
+    }
+
+    /// Creates a user with this uid, and returns a client that is logged in as the user.
+    pub(crate) async fn create_user(&self, uid: usize) -> anyhow::Result<HeadClient> {
+        let (user, password) = (format!("user-{uid}"), "only for benchmarks");
+        for (path, body) in [
+            ("", json!({"uid": uid, "gid": uid})),
+            ("/password", json!({ "password": password })),
+        ] {
+            let request = self.http.put(format!("{}/users/{user}{path}", self.url));
+            let request = request.bearer_auth(&self.token).json(&body);
+            request.send().await?.error_for_status()?;
+        }
+        let request = self.http.post(format!("{}/login", self.url));
+        let request = request.json(&json!({"user": user, "password": password}));
+        let login: LoginResponse = read(request.send().await?).await?;
+        Ok(HeadClient {
+            token: login.token,
+            ..self.clone()
+        })
+    }
+
+    /// Prepares a request for a page of the web UI, or for its event stream.
+    pub(crate) fn page(&self, path: &str) -> reqwest::RequestBuilder {
+        let url = format!("{}{path}", self.url.trim_end_matches(PREFIX));
+        let cookie = format!("__Host-session={}", self.token);
+        (self.http.get(url).header("cookie", cookie)).timeout(STREAM_TIMEOUT)
     }
 
     /// Sends a GET request and returns the response.

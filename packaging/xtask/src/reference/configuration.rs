@@ -11,9 +11,10 @@ use anyhow::Context;
 use super::NOTICE;
 
 /// The files that contain the types.
-const SOURCES: [&str; 3] = [
+const SOURCES: [&str; 4] = [
     "agent/src/config.rs",
     "agent/head/src/image_cache/config.rs",
+    "agent/head/src/backup/schedule.rs",
     "agent/head/src/leader/influx/config.rs",
 ];
 /// The type of the whole file. Its fields are the sections.

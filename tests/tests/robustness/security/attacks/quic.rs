@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use model::certificate::LIFETIME_DEFAULT;
 use model::node::{NodeInfo, NodeRole};
 use model::{ClusterId, NodeId};
 use transport::message::{JoinRequest, JoinResponse};
@@ -111,7 +112,7 @@ fn identity_of_another_cluster() -> anyhow::Result<Identity> {
         cluster,
         node,
         role,
-        cert_pem: ca.sign(&key.csr_pem()?, node, role, &[], 1)?,
+        cert_pem: ca.sign(&key.csr_pem()?, node, role, &[], LIFETIME_DEFAULT)?,
         key_pem: key.pem(),
         ca_pem: ca.cert_pem(),
     })
