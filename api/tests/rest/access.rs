@@ -422,9 +422,10 @@ async fn operation_is_allowed_for_its_roles_only() {
             let one_time = path.ends_with("mark-lost") || method == "DELETE";
             let already_gone =
                 response.status == StatusCode::NOT_FOUND && one_time && user == "admin";
+            let key_is_taken = response.status == StatusCode::CONFLICT && body == KEY;
             assert!(
                 if allowed {
-                    response.status.is_success() || already_gone
+                    response.status.is_success() || already_gone || key_is_taken
                 } else {
                     rejected
                 },
