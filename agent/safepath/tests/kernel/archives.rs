@@ -42,6 +42,8 @@ fn extract(fixture: &Fixture, output: &[u8], format: Format) -> PathBuf {
         }
         Format::Zip => {
             let mut unzip = Command::new("unzip");
+            // In other locales, it escapes names that are not ASCII.
+            unzip.env("LC_ALL", "C.UTF-8");
             unzip.arg("-q").arg(&archive).arg("-d").arg(&to);
             unzip
         }
