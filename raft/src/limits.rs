@@ -91,7 +91,7 @@ pub(crate) const SNAPSHOT_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) const STREAMS_SERVED_MAX: usize = 512;
 /// How long connecting to a peer may take.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// How often the heads that a recovery has excluded are told so.
+/// How often the heads that a recovery has excluded are notified.
 pub(crate) const FENCE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long such a head may take to respond, and so may one that a recovery looks for.
 pub(crate) const FENCE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,7 +1,7 @@
 //! Replaces the CA of a context after the cluster has rotated it.
 //!
 //! The heads still prove their identity to the old CA, so the new one is read over a verified
-//! connection. Until then, whoever has the key of the old CA could pose as the cluster.
+//! connection. Until then, anyone with the key of the old CA could pose as the cluster.
 
 use std::time::Duration;
 

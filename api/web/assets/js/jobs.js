@@ -20,7 +20,7 @@ if (form) {
     if (target === page || target === all) {
       for (const box of boxes()) box.checked = target.checked;
     }
-    // Whoever leaves out a job does not mean all of them.
+    // A user who leaves out a job does not mean all of them.
     if (target !== all) all.checked = false;
     refresh();
   });

@@ -2,7 +2,7 @@
 
 import { on } from "./stream.js";
 
-/** Live samples that are kept, at one per second. */
+/** Live samples that are stored, at one per second. */
 const SAMPLES_MAX = 600;
 /** Height of a chart in pixels. */
 const HEIGHT = 160;

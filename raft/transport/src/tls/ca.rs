@@ -70,7 +70,7 @@ impl Ca {
         )
     }
 
-    /// Creates the CA that replaces this one. Whoever trusts this one, or one of the last before
+    /// Creates the CA that replaces this one. A peer trusting this one, or one of the last before
     /// it, accepts its certificates.
     ///
     /// # Errors

@@ -30,7 +30,7 @@ const MARGIN: usize = 4;
 
 #[derive(Default)]
 struct Graph {
-    /// The other jobs; `None` for one that is no longer kept, or that the user may not see.
+    /// The other jobs; `None` for one that has been purged, or that the user may not see.
     jobs: BTreeMap<u64, Option<Job>>,
     /// There are more than [`JOBS_MAX`] in one direction.
     is_cut: bool,

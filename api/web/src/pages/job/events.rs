@@ -92,7 +92,7 @@ pub(super) async fn show(
     ]))
 }
 
-/// Reads a page of the events that are kept, and the position of the next page.
+/// Reads a page of the retained events, and the position of the next page.
 async fn read(
     session: &Session,
     job: &Job,

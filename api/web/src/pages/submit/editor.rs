@@ -139,7 +139,7 @@ impl Editor<'_> {
         image.suggestions(self.choices.images.clone()).render()
     }
 
-    /// A choice of a project or queue. The current value is kept, even if it is not offered.
+    /// A choice of a project or queue. The current value stays, even if it is not offered.
     fn select(&self, field: &Field, mut options: Vec<(String, String)>) -> Markup {
         let current = self.draft.get(field.name);
         // Without a value, a `#GO` line can set another one.
