@@ -88,6 +88,8 @@ pub(crate) struct Shared {
     finished_jobs: Mutex<BTreeMap<Outcome, u64>>,
     /// The state violated an invariant when it was loaded.
     is_inconsistent: AtomicBool,
+    /// A snapshot is being verified and loaded.
+    is_installing: AtomicBool,
     /// Lets entries be applied in any order, as openraft's conformance suite does.
     allow_gaps: bool,
 }
@@ -158,6 +160,7 @@ impl StateMachine {
             segments,
             finished_jobs: Mutex::default(),
             is_inconsistent: AtomicBool::new(opened.loaded.is_inconsistent),
+            is_installing: AtomicBool::new(false),
             allow_gaps,
         });
         let worker = StateMachineWorker::new(shared.clone(), opened);
@@ -217,6 +220,11 @@ impl StateMachine {
     /// True if the state violated an invariant when it was loaded.
     pub(crate) fn is_inconsistent(&self) -> bool {
         self.0.shared.is_inconsistent.load(Ordering::Acquire)
+    }
+
+    /// True while a snapshot is verified and loaded.
+    pub(crate) fn is_installing(&self) -> bool {
+        self.0.shared.is_installing.load(Ordering::Acquire)
     }
 
     /// The snapshots of this state machine.

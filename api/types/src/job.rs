@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 
 use crate::job_request::JobRequest;
 use crate::notification::DeliveryFailure;
+use crate::step::StepResult;
 
 pub use state::{JobState, ReasonCode};
 
@@ -47,6 +48,9 @@ pub struct Job {
     /// Container image. Empty if the job runs without a container.
     #[serde(default)]
     pub image: String,
+    /// Directory in which the program starts. Absent if it is the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workdir: Option<String>,
     /// Requested CPU cores. While an exclusive task is on a node: all of that node.
     pub cpu: f64,
     /// Requested memory in bytes. For a task that is retried, it may have grown. An exclusive task
@@ -76,6 +80,10 @@ pub struct Job {
     /// Node of the current or last attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
+    /// Path of the directory of that attempt, once it has started on a node with shared storage.
+    /// Absent in lists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub directory: Option<String>,
     /// ID of the current or last attempt, for example `12_0#1`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<String>,
@@ -121,6 +129,21 @@ pub struct Job {
     /// The submitted request with defaults filled in. It can be submitted again. Absent in lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spec: Option<JobRequest>,
+}
+
+/// A task number is the job ID followed by the index in ten digits. Job IDs are smaller.
+const TASK_NUMBERS_PER_JOB: u64 = 10_000_000_000;
+
+/// One integer for a task of an array, for clients of schedulers that give each task a job ID.
+pub fn task_number(job: u64, index: u32) -> u64 {
+    let first = job.saturating_mul(TASK_NUMBERS_PER_JOB);
+    first.saturating_add(index.into())
+}
+
+/// The job ID and the index of a [`task_number`]; `None` for other numbers, such as job IDs.
+pub fn split_task_number(number: u64) -> Option<(u64, u32)> {
+    let job = Some(number / TASK_NUMBERS_PER_JOB).filter(|job| *job > 0);
+    job.zip(u32::try_from(number % TASK_NUMBERS_PER_JOB).ok())
 }
 
 impl Job {
@@ -235,6 +258,9 @@ pub struct Attempt {
     /// IDs of its GPUs on the node. Only set until the attempt has finished.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gpus: Vec<String>,
+    /// Its init steps that have ended, in their order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<StepResult>,
     /// Exit code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::marker::PhantomData;
 
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -9,6 +10,7 @@ use utoipa::ToSchema;
 
 use crate::notification::NotifyEvent;
 use crate::staging::{Input, Output};
+use crate::step::{INIT_STEPS_MAX, Step, WorkMount};
 use crate::terminal::JobTerminal;
 
 /// A job description: the request body of `POST /jobs`, the job file of `goctl submit -f`, and the
@@ -22,6 +24,13 @@ pub struct JobRequest {
     /// Tags, for filtering.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
+    /// Data of the client, which the cluster stores and does not interpret: at most 64 entries and
+    /// 256 KiB. Keys that begin with `tes/`, `godocker/` and `slurm/` are used by those front ends.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
+    /// Another scheduler whose environment the job gets in addition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compat: Option<Compat>,
     /// Container image. Required, except on nodes with the `process` runtime.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
@@ -41,6 +50,31 @@ pub struct JobRequest {
     /// Environment variables.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, String>,
+    /// Directory in which the program starts: a path in the container. Default: the working
+    /// directory of the job. Here and in the streams, `{job}`, `{task}`, `{node}` and `{number}`
+    /// (the task number in an array, else the job ID) are replaced, and `{{` by `{`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workdir: Option<String>,
+    /// File to read the standard input from: a path in the container, or relative to `workdir`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stdin: Option<String>,
+    /// File that gets the standard output, in addition to the logs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stdout: Option<String>,
+    /// File that gets the standard error, in addition to the logs. If it equals `stdout`, both
+    /// streams are one, also in the logs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stderr: Option<String>,
+    /// Append to the files `stdout` and `stderr`, also those of steps, instead of truncating them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub append_output: bool,
+    /// Directories and files of the working directory that also appear at other paths.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mounts: Vec<WorkMount>,
+    /// Containers that run one after the other before the program, at most 32.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "deserialize_steps")]
+    pub init_steps: Vec<Step>,
     /// CPU cores, in steps of 0.001. Default: 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu: Option<f64>,
@@ -139,7 +173,7 @@ pub struct JobRequest {
     /// for the index of the task and `{job}` for the ID of the job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub inputs: Vec<Input>,
-    /// Files to copy to volumes when the job ends, with the same placeholders.
+    /// Files to copy to volumes or servers when the job ends, with the same placeholders.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outputs: Vec<Output>,
     /// Points to subtract from the priority of the job, from 0 to 10000, so that other jobs start
@@ -199,6 +233,16 @@ fn deserialize_entries<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<String>
         return Err(D::Error::invalid_length(0, &"at least one entry"));
     }
     Ok(entries)
+}
+
+/// Another scheduler whose environment a job gets in addition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Compat {
+    /// The `SLURM_` variables, `srun`, and `scontrol show hostnames`.
+    Slurm,
+    /// The variables of the original GO-Docker.
+    Legacy,
 }
 
 /// Container network.
@@ -291,30 +335,34 @@ pub struct BatchSubmitRequest {
 /// Maximum number of jobs in a batch.
 pub const BATCH_MAX: usize = 10_000;
 
-/// Stops after [`BATCH_MAX`] jobs: a short body can hold a huge number of empty ones.
 fn deserialize_jobs<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<JobRequest>, D::Error> {
-    struct Jobs;
+    json.deserialize_seq(BoundedList(BATCH_MAX, "jobs", PhantomData))
+}
 
-    impl<'de> Visitor<'de> for Jobs {
-        type Value = Vec<JobRequest>;
+fn deserialize_steps<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<Step>, D::Error> {
+    json.deserialize_seq(BoundedList(INIT_STEPS_MAX, "steps", PhantomData))
+}
 
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            write!(f, "a list of at most {BATCH_MAX} jobs")
-        }
+/// Stops after this many of these items: a short body can hold a huge number of empty ones.
+struct BoundedList<T>(usize, &'static str, PhantomData<T>);
 
-        fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
-            let mut jobs = Vec::new();
-            while let Some(job) = seq.next_element()? {
-                if jobs.len() == BATCH_MAX {
-                    return Err(A::Error::invalid_length(BATCH_MAX + 1, &self));
-                }
-                jobs.push(job);
-            }
-            Ok(jobs)
-        }
+impl<'de, T: Deserialize<'de>> Visitor<'de> for BoundedList<T> {
+    type Value = Vec<T>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a list of at most {} {}", self.0, self.1)
     }
 
-    json.deserialize_seq(Jobs)
+    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
+        let mut items = Vec::new();
+        while let Some(item) = seq.next_element()? {
+            if items.len() == self.0 {
+                return Err(A::Error::invalid_length(self.0 + 1, &self));
+            }
+            items.push(item);
+        }
+        Ok(items)
+    }
 }
 
 /// Response of `POST /jobs`. The job is stored durably on a quorum of the heads.

@@ -7,6 +7,7 @@
 pub mod header;
 pub mod problem;
 
+pub mod import;
 pub mod job;
 pub mod job_request;
 pub mod job_update;
@@ -18,6 +19,7 @@ pub mod results;
 pub mod session;
 pub mod ssh;
 pub mod staging;
+pub mod step;
 pub mod terminal;
 pub mod top;
 pub mod usage_series;
@@ -38,6 +40,7 @@ pub mod user;
 pub mod audit;
 pub mod ca;
 pub mod cluster;
+pub mod health;
 pub mod identity_provider;
 pub mod join_token;
 pub mod license;

@@ -129,6 +129,16 @@ pub struct JobPolicy {
     /// addresses must be public, and require the permission to use the `bridge` network.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub input_networks: Vec<String>,
+    /// Image that `sbatch` and `srun` request if the user names none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slurm_image: Option<String>,
+    /// Network that `sbatch` and `srun` request. It grants no permission.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slurm_network: Option<Network>,
+    /// Volumes that `sbatch` and `srun` request, if the user may mount them. Their mount paths
+    /// should be the paths at which users see these directories.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slurm_volumes: Vec<String>,
 }
 
 /// What to do with a pending job that would exceed a quota.

@@ -3,11 +3,19 @@
 use serde::{Deserialize, Serialize};
 use utoipa::IntoParams;
 
+/// Maximum number of [`JobQuery::ids`].
+pub const IDS_MAX: usize = 300;
+
 /// Query parameters of `GET /jobs`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub struct JobQuery {
+    /// Exactly these jobs and tasks, active or finished, in this order: `12,13_4`. At most 300, and
+    /// no other parameter. Those that are not found are omitted. The read is linearizable, and
+    /// arrays have the indices of their tasks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ids: Option<String>,
     /// Job states, separated by commas. Final states select finished jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,

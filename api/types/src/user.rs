@@ -89,6 +89,10 @@ pub struct UserRequest {
     /// Email address.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub mail: String,
+    /// Create the account from this identity provider, as the user's first login would. The
+    /// provider sets the Unix IDs, `home` and `mail`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity_provider: Option<String>,
     /// Forbid the user to log in and to use tokens.
     #[serde(default)]
     pub disabled: bool,

@@ -20,6 +20,7 @@ mod extend;
 mod finish;
 mod history;
 mod idle;
+mod import;
 mod join;
 mod node;
 mod notifications;
@@ -172,6 +173,7 @@ impl ApplyContext<'_> {
             Command::AuthorizeBackup => Ok(Reply::Done),
             Command::RecordBackup(taken_at) => Ok(self.record_backup(taken_at)),
             Command::Recover(recover) => self.recover(*recover),
+            Command::ImportJobs(import) => self.import_jobs(import),
         }
     }
 

@@ -32,6 +32,8 @@ pub struct Assignment {
     pub attempt: AttemptId,
     /// The log index of the entry that placed it.
     pub fencing_token: FencingToken,
+    /// The name of the node.
+    pub node: String,
     /// The job's owner.
     pub owner: UserName,
     /// The Unix ids to run as; `None`: the agent's unprivileged default.
@@ -107,6 +109,9 @@ impl Assignment {
                 let duplicate = |other: &Mount| other.mount_path == mount.mount_path;
                 if self.mounts[..index].iter().any(duplicate) {
                     return Some(format!("duplicate mount path {}", mount.mount_path));
+                }
+                if let Some(target) = self.spec.target_overlapping(&mount.mount_path) {
+                    return Some(format!("the mount at {target} overlaps with a volume"));
                 }
                 let writable = !requested.read_only && !self.spec.run_as_root;
                 mount.invalid_reason(&requested.sub_path, writable)
@@ -215,6 +220,9 @@ impl StatusUpdate {
             AttemptEvent::Exited(report) => report.truncate(),
             AttemptEvent::Control(ControlEvent::NotFrozen(_, reason)) => {
                 *reason = truncated(mem::take(reason));
+            }
+            AttemptEvent::Control(ControlEvent::StepsEnded(steps)) => {
+                steps.truncate(limits::INIT_STEPS_MAX);
             }
             AttemptEvent::Control(_) => {}
         }

@@ -29,6 +29,10 @@ pub struct ChangeSet {
     pub finished_tasks: Vec<FinishedTask>,
     /// New accounting records.
     pub usage_records: Vec<UsageRecord>,
+    /// Finished jobs of another scheduler.
+    pub imported_jobs: Vec<FinishedJob>,
+    /// Their accounting records, which count as written when they finished.
+    pub imported_usage: Vec<UsageRecord>,
     /// New entries of the audit log, in order.
     pub audit_events: Vec<AuditEvent>,
     /// Events to publish, in order.

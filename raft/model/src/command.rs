@@ -24,6 +24,7 @@ use crate::certificate::{CaChange, ReportCertificate};
 use crate::disk_usage::DiskUsage;
 use crate::history::{PurgePoints, Retention};
 use crate::id::{ClusterId, NodeId};
+use crate::import::ImportJobs;
 use crate::node::{DesiredRaftRole, NodeInfo, NodeRole, NodeStatus};
 use crate::notification::{NotificationPolicy, UpdateNotifications};
 use crate::policy::{Announcement, JobPolicy, PreviousLeases, Timeouts, Volume};
@@ -168,6 +169,8 @@ pub enum Command {
     RecordBackup(Timestamp),
     /// Continues the cluster with one head after a part of the log was lost. Written offline.
     Recover(Box<Recover>),
+    /// Adds finished jobs of another scheduler to the history, all or none.
+    ImportJobs(ImportJobs),
 }
 
 impl Command {
@@ -177,7 +180,7 @@ impl Command {
         if let Command::Audited(audited) = self {
             return audited.command.is_submission();
         }
-        matches!(self, Command::SubmitJobs(_))
+        matches!(self, Command::SubmitJobs(_) | Command::ImportJobs(_))
     }
 }
 

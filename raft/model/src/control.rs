@@ -5,11 +5,13 @@
 
 use alloc::boxed::Box;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::account::UserName;
 use crate::attempt::{Attempt, AttemptResult, Outcome};
+use crate::execution::StepResult;
 use crate::idle::{IdlePolicy, IdleStatus};
 use crate::resource::ResourceTime;
 use crate::spec::JobSpec;
@@ -40,6 +42,8 @@ pub struct Control {
     pub stop: Option<Stop>,
     /// Whether it is idle.
     pub idle: IdleStatus,
+    /// Its init steps that have ended.
+    pub steps: Vec<StepResult>,
     /// Why the last suspension failed or the last extension was not granted in full; may be empty.
     pub message: String,
 }
@@ -141,6 +145,8 @@ pub struct DesiredState {
     pub extension_requested: Millis,
     /// [`Control::idle`].
     pub idle: IdleStatus,
+    /// The length of [`Control::steps`].
+    pub steps_ended: u8,
 }
 
 /// What a node reports about a running attempt.
@@ -154,6 +160,8 @@ pub enum ControlEvent {
     ExtensionRequested(Millis),
     /// It has been idle for at least this long; 0 if it is active again.
     Idle(Millis),
+    /// These init steps have ended, from the first one on.
+    StepsEnded(Vec<StepResult>),
 }
 
 impl fmt::Display for JobRole {
@@ -249,6 +257,11 @@ impl Attempt {
         self.control.as_ref().map(|it| it.idle).unwrap_or_default()
     }
 
+    /// See [`Control::steps`].
+    pub fn steps(&self) -> &[StepResult] {
+        self.control.as_ref().map_or(&[], |it| &it.steps)
+    }
+
     /// See [`Control::stop`].
     pub fn stop(&self) -> Option<&Stop> {
         self.control.as_ref()?.stop.as_ref()
@@ -276,11 +289,17 @@ impl Attempt {
             extension: control.extension,
             extension_requested: control.extension_requested,
             idle: control.idle,
+            steps_ended: u8::try_from(control.steps.len()).unwrap_or(u8::MAX),
         })
     }
 
     /// True if its desired state does not reflect the event yet.
-    pub(crate) fn is_new_event(&self, event: &ControlEvent, idle: &IdlePolicy) -> bool {
+    pub(crate) fn is_new_event(
+        &self,
+        event: &ControlEvent,
+        spec: &JobSpec,
+        idle: &IdlePolicy,
+    ) -> bool {
         let is_current = |id: &u64| self.suspension().is_some_and(|current| current.id == *id);
         let requested = self.control.as_ref().map(|it| it.extension_requested);
         self.started().is_some()
@@ -289,6 +308,9 @@ impl Attempt {
                 ControlEvent::NotFrozen(id, _) => is_current(id),
                 ControlEvent::ExtensionRequested(time) => *time > requested.unwrap_or_default(),
                 ControlEvent::Idle(time) => idle.is_new_report(self.idle(), *time),
+                ControlEvent::StepsEnded(steps) => {
+                    (self.steps().len() + 1..=spec.main_step()).contains(&steps.len())
+                }
             }
     }
 }

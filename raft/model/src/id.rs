@@ -128,9 +128,28 @@ impl JobId {
 }
 
 impl TaskId {
+    /// One integer for a task of an array, for clients of schedulers that give each task a job id:
+    /// the job id, followed by the index in ten digits.
+    pub fn number(self) -> u64 {
+        let first = self.job.0.saturating_mul(10_000_000_000);
+        first.saturating_add(self.index.into())
+    }
+
     /// The id of this task's attempt with the given number.
     pub fn attempt(self, number: u32) -> AttemptId {
         AttemptId { task: self, number }
+    }
+}
+
+impl AttemptId {
+    /// Its directory, relative to the shared storage: `12/34/5/job/0/1/files` for `12345_0#1`. With
+    /// two digits of the job id on each level, no directory has many entries.
+    pub fn shared_path(self) -> String {
+        let mut path = String::new();
+        for pair in alloc::format!("{}", self.task.job).as_bytes().chunks(2) {
+            path.extend(pair.iter().map(|digit| char::from(*digit)).chain(['/']));
+        }
+        alloc::format!("{path}job/{}/{}/files", self.task.index, self.number)
     }
 }
 

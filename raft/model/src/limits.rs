@@ -17,6 +17,12 @@ pub const ACTIVE_SPEC_BYTES_MAX: usize = 1 << 30;
 pub const STRING_OVERHEAD_BYTES: usize = 32;
 /// Highest id at which a recovery continues; later ids must stay exact in JSON.
 pub const RECOVERED_JOB_ID_MAX: u64 = 1 << 50;
+/// Highest id of a job that is imported from another scheduler.
+pub const IMPORTED_JOB_ID_MAX: u64 = 100_000_000;
+/// Jobs in one import.
+pub const IMPORT_BATCH_MAX: usize = 1_000;
+/// Ranges of imported ids. An import adds two if jobs were submitted since the last one.
+pub const IMPORT_RANGES_MAX: usize = 256;
 /// Jobs in one submission.
 pub const SUBMIT_BATCH_MAX: usize = 10_000;
 /// Placements in one plan, and entries in each of its other lists.
@@ -107,6 +113,10 @@ pub const CONDITION_BYTES: usize = 1 << 10;
 /// Conditions and ranges of tasks after which a log entry evaluates no further waiting job.
 pub const EVALUATION_STEPS_MAX: usize = 10_000;
 
+/// Annotations of a job.
+pub const ANNOTATIONS_MAX: usize = 64;
+/// Bytes of the keys and values of a job's annotations together.
+pub const ANNOTATION_BYTES_MAX: usize = 256 << 10;
 /// Bytes of a job's script.
 pub const SCRIPT_BYTES_MAX: usize = 1 << 20;
 /// Arguments of a job's program.
@@ -128,17 +138,25 @@ pub const CHANGE_BYTES_MAX: usize = 200;
 pub const TAGS_MAX: usize = 64;
 /// Volumes of a job.
 pub const JOB_VOLUMES_MAX: usize = 32;
+/// Mounts of the working directory of a job.
+pub const JOB_MOUNTS_MAX: usize = 64;
+/// Init steps of a job. A full message of status updates with their results must fit into a frame.
+pub const INIT_STEPS_MAX: usize = 32;
 /// Bytes of an address that a node reports.
 pub const ADDR_BYTES_MAX: usize = 300;
 /// Bytes of a free text (reason, message).
 pub const TEXT_BYTES_MAX: usize = 4 << 10;
 
 /// Inputs of a job.
-pub const JOB_INPUTS_MAX: usize = 64;
+pub const JOB_INPUTS_MAX: usize = 512;
 /// Outputs of a job.
-pub const JOB_OUTPUTS_MAX: usize = 64;
+pub const JOB_OUTPUTS_MAX: usize = 128;
 /// Total bytes of the sources, paths and destinations of a job's inputs and outputs.
-pub const STAGING_BYTES_MAX: usize = 64 << 10;
+pub const STAGING_BYTES_MAX: usize = 128 << 10;
+/// Total bytes of the content that is written in the inputs of a job.
+pub const INPUT_CONTENT_BYTES_MAX: usize = 1 << 20;
+/// Bytes of the list of the files that the outputs of an attempt have copied.
+pub const COPIED_FILES_BYTES_MAX: usize = 128 << 10;
 /// Time for copying the outputs of an attempt that has used up its time limit.
 pub const OUTPUT_TIMEOUT_MIN: Millis = Millis::seconds(300);
 /// Networks in the policy that inputs may come from.

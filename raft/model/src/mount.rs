@@ -31,6 +31,16 @@ const RESERVED_MOUNT_PATHS: [&str; 6] = [
     "/run/secrets",
 ];
 
+/// Files that engines mount into a container.
+pub const ENGINE_MOUNT_PATHS: [&str; 6] = [
+    "/etc/group",
+    "/etc/hostname",
+    "/etc/hosts",
+    "/etc/passwd",
+    "/etc/resolv.conf",
+    "/run/.containerenv",
+];
+
 /// Returns why a host directory must not be exposed to jobs; `None` if it may be.
 pub fn denied_host_path(path: &str) -> Option<String> {
     invalid_path(path, &DENIED_HOST_PATHS).or_else(|| {
@@ -44,6 +54,21 @@ pub fn denied_host_path(path: &str) -> Option<String> {
 /// Returns why a container path is not a valid mount point; `None` if it is valid.
 pub fn reserved_mount_path(path: &str) -> Option<String> {
     invalid_path(path, &RESERVED_MOUNT_PATHS)
+}
+
+/// Returns why a part of the working directory cannot be mounted at a container path. Nothing may
+/// be mounted inside it, because the job can write to it.
+pub fn invalid_work_target(path: &str) -> Option<String> {
+    reserved_mount_path(path).or_else(|| {
+        let mut others = RESERVED_MOUNT_PATHS.iter().chain(&ENGINE_MOUNT_PATHS);
+        let other = others.find(|other| overlaps(other, path))?;
+        Some(format!("must not be or contain {other}"))
+    })
+}
+
+/// True if the paths are equal, or one is inside the other.
+pub fn overlaps(one: &str, other: &str) -> bool {
+    is_inside(one, other) || is_inside(other, one)
 }
 
 fn invalid_path(path: &str, denied: &[&str]) -> Option<String> {

@@ -91,6 +91,8 @@ pub struct NodeInfo {
     pub ssh_addr: String,
     /// The host name or IP address at which the tasks of a gang reach it.
     pub address: String,
+    /// Where it mounts the shared storage of job directories; empty if they are on its own disk.
+    pub shared_dir: String,
 }
 
 /// A node of the cluster.
@@ -185,6 +187,7 @@ impl NodeInfo {
             ("api_addr", &self.api_addr, limits::ADDR_BYTES_MAX),
             ("ssh_addr", &self.ssh_addr, limits::ADDR_BYTES_MAX),
             ("address", &self.address, limits::ADDR_BYTES_MAX),
+            ("shared_dir", &self.shared_dir, limits::PATH_BYTES_MAX),
         ];
         let too_long = texts.into_iter().find(|(_, text, max)| text.len() > *max);
         too_long.map(|(field, _, max)| (field, format!("at most {max} bytes")))

@@ -31,7 +31,7 @@ impl Command {
     /// it.
     pub fn permission(&self) -> Option<Permission<'_>> {
         let permission = match self {
-            Command::SubmitJobs(submit) => own(Scope::Jobs, &submit.by),
+            Command::SubmitJobs(submit) => managed(Scope::Jobs, &submit.by),
             Command::CancelJobs(cancel) => own(Scope::Jobs, &cancel.by),
             Command::UpdateJobs(update) => own(Scope::Jobs, &update.by),
             Command::ControlJobs(control) => own(Scope::Jobs, &control.by),
@@ -66,6 +66,7 @@ impl Command {
             | Command::SetRetention(_)
             | Command::SetAnnouncement(_)
             | Command::AuthorizeBackup
+            | Command::ImportJobs(_)
             | Command::PutProject(_)
             | Command::RemoveProject(_)
             | Command::PutQueue(_)

@@ -169,6 +169,13 @@ pub struct JobPolicy {
     /// Networks that the inputs of all jobs may come from ([`crate::ip_network::IpNetwork`]). Other
     /// addresses must be public, and require the permission to use a network.
     pub input_networks: Vec<String>,
+    /// The image that Slurm's commands request if the user names none. Only clients apply this and
+    /// the following defaults.
+    pub slurm_image: Option<String>,
+    /// The network that Slurm's commands request.
+    pub slurm_network: Option<Network>,
+    /// The names of the volumes that Slurm's commands request, if the user may mount them.
+    pub slurm_volumes: Vec<String>,
 }
 
 impl Default for JobPolicy {
@@ -193,6 +200,9 @@ impl Default for JobPolicy {
             max_extension: Millis(0),
             idle: IdlePolicy::default(),
             input_networks: Vec::new(),
+            slurm_image: None,
+            slurm_network: None,
+            slurm_volumes: Vec::new(),
         }
     }
 }

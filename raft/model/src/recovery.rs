@@ -76,11 +76,12 @@ impl State {
         self.fence().is_some_and(|fence| token.0 < fence.index.0)
     }
 
-    /// Number of jobs submitted since the cluster was created, without those that it has lost.
+    /// Number of jobs submitted since the cluster was created, without lost and imported ones.
     pub fn submitted_jobs(&self) -> u64 {
         let skipped = self.meta.recoveries.iter().map(|it| &it.skipped_jobs);
         let skipped: u64 = skipped.map(|ids| ids.end - ids.start).sum();
-        self.meta.next_job.saturating_sub(1 + skipped)
+        let imported = self.meta.imports.reserved();
+        self.meta.next_job.saturating_sub(1 + skipped + imported)
     }
 
     /// True if a recovery has skipped the job id.

@@ -4,9 +4,11 @@
 //! once, with the exit.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{RESULT_BYTES_MAX, RESULT_DEPTH_MAX};
+use crate::execution::StepResult;
+use crate::limits::{INIT_STEPS_MAX, RESULT_BYTES_MAX, RESULT_DEPTH_MAX};
 
 /// The file `$GO_PROGRESS`: lines with a fraction and a text.
 pub const PROGRESS_FILE: &str = ".go-progress";
@@ -17,18 +19,21 @@ pub const RESULT_FILE: &str = ".go-result.json";
 /// The file `$GO_ERROR`: one line that says why the job failed.
 pub const ERROR_FILE: &str = ".go-error";
 
-/// What a finished attempt has left in its result files.
+/// What a finished attempt has left in its result files, and the results of its init steps.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Results {
     /// A JSON object, or empty. It comes from a node, so it may be invalid.
     pub json: String,
     /// True if the attempt has written a summary.
     pub has_summary: bool,
+    /// Its init steps that have ended.
+    pub steps: Vec<StepResult>,
 }
 
 impl Results {
-    /// Removes JSON that exceeds the limits.
+    /// Removes what exceeds the limits.
     pub fn truncate(&mut self) {
+        self.steps.truncate(INIT_STEPS_MAX);
         if !is_within_limits(&self.json) {
             self.json = String::new();
         }

@@ -36,6 +36,9 @@ pub struct WarningSignal {
     pub signal: Signal,
     /// How long before the time limit it is sent.
     pub before: Millis,
+    /// Slurm's prefix `B:`. Without it, the signal of a [`crate::spec::Compat::Slurm`] job goes to
+    /// the processes that `srun` has started. In all other cases it goes to the program.
+    pub to_batch_script: bool,
 }
 
 impl Signal {
@@ -90,9 +93,9 @@ impl FromStr for Signal {
 impl FromStr for WarningSignal {
     type Err = String;
 
-    /// Parses `USR1@60` or `USR1`. Ignores the prefix `B:` of Slurm: the signal always goes to the
-    /// program only.
+    /// Parses `USR1@60`, `USR1` or `B:USR1@60`.
     fn from_str(text: &str) -> Result<WarningSignal, String> {
+        let to_batch_script = text.starts_with("B:");
         let text = text.strip_prefix("B:").unwrap_or(text);
         let (name, before) = match text.split_once('@') {
             Some((name, seconds)) => (name, seconds.parse().ok().map(Millis::seconds)),
@@ -103,7 +106,11 @@ impl FromStr for WarningSignal {
         let before = before.ok_or_else(|| format!("`@` must be followed by 1 to {max} seconds"))?;
         match name.parse()? {
             Signal::Kill => Err("a job cannot handle KILL".into()),
-            signal => Ok(WarningSignal { signal, before }),
+            signal => Ok(WarningSignal {
+                signal,
+                before,
+                to_batch_script,
+            }),
         }
     }
 }
@@ -111,7 +118,8 @@ impl FromStr for WarningSignal {
 impl fmt::Display for WarningSignal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.signal.as_str().trim_start_matches("SIG");
-        write!(f, "{name}@{}", self.before.0 / 1000)
+        let prefix = if self.to_batch_script { "B:" } else { "" };
+        write!(f, "{prefix}{name}@{}", self.before.0 / 1000)
     }
 }
 
@@ -125,7 +133,7 @@ mod tests {
     fn warning_signal_is_parsed_as_in_slurm() {
         let parsed = |text: &str| text.parse().map(|signal: WarningSignal| signal.to_string());
         for (text, expected) in [
-            ("B:USR2@30", "USR2@30"),
+            ("B:USR2@30", "B:USR2@30"),
             ("sigint", "INT@60"),
             ("10@5", "USR1@5"),
         ] {

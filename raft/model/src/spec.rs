@@ -1,6 +1,8 @@
 //! The job spec, as submitted by the user.
 
 mod validate;
+mod validate_annotations;
+mod validate_execution;
 mod validate_gpus_and_licenses;
 mod validate_notify;
 mod validate_placement;
@@ -19,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::array::ArraySpec;
 use crate::attempt::{AttemptResult, Outcome};
 use crate::dependency::{After, Dependency};
+use crate::execution::{Execution, Step, StepResult};
 use crate::gang::GangNode;
 use crate::id::JobId;
 use crate::limits;
@@ -107,6 +110,12 @@ pub struct JobSpec {
     pub terminal: Option<TerminalSpec>,
     /// Whether its tasks may run in containers that have run other tasks.
     pub container_reuse: ContainerReuse,
+    /// Data of the client, which the cluster stores and does not interpret.
+    pub annotations: BTreeMap<String, String>,
+    /// The scheduler whose environment the job expects.
+    pub compat: Option<Compat>,
+    /// Directory, streams, mounts and init steps; `None`: the defaults.
+    pub execution: Option<Arc<Execution>>,
 }
 
 /// The program of a job: a script or an argument vector.
@@ -152,6 +161,15 @@ pub enum ContainerReuse {
     Fresh,
     /// The tasks of one array, and equal jobs of one user and project that also have this option.
     Warm,
+}
+
+/// Another scheduler whose environment a job gets in addition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Compat {
+    /// The variables of Slurm, and the commands that batch scripts call.
+    Slurm,
+    /// The variables of the original GO-Docker.
+    Legacy,
 }
 
 /// A named volume to mount.
@@ -213,10 +231,11 @@ impl JobSpec {
         let resources = (self.resources.cpu, self.resources.memory, self.disk_limit);
         let times = (self.time_limit, self.grace_period, self.max_teardown_time());
         let subjects = (&self.project, &self.queue);
-        let permissions = (&self.image, self.network, self.run_as_root, &self.ports);
+        let images = (&self.image, self.step_images().collect::<Vec<_>>());
+        let permissions = (images, self.network, self.run_as_root, &self.ports);
         let volumes = self.volumes.iter().map(|volume| &volume.name);
         let staging = self.staging.as_deref();
-        let staging = staging.map(|staging| (staging.volumes(), staging.has_downloads()));
+        let staging = staging.map(|staging| (staging.volumes(), staging.has_urls()));
         (
             resources,
             (self.resources.gpus, &self.gpu_model, &self.licenses),
@@ -311,7 +330,9 @@ impl JobSpec {
             Program::Script { text, .. } => text.len(),
             Program::Exec(_) => 0,
         };
-        let paths = self.volumes.iter().map(|volume| volume.sub_path.len());
+        let paths = self.volumes.iter().map(|volume| &volume.sub_path);
+        let paths = paths.chain(self.execution().texts());
+        let paths = paths.chain(self.annotation_texts()).map(String::len);
         let staging = self.staging.iter().flat_map(|staging| staging.texts());
         script + self.exec_bytes() + paths.chain(staging.map(String::len)).sum::<usize>()
     }
@@ -335,8 +356,9 @@ impl JobSpec {
             .chain(script)
             .chain(args);
         let strings = strings.chain(self.entrypoint.iter().flatten());
-        let strings = strings.chain(self.licenses.keys());
+        let strings = strings.chain(self.licenses.keys().chain(self.annotation_texts()));
         let strings = strings.chain(self.placement().texts());
+        let strings = strings.chain(self.execution().texts());
         let strings = strings.chain(Some(&self.gpu_model).filter(|model| !model.is_empty()));
         let strings = strings.chain(env).chain(volumes).chain(secrets);
         let strings = strings.chain(self.array.iter().flat_map(|array| &array.entries));
@@ -355,7 +377,8 @@ impl JobSpec {
             .as_deref()
             .map_or(0, Dependency::corresponding_count);
         let ranges = self.array.as_deref().map_or(0, ArraySpec::range_bytes_max);
-        text + arrays * ranges + self.condition_count() * limits::CONDITION_BYTES
+        let steps = self.main_step() * size_of::<Step>();
+        text + steps + arrays * ranges + self.condition_count() * limits::CONDITION_BYTES
     }
 
     /// What an unfinished job counts against [`limits::ACTIVE_SPEC_BYTES_MAX`].
@@ -370,7 +393,8 @@ impl JobSpec {
         let Some(retry) = &self.retry else { return 0 };
         let tasks = usize::try_from(self.task_count()).unwrap_or(usize::MAX);
         let retries = retry.count.min(limits::RETRIES_MAX) as usize;
-        tasks.min(limits::REQUEUED_TASKS_MAX) * retries * limits::RETRY_BYTES
+        let attempt = limits::RETRY_BYTES + self.main_step() * size_of::<StepResult>();
+        tasks.min(limits::REQUEUED_TASKS_MAX) * retries * attempt
     }
 
     /// How long a task waits after the attempt `last`; `None` if it is not retried.
@@ -403,12 +427,13 @@ impl JobSpec {
 
     /// The spec without what only heads need, which may be large.
     pub fn for_task(self: &Arc<JobSpec>) -> Arc<JobSpec> {
-        if self.array.is_none() && self.dependency.is_none() {
+        if self.array.is_none() && self.dependency.is_none() && self.annotations.is_empty() {
             return self.clone();
         }
         Arc::new(JobSpec {
             array: None,
             dependency: None,
+            annotations: BTreeMap::new(),
             ..JobSpec::clone(self)
         })
     }

@@ -1,10 +1,9 @@
 //! File staging: inputs that a node fetches before an attempt starts, and outputs that it copies to
-//! volumes afterwards.
+//! volumes or servers afterwards.
 
-mod source;
+mod location;
 
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -13,12 +12,16 @@ use crate::disk_usage::RemainingQuota;
 use crate::id::TaskId;
 use crate::spec::SecretRef;
 
-pub use source::{S3Object, Source, VolumePath};
+pub use location::{Location, S3Object, VolumePath};
 
 /// Replaced by the index of the task in sources, paths and destinations.
-pub const TASK_PLACEHOLDER: &str = "{task}";
+const TASK_PLACEHOLDER: &str = "{task}";
 /// Replaced by the id of the job.
-pub const JOB_PLACEHOLDER: &str = "{job}";
+const JOB_PLACEHOLDER: &str = "{job}";
+/// Replaced by `{`, so that a path can contain the text of a placeholder.
+const ESCAPED_BRACE: &str = "{{";
+/// The file in the directory of an attempt that contains its [`CopiedFiles`] as JSON.
+pub const COPIED_FILES_NAME: &str = "outputs.json";
 
 /// The inputs and outputs of a job.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -27,26 +30,54 @@ pub struct Staging {
     pub inputs: Vec<Input>,
     /// Copied in this order.
     pub outputs: Vec<Output>,
-    /// The secrets that the inputs name; set when the job is submitted. They are not mounted.
+    /// The secrets that the URLs name; set when the job is submitted. They are not mounted.
     pub secrets: Vec<SecretRef>,
 }
 
 /// A file or directory to put into the working directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Input {
-    /// Where it comes from, in the syntax of [`Source`].
+    /// Where it comes from, in the syntax of [`Location`]. Empty if the node creates it.
     pub source: String,
     /// Its path in the working directory; empty: the last component of the source.
     pub path: String,
+    /// The text of the file.
+    pub content: Option<String>,
+    /// True if it is an empty directory.
+    pub empty_directory: bool,
 }
 
-/// A file or directory to copy from the working directory to a volume.
+/// A file or directory to copy from the working directory to a volume or a server.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Output {
     /// Its path in the working directory.
     pub path: String,
-    /// `VOLUME/PATH`. After `VOLUME` alone or a trailing `/`, the last component of `path` follows.
+    /// A [`Location`] or `VOLUME`; see also [`Output::appended_name`].
     pub destination: String,
+    /// Unless it is empty, only what matches these wildcards below `path` is copied.
+    pub pattern: String,
+    /// True if it may be missing.
+    pub optional: bool,
+}
+
+/// The files that the outputs of an attempt have copied. The list stays on the node.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct CopiedFiles {
+    /// The first files.
+    pub files: Vec<CopiedFile>,
+    /// True if further files were copied.
+    pub truncated: bool,
+}
+
+/// A file that was copied.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct CopiedFile {
+    /// The index of its output.
+    pub output: usize,
+    /// Its path below that of the output; empty if the output is this file.
+    pub path: String,
+    /// Its size.
+    pub size_bytes: u64,
 }
 
 /// What the inputs and outputs of an attempt may access, according to the leader.
@@ -54,9 +85,9 @@ pub struct Output {
 pub struct StagingAccess {
     /// The volumes by name.
     pub volumes: BTreeMap<String, VolumeAccess>,
-    /// True if inputs may come from public addresses.
+    /// True if URLs may lead to public addresses.
     pub public_addresses: bool,
-    /// Further networks that they may come from ([`crate::ip_network::IpNetwork`]).
+    /// Further networks that they may lead to ([`crate::ip_network::IpNetwork`]).
     pub networks: Vec<String>,
     /// The disk quotas that limit the inputs. Empty if the job has reserved a disk limit instead.
     pub disk_quotas: Vec<RemainingQuota>,
@@ -72,29 +103,42 @@ pub struct VolumeAccess {
 }
 
 impl Staging {
-    /// The valid sources of the inputs.
-    pub fn sources(&self) -> impl Iterator<Item = Source<'_>> {
+    /// The valid locations, each with true if an output is copied to it.
+    fn locations(&self) -> impl Iterator<Item = (Location<'_>, bool)> {
         let inputs = self.inputs.iter();
-        inputs.filter_map(|input| Source::parse(&input.source).ok())
+        let read = inputs.filter_map(|input| Some((Location::parse(&input.source).ok()?, false)));
+        let outputs = self.outputs.iter();
+        read.chain(outputs.filter_map(|output| Some((output.location().ok()?, true))))
     }
 
-    /// True if an input comes from the network.
-    pub fn has_downloads(&self) -> bool {
-        self.sources().any(|source| source.volume().is_none())
+    /// True if an input or an output needs the network.
+    pub fn has_urls(&self) -> bool {
+        self.locations().any(|(at, _)| at.volume().is_none())
     }
 
     /// The names of the volumes, each with true if an output is copied to it.
     pub fn volumes(&self) -> BTreeMap<&str, bool> {
-        let read = self.sources().filter_map(Source::volume);
-        let written = self.outputs.iter().map(|output| (output.volume(), true));
-        let mut volumes: BTreeMap<_, _> = read.map(|name| (name, false)).collect();
-        volumes.extend(written);
+        let mut volumes = BTreeMap::new();
+        for (location, is_written) in self.locations() {
+            volumes.extend(location.volume().map(|name| (name, is_written)));
+        }
         volumes
     }
 
-    /// The names of the secrets that the inputs need.
+    /// The names of the secrets that the URLs need.
     pub fn secret_names(&self) -> BTreeSet<&str> {
-        self.sources().filter_map(Source::secret).collect()
+        self.locations().filter_map(|(at, _)| at.secret()).collect()
+    }
+
+    /// True if an output needs a secret.
+    pub fn outputs_need_secrets(&self) -> bool {
+        self.locations()
+            .any(|(at, is_written)| is_written && at.secret().is_some())
+    }
+
+    /// The contents of the inputs that have one.
+    pub fn contents(&self) -> impl Iterator<Item = &String> {
+        self.inputs.iter().flat_map(|input| &input.content)
     }
 
     /// All texts that the user supplied.
@@ -102,7 +146,8 @@ impl Staging {
         let inputs = self.inputs.iter();
         let inputs = inputs.flat_map(|input| [&input.source, &input.path]);
         let outputs = self.outputs.iter();
-        inputs.chain(outputs.flat_map(|output| [&output.path, &output.destination]))
+        let outputs = outputs.flat_map(|it| [&it.path, &it.destination, &it.pattern]);
+        inputs.chain(outputs).chain(self.contents())
     }
 }
 
@@ -110,7 +155,7 @@ impl Input {
     /// The path in the working directory; empty if there is none.
     pub fn target(&self) -> &str {
         match self.path.as_str() {
-            "" => Source::parse(&self.source).map_or("", Source::file_name),
+            "" => Location::parse(&self.source).map_or("", Location::file_name),
             path => path,
         }
     }
@@ -118,39 +163,63 @@ impl Input {
     /// The input of one task, without placeholders.
     pub fn for_task(&self, task: TaskId) -> Input {
         Input {
-            source: expand(&self.source, task),
-            path: expand(self.target(), task),
+            source: expand(&self.source, task, &[]),
+            path: expand(self.target(), task, &[]),
+            content: self.content.clone(),
+            empty_directory: self.empty_directory,
         }
     }
 }
 
 impl Output {
-    /// The name of the volume.
-    pub fn volume(&self) -> &str {
-        VolumePath::split(&self.destination).volume
+    /// Parses the destination.
+    ///
+    /// # Errors
+    /// As [`Location::parse`] for a URL.
+    pub fn location(&self) -> Result<Location<'_>, &'static str> {
+        match self.destination.contains("://") {
+            true => Location::parse(&self.destination),
+            false => Ok(Location::Volume(VolumePath::split(&self.destination))),
+        }
     }
 
-    /// The path in the volume.
-    pub fn target(&self) -> String {
-        let path = VolumePath::split(&self.destination).path;
-        match path.is_empty() || path.ends_with('/') {
-            true => format!("{path}{}", last_component(&self.path)),
-            false => path.into(),
+    /// What follows the destination: the last component of `path` if the destination is a directory
+    /// and there is no pattern, otherwise nothing.
+    pub fn appended_name(&self) -> &str {
+        match self.pattern.is_empty() && self.location().is_ok_and(Location::is_directory) {
+            true => last_component(&self.path),
+            false => "",
         }
+    }
+
+    /// True if each task copies it to another place.
+    pub(crate) fn differs_by_task(&self) -> bool {
+        let path = self.location().map_or("", Location::path);
+        let texts = [path, self.appended_name(), &self.pattern];
+        let mut parts = texts.iter().flat_map(|text| text.split(ESCAPED_BRACE));
+        parts.any(|part| part.contains(TASK_PLACEHOLDER))
     }
 
     /// The output of one task, without placeholders.
     pub fn for_task(&self, task: TaskId) -> Output {
         Output {
-            path: expand(&self.path, task),
-            destination: expand(&self.destination, task),
+            path: expand(&self.path, task, &[]),
+            destination: expand(&self.destination, task, &[]),
+            pattern: expand(&self.pattern, task, &[]),
+            optional: self.optional,
         }
     }
 }
 
-fn expand(text: &str, task: TaskId) -> String {
-    text.replace(TASK_PLACEHOLDER, &task.index.to_string())
-        .replace(JOB_PLACEHOLDER, &task.job.to_string())
+/// Replaces the placeholders for the task, and `further` ones by their values.
+pub(crate) fn expand(text: &str, task: TaskId, further: &[(&str, &str)]) -> String {
+    let (index, job) = (task.index.to_string(), task.job.to_string());
+    let values = [(TASK_PLACEHOLDER, &*index), (JOB_PLACEHOLDER, &*job)];
+    let parts = text.split(ESCAPED_BRACE).map(|part| {
+        let replace = |text: String, (name, value): &(&str, &str)| text.replace(name, value);
+        values.iter().chain(further).fold(part.into(), replace)
+    });
+    parts.collect::<Vec<_>>().join("{")
 }
 
 fn last_component(path: &str) -> &str {

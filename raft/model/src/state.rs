@@ -159,6 +159,8 @@ pub struct Meta {
     pub last_backup: Option<Timestamp>,
     /// All recoveries of the cluster, oldest first.
     pub recoveries: Arc<alloc::vec::Vec<crate::recovery::Recovery>>,
+    /// The ids of jobs that are imported from another scheduler.
+    pub imports: crate::import::Imports,
 }
 
 /// The jobs that were created with an idempotency key.

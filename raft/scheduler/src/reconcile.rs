@@ -123,6 +123,10 @@ fn assignment(
     Assignment {
         attempt: placed.attempt,
         fencing_token: placed.fencing_token,
+        node: state
+            .node(node)
+            .map(|it| it.name.clone())
+            .unwrap_or_default(),
         owner: job.owner.clone(),
         ids: owner.and_then(|user| user.ids.clone()),
         spec,

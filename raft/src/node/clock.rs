@@ -26,11 +26,12 @@ pub(super) struct ClockCorrection(Arc<AtomicI64>);
 impl ClockCorrection {
     /// The corrected time.
     pub(super) fn apply(&self, clock: Timestamp) -> Timestamp {
-        Timestamp(
-            clock
-                .0
-                .saturating_add_signed(self.0.load(Ordering::Acquire)),
-        )
+        Timestamp(clock.0.saturating_add_signed(self.millis()))
+    }
+
+    /// What is added to the wall clock.
+    pub(super) fn millis(&self) -> i64 {
+        self.0.load(Ordering::Acquire)
     }
 
     fn set(&self, millis: i64) {

@@ -58,6 +58,11 @@ async fn check(head: &RaftNode) {
 }
 
 impl RaftNode {
+    /// True if the log has entries of a newer release, which this head cannot apply.
+    pub fn is_outdated(&self) -> bool {
+        self.state_machine().unsupported().is_some()
+    }
+
     /// True if this head has a Raft connection to the other one.
     pub fn is_connected_to(&self, head: NodeId) -> bool {
         self.0.peers.version(head.0).is_some()

@@ -29,6 +29,10 @@ pub struct Metrics {
     pub finished_jobs: BTreeMap<Outcome, u64>,
     /// True if the state violated an invariant when it was loaded.
     pub is_inconsistent: bool,
+    /// True while the disk is nearly full.
+    pub has_disk_pressure: bool,
+    /// How far the clock is ahead of those of the other heads; 0 while it needs no correction.
+    pub clock_offset_millis: i64,
 }
 
 impl RaftNode {
@@ -39,7 +43,14 @@ impl RaftNode {
             in_flight: self.0.limiter.in_flight(),
             finished_jobs: self.state_machine().finished_jobs_count(),
             is_inconsistent: self.state_machine().is_inconsistent(),
+            has_disk_pressure: (self.0.disk_pressure).load(std::sync::atomic::Ordering::Acquire),
+            clock_offset_millis: self.0.clock.millis().saturating_neg(),
         }
+    }
+
+    /// The directory of the log and the state.
+    pub fn dir(&self) -> &std::path::Path {
+        &self.0.config.dir
     }
 
     /// The current raft status.
@@ -56,6 +67,16 @@ impl RaftNode {
     /// in the value are those at the last such change, and the fields about the history are 0.
     pub fn status_changes(&self) -> watch::Receiver<RaftStatus> {
         self.0.status.subscribe()
+    }
+
+    /// Waits until the task of Raft has handled a request, or has ended. Needs no other head.
+    pub async fn ping(&self) {
+        let _ = self.0.raft.with_raft_state(|_| ()).await;
+    }
+
+    /// True while a snapshot of the leader is verified and loaded. No entry is applied meanwhile.
+    pub fn is_installing_snapshot(&self) -> bool {
+        self.state_machine().is_installing()
     }
 
     /// The current term.

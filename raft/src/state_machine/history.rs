@@ -137,7 +137,8 @@ pub(crate) fn usage(
     query: &UsageQuery,
 ) -> io::Result<BTreeMap<String, UsageTotals>> {
     let mut totals = BTreeMap::new();
-    let overlaps = |info: &&SegmentInfo| info.latest >= query.since && info.earliest < query.until;
+    let overlaps =
+        |info: &&SegmentInfo| info.latest >= query.since && info.earliest_usage < query.until;
     for info in view.catalog.segments().filter(overlaps) {
         with_records(view, info, Block::Usage, |records| {
             for (at, record) in usage_of(records) {

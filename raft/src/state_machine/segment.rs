@@ -20,7 +20,7 @@ const RECORD_CAPACITY: usize = 512;
 pub(crate) enum Record {
     Job(Box<FinishedJob>),
     Task(FinishedTask),
-    /// With the cluster time of its log entry.
+    /// With the cluster time of its log entry, or the end of an imported job.
     Usage(Timestamp, Box<UsageRecord>),
     Audit(LogIndex, AuditEvent),
     /// Replaces usage records when the jobs of their segment are purged.
@@ -78,6 +78,8 @@ pub(crate) struct SegmentInfo {
     pub(crate) last_index: LogIndex,
     /// The lowest cluster time of a record.
     pub(crate) earliest: Timestamp,
+    /// Like `earliest`, but with the times of imported usage records.
+    pub(crate) earliest_usage: Timestamp,
     /// The highest cluster time of a record.
     pub(crate) latest: Timestamp,
     pub(crate) checksums: Checksums,
@@ -177,8 +179,10 @@ impl SegmentInfo {
     /// Counts a record of the entry with this index and cluster time.
     pub(super) fn add(&mut self, record: &Record, index: LogIndex, time: Timestamp) {
         if self.records == 0 {
-            (self.first_index, self.earliest) = (index, time);
+            (self.first_index, self.earliest, self.earliest_usage) = (index, time, time);
         }
+        let usage_time = record.as_usage().map_or(time, |(at, _)| at);
+        self.earliest_usage = self.earliest_usage.min(usage_time);
         let (bytes, checksum) = record.measure();
         self.bytes += bytes;
         self.checksums.after = self.checksums.after.wrapping_add(checksum);

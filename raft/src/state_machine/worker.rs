@@ -93,7 +93,12 @@ impl StateMachineWorker {
     pub(crate) fn execute(&mut self, op: StateMachineOp) -> io::Result<()> {
         match op {
             StateMachineOp::Apply(entries) => self.apply(entries),
-            StateMachineOp::Install { meta, snapshot } => self.install(&meta, &snapshot),
+            StateMachineOp::Install { meta, snapshot } => {
+                self.shared.is_installing.store(true, Ordering::Release);
+                let result = self.install(&meta, &snapshot);
+                self.shared.is_installing.store(false, Ordering::Release);
+                result
+            }
         }
     }
 
@@ -204,8 +209,11 @@ impl StateMachineWorker {
         let usage = changes.usage_records.into_iter();
         let audit = changes.audit_events.into_iter();
         let jobs = changes.finished_jobs.into_iter();
+        let jobs = jobs.chain(changes.imported_jobs);
+        let imported = changes.imported_usage.into_iter();
         let records = (changes.finished_tasks.into_iter().map(Record::Task))
             .chain(usage.map(|record| Record::Usage(time, Box::new(record))))
+            .chain(imported.map(|it| Record::Usage(it.result.finished_at, Box::new(it))))
             .chain(audit.map(|event| Record::Audit(index, event)))
             .chain(jobs.map(|job| Record::Job(Box::new(job))));
         let store = &self.shared.segments;

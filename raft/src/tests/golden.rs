@@ -140,6 +140,7 @@ fn segments(samples: &mut Samples) {
         first_index: LogIndex(7),
         last_index: LogIndex(8),
         earliest: Timestamp(9),
+        earliest_usage: Timestamp(13),
         latest: Timestamp(10),
         checksums: Checksums {
             before: 11,

@@ -103,6 +103,8 @@ impl Authorize for StreamRequest {
             StreamRequest::Session(_) | StreamRequest::Secrets(_) => PeerRole::Worker,
             StreamRequest::Files(_)
             | StreamRequest::JobSession(_)
+            | StreamRequest::Diagnostics
+            | StreamRequest::RequestId(_)
             | StreamRequest::Log { .. }
             | StreamRequest::Usage { .. }
             | StreamRequest::Samples(_) => PeerRole::Head,

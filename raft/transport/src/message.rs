@@ -65,6 +65,12 @@ pub enum StreamRequest {
     Samples(SamplesRequest),
     /// Head to worker: opens a session in a running attempt. A [`JobSessionResponse`] follows.
     JobSession(JobSessionRequest),
+    /// Head to worker: requests the configuration and the latest log of the node. The response is
+    /// one [`Diagnostics`].
+    Diagnostics,
+    /// Head to worker: the ID of the API request that is the cause of this stream, for the log. The
+    /// actual request follows.
+    RequestId(String),
 }
 
 /// What a worker sends when it opens a session.
@@ -147,6 +153,8 @@ pub struct HeartbeatAck {
     pub idle: IdlePolicy,
     /// The certificate that the worker should have. Only that of the leader counts.
     pub certificate: CertificateProfile,
+    /// The cluster version, if the head has a state. Only that of the leader counts.
+    pub cluster_version: Option<u8>,
 }
 
 /// Leader lease granted to a worker.
@@ -219,6 +227,15 @@ pub enum LogResponse {
 /// belongs to another user.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct UsageResponse(pub Option<Usage>);
+
+/// Response to [`StreamRequest::Diagnostics`].
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Diagnostics {
+    /// The effective configuration, as TOML.
+    pub config: String,
+    /// The latest lines of the log, oldest first.
+    pub log: String,
+}
 
 /// What a joining node sends on the join protocol.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

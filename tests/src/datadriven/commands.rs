@@ -215,6 +215,7 @@ pub(super) fn node_info(args: &mut Args) -> Result<NodeInfo> {
         peer_addr,
         api_addr,
         ssh_addr: String::new(),
+        shared_dir: String::new(),
         cluster_versions: Default::default(),
         address: args.option_or("address", ""),
         gpus,

@@ -108,6 +108,12 @@ impl ApplyContext<'_> {
     fn resolve_container(&self, by: &UserName, spec: &mut JobSpec) -> Result<(), Rejection> {
         let policy = &self.state.policy.jobs;
         spec.image = image::normalize(&spec.image);
+        if let Some(execution) = &mut spec.execution {
+            let steps = Arc::make_mut(execution).init_steps.iter_mut();
+            for image in steps.flat_map(|step| &mut step.image) {
+                *image = image::normalize(image);
+            }
+        }
         spec.network = spec.network.or(Some(policy.default_network(spec)));
         spec.output_limit = min_limit(spec.output_limit, policy.output_limit);
         spec.disk_limit = min_limit(spec.disk_limit, policy.disk_limit);

@@ -56,7 +56,9 @@ impl State {
                 attempt.started().is_none() || is_unbound && ports.iter().any(is_requested)
             }
             AttemptEvent::Exited(_) => true,
-            AttemptEvent::Control(event) => attempt.is_new_event(event, &self.policy.jobs.idle),
+            AttemptEvent::Control(event) => {
+                attempt.is_new_event(event, &job.spec, &self.policy.jobs.idle)
+            }
         }
     }
 }
@@ -147,6 +149,10 @@ impl ApplyContext<'_> {
         let Some(attempt) = task.attempt() else {
             return;
         };
+        // The report of a failed node has none.
+        if report.results.is_none() && !attempt.steps().is_empty() {
+            report.results.get_or_insert_default().steps = attempt.steps().into();
+        }
         let current = attempt.started().cloned();
         // The exit of a short attempt may arrive before its start, or replace it.
         if current.is_none() && report.start_info.is_some() {

@@ -332,6 +332,7 @@ impl ApplyContext<'_> {
             }
             ControlEvent::ExtensionRequested(time) => self.extend(id, time),
             ControlEvent::Idle(time) => self.record_idle(id, time),
+            ControlEvent::StepsEnded(steps) => self.update_control(id, |it| it.steps = steps),
         }
     }
 

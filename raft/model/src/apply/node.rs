@@ -53,6 +53,7 @@ impl ApplyContext<'_> {
             purged: PurgePoints::default(),
             last_backup: None,
             recoveries: Arc::default(),
+            imports: Default::default(),
             now,
         };
         self.state.policy = Arc::new(Policy {

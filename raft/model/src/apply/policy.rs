@@ -7,6 +7,7 @@ use alloc::sync::Arc;
 use super::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
 use crate::account::{ExternalIdentity, IdentityProvider, User};
 use crate::command::{ObjectKind, Rejection, Reply, SyncUser};
+use crate::image::Reference;
 use crate::ip_network::IpNetwork;
 use crate::limits;
 use crate::mount;
@@ -61,6 +62,7 @@ impl ApplyContext<'_> {
         self.check_access_list(&policy.root_access)?;
         self.check_access_list(&policy.publish_access)?;
         check_input_networks(&policy.input_networks)?;
+        check_slurm_defaults(&policy)?;
         if policy
             .disk_limit
             .is_some_and(|max| max < limits::DISK_LIMIT_MIN)
@@ -267,6 +269,19 @@ fn check_times(policy: &JobPolicy) -> Result<(), Rejection> {
         let message =
             format!("0, or more than the {seconds} s of the idle warning: lower that too");
         return Err(invalid("jobs.idle_timeout_seconds", message));
+    }
+    Ok(())
+}
+
+fn check_slurm_defaults(policy: &JobPolicy) -> Result<(), Rejection> {
+    if let Some(Err(reason)) = policy.slurm_image.as_deref().map(Reference::parse) {
+        let message = format!("is not an image reference: {reason}");
+        return Err(invalid("jobs.slurm_image", message));
+    }
+    let (volumes, max) = (&policy.slurm_volumes, limits::JOB_VOLUMES_MAX);
+    if volumes.len() > max || !volumes.iter().all(|name| is_valid_name(name)) {
+        let message = format!("at most {max} names of volumes");
+        return Err(invalid("jobs.slurm_volumes", message));
     }
     Ok(())
 }

@@ -33,10 +33,12 @@ impl JobSpec {
         errors.extend(self.array_error());
         errors.extend(self.dependency_error());
         errors.extend(self.terminal_error());
+        errors.extend(self.execution_error());
+        errors.extend(self.annotation_error());
         errors
     }
 
-    fn validate_names(&self, errors: &mut Vec<FieldError>) {
+    pub(super) fn validate_names(&self, errors: &mut Vec<FieldError>) {
         if !is_printable_name(&self.name) {
             let message = format!("must be 1 to {} printable bytes", limits::NAME_BYTES_MAX);
             errors.push(field_error(
@@ -106,7 +108,7 @@ impl JobSpec {
     }
 
     /// Checks project, queue, volume paths, output and disk limits, entry point and root.
-    fn validate_options(&self, errors: &mut Vec<FieldError>) {
+    pub(super) fn validate_options(&self, errors: &mut Vec<FieldError>) {
         for (field, name) in [("project", &self.project), ("queue", &self.queue)] {
             if !name.is_empty() && !is_valid_name(name) {
                 let message = format!("`{}` is not a valid name", excerpt(name));
@@ -234,7 +236,7 @@ impl JobSpec {
         }
     }
 
-    fn validate_program(&self, errors: &mut Vec<FieldError>) {
+    pub(super) fn validate_program(&self, errors: &mut Vec<FieldError>) {
         let (field, args) = match &self.program {
             Program::Script { text, args } => {
                 if text.trim().is_empty() {
@@ -293,7 +295,7 @@ impl JobSpec {
         }
     }
 
-    fn validate_env(&self, errors: &mut Vec<FieldError>) {
+    pub(super) fn validate_env(&self, errors: &mut Vec<FieldError>) {
         let (bytes, max) = (self.exec_bytes(), limits::EXEC_BYTES_MAX);
         if bytes > max {
             let message = format!("{bytes} bytes together with the arguments, at most {max}");

@@ -1,23 +1,25 @@
 //! Validation of the inputs and outputs of a [`JobSpec`].
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 
 use super::validate::{excerpt, is_relative_subpath};
 use super::{FieldError, JobSpec, Program, field_error};
 use crate::limits::{
-    JOB_INPUTS_MAX, JOB_OUTPUTS_MAX, JOB_SECRETS_MAX, JOB_VOLUMES_MAX, PATH_BYTES_MAX,
-    STAGING_BYTES_MAX,
+    INPUT_CONTENT_BYTES_MAX, JOB_INPUTS_MAX, JOB_OUTPUTS_MAX, JOB_SECRETS_MAX, JOB_VOLUMES_MAX,
+    PATH_BYTES_MAX, STAGING_BYTES_MAX,
 };
 use crate::name::is_valid_name;
-use crate::staging::{Input, Output, Source, Staging, TASK_PLACEHOLDER};
+use crate::staging::{Input, Location, Output, Staging};
 
 /// The file in the working directory that a script is written to.
 const SCRIPT_FILE: &str = "cmd.sh";
 const SOURCE_HINT: &str =
     "use https://HOST/PATH, s3+https://HOST/BUCKET/KEY?secret=NAME or VOLUME/PATH";
 const PATH_HINT: &str = "use a path in the working directory, such as data/reads.fq";
-const DESTINATION_HINT: &str = "use VOLUME/PATH, such as results/{job}/{task}.csv";
+const DESTINATION_HINT: &str = "use a URL or VOLUME/PATH, such as results/{job}/{task}.csv";
+const PATTERN_HINT: &str = "use wildcards below the path of the output, such as */*.bam";
 
 /// What is wrong, and how to correct it.
 type Invalid = (String, &'static str);
@@ -29,9 +31,9 @@ impl JobSpec {
         let error = |field, index, (message, hint): Invalid| {
             field_error(&format!("{field}[{index}]"), message, hint)
         };
-        let inputs = staging.inputs.iter().enumerate();
+        let (inputs, mut targets) = (staging.inputs.iter().enumerate(), BTreeSet::new());
         let inputs = inputs.filter_map(|(index, input)| {
-            let invalid = self.check_input(input, &staging.inputs[..index]).err()?;
+            let invalid = self.check_input(input, &mut targets).err()?;
             Some(error("inputs", index, invalid))
         });
         let outputs = staging.outputs.iter().enumerate();
@@ -41,10 +43,24 @@ impl JobSpec {
         size_error(staging).or_else(|| inputs.chain(outputs).next())
     }
 
-    fn check_input(&self, input: &Input, previous: &[Input]) -> Result<(), Invalid> {
-        let source = Source::parse(&input.source).map_err(|reason| (reason.into(), SOURCE_HINT))?;
-        if let Source::Volume(found) = source {
-            check_path(found.path, SOURCE_HINT)?;
+    /// Adds the path of the input to `targets`.
+    fn check_input<'a>(
+        &self,
+        input: &'a Input,
+        targets: &mut BTreeSet<&'a str>,
+    ) -> Result<(), Invalid> {
+        let has_content = input.content.is_some();
+        if !has_content && !input.empty_directory {
+            let source = Location::parse(&input.source);
+            let source = source.map_err(|reason| (reason.into(), SOURCE_HINT))?;
+            if let Location::Volume(found) = source {
+                check_path(found.path, SOURCE_HINT)?;
+            }
+        } else if !input.source.is_empty() || has_content == input.empty_directory {
+            let message = "source, content and empty_directory exclude each other";
+            return Err((message.into(), "set only one of them"));
+        } else if input.path.is_empty() {
+            return Err(("has neither a source nor a path".into(), PATH_HINT));
         }
         let target = input.target();
         if target.is_empty() {
@@ -54,7 +70,7 @@ impl JobSpec {
         check_path(target, PATH_HINT)?;
         let is_script = target.split('/').find(|name| *name != ".") == Some(SCRIPT_FILE)
             && matches!(self.program, Program::Script { .. });
-        if is_script || previous.iter().any(|other| other.target() == target) {
+        if is_script || !targets.insert(target) {
             let message = format!("`{}` is the script or another input", excerpt(target));
             return Err((message, "choose another path: SOURCE:PATH"));
         }
@@ -63,13 +79,23 @@ impl JobSpec {
 
     fn check_output(&self, output: &Output) -> Result<(), Invalid> {
         check_path(&output.path, PATH_HINT)?;
-        if !is_valid_name(output.volume()) {
-            let message = format!("`{}` is not in a volume", excerpt(&output.destination));
-            return Err((message, DESTINATION_HINT));
+        if !output.pattern.is_empty() {
+            check_path(&output.pattern, PATTERN_HINT)?;
         }
-        let target = output.target();
-        check_path(&target, DESTINATION_HINT)?;
-        if self.task_count() > 1 && !target.contains(TASK_PLACEHOLDER) {
+        let location = output.location();
+        let location = location.map_err(|reason| (reason.into(), DESTINATION_HINT))?;
+        let target = format!("{}{}", location.path(), output.appended_name());
+        if let Some(volume) = location.volume() {
+            if !is_valid_name(volume) {
+                let message = format!("`{}` is not in a volume", excerpt(&output.destination));
+                return Err((message, DESTINATION_HINT));
+            }
+            // The matches of a pattern may go to the top directory of the volume.
+            if !target.is_empty() {
+                check_path(target.trim_end_matches('/'), DESTINATION_HINT)?;
+            }
+        }
+        if self.task_count() > 1 && !output.differs_by_task() {
             let message = format!("all tasks would write to `{}`", excerpt(&target));
             return Err((message, "put {task} into the destination"));
         }
@@ -86,11 +112,13 @@ fn size_error(staging: &Staging) -> Option<FieldError> {
         let hint = "use fewer, for example a whole directory or an archive";
         (count > max).then(|| field_error(field, format!("{count} {what}, at most {max}"), hint))
     };
-    let bytes = staging.texts().map(String::len).sum();
+    let content: usize = staging.contents().map(String::len).sum();
+    let bytes = staging.texts().map(String::len).sum::<usize>() - content;
     let secrets = || staging.secret_names().len();
     exceeds("inputs", staging.inputs.len(), JOB_INPUTS_MAX, "inputs")
         .or_else(|| exceeds("outputs", staging.outputs.len(), JOB_OUTPUTS_MAX, "outputs"))
         .or_else(|| exceeds(list, bytes, STAGING_BYTES_MAX, "bytes of URLs and paths"))
+        .or_else(|| exceeds(list, content, INPUT_CONTENT_BYTES_MAX, "bytes of content"))
         .or_else(|| exceeds(list, staging.volumes().len(), JOB_VOLUMES_MAX, "volumes"))
         .or_else(|| exceeds(list, secrets(), JOB_SECRETS_MAX, "secrets"))
 }

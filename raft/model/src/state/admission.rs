@@ -54,12 +54,15 @@ impl State {
     /// Checks image, published ports, network and root.
     pub(crate) fn check_container(&self, by: &UserName, spec: &JobSpec) -> Result<(), Rejection> {
         let policy = &self.policy.jobs;
-        if let Err(denied) = policy.allows_image(&spec.image) {
+        for image in spec.step_images().chain([&spec.image]) {
+            let Err(denied) = policy.allows_image(image) else {
+                continue;
+            };
             let reason = match denied {
                 Some(rule) => format!("denied by rule `{}`", rule.pattern),
                 None => String::from("not allowed by any rule"),
             };
-            let image = image::familiar(&spec.image);
+            let image = image::familiar(image);
             return forbidden(format!("image {image}: {reason}"));
         }
         if !spec.ports.is_empty() && !policy.publish_access.allows(by, &spec.project) {
@@ -104,6 +107,11 @@ impl State {
             })?;
             if !mount_paths.insert(&volume.mount_path) {
                 let what = format!("volume {}: its mount path is already in use", volume.name);
+                return forbidden(what);
+            }
+            if let Some(target) = spec.target_overlapping(&volume.mount_path) {
+                let (name, path) = (&volume.name, &volume.mount_path);
+                let what = format!("volume {name} at {path} overlaps with the mount at {target}");
                 return forbidden(what);
             }
             let host_path = |user: &User| volume.host_path_for(user, &spec.project);

@@ -1,4 +1,4 @@
-//! Permissions of inputs and outputs. Volumes follow the rules of mounts, downloads those of the
+//! Permissions of inputs and outputs. Volumes follow the rules of mounts, URLs those of the
 //! network.
 
 use alloc::format;
@@ -34,7 +34,7 @@ impl State {
     }
 
     /// Checks that the user may read the inputs and write the outputs. Only the node can check the
-    /// address of a download.
+    /// address of a URL.
     pub(crate) fn check_staging(&self, by: &UserName, spec: &JobSpec) -> Result<(), Rejection> {
         let Some(staging) = &spec.staging else {
             return Ok(());
@@ -48,8 +48,9 @@ impl State {
             }
         }
         let has_networks = !self.policy.jobs.input_networks.is_empty();
-        if staging.has_downloads() && !has_networks && !self.may_use_network(by, spec) {
-            let what = "inputs from URLs are not allowed: ask an administrator for network access";
+        if staging.has_urls() && !has_networks && !self.may_use_network(by, spec) {
+            let what =
+                "URLs in inputs and outputs are not allowed: ask an administrator for access";
             return Err(forbidden(what.into()));
         }
         Ok(())

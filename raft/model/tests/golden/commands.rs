@@ -43,7 +43,7 @@ pub(crate) fn commands(samples: &mut Samples) {
         SetAnnouncement,
         PutTemplate, RemoveTemplate,
         ChangeCa, ReportCertificate,
-        AuthorizeBackup, RecordBackup, Recover);
+        AuthorizeBackup, RecordBackup, Recover, ImportJobs);
     samples.put_all(all, &values(), &form());
 }
 
@@ -75,6 +75,22 @@ fn backups() -> Vec<Command> {
             next_job: model::JobId(1_000_301),
             request: "goagent recover on h2".into(),
         })),
+        Command::ImportJobs(model::import::ImportJobs {
+            last_source_id: 900,
+            imported_before: 3,
+            jobs: vec![model::import::ImportedJob {
+                source_id: 72,
+                owner: "alice".into(),
+                spec: crate::fixtures::spec(),
+                submitted_at: model::Timestamp(1_500_000_000_000),
+                started_at: Some(model::Timestamp(1_500_000_001_000)),
+                finished_at: model::Timestamp(1_500_000_002_000),
+                outcome: model::attempt::Outcome::Failed,
+                exit_code: Some(127),
+                node_name: "old1".into(),
+                message: "imported".into(),
+            }],
+        }),
     ]
 }
 

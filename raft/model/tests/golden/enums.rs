@@ -124,12 +124,13 @@ fn control_enums(samples: &mut Samples) {
         &actions,
         &part(),
     );
-    let all = variants!(ControlEvent: Frozen, NotFrozen, ExtensionRequested, Idle);
+    let all = variants!(ControlEvent: Frozen, NotFrozen, ExtensionRequested, Idle, StepsEnded);
     let events = [
         ControlEvent::Frozen(7),
         ControlEvent::NotFrozen(7, "no freezer".into()),
         ControlEvent::ExtensionRequested(model::Millis(2_000)),
         ControlEvent::Idle(model::Millis(3_000)),
+        ControlEvent::StepsEnded(vec![crate::fixtures::step_result()]),
     ];
     samples.put_all(all, &events, &part());
     let levels = [IdleLevel::Active, IdleLevel::Warned, IdleLevel::TimedOut];

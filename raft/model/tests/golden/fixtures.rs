@@ -14,6 +14,7 @@ use model::attempt::{
 use model::control::{Control, DesiredState, JobRole, Stop, StopReason, Suspension};
 use model::dependency::FinishedParent;
 use model::disk_usage::DiskUsage;
+use model::execution::{Execution, ProcessPaths, Step, StepResult, WorkMount};
 use model::node::{NodeInfo, RuntimeKind};
 use model::notification::{NotifyEvent, NotifySpec};
 use model::placement::{PlacementSpec, Strategy};
@@ -96,6 +97,7 @@ pub(crate) fn node_info() -> NodeInfo {
         peer_addr: "head1:8443".into(),
         api_addr: "head1:8444".into(),
         ssh_addr: "head1:2222".into(),
+        shared_dir: "/srv/godocker".into(),
         address: "head1".into(),
         cluster_versions: model::format::ClusterVersions::up_to(3),
         gpus: vec![model::gpu::Gpu {
@@ -160,6 +162,9 @@ pub(crate) fn spec() -> JobSpec {
         begin_at: Some(Timestamp(1_700_000_000_700)),
         hold: true,
         container_reuse: ContainerReuse::Warm,
+        annotations: [("tes/name".into(), "align".into())].into(),
+        compat: Some(model::spec::Compat::Slurm),
+        execution: Some(Arc::new(execution())),
         warning_signal: "USR1@60".parse().ok(),
         terminal: Some(model::terminal::TerminalSpec {
             rows: 40,
@@ -181,13 +186,24 @@ fn placement() -> PlacementSpec {
 
 fn staging() -> Staging {
     Staging {
-        inputs: vec![Input {
-            source: "s3+https://s3.lab/reads/{task}.fq?secret=s3".into(),
-            path: "reads.fq".into(),
-        }],
+        inputs: vec![
+            Input {
+                source: "s3+https://s3.lab/reads/{task}.fq?secret=s3".into(),
+                path: "reads.fq".into(),
+                ..Input::default()
+            },
+            Input {
+                source: String::new(),
+                path: "samples.csv".into(),
+                content: Some("a,b".into()),
+                empty_directory: false,
+            },
+        ],
         outputs: vec![Output {
-            path: "out.bam".into(),
-            destination: "results/{task}.bam".into(),
+            path: "out".into(),
+            destination: "results/{task}".into(),
+            pattern: "*.bam".into(),
+            optional: true,
         }],
         secrets: vec![SecretRef {
             name: "s3".into(),
@@ -214,10 +230,46 @@ fn staging_access() -> StagingAccess {
     }
 }
 
+fn execution() -> Execution {
+    let paths = ProcessPaths {
+        workdir: Some("/work".into()),
+        stdin: Some("in".into()),
+        stdout: Some("out-{task}".into()),
+        stderr: Some("err".into()),
+    };
+    Execution {
+        paths: paths.clone(),
+        append_output: true,
+        mounts: vec![WorkMount {
+            path: "data".into(),
+            target: "/work".into(),
+        }],
+        init_steps: vec![Step {
+            image: Some("alpine:3".into()),
+            argv: vec!["index".into()],
+            entrypoint: Some(vec!["env".into()]),
+            env: vec![("B".into(), "2".into())],
+            paths,
+            ignore_error: true,
+        }],
+    }
+}
+
+pub(crate) fn step_result() -> StepResult {
+    StepResult {
+        started_at: Timestamp(1_700_000_001_100),
+        finished_at: Timestamp(1_700_000_001_200),
+        exit_code: Some(3),
+        stdout_end: Bytes(11),
+        stderr_end: Bytes(12),
+    }
+}
+
 fn results() -> Box<Results> {
     Box::new(Results {
         json: r#"{"auc":0.93}"#.into(),
         has_summary: true,
+        steps: vec![step_result()],
     })
 }
 
@@ -338,6 +390,7 @@ pub(crate) fn desired_state() -> DesiredState {
 
 fn control() -> Control {
     Control {
+        steps: vec![step_result()],
         postponements: 2,
         revision: 9,
         suspension: Some(Suspension {
@@ -428,6 +481,7 @@ pub(crate) fn assignment() -> Assignment {
             writable: true,
         }],
         staging: Some(Box::new(staging_access())),
+        node: "n1".into(),
         stop_on_lease_expiry: true,
         array: Some(array_spec().task(1, &array())),
         gpus: vec!["GPU-1f".into()],

@@ -56,6 +56,7 @@ const TABLE: &str = "
     PutIdentityProvider admin admin
     RemoveIdentityProvider admin admin
     ChangeCa admin admin
+    ImportJobs admin admin
     ReportCertificate - -
     InitCluster - -
     CommitPlan - -

@@ -69,6 +69,9 @@ pub(crate) fn job_policy() -> JobPolicy {
             timeout: model::Millis(70_008),
         },
         input_networks: vec!["10.1.0.0/16".into()],
+        slurm_image: Some("debian:12".into()),
+        slurm_network: Some(Network::Host),
+        slurm_volumes: vec!["home".into()],
     }
 }
 

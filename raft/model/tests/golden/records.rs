@@ -125,27 +125,7 @@ pub(crate) fn records(samples: &mut Samples) {
 fn record(samples: &mut Samples, table: Table) {
     let name = table.name();
     match table {
-        Table::Meta => {
-            let meta = Meta {
-                version: 2,
-                cluster: ClusterId([9; 16]),
-                name: "lab".into(),
-                next_job: 301,
-                last_backup: Some(Timestamp(1_699_000_000_000)),
-                recoveries: std::sync::Arc::new(vec![model::recovery::Recovery {
-                    at: Timestamp(1_698_000_000_000),
-                    fence: model::recovery::Fence {
-                        index: model::LogIndex(200),
-                        head: model::NodeId(17),
-                    },
-                    former_heads: vec!["h1:8443".into()],
-                    skipped_jobs: 100..200,
-                }]),
-                purged: purge_point(),
-                now: Timestamp(1_700_000_000_000),
-            };
-            samples.put(name, &meta, &form());
-        }
+        Table::Meta => samples.put(name, &meta(), &form()),
         Table::Policy => policy(samples, name),
         Table::User => user(samples, name),
         Table::Token => {
@@ -190,6 +170,34 @@ fn record(samples: &mut Samples, table: Table) {
             };
             samples.put(name, &record, &form());
         }
+    }
+}
+
+fn meta() -> Meta {
+    Meta {
+        version: 2,
+        cluster: ClusterId([9; 16]),
+        name: "lab".into(),
+        next_job: 301,
+        last_backup: Some(Timestamp(1_699_000_000_000)),
+        recoveries: std::sync::Arc::new(vec![model::recovery::Recovery {
+            at: Timestamp(1_698_000_000_000),
+            fence: model::recovery::Fence {
+                index: model::LogIndex(200),
+                head: model::NodeId(17),
+            },
+            former_heads: vec!["h1:8443".into()],
+            skipped_jobs: 100..200,
+        }]),
+        imports: model::import::Imports {
+            ranges: std::sync::Arc::new(vec![model::import::ImportRange {
+                source: 1..5,
+                first: model::JobId(20),
+            }]),
+            jobs: 3,
+        },
+        purged: purge_point(),
+        now: Timestamp(1_700_000_000_000),
     }
 }
 

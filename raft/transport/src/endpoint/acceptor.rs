@@ -161,7 +161,8 @@ impl Acceptor {
         match accepted {
             Ok(connection) => Some(connection),
             Err(error) => {
-                tracing::warn!(%from, %error, "connection rejected");
+                // The daemon limits the rate of this target.
+                tracing::warn!(target: "activity", %from, %error, "connection rejected");
                 // If it is already closed, the first reason stays.
                 quic.close(FORBIDDEN.into(), close_reason(&error).as_bytes());
                 None

@@ -18,6 +18,8 @@ const ALGORITHM: &str = "sha256:";
 pub struct ImageRequest {
     /// The attempt and its fencing token.
     pub attempt: AttemptRef,
+    /// The index of the step whose image it is, see [`model::spec::JobSpec::image_of_step`].
+    pub step: usize,
     /// The id of the job's registry credentials as the worker knows them. The head uses no others,
     /// so the worker knows whether the image is private.
     pub credential_id: Option<String>,

@@ -22,9 +22,9 @@ pub struct SecretRequest {
 pub enum SecretRequestKind {
     /// Secrets that are mounted as files.
     Files,
-    /// Credentials for the registry of the image.
-    Registry,
-    /// Credentials for the inputs. The response is [`SecretResponse::Files`].
+    /// Credentials for the registry of the image of the step with this index.
+    Registry(usize),
+    /// Credentials for the inputs and outputs. The response is [`SecretResponse::Files`].
     Inputs,
 }
 

@@ -83,6 +83,7 @@ impl Message {
         vec![
             Message::Join(join),
             Message::Image(ImageRequest {
+                step: 0,
                 attempt: secrets.attempt,
                 credential_id: None,
                 object: ImageObject::Root,
@@ -106,6 +107,8 @@ impl Message {
             })),
             Message::ToWorker(ToWorker::ConnectData),
             Message::Stream(StreamRequest::Samples(SamplesRequest::Latest(Vec::new()))),
+            Message::Stream(StreamRequest::Diagnostics),
+            Message::Stream(StreamRequest::RequestId("7f3a".into())),
         ]
     }
 
@@ -116,6 +119,7 @@ impl Message {
             heartbeat_ms: 250,
             idle: Default::default(),
             certificate: Default::default(),
+            cluster_version: None,
             heads: Vec::new(),
         };
         let command = ToWorker::Command {
@@ -156,6 +160,8 @@ impl Message {
             Message::Stream(StreamRequest::Log { .. }) => "log",
             Message::Stream(StreamRequest::Usage { .. }) => "usage",
             Message::Stream(StreamRequest::Samples(_)) => "samples",
+            Message::Stream(StreamRequest::Diagnostics) => "diagnostics",
+            Message::Stream(StreamRequest::RequestId(_)) => "request id",
             Message::ToHead(ToHead::Heartbeat(_)) => "heartbeat",
             Message::ToHead(ToHead::Attempts { .. }) => "attempts",
             Message::ToHead(ToHead::StatusUpdates(_)) => "status updates",
@@ -231,6 +237,7 @@ fn node_info() -> NodeInfo {
         peer_addr: String::new(),
         api_addr: String::new(),
         ssh_addr: String::new(),
+        shared_dir: String::new(),
         cluster_versions: Default::default(),
         address: String::new(),
         gpus: Vec::new(),
@@ -367,6 +374,8 @@ async fn node_accepts_only_messages_head_messages() {
         "log on data",
         "usage on data",
         "samples on data",
+        "diagnostics on data",
+        "request id on data",
     ];
     assert_eq!(accepted, set(&expected));
 }

@@ -67,7 +67,7 @@ fn stream_requests(samples: &mut Samples) {
         StreamRequest::Session(hello),
         StreamRequest::Secrets(SecretRequest {
             attempt: fixtures::attempt_ref(),
-            kind: SecretRequestKind::Registry,
+            kind: SecretRequestKind::Registry(1),
         }),
         StreamRequest::Files(FilesRequest {
             requester: "bob".into(),
@@ -86,9 +86,14 @@ fn stream_requests(samples: &mut Samples) {
         },
         StreamRequest::Samples(SamplesRequest::Latest(Vec::new())),
         StreamRequest::JobSession(job_session::request()),
+        StreamRequest::Diagnostics,
+        StreamRequest::RequestId("7f3a".into()),
     ];
     samples.put_all(
-        variants!(StreamRequest: Session, Secrets, Files, Log, Usage, Samples, JobSession),
+        variants!(
+            StreamRequest: Session, Secrets, Files, Log, Usage, Samples, JobSession, Diagnostics,
+            RequestId
+        ),
         &stream_requests,
         &framed(),
     );
@@ -104,6 +109,11 @@ fn stream_requests(samples: &mut Samples) {
     );
     samples.put("usage", &UsageResponse(Some(fixtures::usage())), &framed());
     usage_samples(samples);
+    let diagnostics = transport::message::Diagnostics {
+        config: "[log]".into(),
+        log: "starting".into(),
+    };
+    samples.put("diagnostics", &diagnostics, &framed());
 }
 
 fn usage_samples(samples: &mut Samples) {
@@ -155,7 +165,7 @@ fn usage_samples(samples: &mut Samples) {
 fn secrets(samples: &mut Samples) {
     let secret_kinds = [
         SecretRequestKind::Files,
-        SecretRequestKind::Registry,
+        SecretRequestKind::Registry(1),
         SecretRequestKind::Inputs,
     ];
     samples.put_all(
@@ -328,6 +338,7 @@ fn session_messages(samples: &mut Samples) {
         heartbeat_ms: 250,
         idle: Default::default(),
         certificate: Default::default(),
+        cluster_version: Some(1),
         heads: heads(),
     };
     let command = ToWorker::Command {

@@ -151,6 +151,7 @@ impl World {
             heartbeat_ms: timeouts.heartbeat.0,
             idle: Default::default(),
             certificate: Default::default(),
+            cluster_version: None,
             heads: Vec::new(),
         };
         self.send_to_agent(link, ToWorker::HeartbeatAck(ack));

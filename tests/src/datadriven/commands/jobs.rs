@@ -368,10 +368,18 @@ fn staging(args: &mut Args) -> Option<Staging> {
     let (inputs, outputs) = (pairs("inputs").into_iter(), pairs("outputs").into_iter());
     let staging = Staging {
         inputs: inputs
-            .map(|(source, path)| Input { source, path })
+            .map(|(source, path)| Input {
+                source,
+                path,
+                ..Input::default()
+            })
             .collect(),
         outputs: outputs
-            .map(|(path, destination)| Output { path, destination })
+            .map(|(path, destination)| Output {
+                path,
+                destination,
+                ..Output::default()
+            })
             .collect(),
         secrets: Vec::new(),
     };

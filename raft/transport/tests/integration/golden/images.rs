@@ -17,6 +17,7 @@ pub(super) fn put(samples: &mut Samples) {
     let names = variants!(ImageObject: Root, Manifest, Blob);
     samples.put_all(names, &objects, &framed());
     let request = ImageRequest {
+        step: 1,
         attempt: fixtures::attempt_ref(),
         credential_id: Some("hub 1".into()),
         object: objects[2],

@@ -66,6 +66,7 @@ impl World {
             Action::Wait => self.supervise(agent, attempt, stop),
             Action::Finalize(outcome) => self.finalize_attempt(agent, attempt, outcome),
             Action::RemoveUnstarted(outcome) => self.discard(agent, attempt, outcome),
+            Action::RemoveStep => anyhow::bail!("simulated jobs have no init steps"),
             Action::CleanUp => self.clean_up(agent, attempt),
         }
     }
@@ -236,6 +237,7 @@ impl World {
                 started: started.clone(),
                 boot_ms,
                 control: Default::default(),
+                steps: Default::default(),
             });
         }
         self.save(agent, attempt);

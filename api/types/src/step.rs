@@ -1,0 +1,69 @@
+//! Init steps of jobs, their results, and mounts of the working directory.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Maximum number of init steps of a job.
+pub const INIT_STEPS_MAX: usize = 32;
+
+/// A container that runs before the program of a job, in the same attempt. Of the fields here, it
+/// inherits only the image from the job.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Step {
+    /// Container image. Default: that of the job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
+    /// Program and arguments, executed without a shell. Default: the image's default command.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub argv: Vec<String>,
+    /// Replaces the entrypoint of the image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entrypoint: Option<Vec<String>>,
+    /// Environment variables.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub env: BTreeMap<String, String>,
+    /// Directory in which the step starts, like `workdir` of the job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workdir: Option<String>,
+    /// File to read the standard input from, like `stdin` of the job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stdin: Option<String>,
+    /// File that gets a copy of the standard output, like `stdout` of the job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stdout: Option<String>,
+    /// File that gets a copy of the standard error, like `stderr` of the job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stderr: Option<String>,
+    /// Continue with the next step if this one exits with a code other than 0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignore_error: bool,
+}
+
+/// A directory or file of the job's working directory that also appears at another path.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct WorkMount {
+    /// Path in the working directory. It is created as a directory unless an input has made it.
+    pub path: String,
+    /// Absolute path in the container. It must not overlap with another mount or a volume.
+    pub target: String,
+}
+
+/// An init step that has ended.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct StepResult {
+    /// Start time, by the node's clock.
+    pub started_at: String,
+    /// End time, by the node's clock.
+    pub finished_at: String,
+    /// Exit code; 127 if the program does not exist. Absent if the node has not observed one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exit_code: Option<i32>,
+    /// Size of the attempt's standard output at the end of the step, in bytes.
+    pub stdout_end: u64,
+    /// Size of the attempt's standard error at the end of the step, in bytes.
+    pub stderr_end: u64,
+}
