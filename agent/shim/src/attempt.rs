@@ -22,9 +22,10 @@ use crate::attempt_timer::{Action, AttemptTimer, Limits, Next};
 use crate::isolation::Isolation;
 use crate::network::SpareNetworks;
 use crate::output::{self, Output};
+use crate::redirect::Redirection;
 use crate::sessions::Sessions;
 use crate::spawn::Spawner;
-use crate::{FAILED, kernel};
+use crate::{FAILED, kernel, slurm};
 
 /// The deadlines are read again after this time at most, because `goagent` may have shortened them.
 const RECHECK_INTERVAL_MS: u64 = 1_000;
@@ -46,6 +47,9 @@ struct Attempt {
     program: Pid,
     signals: kernel::Signals,
     output: Output,
+    redirection: Option<Redirection>,
+    /// An output file is incomplete.
+    has_copier_failed: bool,
     sessions: Sessions,
     /// The lease, if the job must stop when it expires.
     lease: Option<File>,
@@ -72,9 +76,10 @@ pub(crate) fn receive(agent: UnixStream) -> io::Result<Launched> {
 /// Runs the attempt, and returns the exit code of its program. Only a shim of the fork server has
 /// `networks`, and can set up a sandbox.
 pub(crate) fn run(
-    Launched(launch, files, agent): Launched,
+    Launched(mut launch, files, agent): Launched,
     networks: Option<&SpareNetworks>,
 ) -> io::Result<u8> {
+    slurm::add_commands(&mut launch);
     let status = File::from(files.status.try_clone()?);
     let sandbox = launch.sandbox.as_ref();
     let network_owner = sandbox.filter(|it| it.has_own_network()).map(|it| it.uid);
@@ -134,7 +139,7 @@ impl Attempt {
         };
         let isolation = launch.sandbox.map(enter).transpose()?;
         let spawner = Spawner::new(launch.env, &launch.workdir, isolation)?;
-        let (streams, logs, master) = match launch.terminal {
+        let (mut streams, logs, master) = match launch.terminal {
             Some(terminal) => {
                 let (streams, master) = spawner.terminal(terminal.size)?;
                 let logs = vec![(master.try_clone()?, files.stdout)];
@@ -151,13 +156,17 @@ impl Attempt {
         let output = Output::new(logs, launch.output_bytes)?;
         let status = File::from(files.status);
         status::append(&status, &Record::Starting)?;
-        let program = spawner.start_program(&launch.argv, streams)?;
+        let redirect = |paths| spawner.redirect(paths, &mut streams);
+        let redirection = launch.paths.map(redirect).transpose()?;
+        let program = spawner.start_program(&launch.argv, streams, redirection.as_ref())?;
         Ok(Attempt {
             status,
             program,
             signals,
             output,
-            sessions: Sessions::new(files.listener, spawner, program, master),
+            redirection,
+            has_copier_failed: false,
+            sessions: Sessions::new(files.listener, spawner, program, master, launch.slurm),
             lease: launch.stop_on_lease_expiry.then(|| files.lease.into()),
             container: files.namespaces,
             oom_counter,
@@ -170,10 +179,10 @@ impl Attempt {
         })
     }
 
-    /// Returns when the program has exited.
+    /// Returns when the program has exited, and its output files are written.
     fn supervise(&mut self) -> io::Result<()> {
         let mut check_at = 0;
-        while self.exit.is_none() {
+        while self.exit.is_none() || self.redirection.iter().any(|it| !it.copiers.is_empty()) {
             let now = boot_millis();
             if self.sessions.has_attached_client() {
                 self.last_attached_at = now;
@@ -205,7 +214,7 @@ impl Attempt {
             };
             self.stopped.get_or_insert(reason);
             match action {
-                Action::Terminate => kernel::kill(self.program.as_raw_pid(), libc::SIGTERM),
+                Action::Terminate => self.sessions.signal_job(libc::SIGTERM),
                 Action::HangUp => kernel::kill(-self.program.as_raw_pid(), libc::SIGHUP),
                 Action::Kill => kill_job(),
             }
@@ -262,6 +271,9 @@ impl Attempt {
         } else if pid == self.program && self.exit.is_none() {
             // After its exit, the program's id may belong to another process.
             self.exit = Some(process_exit(status));
+            self.redirection.iter().for_each(Redirection::finish);
+        } else if self.redirection.as_mut().is_some_and(|it| it.on_exit(pid)) {
+            self.has_copier_failed |= process_exit(status).code != 0;
         } else {
             self.sessions.on_exit(pid, process_exit(status));
         }
@@ -280,9 +292,10 @@ impl Attempt {
             code: FAILED,
             signal: None,
         };
+        let program = (self.exit).filter(|exit| exit.code != 0 || !self.has_copier_failed);
         let exit = Exit {
             at,
-            program: self.exit.unwrap_or(failed),
+            program: program.unwrap_or(failed),
             oom_killed: self.oom_counter.is_some_and(has_oom_kills),
             stopped: self.stopped,
             output_lost,
@@ -292,7 +305,7 @@ impl Attempt {
     }
 }
 
-fn process_exit(status: WaitStatus) -> ProcessExit {
+pub(crate) fn process_exit(status: WaitStatus) -> ProcessExit {
     let byte = |number| u8::try_from(number).unwrap_or(u8::MAX);
     let signal = status.terminating_signal();
     let code = status.exit_status().or(signal.map(|signal| 128 + signal));

@@ -54,6 +54,14 @@ pub(crate) fn close_other_files() {
     }
 }
 
+/// Like [`close_other_files`], but leaves these descriptors open too.
+pub(crate) fn close_files_except(open: &[libc::c_int]) {
+    for file in (3..DESCRIPTORS_MAX).filter(|file| !open.contains(file)) {
+        // SAFETY: takes a plain number.
+        unsafe { libc::close(file) };
+    }
+}
+
 /// Receives the signals of this process, which are all blocked.
 pub(crate) struct Signals(File);
 

@@ -18,6 +18,8 @@ pub struct Launch {
     pub env: Vec<(String, String)>,
     /// The working directory, as the job sees it.
     pub workdir: PathBuf,
+    /// The directory and the streams of the program, if the job names any.
+    pub paths: Option<ProcessPaths>,
     /// Maximum size of both output files together, in bytes. Further output is dropped.
     pub output_bytes: u64,
     /// Runs the program on a terminal, whose output goes to the file of the standard output.
@@ -28,6 +30,37 @@ pub struct Launch {
     pub oom_counters: Vec<PathBuf>,
     /// The isolation that the shim must set up. `None` in a container, where the engine has.
     pub sandbox: Option<Sandbox>,
+    /// Set for a job that expects the environment of Slurm.
+    pub slurm: Option<SlurmJob>,
+}
+
+/// What the shim does for a job that expects the environment of Slurm.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SlurmJob {
+    /// The directory with the [`crate::SLURM_COMMANDS`], as the job sees it.
+    pub commands: PathBuf,
+    /// The signal that `goagent` sends to the processes of `srun` instead of the program. SIGTERM
+    /// always goes to all processes.
+    pub step_signal: Option<i32>,
+}
+
+/// The directory and the streams of a program. Its own process resolves the paths, as its user.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ProcessPaths {
+    /// [`Launch::workdir`].
+    pub job_dir: PathBuf,
+    /// Where it starts, relative to the job directory. The streams are relative to it.
+    pub workdir: Option<PathBuf>,
+    /// The file that it reads.
+    pub stdin: Option<PathBuf>,
+    /// The file that gets a copy of the standard output.
+    pub stdout: Option<PathBuf>,
+    /// The file that gets a copy of the standard error. If both are equal, the streams are one.
+    pub stderr: Option<PathBuf>,
+    /// The output files are not truncated.
+    pub append: bool,
+    /// Below these directories, a missing `workdir` and parents of output files are created.
+    pub create_in: Vec<PathBuf>,
 }
 
 /// The terminal of an interactive job.

@@ -18,6 +18,16 @@ pub const VERSION: u32 = 1;
 
 /// File name of the executable.
 pub const EXECUTABLE: &str = "goshim";
+/// Names of the links to the executable that run the commands of Slurm inside a job.
+pub const SLURM_COMMANDS: [&str; 3] = ["srun", "scontrol", "scancel"];
+/// File name of the `BASH_ENV` of a Slurm job, beside the [`SLURM_COMMANDS`].
+pub const SLURM_BASH_ENV: &str = "slurm.bash";
+/// Its content. A login shell, as in `#!/bin/bash -l`, reads it after a profile that may have
+/// replaced `PATH`. It ends with the job's own `BASH_ENV`.
+pub const SLURM_BASH_ENV_TEXT: &str = r#"
+[[ :$PATH: == *:"${BASH_SOURCE%/*}":* ]] || PATH=${BASH_SOURCE%/*}:$PATH
+[[ ! -r ${GO_BASH_ENV-} ]] || . "$GO_BASH_ENV"
+"#;
 /// File name of the socket, beside the executable, from which a shim in a container receives its
 /// [`launch::Launch`] message.
 pub const LAUNCH_SOCKET: &str = "launch.sock";

@@ -12,11 +12,14 @@ mod isolation;
 mod kernel;
 mod network;
 mod output;
+mod redirect;
 mod seccomp;
 mod sessions;
 mod sftp;
+mod slurm;
 mod spawn;
 
+use std::ffi::OsString;
 use std::io::{self, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -32,8 +35,13 @@ const CONNECT_INTERVAL_MIN: Duration = Duration::from_millis(1);
 const CONNECT_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
 fn main() -> ExitCode {
-    let args: Vec<String> = std::env::args().collect();
-    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    let args: Vec<OsString> = std::env::args_os().collect();
+    let called_as = args.first().and_then(|path| Path::new(path).file_name());
+    let is_called = |command: &&str| called_as == Some(command.as_ref());
+    if let Some(command) = shim::SLURM_COMMANDS.into_iter().find(is_called) {
+        return ExitCode::from(slurm::run(command, &args[1..]));
+    }
+    let args: Vec<&str> = args.iter().map_while(|arg| arg.to_str()).collect();
     let result = match args[..] {
         // Further arguments only show the job's command in `docker ps`.
         [program, shim::MODE_INIT, ..] => run_in_container(Path::new(program)),

@@ -48,7 +48,8 @@ struct Stream {
 }
 
 impl Output {
-    /// `streams` are pairs of a pipe or terminal, and its log file.
+    /// `streams` are pairs of a pipe or terminal, and its log file. What earlier steps have written
+    /// to the files counts against the limit.
     pub(crate) fn new(streams: Vec<(OwnedFd, OwnedFd)>, limit: u64) -> io::Result<Output> {
         let stream = |(source, file): (OwnedFd, OwnedFd)| {
             ioctl_fionbio(&source, true)?;
@@ -63,10 +64,10 @@ impl Output {
                 error: None,
             })
         };
-        Ok(Output {
-            streams: streams.into_iter().map(stream).collect::<io::Result<_>>()?,
-            remaining: limit,
-        })
+        let streams: Vec<Stream> = streams.into_iter().map(stream).collect::<io::Result<_>>()?;
+        let sizes = streams.iter().map(|it| Ok(it.file.metadata()?.len()));
+        let remaining = limit.saturating_sub(sizes.sum::<io::Result<u64>>()?);
+        Ok(Output { streams, remaining })
     }
 
     /// The descriptors to wait for before the next [`Output::copy`].

@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use rustix::net::{AddressFamily, SendFlags, SocketFlags, SocketType, socket_with};
 use rustix::process::Pid;
+use shim::launch::SlurmJob;
 use shim::message;
 use shim::request::{CONNECTIONS_MAX, CONNECTIONS_RESERVED, Exec, ProcessExit, Request, Response};
 
 use crate::attempt::kill_job;
-use crate::kernel;
 use crate::spawn::Spawner;
+use crate::{kernel, slurm};
 
 /// Timeout for the rest of a message, in case `goagent` is frozen in the middle of it.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,6 +28,7 @@ pub(crate) struct Sessions {
     program: Pid,
     /// The master of the job's terminal.
     terminal: Option<OwnedFd>,
+    slurm: Option<SlurmJob>,
 }
 
 struct Connection {
@@ -51,6 +53,7 @@ impl Sessions {
         spawner: Spawner,
         program: Pid,
         terminal: Option<OwnedFd>,
+        slurm: Option<SlurmJob>,
     ) -> Sessions {
         Sessions {
             listener: listener.into(),
@@ -58,6 +61,7 @@ impl Sessions {
             spawner,
             program,
             terminal,
+            slurm,
         }
     }
 
@@ -127,6 +131,14 @@ impl Sessions {
         Ok(())
     }
 
+    /// Sends a signal of the cluster to the job's program.
+    pub(crate) fn signal_job(&self, signal: i32) {
+        match &self.slurm {
+            Some(job) => slurm::signal_job(job, self.program, signal),
+            None => kernel::kill(self.program.as_raw_pid(), signal),
+        }
+    }
+
     /// Handles one request. An error closes the connection.
     fn handle(&mut self, index: usize) -> io::Result<()> {
         let connection = &self.connections[index];
@@ -159,7 +171,7 @@ impl Sessions {
     fn execute(&self, request: Request) -> io::Result<(State, Vec<OwnedFd>)> {
         let limit = CONNECTIONS_MAX - CONNECTIONS_RESERVED;
         match request {
-            Request::Signal(signal) => kernel::kill(self.program.as_raw_pid(), signal),
+            Request::Signal(signal) => self.signal_job(signal),
             Request::Kill => kill_job(),
             _ if self.connections.len() > limit => {
                 let reason = format!("the job has {limit} sessions already: close one");

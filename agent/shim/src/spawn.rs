@@ -4,27 +4,37 @@ use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, Write};
+use std::net::Shutdown;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Access, access, fchown};
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, setrlimit};
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
 use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout};
 use rustix::termios::{InputModes, OptionalActions, Winsize, tcgetattr, tcsetattr, tcsetwinsize};
+use shim::launch::ProcessPaths;
 use shim::request::{Exec, Program, WindowSize};
 use shim::status::Record;
 
 use crate::isolation::Isolation;
+use crate::redirect::{self, Copier, Redirection};
 use crate::{FAILED, exec_error, kernel, sftp};
 
 /// Soft limit of open files. High enough for programs that sort with many temporary files, low
 /// enough for programs that close every possible descriptor at start.
 const OPEN_FILES: u64 = 65_536;
+/// How long the shim waits for a program's process to open the paths of a [`Redirection`]. After
+/// that the program counts as started, so that its deadlines apply.
+const OPEN_TIMEOUT: Timespec = Timespec {
+    tv_sec: 5,
+    tv_nsec: 0,
+};
 /// The search path if the environment has none.
 const DEFAULT_PATH: &str = "/usr/bin:/bin";
 /// Shells to try after `$SHELL`.
@@ -67,17 +77,56 @@ impl Spawner {
 
     /// Creates pipes, and returns their other ends: standard input, output and error.
     pub(crate) fn pipes(&self) -> io::Result<(Streams, [OwnedFd; 3])> {
-        let pipe = || -> io::Result<(OwnedFd, OwnedFd)> {
-            let (read, write) = pipe_with(PipeFlags::CLOEXEC)?;
-            self.give_to_user(&read)?;
-            Ok((read, write))
-        };
-        let (stdin, stdout, stderr) = (pipe()?, pipe()?, pipe()?);
+        let (stdin, stdout, stderr) = (self.pipe()?, self.pipe()?, self.pipe()?);
         let streams = Streams {
             child: [stdin.0, stdout.1, stderr.1],
             is_terminal: false,
         };
         Ok((streams, [stdin.1, stdout.0, stderr.0]))
+    }
+
+    fn pipe(&self) -> io::Result<(OwnedFd, OwnedFd)> {
+        let (read, write) = pipe_with(PipeFlags::CLOEXEC)?;
+        self.give_to_user(&read)?;
+        Ok((read, write))
+    }
+
+    /// Starts a copier for each output file, and leads the program's `streams` through them.
+    pub(crate) fn redirect(
+        &self,
+        paths: ProcessPaths,
+        streams: &mut Streams,
+    ) -> io::Result<Redirection> {
+        let [_, stdout, stderr] = &mut streams.child;
+        let mut copiers = Vec::new();
+        if let Some(path) = &paths.stdout {
+            copiers.push(self.start_copier(path, stdout)?);
+        }
+        match &paths.stderr {
+            // One pipe preserves the order of the lines.
+            Some(_) if paths.stderr == paths.stdout => *stderr = stdout.try_clone()?,
+            Some(path) => copiers.push(self.start_copier(path, stderr)?),
+            None => {}
+        }
+        Ok(Redirection { paths, copiers })
+    }
+
+    /// Gives `output` to a new copier, and replaces it by the copier's input.
+    fn start_copier(&self, path: &Path, output: &mut OwnedFd) -> io::Result<Copier> {
+        let ((read, write), (socket, its_socket)) = (self.pipe()?, UnixStream::pair()?);
+        let streams = Streams {
+            child: [read, std::mem::replace(output, write), its_socket.into()],
+            is_terminal: false,
+        };
+        let pid = kernel::fork(move || {
+            let copied = self.prepare(streams).and_then(|()| {
+                kernel::close_other_files();
+                redirect::copy()
+            });
+            copied.unwrap_or(FAILED)
+        })?;
+        let path = path.into();
+        Ok(Copier { pid, socket, path })
     }
 
     /// Creates a terminal, and returns its master.
@@ -123,7 +172,12 @@ impl Spawner {
 
     /// Starts the job's program and waits until it is executed. An empty `argv` starts the shell.
     /// Returns the record of the failure otherwise.
-    pub(crate) fn start_program(&self, argv: &[String], streams: Streams) -> Result<Pid, Record> {
+    pub(crate) fn start_program(
+        &self,
+        argv: &[String],
+        streams: Streams,
+        redirection: Option<&Redirection>,
+    ) -> Result<Pid, Record> {
         let (parent, child) = UnixStream::pair()?;
         let program = match argv {
             [] => Program::Shell,
@@ -132,14 +186,31 @@ impl Spawner {
         let pid = kernel::fork(move || {
             let record = match self.prepare(streams) {
                 Ok(()) => {
-                    let (code, reason) = execute(&program, &self.env);
+                    let (code, reason) = match redirection.map_or(Ok(()), |it| it.apply(&child)) {
+                        Ok(()) => execute(&program, &self.env),
+                        Err(reason) => (FAILED, reason),
+                    };
                     Record::StartFailed { code, reason }
                 }
                 Err(error) => error.into(),
             };
-            let _ = shim::message::send(&child, &record, &[]);
-            FAILED
+            let is_reported = shim::message::send(&child, &record, &[]).is_ok();
+            match record {
+                Record::StartFailed { code, reason } if !is_reported => {
+                    let _ = writeln!(io::stderr(), "{reason}");
+                    code
+                }
+                _ => FAILED,
+            }
         })?;
+        if redirection.is_some() {
+            // An interruption only shortens the wait.
+            let _ = poll(
+                &mut [PollFd::new(&parent, PollFlags::IN)],
+                Some(&OPEN_TIMEOUT),
+            );
+            parent.shutdown(Shutdown::Read)?;
+        }
         // The connection is closed without a message when the program is executed.
         match shim::message::receive(&parent) {
             Ok((record, _)) => Err(record),

@@ -27,7 +27,7 @@ pub enum Record {
     SetupFailed(String),
     /// The program cannot be executed.
     StartFailed {
-        /// The exit code of a shell for this: 126 or 127. 125 for an invalid mount point.
+        /// The exit code of a shell for this: 126 or 127. 125 for a path that cannot be used.
         code: u8,
         /// The reason.
         reason: String,
