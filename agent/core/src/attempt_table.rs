@@ -81,6 +81,22 @@ impl AttemptTable {
         (table, handles)
     }
 
+    /// After a reboot, stops the restored attempts that would start another step: files of their
+    /// earlier steps may be lost, and their time limit refers to the previous boot.
+    pub fn stop_steps_after_reboot(&self, restored: &[AttemptHandle]) {
+        for AttemptHandle {
+            assignment, state, ..
+        } in restored
+        {
+            if let Some(running) = state.progress.running()
+                && running.steps.is_before_main(assignment.spec.main_step())
+                && let Some(entry) = self.entries.get(&assignment.attempt)
+            {
+                entry.request_stop(LEASE_EXPIRED);
+            }
+        }
+    }
+
     /// True if the attempt is not in the table.
     pub fn is_new(&self, attempt: AttemptId) -> bool {
         !self.entries.contains_key(&attempt)

@@ -117,6 +117,9 @@ impl AttemptReconciler {
                 Some(ControlEvent::NotFrozen(id, reason.clone()))
             }
             (Some(id), _) if is_frozen && !desired.is_frozen => Some(ControlEvent::Frozen(id)),
+            _ if running.steps.ended.len() > desired.steps_ended.into() => {
+                Some(ControlEvent::StepsEnded(running.steps.ended.clone()))
+            }
             _ if extension > desired.extension_requested => {
                 Some(ControlEvent::ExtensionRequested(extension))
             }
@@ -220,6 +223,7 @@ mod tests {
                 started: StartInfo::default(),
                 boot_ms: 0,
                 control: Default::default(),
+                steps: Default::default(),
             };
             let spec = JobSpec {
                 time_limit: Some(Millis::seconds(100)),

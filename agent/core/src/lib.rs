@@ -2,8 +2,9 @@
 //!
 //! Nothing here does I/O: state, messages and times are arguments. The loops of workers and leaders
 //! carry the decisions out; the simulation calls the same functions. Only [`clock`] reads the time,
-//! for those loops.
+//! and only [`activity`] logs, for those loops.
 
+pub mod activity;
 pub mod attempt_dir;
 pub mod attempt_table;
 pub mod backoff;
@@ -21,6 +22,7 @@ pub mod progress;
 pub mod runtime_error;
 pub mod session_state;
 pub mod status_updates;
+pub mod steps;
 pub mod update_inbox;
 pub mod usage_recorder;
 pub mod worker_view;

@@ -10,6 +10,7 @@ use model::attempt::StartInfo;
 use crate::container::ContainerState;
 use crate::outcome::{AttemptOutcome, container_missing, exited, never_started, not_started};
 use crate::progress::AttemptProgress;
+use crate::steps::StepPhase;
 
 /// Failed tries to create or start an attempt after which the node gives up.
 const START_TRIES: u32 = 5;
@@ -27,10 +28,12 @@ pub enum Action {
     RecordStarted(StartInfo),
     /// Wait for the exit; send signals if a stop was requested.
     Wait,
-    /// Complete the logs, then persist and report this outcome.
+    /// Complete the logs, then persist and report this outcome; or go on to the next step.
     Finalize(AttemptOutcome),
     /// Remove the container, which has not started, then finalize with this outcome.
     RemoveUnstarted(AttemptOutcome),
+    /// Remove the container of the init step that has ended, then persist [`StepPhase::Next`].
+    RemoveStep,
     /// Remove everything that is left of the attempt.
     CleanUp,
 }
@@ -42,6 +45,14 @@ pub fn next_action(
     state: Option<&ContainerState>,
     stop: Option<StopCause>,
 ) -> Action {
+    let progress = match progress.running().map(|running| running.steps.phase) {
+        Some(StepPhase::Ended) => {
+            return stop.map_or(Action::RemoveStep, |it| Action::Finalize(never_started(it)));
+        }
+        // A later step starts like the first.
+        Some(StepPhase::Next) => &AttemptProgress::Accepted,
+        Some(StepPhase::Started) | None => progress,
+    };
     match (progress, state) {
         (AttemptProgress::Finished(_), _) => Action::CleanUp,
         (
@@ -131,6 +142,7 @@ mod tests {
             started: StartInfo::default(),
             boot_ms: 5,
             control: Default::default(),
+            steps: Default::default(),
         })
     }
 

@@ -7,6 +7,8 @@ use model::signal::Signal;
 use model::unit::Millis;
 use serde::{Deserialize, Serialize};
 
+use crate::steps::StepProgress;
+
 /// Persisted state of an attempt.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PersistedAttempt {
@@ -38,6 +40,16 @@ pub enum AttemptProgress {
     Finished(ExitReport),
 }
 
+impl AttemptProgress {
+    /// `None` before the start and after the exit.
+    pub fn running(&self) -> Option<&Running> {
+        match self {
+            AttemptProgress::Running(running) => Some(running),
+            AttemptProgress::Accepted | AttemptProgress::Finished(_) => None,
+        }
+    }
+}
+
 /// Start of an attempt. After a restart of `goagent` the time limit is measured from it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Running {
@@ -47,6 +59,8 @@ pub struct Running {
     pub boot_ms: u64,
     /// Suspensions and changes of the time limit.
     pub control: ControlProgress,
+    /// Its init steps.
+    pub steps: StepProgress,
 }
 
 /// What a worker has done about the [`DesiredState`] of an attempt. Times are since boot.

@@ -76,6 +76,7 @@ pub fn text_bytes(event: &AttemptEvent) -> usize {
             (exit.start_info.as_ref(), exit.message.len() + json)
         }
         AttemptEvent::Control(ControlEvent::NotFrozen(_, reason)) => (None, reason.len()),
+        AttemptEvent::Control(ControlEvent::StepsEnded(steps)) => (None, size_of_val(&steps[..])),
         AttemptEvent::Control(_) => (None, 0),
     };
     let start = started.map_or(0, |start| {

@@ -7,13 +7,14 @@ use transport::message::RegistryCredentials;
 
 /// Source of registry credentials.
 pub trait CredentialProvider: Send + Sync {
-    /// Returns the credentials for the registry of the attempt's image, if its owner or project has
-    /// any.
+    /// Returns the credentials for the registry of the image of this step of the attempt, if its
+    /// owner or project has any.
     ///
     /// # Errors
     /// [`RuntimeError::Secret`] if access is denied; [`RuntimeError::NoHeadAvailable`].
     fn credentials(
         &self,
         attempt: AttemptRef,
+        step: usize,
     ) -> BoxFuture<'_, Result<Option<RegistryCredentials>, RuntimeError>>;
 }

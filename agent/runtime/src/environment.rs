@@ -1,5 +1,7 @@
 //! Environment variables of jobs, the same for every runtime.
 
+mod compat;
+
 use std::collections::BTreeMap;
 
 use model::AttemptId;
@@ -67,11 +69,7 @@ pub(crate) fn variables(
     for (name, value) in &assignment.spec.env {
         set(name, value);
     }
-    let home_path = if home_volume.is_some() {
-        HOME_MOUNT
-    } else {
-        work
-    };
+    let home_path = home_volume.map_or(work, |_| HOME_MOUNT);
     set("GODOCKER_JID", &task.job.to_string());
     set("GODOCKER_PWD", work);
     set("GODOCKER_HOME", home_path);
@@ -91,6 +89,7 @@ pub(crate) fn variables(
         vars.extend(array_variables(task.index, array));
     }
     vars.extend(gang::variables(assignment, work));
+    vars.extend(compat::variables(assignment));
     vars
 }
 
@@ -149,6 +148,7 @@ mod tests {
             mounts: Vec::new(),
             staging: None,
             gpus: Vec::new(),
+            node: "n1".into(),
             stop_on_lease_expiry: false,
             array: None,
         }
@@ -218,6 +218,25 @@ mod tests {
             assert_eq!(in_array.get(name), None, "{name}");
         }
         assert_eq!(gang::host_file(&[]), None);
+    }
+
+    #[test]
+    fn slurm_gives_each_task_an_id_but_a_gang_only_one() {
+        let slurm = |mut assignment: Assignment, names: [&str; 4]| {
+            Arc::make_mut(&mut assignment.spec).compat = Some(model::spec::Compat::Slurm);
+            let vars = variables(&assignment, "/w", &[]);
+            names.map(|name| {
+                vars.get(&format!("SLURM_{name}"))
+                    .cloned()
+                    .unwrap_or_default()
+            })
+        };
+        let names = ["JOB_ID", "ARRAY_TASK_ID", "PROCID", "JOB_NODELIST"];
+        assert_eq!(slurm(assignment(1_000, &[]), names), ["12", "", "0", "n1"]);
+        let task = rank(3, Vec::new());
+        assert_eq!(slurm(task, names), ["120000000003", "3", "0", "n1"]);
+        let gang = rank(1, vec![host("b", "b.lab", 1), host("a", "a.lab", 1)]);
+        assert_eq!(slurm(gang, names), ["12", "", "1", "b,a"]);
     }
 
     /// Linux starts no program with a longer variable (`MAX_ARG_STRLEN`).

@@ -15,6 +15,7 @@ use agent_core::runtime_error::RuntimeError;
 use model::assignment::Assignment;
 use model::attempt::{ExitStatus, StartInfo, Usage};
 use model::node::RuntimeKind;
+use model::spec::Compat;
 use model::store::BoxFuture;
 
 use crate::sandbox::Sandboxes;
@@ -54,7 +55,11 @@ impl ProcessRuntime {
         script::write_files(attempt_dir, assignment, (ids.uid, ids.gid)).await?;
         let (config, assignment) = (self.config.clone(), assignment.clone());
         let (dir, tmp) = (attempt_dir.clone(), self.sandboxes.tmp_dir(attempt_dir));
+        let shims = self.sandboxes.shims.clone();
         let spec = blocking("create", move || {
+            if assignment.spec.compat == Some(Compat::Slurm) {
+                shims.create_mount_source(&config.shims.join(mounts::COMMANDS_DIR))?;
+            }
             let spec = spec::sandbox_spec(&config, &assignment, &dir, &tmp);
             spec.map_err(|error| io_error(&dir.work(), error))
         });

@@ -40,7 +40,7 @@ const TMP_MODE: u32 = 0o1777;
 
 /// The sandboxed attempts of a node.
 pub(crate) struct Sandboxes {
-    shims: Shims,
+    pub(crate) shims: Shims,
     server: ForkServer,
     /// The attempts that this process has created.
     created: Mutex<BTreeMap<AttemptRef, Arc<SandboxSpec>>>,

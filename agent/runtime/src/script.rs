@@ -19,8 +19,9 @@ use crate::gang;
 /// File name of the script in the job directory.
 const SCRIPT: &str = "cmd.sh";
 
-/// Writes the script and the host file, if the job has them, and removes the output of an earlier
-/// container. The script belongs to `ids`; the host file to the agent, and is read-only.
+/// Writes the script and the host file, if the job has them. For the first step, removes the output
+/// of an earlier container. The script belongs to `ids`; the host file to the agent, and is
+/// read-only.
 pub(crate) async fn write_files(
     attempt_dir: &AttemptDir,
     assignment: &Assignment,
@@ -35,6 +36,7 @@ pub(crate) async fn write_files(
         (SCRIPT, script, 0o755, Some(ids)),
         (gang::HOST_FILE, host_file, 0o444, None),
     ];
+    let is_first_step = assignment.spec.main_step() == 0;
     let attempt_dir = attempt_dir.clone();
     blocking("create", move || {
         let disk_error = |path: &Path, source| RuntimeError::Io {
@@ -49,7 +51,8 @@ pub(crate) async fn write_files(
             }
             Err(_) | Ok(()) => {}
         }
-        for output in [attempt_dir.stdout(), attempt_dir.stderr()] {
+        let outputs = [attempt_dir.stdout(), attempt_dir.stderr()];
+        for output in outputs.into_iter().filter(|_| is_first_step) {
             remove_if_exists(&output).map_err(|error| disk_error(&output, error))?;
         }
         for (name, text, mode, owner) in files {

@@ -127,6 +127,15 @@ impl Shims {
             .map_err(|error| io_error(&self.0.path.join("lease"), error))
     }
 
+    /// Makes the removal of status files durable. Blocking.
+    ///
+    /// # Errors
+    /// [`RuntimeError::Io`].
+    pub fn sync(&self) -> Result<(), RuntimeError> {
+        let synced = self.0.attempts.sync_all();
+        synced.map_err(|error| io_error(&self.attempts_dir(), error))
+    }
+
     /// The shim of an attempt.
     pub fn shim(&self, attempt_dir: &AttemptDir) -> Shim {
         self.shim_of(attempt_dir.attempt_ref())

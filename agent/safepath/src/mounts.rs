@@ -22,11 +22,12 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, Mode, mkdirat, unlinkat};
+use rustix::fs::{AtFlags, FileType, Mode, fstat, mkdirat, mknodat, unlinkat};
 use rustix::io::Errno;
 use rustix::mount::{MoveMountFlags, UnmountFlags, move_mount, unmount};
 
 use crate::error::PathError;
+use crate::kind::Kind;
 use crate::limits::{MOUNT_NAME_BYTES_MAX, STACKED_MOUNTS_MAX};
 use crate::mountinfo;
 use crate::name::truncated;
@@ -63,7 +64,8 @@ impl BindMounts {
         Ok(BindMounts { dir, path })
     }
 
-    /// Mounts a directory, without the mounts below it, and returns the path of the mount point.
+    /// Mounts a directory without the mounts below it, or a file. Returns the path of the mount
+    /// point.
     ///
     /// # Errors
     /// [`PathError::MountName`]; [`PathError::AlreadyMounted`]; [`PathError::System`], for
@@ -78,7 +80,7 @@ impl BindMounts {
         check_name(name)?;
         let tree = clone_mount(what.as_fd(), what.display(), options)?;
         self.attach(&tree, name)?;
-        Ok(self.path.join(name))
+        Ok(self.mount_point(name))
     }
 
     /// Creates a read-only tmpfs with the given files, and returns the path of the mount point.
@@ -97,7 +99,12 @@ impl BindMounts {
         check_name(name)?;
         let tree = files::create_tmpfs(name, files, owner)?;
         self.attach(&tree, name)?;
-        Ok(self.path.join(name))
+        Ok(self.mount_point(name))
+    }
+
+    /// The path of the mount with this name, whether it exists or not.
+    pub fn mount_point(&self, name: &str) -> PathBuf {
+        self.path.join(name)
     }
 
     /// Removes a mount. Processes that use it keep their access; only the path disappears. Succeeds
@@ -145,7 +152,11 @@ impl BindMounts {
 
     /// Attaches a detached mount at a new mount point.
     fn attach(&self, tree: &OwnedFd, name: &str) -> Result<(), PathError> {
-        match mkdirat(&self.dir, name, Mode::from_raw_mode(DIRECTORY_MODE)) {
+        let created = fstat(tree).and_then(|stat| match Kind::of(&stat) == Kind::File {
+            true => mknodat(&self.dir, name, FileType::RegularFile, Mode::empty(), 0),
+            false => mkdirat(&self.dir, name, Mode::from_raw_mode(DIRECTORY_MODE)),
+        });
+        match created {
             Ok(()) => {}
             Err(Errno::EXIST) => return Err(PathError::AlreadyMounted(name.to_owned())),
             Err(errno) => {
@@ -158,8 +169,8 @@ impl BindMounts {
         }
         let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH;
         move_mount(tree, "", &self.dir, name, flags).map_err(|errno| {
-            // If this fails too, `remove_stale` removes the empty directory later.
-            let _ = unlinkat(&self.dir, name, AtFlags::REMOVEDIR);
+            // If this fails too, `remove_stale` removes it later.
+            let _ = self.remove_mount_point(name.as_bytes());
             system_error("mount", name.as_bytes(), errno)
         })
     }
@@ -174,9 +185,16 @@ impl BindMounts {
                 Err(errno) => return Err(system_error("unmount", name, errno)),
             }
         }
-        match unlinkat(&self.dir, name, AtFlags::REMOVEDIR) {
+        match self.remove_mount_point(name) {
             Ok(()) | Err(Errno::NOENT) => Ok(()),
             Err(errno) => Err(system_error("remove the mount point", name, errno)),
+        }
+    }
+
+    fn remove_mount_point(&self, name: &[u8]) -> Result<(), Errno> {
+        match unlinkat(&self.dir, name, AtFlags::REMOVEDIR) {
+            Err(Errno::NOTDIR) => unlinkat(&self.dir, name, AtFlags::empty()),
+            result => result,
         }
     }
 

@@ -22,11 +22,12 @@ use crate::openat::{
 /// Symbolic links in the path of a configured directory, as the kernel allows.
 const LINKS_MAX: usize = 40;
 
-/// A directory that the user can enter. It holds a file descriptor, so renames have no effect.
+/// A directory that the user can enter, or a regular file of [`crate::Root::resolve_or_create`]. It
+/// holds a file descriptor, so renames have no effect.
 #[derive(Debug)]
 pub struct ResolvedDir {
-    fd: OwnedFd,
-    path: String,
+    pub(crate) fd: OwnedFd,
+    pub(crate) path: String,
 }
 
 impl ResolvedDir {

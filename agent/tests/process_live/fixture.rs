@@ -191,6 +191,7 @@ fn program(job: u64, program: Program) -> Assignment {
         mounts: Vec::new(),
         staging: None,
         gpus: Vec::new(),
+        node: "n1".into(),
         stop_on_lease_expiry: false,
         array: None,
     }

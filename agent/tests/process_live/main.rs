@@ -391,3 +391,14 @@ fn ids(uid: u32, gid: u32) -> UnixIds {
         groups: vec![34_567],
     }
 }
+
+#[tokio::test]
+async fn slurm_job_finds_srun() {
+    let job = script(
+        190,
+        "srun --overcommit -n 2 sh -c 'echo $SLURM_PROCID' | sort",
+    );
+    let job = with_spec(job, |spec| spec.compat = Some(model::spec::Compat::Slurm));
+    let (status, stdout, stderr) = Fixture::new().run(&job).await;
+    assert_eq!((status, &*stdout, &*stderr), (code(0), "0\n1\n", ""));
+}

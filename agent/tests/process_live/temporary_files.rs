@@ -59,6 +59,7 @@ async fn temporary_and_deleted_files_count_towards_the_disk_limit() {
             &storage,
             &fixture.runtime,
             &attempt_dir,
+            Vec::new(),
             limit,
             Default::default(),
         )

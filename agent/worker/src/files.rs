@@ -17,7 +17,7 @@ pub(crate) mod shared;
 pub(crate) mod summary;
 
 use std::fs::OpenOptions;
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -98,6 +98,19 @@ pub(crate) fn log_options() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.custom_flags((OFlag::O_NONBLOCK | OFlag::O_NOFOLLOW).bits());
     options
+}
+
+/// Replaces a JSON file beside the logs of an attempt, without syncing it.
+pub(crate) fn replace_json(path: &Path, value: &impl serde::Serialize) -> io::Result<()> {
+    /// The job's group can read the file.
+    const MODE: u32 = 0o640;
+    let temporary = path.with_extension("new");
+    // A crash may have left it. If it cannot be removed, it cannot be created either.
+    let _ = std::fs::remove_file(&temporary);
+    let mut options = log_options();
+    let mut file = (options.write(true).create_new(true).mode(MODE)).open(&temporary)?;
+    file.write_all(&serde_json::to_vec(value)?)?;
+    std::fs::rename(&temporary, path)
 }
 
 /// Returns the path of one of the attempt's two logs.

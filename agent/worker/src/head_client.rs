@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 use transport::TransportError;
 use transport::message::HeadAddr;
 
-pub use client::{HeadClient, HeadClientConfig, PersistHeads};
+pub use client::{HeadClient, HeadClientConfig, PersistHeads, ReadDiagnostics};
 
 /// Backoff before reconnecting to a head.
 const RECONNECT_BACKOFF: Backoff = Backoff {

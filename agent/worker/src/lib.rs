@@ -18,7 +18,7 @@ mod volumes;
 pub use files::attempt_dirs::AttemptDirs;
 pub use files::disk_limit::{DiskLimitExcess, wait_disk_limit};
 pub use files::shared::{SharedStorage, init_shared};
-pub use head_client::{HeadClient, HeadClientConfig, PersistHeads};
+pub use head_client::{HeadClient, HeadClientConfig, PersistHeads, ReadDiagnostics};
 pub use images::ImageClient;
 pub use lease::Lease;
 pub use runner::{Runner, RunnerOptions};

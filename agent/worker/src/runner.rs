@@ -58,6 +58,9 @@ impl Runner {
         let lease = LeaseDeadline::resume(restored.lease, clock::boot_id());
         let lease_valid = lease.remaining(clock::boottime()) > Millis(0);
         let (table, handles) = AttemptTable::resume(restored.attempts, lease_valid);
+        if restored.lease.boot_id != clock::boot_id() {
+            table.stop_steps_after_reboot(&handles);
+        }
         let to_dir = |attempt_ref: AttemptRef| {
             options
                 .storage
@@ -116,6 +119,7 @@ impl Runner {
             .put_assignments(assignments.clone())
             .await?;
         for assignment in assignments {
+            agent_core::activity::assignment("attempt accepted", None, &assignment);
             let persisted = PersistedAttempt {
                 progress: AttemptProgress::Accepted,
                 stop: None,
@@ -244,7 +248,9 @@ impl Runner {
     pub async fn usage(&self, attempt: AttemptId) -> Option<Usage> {
         let (attempt_ref, last) = self.shared.table().usage(attempt)?;
         let attempt_dir = self.attempt_dir(attempt_ref);
-        self.shared.runtime.usage(&attempt_dir).await.ok().or(last)
+        let now = self.shared.runtime.usage(&attempt_dir).await.ok();
+        // Only samples include earlier steps.
+        last.into_iter().chain(now).reduce(runtime::usage::merge)
     }
 
     /// The recorded usage of the attempts.

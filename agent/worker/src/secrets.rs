@@ -80,8 +80,8 @@ impl SecretsClient {
         self.request_files(attempt, SecretRequestKind::Files).await
     }
 
-    /// Returns the secrets that the inputs of the attempt name.
-    pub(crate) async fn inputs(
+    /// Returns the secrets that the inputs and outputs of the attempt name.
+    pub(crate) async fn staging(
         &self,
         attempt: AttemptRef,
     ) -> Result<Vec<SecretFile>, RuntimeError> {
@@ -137,8 +137,9 @@ impl CredentialProvider for SecretsClient {
     fn credentials(
         &self,
         attempt: AttemptRef,
+        step: usize,
     ) -> BoxFuture<'_, Result<Option<RegistryCredentials>, RuntimeError>> {
-        let kind = SecretRequestKind::Registry;
+        let kind = SecretRequestKind::Registry(step);
         Box::pin(async move {
             let response = self
                 .request(SecretRequest { attempt, kind }, "registry credentials")

@@ -4,7 +4,9 @@
 //! need, and there are no more such threads than attempts.
 
 mod address;
-mod download;
+mod http;
+mod matches;
+mod outputs;
 mod s3;
 
 use std::io::{self, ErrorKind};
@@ -16,8 +18,9 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::error_chain::error_chain;
 use model::Bytes;
 use model::assignment::Assignment;
-use model::staging::{Input, Output, Source, StagingAccess};
+use model::staging::{Input, Location, S3Object, StagingAccess};
 use nix::errno::Errno;
+use reqwest::Url;
 use safepath::{CopyOptions, Credentials, PathError, Root};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
@@ -25,7 +28,8 @@ use transport::message::SecretFile;
 
 use crate::files::attempt_dirs::AttemptDirs;
 use crate::files::disk_usage::QuotaReservation;
-use download::Download;
+use http::{Http, parse_url};
+use s3::Bucket;
 
 /// Longest time for all inputs of an attempt, and for all its outputs.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
@@ -125,11 +129,15 @@ impl Transfer {
             temporary_name: &self.temporary_name(),
             reserve: &mut reserve,
         };
-        let staging = self.assignment.spec.staging.iter();
+        let (staging, mut http) = (self.assignment.spec.staging.iter(), self.http()?);
         for input in staging.flat_map(|staging| &staging.inputs) {
             let input = input.for_task(self.assignment.attempt.task);
-            self.fetch(&input, secrets, &mut options).map_err(|cause| {
-                let source = input.source.split('?').next().unwrap_or_default();
+            let fetched = self.fetch(&input, secrets, &mut http, &mut options);
+            fetched.map_err(|cause| {
+                let source = match input.source.as_str() {
+                    "" => input.path.as_str(),
+                    source => without_query(source),
+                };
                 let message = format!("input {source}: {}", cause.message);
                 TransferError { message, ..cause }
             })?;
@@ -137,53 +145,85 @@ impl Transfer {
         Ok(())
     }
 
-    /// Copies all outputs to their volumes, even if one fails. Returns the first error. Blocks.
-    pub(crate) fn copy_outputs(&self) -> Result<(), TransferError> {
-        let mut total = 0;
-        let mut options = CopyOptions {
-            temporary_name: &self.temporary_name(),
-            reserve: &mut |bytes| self.count(&mut total, bytes),
-        };
-        let mut first_error = Ok(());
-        let staging = self.assignment.spec.staging.iter();
-        for output in staging.flat_map(|staging| &staging.outputs) {
-            let output = output.for_task(self.assignment.attempt.task);
-            let copied = self.copy(&output, &mut options);
-            let Output { path, destination } = output;
-            let copied = copied
-                .map_err(|cause| format!("output {path}:{destination}: {}", cause.message).into());
-            first_error = first_error.and(copied);
-        }
-        first_error
-    }
-
     fn fetch(
         &self,
         input: &Input,
         secrets: &[SecretFile],
+        http: &mut Http<'_>,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), TransferError> {
         let (work, to) = (self.work()?, Path::new(&input.path));
-        let url = match Source::parse(&input.source)? {
-            Source::Volume(found) => {
+        if let Some(content) = &input.content {
+            let written = work.copy_stream(content.as_bytes(), to, options);
+            return written.map_err(describe);
+        }
+        if input.empty_directory {
+            return work.create_directories(to, options).map_err(describe);
+        }
+        let source = Location::parse(&input.source)?;
+        let url = match source {
+            Location::Volume(found) => {
                 let volume = self.volume(found.volume, false)?;
                 let copied = work.copy_from(&volume, Path::new(found.path), to, options);
                 return copied.map_err(describe);
             }
-            Source::Http(url) => download::parse_url(url)?,
-            Source::S3(object) => s3::presigned_url(object, secrets)?,
+            Location::Http(url) => parse_url(url)?,
+            Location::S3(object) if source.is_directory() => {
+                return self.download_all(object, secrets, to, http, options);
+            }
+            Location::S3(object) => Bucket::of(object, secrets)?.download_url(object.key),
         };
-        let download = Download::open(url, self.access()?, self.abort.clone())?;
+        self.download(url, to, http, options)
+    }
+
+    /// Downloads all objects whose keys begin with that of `prefix`.
+    fn download_all(
+        &self,
+        prefix: S3Object<'_>,
+        secrets: &[SecretFile],
+        to: &Path,
+        http: &mut Http<'_>,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), TransferError> {
+        let (bucket, mut token, mut is_empty) = (Bucket::of(prefix, secrets)?, None, true);
+        loop {
+            let (keys, next) = bucket.list(http, prefix.key, token)?;
+            is_empty &= keys.is_empty();
+            for key in &keys {
+                // Such a key would have the node sign a request for an object outside the prefix.
+                let name = key.strip_prefix(prefix.key);
+                let name = name.filter(|name| name.split('/').all(|part| part != ".."));
+                let name = name.ok_or("the server has listed a key outside the prefix")?;
+                let path = format!("{}/{name}", to.display());
+                let path = Path::new(path.trim_end_matches('/'));
+                // Some tools store directories as empty objects.
+                if key.ends_with('/') {
+                    let created = self.work()?.create_directories(path, options);
+                    created.map_err(describe)?;
+                } else {
+                    self.download(bucket.download_url(key), path, http, options)?;
+                }
+            }
+            token = match next {
+                Some(_) => next,
+                None if is_empty => return Err("no object has this prefix".into()),
+                None => return Ok(()),
+            };
+        }
+    }
+
+    fn download(
+        &self,
+        url: Url,
+        to: &Path,
+        http: &mut Http<'_>,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), TransferError> {
+        let download = http.get(url)?;
         if let Some(length) = download.length() {
             self.check_size(length).map_err(|error| error.to_string())?;
         }
-        work.copy_stream(download, to, options).map_err(describe)
-    }
-
-    fn copy(&self, output: &Output, options: &mut CopyOptions<'_>) -> Result<(), TransferError> {
-        let (from, to) = (Path::new(&output.path), output.target());
-        let volume = self.volume(output.volume(), true)?;
-        let copied = volume.copy_from(&self.work()?, from, Path::new(&to), options);
+        let copied = self.work()?.copy_stream(download, to, options);
         copied.map_err(describe)
     }
 
@@ -206,6 +246,15 @@ impl Transfer {
             message: format!("the directory of volume {name} does not exist on this node"),
             ..describe(error)
         })
+    }
+
+    fn http(&self) -> Result<Http<'_>, TransferError> {
+        Ok(Http::new(self.access()?, self.abort.clone()))
+    }
+
+    fn check_abort(&self) -> Result<(), TransferError> {
+        let reason = self.abort.borrow().clone();
+        reason.map_or(Ok(()), |reason| Err(reason.into()))
     }
 
     fn temporary_name(&self) -> String {
@@ -244,6 +293,11 @@ impl<T: Into<String>> From<T> for TransferError {
             is_node_fault: false,
         }
     }
+}
+
+/// Omits the query of a URL, which may contain a signature.
+fn without_query(location: &str) -> &str {
+    location.split('?').next().unwrap_or_default()
 }
 
 fn node_fault(message: String) -> TransferError {

@@ -258,6 +258,7 @@ mod tests {
             spec: std::sync::Arc::default(),
             mounts: Vec::new(),
             staging: None,
+            node: "n1".into(),
             stop_on_lease_expiry: false,
             array: None,
             gpus: Vec::new(),

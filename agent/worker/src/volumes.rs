@@ -14,8 +14,10 @@ use agent_core::error_chain::error_chain;
 use agent_core::runtime_error::RuntimeError;
 use model::account::UnixIds;
 use model::assignment::{Assignment, Mount};
+use model::execution::WorkMount;
+use model::limits::{JOB_MOUNTS_MAX, JOB_VOLUMES_MAX};
 use runtime::SECRETS_DIR;
-use safepath::{BindMounts, Credentials, MountOptions, PathError, resolve};
+use safepath::{BindMounts, Credentials, MountOptions, PathError, Root, resolve};
 use transport::message::SecretFile;
 
 /// Volumes and secrets of one node.
@@ -48,7 +50,8 @@ impl Volumes {
         let Some(mounts) = &self.mounts else { return };
         let mut keep = BTreeSet::new();
         for attempt in attempts {
-            keep.extend((0..model::limits::JOB_VOLUMES_MAX).map(|at| name(attempt, at)));
+            keep.extend((0..JOB_VOLUMES_MAX).map(|at| name(attempt, at)));
+            keep.extend((0..JOB_MOUNTS_MAX).map(|at| work_name(attempt, at)));
         }
         match mounts.remove_stale(&keep) {
             Ok(removed) if removed.is_empty() => {}
@@ -95,6 +98,51 @@ impl Volumes {
             mounts: mounts.collect::<Result<_, RuntimeError>>()?,
             ..assignment.clone()
         })
+    }
+
+    /// Mounts parts of the attempt's working directory. An earlier step may have replaced them by
+    /// links, which are not followed. Blocks.
+    ///
+    /// # Errors
+    /// [`RuntimeError::InvalidRequest`] if a path leads to neither a directory nor a regular file.
+    pub fn mount_work(
+        &self,
+        dir: &AttemptDir,
+        parts: &[WorkMount],
+        ids: &UnixIds,
+    ) -> Result<Vec<Mount>, RuntimeError> {
+        let mount = |(at, WorkMount { path, target }): (usize, &WorkMount)| {
+            let invalid = |reason: String| RuntimeError::InvalidRequest {
+                reason: format!("mount at {target}: {reason}"),
+            };
+            let not_root = || invalid("goagent does not run as root on this node".into());
+            let mounts = self.mounts.as_ref().ok_or_else(not_root)?;
+            let work = Root::open(&dir.work(), credentials(ids)?);
+            let work = work.map_err(|error| unavailable(&error))?;
+            let resolved = work.resolve_or_create(Path::new(path));
+            let resolved = resolved.map_err(|error| invalid(error_chain(&error)))?;
+            let options = MountOptions {
+                writable: true,
+                root_mapped_to: None,
+            };
+            let name = work_name(dir, at);
+            let mounted = mounts.unmount(&name);
+            let mounted = mounted.and_then(|()| mounts.mount(&resolved, &name, options));
+            let mounted = mounted.map_err(|error| unavailable(&error))?;
+            Ok(Mount {
+                host_path: mounted.to_string_lossy().into_owned(),
+                sub_path: String::new(),
+                mount_path: target.clone(),
+                writable: true,
+            })
+        };
+        parts.iter().enumerate().map(mount).collect()
+    }
+
+    /// Where [`Volumes::mount_work`] mounts these parts on the node.
+    pub fn work_mount_points(&self, dir: &AttemptDir, parts: &[WorkMount]) -> Vec<PathBuf> {
+        let point = |at| Some(self.mounts.as_ref()?.mount_point(&work_name(dir, at)));
+        (0..parts.len()).filter_map(point).collect()
     }
 
     /// Mounts the attempt's secrets: files on a tmpfs that only the job's user can read. Replaces
@@ -145,8 +193,10 @@ impl Volumes {
         if !assignment.spec.secrets.is_empty() {
             self.unmount_secrets(dir);
         }
-        for at in 0..assignment.mounts.len() {
-            if let Err(error) = mounts.unmount(&name(dir, at)) {
+        let volumes = (0..assignment.mounts.len()).map(|at| name(dir, at));
+        let parts = (0..assignment.spec.execution().mounts.len()).map(|at| work_name(dir, at));
+        for name in volumes.chain(parts) {
+            if let Err(error) = mounts.unmount(&name) {
                 tracing::warn!(attempt = %dir.attempt, %error, "cannot unmount volume");
             }
         }
@@ -155,6 +205,10 @@ impl Volumes {
 
 fn secrets_name(dir: &AttemptDir) -> String {
     format!("{}.secrets", dir.name())
+}
+
+fn work_name(dir: &AttemptDir, at: usize) -> String {
+    format!("{}.work{at}", dir.name())
 }
 
 fn name(dir: &AttemptDir, at: usize) -> String {

@@ -20,4 +20,5 @@ mod secret_leaks;
 pub(crate) mod secrets;
 mod shim;
 mod staging;
+mod steps;
 mod usage;

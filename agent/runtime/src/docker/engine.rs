@@ -16,6 +16,7 @@ use bollard::query_parameters as query;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use model::MilliCpus;
+use safepath::Kind;
 use tokio::time::timeout;
 use transport::message::RegistryCredentials;
 
@@ -31,6 +32,8 @@ const CLIENT_TIMEOUT_SECONDS: u64 = 24 * 3600;
 
 /// Bit of a symbolic link in the engine's file modes, those of Go.
 const MODE_LINK: u32 = 1 << 27;
+/// Bit of a directory in them.
+const MODE_DIRECTORY: u32 = 1 << 31;
 /// Docker Hub's server address in credentials.
 const DOCKER_HUB: &str = "https://index.docker.io/v1/";
 
@@ -226,12 +229,13 @@ impl Engine {
         }
     }
 
-    /// True if this path in a container is a symbolic link; `None` if there is no such file.
-    pub(super) async fn is_link(
+    /// The kind of a path in a container; `None` if there is no such file. The engine fails without
+    /// a reason if a parent is no directory, or a name is too long.
+    pub(super) async fn kind(
         &self,
         container: &str,
         path: &str,
-    ) -> Result<Option<bool>, RuntimeError> {
+    ) -> Result<Option<Kind>, RuntimeError> {
         let options = query::ContainerArchiveInfoOptionsBuilder::new()
             .path(path)
             .build();
@@ -239,7 +243,9 @@ impl Engine {
             .docker
             .get_container_archive_info(container, Some(options));
         match with_timeout("inspect file", self.timeouts.call, request).await {
-            Ok(file) => Ok(Some(file.file_mode & MODE_LINK != 0)),
+            Ok(file) if file.file_mode & MODE_LINK != 0 => Ok(Some(Kind::Link)),
+            Ok(file) if file.file_mode & MODE_DIRECTORY != 0 => Ok(Some(Kind::Directory)),
+            Ok(_) => Ok(Some(Kind::File)),
             Err(ApiError::Status { status: 404, .. }) => Ok(None),
             Err(error) => Err(error.into_runtime_error("inspect file")),
         }

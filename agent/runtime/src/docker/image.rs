@@ -159,8 +159,9 @@ impl DockerRuntime {
         attempt_ref: AttemptRef,
         previous: Option<&str>,
     ) -> Result<Result<(), String>, RuntimeError> {
+        let step = assignment.spec.main_step();
         let credentials = match &self.credentials {
-            Some(provider) => provider.credentials(attempt_ref).await?,
+            Some(provider) => provider.credentials(attempt_ref, step).await?,
             None => None,
         };
         if credentials.is_some() {
@@ -188,9 +189,8 @@ impl DockerRuntime {
             let credentials = credentials.as_ref();
             match self.image_source(parsed) {
                 Some(source) => {
-                    let pull =
-                        self.pull_cached(source, parsed, reference, attempt_ref, credentials);
-                    Box::pin(pull).await
+                    let of = (attempt_ref, step);
+                    Box::pin(self.pull_cached(source, parsed, reference, of, credentials)).await
                 }
                 None => pull_once(engine, timeouts, reference, credentials).await,
             }

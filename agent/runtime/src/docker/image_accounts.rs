@@ -3,6 +3,7 @@
 use agent_core::runtime_error::RuntimeError;
 use model::AttemptId;
 use model::account::UnixIds;
+use safepath::Kind;
 
 use super::DockerRuntime;
 use super::accounts::ImageAccounts;
@@ -33,9 +34,9 @@ impl DockerRuntime {
         let container = self.create_image_container(image, attempt).await?;
         let passwd = self.engine.file(&container.name, "/etc/passwd").await;
         let group = self.engine.file(&container.name, "/etc/group").await;
-        let is_link = self.engine.is_link(&container.name, MOUNT_POINT).await;
+        let kind = self.engine.kind(&container.name, MOUNT_POINT).await;
         container.remove().await?;
-        if is_link? == Some(true) {
+        if kind? == Some(Kind::Link) {
             let reason = format!("{MOUNT_POINT} is a link in the image: use an image without it");
             return Err(RuntimeError::InvalidRequest { reason });
         }

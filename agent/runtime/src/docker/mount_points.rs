@@ -10,6 +10,8 @@ use agent_core::runtime_error::RuntimeError;
 use bollard::models::ContainerCreateBody;
 use model::AttemptId;
 use model::assignment::Assignment;
+use safepath::Kind;
+use safepath::limits::COMPONENT_BYTES_MAX;
 
 use super::DockerRuntime;
 use super::responses::Image;
@@ -52,50 +54,59 @@ impl DockerRuntime {
             return Err(RuntimeError::InvalidRequest { reason });
         }
         let result = self.checked_mount_points.of(&image.id, &paths);
-        let check = || self.check_links(image, assignment.attempt, &paths);
+        let check = || self.check_in_image(image, assignment.attempt, &paths);
         result.get_or_try_init(check).await.copied()
     }
 
-    async fn check_links(
+    async fn check_in_image(
         &self,
         image: &Image,
         attempt: AttemptId,
         paths: &BTreeSet<PathBuf>,
     ) -> Result<(), RuntimeError> {
         let container = self.create_image_container(image, attempt).await?;
-        let link = self.first_link(&container.name, paths).await;
+        let checked = self.check_in_container(&container.name, paths).await;
         container.remove().await?;
-        let Some(link) = link? else { return Ok(()) };
-        let reason = format!(
-            "{} is a link in the image, and files are mounted there: use an image without this \
-             link, or mount the job's volumes read-only",
-            link.display()
-        );
-        Err(RuntimeError::InvalidRequest { reason })
+        checked
     }
 
-    /// Finds a link in a container. A path must follow its parents, as in a sorted set.
-    async fn first_link<'a>(
+    /// Rejects links, and paths that cannot exist. A path must follow its parents, as in a sorted
+    /// set.
+    async fn check_in_container(
         &self,
         container: &str,
-        paths: &'a BTreeSet<PathBuf>,
-    ) -> Result<Option<&'a Path>, RuntimeError> {
-        let mut missing: Option<&Path> = None;
+        paths: &BTreeSet<PathBuf>,
+    ) -> Result<(), RuntimeError> {
+        let invalid = |path: &Path, problem: &str| {
+            let reason = format!("{} {problem}", path.display());
+            Err(RuntimeError::InvalidRequest { reason })
+        };
+        let (mut missing, mut file): (Option<&Path>, Option<&Path>) = (None, None);
         for path in paths {
+            if let Some(file) = file.filter(|file| path.starts_with(file)) {
+                let problem = "is not a directory in the image: mount nothing inside of it";
+                return invalid(file, problem);
+            }
+            if path.iter().any(|name| name.len() > COMPONENT_BYTES_MAX) {
+                let problem = format!("has a name of more than {COMPONENT_BYTES_MAX} bytes");
+                return invalid(path, &problem);
+            }
             if missing.is_some_and(|missing| path.starts_with(missing)) {
                 continue;
             }
-            match self
-                .engine
-                .is_link(container, &path.to_string_lossy())
-                .await?
-            {
-                Some(true) => return Ok(Some(path)),
-                Some(false) => {}
+            match self.engine.kind(container, &path.to_string_lossy()).await? {
+                Some(Kind::Link) => {
+                    let problem = "is a link in the image, and files are mounted there: use an \
+                        image without this link, another target for a mount, or mount the job's \
+                        volumes read-only";
+                    return invalid(path, problem);
+                }
+                Some(Kind::Directory) => {}
+                Some(Kind::File | Kind::Other) => file = Some(path),
                 None => missing = Some(path),
             }
         }
-        Ok(None)
+        Ok(())
     }
 }
 

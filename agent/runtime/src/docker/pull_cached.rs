@@ -72,17 +72,18 @@ impl DockerRuntime {
         }
     }
 
-    /// Pulls the image of an attempt once, and gives it the name `local_name`.
+    /// Pulls the image of a step of an attempt once, and gives it the name `local_name`.
     pub(super) async fn pull_cached(
         &self,
         source: &Arc<dyn ImageSource>,
         image: &Reference,
         local_name: &str,
-        attempt: AttemptRef,
+        (attempt, step): (AttemptRef, usize),
         credentials: Option<&RegistryCredentials>,
     ) -> Result<(), PullFailure> {
         let request = ImageRequest {
             attempt,
+            step,
             credential_id: credentials.map(|used| used.credential_id.clone()),
             object: ImageObject::Root,
             offset: None,

@@ -64,6 +64,7 @@ impl Fixture {
             spec: Arc::new(spec),
             mounts: Vec::new(),
             staging: None,
+            node: "n1".into(),
             stop_on_lease_expiry: false,
             array: None,
             gpus: Vec::new(),

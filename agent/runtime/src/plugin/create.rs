@@ -10,6 +10,7 @@ use agent_core::runtime_error::RuntimeError;
 use model::assignment::Assignment;
 use model::attempt::{ContainerUse, StartInfo};
 use model::image::Reference;
+use model::mount::ENGINE_MOUNT_PATHS;
 use model::policy::Network;
 use model::spec::{JobSpec, PullPolicy};
 
@@ -23,15 +24,6 @@ use crate::{environment, script};
 
 /// Timeout of pulling one image.
 const PULL_TIMEOUT: Duration = Duration::from_secs(30 * 60);
-/// Where engines mount files of their own.
-const ENGINE_MOUNT_POINTS: [&str; 6] = [
-    "/etc/group",
-    "/etc/hostname",
-    "/etc/hosts",
-    "/etc/passwd",
-    "/etc/resolv.conf",
-    "/run/.containerenv",
-];
 
 /// An attempt that can be started.
 pub(super) struct CreatedAttempt {
@@ -168,7 +160,7 @@ fn paths_without_links(mounts: &[Mount]) -> Result<Vec<String>, RuntimeError> {
     let mut paths = BTreeSet::from([Path::new(MOUNT_POINT)]);
     if writable.iter().any(|path| *path != Path::new(JOB_DIR)) {
         let targets = mounts.iter().map(|mount| mount.target.as_str());
-        for point in targets.chain(ENGINE_MOUNT_POINTS).map(Path::new) {
+        for point in targets.chain(ENGINE_MOUNT_PATHS).map(Path::new) {
             check_nesting(point, writable.iter().copied())?;
             paths.extend(point.ancestors().filter(|path| path.parent().is_some()));
         }

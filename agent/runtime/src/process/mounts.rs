@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use model::assignment::Assignment;
+use model::spec::Compat;
 use shim::sandbox::{Mount, NODEV, NOEXEC, NOSUID, READ_ONLY};
 
 use super::config::ProcessConfig;
@@ -18,6 +19,8 @@ const TMP_DIRS: [&str; 2] = ["/tmp", "/var/tmp"];
 const SHARED_MEMORY: &str = "/dev/shm";
 /// Sockets of the users' systemd instances, which could start programs outside the job's cgroup.
 const USER_RUNTIME_DIRS: &str = "/run/user";
+/// The directory with the commands of Slurm jobs, in that of the shims.
+pub(super) const COMMANDS_DIR: &str = "commands";
 /// Options of the tmpfs that masks a directory. Large enough for the parents of the job directory.
 const MASK_OPTIONS: [(&str, &str); 3] = [("size", "256k"), ("nr_inodes", "64"), ("mode", "0711")];
 
@@ -49,6 +52,13 @@ pub(super) fn mounts(
         create_target: true,
         ..Mount::bind(work, work, restricted)
     });
+    if assignment.spec.compat == Some(Compat::Slurm) {
+        let commands = commands_dir(config)?;
+        mounts.push(Mount {
+            create_target: true,
+            ..Mount::bind(&commands, &commands, restricted | READ_ONLY)
+        });
+    }
     for volume in &assignment.mounts {
         let target = Path::new(&volume.mount_path);
         let read_only = if volume.writable { 0 } else { READ_ONLY };
@@ -61,6 +71,11 @@ pub(super) fn mounts(
     }
     mounts.push(Mount::new("proc", &[], "/proc", restricted | NOEXEC));
     Ok(mounts)
+}
+
+/// The directory with the commands of Slurm jobs. A job sees it at the same path.
+pub(super) fn commands_dir(config: &ProcessConfig) -> io::Result<PathBuf> {
+    config.shims.join(COMMANDS_DIR).canonicalize()
 }
 
 /// The data directory, the shared storage, and the topmost parent of the job directory that other

@@ -13,7 +13,7 @@ use nix::sys::resource::{Resource, getrlimit};
 use shim::sandbox::{Namespaces, Rlimit, Sandbox};
 
 use super::config::ProcessConfig;
-use super::mounts::mounts;
+use super::mounts::{commands_dir, mounts};
 use crate::nesting::check_nesting;
 use crate::sandbox::cgroup::Cgroup;
 use crate::sandbox::{SandboxInfo, SandboxSpec};
@@ -136,6 +136,9 @@ pub(super) fn sandbox_spec(
     let argv = argv(&assignment.spec.program, &work);
     let mut launch = LaunchSpec::new(assignment, argv, work.clone());
     launch.launch.env.extend(environment(assignment, &work));
+    if let Some(slurm) = &mut launch.launch.slurm {
+        slurm.commands = commands_dir(config)?;
+    }
     launch.launch.sandbox = Some(Sandbox {
         namespaces: Namespaces::Host {
             hostname,

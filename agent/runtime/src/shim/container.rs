@@ -18,7 +18,7 @@
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -73,8 +73,9 @@ impl LaunchSpec {
 }
 
 impl Shims {
-    /// Creates `dir` with a hard link of the executable, for a mount at [`MOUNT_POINT`]. It must be
-    /// on the file system of [`Shims::path`]. Succeeds if it exists. Blocking.
+    /// Creates `dir` with a hard link of the executable and the [`shim::SLURM_COMMANDS`], for a
+    /// mount at [`MOUNT_POINT`]. It must be on the file system of [`Shims::path`]. Succeeds if it
+    /// exists. Blocking.
     pub(crate) fn create_mount_source(&self, dir: &Path) -> Result<(), RuntimeError> {
         let executable = self.install()?;
         let create = || {
@@ -83,9 +84,17 @@ impl Shims {
             fs::set_permissions(dir, Permissions::from_mode(0o755))?;
             let link = dir.join(shim::EXECUTABLE);
             let inode = |path| fs::metadata(path).map(|file| file.ino()).ok();
-            if inode(&link) != inode(&executable) {
+            if inode(&link).is_some_and(|found| Some(found) != inode(&executable)) {
                 // It is of another release.
                 ignore_missing(fs::remove_file(&link))?;
+            }
+            for command in shim::SLURM_COMMANDS {
+                ignore_existing(symlink(shim::EXECUTABLE, dir.join(command)))?;
+            }
+            let bash_env = dir.join(shim::SLURM_BASH_ENV);
+            if !bash_env.exists() {
+                fs::write(&bash_env, shim::SLURM_BASH_ENV_TEXT)?;
+                fs::set_permissions(&bash_env, Permissions::from_mode(0o644))?;
             }
             ignore_existing(fs::hard_link(&executable, &link))
         };

@@ -16,13 +16,15 @@ use agent_core::clock;
 use agent_core::runtime_error::RuntimeError;
 use model::Millis;
 use model::assignment::Assignment;
+use model::spec::{Compat, JobSpec};
 use nix::fcntl::OFlag;
 use shim::deadline::Deadlines;
-use shim::launch::{Launch, LaunchFiles, Terminal};
+use shim::launch::{Launch, LaunchFiles, ProcessPaths, SlurmJob, Terminal};
 use shim::request::WindowSize;
 use shim::status::{self, Record};
 use tokio::time::{sleep, timeout};
 
+use super::container::MOUNT_POINT;
 use super::state::BOOT_ID;
 use super::{Connection, POLL_INTERVAL, STATUS, Shim, ShimState, ShimStatus};
 use super::{StopTime, ignore_missing, io_error};
@@ -60,10 +62,12 @@ impl LaunchSpec {
             launch: Launch {
                 // The shim finds the shell. A runtime may have filled in the image's command.
                 argv: if spec.runs_shell() { Vec::new() } else { argv },
+                paths: process_paths(spec, &workdir),
                 workdir,
                 terminal,
                 output_bytes: output_bytes(spec.output_limit),
                 stop_on_lease_expiry: assignment.stop_on_lease_expiry,
+                slurm: slurm_job(spec),
                 ..Launch::default()
             },
             metadata: Vec::new(),
@@ -77,6 +81,30 @@ impl LaunchSpec {
         let at = self.time_limit.map(|limit| clock::boottime().plus(limit));
         StopTime::time_limit(at, self.grace_period).into()
     }
+}
+
+fn process_paths(spec: &JobSpec, job_dir: &Path) -> Option<ProcessPaths> {
+    let execution = spec.execution();
+    let (paths, mounts) = (&execution.paths, execution.mounts.iter());
+    let path = |path: &Option<String>| path.as_ref().map(PathBuf::from);
+    let mounts = mounts.map(|mount| PathBuf::from(&mount.target));
+    paths.named().next().map(|_| ProcessPaths {
+        job_dir: job_dir.into(),
+        workdir: path(&paths.workdir),
+        stdin: path(&paths.stdin),
+        stdout: path(&paths.stdout),
+        stderr: path(&paths.stderr),
+        append: execution.append_output,
+        create_in: mounts.chain([job_dir.into()]).collect(),
+    })
+}
+
+fn slurm_job(spec: &JobSpec) -> Option<SlurmJob> {
+    let warning = spec.warning_signal.filter(|it| !it.to_batch_script);
+    (spec.compat == Some(Compat::Slurm)).then(|| SlurmJob {
+        commands: MOUNT_POINT.into(),
+        step_signal: warning.map(|it| it.signal.number().into()),
+    })
 }
 
 impl Shim {

@@ -105,7 +105,8 @@ async fn job_sees_no_private_file_of_its_shim() {
     let mut spec = script("cd /.godocker; touch x || chmod 0 goshim || ls");
     spec.run_as_root = true;
     fixture.run(&attempt_dir, spec).await;
-    assert_eq!(read_text(&attempt_dir.stdout()), "goshim\nhosts\n");
+    let files = "goshim\nhosts\nscancel\nscontrol\nslurm.bash\nsrun\n";
+    assert_eq!(read_text(&attempt_dir.stdout()), files);
 }
 
 /// Neither has recorded an exit. The engine knows how the first has ended.

@@ -228,6 +228,7 @@ pub(crate) fn assignment(attempt_dir: &AttemptDir, spec: JobSpec) -> Assignment 
         spec: Arc::new(spec),
         mounts: Vec::new(),
         staging: None,
+        node: "n1".into(),
         stop_on_lease_expiry: false,
         array: None,
         gpus: Vec::new(),

@@ -78,6 +78,19 @@ impl Root {
         })
     }
 
+    /// Creates a directory and its parents with the user's permissions, unless they exist.
+    ///
+    /// # Errors
+    /// As [`Root::copy_stream`].
+    pub fn create_directories(
+        &self,
+        path: &Path,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        let path = RelativePath::parse(path.as_os_str().as_bytes())?;
+        self.as_user(|| create_directories(self.fd(), path, options).map(drop))
+    }
+
     /// Copies a file or a directory of `source` with the permissions of this tree's user. Files
     /// replace existing ones, and directories are merged. Symbolic links inside a directory are
     /// copied as links. After an error, the files that were complete stay.
@@ -137,6 +150,38 @@ fn copy_contents(
     walked.map(drop)
 }
 
+/// Creates the missing directories of a path, and opens the last one.
+fn create_directories(
+    root: BorrowedFd<'_>,
+    path: RelativePath<'_>,
+    options: &mut CopyOptions<'_>,
+) -> Result<OwnedFd, PathError> {
+    let mut dir = open_with_error(
+        root,
+        RelativePath::TOP,
+        O_PATH_DIRECTORY_FLAGS,
+        MOUNT_CROSSING,
+    )?;
+    for component in path.components() {
+        match mkdirat(&dir, component, Mode::from_raw_mode(DIRECTORY_MODE)) {
+            Ok(()) => {
+                options.reserve(ENTRY_BYTES)?;
+                sync_directory(dir.as_fd(), path.bytes())?;
+            }
+            Err(Errno::EXIST) => {}
+            Err(errno) => return Err(error_of("create the directory", path.bytes())(errno)),
+        }
+        dir = open_beneath(
+            dir.as_fd(),
+            component,
+            O_PATH_DIRECTORY_FLAGS,
+            MOUNT_CROSSING,
+        )
+        .map_err(|errno| locate_error(root, path, errno, MOUNT_CROSSING))?;
+    }
+    Ok(dir)
+}
+
 /// A name in an open directory.
 struct Target<'a> {
     dir: OwnedFd,
@@ -152,29 +197,7 @@ impl<'a> Target<'a> {
         options: &mut CopyOptions<'_>,
     ) -> Result<Target<'a>, PathError> {
         let (parent, name) = path.split()?;
-        let mut dir = open_with_error(
-            root,
-            RelativePath::TOP,
-            O_PATH_DIRECTORY_FLAGS,
-            MOUNT_CROSSING,
-        )?;
-        for component in parent.components() {
-            match mkdirat(&dir, component, Mode::from_raw_mode(DIRECTORY_MODE)) {
-                Ok(()) => {
-                    options.reserve(ENTRY_BYTES)?;
-                    sync_directory(dir.as_fd(), parent.bytes())?;
-                }
-                Err(Errno::EXIST) => {}
-                Err(errno) => return Err(error_of("create the directory", parent.bytes())(errno)),
-            }
-            dir = open_beneath(
-                dir.as_fd(),
-                component,
-                O_PATH_DIRECTORY_FLAGS,
-                MOUNT_CROSSING,
-            )
-            .map_err(|errno| locate_error(root, parent, errno, MOUNT_CROSSING))?;
-        }
+        let dir = create_directories(root, parent, options)?;
         Ok(Target { dir, name, path })
     }
 

@@ -9,14 +9,18 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use rustix::fs::{Mode, mkdirat};
+use rustix::fs::{Mode, fstat, mkdirat};
 use rustix::io::Errno;
 
 use super::{MOUNT_CROSSING, Root};
 use crate::error::PathError;
+use crate::kind::Kind;
 use crate::limits::COPY_BUFFER_BYTES;
 use crate::name::RelativePath;
-use crate::openat::{O_PATH_DIRECTORY_FLAGS, locate_error, map_errno, open_beneath};
+use crate::openat::{
+    O_PATH_DIRECTORY_FLAGS, O_PATH_FLAGS, locate_error, map_errno, open_beneath, open_with_error,
+};
+use crate::resolve::ResolvedDir;
 use temporary::{CreatedDirs, Temporary};
 
 /// Permissions of created parent directories, before the umask.
@@ -48,6 +52,29 @@ impl Root {
             temporary.rename(name, path)?;
             created.keep();
             Ok(bytes)
+        })
+    }
+
+    /// Finds a directory or regular file, to mount it. Creates a directory if the path is missing.
+    ///
+    /// # Errors
+    /// As for [`resolve`](crate::resolve()); [`PathError::NotFile`].
+    pub fn resolve_or_create(&self, path: &Path) -> Result<ResolvedDir, PathError> {
+        let path = RelativePath::parse(path.as_os_str().as_bytes())?;
+        self.as_user(move || {
+            let mut created = CreatedDirs::default();
+            let fd = match open_with_error(self.fd(), path, O_PATH_FLAGS, MOUNT_CROSSING) {
+                Err(PathError::Missing(_)) => self.create_dirs(path, &mut created)?,
+                found => found?,
+            };
+            created.keep();
+            let failed = |errno| map_errno("open", path.bytes(), errno, MOUNT_CROSSING);
+            let (kind, path) = (Kind::of(&fstat(&fd).map_err(failed)?), path.truncated());
+            match kind {
+                Kind::Directory | Kind::File => Ok(ResolvedDir { fd, path }),
+                Kind::Link => Err(PathError::Link(path)),
+                Kind::Other => Err(PathError::NotFile { path, kind }),
+            }
         })
     }
 

@@ -32,11 +32,7 @@ const FREE_FILES_MIN: u64 = 10_000;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// File names of the original GO-Docker, which its clients read, and the files that they link to.
-const ORIGINAL_NAMES: [(&str, &str); 3] = [
-    ("god.log", "stdout.log"),
-    ("god.err", "stderr.log"),
-    ("god.info", "summary.json"),
-];
+const ORIGINAL_NAMES: [(&str, &str); 2] = [("god.log", "stdout.log"), ("god.err", "stderr.log")];
 
 /// Job directories of one node.
 #[derive(Clone, Debug)]

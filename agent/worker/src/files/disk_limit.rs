@@ -63,6 +63,7 @@ impl DiskLimitExcess {
 struct RunningAttempt {
     storage: AttemptDirs,
     attempt_dir: AttemptDir,
+    mount_points: Vec<PathBuf>,
     extra_files: Vec<PathBuf>,
     cgroup: Option<CgroupPaths>,
 }
@@ -97,6 +98,7 @@ impl RunningAttempt {
         let pids = pids.unwrap_or_default();
         usage.add(&extra_files::measured(
             &pids,
+            &self.mount_points,
             &meta.ids()?,
             &self.extra_files,
         )?);
@@ -139,10 +141,12 @@ fn measure_pause(duration: Duration) -> Duration {
 
 /// Waits until a running attempt exceeds its disk limit. Pending forever without a limit.
 /// `suspended` is locked by whoever uses the freezer, and true while the attempt must stay frozen.
+/// `mount_points` are those of parts of its working directory, where deleted files remain writable.
 pub async fn wait_disk_limit(
     storage: &AttemptDirs,
     runtime: &dyn Runtime,
     attempt_dir: &AttemptDir,
+    mount_points: Vec<PathBuf>,
     limit: Option<Bytes>,
     suspended: Arc<Mutex<bool>>,
 ) -> DiskLimitExcess {
@@ -152,6 +156,7 @@ pub async fn wait_disk_limit(
     let mut attempt = RunningAttempt {
         storage: storage.clone(),
         attempt_dir: attempt_dir.clone(),
+        mount_points,
         extra_files: Vec::new(),
         cgroup: None,
     };

@@ -384,6 +384,7 @@ mod tests {
             &storage,
             &runtime,
             &attempt_dir,
+            Vec::new(),
             Some(Bytes(256 * KIB)),
             Default::default(),
         );
@@ -392,6 +393,7 @@ mod tests {
             &storage,
             &runtime,
             &attempt_dir,
+            Vec::new(),
             Some(Bytes(900 * KIB)),
             Default::default(),
         );
@@ -410,8 +412,15 @@ mod tests {
         let storage = storage(dir.path());
         let limit = Some(Bytes(900_000 * KIB));
         let runtime = runtime(dir.path());
-        let excess =
-            wait_disk_limit(&storage, &runtime, &attempt_dir, limit, Default::default()).await;
+        let excess = wait_disk_limit(
+            &storage,
+            &runtime,
+            &attempt_dir,
+            Vec::new(),
+            limit,
+            Default::default(),
+        )
+        .await;
         assert_eq!(excess, DiskLimitExcess::Unmeasurable);
 
         let disk_usage = DiskUsageTable::new(storage.clone());

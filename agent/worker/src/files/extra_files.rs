@@ -20,13 +20,14 @@ const BLOCK_BYTES: u64 = 512;
 /// attempt with more is over its disk limit.
 pub(super) const OPEN_FILES_MAX: usize = 1 << 19;
 
-/// Measures the extra files of an attempt with these processes.
+/// Measures the extra files of an attempt with these processes and mounts of its working directory.
 pub(super) fn measured(
     pids: &BTreeSet<u32>,
+    mount_points: &[PathBuf],
     ids: &Credentials,
     extra_files: &[PathBuf],
 ) -> Result<MeasuredUsage, PathError> {
-    let mut usage = unlinked(pids, OPEN_FILES_MAX);
+    let mut usage = unlinked(pids, mount_points, OPEN_FILES_MAX);
     if usage.more {
         return Ok(usage);
     }
@@ -52,11 +53,23 @@ fn extra_file_usage(path: &Path, ids: &Credentials) -> Result<MeasuredUsage, Pat
     }
 }
 
-/// Measures deleted files that are open or mapped, counting each file once. The result is
+/// Measures deleted files that are open, mapped or mounted, counting each file once. The result is
 /// incomplete if the processes have more than `max` open and mapped files.
-fn unlinked(pids: &BTreeSet<u32>, max: usize) -> MeasuredUsage {
+fn unlinked(pids: &BTreeSet<u32>, mount_points: &[PathBuf], max: usize) -> MeasuredUsage {
     let mut usage = MeasuredUsage::default();
     let mut files = BTreeMap::new();
+    let mut examine = |path: &Path| {
+        if let Ok(metadata) = fs::metadata(path)
+            && is_unlinked(&metadata)
+            && !is_in_memory(path)
+        {
+            let bytes = metadata.blocks().saturating_mul(BLOCK_BYTES);
+            files.insert((metadata.dev(), metadata.ino()), bytes);
+        }
+    };
+    for path in mount_points {
+        examine(path);
+    }
     let mut examined = 0;
     for pid in pids {
         let proc_dir = PathBuf::from(format!("/proc/{pid}"));
@@ -69,14 +82,7 @@ fn unlinked(pids: &BTreeSet<u32>, max: usize) -> MeasuredUsage {
                 usage.more = true;
                 return usage;
             }
-            let path = entry.path();
-            if let Ok(metadata) = fs::metadata(&path)
-                && is_unlinked(&metadata)
-                && !is_in_memory(&path)
-            {
-                let bytes = metadata.blocks().saturating_mul(BLOCK_BYTES);
-                files.insert((metadata.dev(), metadata.ino()), bytes);
-            }
+            examine(&entry.path());
         }
     }
     usage.bytes = files.into_values().fold(0, u64::saturating_add);
@@ -114,8 +120,8 @@ mod tests {
     #[test]
     fn too_many_open_files_are_reported_as_incomplete() {
         let own = [std::process::id()].into();
-        assert!(!unlinked(&own, OPEN_FILES_MAX).more);
-        assert!(unlinked(&own, 2).more);
+        assert!(!unlinked(&own, &[], OPEN_FILES_MAX).more);
+        assert!(unlinked(&own, &[], 2).more);
     }
 
     #[test]
@@ -132,10 +138,10 @@ mod tests {
         let pids = [child.id()].into();
         // The program is mapped shortly after `spawn` returns.
         let started = Instant::now();
-        let mut usage = unlinked(&pids, OPEN_FILES_MAX);
+        let mut usage = unlinked(&pids, &[], OPEN_FILES_MAX);
         while usage.bytes == 0 && started.elapsed() < Duration::from_secs(60) {
             std::thread::yield_now();
-            usage = unlinked(&pids, OPEN_FILES_MAX);
+            usage = unlinked(&pids, &[], OPEN_FILES_MAX);
         }
         child.kill().unwrap();
         child.wait().unwrap();

@@ -29,11 +29,6 @@ const LABEL: &str = ".godocker-storage";
 const LABEL_VERSION: u32 = 1;
 /// Mode of the label.
 const LABEL_MODE: u32 = 0o644;
-/// Separates the digits of the job id from the task index: not a number, so it cannot be mistaken
-/// for more digits of another id.
-const SEPARATOR: &str = "job";
-/// Name of an attempt's directory, inside its root.
-const FILES: &str = "files";
 /// Mode of the parent directories: others may traverse but not list them.
 const TRAVERSE_MODE: u32 = 0o711;
 /// Mode of a closed attempt root.
@@ -63,18 +58,12 @@ struct StorageLabel {
 impl SharedStorage {
     /// Returns the directory of an attempt.
     pub fn dir(&self, attempt: AttemptId) -> PathBuf {
-        self.attempt_root(attempt).join(FILES)
+        self.root.join(attempt.shared_path())
     }
 
     fn attempt_root(&self, attempt: AttemptId) -> PathBuf {
-        let job = attempt.task.job.0.to_string();
-        let mut dir = self.root.clone();
-        for component in job.as_bytes().chunks(2) {
-            dir.push(String::from_utf8_lossy(component).as_ref());
-        }
-        dir.push(SEPARATOR);
-        dir.push(attempt.task.index.to_string());
-        dir.push(attempt.number.to_string());
+        let mut dir = self.dir(attempt);
+        dir.pop();
         dir
     }
 

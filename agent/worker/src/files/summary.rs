@@ -8,13 +8,15 @@ use std::sync::Arc;
 
 use agent_core::attempt_dir::AttemptDir;
 use model::assignment::{Assignment, ExitReport};
-use model::spec::Program;
+use model::spec::{Compat, Program};
 use nix::fcntl::OFlag;
 use runtime::attempt_meta::AttemptMeta;
 use serde::Serialize;
 
 /// Mode of the summary and the logs.
 const MODE: u32 = 0o640;
+/// The file in which the original GO-Docker records start and end, in seconds since 1970.
+const TIMES: &str = "god.info";
 
 /// Content of the summary. Times are in milliseconds since 1970.
 #[derive(Serialize)]
@@ -73,8 +75,19 @@ fn write(
     report: &ExitReport,
     meta: &AttemptMeta,
 ) -> io::Result<()> {
-    let path = attempt_dir.summary();
-    match fs::remove_file(&path) {
+    write_file(&attempt_dir.summary(), &text(assignment, report)?, meta)?;
+    if let (Some(Compat::Legacy), Some(started)) = (assignment.spec.compat, &report.start_info) {
+        let times = format!("{}\n{}\n", started.at.0 / 1_000, report.exited_at.0 / 1_000);
+        write_file(&attempt_dir.dir.join(TIMES), times.as_bytes(), meta)?;
+    }
+    for log in [attempt_dir.stdout(), attempt_dir.stderr()] {
+        chown_log(&log, meta)?;
+    }
+    Ok(())
+}
+
+fn write_file(path: &Path, content: &[u8], meta: &AttemptMeta) -> io::Result<()> {
+    match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         Err(_) | Ok(()) => {}
     }
@@ -83,12 +96,8 @@ fn write(
         .create_new(true)
         .mode(MODE)
         .open(path)?;
-    file.write_all(&text(assignment, report)?)?;
-    chown_if_root(&file, meta)?;
-    for log in [attempt_dir.stdout(), attempt_dir.stderr()] {
-        chown_log(&log, meta)?;
-    }
-    Ok(())
+    file.write_all(content)?;
+    chown_if_root(&file, meta)
 }
 
 fn text(assignment: &Assignment, report: &ExitReport) -> io::Result<Vec<u8>> {

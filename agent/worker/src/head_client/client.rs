@@ -7,7 +7,7 @@ use agent_core::session_state::{TermOrder, compare_term};
 use model::node::{NodeInfo, RuntimeKind};
 use model::{NodeId, unit::Millis};
 use tokio::sync::{Semaphore, mpsc, watch};
-use transport::message::HeadAddr;
+use transport::message::{Diagnostics, HeadAddr};
 
 use super::free_space::FreeSpaceCache;
 use super::limit::ConcurrencyLimit;
@@ -41,6 +41,8 @@ const JOB_SESSIONS_PER_USER_MAX: usize = 128;
 
 /// Persists the heads' addresses.
 pub type PersistHeads = Box<dyn Fn(&[HeadAddr]) + Send + Sync>;
+/// Returns the configuration and the latest log of the daemon.
+pub type ReadDiagnostics = Box<dyn Fn() -> Diagnostics + Send + Sync>;
 
 /// State shared by the sessions with all heads.
 pub struct HeadClient {
@@ -51,8 +53,10 @@ pub struct HeadClient {
     pub(super) lease: Lease,
     pub(super) term: tokio::sync::Mutex<u64>,
     pub(super) heartbeat: watch::Sender<Millis>,
+    pub(super) cluster_version: watch::Sender<Option<u8>>,
     pub(super) heads: watch::Sender<BTreeMap<NodeId, String>>,
     pub(super) save_heads: PersistHeads,
+    pub(super) diagnostics: ReadDiagnostics,
     pub(super) requests: Arc<Semaphore>,
     pub(super) secrets: Arc<SecretsClient>,
     pub(super) logs: ConcurrencyLimit,
@@ -82,6 +86,8 @@ pub struct HeadClientConfig {
     pub heads: Vec<HeadAddr>,
     /// Persists the heads' addresses for the next start.
     pub save_heads: PersistHeads,
+    /// Answers the requests of heads for diagnostics.
+    pub diagnostics: ReadDiagnostics,
     /// Requests secrets over the open sessions.
     pub secrets: Arc<SecretsClient>,
     /// Receives the error when the state database fails; the process then exits.
@@ -104,8 +110,10 @@ impl HeadClient {
             lease: config.lease,
             term: tokio::sync::Mutex::new(config.term),
             heartbeat: watch::Sender::new(HEARTBEAT_INITIAL),
+            cluster_version: watch::Sender::new(None),
             heads: watch::Sender::new(heads),
             save_heads: config.save_heads,
+            diagnostics: config.diagnostics,
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
             secrets: config.secrets,
             logs: ConcurrencyLimit::new("log streams", LOGS_MAX, LOGS_PER_USER_MAX),
@@ -130,6 +138,21 @@ impl HeadClient {
     /// True if the node has no attempts.
     pub fn is_idle(&self) -> bool {
         self.runner.attempts().is_empty()
+    }
+
+    /// Number of attempts on this node.
+    pub fn attempt_count(&self) -> usize {
+        self.runner.attempts().len()
+    }
+
+    /// True until the lease from the last contact with a leader has expired.
+    pub fn has_lease(&self) -> bool {
+        self.lease.is_valid()
+    }
+
+    /// The cluster version, once a leader has reported it.
+    pub fn cluster_version(&self) -> Option<u8> {
+        *self.cluster_version.borrow()
     }
 
     /// Updates and persists the heads' addresses. Only the current leader removes heads: others may

@@ -5,8 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_core::activity;
 use model::account::UserName;
 use model::assignment::AttemptRef;
+use model::text::truncated;
 use model::{AttemptId, FencingToken};
 use tokio::fs::{File, OpenOptions};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
@@ -40,8 +42,7 @@ async fn try_handle(
     mut stream: Stream,
     permit: OwnedSemaphorePermit,
 ) -> Result<(), TransportError> {
-    let request = stream.receiver.receive_authorized::<StreamRequest>();
-    let request = tokio::time::timeout(REQUEST_TIMEOUT, request).await;
+    let request = tokio::time::timeout(REQUEST_TIMEOUT, receive(&mut stream)).await;
     let Ok(request) = request else {
         return Ok(());
     };
@@ -78,9 +79,26 @@ async fn try_handle(
             drop(permit);
             return super::job_session::serve(client, request, stream).await;
         }
-        Some(StreamRequest::Session(_) | StreamRequest::Secrets(_)) | None => {}
+        Some(StreamRequest::Diagnostics) => stream.sender.send(&(client.diagnostics)()).await?,
+        Some(
+            StreamRequest::Session(_) | StreamRequest::Secrets(_) | StreamRequest::RequestId(_),
+        )
+        | None => {}
     }
     stream.sender.finish()
+}
+
+/// Receives the request, and logs it if the ID of an API request precedes it.
+async fn receive(stream: &mut Stream) -> Result<Option<StreamRequest>, TransportError> {
+    let first = stream.receiver.receive_authorized().await?;
+    let Some(StreamRequest::RequestId(request_id)) = first else {
+        return Ok(first);
+    };
+    let request: Option<StreamRequest> = stream.receiver.receive_authorized().await?;
+    if let Some(request) = &request {
+        activity::node_request("request received", &truncated(request_id), None, request);
+    }
+    Ok(request)
 }
 
 /// Checks the owner that the head names: a user must not read attempts of others.

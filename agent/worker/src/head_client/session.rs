@@ -209,6 +209,7 @@ impl Session<'_> {
             return Ok(());
         }
         self.client.update_heads(&ack.heads, true);
+        (self.client.cluster_version).send_replace(ack.cluster_version);
         (self.client.runner.samples().idle_policy).send_replace(Some(ack.idle));
         let own = self.client.endpoint.certificate().borrow().profile;
         if ack.certificate.supersedes(&own) {

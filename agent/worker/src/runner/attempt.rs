@@ -10,6 +10,7 @@ mod extend;
 mod limits;
 mod running;
 mod staging;
+mod steps;
 mod usage;
 
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use agent_core::next_action::{
 use agent_core::outcome::terminal_error;
 use agent_core::progress::{AttemptProgress, PersistedAttempt, Running, StopCondition};
 use agent_core::runtime_error::RuntimeError;
+use agent_core::steps::StepPhase;
 use model::assignment::{Assignment, AttemptEvent, AttemptRef};
 use model::attempt::{StartInfo, Usage};
 use runtime::blocking;
@@ -34,7 +36,7 @@ use runtime::shim::StopTime;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::prestart::{create_dirs, mount_secrets, mount_volumes};
+use super::prestart::{create_dirs, ensure_closed, mount_secrets, mount_volumes};
 use super::shared::Shared;
 use crate::files::disk_limit::DiskLimitExcess;
 use crate::state_db::StateDbError;
@@ -155,21 +157,27 @@ impl AttemptRunner {
                 AttemptProgress::Finished(_) => None,
                 AttemptProgress::Accepted | AttemptProgress::Running(_) => self.inspect().await,
             };
-            let may_have_started = matches!(self.persisted.progress, AttemptProgress::Running(_))
-                || self.start_requested;
+            let has_started = self.steps().is_some() && !self.is_between_steps();
+            let may_have_started = has_started || self.start_requested;
             self.container_missing = may_have_started && state.is_none();
             let cause = stop.map(|condition| condition.cause);
             let next = next_action(&self.persisted.progress, state.as_ref(), cause);
             let next = fail_if_container_missing(next, self.start_requested, cause);
             let next = wait_if_previous_remain(next, any_remaining(&self.previous_attempts));
-            match fail_if_retries_exhausted(next, &self.tries) {
+            let next = fail_if_retries_exhausted(next, &self.tries);
+            let begins_step = matches!(next, Action::Create | Action::Start);
+            if begins_step && self.is_between_steps() && !self.may_continue().await {
+                continue;
+            }
+            match next {
                 Action::Create if self.needs_inputs() => Box::pin(self.fetch_inputs()).await?,
                 Action::Create => self.create().await?,
                 Action::Start => self.start().await?,
                 Action::WaitForPrevious => self.wait_for_previous().await,
                 Action::RecordStarted(started) => self.record_started(started, None).await?,
                 Action::Wait => self.watch().await,
-                Action::Finalize(result) => self.finalize(result).await?,
+                Action::Finalize(result) => self.end_step(result).await?,
+                Action::RemoveStep => Box::pin(self.remove_step()).await?,
                 Action::RemoveUnstarted(result) => self.remove_unstarted(result).await?,
                 Action::CleanUp => return self.clean_up().await,
             }
@@ -236,16 +244,21 @@ impl AttemptRunner {
 
     async fn create(&mut self) -> Result<(), StateDbError> {
         let shared = self.shared.clone();
-        let (attempt_dir, assignment) = (self.attempt_dir.clone(), self.assignment.clone());
+        let (attempt_dir, assignment) = (self.attempt_dir.clone(), self.step_assignment());
+        let interruption = self.wait_interruption();
+        let must_be_closed = assignment.spec.run_as_root && self.is_between_steps();
         let result = tokio::select! {
             result = async {
-                if let Some(reason) = assignment.invalid_reason() {
+                if let Some(reason) = self.assignment.invalid_reason() {
                     return Err(RuntimeError::InvalidRequest { reason });
                 }
                 if !shared.runtime.uses_workdir() {
                     return shared.runtime.create(&assignment, &attempt_dir).await;
                 }
                 let dir = || attempt_dir.clone();
+                if must_be_closed {
+                    ensure_closed(shared.clone(), dir()).await?;
+                }
                 create_dirs(shared.clone(), dir(), assignment.clone()).await?;
                 let mounted = mount_volumes(shared.clone(), dir(), assignment.clone()).await?;
                 let mounted = mount_secrets(shared.clone(), dir(), mounted).await?;
@@ -254,6 +267,7 @@ impl AttemptRunner {
             } => result,
             // Cancels a long image pull. The next inspect shows how far the creation got.
             _ = self.stops.changed() => return Ok(()),
+            () = interruption => return Ok(()),
         };
         self.handle_start_error("create", result).await
     }
@@ -288,7 +302,7 @@ impl AttemptRunner {
         }
         let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());
         let mounted =
-            mount_volumes(shared.clone(), attempt_dir.clone(), self.assignment.clone()).await?;
+            mount_volumes(shared.clone(), attempt_dir.clone(), self.step_assignment()).await?;
         if !self.secrets_mounted {
             mount_secrets(shared, attempt_dir, mounted).await?;
             self.secrets_mounted = true;
@@ -311,14 +325,35 @@ impl AttemptRunner {
             if self.start_requested && self.is_running().await {
                 return Ok(());
             }
-            return self.finalize(result).await;
+            return self.end_step(result).await;
         }
+        // Like a running step, the next one outlasts an outage of the heads.
+        let waits =
+            self.is_between_steps() && matches!(error, RuntimeError::NoHeadAvailable { .. });
         self.tries = StartRetries {
-            count: self.tries.count.saturating_add(1),
+            count: self.tries.count.saturating_add((!waits).into()),
             reason: error.to_string(),
         };
         self.wait_before_retry(what, &error).await;
         Ok(())
+    }
+
+    /// `age`: how long ago the attempt has started.
+    fn set_running(&mut self, started: StartInfo, age: model::Millis) {
+        let start = clock::boottime().minus(age);
+        self.persisted.progress = AttemptProgress::Running(Running {
+            started,
+            boot_ms: start.0.saturating_sub(self.input_millis()),
+            control: Default::default(),
+            steps: Default::default(),
+        });
+    }
+
+    fn report_start(&self, started: StartInfo) {
+        if self.ports_reported {
+            self.shared
+                .set_report(self.attempt_ref, AttemptEvent::Running(started));
+        }
     }
 
     /// `requested_at`: when the call began that has launched the attempt, if that is known.
@@ -327,20 +362,19 @@ impl AttemptRunner {
         started: StartInfo,
         requested_at: Option<Instant>,
     ) -> Result<(), StateDbError> {
-        let boot_ms = clock::boottime().0.saturating_sub(self.input_millis());
         self.failures = 0;
-        self.persisted.progress = AttemptProgress::Running(Running {
-            started: started.clone(),
-            boot_ms,
-            control: Default::default(),
-        });
-        if let Some(requested_at) = requested_at {
-            self.keep_launch_deadlines(requested_at);
-        }
-        self.save().await?;
-        if self.ports_reported {
-            self.shared
-                .set_report(self.attempt_ref, AttemptEvent::Running(started));
+        if let AttemptProgress::Running(running) = &mut self.persisted.progress {
+            running.steps.phase = StepPhase::Started;
+            // The new shim has only the deadlines of its launch.
+            self.stop_time = None;
+            self.save().await?;
+        } else {
+            self.set_running(started.clone(), model::Millis(0));
+            if let Some(requested_at) = requested_at {
+                self.keep_launch_deadlines(requested_at);
+            }
+            self.save().await?;
+            self.report_start(started);
         }
         if !self.assignment.spec.secrets.is_empty() {
             // The running container has a mount of its own, and is never started again.

@@ -26,22 +26,42 @@ pub(super) async fn create_dirs(
     .await
 }
 
-/// Mounts the attempt's volumes. Repeated before each start, because a container survives a reboot
-/// of the machine and its mounts do not.
+/// Fails if the directory of a root job was given to its user, which an interrupted finalization
+/// has done. No further step may run there, and [`create_dirs`] would remove the earlier results.
+pub(super) async fn ensure_closed(
+    shared: Arc<Shared>,
+    attempt_dir: AttemptDir,
+) -> Result<(), RuntimeError> {
+    blocking("read metadata", move || {
+        let meta = shared.options.storage.read_meta(attempt_dir.attempt);
+        let path = attempt_dir.dir;
+        let meta = meta.map_err(|source| RuntimeError::Io { path, source })?;
+        if meta.is_some_and(|meta| meta.closed) {
+            return Ok(());
+        }
+        let reason = "a step could not start before goagent was restarted".into();
+        Err(RuntimeError::InvalidRequest { reason })
+    })
+    .await
+}
+
+/// Mounts the attempt's volumes and the parts of its working directory. Repeated before each start,
+/// because a container survives a reboot of the machine and its mounts do not.
 pub(super) async fn mount_volumes(
     shared: Arc<Shared>,
     attempt_dir: AttemptDir,
     assignment: Arc<Assignment>,
 ) -> Result<Assignment, RuntimeError> {
-    if assignment.mounts.is_empty() {
+    if assignment.mounts.is_empty() && assignment.spec.execution().mounts.is_empty() {
         return Ok(Assignment::clone(&assignment));
     }
     blocking("mount volumes", move || {
         let ids = assignment.runs_as(shared.options.default_ids);
-        shared
-            .options
-            .volumes
-            .mount(&attempt_dir, &assignment, &ids)
+        let volumes = &shared.options.volumes;
+        let mut mounted = volumes.mount(&attempt_dir, &assignment, &ids)?;
+        let parts = &assignment.spec.execution().mounts;
+        (mounted.mounts).extend(volumes.mount_work(&attempt_dir, parts, &ids)?);
+        Ok(mounted)
     })
     .await
 }

@@ -67,6 +67,7 @@ impl Shared {
 
     /// Puts an event into the outbox.
     pub(super) fn set_report(&self, attempt_ref: AttemptRef, event: AttemptEvent) {
+        agent_core::activity::attempt_event(None, attempt_ref.attempt, &event);
         self.table().set_update(attempt_ref, event);
         self.notify_outbox();
     }

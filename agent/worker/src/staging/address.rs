@@ -1,4 +1,4 @@
-//! The addresses that a download may connect to: protection against server-side request forgery.
+//! The addresses that a transfer may connect to: protection against server-side request forgery.
 
 use std::net::SocketAddr;
 
@@ -29,7 +29,7 @@ pub(super) async fn resolve(url: &Url, access: &StagingAccess) -> Result<Vec<Soc
     if allowed.is_empty() {
         // Without the address: users must not learn the names of the internal network.
         return Err(format!(
-            "the policy allows no inputs from the address of {host}: ask an administrator"
+            "the policy allows no connection to the address of {host}: ask an administrator"
         ));
     }
     Ok(allowed)

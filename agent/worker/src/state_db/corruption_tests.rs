@@ -28,6 +28,7 @@ fn assignment(job: u64) -> Assignment {
         mounts: Vec::new(),
         staging: None,
         gpus: Vec::new(),
+        node: "n1".into(),
         stop_on_lease_expiry: false,
         array: None,
     }

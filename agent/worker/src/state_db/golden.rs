@@ -49,6 +49,12 @@ fn records_match_the_golden_file() {
             suspended_for: Millis(300),
             warned_of: Some(Millis(90_000)),
         },
+        steps: agent_core::steps::StepProgress {
+            ended: vec![fixtures::step_result()],
+            usage: fixtures::exit_report().usage,
+            missing_output: Some("no space".into()),
+            phase: agent_core::steps::StepPhase::Next,
+        },
     };
     let progress = [
         AttemptProgress::Accepted,

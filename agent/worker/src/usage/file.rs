@@ -2,20 +2,15 @@
 //!
 //! The file is not synced: a power failure ends the attempt, and a damaged file counts as missing.
 
-use std::fs;
-use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::io::{ErrorKind, Read};
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::usage_recorder::UsageRecorder;
 use tokio::sync::OwnedMutexGuard;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use crate::files::log_options;
+use crate::files::{log_options, replace_json};
 
-/// Mode of the file: the job's group can read it.
-const MODE: u32 = 0o640;
 /// Bytes that are read. A full series has about 60 KiB.
 const FILE_BYTES_MAX: u64 = 256 << 10;
 
@@ -40,21 +35,11 @@ pub(super) fn write(
     let (attempt, path) = (dir.attempt, dir.usage());
     spawn_blocking(move || {
         // Some runtimes have no job directories.
-        if let Err(error) = replace(&path, &recorder)
+        if let Err(error) = replace_json(&path, &recorder)
             && error.kind() != ErrorKind::NotFound
         {
             tracing::warn!(%attempt, %error, "cannot write usage.json");
         }
         drop(lock);
     })
-}
-
-fn replace(path: &Path, recorder: &UsageRecorder) -> io::Result<()> {
-    let temporary = path.with_extension("new");
-    // A crash may have left it. If it cannot be removed, it cannot be created either.
-    let _ = fs::remove_file(&temporary);
-    let mut options = log_options();
-    let mut file = (options.write(true).create_new(true).mode(MODE)).open(&temporary)?;
-    file.write_all(&serde_json::to_vec(recorder)?)?;
-    fs::rename(&temporary, path)
 }

@@ -33,6 +33,7 @@ pub(crate) fn script_assignment(
         spec: Arc::new(spec),
         mounts: Vec::new(),
         staging: None,
+        node: "n1".into(),
         stop_on_lease_expiry: false,
         array: None,
         gpus: Vec::new(),

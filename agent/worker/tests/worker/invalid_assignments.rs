@@ -216,6 +216,7 @@ fn valid(job: u64) -> Assignment {
             writable: true,
         }],
         staging: None,
+        node: "n1".into(),
         stop_on_lease_expiry: false,
         array: None,
         gpus: Vec::new(),

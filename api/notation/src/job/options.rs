@@ -5,6 +5,7 @@
 mod container_reuse;
 mod gpus_and_licenses;
 mod notify;
+mod paths;
 mod placement;
 mod retry;
 
@@ -19,7 +20,8 @@ use jiff::tz::TimeZone;
 
 pub use self::container_reuse::ReuseOptions;
 pub use self::gpus_and_licenses::{GpusAndLicenses, license_count};
-pub use self::notify::{Events, NotifyOptions};
+pub use self::notify::{Events, NotifyOptions, events};
+pub use self::paths::PathOptions;
 pub use self::placement::PlacementOptions;
 pub use self::retry::RetryOptions;
 use super::{Client, EntriesFormat};
@@ -103,6 +105,9 @@ pub struct JobOptions {
     /// Override the entry point of the image, for example '/bin/sh -c'
     #[arg(long, value_name = "WORDS", value_parser = words)]
     pub entrypoint: Option<Words>,
+    /// The directory and the streams of the program.
+    #[command(flatten)]
+    pub paths: PathOptions,
     /// Stop the job when its output exceeds this size, for example 100M
     #[arg(long = "output-limit", value_name = "SIZE", value_parser = clearable(parse::size))]
     pub output_limit_bytes: Option<Update<u64>>,
@@ -120,7 +125,8 @@ pub struct JobOptions {
     #[arg(long = "input", value_name = "SOURCE[:PATH]")]
     #[arg(value_parser = clearable(parse::staging::input))]
     pub inputs: Vec<Update<Input>>,
-    /// At the end, copy a file or directory from the working directory to a volume. Repeatable
+    /// At the end, copy a file or directory from the working directory to VOLUME/PATH or a URL.
+    /// Repeatable
     #[arg(long = "output", value_name = "PATH:VOLUME/PATH")]
     #[arg(value_parser = clearable(parse::staging::output))]
     pub outputs: Vec<Update<Output>>,
@@ -232,6 +238,7 @@ impl JobOptions {
         self.retry.apply(request);
         self.gpus_and_licenses.apply(request);
         self.placement.apply(request);
+        self.paths.apply(request);
         for (name, value) in self.env {
             let value = value.map_or_else(|| client.variable(&name), Ok)?;
             request.env.insert(name, value);

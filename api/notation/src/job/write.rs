@@ -61,6 +61,11 @@ impl Options {
     fn add_container(&mut self, job: &JobRequest) {
         self.add("pull", job.pull.map(variant));
         self.add("entrypoint", job.entrypoint.as_deref().map(join));
+        self.add("workdir", &job.workdir);
+        self.add("stdin", &job.stdin);
+        self.add("stdout", &job.stdout);
+        self.add("stderr", &job.stderr);
+        self.flag("append-output", job.append_output);
         let variables = job.env.iter();
         self.add("env", variables.map(|(name, it)| format!("{name}={it}")));
         self.add("volume", job.volumes.iter().map(volume));
@@ -219,6 +224,7 @@ mod tests {
 #GO --project p --queue q --network host --root --output-limit 7B --secret s=f -p 80 --nice -1
 #GO --disk-limit 1G --input https://h/1:2: --output a:d/b --notify end,time50 --mail-user a@b
 #GO --webhook w -a 1-9%2 --max-running 1 --max-failures 2 -d afterok:1 --begin +1h --hold
+#GO --workdir /w --stdin i --stdout o --stderr e --append-output
 true
 ";
 

@@ -25,10 +25,11 @@ pub fn input(text: &str) -> Result<Input, String> {
     Ok(Input {
         source: source.into(),
         path: path.trim_start_matches("./").into(),
+        ..Input::default()
     })
 }
 
-/// Parses `PATH:VOLUME/PATH`.
+/// Parses `PATH:VOLUME/PATH` or `PATH:URL`.
 pub fn output(text: &str) -> Result<Output, String> {
     let (path, destination) = text.split_once(':').ok_or_else(|| {
         format!(
@@ -38,6 +39,7 @@ pub fn output(text: &str) -> Result<Output, String> {
     Ok(Output {
         path: path.trim_start_matches("./").trim_end_matches('/').into(),
         destination: destination.into(),
+        ..Output::default()
     })
 }
 

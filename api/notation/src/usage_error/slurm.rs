@@ -3,7 +3,7 @@
 use clap::error::ErrorKind;
 
 /// Options of `sbatch` and the hint for each.
-const HINTS: [(&[&str], &str); 11] = [
+const HINTS: [(&[&str], &str); 12] = [
     (&["-c"], "use --cpu COUNT"),
     (&["-J"], "use --name NAME or -n NAME"),
     (&["-A", "--account"], "use --project NAME"),
@@ -28,8 +28,9 @@ const HINTS: [(&[&str], &str); 11] = [
     ),
     (
         &["--error"],
-        "output is saved automatically: use goctl logs JOB",
+        "output is saved automatically: use goctl logs JOB, or --stderr FILE for a copy",
     ),
+    (&["-D", "--chdir"], "use --workdir DIR"),
 ];
 
 /// The hint for a rejected option. `text` is clap's rendered error, which contains the command or

@@ -121,6 +121,7 @@ fn images_come_from_the_heads() -> anyhow::Result<()> {
     check_pull_policies_and_digests(&site)?;
     let private = check_private_image(&site)?;
     check_hostile_worker(&site, &private)?;
+    check_image_of_step(&site)?;
     check_corrupted_layer(&site)?;
     check_cancellation(&site)?;
     check_dead_head(&mut site)?;
@@ -184,6 +185,21 @@ fn check_private_image(site: &Site) -> anyhow::Result<Layer> {
     Ok(layer)
 }
 
+/// The image of a step is private, and that of its job is not.
+fn check_image_of_step(site: &Site) -> anyhow::Result<()> {
+    let (private, layer) = site.push(PRIVATE)?;
+    for (project, expected) in [("lab", layer.name.as_str()), ("default", "access denied")] {
+        let job = serde_json::json!({
+            "init_steps": [{"image": private, "argv": ["/busybox", "cat", "/name"]}],
+            "image": format!("{}/app:1", site.registry.host()), "argv": ["/busybox", "true"],
+            "project": project, "pull": "always", "network": "none",
+        });
+        let result = site.result(super::steps::submit(&site.live, job)?)?;
+        ensure!(result.contains(expected), "{project}: {result}");
+    }
+    Ok(())
+}
+
 /// A node that knows the digest of a cached private layer.
 fn check_hostile_worker(site: &Site, private: &Layer) -> anyhow::Result<()> {
     let image = format!("{}/app:1", site.registry.host());
@@ -206,6 +222,7 @@ fn check_hostile_worker(site: &Site, private: &Layer) -> anyhow::Result<()> {
         let connection = endpoint.connect(peer, Some(NodeId(head.id)), Protocol::Images);
         let mut stream = connection.await?.open().await?;
         let request = ImageRequest {
+            step: 0,
             attempt,
             credential_id: None,
             object,

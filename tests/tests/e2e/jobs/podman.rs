@@ -10,7 +10,7 @@ use tests::live_cluster::{IMAGE, LiveCluster};
 use tests::podman::Podman;
 
 use super::arrays::submit;
-use super::{control, docker, exit_codes, output, ports_and_disk, secrets};
+use super::{control, docker, exit_codes, output, ports_and_disk, secrets, steps};
 
 /// Prints the job's identity, privileges and limits.
 const PROFILE: &str = r#"
@@ -178,12 +178,13 @@ fn podman_plugin_runs_jobs_like_docker() -> anyhow::Result<()> {
     check_preflight(&podman)?;
     let mut live = LiveCluster::plugin(podman.runtime())?;
     goctl(&live, "admin policy set --bridge-everyone --root-everyone")?;
-    let checks: [Check<'_>; 10] = [
+    let checks: [Check<'_>; 11] = [
         &exit_codes::check_all,
         &output::check_outputs,
         &docker::check_missing_images,
         &secrets::check_secret_mount,
         &ports_and_disk::check_published_port,
+        &steps::check_plugin,
         &check_profile,
         &check_root_and_writable_layer,
         &|live| check_killed_shim(live, &podman),

@@ -205,9 +205,9 @@ fn failed_transfer_names_its_file_and_cause() -> anyhow::Result<()> {
         ("URL/loop", "more than 10 redirects"),
         (
             "URL/inside",
-            "allows no inputs from the address of 127.0.0.2",
+            "allows no connection to the address of 127.0.0.2",
         ),
-        ("http://169.254.169.254/latest", "allows no inputs"),
+        ("http://169.254.169.254/latest", "allows no connection"),
         ("URL/large --disk-limit 1M", "more than 1M in total"),
         (
             "data/private",

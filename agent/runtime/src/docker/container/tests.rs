@@ -79,6 +79,7 @@ fn assignment(program: Program) -> Assignment {
         }],
         staging: None,
         gpus: Vec::new(),
+        node: "n1".into(),
         stop_on_lease_expiry: false,
         array: None,
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use agent_core::clock;
 use agent_core::control::{AttemptReconciler, Step};
-use agent_core::progress::{AttemptProgress, ControlProgress, PersistedAttempt, Running};
+use agent_core::progress::{AttemptProgress, ControlProgress, PersistedAttempt};
 use agent_core::runtime_error::RuntimeError;
 use model::control::DesiredState;
 use model::unit::Millis;
@@ -37,7 +37,8 @@ impl ControlState {
         desired: watch::Receiver<Option<DesiredState>>,
         persisted: &PersistedAttempt,
     ) -> ControlState {
-        let saved = running(persisted).map(|it| it.control).unwrap_or_default();
+        let running = persisted.progress.running();
+        let saved = running.map(|it| it.control).unwrap_or_default();
         ControlState {
             reconciler: AttemptReconciler::default(),
             desired,
@@ -53,7 +54,8 @@ impl AttemptRunner {
     /// Thaws a suspended attempt that must stop, so that it receives signals. Returns false if it
     /// has changed the stop request instead, which must be persisted first.
     pub(super) async fn prepare_stop(&mut self) -> bool {
-        let Some((stop, running)) = self.persisted.stop.zip(running(&self.persisted)) else {
+        let Some((stop, running)) = self.persisted.stop.zip(self.persisted.progress.running())
+        else {
             return true;
         };
         if let Some(shorter) = running.shortened_stop(stop) {
@@ -61,14 +63,15 @@ impl AttemptRunner {
             return false;
         }
         if running.is_suspended() {
-            // `control_until_time_limit` repeats it.
+            // `follow_desired_state` repeats it.
             let _ = self.set_frozen(false).await;
         }
         true
     }
 
-    /// Follows the desired state until the attempt has reached its time limit. Cancel safe.
-    pub(super) async fn control_until_time_limit(&mut self) {
+    /// Follows the desired state until the attempt has reached its time limit; between steps only
+    /// while it is suspended. Returns the step that was due then. Cancel safe.
+    pub(super) async fn follow_desired_state(&mut self) -> Step {
         let (spec, is_stopping) = (self.assignment.spec.clone(), self.persisted.stop.is_some());
         let mut extension = self.control.extension.subscribe();
         let mut idle_for = self.control.idle_for.subscribe();
@@ -102,7 +105,12 @@ impl AttemptRunner {
                 self.shared.notify_outbox();
             }
             match step {
-                Step::TimeOut => return,
+                Step::TimeOut => return step,
+                Step::Wait(_) | Step::Warn(_)
+                    if self.is_between_steps() && progress.suspended_since.is_none() =>
+                {
+                    return step;
+                }
                 Step::Wait(time) => tokio::select! {
                     () = sleep(time.map_or(Duration::MAX, |it| Duration::from_millis(it.0))) => {}
                     Ok(()) = self.control.desired.changed() => {}
@@ -119,6 +127,10 @@ impl AttemptRunner {
             Step::Warn(signal) => self.shared.runtime.signal(&self.attempt_dir, signal).await,
             _ => self.set_frozen(step == Step::Freeze).await,
         };
+        // The attempt is suspended before its next step instead.
+        if result.is_err() && self.init_step().is_some() && self.has_shim_exited() {
+            return sleep(RETRY_INTERVAL).await;
+        }
         if let Err(error) = &result {
             tracing::warn!(attempt = %self.attempt_ref.attempt, %error, "{step:?} failed");
         }
@@ -144,6 +156,10 @@ impl AttemptRunner {
     /// if this future is dropped.
     async fn set_frozen(&self, frozen: bool) -> Result<(), RuntimeError> {
         let mut suspended = self.control.suspended.clone().lock_owned().await;
+        if self.is_between_steps() {
+            *suspended = frozen;
+            return Ok(());
+        }
         let (runtime, attempt_dir) = (self.shared.runtime.clone(), self.attempt_dir.clone());
         let call = tokio::spawn(async move {
             let result = runtime.set_frozen(&attempt_dir, frozen).await;
@@ -157,12 +173,5 @@ impl AttemptRunner {
                 reason,
             })
         })
-    }
-}
-
-fn running(persisted: &PersistedAttempt) -> Option<&Running> {
-    match &persisted.progress {
-        AttemptProgress::Running(running) => Some(running),
-        AttemptProgress::Accepted | AttemptProgress::Finished(_) => None,
     }
 }

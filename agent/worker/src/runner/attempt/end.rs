@@ -26,6 +26,8 @@ impl AttemptRunner {
     ) -> Result<(), StateDbError> {
         // Taken first, because the steps below may take long.
         let mut at = result.exited_at.unwrap_or_else(clock::now);
+        let steps = Box::pin(self.step_results(&mut result)).await;
+        self.include_earlier_steps(&mut result);
         if let Some(started) = &result.started {
             self.sample_final_usage(started).await;
             result = self.finalize_output(result).await;
@@ -49,6 +51,9 @@ impl AttemptRunner {
         }
         let mut report = exit_report(result, &self.persisted.progress, at, self.usage);
         report.results = results;
+        if !steps.is_empty() {
+            report.results.get_or_insert_default().steps = steps;
+        }
         if self.shared.runtime.uses_workdir() {
             let ids = self.shared.options.default_ids;
             files::summary::write_summary(&self.attempt_dir, &self.assignment, &report, ids).await;
@@ -131,14 +136,19 @@ impl AttemptRunner {
         }
     }
 
-    /// Truncates the logs to the output limit. Adds a note to the message if logs are missing.
-    async fn finalize_output(&self, mut result: AttemptOutcome) -> AttemptOutcome {
+    /// Why output of the current or an earlier step is missing.
+    pub(super) async fn missing_output(&self) -> Option<String> {
         let missing = match self.shared.runtime.missing_output(&self.attempt_dir).await {
             Ok(missing) => missing,
             Err(RuntimeError::NotFound) => None,
             Err(error) => Some(error.to_string()),
         };
-        if let Some(reason) = missing {
+        missing.or_else(|| self.steps()?.missing_output.clone())
+    }
+
+    /// Truncates the logs to the output limit. Adds a note to the message if logs are missing.
+    async fn finalize_output(&self, mut result: AttemptOutcome) -> AttemptOutcome {
+        if let Some(reason) = self.missing_output().await {
             let message = &mut result.message;
             message.push_str(&format!(" (the logs may be incomplete: {reason})"));
         }
@@ -168,7 +178,11 @@ impl AttemptRunner {
 
     /// Unmounts the attempt's volumes and secrets.
     async fn unmount_volumes(&self) {
-        if self.assignment.mounts.is_empty() && self.assignment.spec.secrets.is_empty() {
+        let spec = &self.assignment.spec;
+        if self.assignment.mounts.is_empty()
+            && spec.secrets.is_empty()
+            && spec.execution().mounts.is_empty()
+        {
             return;
         }
         let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());

@@ -37,9 +37,11 @@ impl AttemptRunner {
             // An agent that crashed during a measurement has left the processes frozen.
             cgroup.thaw();
         }
+        let (volumes, spec) = (&shared.options.volumes, &self.assignment.spec);
+        let mounts = volumes.work_mount_points(&attempt_dir, &spec.execution().mounts);
         async move {
-            let storage = &shared.options.storage;
-            wait_disk_limit(storage, &*shared.runtime, &attempt_dir, limit, suspended).await
+            let (storage, runtime) = (&shared.options.storage, &*shared.runtime);
+            wait_disk_limit(storage, runtime, &attempt_dir, mounts, limit, suspended).await
         }
     }
 

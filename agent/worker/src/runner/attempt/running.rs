@@ -54,7 +54,7 @@ impl AttemptRunner {
                     self.stop_for(StopCause::DiskLimit, Millis(0));
                     return;
                 }
-                () = self.control_until_time_limit() => {
+                _ = self.follow_desired_state() => {
                     // It may have exited in time while this process was frozen.
                     if self.has_shim_exited() {
                         return exit.await;

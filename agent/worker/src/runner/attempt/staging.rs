@@ -33,6 +33,7 @@ impl AttemptRunner {
     /// True if the attempt has inputs that were not fetched yet.
     pub(super) fn needs_inputs(&self) -> bool {
         self.inputs.is_none()
+            && !self.is_between_steps()
             && self
                 .staging()
                 .is_some_and(|staging| !staging.inputs.is_empty())
@@ -100,6 +101,11 @@ impl AttemptRunner {
             result.outcome,
             Outcome::Succeeded | Outcome::Failed | Outcome::OutOfMemory | Outcome::TimedOut
         );
+        let is_start_error = matches!(
+            result.outcome,
+            Outcome::StartFailed | Outcome::ImagePullFailed
+        );
+        let has_ended = has_ended || is_start_error && self.is_between_steps();
         // After a stop without a grace period, the expiry of the lease would go unnoticed, and this
         // attempt could overwrite the outputs of the next one.
         let is_killed = self
@@ -112,13 +118,39 @@ impl AttemptRunner {
         let deadline = self.time_limit_deadline(self.assignment.spec.grace_period);
         let remaining = deadline.map_or(TRANSFER_TIMEOUT, |deadline| deadline - Instant::now());
         let limit = remaining.max(Duration::from_millis(OUTPUT_TIMEOUT_MIN.0));
-        if let Err(error) = self.transfer(limit, Transfer::copy_outputs).await? {
+        let started = Instant::now();
+        let secrets = tokio::select! {
+            secrets = self.output_secrets(started + limit) => secrets,
+            () = self.wait_new_stop() => return None,
+        };
+        let copied = match secrets {
+            Ok(secrets) => {
+                let limit = limit.saturating_sub(started.elapsed());
+                let copy = move |transfer: &Transfer| transfer.copy_outputs(&secrets);
+                self.transfer(limit, copy).await?
+            }
+            Err(error) => Err(format!("outputs: {error}").into()),
+        };
+        if let Err(error) = copied {
             result.add_note(&error.message);
             if result.outcome == Outcome::Succeeded {
                 result.outcome = Outcome::OutputFailed;
             }
         }
         Some(result)
+    }
+
+    /// Returns the secrets that the outputs need. Waits for a head until the deadline.
+    async fn output_secrets(&self, deadline: Instant) -> Result<Vec<SecretFile>, RuntimeError> {
+        if !self.staging().is_some_and(Staging::outputs_need_secrets) {
+            return Ok(Vec::new());
+        }
+        loop {
+            match self.shared.options.secrets.staging(self.attempt_ref).await {
+                Err(RuntimeError::NoHeadAvailable { .. }) if Instant::now() < deadline => {}
+                result => return result,
+            }
+        }
     }
 
     /// `None` also if the runtime has no job directories.
@@ -140,7 +172,7 @@ impl AttemptRunner {
         {
             return Ok(Vec::new());
         }
-        self.shared.options.secrets.inputs(self.attempt_ref).await
+        self.shared.options.secrets.staging(self.attempt_ref).await
     }
 
     async fn transfer<T: Send + 'static>(

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::clock;
-use agent_core::progress::AttemptProgress;
+use agent_core::steps::{StepPhase, total_usage};
 use agent_core::usage_recorder::{IdleRule, Reading};
 use model::Millis;
 use model::assignment::Assignment;
@@ -32,6 +32,8 @@ struct Sampler {
     /// The start of the attempt, since boot.
     start: Millis,
     is_warm: bool,
+    /// What the previous steps have used.
+    previous: Usage,
     suspended: Arc<Mutex<bool>>,
     idle_for: watch::Sender<Option<Millis>>,
 }
@@ -39,11 +41,10 @@ struct Sampler {
 impl AttemptRunner {
     /// Samples the resource usage at intervals. Never returns.
     pub(super) fn sample_usage(&mut self) -> impl Future<Output = ()> + use<> {
-        let started = match &self.persisted.progress {
-            AttemptProgress::Running(running) => Some(&running.started),
-            AttemptProgress::Accepted | AttemptProgress::Finished(_) => None,
-        };
-        let sampler = started.map(|started| Sampler {
+        let running = self.persisted.progress.running();
+        let running = running.map(|it| (&it.started, it.steps.usage));
+        let sampler = running.map(|(started, previous)| Sampler {
+            previous,
             shared: self.shared.clone(),
             assignment: self.assignment.clone(),
             attempt_dir: self.attempt_dir.clone(),
@@ -62,16 +63,25 @@ impl AttemptRunner {
         }
     }
 
-    /// Reads the resource usage for the last time.
-    pub(super) async fn sample_final_usage(&mut self, started: &StartInfo) {
+    /// Reads the resource usage at the end of a step, and adds that of the previous ones.
+    pub(super) async fn read_usage(&mut self) {
         let attempt = self.attempt_ref.attempt;
         let sampled = self.shared.table().usage(attempt);
         let sampled = sampled.and_then(|(_, usage)| usage);
         let now = self.shared.runtime.usage(&self.attempt_dir).await.ok();
-        for usage in sampled.into_iter().chain(now) {
+        let previous = self.steps().map(|steps| steps.usage).unwrap_or_default();
+        // In this phase, the container is that of a previous step.
+        let now = now.filter(|_| self.steps().is_none_or(|it| it.phase != StepPhase::Ended));
+        let now = now.map(|now| total_usage(previous, now));
+        for usage in [previous].into_iter().chain(sampled).chain(now) {
             self.usage = merge(self.usage, usage);
         }
         self.shared.table().set_usage(attempt, self.usage);
+    }
+
+    /// Reads the resource usage for the last time.
+    pub(super) async fn sample_final_usage(&mut self, started: &StartInfo) {
+        self.read_usage().await;
         let start = self.start_since_boot.unwrap_or(since_boot(started));
         let reading = Reading {
             at: clock::boottime().minus(start),
@@ -107,7 +117,7 @@ impl Sampler {
             let Ok(now) = shared.runtime.usage(dir).await else {
                 continue;
             };
-            usage = merge(usage, now);
+            usage = merge(usage, total_usage(self.previous, now));
             shared.table().set_usage(dir.attempt, usage);
             if tick >= next_point {
                 next_point = tick + point_interval;

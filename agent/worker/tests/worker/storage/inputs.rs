@@ -17,7 +17,11 @@ async fn fetch(dir: &Path, file: &str, min_free: u64) -> (Outcome, String) {
     let mut job = assignment(1, "exit 0");
     let (source, path) = (format!("data/{file}"), String::new());
     let staging = Staging {
-        inputs: vec![Input { source, path }],
+        inputs: vec![Input {
+            source,
+            path,
+            ..Input::default()
+        }],
         ..Staging::default()
     };
     Arc::make_mut(&mut job.spec).staging = Some(staging.into());

@@ -23,7 +23,7 @@ pub struct NotifyOptions {
 
 /// A comma-separated list of events; empty for `none`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Events(Vec<NotifyEvent>);
+pub struct Events(pub Vec<NotifyEvent>);
 
 impl NotifyOptions {
     /// Replaces the values of a request by those that are given.
@@ -40,7 +40,10 @@ impl NotifyOptions {
 }
 
 /// Parses events, also by their names in Slurm's `--mail-type`.
-fn events(text: &str) -> Result<Events, String> {
+///
+/// # Errors
+/// Returns a message with the valid names.
+pub fn events(text: &str) -> Result<Events, String> {
     use NotifyEvent::{Begin, End, Fail, Idle, Time50, Time80, Time90};
     let mut events = Vec::new();
     for name in text.split(',') {

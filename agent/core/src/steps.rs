@@ -1,0 +1,122 @@
+//! The progress of an attempt through its init steps.
+//!
+//! A runtime knows one container of an attempt at a time. The persisted [`StepPhase`] says which
+//! step that container belongs to, so that a restarted worker neither repeats nor skips one.
+
+use model::attempt::{Outcome, Usage};
+use model::execution::{Step, StepResult};
+use serde::{Deserialize, Serialize};
+
+use crate::outcome::AttemptOutcome;
+
+/// The init steps of a running attempt.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct StepProgress {
+    /// The steps that have ended. Their number is the index of the current step.
+    pub ended: Vec<StepResult>,
+    /// What they have used together.
+    pub usage: Usage,
+    /// Why output of one of them is missing.
+    pub missing_output: Option<String>,
+    /// Whose container the runtime has.
+    pub phase: StepPhase,
+}
+
+/// See [`StepProgress::phase`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum StepPhase {
+    /// The current step has started.
+    #[default]
+    Started,
+    /// The container of the previous step may still exist. The current one has none.
+    Ended,
+    /// The previous container is removed. That of the current step may exist, and may have started.
+    Next,
+}
+
+impl StepProgress {
+    /// True until the job's own program has started. `main_step` is its index.
+    pub fn is_before_main(&self, main_step: usize) -> bool {
+        self.ended.len() < main_step || self.phase != StepPhase::Started
+    }
+}
+
+/// True if the attempt goes on after an init step with this result.
+pub fn continues_after(step: &Step, result: &AttemptOutcome) -> bool {
+    let has_failed = [Outcome::Failed, Outcome::OutOfMemory, Outcome::StartFailed];
+    let has_failed = has_failed.contains(&result.outcome) && result.exit.code.is_some();
+    result.outcome == Outcome::Succeeded || step.ignore_error && has_failed
+}
+
+/// The usage of the `previous` steps and the `current` one together.
+pub fn total_usage(previous: Usage, current: Usage) -> Usage {
+    Usage {
+        cpu_micros: previous.cpu_micros.saturating_add(current.cpu_micros),
+        memory_peak: previous.memory_peak.max(current.memory_peak),
+        processes_peak: previous.processes_peak.max(current.processes_peak),
+        io_read: model::Bytes(previous.io_read.0.saturating_add(current.io_read.0)),
+        io_written: model::Bytes(previous.io_written.0.saturating_add(current.io_written.0)),
+        ..current
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::assignment::StopCause;
+    use model::attempt::{ExitStatus, StartInfo};
+
+    use super::*;
+    use crate::container::ContainerState;
+    use crate::next_action::{Action, next_action};
+    use crate::progress::{AttemptProgress, Running};
+
+    fn action(phase: StepPhase, state: Option<&ContainerState>, stop: Option<StopCause>) -> Action {
+        let running = Running {
+            started: StartInfo::default(),
+            boot_ms: 0,
+            control: Default::default(),
+            steps: StepProgress {
+                phase,
+                ..StepProgress::default()
+            },
+        };
+        next_action(&AttemptProgress::Running(running), state, stop)
+    }
+
+    #[test]
+    fn main_step_begins_only_with_its_start() {
+        for (ended, phase, is_before_main) in [
+            (0, StepPhase::Started, true),
+            (1, StepPhase::Ended, true),
+            (1, StepPhase::Next, true),
+            (1, StepPhase::Started, false),
+        ] {
+            let steps = StepProgress {
+                ended: vec![StepResult::default(); ended],
+                phase,
+                ..StepProgress::default()
+            };
+            assert_eq!(steps.is_before_main(1), is_before_main, "{ended} {phase:?}");
+        }
+    }
+
+    #[test]
+    fn container_of_an_ended_step_is_not_taken_for_the_next() {
+        let exited = ContainerState::Exited {
+            start_info: StartInfo::default(),
+            exit: ExitStatus::default(),
+            killed_by_engine: false,
+            shim: None,
+        };
+        for state in [None, Some(&exited)] {
+            assert_eq!(action(StepPhase::Ended, state, None), Action::RemoveStep);
+        }
+        assert_eq!(action(StepPhase::Next, None, None), Action::Create);
+        let is_final = |action| matches!(action, Action::Finalize(_));
+        assert!(is_final(action(StepPhase::Next, Some(&exited), None)));
+        assert!(is_final(action(StepPhase::Started, None, None)));
+        for phase in [StepPhase::Ended, StepPhase::Next] {
+            assert!(is_final(action(phase, None, Some(StopCause::Cancel))));
+        }
+    }
+}

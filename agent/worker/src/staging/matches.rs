@@ -1,0 +1,99 @@
+//! Finds the files of an output in the working directory.
+
+use std::ffi::OsString;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+
+use glob::{MatchOptions, Pattern};
+use safepath::limits::PAGE_MAX;
+use safepath::{Entry, Kind, PathError, Root};
+
+use super::{TransferError, describe};
+
+/// As in a shell, wildcards do not match a dot at the beginning of a name.
+const OPTIONS: MatchOptions = MatchOptions {
+    case_sensitive: true,
+    require_literal_separator: true,
+    require_literal_leading_dot: true,
+};
+
+/// Receives a path with its entry. An error or a break ends the search.
+pub(super) type Visitor<'a> = dyn FnMut(&Path, &Entry) -> Visited + 'a;
+/// Whether a search continues.
+pub(super) type Visited = Result<ControlFlow<()>, TransferError>;
+
+/// Searches the working directory.
+pub(super) struct Search<'a> {
+    pub(super) work: &'a Root,
+    /// Fails once the transfer is aborted.
+    pub(super) check: &'a dyn Fn() -> Result<(), TransferError>,
+}
+
+/// Parses a pattern into one for each of its components.
+pub(super) fn parse_pattern(text: &str) -> Result<Vec<Pattern>, String> {
+    let patterns: Result<_, _> = text.split('/').map(Pattern::new).collect();
+    patterns.map_err(|error| format!("invalid pattern: {}", error.msg))
+}
+
+/// Appends a path that may be empty.
+pub(super) fn join(base: &Path, rest: &Path) -> PathBuf {
+    base.components().chain(rest.components()).collect()
+}
+
+impl Search<'_> {
+    /// Visits what matches below a directory. Links are not followed.
+    pub(super) fn matches(
+        &self,
+        dir: &Path,
+        patterns: &[Pattern],
+        visit: &mut Visitor<'_>,
+    ) -> Visited {
+        let Some((pattern, rest)) = patterns.split_first() else {
+            return Ok(ControlFlow::Continue(()));
+        };
+        self.entries(dir, &mut |path, entry| {
+            let is_match = pattern.matches_with(&entry.name.to_string_lossy(), OPTIONS);
+            match (is_match, rest.is_empty(), entry.kind) {
+                (true, true, _) => visit(path, entry),
+                (true, false, Kind::Directory) => self.matches(path, rest, visit),
+                _ => Ok(ControlFlow::Continue(())),
+            }
+        })
+    }
+
+    /// Visits everything below a directory that is not a directory. The limit of `safepath` on the
+    /// components of a path bounds the recursion.
+    pub(super) fn files(&self, dir: &Path, visit: &mut Visitor<'_>) -> Visited {
+        self.entries(dir, &mut |path, entry| match entry.kind {
+            Kind::Directory => self.files(path, visit),
+            Kind::File | Kind::Link | Kind::Other => visit(path, entry),
+        })
+    }
+
+    /// True if there is a file or a directory at this path.
+    pub(super) fn exists(&self, path: &Path) -> bool {
+        !matches!(self.work.open_file(path), Err(PathError::Missing(_)))
+    }
+
+    fn entries(&self, dir: &Path, visit: &mut Visitor<'_>) -> Visited {
+        let mut after: Option<OsString> = None;
+        loop {
+            (self.check)()?;
+            let page = self.work.list(dir, after.as_deref(), PAGE_MAX);
+            let mut page = page.map_err(describe)?;
+            // Each level of the recursion holds a page, and links can have 4 KiB each.
+            for entry in &mut page.entries {
+                entry.target = None;
+            }
+            for entry in page.entries {
+                if visit(&dir.join(&entry.name), &entry)?.is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+                after = Some(entry.name);
+            }
+            if !page.more {
+                return Ok(ControlFlow::Continue(()));
+            }
+        }
+    }
+}
