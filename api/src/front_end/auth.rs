@@ -1,0 +1,82 @@
+//! Authentication with the `Authorization` header.
+
+use axum::extract::{FromRequestParts, Request, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, header};
+use axum::middleware::Next;
+use axum::response::Response;
+use base64::prelude::{BASE64_STANDARD, Engine};
+
+use crate::peer;
+use crate::service::Service;
+use crate::service::caller::Caller;
+use crate::service::error::Error;
+
+/// Middleware of all routes that need a token. Rejects requests without a valid one, even if the
+/// handler does not extract the [`Caller`].
+pub(crate) async fn bearer(
+    State(service): State<Service>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Error> {
+    let token = bearer_token(request.headers())?.to_owned();
+    authenticate(&service, &token, request, next).await
+}
+
+/// Like [`bearer`], but the token may also be the password of Basic authentication.
+pub(super) async fn bearer_or_basic(
+    State(service): State<Service>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Error> {
+    let token = match basic_password(request.headers()) {
+        Some(password) => password,
+        None => bearer_token(request.headers())?.to_owned(),
+    };
+    authenticate(&service, &token, request, next).await
+}
+
+async fn authenticate(
+    service: &Service,
+    token: &str,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Error> {
+    let info = peer::request_info(request.method(), request.uri(), request.extensions());
+    let caller = service.authenticate(token, info).await?;
+    request.extensions_mut().insert(caller.clone());
+    let mut response = next.run(request).await;
+    response.extensions_mut().insert(caller);
+    Ok(response)
+}
+
+impl<S: Sync> FromRequestParts<S> for Caller {
+    type Rejection = Error;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Error> {
+        // Set by `authenticate`. Routes without that middleware have no caller.
+        let caller = parts.extensions.get::<Caller>().cloned();
+        caller.ok_or_else(|| Error::unauthenticated("the bearer token is missing"))
+    }
+}
+
+fn basic_password(headers: &HeaderMap) -> Option<String> {
+    let text = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, encoded) = text.split_once(' ')?;
+    let encoded = scheme.eq_ignore_ascii_case("basic").then_some(encoded)?;
+    let decoded = String::from_utf8(BASE64_STANDARD.decode(encoded.trim()).ok()?).ok()?;
+    Some(decoded.split_once(':')?.1.to_owned())
+}
+
+fn bearer_token(headers: &HeaderMap) -> Result<&str, Error> {
+    let Some(value) = headers.get(header::AUTHORIZATION) else {
+        return Err(Error::unauthenticated("the bearer token is missing"));
+    };
+    let text = value.to_str().unwrap_or_default();
+    let (scheme, token) = text.split_once(' ').unwrap_or_default();
+    if !scheme.eq_ignore_ascii_case("bearer") {
+        let detail = "the Authorization header must be `Bearer TOKEN`";
+        return Err(Error::unauthenticated(detail));
+    }
+    Ok(token.trim())
+}
