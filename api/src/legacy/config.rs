@@ -1,0 +1,75 @@
+//! What clients request before they submit a job: a token, and the choices for its options.
+
+use std::collections::BTreeSet;
+
+use api_types::query::JobQuery;
+use axum::extract::State;
+use model::image;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{Reply, document};
+use crate::front_end::extract::Json;
+use crate::limits::PAGE_MAX;
+use crate::service::Service;
+use crate::service::caller::{Caller, RequestInfo};
+use crate::service::error::{Code, Error};
+
+#[derive(Deserialize)]
+pub(super) struct Credentials {
+    user: String,
+    apikey: String,
+}
+
+/// The API key is a token. It is returned unchanged, because Galaxy authenticates only once.
+pub(super) async fn authenticate(
+    State(service): State<Service>,
+    request: RequestInfo,
+    Json(credentials): Json<Credentials>,
+) -> Reply {
+    let hint = "use a token from `goctl token create` as the API key";
+    let wrong = Error::new(Code::BadCredentials, "wrong user name or API key", hint);
+    match service.authenticate(&credentials.apikey, request).await {
+        Ok(caller) if caller.name().0 == credentials.user => {
+            Ok(axum::Json(json!({"token": credentials.apikey})))
+        }
+        Err(error) if error.code != Code::Unauthenticated => Err(error),
+        Ok(_) | Err(_) => Err(wrong),
+    }
+}
+
+/// Clients request this without a token, and reject volumes and labels that it lacks.
+pub(super) async fn show(State(service): State<Service>) -> axum::Json<Value> {
+    let choices = service.public_choices();
+    let volumes = choices.volumes.iter();
+    let volumes =
+        volumes.map(|(name, writable)| json!({"name": name, "acl": document::acl(*writable)}));
+    let labels = choices.labels.iter();
+    let labels = labels.map(|(name, values)| json!({"name": name, "value": values}));
+    axum::Json(json!({
+        "images": [],
+        "volumes": volumes.collect::<Value>(),
+        "constraints": labels.collect::<Value>(),
+        "executor_features": ["kill", "pause"],
+    }))
+}
+
+/// The images that the client accepts without `--external_image`: those that the policy allows by
+/// name, and those of the caller's latest jobs.
+pub(super) async fn list_images(caller: Caller) -> Reply {
+    let policy = caller.show_policy()?.jobs.unwrap_or_default();
+    let rules = policy.image_rules.iter();
+    let named = rules.filter(|rule| rule.allow && !rule.pattern.contains('*'));
+    let mut images: BTreeSet<_> = named.map(|rule| image::familiar(&rule.pattern)).collect();
+    let query = JobQuery {
+        include_finished: Some(true),
+        limit: Some(PAGE_MAX),
+        ..JobQuery::default()
+    };
+    let visited = caller.visit_jobs(&query, |job, spec| {
+        images.insert(document::image(job, spec).to_owned());
+    });
+    visited.await?;
+    images.remove("");
+    Ok(axum::Json(json!(images)))
+}
