@@ -1,10 +1,20 @@
 //! Logging of `goagent`: events on standard error, as text or JSON lines.
 
-use std::io::IsTerminal;
+mod json;
+mod rate;
+mod recent;
 
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use transport::message::Diagnostics;
+use worker::ReadDiagnostics;
 
-use crate::config::LogConfig;
+use crate::config::{Config, LogConfig};
+use rate::ActivityLimit;
+use recent::{Output, RecentLog};
+
+static RECENT: RecentLog = RecentLog::new();
 
 /// openraft warns of every unanswered message, dozens per second while a head is down. The callers
 /// log the consequences.
@@ -26,15 +36,28 @@ pub fn start(config: &LogConfig) {
     };
     let writer = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(std::io::stderr);
+        // `Output` escapes all control characters, also those of colours.
+        .with_ansi(false)
+        .with_writer(Output::new(&RECENT));
+    let limit = ActivityLimit::new();
     // A second call in one process (tests) keeps the first subscriber.
     let _ = if config.json {
-        writer.json().try_init()
+        let writer = writer.event_format(json::JsonLine);
+        writer.finish().with(limit).try_init()
     } else {
-        writer.try_init()
+        writer.finish().with(limit).try_init()
     };
     if let Some(error) = bad {
         tracing::warn!(%error, filter = config.filter, "invalid log.filter, using info");
     }
+}
+
+/// Returns the function that reports this configuration and the latest lines of the log. The
+/// configuration has no secrets, only the paths of their files.
+pub(crate) fn diagnostics(config: &Config) -> ReadDiagnostics {
+    let config = toml::to_string(config).unwrap_or_else(|error| format!("# {error}\n"));
+    Box::new(move || Diagnostics {
+        config: config.clone(),
+        log: RECENT.text(),
+    })
 }

@@ -12,7 +12,9 @@ use std::fmt;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
+use api_types::health::NodeDiagnostics;
 use bytes::Bytes;
 use futures_util::Stream;
 use model::account::{TokenId, UserName};
@@ -24,6 +26,7 @@ use model::store::{BoxFuture, ReplicatedStore, StoreError};
 use model::{AttemptId, LogIndex, NodeId, Timestamp};
 
 use self::sessions::{NodeSession, OpenSession, SessionError};
+pub use crate::request_log::request_id;
 
 /// A head, as used by its REST API.
 pub trait Backend: Send + Sync {
@@ -65,6 +68,12 @@ pub trait Backend: Send + Sync {
         node: NodeId,
         owner: UserName,
     ) -> BoxFuture<'_, Result<Option<Usage>, BackendError>>;
+
+    /// The configuration and the latest log of a node.
+    ///
+    /// # Errors
+    /// See [`BackendError`].
+    fn diagnostics(&self, node: NodeId) -> BoxFuture<'_, Result<NodeDiagnostics, BackendError>>;
 
     /// Status of the Raft group, as this head sees it. Does not block.
     fn raft_status(&self) -> RaftStatus;
@@ -285,6 +294,25 @@ pub struct Counters {
     pub sessions: usize,
     /// True if the state violated an invariant when it was loaded.
     pub is_inconsistent: bool,
+    /// True while the disk is so full that this head, as leader, accepts no jobs.
+    pub has_disk_pressure: bool,
+    /// How far the clock is ahead of those of the other heads; 0 while it needs no correction.
+    pub clock_offset_millis: i64,
+    /// What the daemon uses of its machine.
+    pub process: ProcessUsage,
+}
+
+/// What the daemon of a head uses of its machine. `None`: the kernel does not report it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ProcessUsage {
+    /// CPU time since its start.
+    pub cpu: Option<Duration>,
+    /// Resident memory.
+    pub resident_bytes: Option<u64>,
+    /// Size of the file system of the Raft log.
+    pub disk_bytes: Option<u64>,
+    /// Free space in that file system.
+    pub disk_available_bytes: Option<u64>,
 }
 
 /// Errors of [`Backend`].

@@ -1,8 +1,8 @@
 //! What users can do with a cluster, and the REST API for it.
 //!
 //! `service` authorizes and validates requests, converts them to commands, and proposes these to
-//! the replicated log. `v1` and `ssh` are front ends on it. It makes no scheduling decisions and
-//! keeps no durable state. [`Backend`] is its only interface to the head that runs it.
+//! the replicated log. `v1`, `tes`, `legacy` and `ssh` are front ends on it. It makes no scheduling
+//! decisions and has no durable state. [`Backend`] is its only interface to the head that runs it.
 
 pub mod backend;
 pub mod credentials;
@@ -16,6 +16,7 @@ mod app;
 mod connections;
 mod denied_requests;
 mod drain_body;
+mod front_end;
 mod metrics;
 mod peer;
 mod request_body;
@@ -25,7 +26,9 @@ mod router;
 mod server;
 mod write_timeout;
 
+mod legacy;
 mod ssh;
+mod tes;
 mod v1;
 
 pub use backend::{Backend, BackendError};

@@ -301,3 +301,5 @@ pub(crate) const UNAUTHENTICATED_ADDRESSES_MAX: usize = 20;
 
 /// Maximum number of queues with their own metrics. All others are summed up.
 pub(crate) const QUEUE_METRICS_MAX: usize = 100;
+/// Maximum number of nodes with their own metrics. All others count only in the totals.
+pub(crate) const NODE_METRICS_MAX: usize = 1_000;

@@ -1,7 +1,8 @@
 //! Metrics of a head in the Prometheus text format 0.0.4.
 //!
 //! Metrics are computed from the state, the log and a few counters for each scrape. Labels are
-//! fixed words, routes, heads, and a limited number of queues; never users, projects or jobs.
+//! fixed words, routes, heads, and a limited number of queues and nodes; never users, projects or
+//! jobs.
 
 pub(crate) mod gather;
 pub(crate) mod requests;
@@ -36,6 +37,8 @@ pub(crate) struct Family {
 enum Values {
     Gauge(Vec<(Labels, f64)>),
     Counter(Vec<(Labels, u64)>),
+    /// A counter with fractions.
+    Seconds(Option<f64>),
     Histogram(Vec<(Labels, Histogram)>),
 }
 
@@ -64,7 +67,7 @@ impl Family {
     fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let kind = match self.values {
             Values::Gauge(_) => MetricType::Gauge,
-            Values::Counter(_) => MetricType::Counter,
+            Values::Counter(_) | Values::Seconds(_) => MetricType::Counter,
             Values::Histogram(_) => MetricType::Histogram,
         };
         let unit = self.unit.as_ref();
@@ -79,6 +82,11 @@ impl Family {
                 for (labels, value) in values {
                     let mut metric = metric.encode_family(labels)?;
                     metric.encode_counter::<Labels, u64, f64>(value, None)?;
+                }
+            }
+            Values::Seconds(value) => {
+                if let Some(value) = value {
+                    metric.encode_counter::<Labels, f64, f64>(value, None)?;
                 }
             }
             Values::Histogram(values) => {

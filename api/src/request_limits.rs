@@ -144,7 +144,8 @@ pub(crate) async fn short(
     let active = permit.active().await;
     let body = BodyPermit::default();
     request.extensions_mut().insert(body.clone());
-    let response = run_to_completion((permit, active, body), next.run(request)).await?;
+    let handler = crate::request_log::with_current_id(next.run(request));
+    let response = run_to_completion((permit, active, body), handler).await?;
     let client = Client::User(caller.name().clone());
     limits.until_sent(&client, is_read, response).await
 }

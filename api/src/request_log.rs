@@ -13,10 +13,28 @@ use axum::response::{IntoResponse, Response};
 
 use crate::credentials::random_hex;
 use crate::limits::PATH_CHARS_MAX;
+use crate::service::caller::Caller;
 use crate::service::error::Error;
 
 /// Maximum length of a request ID chosen by the client.
 const ID_BYTES_MAX: usize = 64;
+
+/// The log target of the lines by which a job or a request is followed from node to node.
+pub(crate) const ACTIVITY: &str = "activity";
+
+tokio::task_local! {
+    static CURRENT: Option<String>;
+}
+
+/// The ID of the HTTP request that the current task handles, if there is one.
+pub fn request_id() -> Option<String> {
+    CURRENT.try_with(Clone::clone).ok().flatten()
+}
+
+/// Gives the ID of the current request to work that continues in another task.
+pub(crate) fn with_current_id<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    CURRENT.scope(request_id(), work)
+}
 
 /// The ID of a request, as in the log.
 #[derive(Clone, Debug)]
@@ -29,13 +47,18 @@ pub(crate) async fn log_request(mut request: Request, next: Next) -> Response {
     let method = request.method().clone();
     let path: String = request.uri().path().chars().take(PATH_CHARS_MAX).collect();
     request.extensions_mut().insert(id.clone());
-    let mut response = next.run(request).await;
+    let mut response = CURRENT.scope(Some(id.0.clone()), next.run(request)).await;
     add_headers(response.headers_mut(), &id.0);
-    let (status, ms) = (response.status().as_u16(), started.elapsed().as_millis());
+    let (status, request_id) = (response.status().as_u16(), id.0.as_str());
+    let ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let user = response.extensions().get::<Caller>();
+    let user = user.map(|caller| tracing::field::display(caller.name().clone()));
     if response.status().is_server_error() {
-        tracing::warn!(%method, ?path, status, ms, request_id = id.0, "request");
+        tracing::warn!(target: ACTIVITY, %method, path, status, ms, user, request_id, "request");
+    } else if user.is_some() && !method.is_safe() {
+        tracing::info!(target: ACTIVITY, %method, path, status, ms, user, request_id, "request");
     } else {
-        tracing::debug!(%method, ?path, status, ms, request_id = id.0, "request");
+        tracing::debug!(%method, path, status, ms, user, request_id, "request");
     }
     response
 }

@@ -16,10 +16,11 @@ use crate::backend::Backend;
 use crate::credentials::hex;
 use crate::denied_requests::record_denied;
 use crate::drain_body::drain_rejected_body;
+use crate::front_end::error::write_problems;
 use crate::metrics::requests::count_requests;
 use crate::request_log::{log_request, on_panic};
 use crate::service::Service;
-use crate::v1;
+use crate::{legacy, tes, v1};
 
 /// The complete API on top of a backend, without sockets.
 pub fn router(backend: Arc<dyn Backend>) -> Router {
@@ -30,11 +31,13 @@ pub fn router(backend: Arc<dyn Backend>) -> Router {
 pub(crate) fn build(app: &AppState) -> Router {
     let unauthenticated = app.unauthenticated.clone();
     v1::routes(app)
+        .merge(tes::routes(app))
+        .merge(legacy::routes(app))
         .layer(from_fn_with_state(unauthenticated, record_denied))
         .with_state(app.clone())
         .layer(CatchPanicLayer::custom(on_panic))
         .layer(from_fn_with_state(app.metrics.clone(), count_requests))
-        .layer(from_fn(v1::error::write_problems))
+        .layer(from_fn(write_problems))
         .layer(map_response_with_state(
             app.service.clone(),
             name_retired_cas,

@@ -24,17 +24,22 @@ mod throttle;
 pub(crate) mod audit;
 pub(crate) mod events;
 pub(crate) mod files;
+pub(crate) mod health;
 pub(crate) mod logs;
 pub(crate) mod sessions;
 
 mod accounts;
 mod auth;
+mod choices;
 mod cluster;
 mod file_changes;
 mod identity_providers;
+mod import;
 mod job_counts;
 mod job_list;
 mod job_record;
+pub(crate) mod job_search;
+mod job_specs;
 pub(crate) mod job_stream;
 mod job_updates;
 mod jobs;
@@ -242,7 +247,7 @@ impl Service {
 
     /// Checks that a quorum responds. The result is cached for [`READY_CACHE_TTL`], so that
     /// frequent probes cost nothing.
-    async fn check_quorum(&self) -> Result<(), StoreError> {
+    pub(crate) async fn check_quorum(&self) -> Result<(), StoreError> {
         let mut ready = self.ready.lock().await;
         if let Some((checked_at, result)) = &*ready
             && checked_at.elapsed() < READY_CACHE_TTL

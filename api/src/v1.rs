@@ -4,11 +4,8 @@
 //! This file has the routes, and the OpenAPI document generated from them.
 
 pub mod authz;
-pub(crate) mod error;
 
-mod auth;
 mod conditional;
-mod extract;
 mod openapi;
 mod response;
 
@@ -17,6 +14,7 @@ mod ca;
 mod cluster;
 mod events;
 mod files;
+mod health;
 mod identity_providers;
 mod jobs;
 mod join_tokens;
@@ -54,6 +52,7 @@ use utoipa_axum::routes;
 
 use self::openapi::Access;
 use crate::app::AppState;
+use crate::front_end::auth;
 use crate::{connections, request_body, request_limits};
 
 /// The OpenAPI 3.1 document of the API.
@@ -87,7 +86,7 @@ fn require_auth(app: &AppState, routes: OpenApiRouter<AppState>) -> OpenApiRoute
     let conditional = from_fn_with_state(service.clone(), conditional::conditional);
     let routes = routes.route_layer(conditional);
     let routes = routes.route_layer(from_fn(authz::authorize));
-    routes.route_layer(from_fn_with_state(service.clone(), auth::authenticate))
+    routes.route_layer(from_fn_with_state(service.clone(), auth::bearer))
 }
 
 fn describe(
@@ -145,6 +144,7 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(overview::count_jobs))
         .routes(routes!(overview::show_overview))
         .routes(routes!(jobs::submit_batch))
+        .routes(routes!(jobs::import_jobs))
         .routes(routes!(jobs::cancel_jobs))
         .routes(routes!(jobs::update_jobs))
         .routes(routes!(jobs::suspend_jobs))
@@ -240,6 +240,7 @@ fn cluster_routes() -> OpenApiRouter<AppState> {
         ))
         .routes(routes!(join_tokens::revoke_join_token))
         .routes(routes!(metrics::read_metrics))
+        .routes(routes!(health::show_health))
         .routes(routes!(raft::raft_status))
         .routes(routes!(raft::state_hash))
         .routes(routes!(raft::put_raft_member))
@@ -279,4 +280,5 @@ fn long_running_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(files::download::archive_files))
         .routes(routes!(events::follow_events))
         .routes(routes!(snapshots::save_snapshot))
+        .routes(routes!(health::node_diagnostics))
 }

@@ -6,6 +6,7 @@
 mod download;
 mod files;
 mod job_session;
+mod process;
 mod samples;
 mod worker_client;
 
@@ -20,6 +21,7 @@ use api::backend::{
     Backend, BackendError, ClusterCa, Counters, LogRequest, LogResponse, RaftMember, RaftRole,
     RaftStatus,
 };
+use api_types::health::NodeDiagnostics;
 use model::account::{TokenId, UserName};
 use model::attempt::Usage;
 use model::certificate::{CA_KEY_AAD, CaRotation};
@@ -28,7 +30,7 @@ use model::store::{BoxFuture, ReplicatedStore, StoreError};
 use model::{AttemptId, LogIndex, NodeId, Timestamp};
 use raft::RaftError;
 use tokio::sync::watch;
-use transport::message::{StreamRequest, UsageResponse};
+use transport::message::{Diagnostics, StreamRequest, UsageResponse};
 use transport::tls::Ca;
 
 use crate::backup::Backups;
@@ -128,6 +130,14 @@ impl Backend for ApiBackend {
         Box::pin(self.request_usage(attempt, node, owner))
     }
 
+    fn diagnostics(&self, node: NodeId) -> BoxFuture<'_, Result<NodeDiagnostics, BackendError>> {
+        Box::pin(async move {
+            let call = worker_client::call(&self.sessions, node, StreamRequest::Diagnostics);
+            let (Diagnostics { config, log }, _) = call.await?;
+            Ok(NodeDiagnostics { config, log })
+        })
+    }
+
     fn raft_status(&self) -> RaftStatus {
         to_api_status(self.raft.status())
     }
@@ -144,6 +154,9 @@ impl Backend for ApiBackend {
             deliveries: self.delivery_metrics.read(),
             sessions: self.sessions.count(),
             is_inconsistent: log.is_inconsistent,
+            has_disk_pressure: log.has_disk_pressure,
+            clock_offset_millis: log.clock_offset_millis,
+            process: process::usage(self.raft.dir()),
         }
     }
 

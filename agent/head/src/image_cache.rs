@@ -207,7 +207,8 @@ impl ImageCache {
         let (attempt, started) = (request.attempt, Instant::now());
         let image = loop {
             if let Some(job) = self.raft.read().job_of_attempt(node, attempt) {
-                break Reference::parse(&job.spec.image).map_err(|_| ImageError::NotFound)?;
+                let image = job.spec.image_of_step(request.step);
+                break Reference::parse(image).map_err(|_| ImageError::NotFound)?;
             }
             if started.elapsed() >= ATTEMPT_TIMEOUT {
                 return Err(ImageError::UnknownAttempt);
@@ -217,7 +218,7 @@ impl ImageCache {
         let Some(id) = &request.credential_id else {
             return Ok((image, None));
         };
-        let kind = SecretRequestKind::Registry;
+        let kind = SecretRequestKind::Registry(request.step);
         match self.status.secrets(node, SecretRequest { attempt, kind }) {
             SecretResponse::Registry(Some(credentials)) if credentials.credential_id == *id => {
                 Ok((image, Some(credentials)))

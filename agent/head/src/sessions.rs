@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use agent_core::activity;
 use agent_core::clock;
 use agent_core::session_state::INCOMPATIBLE_RELEASE;
 use agent_core::update_inbox::UpdateInbox;
@@ -124,7 +125,7 @@ impl Sessions {
         };
         let mut info = hello.info;
         if let Some(reason) = refusal(&info, status.cluster_version()) {
-            tracing::warn!(node = %peer.node, reason, "rejected a session");
+            tracing::warn!(node = peer.node.0, reason, "rejected a session");
             connection.close(&reason);
             return;
         }
@@ -160,7 +161,7 @@ impl Sessions {
         };
         if let Err(error) = result {
             let reason = truncated(error.to_string());
-            tracing::info!(node = %session.node, reason, "session ended");
+            tracing::info!(node = session.node.0, reason, "session ended");
         }
         self.remove(&session);
         connection.close("session ended");
@@ -284,6 +285,7 @@ impl Sessions {
                         heads: status.heads(),
                         idle: status.idle_policy(),
                         certificate: status.certificate(),
+                        cluster_version: status.cluster_version(),
                     }));
                 }
                 ToHead::Attempts { term, attempts } => {
@@ -368,6 +370,12 @@ impl Session {
     pub fn dispatch(&self, term: u64, read: impl FnOnce() -> Arc<State>) {
         let mut view = self.view();
         let commands = view.pending_commands(term, self.node, &read());
+        for command in &commands {
+            if let WorkerCommand::Assign(assignments) = command {
+                let log = |it| activity::assignment("attempt assigned", Some(self.node), it);
+                assignments.iter().for_each(log);
+            }
+        }
         self.send_commands(term, commands);
     }
 
@@ -431,6 +439,8 @@ async fn open(
             StreamRequest::Secrets(_)
             | StreamRequest::Files(_)
             | StreamRequest::JobSession(_)
+            | StreamRequest::Diagnostics
+            | StreamRequest::RequestId(_)
             | StreamRequest::Log { .. }
             | StreamRequest::Usage { .. }
             | StreamRequest::Samples(_),

@@ -1,7 +1,10 @@
 //! Computes the metrics.
 
+mod monitoring;
+
 use std::collections::BTreeMap;
 
+use model::attempt::Outcome;
 use model::node::NodeStatus;
 use model::quota_usage::QuotaUsage;
 use model::{Resources, State};
@@ -19,7 +22,11 @@ use crate::service::convert::request::cpu;
 const OTHER_QUEUES: &str = "(others)";
 
 /// Computes all metrics. Reads every job that is assigned to a node.
-pub(crate) fn gather(service: &Service, requests: &RequestMetrics) -> Vec<Family> {
+pub(crate) fn gather(
+    service: &Service,
+    requests: &RequestMetrics,
+    has_quorum: bool,
+) -> Vec<Family> {
     let backend = service.backend();
     let state = backend.store().read();
     let (raft, counters) = (backend.raft_status(), backend.counters());
@@ -31,6 +38,10 @@ pub(crate) fn gather(service: &Service, requests: &RequestMetrics) -> Vec<Family
     families.extend(log(&state, &raft, &counters));
     families.extend(scheduler(&counters));
     families.push(alarms(&state));
+    families.push(monitoring::health(backend, has_quorum));
+    families.push(monitoring::oldest_pending(&state));
+    families.extend(monitoring::each_node(&state));
+    families.extend(monitoring::process(&counters.process));
     families.push(certificates(service, &state));
     families.push(last_backup(&state));
     families.extend(notifications(&state, &counters));
@@ -87,7 +98,17 @@ fn jobs(state: &State, counters: &Counters) -> [Family; 4] {
         let labels: Labels = vec![("queue", (*queue).into()), ("state", (*state).into())];
         (labels, *count as f64)
     });
-    let finished = counters.finished_jobs.iter();
+    // An alert needs these from 0: `increase` misses the first value of a series.
+    let alerted = [
+        Outcome::SystemError,
+        Outcome::NodeFailed,
+        Outcome::NotStarted,
+    ];
+    let mut finished = counters.finished_jobs.clone();
+    for outcome in alerted {
+        finished.entry(outcome).or_default();
+    }
+    let finished = finished.iter();
     let finished = finished.map(|(outcome, count)| (label("state", outcome.as_str()), *count));
     [
         labelled("jobs", "Active jobs, by state.", None, states.collect()),

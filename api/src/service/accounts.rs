@@ -62,6 +62,21 @@ impl Service {
         self.apply_sync(sync).await
     }
 
+    /// Creates or updates an account from an identity provider, without a password.
+    pub(super) async fn create_external(&self, provider: &str, name: &str) -> Result<User, Error> {
+        let state = self.state();
+        let invalid = |message: &str| {
+            let hint = "check it with `goctl admin identity-provider test`";
+            Error::invalid("identity_provider", message, hint)
+        };
+        let provider = state.identity_provider(provider);
+        let provider = provider.ok_or_else(|| invalid("does not exist"))?;
+        let account = self.identity_clients.lookup(self.backend(), provider, name);
+        let account = account.await?.filter(|account| account.login == name);
+        let account = account.ok_or_else(|| invalid("has no account of this name"))?;
+        self.apply_sync(sync_command(&provider.name, account)).await
+    }
+
     /// True if the identity provider of an account still has it. Providers that do not respond do
     /// not end streams that are open.
     pub(super) async fn account_exists(&self, user: &User) -> bool {

@@ -9,13 +9,14 @@ use model::command::{AuditedCommand, Command, Precondition, Reply};
 use model::job::FinishedJob;
 use model::project::AccessList;
 use model::store::CommitResult;
-use model::{Credential, JobId, NodeId, State, Timestamp};
+use model::{Credential, JobId, NodeId, RecordKey, State, Timestamp};
 use tokio::time::Instant;
 
 use super::command_rate::{Kind, rewrite_cost, size_cost};
 use super::error::{Code, Error};
 use super::pool::{Permit, Pool};
 use super::{Service, convert};
+use crate::request_log::{ACTIVITY, request_id};
 
 /// An authenticated user, and the request that they make. The operations of the service are methods
 /// of the caller, in the other files of this module.
@@ -93,6 +94,10 @@ impl Caller {
             Err(error) if error.code == Code::OutcomeUnknown => Some(&Reply::Done),
             Err(_) => None,
         };
+        if let Some(Reply::Submitted { first, count, .. }) = reply {
+            let (job, request_id) = (first.0, request_id());
+            tracing::info!(target: ACTIVITY, job, count, %user, request_id, "jobs submitted");
+        }
         if let Some(reply) = reply.filter(|_| self.user.role < Role::Admin) {
             rate.count(user.clone(), kind, (reply, size), Instant::now());
         }
@@ -123,6 +128,12 @@ impl Caller {
     pub(super) async fn apply_and_read(&self, command: Command) -> Result<Arc<State>, Error> {
         let committed = self.propose(command).await?;
         self.service.read_applied(committed).await
+    }
+
+    /// Makes later changes fail if this record changes from now on.
+    pub(crate) async fn require_unchanged(&mut self, key: RecordKey) -> Result<(), Error> {
+        self.precondition = Some(self.service.precondition(key).await?);
+        Ok(())
     }
 
     /// Takes a permit from a pool. Administrators get one even if the pool is exhausted.

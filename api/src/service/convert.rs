@@ -6,6 +6,7 @@ pub(crate) mod account;
 pub(crate) mod array;
 mod control;
 pub(crate) mod event;
+mod execution;
 pub(crate) mod job;
 pub(crate) mod node;
 pub(crate) mod notification;

@@ -1,26 +1,33 @@
 //! Lists of jobs, filtered and paginated.
 
 use api_types::job::{JobPage, JobState};
-use api_types::query::JobQuery;
+use api_types::query::{IDS_MAX, JobQuery};
 use api_types::results::ResultFilter;
+use model::JobRef;
 use model::account::{Role, Scope, UserName};
 use model::image;
 use model::name::is_valid_name;
 use model::query::JobFilter;
-use model::store::FinishedJobQuery;
+use model::store::{FinishedJobQuery, StoreError};
 
 use super::caller::Caller;
 use super::convert::job::View;
-use super::error::Error;
+use super::error::{Code, Error};
 use super::nodes::find_node;
 use super::pagination::{self, JobSearch, Row};
 use super::{Snapshot, convert};
 use crate::limits::EXPLAIN_MAX;
 
+/// Maximum size of the indices of all arrays in a list.
+const INDICES_BYTES_MAX: usize = 8 << 20;
+
 impl Caller {
     /// Lists jobs: active jobs, newest first, then on request finished jobs, the last to end first.
     pub(crate) async fn list_jobs(&self, query: JobQuery) -> Result<Snapshot<JobPage>, Error> {
         self.require(Scope::Read, Role::User)?;
+        if query.ids.is_some() {
+            return self.list_jobs_by_id(query).await;
+        }
         let snapshot = Snapshot {
             stale: false,
             ..self.service.local_snapshot()
@@ -60,6 +67,51 @@ impl Caller {
         };
         Ok(snapshot.with(page))
     }
+
+    /// Lists the jobs and tasks of `query.ids` that the caller may see.
+    async fn list_jobs_by_id(&self, query: JobQuery) -> Result<Snapshot<JobPage>, Error> {
+        let ids = parse_ids(query)?;
+        let snapshot = self.service.linearizable_snapshot().await?;
+        let (mut page, mut indices_bytes) = (JobPage::default(), 0);
+        for id in ids {
+            // Clients take a job that is missing for one that has ended.
+            if snapshot.stale && !snapshot.data.was_issued(id.job) {
+                return Err(StoreError::NoLeader.into());
+            }
+            let record = match self.find_job(&snapshot, id).await {
+                Err(error) if matches!(error.code, Code::NotFound | Code::Purged) => continue,
+                found => found?,
+            };
+            let is_array = id.task.is_none() && record.spec().array.is_some();
+            let view = match is_array || page.items.len() < EXPLAIN_MAX {
+                true => View::Tasks,
+                false => View::Minimal,
+            };
+            let job = record.to_api_as(&snapshot.data, self.service.now(), view);
+            let groups = job.array.iter().flat_map(|array| &array.states);
+            let indices = groups.filter_map(|group| group.indices.as_ref());
+            indices_bytes += indices.map(String::len).sum::<usize>();
+            if indices_bytes > INDICES_BYTES_MAX {
+                let message = format!("the indices of the tasks exceed {INDICES_BYTES_MAX} bytes");
+                return Err(Error::invalid("ids", message, "select fewer arrays"));
+            }
+            page.items.push(job);
+        }
+        Ok(snapshot.with(page))
+    }
+}
+
+fn parse_ids(mut query: JobQuery) -> Result<Vec<JobRef>, Error> {
+    let text = query.ids.take().unwrap_or_default();
+    if query != JobQuery::default() {
+        let message = "excludes all other parameters";
+        return Err(Error::invalid("ids", message, "omit them"));
+    }
+    let ids: Option<Vec<JobRef>> = text.split(',').map(|id| id.parse().ok()).collect();
+    ids.filter(|ids| ids.len() <= IDS_MAX).ok_or_else(|| {
+        let message = format!("must be 1 to {IDS_MAX} IDs of jobs or tasks");
+        Error::invalid("ids", message, "separate them by commas, as in 12,13_4")
+    })
 }
 
 /// Parses the conditions on results.
@@ -75,6 +127,10 @@ pub(super) fn job_query(
     caller: &Caller,
     query: &JobQuery,
 ) -> Result<JobSearch, Error> {
+    if query.ids.is_some() {
+        let message = "is only allowed for lists of jobs";
+        return Err(Error::invalid("ids", message, "omit it"));
+    }
     let owner = owner(snapshot, caller, query)?;
     let states = states(query.state.as_deref())?;
     let (mut active_states, mut outcomes) = (Vec::new(), Vec::new());

@@ -5,13 +5,13 @@ use model::account::UserName;
 use model::array::Array;
 use model::attempt::Attempt;
 use model::job::{FinishedJob, Job};
-use model::spec::JobSpec;
+use model::spec::{Compat, JobSpec};
 use model::task::FinishedTask;
 use model::{AttemptId, JobId, JobRef, NodeId, State, TaskId, Timestamp};
 
 use super::caller::Caller;
 use super::convert::job::View;
-use super::error::Error;
+use super::error::{Code, Error};
 use super::{Snapshot, convert, purged};
 
 /// A job in the state or on disk.
@@ -31,6 +31,8 @@ pub(super) struct JobRecord<'a> {
     is_purged: bool,
     /// True for the owner and operators: failures contain addresses and replies of servers.
     can_view_delivery_failures: bool,
+    /// True if the caller has submitted the job.
+    is_own: bool,
 }
 
 /// An attempt of a task. Until its start is reported, the node may not know the attempt.
@@ -61,8 +63,10 @@ impl Caller {
             finished_task: None,
             is_purged: false,
             can_view_delivery_failures: self.can_view_all(),
+            is_own: false,
         };
-        record.can_view_delivery_failures |= record.owner() == self.name();
+        record.is_own = record.owner() == self.name();
+        record.can_view_delivery_failures |= record.is_own;
         match (id.task, &record.spec().array) {
             (None, _) | (Some(0), None) => record.id.task = None,
             (Some(index), Some(array)) if array.tasks().contains(index) => {
@@ -155,9 +159,17 @@ impl JobRecord<'_> {
             }
             StoredJob::Finished(job) => convert::job::from_finished(job, self.id.task, view),
         };
+        // sbatch copies the whole environment of its user, including credentials.
+        let hides_env = !self.is_own && self.spec().compat == Some(Compat::Slurm);
+        if let Some(spec) = job.spec.as_mut().filter(|_| hides_env) {
+            spec.env.clear();
+        }
         let has_failures = view == View::Full && self.can_view_delivery_failures;
         if let Some(notify) = self.spec().notify.as_ref().filter(|_| has_failures) {
             job.delivery_failures = convert::notification::failures(state, self.owner(), notify);
+        }
+        if view == View::Full {
+            job.directory = self.shared_directory(state);
         }
         match (self.id.task, self.array()) {
             (Some(index), Some(array)) if self.is_finished() => {
@@ -177,6 +189,14 @@ impl JobRecord<'_> {
         }
     }
 
+    /// The directory of the last attempt, if it has started on a node with shared storage.
+    fn shared_directory(&self, state: &State) -> Option<String> {
+        let attempt = self.attempt(None).ok()?.filter(|attempt| attempt.started)?;
+        let root = &state.node(attempt.node)?.info.shared_dir;
+        let path = attempt.id.shared_path();
+        (!root.is_empty()).then(|| format!("{}/{path}", root.trim_end_matches('/')))
+    }
+
     /// Finds an attempt by number. Without one, the last attempt, or `None` if there is none yet.
     pub(super) fn attempt(&self, number: Option<u32>) -> Result<Option<AttemptInfo>, Error> {
         let id = self.task_id()?;
@@ -191,6 +211,11 @@ impl JobRecord<'_> {
                 None => (&[], None),
             },
         };
+        if past.iter().any(convert::job::is_imported) {
+            let detail = format!("job {} was imported without its output and files", id.job);
+            let hint = "look in the directory of the scheduler that ran it";
+            return Err(Error::new(Code::NotFound, detail, hint));
+        }
         let past = past.iter().map(|result| AttemptInfo {
             id: id.attempt(result.number),
             node: result.node,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use api_types::header::IDEMPOTENCY_KEY;
 use api_types::job_request::{BatchSubmitRequest, BatchSubmitResponse, JobRequest, SubmitResponse};
 use api_types::problem::FieldError;
+use model::account::{Role, Scope, User, UserName};
 use model::command::{Command, IdempotencyKey, ObjectKind, Rejection, Reply, SubmitJobs};
 use model::limits::{NAME_BYTES_MAX, SUBMIT_BATCH_MAX, SUBMIT_CONDITIONS_MAX};
 use model::project::DEFAULT;
@@ -41,10 +42,36 @@ impl Caller {
         key: Option<String>,
         request: JobRequest,
     ) -> Result<SubmitResponse, Error> {
+        self.submit_job_for(self.name(), key, request).await
+    }
+
+    /// The current account of a user for whom the caller may submit jobs: their own, or any for
+    /// administrators.
+    pub(crate) async fn job_owner(&self, name: &str) -> Result<User, Error> {
+        if self.name().0 == name {
+            return Ok(self.user.clone());
+        }
+        self.require(Scope::Admin, Role::Admin)?;
+        let state = self.service.linearizable_snapshot().await?.data;
+        let user = state.user(name).filter(|user| !user.disabled);
+        let user = user.ok_or_else(|| Error::unknown("user", name))?;
+        match self.service.sync_user(&state, user.clone()).await {
+            Err(error) if error.code == Code::Unauthenticated => Err(Error::unknown("user", name)),
+            result => result,
+        }
+    }
+
+    /// Submits a job of [`Caller::job_owner`], with the permissions and quotas of that user.
+    pub(crate) async fn submit_job_for(
+        &self,
+        owner: &UserName,
+        key: Option<String>,
+        request: JobRequest,
+    ) -> Result<SubmitResponse, Error> {
         let key = idempotency_key(key, "job", &request)?;
         let spec = self.single_spec(request)?;
         let (name, specs) = (spec.name.clone(), vec![spec]);
-        let submission = self.submit_specs(key, specs, no_prefix).await?;
+        let submission = self.submit_specs(owner, key, specs, no_prefix).await?;
         Ok(SubmitResponse {
             id: submission.first,
             name,
@@ -62,17 +89,19 @@ impl Caller {
         let (state, now) = (self.service.state(), self.service.now());
         let convert = move || prepare(key, batch, (&state, now));
         let (key, specs) = blocking::run_if(large, convert).await??;
-        self.submit_specs(key, specs, prefix).await
+        self.submit_specs(self.name(), key, specs, prefix).await
     }
 
     async fn submit_specs(
         &self,
+        owner: &UserName,
         key: Option<IdempotencyKey>,
         specs: Vec<JobSpec>,
         prefix: fn(usize) -> String,
     ) -> Result<BatchSubmitResponse, Error> {
         let fields = ErrorFields::new(&self.service.state(), &specs, prefix);
-        let command = self.submission(key, specs);
+        let mut command = self.submission(key, specs);
+        command.by = owner.clone();
         let committed = match command
             .specs
             .iter()
@@ -276,8 +305,10 @@ fn references(specs: &[JobSpec], prefix: fn(usize) -> String) -> References {
                 if is_written { "outputs" } else { "inputs" },
             );
         }
+        let has_outputs = staging.outputs_need_secrets();
         for name in staging.secret_names() {
-            add(ObjectKind::Secret, name, "inputs");
+            let list = if has_outputs { "outputs" } else { "inputs" };
+            add(ObjectKind::Secret, name, list);
         }
     }
     fields

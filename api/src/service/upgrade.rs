@@ -8,7 +8,7 @@ use model::{NodeId, State};
 use super::caller::Caller;
 use super::convert;
 use super::error::Error;
-use crate::backend::{RaftMember, RaftStatus};
+use crate::backend::{Backend, RaftMember, RaftStatus};
 
 /// A voter that lags behind by more entries than this is still catching up.
 const LAG_MAX: u64 = 1_000;
@@ -19,14 +19,25 @@ impl Caller {
         self.require(Scope::Admin, Role::Operator)?;
         let (state, backend) = (self.service.state(), self.service.backend());
         let raft = backend.raft_status();
-        let is_healthy = |voter: &RaftMember| {
-            voter.node == raft.node
-                || (backend.is_connected_to(voter.node) && voter.lag.unwrap_or(0) <= LAG_MAX)
-        };
-        let voters = raft.members.iter().filter(|member| member.voter);
-        let voters: Vec<_> = voters.map(|it| (it.node, is_healthy(it))).collect();
-        Ok(status(&state, &raft, &voters))
+        Ok(status(&state, &raft, &voters(backend, &raft)))
     }
+}
+
+/// Each voter, and whether it is connected to this head and has caught up.
+pub(super) fn voters(backend: &dyn Backend, raft: &RaftStatus) -> Vec<(NodeId, bool)> {
+    let is_healthy = |voter: &RaftMember| {
+        voter.node == raft.node
+            || (backend.is_connected_to(voter.node) && voter.lag.unwrap_or(0) <= LAG_MAX)
+    };
+    let voters = raft.members.iter().filter(|member| member.voter);
+    voters.map(|it| (it.node, is_healthy(it))).collect()
+}
+
+/// The nodes that run an older release than another one.
+pub(super) fn outdated_nodes(state: &State) -> Vec<&Node> {
+    let newest = state.nodes().map(release).max();
+    let nodes = state.nodes();
+    nodes.filter(|node| Some(release(node)) < newest).collect()
 }
 
 /// `voters` has each voter, and whether it is connected and has caught up.

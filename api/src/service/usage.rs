@@ -18,8 +18,8 @@ use crate::limits::SCAN_DAYS;
 const DEFAULT_DAYS: u64 = 30;
 /// Milliseconds per day.
 const DAY: u64 = 86_400_000;
-/// 1 January 2025. Only a wrong clock gives older records, so one scan covers all earlier time,
-/// instead of hundreds of empty ones since 1970.
+/// 1 January 2025. Only imports and wrong clocks give older records, so one scan covers all earlier
+/// time, instead of hundreds of empty ones since 1970.
 const FIRST_RECORDS: Timestamp = Timestamp(1_735_689_600_000);
 
 impl Caller {

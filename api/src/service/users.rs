@@ -44,9 +44,16 @@ impl Caller {
     pub(crate) async fn put_user(
         &self,
         name: String,
-        request: UserRequest,
+        mut request: UserRequest,
     ) -> Result<Stored<User>, Error> {
         let is_new = self.service.state().user(&name).is_none();
+        if let Some(provider) = request.identity_provider.take() {
+            self.require(Scope::Admin, Role::Admin)?;
+            let user = self.service.create_external(&provider, &name).await?;
+            let user = convert::account::user(&user);
+            (request.uid, request.gid, request.groups) = (user.uid, user.gid, user.groups);
+            (request.home, request.mail) = (user.home, user.mail);
+        }
         let ids = match (request.uid, request.gid) {
             (Some(uid), Some(gid)) => Some(UnixIds {
                 uid,

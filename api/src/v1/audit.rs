@@ -3,7 +3,7 @@
 use api_types::audit::{AuditPage, CanIQuery, CanIResponse};
 
 use super::authz::{self, Ownership};
-use super::extract::Query;
+use crate::front_end::extract::Query;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

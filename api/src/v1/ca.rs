@@ -2,7 +2,7 @@
 
 use api_types::ca::{CaRequest, CaStatus};
 
-use super::extract::Json;
+use crate::front_end::extract::Json;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

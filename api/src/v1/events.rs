@@ -8,8 +8,8 @@ use axum::response::IntoResponse;
 use axum::response::sse::{self, KeepAlive, Sse};
 use futures_util::StreamExt;
 
-use super::error::ApiError;
-use super::extract::Query;
+use crate::front_end::error::ApiError;
+use crate::front_end::extract::Query;
 use crate::limits::STREAM_KEEP_ALIVE_INTERVAL;
 use crate::service::caller::Caller;
 use crate::service::error::Error;

@@ -8,9 +8,9 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 
-use super::error::ApiError;
-use super::extract::{JobIdPath, Query};
 use crate::denied_requests::AlreadyAudited;
+use crate::front_end::error::ApiError;
+use crate::front_end::extract::{JobIdPath, Query};
 use crate::request_body::content_length;
 use crate::service::audit::{ABORTED, Outcome, PendingEvent};
 use crate::service::caller::Caller;
@@ -20,8 +20,8 @@ use crate::service::error::Error;
 ///
 /// The directory of an attempt contains its output (`stdout.log`, `stderr.log`), a summary
 /// (`summary.json`, once it has finished), and `work`, which the job sees as `/mnt/go-docker`.
-/// Symbolic links are listed but not followed: `god.log`, `god.err` and `god.info` lead to the
-/// first three files.
+/// Symbolic links are listed but not followed: `god.log` and `god.err` lead to the
+/// first two files.
 #[utoipa::path(
     get, path = "/jobs/{id}/files", tag = "files",
     params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), FileListQuery),

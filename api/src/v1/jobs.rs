@@ -1,6 +1,7 @@
 //! Jobs: list, submit, show, cancel and wait for them.
 
 use api_types::header::IDEMPOTENCY_KEY;
+use api_types::import::{ImportRequest, ImportResponse};
 use api_types::job::{Job, JobPage, LiveUsage};
 use api_types::job_request::{
     BatchCancelRequest, BatchSubmitRequest, BatchSubmitResponse, CancelRequest, CancelResponse,
@@ -12,7 +13,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use model::command::ControlAction;
 
-use super::extract::{JobIdPath, Json, OptionalJson, Query};
+use crate::front_end::extract::{JobIdPath, Json, OptionalJson, Query};
 use crate::limits::BATCH_BYTES_MAX;
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
@@ -52,6 +53,21 @@ pub(crate) async fn submit_job(
     let submitted = caller.submit_job(key, request).await?;
     let (id, replayed) = (submitted.id, submitted.replayed);
     Ok(submission(id, replayed, axum::Json(submitted)))
+}
+
+/// Add finished jobs of another scheduler to the history.
+///
+/// Invalid jobs are left out, and a job is never added twice. Imported jobs count in usage reports,
+/// but not against quotas or in fair share.
+#[utoipa::path(
+    post, path = "/jobs:import", tag = "jobs", request_body = ImportRequest,
+    responses((status = 200, body = ImportResponse)),
+)]
+pub(crate) async fn import_jobs(
+    caller: Caller,
+    Json(request): Json<ImportRequest, BATCH_BYTES_MAX>,
+) -> Result<axum::Json<ImportResponse>, Error> {
+    Ok(axum::Json(caller.import_jobs(request).await?))
 }
 
 /// Submit several jobs: all or none.

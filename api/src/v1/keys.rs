@@ -3,7 +3,7 @@
 use api_types::key::{SshKey, SshKeyList, SshKeyRequest};
 use axum::http::StatusCode;
 
-use super::extract::{Json, PathName};
+use crate::front_end::extract::{Json, PathName};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

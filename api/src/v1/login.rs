@@ -5,7 +5,7 @@ use api_types::problem::{MEDIA_TYPE, Problem};
 use axum::extract::State;
 use axum::http::StatusCode;
 
-use super::extract::Json;
+use crate::front_end::extract::Json;
 use crate::limits::PASSWORD_REQUEST_BYTES_MAX;
 use crate::service::Service;
 use crate::service::caller::{Caller, RequestInfo};

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
-use super::extract::{JobIdPath, Query};
+use crate::front_end::extract::{JobIdPath, Query};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

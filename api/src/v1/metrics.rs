@@ -20,8 +20,10 @@ use crate::service::error::Error;
 pub(crate) async fn read_metrics(
     State(app): State<AppState>,
 ) -> Result<([(HeaderName, &'static str); 1], String), Error> {
+    let has_quorum = app.service.check_quorum().await.is_ok();
     // Gathering reads every assigned job, so it must not block the async threads.
-    let text = blocking::run_if(true, move || text(gather(&app.service, &app.metrics))).await?;
+    let encode = move || text(gather(&app.service, &app.metrics, has_quorum));
+    let text = blocking::run_if(true, encode).await?;
     let text = text.map_err(|_| Error::internal("encoding the metrics failed"))?;
     Ok(([(header::CONTENT_TYPE, MEDIA_TYPE)], text))
 }

@@ -3,7 +3,7 @@
 use api_types::node::{DrainRequest, LabelRequest, Node, NodeList};
 use axum::http::StatusCode;
 
-use super::extract::{Json, OptionalJson, PathName};
+use crate::front_end::extract::{Json, OptionalJson, PathName};
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
 use crate::service::error::Error;

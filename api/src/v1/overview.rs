@@ -4,7 +4,7 @@ use api_types::overview::{CountBy, JobCounts, Overview};
 use api_types::query::JobQuery;
 use axum::Json;
 
-use super::extract::{PathName, Query};
+use crate::front_end::extract::{PathName, Query};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

@@ -3,7 +3,7 @@
 use api_types::license::LicenseList;
 use api_types::policy::Policy;
 
-use super::extract::Json;
+use crate::front_end::extract::Json;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

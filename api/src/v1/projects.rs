@@ -3,7 +3,7 @@
 use api_types::project::{MemberRequest, Project, ProjectList, ProjectRequest, QuotaStatus};
 use axum::http::StatusCode;
 
-use super::extract::{Json, OptionalJson, PathName, PathNames};
+use crate::front_end::extract::{Json, OptionalJson, PathName, PathNames};
 use crate::service::Stored;
 use crate::service::caller::Caller;
 use crate::service::error::Error;

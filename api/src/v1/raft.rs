@@ -3,7 +3,7 @@
 use api_types::node::{Node, RaftMemberRequest};
 use api_types::raft::{RaftStatus, StateHash, TransferRequest};
 
-use super::extract::{Json, OptionalJson, PathName};
+use crate::front_end::extract::{Json, OptionalJson, PathName};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

@@ -2,7 +2,7 @@
 
 use api_types::results::{Progress, Summary};
 
-use super::extract::JobIdPath;
+use crate::front_end::extract::JobIdPath;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

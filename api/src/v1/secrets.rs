@@ -4,7 +4,7 @@
 use api_types::secret::{Secret, SecretList, SecretRequest};
 use axum::http::StatusCode;
 
-use super::extract::{Json, PathName, PathNames};
+use crate::front_end::extract::{Json, PathName, PathNames};
 use crate::service::Stored;
 use crate::service::caller::Caller;
 use crate::service::error::Error;

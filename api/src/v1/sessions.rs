@@ -18,10 +18,10 @@ use futures_util::{SinkExt, StreamExt};
 use model::JobRef;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
-use super::error::ApiError;
-use super::extract::{JobIdPath, Query, parse};
 use crate::app::AppState;
 use crate::connections::Connection;
+use crate::front_end::error::ApiError;
+use crate::front_end::extract::{JobIdPath, Query, parse};
 use crate::limits::{
     BODY_TIMEOUT, WEBSOCKET_BUFFER_BYTES, WEBSOCKET_CLOSE_TIMEOUT, WEBSOCKET_LINGER_TIMEOUT,
 };

@@ -5,7 +5,7 @@ use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 
-use super::extract::Json;
+use crate::front_end::extract::Json;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

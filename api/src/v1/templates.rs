@@ -4,7 +4,7 @@ use api_types::job_request::JobRequest;
 use api_types::template::{Template, TemplateList};
 use axum::http::StatusCode;
 
-use super::extract::{Json, PathName};
+use crate::front_end::extract::{Json, PathName};
 use crate::service::Stored;
 use crate::service::caller::Caller;
 use crate::service::error::Error;

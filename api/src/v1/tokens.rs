@@ -3,7 +3,7 @@
 use api_types::token::{RotateRequest, TokenList, TokenRequest, TokenResponse};
 use axum::http::StatusCode;
 
-use super::extract::{OptionalJson, PathName};
+use crate::front_end::extract::{OptionalJson, PathName};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

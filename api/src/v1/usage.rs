@@ -3,7 +3,7 @@
 use api_types::usage as api;
 use api_types::usage::UsageReport;
 
-use super::extract::Query;
+use crate::front_end::extract::Query;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

@@ -8,7 +8,7 @@ use axum::http::header;
 use axum::response::IntoResponse;
 use bytes::Bytes;
 
-use super::extract::{JobIdPath, Query};
+use crate::front_end::extract::{JobIdPath, Query};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 

@@ -5,7 +5,7 @@ use api_types::query::PageQuery;
 use api_types::user::{PasswordRequest, User, UserList, UserRequest};
 use axum::http::StatusCode;
 
-use super::extract::{Json, PathName, Query};
+use crate::front_end::extract::{Json, PathName, Query};
 use crate::service::Stored;
 use crate::service::caller::Caller;
 use crate::service::error::Error;

@@ -3,7 +3,7 @@
 use api_types::volume::{Volume, VolumeList, VolumeRequest};
 use axum::http::StatusCode;
 
-use super::extract::{Json, PathName};
+use crate::front_end::extract::{Json, PathName};
 use crate::service::Stored;
 use crate::service::caller::Caller;
 use crate::service::error::Error;

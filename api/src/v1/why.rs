@@ -4,7 +4,7 @@ use api_types::job_request::JobRequest;
 use api_types::priority::{FairShareQuery, FairShareReport, Priority};
 use api_types::why::Explanation;
 
-use super::extract::{JobIdPath, Json, Query};
+use crate::front_end::extract::{JobIdPath, Json, Query};
 use crate::service::Snapshot;
 use crate::service::caller::Caller;
 use crate::service::error::Error;

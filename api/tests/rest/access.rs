@@ -30,7 +30,7 @@ enum Access {
 use Access::{Admins, Operators, Public, Users};
 
 /// Alice has the pending job 1 and the finished job 2, bob the pending jobs 3 and 4.
-const ROWS: [Row; 112] = [
+const ROWS: [Row; 115] = [
     ("GET", "/cluster", "/cluster", "", Public),
     ("GET", "/livez", "/livez", "", Public),
     ("GET", "/readyz", "/readyz", "", Public),
@@ -54,6 +54,13 @@ const ROWS: [Row; 112] = [
         "/jobs:batch",
         r#"{"jobs":[{"argv":["true"]}]}"#,
         Users,
+    ),
+    (
+        "POST",
+        "/jobs:import",
+        "/jobs:import",
+        r#"{"last_id":0,"jobs":[]}"#,
+        Admins,
     ),
     ("POST", "/jobs:cancel", "/jobs:cancel", IDS, Users),
     ("POST", "/jobs:update", "/jobs:update", IDS, Users),
@@ -235,6 +242,14 @@ const ROWS: [Row; 112] = [
     ("POST", "/ca/rotate", "/ca/rotate", "", Admins),
     ("POST", "/ca/finish", "/ca/finish", "", Admins),
     ("GET", "/upgrade", "/upgrade", "", Operators),
+    ("GET", "/health", "/health", "", Operators),
+    (
+        "GET",
+        "/nodes/{node}/diagnostics",
+        "/nodes/1/diagnostics",
+        "",
+        Admins,
+    ),
     ("GET", "/can-i", "/can-i?method=get&path=/jobs/7", "", Users),
     ("GET", "/projects", "/projects", "", Users),
     ("GET", "/projects/{name}", "/projects/default", "", Users),

@@ -77,7 +77,8 @@ fn check_labels(labels: &str, line: &str) {
     while !rest.is_empty() {
         let (name, tail) = rest.split_once("=\"").unwrap();
         let known = [
-            "state", "queue", "head", "method", "route", "status", "le", "version", "alarm", "kind",
+            "state", "queue", "head", "method", "route", "status", "le", "version", "alarm",
+            "kind", "check", "node",
         ];
         assert!(
             known.contains(&name),
@@ -152,6 +153,7 @@ async fn metrics_match_the_other_routes() {
     );
     check("godocker_jobs_submitted_total", 2.0);
     check("godocker_jobs_finished_total{state=\"out_of_memory\"}", 4.0);
+    check("godocker_jobs_finished_total{state=\"node_failed\"}", 0.0);
     check("godocker_cpu_allocated_cores", 1.0);
     check("godocker_memory_allocated_bytes", f64::from(1 << 30));
     check("godocker_scheduler_placed_total", 9.0);

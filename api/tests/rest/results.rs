@@ -27,7 +27,7 @@ async fn finish_with(head: &TestHead, json: &str) {
         message: String::new(),
         results: Some(Box::new(Results {
             json: json.into(),
-            has_summary: false,
+            ..Results::default()
         })),
     };
     head.report(job, AttemptEvent::Exited(report)).await;
@@ -110,7 +110,7 @@ async fn results_are_filtered_and_invalid_ones_of_a_node_are_dropped() {
 #[tokio::test]
 async fn errors_of_inputs_and_outputs_name_their_field() {
     let head = TestHead::new().await;
-    let many = vec![json!({"source": "a/b"}); 65];
+    let many = vec![json!({"source": "a/b"}); model::limits::JOB_INPUTS_MAX + 1];
     for (list, entries, field) in [
         (
             "inputs",

@@ -34,7 +34,10 @@ use crate::api::Api;
 use crate::budget::Budget;
 use crate::error::Error;
 
-/// Paths of the API that are outside of `/api`.
+/// Prefixes of the paths of the REST API, the original's API and GA4GH TES. Clients of the original
+/// add a slash if the URL of the server ends in one.
+const API_PREFIXES: [&str; 4] = ["/api/", "//api/", "/ga4gh/", "/v1/"];
+/// Further paths of the API.
 const UNVERSIONED_API_PATHS: [&str; 3] = ["/metrics", "/readyz", "/livez"];
 
 /// Adds the web UI to the routes of the REST API.
@@ -62,7 +65,8 @@ pub fn router(api: Router) -> Router {
 /// Passes a request to the API or to the pages, before a router adds its match to the request.
 async fn dispatch(State((api, pages)): State<(Router, Router)>, mut request: Request) -> Response {
     let path = request.uri().path();
-    if path.starts_with("/api/") || UNVERSIONED_API_PATHS.contains(&path) {
+    let has_prefix = API_PREFIXES.iter().any(|prefix| path.starts_with(prefix));
+    if has_prefix || UNVERSIONED_API_PATHS.contains(&path) {
         return api.oneshot(request).await.into_response();
     }
     let client = Api::new(api, request.extensions().clone());

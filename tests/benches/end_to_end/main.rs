@@ -25,6 +25,7 @@ mod plan;
 mod report;
 mod rest;
 mod short_tasks;
+mod sizing;
 mod start_latency;
 mod submissions;
 mod web;
@@ -35,7 +36,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 12] = [
+const PARTS: [&str; 13] = [
     "plan",
     "start",
     "throughput",
@@ -48,6 +49,7 @@ const PARTS: [&str; 12] = [
     "engine",
     "tasks",
     "workers",
+    "sizing",
 ];
 
 /// State shared by all benchmarks.
@@ -102,6 +104,9 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("workers") {
         workers::measure(&mut bench)?;
+    }
+    if is_selected("sizing") {
+        sizing::measure(&mut bench)?;
     }
     if selected.is_empty() {
         bench.report.write()?;

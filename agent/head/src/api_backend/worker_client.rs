@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use agent_core::activity;
 use api::backend::files::FileError;
 use api::backend::{BackendError, LogRequest, LogResponse, LogStart, LogStream};
 use model::NodeId;
@@ -28,6 +29,10 @@ pub(super) async fn call<T: serde::de::DeserializeOwned>(
     })?;
     let exchange = async {
         let mut stream = session.open_stream().await?;
+        if let Some(id) = api::backend::request_id() {
+            activity::node_request("request sent to a node", &id, Some(node), &request);
+            stream.sender.send(&StreamRequest::RequestId(id)).await?;
+        }
         stream.sender.send(&request).await?;
         let response = stream.receiver.receive::<T>().await?;
         let response =

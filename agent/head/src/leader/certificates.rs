@@ -65,3 +65,68 @@ fn alarm(state: &State, now: Timestamp) -> Option<Command> {
         Command::SetAlarm(SetAlarm { name, message })
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use model::certificate::CaRotation;
+    use model::command::{InitCluster, RegisterNode};
+    use model::{ClusterId, EntryMeta, LogIndex, Reply};
+
+    use super::*;
+
+    const START: Timestamp = Timestamp(1_767_225_600_000);
+
+    #[test]
+    fn rotation_that_waits_for_an_hour_raises_the_alarm_until_it_ends() {
+        let (mut state, mut index) = (State::default(), 0);
+        let mut apply = |state: &mut State, command: Option<Command>| {
+            index += 1;
+            let at = EntryMeta {
+                index: LogIndex(index),
+                time: START,
+            };
+            let reply = command.map(|command| state.apply(at, command).0);
+            assert!(
+                !matches!(reply, None | Some(Reply::Rejected(_))),
+                "{reply:?}"
+            );
+        };
+        let init = InitCluster {
+            cluster: ClusterId([7; 16]),
+            name: "lab".into(),
+            head_name: "head1".into(),
+            head_key: [1; 32],
+            head_info: model::node::NodeInfo::default(),
+            admin: "admin".into(),
+            admin_password: String::new(),
+            timeouts: model::policy::Timeouts::default(),
+        };
+        apply(&mut state, Some(Command::InitCluster(init)));
+        let register = RegisterNode {
+            node: model::id::FIRST_HEAD_ID,
+            info: model::node::NodeInfo::default(),
+        };
+        apply(&mut state, Some(Command::RegisterNode(register)));
+        let start = CaChange::StartRotation(CaRotation {
+            generation: 2,
+            ..CaRotation::default()
+        });
+        apply(&mut state, Some(Command::ChangeCa(start)));
+        let limit = START.plus(ROTATION_TIME_MAX);
+        let late = limit.plus(Millis(1));
+        assert_eq!(finish_rotation(&state), None);
+        assert_eq!(alarm(&state, limit), None);
+
+        let raise = alarm(&state, late);
+        apply(&mut state, raise);
+        let messages: Vec<_> = state.alarms().map(|it| it.message.as_str()).collect();
+        assert!(matches!(messages[..], [text] if text.contains("waits for head1")));
+        assert_eq!(alarm(&state, late), None, "it is raised once");
+
+        let finish = Command::ChangeCa(CaChange::FinishRotation(2));
+        apply(&mut state, Some(finish));
+        let clear = alarm(&state, late);
+        apply(&mut state, clear);
+        assert_eq!(state.alarms().count(), 0);
+    }
+}

@@ -32,8 +32,8 @@ pub(super) fn handle(
             let requested = staging.map_or(&[][..], |staging| &staging.secrets);
             files(state, cipher, job, requested).map(SecretResponse::Files)
         }
-        SecretRequestKind::Registry => {
-            credentials(state, cipher, job).map(SecretResponse::Registry)
+        SecretRequestKind::Registry(step) => {
+            credentials(state, cipher, job, step).map(SecretResponse::Registry)
         }
     };
     response.unwrap_or_else(SecretResponse::Rejected)
@@ -63,9 +63,10 @@ fn credentials(
     state: &State,
     cipher: Option<&SecretCipher>,
     job: &Job,
+    step: usize,
 ) -> Result<Option<RegistryCredentials>, String> {
     let spec = &job.spec;
-    let secret = state.registry_credentials(&job.owner, &spec.project, &spec.image);
+    let secret = state.registry_credentials(&job.owner, &spec.project, spec.image_of_step(step));
     let Some((secret, SecretKind::Registry { host, login })) =
         secret.map(|secret| (secret, &secret.kind))
     else {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use agent_core::activity;
 use agent_core::status_updates::{Updates, acks_by_node, split};
 use agent_core::update_inbox::text_bytes;
 use agent_core::worker_view::Acks;
@@ -35,6 +36,9 @@ pub(super) async fn run(ctx: LeaderContext) {
         acknowledge(&ctx, acks_by_node(&stale));
         if new.is_empty() {
             continue;
+        }
+        for (node, update) in &new {
+            activity::attempt_event(Some(*node), update.attempt, &update.event);
         }
         let acks = acks_by_node(&new);
         let command = Command::UpdateAttempts(UpdateAttempts { updates: new });

@@ -46,6 +46,8 @@ async fn serve_secret(
             StreamRequest::Session(_)
             | StreamRequest::Files(_)
             | StreamRequest::JobSession(_)
+            | StreamRequest::Diagnostics
+            | StreamRequest::RequestId(_)
             | StreamRequest::Log { .. }
             | StreamRequest::Usage { .. }
             | StreamRequest::Samples(_),

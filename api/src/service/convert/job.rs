@@ -16,6 +16,7 @@ use model::task::{Cancel, FinishedTask};
 use model::{JobRef, State, TaskId, Timestamp, image};
 
 use super::control::{suspended_seconds, with_control, with_last_attempt};
+use super::execution::step_results;
 use super::request::{cpu, request};
 use super::{convert_enum, time};
 
@@ -32,6 +33,8 @@ pub(crate) enum View {
     Minimal,
     /// For lists.
     Basic,
+    /// For lists, with the indices of the tasks of an array.
+    Tasks,
     /// All fields.
     Full,
 }
@@ -190,7 +193,7 @@ fn with_array(
         .unsuccessful
         .iter()
         .map(|(outcome, tasks)| (job_state(*outcome), tasks));
-    let states = if view == View::Full {
+    let states = if matches!(view, View::Tasks | View::Full) {
         let unfinished = active
             .into_iter()
             .flat_map(|(state, job)| unfinished_tasks(state, job));
@@ -221,7 +224,9 @@ fn with_array(
             max_running: array.max_running.map(u32::from),
             states,
             hosts: match view {
-                View::Full => array.hosts.iter().map(|host| host.name.clone()).collect(),
+                View::Tasks | View::Full => {
+                    array.hosts.iter().map(|host| host.name.clone()).collect()
+                }
                 View::Minimal | View::Basic => Vec::new(),
             },
         }),
@@ -284,6 +289,7 @@ fn from_spec(
         queue: spec.queue.clone(),
         state: JobState::Pending,
         image: image::familiar(&spec.image),
+        workdir: spec.execution().paths.workdir.clone(),
         cpu: cpu(spec.resources.cpu),
         memory_bytes: spec.resources.memory.0,
         gpus: Some(spec.resources.gpus).filter(|gpus| *gpus > 0),
@@ -304,6 +310,7 @@ fn from_spec(
         usage: None,
         result: None,
         has_summary: false,
+        directory: None,
         idle_since: None,
         delivery_failures: Vec::new(),
         attempts: Vec::new(),
@@ -331,6 +338,7 @@ fn current_attempt(state: &State, task: TaskId, attempt: &Attempt, job: &api::Jo
         fresh_reason: started.and_then(|started| non_empty(started.fresh_reason()?)),
         ports: attempt.ports.iter().map(port).collect(),
         gpus: attempt.gpus.clone(),
+        steps: step_results(attempt.steps()),
         exit_code: None,
         signal: None,
         oom_killed: false,
@@ -345,6 +353,11 @@ fn port(port: &PortBinding) -> api::PublishedPort {
         container: port.container,
         host: port.host,
     }
+}
+
+/// True for the attempt of a job of another scheduler. No node has its ID, and nothing measured it.
+pub(crate) fn is_imported(result: &AttemptResult) -> bool {
+    result.node == model::NodeId::default()
 }
 
 fn finished_attempt(task: TaskId, result: &AttemptResult) -> api::Attempt {
@@ -363,11 +376,12 @@ fn finished_attempt(task: TaskId, result: &AttemptResult) -> api::Attempt {
         fresh_reason: started.and_then(|started| non_empty(started.fresh_reason()?)),
         ports: Vec::new(),
         gpus: Vec::new(),
+        steps: step_results(result.results.as_ref().map_or(&[], |it| &it.steps)),
         exit_code: result.exit.code,
         signal: result.exit.signal,
         oom_killed: result.exit.oom_killed,
         memory_bytes: result.memory_limit.0,
-        usage: Some(usage(&result.usage)),
+        usage: (!is_imported(result)).then(|| usage(&result.usage)),
         message: non_empty(&result.message),
     }
 }

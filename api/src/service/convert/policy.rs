@@ -100,6 +100,9 @@ fn job_policy(job_policy: &JobPolicy) -> api::JobPolicy {
         idle_warning_seconds: Some(job_policy.idle.warning.0 / 1000),
         idle_timeout_seconds: job_policy.idle.timeout.0 / 1000,
         input_networks: job_policy.input_networks.clone(),
+        slurm_image: job_policy.slurm_image.clone(),
+        slurm_network: job_policy.slurm_network.map(network),
+        slurm_volumes: job_policy.slurm_volumes.clone(),
     }
 }
 
@@ -137,6 +140,9 @@ pub(crate) fn job_policy_from_api(request: api::JobPolicy) -> Result<JobPolicy, 
             timeout: Millis::seconds(request.idle_timeout_seconds),
         },
         input_networks: request.input_networks,
+        slurm_image: request.slurm_image,
+        slurm_network: request.slurm_network.map(network_from_api),
+        slurm_volumes: request.slurm_volumes,
     })
 }
 

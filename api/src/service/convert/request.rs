@@ -10,11 +10,12 @@ use api_types::problem::FieldError;
 use model::limits::{self, NAME_BYTES_MAX};
 use model::policy::Network;
 use model::project::DEFAULT;
-use model::spec::{ContainerReuse, JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
+use model::spec::{Compat, ContainerReuse, JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
 use model::{Bytes, MilliCpus, Millis, Resources, image};
 
 use super::{
-    array, convert_enum, notification, parse_time, placement, retry, staging, terminal, time,
+    array, convert_enum, execution, notification, parse_time, placement, retry, staging, terminal,
+    time,
 };
 
 /// Maximum nice value of a job.
@@ -31,10 +32,8 @@ pub(crate) fn spec(mut request: JobRequest, prefix: &str) -> Result<JobSpec, Vec
     errors.extend(check_program(&request, prefix));
     errors.extend(check_numbers(&request, prefix));
     let millicores = milli_cpus(request.cpu.unwrap_or(DEFAULT_CPU));
-    let name = request
-        .name
-        .clone()
-        .unwrap_or_else(|| default_name(&request));
+    let name = request.name.take();
+    let name = name.unwrap_or_else(|| default_name(&request));
     let scheduling = scheduling(&mut request).unwrap_or_else(|error| {
         let field = format!("{prefix}{}", error.field);
         errors.push(FieldError { field, ..error });
@@ -44,6 +43,8 @@ pub(crate) fn spec(mut request: JobRequest, prefix: &str) -> Result<JobSpec, Vec
         staging: staging::take(&mut request),
         name,
         tags: request.tags,
+        annotations: request.annotations,
+        compat: request.compat.map(compat_from_api),
         image: request.image.unwrap_or_default(),
         pull: pull_from_api(request.pull.unwrap_or_default()),
         program: match request.script {
@@ -92,8 +93,8 @@ pub(crate) fn spec(mut request: JobRequest, prefix: &str) -> Result<JobSpec, Vec
     }
 }
 
-/// Converts the fields that say which tasks a job has, when and where they may start, and how they
-/// are warned of their end.
+/// Converts the fields that say which tasks a job has, when and where they may start, how they are
+/// executed, and how they are warned of their end.
 fn scheduling(request: &mut JobRequest) -> Result<JobSpec, FieldError> {
     let dependency = request.dependency.as_deref().map(str::parse).transpose();
     let dependency = dependency.map_err(|message: String| {
@@ -125,6 +126,7 @@ fn scheduling(request: &mut JobRequest) -> Result<JobSpec, FieldError> {
         terminal: request.terminal.map(terminal::spec),
         warning_signal: signal?,
         notify: notification::spec(request),
+        execution: execution::take(request),
         ..JobSpec::default()
     };
     retry::to_spec(request, &mut spec)?;
@@ -233,9 +235,12 @@ pub(crate) fn request(spec: &JobSpec) -> JobRequest {
     let array = spec.array.as_deref().map(array::request);
     let rest = retry::to_request(spec, array.unwrap_or_default());
     let rest = placement::with_request(rest, spec.placement());
+    let rest = execution::with_request(rest, spec.execution());
     JobRequest {
         name: Some(spec.name.clone()),
         tags: spec.tags.clone(),
+        annotations: spec.annotations.clone(),
+        compat: spec.compat.map(compat),
         image: (!spec.image.is_empty()).then(|| image::familiar(&spec.image)),
         pull: Some(pull(spec.pull)),
         script,
@@ -348,6 +353,11 @@ fn default_name(request: &JobRequest) -> String {
 convert_enum! {
     pull, pull_from_api: PullPolicy => api::PullPolicy,
     [Missing, Always, Never]
+}
+
+convert_enum! {
+    compat, compat_from_api: Compat => api::Compat,
+    [Slurm, Legacy]
 }
 
 fn container_reuse(reuse: ContainerReuse) -> Option<api::ContainerReuse> {

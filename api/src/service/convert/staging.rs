@@ -10,38 +10,45 @@ use model::staging::{Input, Output, Staging};
 
 /// Takes the inputs and outputs out of a request. Secrets are resolved when the job is submitted.
 pub(super) fn take(request: &mut JobRequest) -> Option<Arc<Staging>> {
-    let inputs = mem::take(&mut request.inputs).into_iter();
+    let inputs = mem::take(&mut request.inputs).into_iter().map(|it| Input {
+        source: it.source,
+        path: it.path,
+        content: it.content,
+        empty_directory: it.empty_directory,
+    });
     let outputs = mem::take(&mut request.outputs).into_iter();
+    let outputs = outputs.map(|it| Output {
+        path: it.path,
+        destination: it.destination,
+        pattern: it.pattern,
+        optional: it.optional,
+    });
     let staging = Staging {
-        inputs: inputs
-            .map(|api::Input { source, path }| Input { source, path })
-            .collect(),
-        outputs: outputs
-            .map(|api::Output { path, destination }| Output { path, destination })
-            .collect(),
+        inputs: inputs.collect(),
+        outputs: outputs.collect(),
         secrets: Vec::new(),
     };
     (staging != Staging::default()).then(|| Arc::new(staging))
 }
 
 pub(super) fn inputs(spec: &JobSpec) -> Vec<api::Input> {
-    let inputs = spec
-        .staging
-        .iter()
-        .flat_map(|staging| &staging.inputs)
-        .cloned();
-    inputs
-        .map(|Input { source, path }| api::Input { source, path })
-        .collect()
+    let inputs = spec.staging.iter().flat_map(|staging| &staging.inputs);
+    let inputs = inputs.cloned().map(|it| api::Input {
+        source: it.source,
+        path: it.path,
+        content: it.content,
+        empty_directory: it.empty_directory,
+    });
+    inputs.collect()
 }
 
 pub(super) fn outputs(spec: &JobSpec) -> Vec<api::Output> {
-    let outputs = spec
-        .staging
-        .iter()
-        .flat_map(|staging| &staging.outputs)
-        .cloned();
-    outputs
-        .map(|Output { path, destination }| api::Output { path, destination })
-        .collect()
+    let outputs = spec.staging.iter().flat_map(|staging| &staging.outputs);
+    let outputs = outputs.cloned().map(|it| api::Output {
+        path: it.path,
+        destination: it.destination,
+        pattern: it.pattern,
+        optional: it.optional,
+    });
+    outputs.collect()
 }

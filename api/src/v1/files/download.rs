@@ -14,11 +14,11 @@ use model::AttemptId;
 
 use super::range::{Selection, select};
 use crate::backend::files::ArchiveKind;
+use crate::front_end::error::ApiError;
+use crate::front_end::extract::{JobIdPath, Query};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 use crate::service::job_stream::JobStream;
-use crate::v1::error::ApiError;
-use crate::v1::extract::{JobIdPath, Query};
 
 /// Maximum length of the file name in `Content-Disposition`, in bytes.
 const NAME_BYTES_MAX: usize = 200;

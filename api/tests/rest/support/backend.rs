@@ -11,6 +11,7 @@ use api::backend::{
     BackendError, ClusterCa, Counters, LogRequest, LogResponse, LogStart, RaftMember, RaftRole,
     RaftStatus,
 };
+use api_types::health::NodeDiagnostics;
 use bytes::Bytes;
 use futures_util::stream;
 use model::account::{TokenId, UserName};
@@ -169,6 +170,10 @@ impl Backend for MockBackend {
             self.hang_or_panic().await;
             usage
         })
+    }
+
+    fn diagnostics(&self, _: NodeId) -> BoxFuture<'_, Result<NodeDiagnostics, BackendError>> {
+        Box::pin(async { Ok(NodeDiagnostics::default()) })
     }
 
     fn counters(&self) -> Counters {

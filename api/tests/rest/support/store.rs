@@ -201,6 +201,7 @@ impl ReplicatedStore for MemoryStore {
             let time = model::Timestamp(NOW.0 + inner.ticks);
             let (reply, changes) = inner.state.apply(EntryMeta { index, time }, command);
             inner.finished.extend(changes.finished_jobs);
+            inner.finished.extend(changes.imported_jobs);
             inner.finished_tasks.extend(changes.finished_tasks);
             let at = inner.state.now();
             let records = changes.usage_records.into_iter();

@@ -151,6 +151,7 @@ impl UserForm {
             groups: groups.map(|groups| groups.0).unwrap_or_default(),
             home: self.home.trim().into(),
             mail: self.mail.trim().into(),
+            identity_provider: None,
             disabled: self.disabled,
         })
     }

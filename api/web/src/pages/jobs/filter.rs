@@ -131,6 +131,7 @@ impl Filter {
         };
         let states = self.states()?;
         Ok(JobQuery {
+            ids: None,
             state: self.state.is_some().then(|| state_list(states)),
             user: self.user.clone(),
             all_users: self.all_users.filter(|_| self.user.is_none()),

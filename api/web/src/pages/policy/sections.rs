@@ -95,6 +95,16 @@ const JOBS: &[Group] = &[
                 .hint("How many may be in use at once, for example matlab:10, gurobi:2."),
         ],
     ),
+    group(
+        "Jobs from sbatch and srun",
+        &[
+            setting("slurm_image", "Image for sbatch", Text).hint("Unless the user names one."),
+            setting("slurm_network", "Network for sbatch", Text)
+                .hint("none, bridge or host. Users still need the permission."),
+            setting("slurm_volumes", "Volumes for sbatch", List)
+                .hint("Those mounted at the paths that users know, for example home, scratch."),
+        ],
+    ),
 ];
 
 const PERMISSIONS: &[Group] = &[
@@ -102,7 +112,7 @@ const PERMISSIONS: &[Group] = &[
         "Networks",
         &[
             setting("input_networks", "Networks for inputs", List)
-                .hint("All jobs may fetch inputs from them, for example 10.1.0.0/16."),
+                .hint("Inputs and outputs of all jobs may reach them, for example 10.1.0.0/16."),
             setting(
                 "default_network",
                 "Default network",

@@ -164,6 +164,11 @@ const CONTAINER: &[Field] = &[
     option("reuse", "Container", REUSE),
     option("entrypoint", "Entry point", Text).default("that of the image"),
     COMMAND,
+    option("workdir", "Start in", Text).default("the working directory"),
+    option("stdin", "Read input from", Text).hint("A file in the container"),
+    option("stdout", "Copy output to", Text).hint("For example out-{task}.txt"),
+    option("stderr", "Copy errors to", Text).hint("May be the same file"),
+    option("append-output", "Append to these files", Flag),
     option("publish", "Published ports", Lines).hint("One TCP port per line"),
     option("root", "Run as root", Flag),
 ];
