@@ -1,0 +1,26 @@
+"""Client of GO-Docker. Start with `Cluster` or `AsyncCluster`."""
+
+from ._async.cluster import AsyncCluster
+from ._async.job import AsyncJob
+from ._config import Config
+from ._responses import is_finished, parsed
+from ._sync.cluster import Cluster
+from ._sync.job import Job
+from .errors import ApiError, ConfigError, Error, JobFailedError, UnavailableError
+from .rest.models import Job as JobStatus
+
+__all__ = [
+    "ApiError",
+    "AsyncCluster",
+    "AsyncJob",
+    "Cluster",
+    "Config",
+    "ConfigError",
+    "Error",
+    "Job",
+    "JobFailedError",
+    "JobStatus",
+    "UnavailableError",
+    "is_finished",
+    "parsed",
+]

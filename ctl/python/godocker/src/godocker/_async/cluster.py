@@ -1,0 +1,125 @@
+"""The connection to a cluster."""
+
+import uuid
+from collections.abc import AsyncIterator, Iterable
+from typing import Self, Unpack
+
+import httpx
+
+from .. import fields
+from .._config import Config
+from .._responses import parsed
+from ..rest import AuthenticatedClient, models
+from ..rest.api.jobs import cancel_jobs, list_jobs
+from ..rest.types import UNSET, Unset
+from .job import AsyncJob
+from .transport import Failover
+
+RETRY_SECONDS = 120.0
+TIMEOUT = httpx.Timeout(30, connect=5)
+# Limits of the REST API.
+PAGE_JOBS_MAX = 1000
+CANCEL_JOBS_MAX = 10_000
+
+
+class AsyncCluster:
+    """A cluster. Its methods, and those of its jobs, raise subclasses of `godocker.Error`.
+
+    Attributes:
+        rest: the `client` for the operations in `godocker.rest.api`
+    """
+
+    def __init__(
+        self, config: Config | None = None, *, retry_seconds: float = RETRY_SECONDS
+    ) -> None:
+        """Does not connect yet.
+
+        Args:
+            config: default: that of goctl
+            retry_seconds: how long a request is repeated while no head can handle it
+        """
+        config = config or Config.load()
+        self._http = httpx.AsyncClient(
+            base_url=config.heads[0],
+            headers={"Authorization": f"Bearer {config.token}", "User-Agent": "godocker-python"},
+            timeout=TIMEOUT,
+            transport=Failover(config, retry_seconds),
+            trust_env=False,
+        )
+        # `_http` has the token, so it does not appear in the `repr` of this object.
+        self.rest = AuthenticatedClient(config.heads[0], token="")
+        self.rest.set_async_httpx_client(self._http)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.aclose()
+
+    async def aclose(self) -> None:
+        """Closes the connections. Jobs continue."""
+        await self._http.aclose()
+
+    async def submit(
+        self, *, idempotency_key: str | None = None, **request: Unpack[fields.JobRequest]
+    ) -> AsyncJob:
+        """Submits one job, even if the request has to be repeated.
+
+        Args:
+            idempotency_key: with the same key and request, returns the same job for 24 hours
+            request: the fields of `JobRequest` in the REST API, such as `image`, `argv` and `cpu`
+        """
+        headers = {"Idempotency-Key": idempotency_key or str(uuid.uuid4())}
+        response = await self._http.post("/api/v1/jobs", json=request, headers=headers)
+        return self.job(models.SubmitResponse.from_dict(response.json()).id)
+
+    def job(self, id: int, task: int | None = None) -> AsyncJob:
+        """Returns a job or a task of an array, without checking that it exists."""
+        return AsyncJob(self._http, self.rest, id, task)
+
+    async def jobs(
+        self,
+        *,
+        states: Iterable[models.JobState] = (),
+        include_finished: bool = False,
+        tag: str | None = None,
+        name: str | None = None,
+        project: str | None = None,
+        queue: str | None = None,
+    ) -> AsyncIterator[models.Job]:
+        """Lists your active jobs, newest first, then on request the finished ones.
+
+        Final `states` select finished jobs. `name` is a part of the name. With `project`, the jobs
+        of other members are included if you may see them.
+        """
+        state = ",".join(states)
+        cursor: str | Unset = UNSET
+        while True:
+            response = await list_jobs.asyncio_detailed(
+                client=self.rest,
+                state=state or UNSET,
+                include_finished=include_finished or UNSET,
+                tag=tag or UNSET,
+                name=name or UNSET,
+                project=project or UNSET,
+                queue=queue or UNSET,
+                limit=PAGE_JOBS_MAX,
+                cursor=cursor,
+            )
+            page = parsed(response)
+            for job in page.items:
+                yield job
+            if not page.next_cursor:
+                return
+            cursor = page.next_cursor
+
+    async def cancel(
+        self, ids: Iterable[int], *, reason: str | None = None
+    ) -> list[models.CancelledJob]:
+        """Cancels many jobs. Returns the result for each, which may be `not_found`."""
+        remaining, results = list(ids), []
+        while remaining:
+            body = models.BatchCancelRequest(ids=remaining[:CANCEL_JOBS_MAX], reason=reason)
+            results += parsed(await cancel_jobs.asyncio_detailed(client=self.rest, body=body)).items
+            del remaining[:CANCEL_JOBS_MAX]
+        return results

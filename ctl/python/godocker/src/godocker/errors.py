@@ -1,0 +1,72 @@
+"""Exceptions of this package."""
+
+from .rest.models import FieldError, Job, Problem
+
+
+class Error(Exception):
+    """Base class of the others."""
+
+
+class ConfigError(Error):
+    """The configuration is missing or invalid, or the heads do not have a trusted certificate."""
+
+
+class UnavailableError(Error):
+    """No head has handled the request in time. A change may have taken effect nevertheless."""
+
+
+class ApiError(Error):
+    """A head has rejected the request.
+
+    Attributes:
+        status: HTTP status
+        code: name of the error for programs, such as `QUOTA_EXCEEDED`
+        detail: what is wrong
+        field: the field of the request that is wrong, if any
+        hint: what to do, if known
+        errors: all invalid fields
+        request_id: identifies the request in the log of the head
+        retry_after_seconds: time to wait before another try, or 0
+    """
+
+    def __init__(self, status: int, problem: Problem, retry_after_seconds: int = 0) -> None:
+        super().__init__(status, problem)
+        self.status = status
+        self.retry_after_seconds = retry_after_seconds
+        self.code: str = problem.code or ""
+        self.detail: str = problem.detail or problem.title or f"HTTP status {status}"
+        self.field: str | None = problem.field or None
+        self.hint: str | None = problem.hint or None
+        self.errors: list[FieldError] = problem.errors or []
+        self.request_id: str = problem.request_id or ""
+
+    def __str__(self) -> str:
+        parts = [(self.field, self.detail, self.hint)]
+        if len(self.errors) > 1:
+            parts = [(error.field, error.message, error.hint or None) for error in self.errors]
+        return "\n".join(_describe(*part) for part in parts)
+
+
+class JobFailedError(Error):
+    """A job has finished in another state than `succeeded`. `status` describes it."""
+
+    def __init__(self, status: Job) -> None:
+        super().__init__(status)
+        self.status = status
+
+    def __str__(self) -> str:
+        job = self.status
+        task = f"_{job.task}" if isinstance(job.task, int) else ""
+        text = f"job {job.id}{task} ended as {job.state}"
+        if job.node:
+            text += f" on {job.node}"
+        if job.exit_code:
+            text += f" with exit code {job.exit_code}"
+        detail = job.message or (job.cancel and job.cancel.reason)
+        return f"{text}: {detail}" if detail else text
+
+
+def _describe(field: str | None, message: str, hint: str | None) -> str:
+    if field and not message.startswith(field):
+        message = f"{field}: {message}"
+    return f"{message} (hint: {hint})" if hint else message
