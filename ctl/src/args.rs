@@ -89,7 +89,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ),
     (
         "Other",
-        &["simulate", "completions", "man", "version", "help"],
+        &["slurm", "simulate", "completions", "man", "version", "help"],
     ),
 ];
 
@@ -325,6 +325,8 @@ pub enum Command {
     Config(account::Config),
     /// Compare scheduling policies on a trace, a synthetic load or the history of the cluster
     Simulate(simulate::Simulate),
+    /// Run one of Slurm's commands, or create links to them with: link DIR
+    Slurm(job::Slurm),
     /// Generate a shell completion script
     #[command(visible_alias = "completion")]
     Completions {

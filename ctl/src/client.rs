@@ -9,6 +9,7 @@ pub mod follow;
 mod preconditions;
 pub mod request;
 mod send_error;
+mod single_head;
 pub mod socket;
 pub mod tls;
 
@@ -225,32 +226,6 @@ impl Client {
         }
     }
 
-    /// Sends a request to a single head, without retries.
-    ///
-    /// # Errors
-    /// Returns the error of the head, or `Unreachable` if it does not respond.
-    pub async fn request_json_at<T: DeserializeOwned>(
-        &self,
-        head: &str,
-        request: &Request,
-    ) -> Result<T, CliError> {
-        check_url(head)?;
-        let timeout = self.time_left().unwrap_or(REQUEST_TIMEOUT);
-        let sent = tokio::time::timeout(timeout, self.try_head(head, request)).await;
-        let response = sent
-            .map_err(|_elapsed| timed_out())?
-            .map_err(|error| match error {
-                SendError::ConnectFailed(reason) => {
-                    CliError::new(ErrorKind::Unreachable, format!("{head}: {reason}"))
-                }
-                SendError::Unavailable(cli_error, _)
-                | SendError::Ambiguous(cli_error)
-                | SendError::Untrusted(cli_error)
-                | SendError::Permanent(cli_error) => cli_error,
-            })?;
-        read(response, request).await
-    }
-
     /// Tries all heads in rounds, with exponential backoff. The caller enforces the timeout.
     async fn retry_rounds(
         &self,
@@ -297,8 +272,10 @@ impl Client {
             }
             if unreachable.len() == self.heads.len() {
                 unreachable_rounds += 1;
+                // All heads may be restarting, and a submission may have reached one before.
+                let waits = request.has_idempotency_key() && untrusted.is_none();
                 let error = untrusted.unwrap_or_else(|| all_unreachable(&unreachable));
-                if unreachable_rounds >= UNREACHABLE_ROUNDS_MAX {
+                if unreachable_rounds >= UNREACHABLE_ROUNDS_MAX && !waits {
                     return Err(error);
                 }
                 *last = Some(error);
@@ -316,10 +293,8 @@ impl Client {
             tokio::time::sleep(wait).await;
             pause = (pause * 2).min(BACKOFF_MAX);
         }
-        match last.take() {
-            Some(error) if self.timeout.is_none() => Err(error),
-            Some(_) | None => Err(timed_out()),
-        }
+        let error = last.take().filter(|_| self.timeout.is_none());
+        Err(error.unwrap_or_else(timed_out))
     }
 
     async fn try_head(&self, head: &str, request: &Request) -> Result<Response, SendError> {

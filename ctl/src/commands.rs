@@ -54,6 +54,7 @@ pub mod token;
 
 pub mod about;
 pub mod simulate;
+pub mod slurm;
 
 use crate::args::Command;
 use crate::error::CliError;
@@ -67,6 +68,7 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
     let result = match command {
         Command::Submit(args) => return Box::pin(submit::submit(session, args)).await,
         Command::Run(args) => return Box::pin(submit::run(session, args)).await,
+        Command::Slurm(args) => return Box::pin(slurm::run(session, &args.words)).await,
         Command::Wait(args) => return wait::wait(session, &args).await,
         Command::Watch(args) => return watch::watch(session, &args).await,
         Command::CanI(args) => return can_i::can_i(session, &args).await,
@@ -109,7 +111,7 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::Usage(args) => usage::run(session, args).await,
         Command::Fairshare(args) => fairshare::fairshare(session, args).await,
         Command::Eff(args) => eff::efficiency(session, &args).await,
-        Command::Admin(args) => admin::run(session, args).await,
+        Command::Admin(args) => return admin::run(session, args).await,
         Command::Login(args) => Box::pin(login::login(session, &args)).await,
         Command::Open(args) => open::open(session, &args).await,
         Command::Logout => login::logout(session).await,

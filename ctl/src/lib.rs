@@ -36,7 +36,7 @@ pub use args::command;
 /// Runs `goctl` with the arguments of this process.
 pub fn main() -> ExitCode {
     let environment = Environment::from_process();
-    let args_os: Vec<OsString> = std::env::args_os().collect();
+    let args_os: Vec<OsString> = commands::slurm::as_subcommand(std::env::args_os().collect());
     let mut cli = match args::parse(&args_os) {
         Ok(cli) => cli,
         Err(error) => {

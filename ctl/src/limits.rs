@@ -20,7 +20,8 @@ pub const FILES_LISTED_MAX: usize = 20_000;
 pub const BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// Maximum delay of the exponential backoff.
 pub const BACKOFF_MAX: Duration = Duration::from_secs(2);
-/// Consecutive rounds in which no head accepts a connection, before the request fails.
+/// Consecutive rounds in which no head accepts a connection, before the request fails. A submission
+/// is tried for the whole [`REQUEST_TIMEOUT`].
 pub const UNREACHABLE_ROUNDS_MAX: u32 = 3;
 /// Maximum number of rounds over the heads for a request.
 pub const ROUNDS_MAX: u32 = 1_000;

@@ -1,6 +1,7 @@
 //! Arguments of the administration commands.
 
 pub mod ca;
+pub mod debug;
 pub mod identity_provider;
 pub mod notifications;
 pub mod policy;
@@ -24,6 +25,13 @@ use crate::parse::update::{Groups, groups, home, mail};
 /// `goctl admin …`.
 #[derive(Subcommand, Debug)]
 pub enum Admin {
+    /// Say whether the cluster is healthy, or what is wrong and what to do
+    ///
+    /// The exit code is that of a monitoring plugin: 0 healthy, 1 warning, 2 critical, 3 unknown.
+    Health,
+    /// Collect information for a bug report
+    #[command(subcommand)]
+    Debug(debug::DebugCommand),
     /// Show the status of the Raft log and transfer leadership
     #[command(subcommand)]
     Raft(Raft),
@@ -78,6 +86,25 @@ pub enum Admin {
     /// Manage identity providers, such as LDAP
     #[command(subcommand, visible_alias = "idp")]
     IdentityProvider(identity_provider::IdentityProvider),
+    /// Import users, projects and finished jobs of the original GO-Docker
+    ///
+    /// What exists remains unchanged, so an import can be repeated. The exit code is 1 if records
+    /// were rejected.
+    Import(Import),
+}
+
+/// `goctl admin import`.
+#[derive(Args, Debug)]
+pub struct Import {
+    /// Directory with the collections users, projects, jobsover and jobs, from mongodump (.bson or
+    /// .bson.gz) or mongoexport (.json)
+    pub dir: PathBuf,
+    /// Only report what would be imported
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Create local accounts also for users who logged in with LDAP
+    #[arg(long)]
+    pub local_users: bool,
 }
 
 /// `goctl admin announce`.

@@ -9,7 +9,7 @@ use crate::parse::selector::{Selector, parse_single};
 /// Contents of an attempt's directory.
 const DIRECTORY_HELP: &str = "The directory of an attempt contains stdout.log, stderr.log, \
     summary.json (once it has finished) and work, which is mounted as /mnt/go-docker in the job. \
-    god.log, god.err and god.info are links to the first three.";
+    god.log and god.err are links to the first two.";
 
 /// `goctl files …`.
 #[derive(Subcommand, Debug)]

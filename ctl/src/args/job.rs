@@ -40,6 +40,15 @@ pub struct Submit {
     pub job: JobArgs,
 }
 
+/// `goctl slurm`.
+#[derive(Args, Debug)]
+pub struct Slurm {
+    /// sbatch, srun, squeue, scancel, sacct, sinfo, scontrol, sacctmgr or sshare, with its
+    /// arguments; or link DIR
+    #[arg(value_name = "COMMAND", required = true, trailing_var_arg = true)]
+    pub words: Vec<String>,
+}
+
 /// `goctl run`.
 #[derive(Args, Debug)]
 #[command(override_usage = "goctl run [OPTIONS] SCRIPT [ARG]...

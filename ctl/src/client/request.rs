@@ -94,6 +94,11 @@ impl Request {
             .idempotent()
     }
 
+    pub(super) fn has_idempotency_key(&self) -> bool {
+        let mut names = self.headers.iter().map(|(name, _)| *name);
+        names.any(|name| name == header::IDEMPOTENCY_KEY)
+    }
+
     /// Marks the request as idempotent, so that it can be retried.
     pub fn idempotent(mut self) -> Request {
         self.is_idempotent = true;

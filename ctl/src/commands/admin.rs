@@ -3,7 +3,10 @@
 mod announce;
 pub mod audit;
 pub mod ca;
+mod debug;
+mod health;
 pub mod identity_provider;
+mod import;
 pub mod join_token;
 pub mod node;
 pub mod notifications;
@@ -30,12 +33,15 @@ use crate::output::Format;
 use crate::output::table::{Column, Layout};
 use crate::session::Session;
 
-/// `goctl admin …`.
+/// `goctl admin …`. Returns the exit code.
 ///
 /// # Errors
 /// Returns the error of the server.
-pub async fn run(session: &Session, args: Admin) -> Result<(), CliError> {
-    match args {
+pub async fn run(session: &Session, args: Admin) -> Result<u8, CliError> {
+    let result = match args {
+        Admin::Health => return health::run(session).await,
+        Admin::Debug(args) => Box::pin(debug::run(session, args)).await,
+        Admin::Import(args) => return Box::pin(import::run(session, args)).await,
         Admin::Raft(args) => raft::run(session, args).await,
         Admin::Head(args) => node::head(session, args).await,
         Admin::Snapshot(args) => snapshot::run(session, args).await,
@@ -55,7 +61,8 @@ pub async fn run(session: &Session, args: Admin) -> Result<(), CliError> {
         Admin::Announce(args) => announce::announce(session, args).await,
         Admin::Audit(args) => audit::audit(session, args).await,
         Admin::IdentityProvider(args) => identity_provider::run(session, args).await,
-    }
+    };
+    result.map(|()| 0)
 }
 
 /// Prints a status: for people as a summary and a table, as CSV only the rows of the table.

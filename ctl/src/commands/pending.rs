@@ -72,6 +72,13 @@ pub async fn report_submitted(session: &Session, client: &Client, id: JobRef) {
     }
 }
 
+/// Cancels a new job if it can never start, and returns the reason.
+pub(crate) async fn cancel_if_unsatisfiable(client: &Client, id: JobRef) -> Option<CliError> {
+    let lookup = tokio::time::timeout(WARNING_TIMEOUT, resolve::job(client, id));
+    let error = unsatisfiable(&lookup.await.ok()?.ok()?)?;
+    Some(cancel(client, id, error).await)
+}
+
 /// Returns an error with the reason if a job can never start.
 fn unsatisfiable(job: &Job) -> Option<CliError> {
     if job.reason_code != Some(ReasonCode::Unsatisfiable) || job.started_at.is_some() {

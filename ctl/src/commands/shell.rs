@@ -1,6 +1,7 @@
 //! `shell`: submit an interactive job, wait until it runs, and attach to it.
 
 use api_types::job::{Job, JobRef, JobState};
+use api_types::job_request::JobRequest;
 use api_types::session::AttachRequest;
 use api_types::terminal::JobTerminal;
 use notation::job::{Program, build_request};
@@ -14,6 +15,7 @@ use crate::client::Client;
 use crate::error::CliError;
 use crate::limits::{POLL_INTERVAL_MAX, POLL_INTERVAL_MIN};
 use crate::session::Session;
+use crate::terminal::detach_keys::DetachKeys;
 use crate::terminal::{Signals, window_size};
 
 /// The interval between polls is this part of the time that the job has waited.
@@ -27,20 +29,38 @@ pub async fn shell(session: &Session, args: Shell) -> Result<u8, CliError> {
     let environment = &session.environment;
     let program = Program::Argv(args.argv);
     let mut request = build_request(program, args.options, false, environment)?;
+    add_terminal(session, &mut request, args.detach_timeout_seconds);
+    let submitted = submit::send(session.client()?, &JobArgs::default(), &request).await?;
+    let (id, signals) = (JobRef::from(submitted.id), Signals::new()?);
+    session.output.status(&format!("job {id} submitted"));
+    Box::pin(enter(session, id, args.detach.detach_keys, signals)).await
+}
+
+/// Gives a job a terminal like the local one.
+pub(crate) fn add_terminal(
+    session: &Session,
+    request: &mut JobRequest,
+    detach_timeout_seconds: Option<u64>,
+) {
     let size = window_size();
     request.terminal = Some(JobTerminal {
         rows: Some(size.rows),
         columns: Some(size.columns),
-        detach_timeout_seconds: args.detach_timeout_seconds,
+        detach_timeout_seconds,
     });
-    if let Some(name) = environment.get("TERM") {
+    if let Some(name) = session.environment.get("TERM") {
         request.env.entry("TERM".into()).or_insert(name.into());
     }
+}
+
+/// Attaches to a new job once it runs. A signal before that cancels it.
+pub(crate) async fn enter(
+    session: &Session,
+    id: JobRef,
+    detach_keys: DetachKeys,
+    mut signals: Signals,
+) -> Result<u8, CliError> {
     let client = session.client()?;
-    let submitted = submit::send(client, &JobArgs::default(), &request).await?;
-    let id = JobRef::from(submitted.id);
-    let mut signals = Signals::new()?;
-    session.output.status(&format!("job {id} submitted"));
     let job = tokio::select! {
         job = client.with_timeout(until_started(client, id)) => {
             job.map_err(|error| error.hint(format!("to cancel the job: goctl cancel {id}")))?
@@ -53,7 +73,7 @@ pub async fn shell(session: &Session, args: Shell) -> Result<u8, CliError> {
         stderr_offset: Some(0),
     };
     let attachment = Attachment::new(session, &job, from_start)?;
-    Box::pin(attachment.run(None, args.detach.detach_keys, &mut signals)).await
+    Box::pin(attachment.run(None, detach_keys, &mut signals)).await
 }
 
 /// Waits until a job runs or has finished.

@@ -2,6 +2,7 @@
 
 mod container;
 mod scheduling;
+mod steps;
 
 use api_types::job::{ArrayStatus, Attempt, Job, JobState, LiveUsage, Usage};
 use api_types::job_request::{DEFAULT_GRACE_SECONDS, JobRequest, Network, PullPolicy};
@@ -111,6 +112,7 @@ pub async fn show(session: &Session, args: &Show) -> Result<(), CliError> {
     };
     session.output.print_one(&details, |view| {
         let mut lines = job_fields(&job, details.usage_error.as_deref(), view);
+        lines.extend(steps::fields(&job));
         lines.extend(result_fields(&details));
         lines.extend(scheduling::fields(&job, details.priority.as_ref()));
         fields::format_fields(&lines)
@@ -127,10 +129,14 @@ fn result_fields(details: &Details<'_>) -> [Field; 5] {
     let inputs = spec.clone().flat_map(|spec| &spec.inputs);
     let inputs = inputs.map(|input| match input.path.as_str() {
         "" => input.source.clone(),
+        path if input.source.is_empty() => path.into(),
         path => format!("{} as {path}", input.source),
     });
     let outputs = spec.flat_map(|spec| &spec.outputs);
-    let outputs = outputs.map(|output| format!("{} to {}", output.path, output.destination));
+    let outputs = outputs.map(|output| match output.pattern.as_str() {
+        "" => format!("{} to {}", output.path, output.destination),
+        pattern => format!("{}/{pattern} to {}", output.path, output.destination),
+    });
     let summary = details.summary.as_ref().map(results::format_summary);
     let error = details.summary_error.as_deref();
     let error = error.map(|reason| format!("unavailable: {}", format::sanitize(reason)));

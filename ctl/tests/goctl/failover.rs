@@ -153,6 +153,13 @@ fn unreachable_heads_are_listed() {
 }
 
 #[test]
+fn submission_waits_for_heads_that_restart() {
+    let home = Home::with_heads(&[&FakeHead::unreachable_url()]);
+    let output = home.run(&["submit", "--timeout", "3s", "--", "true"]);
+    assert_eq!(output.code, 8, "{output:?}");
+}
+
+#[test]
 fn timeout_limits_retries() {
     let silent = FakeHead::new(|_, _| Response::Hang);
     let home = Home::with_heads(&[&silent.url()]);

@@ -10,7 +10,7 @@ use super::project::{AccessArgs, QuotaLimits};
 use super::scheduler::SchedulerSet;
 use crate::parse;
 use crate::parse::enums::{network, quota_exceeded_action, root_volumes};
-use crate::parse::update::{Names, Update, count, hours, names, or_none};
+use crate::parse::update::{Names, Update, count, hours, names, or_none, text_or_none};
 use notation::job::options::license_count;
 
 /// `goctl admin policy …`.
@@ -159,6 +159,29 @@ pub struct JobPolicySet {
     /// Networks that the inputs of all jobs may come from, for example 10.1.0.0/16, or none
     #[arg(long, value_name = "CIDRS", value_parser = names)]
     pub input_networks: Option<Names>,
+    /// Image of jobs from sbatch and srun that name none, or none
+    #[arg(long, value_name = "IMAGE", value_parser = text_or_none)]
+    pub slurm_image: Option<Update<String>>,
+    /// Network of jobs from sbatch and srun: none, bridge, host, or default
+    #[arg(long, value_name = "MODE", value_parser = network_or_default)]
+    pub slurm_network: Option<Update<Network>>,
+    /// Volumes of jobs from sbatch and srun, for example home,scratch, or none
+    #[arg(long, value_name = "NAMES", value_parser = names)]
+    pub slurm_volumes: Option<Names>,
+}
+
+/// Parses a network, or `default`.
+///
+/// # Errors
+/// Returns a message with the valid values.
+pub fn network_or_default(text: &str) -> Result<Update<Network>, String> {
+    match text {
+        "none" => Ok(Update::Set(Network::None)),
+        "bridge" => Ok(Update::Set(Network::Bridge)),
+        "host" => Ok(Update::Set(Network::Host)),
+        "default" => Ok(Update::Clear),
+        _ => Err("use none, bridge, host or default".into()),
+    }
 }
 
 /// Default limits, for users without limits of their own.

@@ -179,6 +179,9 @@ fn changed_jobs(changes: JobPolicySet, current: JobPolicy) -> JobPolicy {
         input_networks: changes
             .input_networks
             .map_or(current.input_networks, |names| names.0),
+        slurm_image: Update::apply(changes.slurm_image, current.slurm_image),
+        slurm_network: Update::apply(changes.slurm_network, current.slurm_network),
+        slurm_volumes: (changes.slurm_volumes).map_or(current.slurm_volumes, |names| names.0),
     }
 }
 
@@ -215,6 +218,7 @@ fn print_images(session: &Session, jobs: &JobPolicy) -> Result<(), CliError> {
 fn print(session: &Session, policy: &Policy) -> Result<(), CliError> {
     session.output.print_one(policy, |_| {
         let mut lines = policy.jobs.as_ref().map_or_else(Vec::new, job_fields);
+        lines.extend(policy.jobs.iter().flat_map(slurm_fields));
         lines.extend(
             policy
                 .timeouts
@@ -238,11 +242,6 @@ fn job_fields(jobs: &JobPolicy) -> Vec<(&'static str, Option<String>)> {
         QuotaExceededAction::Wait => "wait: the job stays pending",
         QuotaExceededAction::Fail => "fail: the job fails",
     };
-    let network = match jobs.default_network {
-        Network::None => "none",
-        Network::Bridge => "bridge",
-        Network::Host => "host",
-    };
     let root_volumes = match jobs.root_volumes {
         RootVolumes::ReadOnly => "read-only",
         RootVolumes::Denied => "denied",
@@ -261,7 +260,7 @@ fn job_fields(jobs: &JobPolicy) -> Vec<(&'static str, Option<String>)> {
         ),
         ("on-quota-exceeded", Some(on_quota_exceeded.into())),
         ("drain-after", jobs.drain_after_failures.map(drain_after)),
-        ("network", Some(network.into())),
+        ("network", Some(network_name(jobs.default_network))),
         ("bridge", access(&jobs.bridge_access)),
         ("host-network", access(&jobs.host_network_access)),
         ("root", access(&jobs.root_access)),
@@ -287,6 +286,25 @@ fn job_fields(jobs: &JobPolicy) -> Vec<(&'static str, Option<String>)> {
         ("idle-timeout", Some(or_never(jobs.idle_timeout_seconds))),
         ("input-networks", (!networks.is_empty()).then_some(networks)),
     ]
+}
+
+fn slurm_fields(jobs: &JobPolicy) -> [(&'static str, Option<String>); 3] {
+    let image = jobs.slurm_image.as_deref().map(format::sanitize);
+    let volumes = format::sanitize(&jobs.slurm_volumes.join(", "));
+    [
+        ("slurm-image", image),
+        ("slurm-network", jobs.slurm_network.map(network_name)),
+        ("slurm-volumes", (!volumes.is_empty()).then_some(volumes)),
+    ]
+}
+
+fn network_name(network: Network) -> String {
+    let name = match network {
+        Network::None => "none",
+        Network::Bridge => "bridge",
+        Network::Host => "host",
+    };
+    name.into()
 }
 
 fn or_never(seconds: u64) -> String {

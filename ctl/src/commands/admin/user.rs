@@ -200,6 +200,7 @@ fn request(user: &Account) -> UserRequest {
         groups: user.groups.clone(),
         home: user.home.clone(),
         mail: user.mail.clone(),
+        identity_provider: None,
         disabled: user.disabled,
     }
 }

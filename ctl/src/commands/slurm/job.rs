@@ -1,0 +1,346 @@
+//! Builds the job request that the options of `sbatch` and `srun` describe, and submits it.
+
+use std::path::{Path, PathBuf};
+
+use api_types::job::JobRef;
+use api_types::job_request::{Compat, JobRequest, SubmitResponse};
+use api_types::project::Queue;
+use jiff::SignedDuration;
+use notation::job::options::events;
+use reqwest::Method;
+
+use super::context::Context;
+use super::options::{Options, invalid, items, refused};
+use super::resources::Resources;
+use super::row::{COMMENT_TAG, WCKEY_TAG};
+use super::sinfo::DEFAULT_QUEUE;
+use super::site::{Site, absolute};
+use super::{export, values};
+use crate::client::{Request, new_idempotency_key, percent_encode};
+use crate::commands::{pending, why};
+use crate::error::{CliError, ErrorKind};
+use crate::output::print_stderr;
+
+/// Longest name and tag that the API accepts.
+const NAME_BYTES_MAX: usize = 128;
+/// Slurm's default for `--nice` without a value.
+const NICE_DEFAULT: i64 = 100;
+/// Slurm's default for `--signal` without `@SECONDS`.
+const SIGNAL_SECONDS_DEFAULT: u64 = 60;
+/// Values of `--mail-type` for which the cluster sends no mail.
+const OTHER_MAIL_TYPES: [&str; 3] = ["ARRAY_TASKS", "REQUEUE", "STAGE_OUT"];
+
+/// Shortens a name or a tag to what the API accepts.
+pub(super) fn shorten(text: &str) -> &str {
+    let mut prefixes = (0..=NAME_BYTES_MAX).rev().filter_map(|end| text.get(..end));
+    prefixes.next().unwrap_or_default()
+}
+
+/// A job before its submission.
+pub(super) struct Draft<'a> {
+    context: &'a Context<'a>,
+    options: &'a Options,
+    /// `sbatch` or `srun`.
+    command: &'static str,
+    pub(super) request: JobRequest,
+    pub(super) resources: Resources,
+    site: Site,
+    /// The directory that relative paths begin in.
+    dir: PathBuf,
+}
+
+impl<'a> Draft<'a> {
+    /// A job without its program and its streams.
+    pub(super) async fn new(
+        context: &'a Context<'a>,
+        options: &'a Options,
+        (command, default_name): (&'static str, &str),
+    ) -> Result<Draft<'a>, CliError> {
+        let (request, resources) = (scheduling(context, options)?, Resources::new(options)?);
+        let site = Site::read(context, options).await?;
+        let submit_dir = submit_dir(context, &site)?;
+        let mut draft = Draft {
+            context,
+            options,
+            command,
+            request,
+            resources,
+            site,
+            dir: absolute(&submit_dir, options.get("chdir").unwrap_or(".")),
+        };
+        let name = options.get("job-name").unwrap_or(default_name);
+        draft.request.name = Some(shorten(name).into());
+        draft.request.workdir = Some(match options.get("container-workdir") {
+            Some(dir) => dir.into(),
+            None => {
+                (draft.site).require(&draft.dir, false, ("the directory", "--chdir"))?;
+                text_of(&draft.dir)?
+            }
+        });
+        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        let variables = [
+            ("SLURM_SUBMIT_DIR", submit_dir.to_str()),
+            ("SLURM_SUBMIT_HOST", Some(host.trim())),
+            ("SLURM_CLUSTER_NAME", Some(context.me.cluster.as_str())),
+            ("SLURM_OPEN_MODE", options.get("open-mode")),
+        ];
+        for (name, value) in variables {
+            (draft.request.env).extend(value.map(|value| (name.into(), value.into())));
+        }
+        draft.resources.apply(&mut draft.request);
+        if let [first, _, ..] = items(options.get("partition").unwrap_or_default())[..] {
+            draft.notice(&format!("a job has one partition: using {first}"));
+        }
+        draft.set_signal().await?;
+        Ok(draft)
+    }
+
+    fn notice(&self, text: &str) {
+        if !self.options.has("quiet") {
+            print_stderr(&format!("{}: {text}", self.command));
+        }
+    }
+
+    /// Slurm accepts `--signal` without a time limit, and tools always pass it.
+    async fn set_signal(&mut self) -> Result<(), CliError> {
+        let Some(signal) = self.options.get("signal") else {
+            return Ok(());
+        };
+        let mut limit = self.request.time_limit_seconds;
+        if limit.is_none() {
+            let name = percent_encode(self.request.queue.as_deref().unwrap_or(DEFAULT_QUEUE));
+            let queue: Queue = self.context.get(&format!("/queues/{name}")).await?;
+            limit = (queue.spec.default_time_limit_seconds).or(queue.spec.max_time_limit_seconds);
+        }
+        let before = signal.split_once('@').and_then(|it| it.1.parse().ok());
+        match limit {
+            Some(limit) if limit > before.unwrap_or(SIGNAL_SECONDS_DEFAULT) => {
+                self.request.signal = Some(signal.into());
+            }
+            Some(_) => self.notice("ignored, because it would be due at the start: --signal"),
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// The absolute path for the value of `--input`, `--output` or `--error`. Mounts its volume.
+    pub(super) fn file(&mut self, option: &str, path: &str) -> Result<String, CliError> {
+        let path = absolute(&self.dir, path);
+        let names = ("the file", &*format!("--{option}"));
+        self.site.require(&path, option != "input", names)?;
+        // No error: an earlier job may create it. Names with placeholders are not known yet.
+        let is_known = |dir: &&Path| !dir.to_string_lossy().contains(['{', '%']);
+        let is_missing = |dir: &&Path| dir.try_exists().is_ok_and(|exists| !exists);
+        if let Some(dir) = path.parent().filter(is_known).filter(is_missing) {
+            let dir = dir.display();
+            self.notice(&format!(
+                "warning: --{option} needs {dir}, which does not exist"
+            ));
+        }
+        text_of(&path)
+    }
+
+    /// The complete request.
+    pub(super) fn finish(mut self) -> Result<JobRequest, CliError> {
+        let container = export::Container {
+            has_own_image: self.options.get("container-image").is_some(),
+            can_write: &|path| self.site.can_write(Path::new(path)),
+        };
+        let list = self.options.get("export").unwrap_or("ALL");
+        let own = &self.context.session.environment.variables;
+        let mut variables = export::variables(list, own, &container)?;
+        variables.append(&mut self.request.env);
+        self.request.env = variables;
+        self.site.apply(&mut self.request);
+        Ok(self.request)
+    }
+}
+
+/// The current directory. By the name that the shell has for it, if only that is in a volume.
+fn submit_dir(context: &Context<'_>, site: &Site) -> Result<PathBuf, CliError> {
+    let dir = std::env::current_dir()?;
+    let logical = context.session.environment.get("PWD").map(PathBuf::from);
+    let logical = logical.filter(|it| it.canonicalize().is_ok_and(|it| it == dir));
+    let logical = logical.filter(|logical| site.has(logical) && !site.has(&dir));
+    Ok(logical.unwrap_or(dir))
+}
+
+fn text_of(path: &Path) -> Result<String, CliError> {
+    let text = path.to_str().map(String::from);
+    text.ok_or_else(|| CliError::usage(format!("{} is not UTF-8", path.display())))
+}
+
+/// The fields that say when, where and for whom the job runs.
+fn scheduling(context: &Context<'_>, options: &Options) -> Result<JobRequest, CliError> {
+    let text = |name| options.get(name).map(String::from);
+    let labels = |name| {
+        let labels = options.get(name).unwrap_or_default().split(['&', ',']);
+        Vec::from_iter(labels.filter(|it| !it.is_empty()).map(String::from))
+    };
+    let tags = [("comment", COMMENT_TAG), ("wckey", WCKEY_TAG)].into_iter();
+    let tags = tags.filter_map(|(name, prefix)| Some(format!("{prefix}{}", options.get(name)?)));
+    let tags = tags.map(|tag| shorten(&tag.replace(char::is_control, " ")).to_owned());
+    let nice = options.parsed("nice", |it| it.parse().map_err(|_| "a whole number"))?;
+    let partitions = items(options.get("partition").unwrap_or_default());
+    let requeue = options.last_of(&["requeue", "no-requeue"]);
+    let mut request = JobRequest {
+        compat: Some(Compat::Slurm),
+        tags: tags.collect(),
+        project: text("account"),
+        queue: partitions.first().map(|queue| (*queue).into()),
+        constraints: labels("constraint"),
+        preferences: labels("prefer"),
+        exclusive: options.has("exclusive"),
+        time_limit_seconds: options.parsed("time", values::time_limit)?.flatten(),
+        requeue: requeue.map(|(name, _)| name == "requeue"),
+        nice: nice.or(options.has("nice").then_some(NICE_DEFAULT)),
+        array: text("array"),
+        dependency: text("dependency"),
+        begin_at: options.parsed("begin", |text| begin(context, text))?,
+        hold: options.has("hold"),
+        append_output: options.parsed("open-mode", appends)?.unwrap_or(false),
+        ..JobRequest::default()
+    };
+    for license in items(options.get("licenses").unwrap_or_default()) {
+        let (name, count) = license.split_once([':', '*']).unwrap_or((license, "1"));
+        let count = values::count(count).map_err(|it| invalid("licenses", license, it))?;
+        request.licenses.insert(name.into(), count);
+    }
+    let mut types = options.list("mail-type");
+    types.retain(|name| !OTHER_MAIL_TYPES.contains(&name.to_uppercase().as_str()));
+    if !types.is_empty() {
+        let events = events(&types.join(",")).map_err(CliError::usage)?.0;
+        request.mail_user = text("mail-user").filter(|_| !events.is_empty());
+        request.notify = Some(events);
+    }
+    Ok(request)
+}
+
+fn appends(mode: &str) -> Result<bool, &'static str> {
+    let is_known = ["append", "truncate"].iter().any(|it| it.starts_with(mode));
+    (is_known.then(|| mode.starts_with('a'))).ok_or("append or truncate")
+}
+
+/// A time of day that has passed is tomorrow's.
+fn begin(context: &Context<'_>, text: &str) -> Result<String, &'static str> {
+    let at = values::time(text, &context.now)?;
+    let is_time_of_day =
+        ["midnight", "noon"].contains(&text) || text.contains(':') && !text.contains(['-', '/']);
+    let tomorrow = at.checked_add(SignedDuration::from_hours(24)).ok();
+    let tomorrow = tomorrow.filter(|_| is_time_of_day && at < context.now.timestamp());
+    Ok(tomorrow.unwrap_or(at).to_string())
+}
+
+/// Converts a file name pattern of `sbatch` to a path with the placeholders of the API.
+pub(super) fn expand_pattern(
+    pattern: &str,
+    (name, user): (&str, &str),
+    is_array: bool,
+) -> Result<String, CliError> {
+    /// What Slurm prints for `%a` outside of an array.
+    const NO_INDEX: u32 = u32::MAX - 1;
+    /// Slurm pads numbers to at most this width.
+    const PADDING_MAX: usize = 10;
+    if pattern.contains('\\') {
+        return Ok(pattern.replace('\\', ""));
+    }
+    let (mut path, mut rest) = (String::new(), pattern);
+    while let Some((text, after)) = rest.split_once('%') {
+        let (digits, after) = after.split_at(after.bytes().take_while(u8::is_ascii_digit).count());
+        let (width, mut chars) = (digits.parse().unwrap_or(0).min(PADDING_MAX), after.chars());
+        path += text;
+        path += &match chars.next() {
+            Some('j' | 'J' | 'A' | 'a') if width > 1 => {
+                let remedy = "omit the width, or redirect the output in the script";
+                return Err(refused(&format!("padding in {pattern}"), remedy));
+            }
+            Some('j' | 'J') => "{number}".into(),
+            Some('A') => "{job}".into(),
+            Some('a') if is_array => "{task}".into(),
+            Some('a') => NO_INDEX.to_string(),
+            Some('N') => "{node}".into(),
+            Some('n' | 't') => "0".repeat(width.max(1)),
+            Some('s') => "batch".into(),
+            Some('u') => user.into(),
+            Some('x') => name.into(),
+            Some('%') | None => "%".into(),
+            Some(other) => format!("%{digits}{other}"),
+        };
+        rest = chars.as_str();
+    }
+    Ok(path + rest)
+}
+
+/// `--test-only`: prints when the job would start.
+pub(super) async fn check(context: &Context<'_>, mut request: JobRequest) -> Result<u8, CliError> {
+    // Mail does not decide whether a job is submitted.
+    (request.notify, request.mail_user) = (None, None);
+    let check = Request::new(Method::POST, "/jobs:check").body(&request)?;
+    let explanation = context.client.request_json(&check.idempotent()).await?;
+    why::print_check(context.session, &explanation).map(|()| 0)
+}
+
+/// Submits a job. As in Slurm, mail that cannot be sent is no error, and a job that can never start
+/// is one.
+pub(super) async fn submit(
+    context: &Context<'_>,
+    mut request: JobRequest,
+) -> Result<JobRef, CliError> {
+    let id = match post(context, &request).await {
+        Err(error) if request.notify.is_some() && is_rejection(&error) => {
+            (request.notify, request.mail_user) = (None, None);
+            let id = post(context, &request).await?;
+            print_stderr(&format!("warning: no mail is sent: {}", error.message));
+            id
+        }
+        result => result?,
+    };
+    match pending::cancel_if_unsatisfiable(context.client, id).await {
+        Some(error) if request.image.is_none() => Err(error.hint(
+            "see sinfo; if an image is required, use --container-image or ask your administrators",
+        )),
+        Some(error) => Err(error),
+        None => Ok(id),
+    }
+}
+
+fn is_rejection(error: &CliError) -> bool {
+    matches!(error.kind, ErrorKind::Forbidden | ErrorKind::Usage)
+}
+
+async fn post(context: &Context<'_>, request: &JobRequest) -> Result<JobRef, CliError> {
+    let post = Request::new(Method::POST, "/jobs").body(request)?;
+    let post = post.idempotency_key(&new_idempotency_key()?);
+    match context.client.request_json::<SubmitResponse>(&post).await {
+        Ok(submitted) => Ok(submitted.id.into()),
+        Err(error) if error.kind == ErrorKind::Unreachable => {
+            Err(error.hint("the job may have been submitted: see squeue"))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_become_placeholders() {
+        let expand = |pattern, is_array| expand_pattern(pattern, ("n%j", "ada"), is_array).ok();
+        for (pattern, is_array, expected) in [
+            ("%x-%u-%j_%3t.%N", false, "n%j-ada-{number}_000.{node}"),
+            ("%A_%a.%J", true, "{job}_{task}.{number}"),
+            ("%a 100%% %z %", false, "4294967294 100% %z %"),
+            ("\\%j", false, "%j"),
+        ] {
+            assert_eq!(expand(pattern, is_array).as_deref(), Some(expected));
+        }
+        assert_eq!(expand("%4a", true), None);
+    }
+
+    #[test]
+    fn names_are_cut_between_characters() {
+        assert_eq!(shorten(&"€".repeat(50)).len(), 126);
+        assert_eq!(shorten("short"), "short");
+    }
+}

@@ -1,0 +1,312 @@
+//! The options of `sbatch` and `srun`, from `#SBATCH` lines, variables and the command line.
+
+use super::options::{Options, Support, Syntax, Table, refused};
+use crate::environment::Environment;
+use crate::error::CliError;
+
+const SHARED: &Table = &[
+    (
+        Support::Works,
+        &[
+            "A account=",
+            "b begin=",
+            "D chdir=",
+            "comment=",
+            "C constraint=",
+            "container-image=",
+            "container-mounts=",
+            "container-workdir=",
+            "cpus-per-gpu=",
+            "c cpus-per-task=",
+            "d dependency=",
+            "e error=",
+            "exclusive=?",
+            "export=",
+            "G gpus=",
+            "gpus-per-node=",
+            "gpus-per-task=",
+            "gres=",
+            "H hold",
+            "i input=",
+            "J job-name=",
+            "L licenses=",
+            "mail-type=",
+            "mail-user=",
+            "mem=",
+            "mem-per-cpu=",
+            "mem-per-gpu=",
+            "mincpus=",
+            "nice=?",
+            "N nodes=",
+            "n ntasks=",
+            "ntasks-per-gpu=",
+            "tasks-per-node ntasks-per-node=",
+            "open-mode=",
+            "o output=",
+            "p partition=",
+            "prefer=",
+            "Q quiet",
+            "signal=",
+            "test-only",
+            "t time=",
+            "wckey=",
+        ],
+    ),
+    (
+        Support::Ignored,
+        &[
+            "acctg-freq=",
+            "M cluster clusters=",
+            "cluster-constraint=",
+            "container-mount-home",
+            "contiguous",
+            "S core-spec=",
+            "cores-per-socket=",
+            "cpu-freq=",
+            "delay-boot=",
+            "m distribution=",
+            "x exclude=",
+            "B extra-node-info=",
+            "gpu-bind=",
+            "gpu-freq=",
+            "gres-flags=",
+            "hint=",
+            "mcs-label=",
+            "mem-bind=",
+            "network=",
+            "no-container-entrypoint",
+            "no-container-mount-home",
+            "no-container-remap-root",
+            "k no-kill=?",
+            "ntasks-per-core=",
+            "ntasks-per-socket=",
+            "O overcommit",
+            "s oversubscribe",
+            "power=",
+            "priority=",
+            "profile=",
+            "propagate=?",
+            "q qos=",
+            "reboot",
+            "reservation=",
+            "sockets-per-node=",
+            "spread-job",
+            "switches=",
+            "thread-spec=",
+            "threads-per-core=",
+            "time-min=",
+            "tmp=",
+            "use-min-nodes",
+        ],
+    ),
+    (
+        Support::Refused("select nodes by their labels with --constraint"),
+        &["F nodefile=", "w nodelist="],
+    ),
+    (Support::Refused("use --container-image"), &["container="]),
+    (Support::Refused("use --time"), &["deadline="]),
+    (Support::Refused("use --gpus"), &["gpus-per-socket="]),
+    (Support::Refused("log in as that user"), &["gid=", "uid="]),
+    (
+        Support::Refused("use goctl submit with --input and --output"),
+        &["bb=", "bbf="],
+    ),
+];
+
+pub(super) const SBATCH: Syntax = Syntax {
+    usage: "sbatch [OPTIONS] [SCRIPT [ARGUMENT…]]",
+    tables: &[
+        SHARED,
+        &[
+            (
+                Support::Works,
+                &[
+                    "a array=",
+                    "h",
+                    "ignore-pbs",
+                    "no-requeue",
+                    "parsable",
+                    "requeue",
+                    "W wait",
+                    "wrap=",
+                ],
+            ),
+            (
+                Support::Ignored,
+                &[
+                    "batch=",
+                    "get-user-env=?",
+                    "kill-on-invalid-dep=",
+                    "wait-all-nodes=",
+                ],
+            ),
+            (Support::Refused("use --export"), &["export-file="]),
+        ],
+    ],
+    runs_program: true,
+};
+
+pub(super) const SRUN: Syntax = Syntax {
+    usage: "srun [OPTIONS] PROGRAM [ARGUMENT…]",
+    tables: &[
+        SHARED,
+        &[
+            (
+                Support::Works,
+                &[
+                    "h",
+                    "K kill-on-bad-exit=?",
+                    "l label",
+                    "mpi=",
+                    "pty",
+                    "u unbuffered",
+                ],
+            ),
+            (
+                Support::Ignored,
+                &[
+                    "cpu_bind cpu-bind=",
+                    "exact",
+                    "I immediate=?",
+                    "overlap",
+                    "E preserve-env",
+                    "W wait=",
+                ],
+            ),
+            (Support::Refused("use goctl exec JOB"), &["jobid="]),
+            (Support::Refused("use goctl ssh-config"), &["x11=?"]),
+            (
+                Support::Refused("run a script that does this"),
+                &["multi-prog", "task-epilog=", "task-prolog="],
+            ),
+        ],
+    ],
+    runs_program: true,
+};
+
+/// Options that a variable sets, by the name after `SBATCH_`. Those without `=` are flags.
+const VARIABLES: [(&str, &str); 27] = [
+    ("ACCOUNT", "--account="),
+    ("ARRAY_INX", "--array="),
+    ("CONSTRAINT", "--constraint="),
+    ("CONTAINER_IMAGE", "--container-image="),
+    ("CONTAINER_MOUNTS", "--container-mounts="),
+    ("CPUS_PER_GPU", "--cpus-per-gpu="),
+    ("ERROR", "--error="),
+    ("EXCLUSIVE", "--exclusive"),
+    ("EXPORT", "--export="),
+    ("GPUS", "--gpus="),
+    ("GPUS_PER_NODE", "--gpus-per-node="),
+    ("GPUS_PER_TASK", "--gpus-per-task="),
+    ("GRES", "--gres="),
+    ("INPUT", "--input="),
+    ("JOB_NAME", "--job-name="),
+    ("MEM_PER_CPU", "--mem-per-cpu="),
+    ("MEM_PER_GPU", "--mem-per-gpu="),
+    ("MEM_PER_NODE", "--mem="),
+    ("NO_REQUEUE", "--no-requeue"),
+    ("OPEN_MODE", "--open-mode="),
+    ("OUTPUT", "--output="),
+    ("PARTITION", "--partition="),
+    ("REQUEUE", "--requeue"),
+    ("SIGNAL", "--signal="),
+    ("TIMELIMIT", "--time="),
+    ("WAIT", "--wait"),
+    ("WCKEY", "--wckey="),
+];
+/// The variables that `srun` reads, by the name after `SLURM_`.
+const SRUN_VARIABLES: [&str; 4] = ["ACCOUNT", "CONSTRAINT", "PARTITION", "TIMELIMIT"];
+
+/// The options of the `SBATCH_` variables.
+pub(super) fn of_sbatch_variables(environment: &Environment) -> Result<Options, CliError> {
+    SBATCH.parse(&words(|name| environment.get(&format!("SBATCH_{name}"))))
+}
+
+/// The options of the `SLURM_` variables.
+pub(super) fn of_srun_variables(environment: &Environment) -> Result<Options, CliError> {
+    SRUN.parse(&words(|name| {
+        let value = environment.get(&format!("SLURM_{name}"));
+        value.filter(|_| SRUN_VARIABLES.contains(&name))
+    }))
+}
+
+fn words<'a>(variable: impl Fn(&str) -> Option<&'a str>) -> Vec<String> {
+    let words = VARIABLES.iter().filter_map(|(name, option)| {
+        let value = variable(name)?;
+        match option.ends_with('=') {
+            true => Some(format!("{option}{value}")),
+            false => (!["0", "no"].contains(&value)).then(|| (*option).into()),
+        }
+    });
+    words.collect()
+}
+
+/// The options of the `#SBATCH` lines before the first command of a script.
+pub(super) fn of_script(script: &str) -> Result<Options, CliError> {
+    let mut options = Options::default();
+    for (index, line) in script
+        .lines()
+        .take_while(|line| is_header(line))
+        .enumerate()
+    {
+        let rest = line.strip_prefix("#SBATCH");
+        let Some(rest) = rest.filter(|rest| rest.starts_with(char::is_whitespace)) else {
+            continue;
+        };
+        options.append(of_line(rest).map_err(|mut error| {
+            error.message = format!("line {} of the script: {}", index + 1, error.message);
+            error
+        })?);
+    }
+    Ok(options)
+}
+
+/// Refuses the directives of PBS and LSF, which Slurm would apply.
+pub(super) fn check_no_pbs(script: &str) -> Result<(), CliError> {
+    let header = script.lines().take_while(|line| is_header(line));
+    let mut words = header.filter_map(|line| line.split_once([' ', '\t']));
+    match words.find(|(word, _)| ["#PBS", "#BSUB"].contains(word)) {
+        Some((word, _)) => Err(refused(word, "use #SBATCH lines, and pass --ignore-pbs")),
+        None => Ok(()),
+    }
+}
+
+fn is_header(line: &str) -> bool {
+    matches!(line.trim_start().chars().next(), None | Some('#'))
+}
+
+fn of_line(text: &str) -> Result<Options, CliError> {
+    let words = shlex::split(text).ok_or_else(|| CliError::usage("a quote is not closed"))?;
+    let options = SBATCH.parse(&words)?;
+    match options.args.first().map(String::as_str) {
+        None => Ok(options),
+        Some(word @ ("hetjob" | "packjob")) => Err(refused(word, "submit separate jobs")),
+        Some(word) => Err(CliError::usage(format!("`{word}` is not an option"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn directives_end_at_the_first_command() {
+        let script = "#!/bin/sh\n#SBATCH -J 'a b' -c2 # -c 3\n\n##SBATCH -c 4\n #SBATCH -c 5\n\
+            #SBATCH --export=\ntrue\n#SBATCH -c 6\n";
+        let options = of_script(script).unwrap();
+        assert_eq!(options.get("job-name"), Some("a b"));
+        assert_eq!(options.get("cpus-per-task"), Some("2"));
+    }
+
+    #[test]
+    fn error_names_the_line() {
+        let error = of_script("#!/bin/sh\n#SBATCH -J a b\n").unwrap_err();
+        assert_eq!(error.message, "line 2 of the script: `b` is not an option");
+    }
+
+    #[test]
+    fn every_variable_names_an_option() {
+        let options = SBATCH.parse(&words(|_| Some("1"))).unwrap();
+        assert!(options.has("wait") && options.get("time") == Some("1"));
+    }
+}

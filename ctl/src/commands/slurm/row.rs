@@ -1,0 +1,144 @@
+//! One line of `squeue` or `sacct`, and the values that both print.
+
+use std::rc::Rc;
+
+use api_types::job::{Job, JobState, task_number};
+use jiff::{SignedDuration, Timestamp};
+use notation::outcome;
+
+use super::context::Context;
+use super::state;
+
+/// Prefix of the tag that holds the value of `--comment`.
+pub(super) const COMMENT_TAG: &str = "comment=";
+/// Prefix of the tag that holds the value of `--wckey`.
+pub(super) const WCKEY_TAG: &str = "wckey=";
+
+/// Which tasks of its job a row is about.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Tasks {
+    /// The job is not an array.
+    None,
+    One(u32),
+    /// Several indices in one state.
+    Many(String),
+}
+
+/// A job, a task, or several tasks.
+#[derive(Clone, Debug)]
+pub(super) struct Row {
+    /// The job or the task; the whole array if the task was not read.
+    pub(super) job: Rc<Job>,
+    pub(super) tasks: Tasks,
+    pub(super) state: JobState,
+    /// True for the step `batch`, which `sacct` shows below its job.
+    pub(super) is_step: bool,
+}
+
+impl Row {
+    /// `12`, `12_3` or `12_[4-9%2]`.
+    pub(super) fn id(&self) -> String {
+        match (&self.tasks, self.indices()) {
+            (Tasks::Many(_), Some(indices)) => format!("{}_[{indices}]", self.job.id),
+            (_, Some(index)) => format!("{}_{index}", self.job.id),
+            (_, None) => self.job.id.to_string(),
+        }
+    }
+
+    /// The value of `SLURM_JOB_ID`.
+    pub(super) fn number(&self) -> u64 {
+        match self.tasks {
+            Tasks::One(index) => task_number(self.job.id, index),
+            Tasks::None | Tasks::Many(_) => self.job.id,
+        }
+    }
+
+    pub(super) fn indices(&self) -> Option<String> {
+        let limit = self.job.array.as_ref().and_then(|array| array.max_running);
+        match (&self.tasks, limit) {
+            (Tasks::None, _) => None,
+            (Tasks::One(index), _) => Some(index.to_string()),
+            (Tasks::Many(indices), None) => Some(indices.clone()),
+            (Tasks::Many(indices), Some(limit)) => Some(format!("{indices}%{limit}")),
+        }
+    }
+
+    /// The job, if it describes the run of this row: not that of an array or an earlier attempt.
+    pub(super) fn run(&self) -> Option<&Job> {
+        (self.job.array.is_none() && !state::is_pending(self.state)).then_some(&*self.job)
+    }
+
+    pub(super) fn node(&self) -> Option<String> {
+        self.run()?.node.clone()
+    }
+
+    pub(super) fn reason(&self) -> String {
+        state::reason(self.state, self.job.reason_code).into()
+    }
+
+    /// Requested CPUs, rounded up.
+    pub(super) fn cpus(&self) -> String {
+        self.job.cpu.ceil().to_string()
+    }
+
+    /// The rest of the tag with this prefix.
+    pub(super) fn tag(&self, prefix: &str) -> Option<String> {
+        let mut tags = self.job.tags.iter();
+        tags.find_map(|tag| tag.strip_prefix(prefix).map(String::from))
+    }
+
+    pub(super) fn submitted(&self) -> Option<Timestamp> {
+        self.job.submitted_at.parse().ok()
+    }
+
+    /// Until its node reports the start, a job counts as started when it was assigned.
+    pub(super) fn started(&self) -> Option<Timestamp> {
+        let job = self.run()?;
+        let assigned = job.attempts.last().map(|last| last.assigned_at.as_str());
+        outcome::started_at(job).or(assigned)?.parse().ok()
+    }
+
+    pub(super) fn finished(&self) -> Option<Timestamp> {
+        self.job.finished_at.as_ref()?.parse().ok()
+    }
+
+    /// The end, or the time at which the job reaches its limit.
+    pub(super) fn expected_end(&self) -> Option<Timestamp> {
+        self.finished().or_else(|| {
+            let limit = i64::try_from(self.job.time_limit_seconds?).ok()?;
+            let limit = SignedDuration::from_secs(limit);
+            self.started()?.checked_add(limit).ok()
+        })
+    }
+
+    /// Seconds for which the job has run.
+    pub(super) fn elapsed(&self, context: &Context<'_>) -> u64 {
+        let seconds = |job| outcome::run_seconds(job, context.now.timestamp());
+        self.run().and_then(seconds).unwrap_or(0)
+    }
+
+    /// The time limit in a format for durations.
+    pub(super) fn limit(&self, format: fn(u64) -> String) -> String {
+        let limit = self.job.time_limit_seconds;
+        limit.map_or_else(|| "UNLIMITED".into(), format)
+    }
+
+    /// `CODE:SIGNAL`. A job that has failed never has `0:0`, which tools take for success.
+    pub(super) fn exit_code(&self) -> String {
+        let job = self.run().filter(|_| self.state.is_finished());
+        let signal = job.and_then(|job| job.signal);
+        match (job.and_then(|job| job.exit_code).unwrap_or(0), signal) {
+            (_, Some(signal)) => format!("0:{signal}"),
+            (0, None) if state::names(self.state).0 == "FAILED" => "1:0".into(),
+            (code, None) => format!("{code}:0"),
+        }
+    }
+
+    /// The requested resources: `cpu=2,mem=1G,node=1`.
+    pub(super) fn resources(&self) -> String {
+        let memory = super::values::format_size(self.job.memory_bytes);
+        let gpus = self.job.gpus.map(|count| format!(",gres/gpu={count}"));
+        let (cpus, gpus) = (self.cpus(), gpus.unwrap_or_default());
+        format!("cpu={cpus},mem={memory},node=1{gpus}")
+    }
+}

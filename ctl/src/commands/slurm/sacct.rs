@@ -1,0 +1,233 @@
+//! `sacct`: active and finished jobs.
+
+use api_types::job::{JobState, Usage};
+
+use super::columns::{Field, Layout, sized};
+use super::context::Context;
+use super::options::{Options, Support, Syntax, items};
+use super::row::{COMMENT_TAG, Row, Tasks, WCKEY_TAG};
+use super::select::Selection;
+use super::state;
+use super::values::{self, format_size, long_duration};
+use crate::error::CliError;
+use crate::output::write_stdout;
+
+pub(super) const SYNTAX: Syntax = Syntax {
+    usage: "sacct [OPTIONS]",
+    tables: &[&[
+        (
+            Support::Works,
+            &[
+                "A accounts account=",
+                "L allclusters",
+                "X allocations",
+                "a allusers",
+                "array",
+                "b brief",
+                "M cluster clusters=",
+                "delimiter=",
+                "E endtime=",
+                "o fields format=",
+                "e helpformat",
+                "j jobs=",
+                "local",
+                "name=",
+                "N nodelist=",
+                "n noheader",
+                "p parsable",
+                "P parsable2",
+                "r partition=",
+                "S starttime=",
+                "s state=",
+                "u uid user=",
+            ],
+        ),
+        (
+            Support::Ignored,
+            &["D duplicates", "federation", "noconvert", "units="],
+        ),
+        (Support::Refused("use goctl ps -o json"), &["json", "yaml"]),
+        (Support::Refused("name fields with --format"), &["l long"]),
+        (
+            Support::Refused("select jobs by ID, name, user, partition, state or time"),
+            &["g gid group=", "q qos=", "T truncate", "W wckeys="],
+        ),
+    ]],
+    runs_program: false,
+};
+
+const DEFAULT_FORMAT: &str = "JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode";
+const BRIEF_FORMAT: &str = "JobID,State,ExitCode";
+/// Fields for which the tasks of an array need not be read.
+const OF_ARRAY: &str = "JobID JobIDRaw JobName User Account Partition State";
+/// Fields of Slurm that are always empty.
+const EMPTY: &str = "AdminComment AssocID AveCPU AveCPUFreq AveDiskRead AveDiskWrite AvePages \
+    AveRSS AveVMSize Constraints ConsumedEnergy Eligible Flags GID Group MaxDiskReadNode \
+    MaxDiskReadTask MaxDiskWriteNode MaxDiskWriteTask MaxPages MaxPagesNode MaxPagesTask \
+    MaxRSSNode MaxRSSTask MaxVMSize MaxVMSizeNode MaxVMSizeTask MinCPU MinCPUNode MinCPUTask \
+    NTasks Planned Priority QOS QOSRAW ReqCPUFreq Reservation Reserved ResvCPU ResvCPURAW \
+    SystemCPU UserCPU";
+
+const FIELDS: &[Field<Row>] = &[
+    sized("", "JobID", -12, |row, _| row.id() + step_suffix(row)),
+    sized("", "JobIDRaw", -12, |row, _| {
+        row.number().to_string() + step_suffix(row)
+    }),
+    sized("", "JobName", 10, |row, _| match row.is_step {
+        true => "batch".into(),
+        false => row.job.name.clone(),
+    }),
+    sized("", "User", 9, |row, _| of_job(row, &row.job.owner)),
+    sized("", "UID", 6, |row, context| {
+        let uid = context.uid(&row.job.owner).map(|uid| uid.to_string());
+        of_job(row, &uid.unwrap_or_default())
+    }),
+    sized("", "Account", 10, |row, _| row.job.project.clone()),
+    sized("", "Partition", 10, |row, _| of_job(row, &row.job.queue)),
+    sized("", "Cluster", 10, |_, context| context.me.cluster.clone()),
+    sized("", "State", 10, state_name),
+    sized("", "Reason", 22, |row, _| of_job(row, &row.reason())),
+    sized("", "ExitCode", 8, |row, _| row.exit_code()),
+    sized("", "DerivedExitCode", 15, |row, _| {
+        of_job(row, &row.exit_code())
+    }),
+    sized("", "NodeList", 15, |row, _| {
+        row.node().unwrap_or_else(|| "None assigned".into())
+    }),
+    sized("AllocNodes ReqNodes", "NNodes", 8, |_, _| "1".into()),
+    sized("", "AllocCPUS", 10, |row, _| row.cpus()),
+    sized("", "NCPUS", 10, |row, _| row.cpus()),
+    sized("", "ReqCPUS", 8, |row, _| row.cpus()),
+    sized("", "ReqMem", 10, |row, _| {
+        of_job(row, &format_size(row.job.memory_bytes))
+    }),
+    sized("", "ReqTRES", 10, |row, _| of_job(row, &row.resources())),
+    sized("", "AllocTRES", 10, |row, _| {
+        row.node().map(|_| row.resources()).unwrap_or_default()
+    }),
+    sized("", "Submit", 19, |row, context| {
+        context.time(row.submitted(), "Unknown")
+    }),
+    sized("", "Start", 19, |row, context| {
+        context.time(row.started(), "Unknown")
+    }),
+    sized("", "End", 19, |row, context| {
+        context.time(row.finished(), "Unknown")
+    }),
+    sized("", "Elapsed", 10, |row, context| {
+        long_duration(row.elapsed(context))
+    }),
+    sized("", "ElapsedRaw", 10, |row, context| {
+        row.elapsed(context).to_string()
+    }),
+    sized("", "Suspended", 10, |row, _| {
+        long_duration(row.job.suspended_seconds.unwrap_or(0))
+    }),
+    sized("", "Timelimit", 10, |row, _| {
+        of_job(row, &row.limit(long_duration))
+    }),
+    sized("", "TimelimitRaw", 12, |row, _| {
+        of_job(row, &row.limit(|seconds| seconds.div_ceil(60).to_string()))
+    }),
+    sized("", "CPUTime", 10, |row, context| {
+        long_duration(cpu_seconds(row, context))
+    }),
+    sized("", "CPUTimeRAW", 10, |row, context| {
+        cpu_seconds(row, context).to_string()
+    }),
+    sized("", "TotalCPU", 10, |row, _| {
+        let usage = row.run().and_then(|job| job.usage.as_ref());
+        long_duration(whole(usage.map_or(0.0, |usage| usage.cpu_seconds)))
+    }),
+    sized("", "MaxRSS", 10, |row, _| {
+        used(row, |usage| usage.memory_peak_bytes)
+    }),
+    sized("", "MaxDiskRead", 12, |row, _| {
+        used(row, |usage| usage.io_read_bytes)
+    }),
+    sized("", "MaxDiskWrite", 12, |row, _| {
+        used(row, |usage| usage.io_written_bytes)
+    }),
+    sized("", "WorkDir", 20, |row, _| {
+        of_job(row, row.job.workdir.as_deref().unwrap_or_default())
+    }),
+    sized("", "Comment", 14, |row, _| {
+        of_job(row, &row.tag(COMMENT_TAG).unwrap_or_default())
+    }),
+    sized("", "WCKey", 10, |row, _| {
+        of_job(row, &row.tag(WCKEY_TAG).unwrap_or_default())
+    }),
+];
+
+fn step_suffix(row: &Row) -> &'static str {
+    if row.is_step { ".batch" } else { "" }
+}
+
+/// A value that a job has and its step has not.
+fn of_job(row: &Row, value: &str) -> String {
+    if row.is_step { "" } else { value }.into()
+}
+
+/// A measured size in KiB. As in Slurm, only the step has it.
+fn used(row: &Row, bytes: fn(&Usage) -> u64) -> String {
+    let usage = row.run().and_then(|job| job.usage.as_ref());
+    let usage = usage.filter(|_| row.is_step);
+    usage.map_or_else(String::new, |it| format!("{}K", bytes(it).div_ceil(1024)))
+}
+
+fn whole(number: f64) -> u64 {
+    std::time::Duration::try_from_secs_f64(number.ceil()).map_or(0, |it| it.as_secs())
+}
+
+/// Allocated CPUs multiplied by the elapsed time.
+fn cpu_seconds(row: &Row, context: &Context<'_>) -> u64 {
+    whole(row.job.cpu).saturating_mul(row.elapsed(context))
+}
+
+fn state_name(row: &Row, context: &Context<'_>) -> String {
+    let by = row.job.cancel.as_ref().and_then(|it| it.by.as_deref());
+    match (row.state, by.and_then(|by| context.uid(by))) {
+        (JobState::Cancelled, Some(uid)) if !row.is_step => format!("CANCELLED by {uid}"),
+        // The accounting of Slurm does not know COMPLETING.
+        (JobState::Stopping, _) => "RUNNING".into(),
+        _ => state::names(row.state).0.into(),
+    }
+}
+
+pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, CliError> {
+    if options.has("helpformat") {
+        let names = FIELDS.iter().map(|it| it.header).chain(EMPTY.split(' '));
+        let text: String = names.map(|name| format!("{name}\n")).collect();
+        return write_stdout(text.as_bytes()).map(|()| 0);
+    }
+    let default = context.session.environment.get("SACCT_FORMAT");
+    let format = match options.list("format") {
+        format if !format.is_empty() => format,
+        _ if options.has("brief") => items(BRIEF_FORMAT),
+        _ => items(default.unwrap_or(DEFAULT_FORMAT)),
+    };
+    let layout = Layout::of_accounting_command(FIELDS, EMPTY, options, &format)?;
+    let mut selection = Selection::new(context, options, &[])?;
+    let time = |name| options.parsed(name, |text| values::time(text, &context.now));
+    let midnight = context.now.start_of_day().ok().map(|at| at.timestamp());
+    selection.since = time("starttime")?.or(midnight.filter(|_| selection.targets.is_empty()));
+    // The clock of the heads may be ahead, so "now" sets no limit.
+    selection.until = time("endtime")?.filter(|until| *until != context.now.timestamp());
+    selection.all_users = options.has("allusers");
+    selection.states = state::selected(options, "state")?.unwrap_or(JobState::ALL.into());
+    selection.expands_pending = options.has("array");
+    let is_of_array = |header| OF_ARRAY.split(' ').any(|it| it == header);
+    selection.reads_tasks = !options.has("allocations") || !layout.headers().all(is_of_array);
+    let mut rows = Vec::new();
+    let jobs = selection.jobs(context).await?;
+    for row in selection.rows(context, jobs).await? {
+        let has_run = row.node().is_some() && !matches!(row.tasks, Tasks::Many(_));
+        let step = (has_run && !options.has("allocations")).then(|| Row {
+            is_step: true,
+            ..row.clone()
+        });
+        rows.push(row);
+        rows.extend(step);
+    }
+    layout.print(&rows, context).map(|()| 0)
+}

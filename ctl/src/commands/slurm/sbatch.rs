@@ -1,0 +1,98 @@
+//! `sbatch`: submit a script.
+
+use std::path::Path;
+
+use api_types::job::JobState;
+
+use super::context::Context;
+use super::job::{self, Draft};
+use super::job_options;
+use super::options::{Options, refused};
+use crate::commands::{outcome, wait};
+use crate::error::CliError;
+use crate::limits::SCRIPT_BYTES_MAX;
+use crate::output::{print_stderr, write_stdout};
+use crate::session::Session;
+use crate::text;
+
+pub(super) async fn run(session: &Session, command_line: Options) -> Result<u8, CliError> {
+    let (script, name) = read_script(&command_line)?;
+    let mut options = job_options::of_script(&script)?;
+    options.append(job_options::of_sbatch_variables(&session.environment)?);
+    options.append(command_line);
+    if !options.has("ignore-pbs") {
+        job_options::check_no_pbs(&script)?;
+    }
+    // Some tools merge both streams and read the ID from the last line, so notices come first.
+    if let Some(notice) = options.notice().filter(|_| !options.has("quiet")) {
+        print_stderr(&format!("sbatch: {notice}"));
+    }
+    let context = &Context::connect(session).await?;
+    let mut draft = Draft::new(context, &options, ("sbatch", &name)).await?;
+    if draft.resources.nodes > 1 {
+        let remedy = "a batch script runs on one node; to run a program on each of several, \
+            use srun -N outside of a job, or goctl submit -N";
+        return Err(refused("a batch job on several nodes", remedy));
+    }
+    set_streams(&mut draft, &options, &context.me.user.name)?;
+    draft.request.script = Some(script);
+    draft.request.args = options.args.iter().skip(1).cloned().collect();
+    let request = draft.finish()?;
+    if options.has("test-only") {
+        return job::check(context, request).await;
+    }
+    let id = job::submit(context, request).await?;
+    if options.has("parsable") {
+        write_stdout(format!("{id}\n").as_bytes())?;
+    } else if !options.has("quiet") {
+        write_stdout(format!("Submitted batch job {id}\n").as_bytes())?;
+    }
+    if !options.has("wait") {
+        return Ok(0);
+    }
+    let job = wait::until_finished(context.client, id).await?;
+    if ![JobState::Succeeded, JobState::Failed].contains(&job.state) {
+        print_stderr(&format!("sbatch: error: {}", outcome::describe(&job)));
+    }
+    let own = job.exit_code.filter(|_| job.signal.is_none());
+    let own = own.and_then(|code| u8::try_from(code).ok());
+    Ok(match job.state {
+        JobState::Succeeded => 0,
+        _ => own.unwrap_or(1).max(1),
+    })
+}
+
+/// Returns the script and the default name of its job.
+fn read_script(options: &Options) -> Result<(String, String), CliError> {
+    let (path, name) = match (options.last_of(&["wrap"]), options.args.first()) {
+        (Some(_), Some(_)) => return Err(CliError::usage("--wrap excludes a script")),
+        (Some((_, line)), None) => return Ok((format!("#!/bin/sh\n{line}\n"), "wrap".into())),
+        (None, Some(path)) => (path.as_str(), path.rsplit('/').next().unwrap_or(path)),
+        (None, None) => ("-", "sbatch"),
+    };
+    let (hint, mut stdin) = ("use --wrap to run a program", std::io::stdin().lock());
+    let script = text::read_limited(Path::new(path), SCRIPT_BYTES_MAX, hint, &mut stdin)?;
+    Ok((script, name.into()))
+}
+
+fn set_streams(draft: &mut Draft<'_>, options: &Options, user: &str) -> Result<(), CliError> {
+    let is_array = draft.request.array.is_some();
+    let name = draft.request.name.clone().unwrap_or_default();
+    let mut file = |option, default: Option<&str>| {
+        let path = |pattern| match pattern {
+            "none" => Ok("/dev/null".into()),
+            _ => job::expand_pattern(pattern, (&name, user), is_array),
+        };
+        let path = options.get(option).or(default).map(path).transpose()?;
+        path.map(|path| draft.file(option, &path)).transpose()
+    };
+    let default = match is_array {
+        true => "slurm-%A_%a.out",
+        false => "slurm-%j.out",
+    };
+    let (stdin, stdout) = (file("input", None)?, file("output", Some(default))?);
+    let stderr = file("error", None)?.or(stdout.clone());
+    let request = &mut draft.request;
+    (request.stdin, request.stdout, request.stderr) = (stdin, stdout, stderr);
+    Ok(())
+}

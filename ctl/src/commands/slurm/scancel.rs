@@ -1,0 +1,203 @@
+//! `scancel`: cancel jobs, or send them a signal.
+
+use api_types::job::{JobRef, JobState};
+use api_types::job_request::{BatchCancelRequest, CancelRequest, CancelResponse, CancelResult};
+use api_types::session::{ExecRequest, Program, SessionRequest};
+use reqwest::Method;
+
+use super::context::Context;
+use super::options::{Options, Support, Syntax, invalid, items};
+use super::row::{Row, Tasks};
+use super::select::{Selection, active_states};
+use super::state;
+use super::values::Target;
+use crate::client::Request;
+use crate::error::{CliError, ErrorKind};
+use crate::limits::CANCEL_BATCH_MAX;
+use crate::output::print_stderr;
+use crate::terminal::Console;
+use crate::terminal::detach_keys::DetachKeys;
+
+/// The options that select jobs by a value.
+const NOT_EMPTY: [&str; 6] = ["account", "name", "nodelist", "partition", "state", "user"];
+
+pub(super) const SYNTAX: Syntax = Syntax {
+    usage: "scancel [OPTIONS] [JOB…]",
+    tables: &[&[
+        (
+            Support::Works,
+            &[
+                "A account=",
+                "b batch",
+                "M cluster clusters=",
+                "ctld",
+                "f full",
+                "me",
+                "n jobname name=",
+                "w nodelist=",
+                "p partition=",
+                "Q quiet",
+                "s signal=",
+                "t state=",
+                "u user=",
+            ],
+        ),
+        (Support::Ignored, &["H hurry"]),
+        (
+            Support::Refused("select jobs by ID, name, user, partition or state"),
+            &["i interactive", "q qos=", "R reservation=", "wckey="],
+        ),
+    ]],
+    runs_program: false,
+};
+
+pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, CliError> {
+    check_not_empty(options)?;
+    let mut selection = Selection::new(context, options, &options.args)?;
+    let states = state::selected(options, "state")?;
+    let has_filters = selection.has_filters() || states.is_some();
+    if selection.targets.is_empty() && !has_filters {
+        return Err(CliError::usage("no job selected").hint("name job IDs, or use --me"));
+    }
+    let signal = options.get("signal").map(str::to_ascii_uppercase);
+    let signal = signal.as_deref().map(|name| name.trim_start_matches("SIG"));
+    let selects_tasks = states.is_some() || options.has("nodelist");
+    selection.states = states.unwrap_or_else(active_states);
+    selection.states.retain(|state| !state.is_finished());
+    // Only KILL ends a job. Other signals leave that to its processes.
+    if let Some(name) = signal.filter(|name| !["KILL", "9"].contains(name)) {
+        selection.states.retain(|state| *state == JobState::Running);
+        let jobs = selection.jobs(context).await?;
+        let rows = selection.rows(context, jobs).await?;
+        if rows.is_empty() && !has_filters && !options.has("quiet") {
+            return Err(CliError::failed("none of these jobs is running"));
+        }
+        return send_signal(context, options, &rows, name).await;
+    }
+    let targets = if !has_filters {
+        selection.targets
+    } else if selects_tasks || !selection.targets.is_empty() {
+        let jobs = selection.jobs(context).await?;
+        targets_of(&selection.rows(context, jobs).await?)
+    } else {
+        let jobs = selection.jobs(context).await?.into_iter().map(|job| job.id);
+        jobs.map(|job| Target { job, tasks: None }).collect()
+    };
+    let missing = cancel(context, targets, signal).await?;
+    if options.has("quiet") || missing.is_empty() {
+        return Ok(0);
+    }
+    for id in missing {
+        print_stderr(&format!(
+            "scancel: error: job {id}: Invalid job id specified"
+        ));
+    }
+    Ok(1)
+}
+
+/// An empty ID or filter, as from a variable that is not set, would select more jobs.
+fn check_not_empty(options: &Options) -> Result<(), CliError> {
+    if let Some(arg) = options.args.iter().find(|arg| items(arg).is_empty()) {
+        return Err(invalid("jobs", arg, "a job ID such as 12"));
+    }
+    let is_empty = |name: &&str| options.has(name) && options.list(name).is_empty();
+    match NOT_EMPTY.into_iter().find(is_empty) {
+        Some(name) => Err(CliError::usage(format!("option --{name} requires a value"))),
+        None => Ok(()),
+    }
+}
+
+/// Runs the `scancel` inside each job, which knows its steps and its script.
+async fn send_signal(
+    context: &Context<'_>,
+    options: &Options,
+    rows: &[Row],
+    name: &str,
+) -> Result<u8, CliError> {
+    let mut argv = vec!["scancel".into(), format!("--signal={name}")];
+    let recipients = options.last_of(&["batch", "full"]);
+    argv.extend(recipients.map(|(option, _)| format!("--{option}")));
+    let mut exit_code = 0;
+    for row in rows {
+        let task = match row.tasks {
+            Tasks::One(index) => Some(index),
+            Tasks::None | Tasks::Many(_) => None,
+        };
+        let id = JobRef {
+            job: row.job.id,
+            task,
+        };
+        if let Err(error) = execute(context, id, argv.clone()).await {
+            print_stderr(&format!("scancel: error: job {id}: {}", error.message));
+            exit_code = 1;
+        }
+    }
+    Ok(exit_code)
+}
+
+async fn execute(context: &Context<'_>, id: JobRef, argv: Vec<String>) -> Result<(), CliError> {
+    let request = SessionRequest::Exec(ExecRequest {
+        program: Program::Argv(argv),
+        env: [].into(),
+        terminal: None,
+    });
+    let mut socket = context.client.open_session(id, None, &request).await?;
+    let mut console = Console::new(&context.session.environment, DetachKeys::default());
+    let end = console.relay(&mut socket).await?;
+    // The signal may end the job, and with it the session, before the exit code is reported.
+    match end.and_then(|end| end.exit).map(|exit| exit.code) {
+        Some(1..=127) => Err(CliError::failed("the signal was not sent")),
+        Some(0 | 128..) | None => Ok(()),
+    }
+}
+
+/// One target for the rows of each job.
+fn targets_of(rows: &[Row]) -> Vec<Target> {
+    let indices = |row: &Row| match &row.tasks {
+        Tasks::None => None,
+        Tasks::One(index) => Some(index.to_string()),
+        Tasks::Many(indices) => Some(indices.clone()),
+    };
+    let jobs = rows.chunk_by(|a, b| a.job.id == b.job.id).map(|rows| {
+        let tasks: Option<Vec<String>> = rows.iter().map(indices).collect();
+        Target {
+            job: rows[0].job.id,
+            tasks: tasks.map(|tasks| tasks.join(",")),
+        }
+    });
+    jobs.collect()
+}
+
+/// Cancels jobs and tasks, and returns the IDs of the jobs that were not found.
+async fn cancel(
+    context: &Context<'_>,
+    targets: Vec<Target>,
+    signal: Option<&str>,
+) -> Result<Vec<u64>, CliError> {
+    let (signal, mut missing) = (signal.map(String::from), Vec::new());
+    let (tasks, jobs): (Vec<_>, Vec<_>) = targets.into_iter().partition(|it| it.tasks.is_some());
+    for batch in jobs.chunks(CANCEL_BATCH_MAX) {
+        let body = BatchCancelRequest {
+            ids: batch.iter().map(|target| target.job).collect(),
+            signal: signal.clone(),
+            ..BatchCancelRequest::default()
+        };
+        let request = Request::new(Method::POST, "/jobs:cancel").body(&body)?;
+        let response: CancelResponse = context.client.request_json(&request.idempotent()).await?;
+        let items = response.items.into_iter();
+        missing.extend((items.filter(|it| it.result == CancelResult::NotFound)).map(|it| it.id));
+    }
+    for Target { job, tasks } in tasks {
+        let body = CancelRequest {
+            tasks,
+            signal: signal.clone(),
+            ..CancelRequest::default()
+        };
+        let request = Request::new(Method::POST, format!("/jobs/{job}/cancel")).body(&body)?;
+        match context.client.execute(&request.idempotent()).await {
+            Err(error) if error.kind == ErrorKind::NotFound => missing.push(job),
+            result => result?,
+        }
+    }
+    Ok(missing)
+}

@@ -1,0 +1,164 @@
+//! `squeue`: active jobs, and those that have just finished.
+
+use super::columns::{Field, Layout, field};
+use super::context::Context;
+use super::options::{Options, Support, Syntax};
+use super::row::{COMMENT_TAG, Row, WCKEY_TAG};
+use super::select::{FINISHED_AGE_MAX, Selection, active_states};
+use super::state;
+use super::values::{format_size, short_duration};
+use crate::error::CliError;
+use crate::output::print_stderr;
+
+pub(super) const SYNTAX: Syntax = Syntax {
+    usage: "squeue [OPTIONS]",
+    tables: &[&[
+        (
+            Support::Works,
+            &[
+                "A account=",
+                "a all",
+                "r array",
+                "M cluster clusters=",
+                "o format=",
+                "O Format=",
+                "j jobs=?",
+                "local",
+                "l long",
+                "me",
+                "n name=",
+                "w nodes nodelist=",
+                "h noheader",
+                "only-job-state",
+                "p partition=",
+                "t states=",
+                "u users user=",
+            ],
+        ),
+        (
+            Support::Ignored,
+            &["federation", "hide", "noconvert", "P priority", "S sort="],
+        ),
+        (Support::Refused("use goctl why JOB"), &["start"]),
+        (Support::Refused("use goctl watch"), &["i iterate="]),
+        (Support::Refused("use goctl ps -o json"), &["json", "yaml"]),
+        (
+            Support::Refused("select jobs by ID, name, user, partition or state"),
+            &["L licenses=", "q qos=", "R reservation=", "s steps=?"],
+        ),
+    ]],
+    runs_program: false,
+};
+
+const DEFAULT_FORMAT: &str = "%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R";
+const LONG_FORMAT: &str = "%.18i %.9P %.8j %.8u %.8T %.10M %.9l %.6D %R";
+/// Headers of the fields for which the tasks of an array need not be read.
+const OF_ARRAY: &str = "JOBID ARRAY_JOB_ID ARRAY_TASK_ID NAME USER ACCOUNT PARTITION ST STATE";
+
+fn or(value: Option<String>, absent: &str) -> String {
+    value.unwrap_or_else(|| absent.into())
+}
+
+pub(super) const FIELDS: &[Field<Row>] = &[
+    field("i JobArrayID", "JOBID", |row, _| row.id()),
+    field("A JobID", "JOBID", |row, _| row.number().to_string()),
+    field("F ArrayJobID", "ARRAY_JOB_ID", |row, _| {
+        row.job.id.to_string()
+    }),
+    field("K ArrayTaskID", "ARRAY_TASK_ID", |row, _| {
+        or(row.indices(), "N/A")
+    }),
+    field("j Name", "NAME", |row, _| row.job.name.clone()),
+    field("u UserName", "USER", |row, _| row.job.owner.clone()),
+    field("U UserID", "UID", |row, context| {
+        or(context.uid(&row.job.owner).map(|it| it.to_string()), "N/A")
+    }),
+    field("a Account", "ACCOUNT", |row, _| row.job.project.clone()),
+    field("P Partition", "PARTITION", |row, _| row.job.queue.clone()),
+    field("Cluster", "CLUSTER", |_, it| it.me.cluster.clone()),
+    field("t StateCompact", "ST", |row, _| {
+        state::names(row.state).1.into()
+    }),
+    field("T State", "STATE", |row, _| {
+        state::names(row.state).0.into()
+    }),
+    field("r Reason", "REASON", |row, _| row.reason()),
+    field("R ReasonList", "NODELIST(REASON)", |row, _| {
+        let reason = row.reason();
+        let node = row.node().filter(|_| reason == "None");
+        node.unwrap_or_else(|| format!("({reason})"))
+    }),
+    field("N NodeList", "NODELIST", |row, _| or(row.node(), "")),
+    field("B BatchHost", "EXEC_HOST", |row, _| or(row.node(), "n/a")),
+    field("D NumNodes", "NODES", |_, _| "1".into()),
+    field("C NumCPUs", "CPUS", |row, _| row.cpus()),
+    field("c MinCPUs", "MIN_CPUS", |row, _| row.cpus()),
+    field("m MinMemory", "MIN_MEMORY", |row, _| {
+        format_size(row.job.memory_bytes)
+    }),
+    field("b tres-per-node gres", "TRES_PER_NODE", |row, _| {
+        or(row.job.gpus.map(|it| format!("gres:gpu:{it}")), "N/A")
+    }),
+    field("tres-alloc tres", "TRES_ALLOC", |row, _| row.resources()),
+    field("M TimeUsed", "TIME", |row, context| {
+        short_duration(row.elapsed(context))
+    }),
+    field("l TimeLimit", "TIME_LIMIT", |row, _| {
+        row.limit(short_duration)
+    }),
+    field("L TimeLeft", "TIME_LEFT", |row, context| {
+        let left = |limit: u64| short_duration(limit.saturating_sub(row.elapsed(context)));
+        or(row.job.time_limit_seconds.map(left), "UNLIMITED")
+    }),
+    field("V SubmitTime", "SUBMIT_TIME", |row, context| {
+        context.time(row.submitted(), "N/A")
+    }),
+    field("S StartTime", "START_TIME", |row, context| {
+        context.time(row.started(), "N/A")
+    }),
+    field("e EndTime", "END_TIME", |row, context| {
+        context.time(row.expected_end(), "N/A")
+    }),
+    field("Z WorkDir", "WORK_DIR", |row, _| {
+        or(row.job.workdir.clone(), "(null)")
+    }),
+    field("k Comment", "COMMENT", |row, _| {
+        or(row.tag(COMMENT_TAG), "(null)")
+    }),
+    field("w WCKey", "WCKEY", |row, _| {
+        or(row.tag(WCKEY_TAG), "(null)")
+    }),
+    field("q QOS", "QOS", |_, _| "(null)".into()),
+    field("v Reservation", "RESERVATION", |_, _| "(null)".into()),
+    // The scheduler computes priorities in each pass; `goctl show` has that of one job.
+    field("Q PriorityLong", "PRIORITY", |_, _| "N/A".into()),
+    field("p Priority", "PRIORITY", |_, _| "N/A".into()),
+];
+
+pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, CliError> {
+    let default = match options.has("long") {
+        true => LONG_FORMAT,
+        false => DEFAULT_FORMAT,
+    };
+    let layout = Layout::of_queue_command(FIELDS, options, default)?;
+    // The value of `--jobs` is optional, so it may be an argument.
+    let mut selection = Selection::new(context, options, &options.args)?;
+    selection.all_users = true;
+    selection.states = state::selected(options, "states")?.unwrap_or_else(active_states);
+    selection.since = context.now.timestamp().checked_sub(FINISHED_AGE_MAX).ok();
+    selection.expands_pending = options.has("array");
+    let is_of_array = |header| OF_ARRAY.split(' ').any(|it| it == header);
+    selection.reads_tasks = !layout.headers().all(is_of_array);
+    let jobs = selection.jobs(context).await?;
+    if jobs.is_empty() && selection.targets.len() == 1 && !selection.has_filters() {
+        return Ok(invalid_job_id());
+    }
+    let rows = selection.rows(context, jobs).await?;
+    layout.print(&rows, context).map(|()| 0)
+}
+
+/// Prints the line by which tools recognize that a job is gone, and returns the exit code.
+pub(super) fn invalid_job_id() -> u8 {
+    print_stderr("slurm_load_jobs error: Invalid job id specified");
+    1
+}
