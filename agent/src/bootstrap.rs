@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::join_token::{InvalidJoinToken, JoinToken};
-use model::account::UserName;
+use model::account::{TokenId, UserName};
 use model::certificate::LIFETIME_DEFAULT;
-use model::command::InitCluster;
+use model::command::{CreateJoinToken, InitCluster};
 use model::id::FIRST_HEAD_ID;
 use model::node::{NodeInfo, NodeRole};
 use model::policy::Timeouts;
 use model::project::Queue;
 use model::store::ReplicatedStore;
-use model::{ClusterId, Command, Millis, NodeId, Rejection, Reply};
+use model::{ClusterId, Command, Millis, NodeId, Rejection, Reply, Timestamp};
 use transport::message::{HeadAddr, JoinAccepted, JoinRequest, JoinResponse};
 use transport::tls::{Ca, NodeKey};
 
@@ -41,6 +41,44 @@ pub struct BootstrapResult {
     pub ca: [u8; 32],
     /// Replies to the extra commands, in order.
     pub replies: Vec<Reply>,
+}
+
+/// A join token that is created together with its cluster.
+pub struct InitialToken {
+    role: NodeRole,
+    id: String,
+    secret: String,
+}
+
+impl InitialToken {
+    /// Generates a token for one node.
+    pub fn generate(role: NodeRole) -> InitialToken {
+        let (id, secret) = api::credentials::join_secret();
+        InitialToken { role, id, secret }
+    }
+
+    /// The extra command for [`init`] that creates the token.
+    pub fn command(&self, expires_at: Timestamp) -> Command {
+        Command::CreateJoinToken(CreateJoinToken {
+            id: TokenId(self.id.clone()),
+            hash: api::credentials::digest(&self.secret),
+            role: self.role,
+            by: ADMIN.into(),
+            expires_at,
+        })
+    }
+
+    /// The text for `goagent join`. `config` is that of the first head.
+    pub fn encode(self, config: &Config, created: &BootstrapResult) -> String {
+        let token = JoinToken {
+            role: self.role,
+            ca: created.ca,
+            id: self.id,
+            secret: self.secret,
+            heads: vec![node_info_for(config).peer_addr],
+        };
+        token.encode()
+    }
 }
 
 /// Creates a cluster with one head in the configured data directory. `extra_commands` are proposed
@@ -291,11 +329,12 @@ pub fn node_info(config: &Config, role: NodeRole) -> NodeInfo {
         },
         ssh_addr: ssh.map(|ssh| addr(ssh.port())).unwrap_or_default(),
         address: host,
+        shared_dir: config.storage.shared_dir.to_string_lossy().into_owned(),
         ..NodeInfo::default()
     }
 }
 
-fn advertised_host(node: &NodeConfig) -> String {
+pub(crate) fn advertised_host(node: &NodeConfig) -> String {
     if !node.advertise.is_empty() {
         return node.advertise.clone();
     }

@@ -6,6 +6,7 @@
 
 mod engine;
 mod machine;
+mod network;
 mod plugin;
 mod ports;
 mod result;
@@ -23,6 +24,7 @@ pub use result::{CheckResult, CheckStatus};
 /// Runs all checks that apply to this configuration.
 pub async fn run(config: &Config) -> Vec<CheckResult> {
     let mut results = vec![machine::privileges(config)];
+    results.extend(machine::kernel_version());
     let (cluster, node) = (ClusterId([0; 16]), NodeId(0));
     results.extend(match &config.runtime.kind {
         RuntimeChoice::Auto | RuntimeChoice::Docker => engine::run(config, cluster, node).await,
@@ -34,6 +36,7 @@ pub async fn run(config: &Config) -> Vec<CheckResult> {
     results.extend(storage::run(&config.node.data_dir));
     results.extend(storage::shared(config).await);
     results.extend(ports::run(&config.node));
+    results.extend(network::run(&config.node).await);
     results.push(machine::clock());
     results
 }

@@ -10,6 +10,7 @@ mod disk_pressure;
 mod join;
 mod renewals;
 pub(crate) mod runtime_detection;
+mod supervision;
 mod worker_setup;
 mod worker_task;
 
@@ -34,8 +35,10 @@ use crate::config::Config;
 use crate::error::AgentError;
 use crate::failpoint;
 use crate::identity::{self, DataDir, NodeRecord};
+use crate::systemd::Notifier;
 use certificates::Certificates;
 use join::Joins;
+use supervision::{Phase, Supervision};
 use worker_task::WorkerTask;
 
 /// Timeout for closing Raft after a storage failure. RocksDB waits one second after a failed write
@@ -74,6 +77,7 @@ impl Head {
 /// [`AgentError`]: why the node could not start, or stopped.
 pub async fn run(
     config: Config,
+    notifier: Option<Notifier>,
     ready: impl FnOnce(),
     stop: impl Future<Output = ()>,
 ) -> Result<(), AgentError> {
@@ -90,6 +94,7 @@ pub async fn run(
         head = file.head,
         "starting"
     );
+    let supervision = Supervision::start(notifier, &dir);
     let (storage_errors, storage_failures) = mpsc::channel(1);
     let endpoint = if file.head {
         Endpoint::bind(config.node.peer_listen, &identity)?
@@ -111,6 +116,7 @@ pub async fn run(
         config: &config,
         dir: &dir,
         file: &file,
+        supervision: &supervision,
         endpoint,
     };
     let result = node
@@ -129,6 +135,7 @@ pub async fn run(
     }
     let cause: &(dyn std::error::Error + 'static) = &error;
     tracing::error!(error = cause, "node failed");
+    supervision.enter(Phase::after(&error));
     tokio::select! {
         () = worker.enforce_leases(&error, &dir.0) => Err(error),
         () = stop => Ok(()),
@@ -140,6 +147,7 @@ struct Node<'a> {
     config: &'a Config,
     dir: &'a DataDir,
     file: &'a NodeRecord,
+    supervision: &'a Supervision,
     endpoint: Arc<Endpoint>,
 }
 
@@ -162,7 +170,9 @@ impl Node<'_> {
         let result = {
             // With existing attempts, the worker waits for their engine before the node is ready.
             let serve = async {
+                (self.supervision).enter(Phase::WaitingForEngine(head.clone()));
                 let head_client = worker.started().await?;
+                (self.supervision).enter(Phase::Serving(head.clone(), head_client.clone()));
                 tasks.spawn(head_client.clone().run());
                 ready();
                 let (current, is_idle) = (head_client.runtime(), || head_client.is_idle());
@@ -184,6 +194,7 @@ impl Node<'_> {
         let result =
             result.map_err(|error| disk_pressure::classify_enospc(error, &config.node.data_dir));
         tracing::info!("shutting down");
+        self.supervision.enter(Phase::Stopping);
         if let Some(head) = &head {
             let graceful = matches!(result, Ok(()) | Err(AgentError::EngineDetected));
             close_head(&head.raft, &api_stop_tx, graceful).await?;

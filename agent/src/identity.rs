@@ -113,6 +113,11 @@ impl DataDir {
         self.0.join("fenced")
     }
 
+    /// What the service last knew about upgrades, for the scripts of the packages.
+    pub fn upgrade_state(&self) -> PathBuf {
+        self.0.join("upgrade.json")
+    }
+
     /// State database.
     pub fn state_db(&self) -> PathBuf {
         self.0.join("state.redb")

@@ -14,7 +14,9 @@ mod error;
 mod failpoint;
 mod gpus;
 pub mod identity;
+pub mod package;
 pub mod recovery;
+pub mod systemd;
 pub mod telemetry;
 
 pub use error::AgentError;

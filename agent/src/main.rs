@@ -1,5 +1,8 @@
 //! The command `goagent`: the node daemon, and the commands that create and check a node.
 
+mod create;
+mod glibc;
+
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -7,11 +10,10 @@ use std::time::Duration;
 
 use agent::config::{self, Config};
 use agent::identity::DataDir;
-use agent::{AgentError, bootstrap, check, daemon, dev, identity, recovery, telemetry};
+use agent::systemd::{self, Notifier};
+use agent::{AgentError, check, daemon, dev, package, recovery, telemetry};
 use anyhow::Context;
-use clap::{Args, Parser, Subcommand};
-use model::policy::Timeouts;
-use model::unit::Millis;
+use clap::{CommandFactory, Parser, Subcommand};
 use runtime::kernel;
 
 /// Timeout for running tasks when the process restarts itself.
@@ -50,12 +52,9 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     /// Create a cluster with this node as its first head
-    Init(InitArgs),
+    Init(create::InitArgs),
     /// Join a cluster with a token from `goctl admin join-token create`
-    Join {
-        /// Join token, begins with GOJ1-
-        token: String,
-    },
+    Join(create::JoinArgs),
     /// Run the node: jobs, and on heads Raft and the REST API
     Run {
         /// Write this file once the node is ready
@@ -78,32 +77,19 @@ enum Command {
         #[arg(value_name = "HOST:PORT")]
         head: String,
     },
-}
-
-#[derive(Args)]
-struct InitArgs {
-    /// Name of the cluster
-    #[arg(long, default_value = "godocker")]
-    name: String,
-    /// Heartbeat interval of the nodes, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = Timeouts::default().heartbeat.0)]
-    heartbeat_ms: u64,
-    /// Time without a heartbeat after which a node gets no new jobs, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = Timeouts::default().suspect_after.0)]
-    suspect_after_ms: u64,
-    /// Time a disconnected node keeps running tasks that may be requeued, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = Timeouts::default().lease.0)]
-    lease_ms: u64,
-    /// Time the leader waits after a lease has expired before it requeues, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = Timeouts::default().lease_margin.0)]
-    lease_margin_ms: u64,
+    /// Commands for the scripts of the packages
+    #[command(subcommand, hide = true)]
+    Package(package::PackageCommand),
 }
 
 fn main() -> ExitCode {
+    // SAFETY: no thread has been started.
+    #[allow(unsafe_code, reason = "changes the environment")]
+    let notifier = unsafe { Notifier::take_from_environment() };
     let cli = Cli::parse();
     // After a restart through /proc/self/exe the process would be called `exe`.
     let _ = nix::sys::prctl::set_name(c"goagent");
-    match serve(cli) {
+    match serve(cli, notifier.as_ref()) {
         Ok(code) => code,
         Err(error) => {
             #[allow(clippy::print_stderr, reason = "final error of a command line tool")]
@@ -116,12 +102,13 @@ fn main() -> ExitCode {
     }
 }
 
-fn serve(cli: Cli) -> anyhow::Result<ExitCode> {
+fn serve(cli: Cli, notifier: Option<&Notifier>) -> anyhow::Result<ExitCode> {
     if matches!(cli.command, Command::Dev(_)) {
         let inherited = std::env::var_os("GODOCKER_CONFIG").map(PathBuf::from);
         dev::DevArgs::reject_config(cli.config.as_deref(), inherited.as_deref())?;
     }
     let required = cli.config.is_some();
+    let has_service = || !required && systemd::has_service();
     let path = cli
         .config
         .unwrap_or_else(|| PathBuf::from(config::DEFAULT_PATH));
@@ -134,10 +121,11 @@ fn serve(cli: Cli) -> anyhow::Result<ExitCode> {
         .build()?;
     let result = runtime.block_on(async {
         let code = match cli.command {
-            Command::Init(args) => init(&config, args).await,
-            Command::Join { token } => join(&config, &token).await,
-            Command::Run { ready_file } => return run(config, ready_file).await,
+            Command::Init(args) => create::init(&config, args, has_service()).await,
+            Command::Join(args) => create::join(&config, args, has_service()).await,
+            Command::Run { ready_file } => return run(config, ready_file, notifier).await,
             Command::Dev(args) => dev::run(args).await.map(|()| ExitCode::SUCCESS),
+            Command::Package(command) => package::run(command, &config, Cli::command()).await,
             Command::Check => check_host(&config).await,
             Command::InitStorage => init_storage(&config),
             Command::Recover(args) => print(Box::pin(recovery::recover(&config, &args)).await),
@@ -156,61 +144,20 @@ fn serve(cli: Cli) -> anyhow::Result<ExitCode> {
             runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
             // Not the path: the file may have been replaced by another release.
             let mut command = std::process::Command::new("/proc/self/exe");
+            if let Some(notifier) = notifier {
+                notifier.pass_to(&mut command);
+            }
             // Returns only on failure.
             Err(command.args(std::env::args_os().skip(1)).exec()).context("restart goagent")
         }
     }
 }
 
-#[allow(clippy::print_stdout, reason = "output of the command")]
-async fn init(config: &Config, args: InitArgs) -> anyhow::Result<ExitCode> {
-    let timeouts = Timeouts {
-        heartbeat: Millis(args.heartbeat_ms),
-        suspect_after: Millis(args.suspect_after_ms),
-        lease: Millis(args.lease_ms),
-        lease_margin: Millis(args.lease_margin_ms),
-    };
-    let created = bootstrap::init(config, args.name, timeouts, Vec::new()).await?;
-    let api = bootstrap::node_info(config, model::node::NodeRole::Head).api_addr;
-    let fingerprint = identity::hex(&created.ca);
-    println!(
-        "Created cluster {} with one head in {}.",
-        created.cluster,
-        config.node.data_dir.display()
-    );
-    println!();
-    println!("  administrator      {}", created.admin);
-    println!(
-        "  one-time password  {}   (shown once; the first login asks for a new one)",
-        created.password
-    );
-    println!("  CA sha256          {fingerprint}");
-    println!();
-    println!("Next:");
-    println!("  goagent run");
-    println!(
-        "  goctl login https://{api} -u {} --ca-sha256 {fingerprint}",
-        created.admin
-    );
-    println!(
-        "  goctl admin join-token create --role worker  # then `goagent join TOKEN` elsewhere"
-    );
-    Ok(ExitCode::SUCCESS)
-}
-
-#[allow(clippy::print_stdout, reason = "output of the command")]
-async fn join(config: &Config, token: &str) -> anyhow::Result<ExitCode> {
-    let node = bootstrap::join(config, token).await?;
-    let role = if node.head { "head" } else { "worker" };
-    println!(
-        "Joined as node {} ({}), {role} of cluster {}.",
-        node.node, node.name, node.cluster
-    );
-    println!("Next:  goagent run");
-    Ok(ExitCode::SUCCESS)
-}
-
-async fn run(config: Config, ready_file: Option<PathBuf>) -> anyhow::Result<ExitReason> {
+async fn run(
+    config: Config,
+    ready_file: Option<PathBuf>,
+    notifier: Option<&Notifier>,
+) -> anyhow::Result<ExitReason> {
     agent::allocator::trim_periodically().context("start the thread that trims memory")?;
     let ready = move || {
         if let Some(path) = ready_file
@@ -219,7 +166,14 @@ async fn run(config: Config, ready_file: Option<PathBuf>) -> anyhow::Result<Exit
             tracing::warn!(%error, path = %path.display(), "cannot write the ready file");
         }
     };
-    match daemon::run(config, ready, stop_signal()?).await {
+    let signal = stop_signal()?;
+    let stop = async move {
+        signal.await;
+        if let Some(notifier) = notifier {
+            notifier.send("STOPPING=1\nSTATUS=stopping");
+        }
+    };
+    match daemon::run(config, notifier.cloned(), ready, stop).await {
         Ok(()) => Ok(ExitReason::With(ExitCode::SUCCESS)),
         Err(AgentError::DiskFull { .. } | AgentError::EngineDetected) => Ok(ExitReason::Restart),
         Err(AgentError::Raft(raft::RaftError::Fenced(_))) => Ok(ExitReason::Restart),

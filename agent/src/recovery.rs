@@ -128,6 +128,13 @@ pub async fn restore(config: &Config, args: &RestoreArgs) -> anyhow::Result<Stri
         let staging = Staging::create(&dir, "check.part")?;
         let (manifest, keys, recovery) = unpack(args, &staging)?;
         load_ca(&keys)?;
+        if dir
+            .load()
+            .is_ok_and(|node| node.cluster == manifest.cluster)
+            && !args.extract_history
+        {
+            check_ca_is_current(&dir, &keys, &recovery.state())?;
+        }
         let (name, index) = (manifest.cluster_name, recovery.applied());
         drop(recovery);
         if args.extract_history {
@@ -267,7 +274,7 @@ async fn continue_from(
     if previous.exists() {
         writeln!(text, "The previous data is in {}.", previous.display())?;
     }
-    Ok(text + &list_held_jobs(&dir, &state)? + "Next: systemctl start goagent\n")
+    Ok(text + &list_held_jobs(&dir, &state)? + "Next: systemctl enable --now goagent\n")
 }
 
 /// The time also separates the ids from those of an earlier recovery from the same backup.

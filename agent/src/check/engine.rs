@@ -90,7 +90,7 @@ fn evaluate(info: &EngineInfo) -> Vec<CheckResult> {
         CheckResult::warn(
             name,
             detail,
-            "set \"live-restore\": true in /etc/docker/daemon.json",
+            "set \"live-restore\": true in /etc/docker/daemon.json, then systemctl reload docker",
         )
     };
     let mut results = vec![version, restore];

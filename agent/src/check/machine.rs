@@ -1,4 +1,4 @@
-//! Checks of privileges, systemd, cgroups and the clock.
+//! Checks of privileges, the kernel, systemd, cgroups and the clock.
 
 use std::path::Path;
 
@@ -10,6 +10,24 @@ use crate::config::{Config, RuntimeChoice};
 
 /// Maximum clock error. Only displayed times depend on it.
 const CLOCK_ERROR_MAX_MICROS: i64 = 500_000;
+/// Oldest supported version of Linux.
+const KERNEL_MIN: (u32, u32) = (5, 12);
+/// Lists the controllers of cgroup v2.
+const CONTROLLERS_FILE: &str = "/sys/fs/cgroup/cgroup.controllers";
+
+pub(super) fn kernel_version() -> Option<CheckResult> {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").ok()?;
+    let mut numbers = release.trim().split(['.', '-']).map(str::parse::<u32>);
+    let version = (numbers.next()?.ok()?, numbers.next()?.ok()?);
+    let detail = format!("Linux {}", release.trim());
+    Some(if version < KERNEL_MIN {
+        let (major, minor) = KERNEL_MIN;
+        let hint = format!("install Linux {major}.{minor} or later");
+        CheckResult::fail("kernel", detail, hint)
+    } else {
+        CheckResult::ok("kernel", detail)
+    })
+}
 
 pub(super) fn privileges(config: &Config) -> CheckResult {
     let name = "privileges";
@@ -55,13 +73,18 @@ pub(super) fn control_groups() -> Vec<CheckResult> {
     } else {
         "cgroup v1"
     };
+    // With cgroup v2, all controllers have the same directory.
+    let listed = std::fs::read_to_string(CONTROLLERS_FILE).ok();
+    let listed = listed.filter(|_| cgroup.unified);
+    let is_listed =
+        |name| (listed.as_deref()).is_none_or(|all| all.split_whitespace().any(|it| it == name));
     let mut missing: Vec<&str> = Vec::new();
     for (name, path) in [
         ("cpu", &cgroup.cpu),
         ("memory", &cgroup.memory),
         ("pids", &cgroup.processes),
     ] {
-        if !path.exists() {
+        if !path.exists() || !is_listed(name) {
             missing.push(name);
         }
     }

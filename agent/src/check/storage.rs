@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use nix::sys::statvfs::statvfs;
+use nix::sys::statvfs::{FsFlags, statvfs};
 use worker::AttemptDirs;
 
 use super::result::CheckResult;
@@ -78,6 +78,11 @@ fn free_space(dir: &Path) -> CheckResult {
             return CheckResult::fail(name, detail, "choose another node.data_dir");
         }
     };
+    if stat.flags().contains(FsFlags::ST_NOEXEC) {
+        let detail = format!("{} is mounted with noexec", dir.display());
+        let hint = "mount it with exec, or choose another node.data_dir: jobs start from there";
+        return CheckResult::fail(name, detail, hint);
+    }
     let free = stat.blocks_available().saturating_mul(stat.fragment_size());
     let detail = format!("{} MiB free in {}", free >> 20, dir.display());
     if free < FREE_BYTES_MIN {

@@ -303,6 +303,7 @@ mod tests {
                 mounts: Vec::new(),
                 staging: None,
                 gpus: Vec::new(),
+                node: "n1".into(),
                 stop_on_lease_expiry: false,
                 array: None,
             };

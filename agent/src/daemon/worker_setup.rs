@@ -88,6 +88,7 @@ pub(super) async fn start(
         term,
         heads,
         save_heads,
+        diagnostics: crate::telemetry::diagnostics(config),
         secrets: secrets_client,
         storage_errors: failed,
     }))

@@ -1,11 +1,11 @@
-//! Cleanup after a development cluster: running containers or processes of its attempts, and empty
-//! cgroups.
+//! Cleanup after a development cluster: running containers or processes of its attempts, their
+//! mounts, and empty cgroups.
 
 use std::path::Path;
 
 use agent_core::runtime_error::RuntimeError;
 use model::ClusterId;
-use worker::{AttemptDirs, SecretsClient};
+use worker::{AttemptDirs, SecretsClient, Volumes};
 
 use crate::config::Config;
 use crate::daemon::runtime_detection::{self, NodeIdentity, RegistryAccess};
@@ -15,7 +15,7 @@ use crate::identity::DataDir;
 /// Mount point of the cgroup file system.
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
-/// Stops and removes all attempts of a node, then its empty cgroups.
+/// Stops and removes all attempts of a node, then their mounts and its empty cgroups.
 pub(super) async fn cleanup(config: &Config) -> Result<(), AgentError> {
     let dir = DataDir(config.node.data_dir.clone());
     if !dir.is_initialized() {
@@ -40,6 +40,10 @@ pub(super) async fn cleanup(config: &Config) -> Result<(), AgentError> {
     }
     // Warm containers belong to no attempt.
     runtime.remove_stale().await.map_err(to_error)?;
+    let volumes = Volumes::new(&dir.mounts()).map_err(|error| AgentError::Runtime {
+        reason: error.to_string(),
+    })?;
+    volumes.remove_stale(&[]);
     remove_cgroups(owner.cluster);
     Ok(())
 }

@@ -7,22 +7,19 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent_core::clock;
-use agent_core::join_token::JoinToken;
 use anyhow::{Context, ensure};
 use model::Command;
-use model::account::TokenId;
-use model::command::CreateJoinToken;
 use model::node::NodeRole;
 use model::policy::Timeouts;
-use model::unit::{Millis, Timestamp};
+use model::unit::Millis;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 use transport::tls::CaCertificate;
 
 use super::args::DevArgs;
 use super::cleanup::cleanup;
 use super::node::Node;
-use crate::{bootstrap, identity};
+use crate::bootstrap::{self, InitialToken};
+use crate::identity;
 
 /// Timeout for the start of a node.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -194,17 +191,16 @@ impl Cluster {
         let (secret, token) =
             api::credentials::new_token("admin".into(), "goagent dev", expires_at);
         let mut extra_commands = vec![Command::CreateToken(token)];
-        let mut secrets = Vec::new();
+        let mut tokens = Vec::new();
         for node in &self.nodes[1..] {
             let role = if node.head {
                 NodeRole::Head
             } else {
                 NodeRole::Worker
             };
-            let (id, secret) = api::credentials::join_secret();
-            let hash = Sha256::digest(secret.as_bytes()).into();
-            extra_commands.push(join_token(&id, hash, role, expires_at));
-            secrets.push((role, id, secret));
+            let token = InitialToken::generate(role);
+            extra_commands.push(token.command(expires_at));
+            tokens.push(token);
         }
         let first = &self.nodes[0];
         let created = bootstrap::init(
@@ -215,18 +211,8 @@ impl Cluster {
         )
         .await?;
         self.token = secret;
-        let heads = vec![first.config.node.peer_listen.to_string()];
-        let encode = |(role, id, secret)| {
-            JoinToken {
-                role,
-                ca: created.ca,
-                id,
-                secret,
-                heads: heads.clone(),
-            }
-            .encode()
-        };
-        Ok(secrets.into_iter().map(encode).collect())
+        let encode = |token: InitialToken| token.encode(&first.config, &created);
+        Ok(tokens.into_iter().map(encode).collect())
     }
 
     fn ca_file(&self) -> PathBuf {
@@ -354,16 +340,6 @@ fn timeouts(args: &DevArgs) -> Timeouts {
         lease: Millis(args.lease_ms),
         lease_margin: Millis(args.lease_ms / 4),
     }
-}
-
-fn join_token(id: &str, hash: [u8; 32], role: NodeRole, expires_at: Timestamp) -> Command {
-    Command::CreateJoinToken(CreateJoinToken {
-        id: TokenId(id.into()),
-        hash,
-        role,
-        by: "admin".into(),
-        expires_at,
-    })
 }
 
 fn api_url(node: &Node) -> String {
