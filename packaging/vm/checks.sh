@@ -1,11 +1,10 @@
 #!/usr/bin/env bash
-# Checks of `make test-vm`. Runs as root in the VM of machine.sh, one step per call:
+# The stage `node` of `make test-vm`. Runs as root in a machine of machine.sh, one step per call:
 #
-#   checks.sh install           check the host, create a cluster, log in
+#   checks.sh install           install the packages, check the host, create a cluster, log in
 #   checks.sh jobs KIND         run jobs; KIND is a runtime, docker or process
 #   checks.sh prereboot KIND    start jobs that a reboot will interrupt
 #   checks.sh postreboot        check the states of these jobs
-#   checks.sh guide             run the examples of the administrator guide (guide.sh)
 #
 # Prints the result of each check. A step fails if one of its checks fails.
 set -euo pipefail
@@ -16,52 +15,17 @@ HERE=$(dirname "$0")
 CONFIG=/etc/godocker/goagent.toml
 STATE_FILE=$HERE/interrupted-jobs
 CGROUP_DIR=/sys/fs/cgroup/godocker.slice
-WAIT_SECONDS=300
-failures=0
 
-# Compares two values: NAME EXPECTED ACTUAL
-expect() {
-    if [ "$2" = "$3" ]; then
-        printf '%5s s  ok    %s\n' "$SECONDS" "$1"
-    else
-        printf '%5s s  FAIL  %s: expected %s, got %s\n' "$SECONDS" "$1" "$2" "$3"
-        failures=$((failures + 1))
-    fi
-}
-
-# Checks that a number is in a range: NAME MIN MAX ACTUAL
-expect_within() {
-    local in_range=no
-    if jq --exit-status --null-input "$4 >= $2 and $4 <= $3" >/dev/null; then
-        in_range=yes
-    fi
-    expect "$1 ($4, allowed: $2 to $3)" yes "$in_range"
-}
-
-# Runs a command until it succeeds. Ends the step after WAIT_SECONDS.
-wait_until() {
-    local deadline=$((SECONDS + WAIT_SECONDS))
-    until "$@" >/dev/null 2>&1; do
-        if [ "$SECONDS" -ge "$deadline" ]; then
-            expect "within $WAIT_SECONDS s: $*" yes no
-            exit 1
-        fi
-        sleep 0.5
-    done
-}
+source "$HERE/expect.sh"
 
 # --- Jobs ---
 
 # Submits a job on runtime $KIND and prints its id.
 submit() {
     local image=()
-    [ "$KIND" = process ] || image=(--image godocker/busybox:1)
+    [ "$KIND" = process ] || image=(--image busybox:1.37)
     goctl -q submit "${image[@]}" --cpu 0.5 --mem 32M "$@"
 }
-
-field() { goctl show "$1" -o json | jq --raw-output "$2"; }
-is_in_state() { [ "$(field "$1" .state)" = "$2" ]; }
-has_finished() { [ "$(field "$1" .finished_at)" != null ]; }
 
 # Prints the control group of the main process of job $1.
 cgroup_of() {
@@ -183,8 +147,6 @@ check_suspension() {
         "$(field "$job" '"\(.state) \(.exit_code)"')"
 }
 
-has_output() { [ -n "$(goctl logs "$1")" ]; }
-
 # The second attempt has more memory than the first, which needed more than its limit.
 check_retry_with_more_memory() {
     local job
@@ -246,21 +208,11 @@ has_no_units() { [ -z "$(units)" ]; }
 
 # --- Steps ---
 
-configure() {
-    mkdir -p "$(dirname "$CONFIG")"
-    printf '[runtime]\nkind = "%s"\n' "$1" >"$CONFIG"
-    if [ "$(systemd-detect-virt)" = qemu ]; then
-        # On an emulated CPU: fewer heartbeats, and no bridge network for the engine probes.
-        printf 'docker_network = "host"\n[raft]\nheartbeat_interval_ms = 1000\n%s\n%s\n' \
-            'election_timeout_min_ms = 3000' 'election_timeout_max_ms = 5000' >>"$CONFIG"
-    fi
-}
+configure() { printf '[runtime]\nkind = "%s"\n' "$1" >"$CONFIG"; }
 
 step_install() {
-    local password ca
-    systemctl daemon-reload
-    docker import --change 'CMD ["/bin/sh"]' --change 'ENV PATH=/bin:/usr/bin' \
-        "$HERE/busybox.tar" godocker/busybox:1 >/dev/null
+    local created password ca
+    DEBIAN_FRONTEND=noninteractive apt-get install --yes --quiet ./godocker-*.deb
     configure docker
     expect 'goagent check' 'can serve' "$(check_host)"
     # Docker needs apparmor_parser only if its profile is not loaded yet.
@@ -268,15 +220,12 @@ step_install() {
     printf docker-default >/sys/kernel/security/apparmor/.remove
     expect 'goagent check without apparmor_parser' 'cannot serve' "$(check_host)"
     mv /usr/sbin/apparmor_parser.away /usr/sbin/apparmor_parser
-    run_example install.md#docker
-    run_example cluster.md#the-first-head
-    password=$(awk '/one-time password/ { print $3 }' "$EXAMPLE_OUTPUT")
-    ca=$(awk '/CA sha256/ { print $3 }' "$EXAMPLE_OUTPUT" | tr -d '\r')
-    run_example install.md#start
+    created=$(goagent init --name lab)
+    password=$(awk '/one-time password/ { print $3 }' <<<"$created")
+    ca=$(awk '/CA sha256/ { print $3 }' <<<"$created")
     wait_until is_listening
-    # The login command that `goagent init` prints, with a different address.
     printf '%s\n%s\n' "$password" 'correct-horse-12' |
-        goctl login https://vm:8443 -u admin --ca-sha256 "$ca" --password-stdin
+        goctl login https://node1:8443 -u admin --ca-sha256 "$ca" --password-stdin
 }
 
 check_host() { if goagent check >&2; then echo can serve; else echo cannot serve; fi; }
@@ -328,10 +277,8 @@ step_postreboot() {
 
 has_second_attempt() { [ "$(field "$1" '.attempts | length')" = 2 ]; }
 
-source "$HERE/guide.sh"
-
 case ${1:-} in
-    install | jobs | prereboot | postreboot | guide) "step_$1" "${@:2}" ;;
-    *) echo "usage: checks.sh install|jobs KIND|prereboot KIND|postreboot|guide" >&2; exit 2 ;;
+    install | jobs | prereboot | postreboot) "step_$1" "${@:2}" ;;
+    *) echo "usage: checks.sh install|jobs KIND|prereboot KIND|postreboot" >&2; exit 2 ;;
 esac
 [ "$failures" = 0 ]

@@ -1,15 +1,20 @@
 #!/usr/bin/env bash
-# Runs a virtual machine with Debian 12, systemd and cgroup v2, for `make test-vm` and debugging.
+# Runs virtual machines with Debian 12, systemd and cgroup v2, for `make test-vm` and debugging.
 #
-#   packaging/vm/machine.sh start [DIR]   boot a new VM, wait until it is up, and copy the contents
-#                                         of DIR to its /; stops a running one first
-#   packaging/vm/machine.sh run CMD…      run a command in the VM as root; without CMD, a shell
-#   packaging/vm/machine.sh reboot        reboot it cleanly and wait until it is up
-#   packaging/vm/machine.sh reset         reboot it as after a power failure
-#   packaging/vm/machine.sh stop          stop it and discard all changes
+#   packaging/vm/machine.sh create NAME…    create a network for machines with these host names;
+#                                           destroys the previous one first
+#   packaging/vm/machine.sh start NAME      boot a fresh machine and wait until it is up
+#   packaging/vm/machine.sh copy NAME DIR   copy the contents of DIR to its /
+#   packaging/vm/machine.sh run NAME CMD…   run a command there as root; without CMD, a shell
+#   packaging/vm/machine.sh tty NAME CMD…   the same in a terminal
+#   packaging/vm/machine.sh reboot NAME     reboot it cleanly and wait until it is up
+#   packaging/vm/machine.sh reset NAME      reboot it as after a power failure
+#   packaging/vm/machine.sh stop NAME       switch it off and discard its disk
+#   packaging/vm/machine.sh list            print the names of the running machines
+#   packaging/vm/machine.sh destroy         stop all machines and remove the network
 #
-# Uses KVM if available. Otherwise emulates the CPU, which is about ten times slower. The VM has no
-# access to any network; its ssh port is reachable only from this host, on 127.0.0.1.
+# Uses KVM if available. Otherwise emulates the CPU, which is about ten times slower. The machines
+# reach only each other, by name. Their ssh ports are reachable only from this host, on 127.0.0.1.
 # KERNEL_ARGS is appended to the kernel command line, e.g. systemd.unified_cgroup_hierarchy=0.
 set -euo pipefail
 shopt -s inherit_errexit
@@ -17,10 +22,15 @@ source "$(dirname "$0")/../env.sh"
 export PATH=$PATH:/usr/sbin:/sbin LC_ALL=C
 
 RUN=$GODOCKER_CACHE/vm/run
+# One line per machine: NAME NUMBER SSH_PORT
+MACHINES=$RUN/machines
 QEMU=$GODOCKER_CACHE/vm/qemu
-PORTS=$(seq 2222 2299)
-CPUS=2
-MEMORY_MIB=4096
+FIRST_PORT=22200
+SUBNET=192.168.77
+# The machines exchange Ethernet frames in this multicast group, on the loopback interface.
+MULTICAST_GROUP=239.255.77.1
+MEMORY_MIB=2048
+TRANSFER_DISK_SIZE=2G
 BOOT_SECONDS=1800
 
 log() { printf 'vm: %s\n' "$*" >&2; }
@@ -45,107 +55,130 @@ fetch_qemu() {
     mv "$part" "$QEMU"
 }
 
-# Runs qemu, the installed one if there is one.
+# Runs qemu, the installed one if there is one, in a session that outlives the caller's.
 qemu() {
     if command -v qemu-system-x86_64 >/dev/null; then
-        exec qemu-system-x86_64 "$@"
+        exec setsid qemu-system-x86_64 "$@"
     fi
     export LD_LIBRARY_PATH=$QEMU/usr/lib/x86_64-linux-gnu:$QEMU/lib/x86_64-linux-gnu
-    exec "$QEMU/usr/bin/qemu-system-x86_64" -L "$QEMU/usr/share/seabios" \
+    exec setsid "$QEMU/usr/bin/qemu-system-x86_64" -L "$QEMU/usr/share/seabios" \
         -L "$QEMU/usr/share/qemu" "$@"
 }
 
 # Also checks the CPU flags: /dev/kvm can exist without them, and then no standard kernel boots.
 has_kvm() { [ -w /dev/kvm ] && grep -qwE 'vmx|svm' /proc/cpuinfo; }
 
-free_port() {
-    local port
-    for port in $PORTS; do
-        if ! (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then
-            echo "$port"
-            return
-        fi
-    done
-    fail "no free port between 2222 and 2299"
+is_port_used() { (: <"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
+
+create() {
+    local name number=0 port=$FIRST_PORT disk
+    disk=$("$_godocker_here/vm/disk.sh")
+    command -v qemu-system-x86_64 >/dev/null || [ -d "$QEMU" ] || fetch_qemu
+    destroy
+    mkdir -p "$RUN"
+    ln --symbolic "$disk" "$RUN/disk"
+    install --mode=600 "$disk/key" "$RUN/key"
+    for name in "$@"; do
+        while is_port_used "$port"; do port=$((port + 1)); done
+        echo "$name $((++number)) $((port++))"
+    done >"$MACHINES"
+}
+
+# Sets NAME, NUMBER, PORT and DIR, which describe the machine $1 for the functions below.
+select_machine() {
+    read -r NAME NUMBER PORT < <(grep --no-messages "^$1 " "$MACHINES") ||
+        fail "unknown machine '$1': name it in packaging/vm/machine.sh create"
+    DIR=$RUN/$NAME
 }
 
 boot() {
-    local disk=$1 port=$2 accel arguments
+    local cpu arguments lan mac
+    mac=$(printf '52:54:00:77:00:%02x' "$NUMBER")
+    # The first ssh port differs between networks that exist at the same time.
+    lan=$MULTICAST_GROUP:$(awk '{ print $3; exit }' "$MACHINES")
     arguments='root=/dev/vda rw console=ttyS0 quiet mitigations=off systemd.getty_auto=no'
+    arguments+=" systemd.hostname=$NAME net.ifnames=0 ip=$SUBNET.$NUMBER:::24::eth1:off"
     if has_kvm; then
-        accel=(-accel kvm -cpu host)
+        cpu=(-accel kvm -cpu host -smp 2)
     else
         # The first two avoid a slow system call per clock read. The others prevent false alarms
         # when a busy host delays the VM's timers.
         arguments+=' tsc=reliable clocksource=tsc no5lvl nowatchdog no_timer_check panic=1'
         arguments+=' systemd.default_timeout_start_sec=900 systemd.default_device_timeout_sec=900'
-        accel=(-accel 'tcg,thread=multi,tb-size=1024' -cpu 'max,la57=off')
+        cpu=(-accel 'tcg,tb-size=1024' -cpu 'max,la57=off' -smp 1)
     fi
-    # -snapshot writes changes to an unlinked file in TMPDIR, so they are lost when the VM stops.
-    TMPDIR=$RUN qemu -machine q35 "${accel[@]}" -smp "$CPUS" -m "$MEMORY_MIB" -snapshot \
-        -kernel "$disk/vmlinuz" -initrd "$disk/initrd.img" \
+    # snapshot=on writes changes to an unlinked file in TMPDIR, so they are lost when the VM stops.
+    TMPDIR=$DIR qemu -machine q35 "${cpu[@]}" -m "$MEMORY_MIB" \
+        -kernel "$RUN/disk/vmlinuz" -initrd "$RUN/disk/initrd.img" \
         -append "$arguments ${KERNEL_ARGS:-}" \
-        -drive "file=$disk/disk.img,if=virtio,format=raw,cache=unsafe" \
-        -drive "file=$RUN/files.tar,if=virtio,format=raw,readonly=on" \
-        -netdev "user,id=lan,restrict=on,hostfwd=tcp:127.0.0.1:$port-:22" \
-        -device virtio-net-pci,netdev=lan,romfile= -device virtio-rng-pci \
-        -nographic -vga none -serial "file:$RUN/console.log" \
-        -monitor "unix:$RUN/monitor,server,nowait"
+        -drive "file=$RUN/disk/disk.img,if=virtio,format=raw,cache=unsafe,snapshot=on" \
+        -drive "file=$DIR/transfer.img,if=virtio,format=raw,readonly=on" \
+        -netdev "user,id=ssh,restrict=on,hostfwd=tcp:127.0.0.1:$PORT-:22" \
+        -device virtio-net-pci,netdev=ssh,romfile= \
+        -netdev "socket,id=lan,mcast=$lan,localaddr=127.0.0.1" \
+        -device "virtio-net-pci,netdev=lan,mac=$mac,romfile=" -device virtio-rng-pci \
+        -nographic -vga none -serial "file:$DIR/console.log" \
+        -monitor "unix:$DIR/monitor,server,nowait"
 }
 
 # Keep-alive messages end a connection that a reset of the VM has interrupted.
 run_ssh() {
-    local port
-    port=$(cat "$RUN/port") || fail "the VM is not running: run packaging/vm/machine.sh start"
-    ssh -q -i "$RUN/key" -p "$port" -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null \
-        -o ConnectTimeout=60 -o ControlMaster=auto -o ControlPath="$RUN/ssh" \
+    is_alive || fail "$NAME is not running: run packaging/vm/machine.sh start $NAME"
+    ssh -q -i "$RUN/key" -p "$PORT" -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null \
+        -o ConnectTimeout=60 -o ControlMaster=auto -o ControlPath="$DIR/ssh" \
         -o ServerAliveInterval=20 -o ControlPersist=600 root@127.0.0.1 "$@"
 }
 
-disconnect() { ssh -q -o ControlPath="$RUN/ssh" -O exit vm 2>/dev/null || true; }
+disconnect() { ssh -q -o ControlPath="$DIR/ssh" -O exit "$NAME" 2>/dev/null || true; }
 
-is_alive() { [ -s "$RUN/pid" ] && kill -0 "$(cat "$RUN/pid")" 2>/dev/null; }
+is_alive() { [ -s "$DIR/pid" ] && kill -0 "$(<"$DIR/pid")" 2>/dev/null; }
 
 # Waits until the VM is up and its boot id is not $1.
 wait_for_boot() {
     local old_boot_id=$1 boot_id deadline=$((SECONDS + BOOT_SECONDS))
-    until boot_id=$(run_ssh cat /proc/sys/kernel/random/boot_id 2>/dev/null) &&
+    until boot_id=$(run_ssh -n cat /proc/sys/kernel/random/boot_id 2>/dev/null) &&
         [ "$boot_id" != "$old_boot_id" ]; do
         disconnect
         if ! is_alive || [ "$SECONDS" -ge "$deadline" ]; then
-            tail -n 20 "$RUN/console.log" "$RUN/qemu.log" >&2
-            fail "the VM did not start: see the end of its logs above"
+            tail -n 20 "$DIR/console.log" "$DIR/qemu.log" >&2
+            fail "$NAME did not start: see the end of its logs above"
         fi
         sleep 1
     done
-    run_ssh 'systemctl is-system-running --wait >/dev/null || true'
+    run_ssh -n 'systemctl is-system-running --wait >/dev/null || true'
+}
+
+# Prints /etc/hosts. The machine's own name has a loopback address, as Debian's installer sets it.
+hosts() {
+    printf '127.0.0.1 localhost\n127.0.1.1 %s\n' "$NAME"
+    awk -v own="$NAME" -v subnet="$SUBNET" '$1 != own { print subnet "." $2, $1 }' "$MACHINES"
 }
 
 start() {
-    local files=${1:-} disk port began=$SECONDS
-    disk=$("$_godocker_here/vm/disk.sh")
+    local began=$SECONDS
     stop
-    command -v qemu-system-x86_64 >/dev/null || [ -d "$QEMU" ] || fetch_qemu
-    mkdir -p "$RUN"
-    port=$(free_port)
-    install --mode=600 "$disk/key" "$RUN/key"
-    echo "$port" >"$RUN/port"
-    # Files are passed as a second disk: ssh encryption takes minutes on an emulated CPU.
-    mkdir -p "$RUN/none"
-    tar --create --file "$RUN/files.tar" --owner=root --group=root \
-        --directory "${files:-$RUN/none}" .
-    boot "$disk" "$port" </dev/null >"$RUN/qemu.log" 2>&1 &
-    echo $! >"$RUN/pid"
+    mkdir "$DIR"
+    truncate --size="$TRANSFER_DISK_SIZE" "$DIR/transfer.img"
+    boot </dev/null >"$DIR/qemu.log" 2>&1 &
+    echo $! >"$DIR/pid"
     wait_for_boot ''
-    run_ssh tar --extract --file /dev/vdb --no-overwrite-dir --directory /
-    log "started in $((SECONDS - began)) s, $(has_kvm && echo with || echo without) KVM"
+    # Without package lists, apt does not try to download recommended packages.
+    hosts | run_ssh "cat >/etc/hosts; echo $NAME >/etc/hostname; rm /var/lib/apt/lists/*_*"
+    log "$NAME started in $((SECONDS - began)) s, $(has_kvm && echo with || echo without) KVM"
+}
+
+# Files are passed on a second disk: ssh encryption is slow on an emulated CPU.
+copy() {
+    tar --create --owner=root --group=root --directory "$1" . 1<>"$DIR/transfer.img"
+    run_ssh -n 'blockdev --flushbufs /dev/vdb &&
+        tar --extract --file /dev/vdb --no-overwrite-dir --directory /'
 }
 
 # Runs command $1 in the VM after the ssh connection is closed, and waits for the reboot it causes.
 restart_with() {
     local old_boot_id
-    old_boot_id=$(run_ssh cat /proc/sys/kernel/random/boot_id)
-    run_ssh "(sleep 2; $1) >/dev/null 2>&1 </dev/null &"
+    old_boot_id=$(run_ssh -n cat /proc/sys/kernel/random/boot_id)
+    run_ssh -n "(sleep 2; $1) >/dev/null 2>&1 </dev/null &"
     disconnect
     wait_for_boot "$old_boot_id"
 }
@@ -156,14 +189,34 @@ reset() { restart_with 'echo b >/proc/sysrq-trigger'; }
 stop() {
     if is_alive; then
         disconnect
-        kill "$(cat "$RUN/pid")"
+        kill "$(<"$DIR/pid")"
         while is_alive; do sleep 0.1; done
     fi
+    rm -rf "$DIR"
+}
+
+list() {
+    local name
+    [ -e "$MACHINES" ] || return 0
+    while read -r name _; do
+        select_machine "$name"
+        if is_alive; then echo "$name"; fi
+    done <"$MACHINES"
+}
+
+destroy() {
+    local name
+    for name in $(list); do
+        select_machine "$name"
+        stop
+    done
     rm -rf "$RUN"
 }
 
 case ${1:-} in
-    start | stop | reboot | reset) "$@" ;;
-    run) run_ssh "${@:2}" ;;
-    *) fail "usage: packaging/vm/machine.sh start|run|reboot|reset|stop" ;;
+    create | list | destroy) "$@" ;;
+    start | copy | stop | reboot | reset) select_machine "${2:-}"; "$1" "${@:3}" ;;
+    run) select_machine "${2:-}"; run_ssh "${@:3}" ;;
+    tty) select_machine "${2:-}"; run_ssh -tt "${@:3}" ;;
+    *) fail "usage: machine.sh create|start|copy|run|tty|reboot|reset|stop|list|destroy" ;;
 esac

@@ -1,78 +1,142 @@
 #!/usr/bin/env bash
-# Tests GO-Docker as a systemd service on Debian 12 with cgroup v2. Called by `make test-vm`.
+# Tests the packages in virtual machines with systemd and cgroup v2. Called by `make test-vm`.
 #
-# Builds the programs, boots a VM (machine.sh), installs them with the unit in packaging/systemd,
-# and runs checks.sh in the VM. KEEP=yes keeps the VM running afterwards. GODOCKER_BIN_DIR selects
-# programs that are already built.
+#   packaging/vm/test.sh [STAGE…]      default: all stages, in this order
+#
+#   node              one node: limits, usage, restarts, reboot, power failure (checks.sh)
+#   install           three heads and a worker on fresh machines, by the handbook (install.sh)
+#   install-previous  the same with the packages and the handbook of the previous commit
+#   upgrade           upgrade under load (maintenance.sh)
+#   certificates      replace the CA
+#   storage           shared storage, and the units of jobs
+#   head-only         run a head without root
+#   backup            save, schedule and test backups (recovery.sh)
+#   replace           destroy and replace a head; replace a worker
+#   recover           lose the quorum, and recover from the last head
+#   restore           destroy all heads, and restore a backup on a new machine
+#   remove            remove and purge the packages (install.sh)
+#
+# The first three start fresh machines. The others continue on the cluster of an earlier stage.
+#
+#   KEEP=yes           leaves the machines running, for machine.sh or for a call with further stages
+#   PREVIOUS           the commit from which to upgrade; default: HEAD~1
+#   GODOCKER_BIN_DIR   packs the programs of this directory instead of building the working tree
+#   PREVIOUS_BIN_DIR   the same for the previous commit
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/../.."
+source packaging/env.sh
 
-# Directory of the checks in the VM.
+ALL_STAGES='node install install-previous upgrade certificates storage head-only backup
+    replace recover restore remove'
+MACHINE=packaging/vm/machine.sh
+PACKAGES=$GODOCKER_CACHE/vm/packages
+# What later stages need to know about the cluster, a transcript of the examples, and journals.
+STATE=$GODOCKER_CACHE/vm/state
+# Directory of the scripts in the machines.
 CHECKS=/opt/checks
-machine=packaging/vm/machine.sh
-failed=()
+# Lower than every release, because two commits usually have the same version.
+PREVIOUS_VERSION=0~previous
 
 log() { printf '\n== %s (%s s so far)\n' "$*" "$SECONDS"; }
+fail() { printf 'make test-vm: %s\n' "$@" >&2; exit 1; }
+
+source packaging/vm/expect.sh
+source packaging/vm/guide.sh
+source packaging/vm/cluster.sh
+source packaging/vm/install.sh
+source packaging/vm/maintenance.sh
+source packaging/vm/recovery.sh
+
+# Builds the packages of the source tree $1 in $PACKAGES/$2, and copies its handbook there.
+build_packages() {
+    rm -rf "${PACKAGES:?}/$2"
+    PACKAGE_FORMATS=deb "$1/packaging/package.sh" "$PACKAGES/$2"
+    cp --recursive "$1/docs/src/admin" "$PACKAGES/$2/handbook"
+}
+
+build_previous_packages() {
+    local commit=${PREVIOUS:-HEAD~1} tree=$GODOCKER_CACHE/vm/previous-source
+    export PACKAGE_VERSION=$PREVIOUS_VERSION
+    if [ -n "${PREVIOUS_BIN_DIR:-}" ]; then
+        GODOCKER_BIN_DIR=$PREVIOUS_BIN_DIR build_packages . previous
+        return
+    fi
+    git cat-file -e "$commit:packaging/package.sh" ||
+        fail "cannot build packages of $commit: set PREVIOUS to a commit with packaging/package.sh"
+    rm -rf "$tree"
+    git worktree add --quiet --force --detach "$tree" "$commit"
+    # A target directory of its own: cargo takes files of two trees for the same, by their times.
+    GODOCKER_BIN_DIR='' CARGO_TARGET_DIR=$GODOCKER_CACHE/vm/previous-target \
+        build_packages "$tree" previous
+    git worktree remove --force "$tree"
+}
+
+# Runs a step of checks.sh. Later steps run even if it fails.
+check_node() {
+    log "node: $*"
+    on node1 "$CHECKS/checks.sh $*" || expect "checks.sh $*" passed failed
+}
+
+stage_node() {
+    local runtime
+    "$MACHINE" create node1
+    start_machines node1
+    download_packages current node1
+    check_node install
+    for runtime in docker process; do
+        check_node jobs "$runtime"
+    done
+    for runtime in docker process; do
+        check_node prereboot "$runtime"
+        "$MACHINE" reboot node1
+        check_node postreboot
+    done
+    check_node prereboot process
+    "$MACHINE" reset node1
+    check_node postreboot
+}
 
 clean_up() {
-    rm -rf "$files"
-    [ "${KEEP:-no}" = yes ] || "$machine" stop
+    local status=$? host
+    if [ "$status" != 0 ]; then
+        for host in $("$MACHINE" list); do
+            on "$host" journalctl --no-pager >"$STATE/$host.journal" || true
+        done
+        echo "make test-vm: FAILED; the transcript and journals are in $STATE" >&2
+    fi
+    [ "${KEEP:-no}" = yes ] || "$MACHINE" destroy
 }
 
-# Copies the files to install, and those that the checks need, to the directory $1.
-stage_files() {
-    local program busybox
-    for program in goagent goctl; do
-        install -D "$bin_dir/$program" "$1/usr/bin/$program"
-        strip "$1/usr/bin/$program"
-    done
-    install -D --mode=644 --target-directory "$1/usr/lib/systemd/system" \
-        packaging/systemd/goagent.service
-    busybox=$(packaging/images.sh tar godocker/busybox:1)
-    install -D --mode=644 "$busybox" "$1$CHECKS/busybox.tar"
-    cp --recursive packaging/vm/{checks,guide}.sh docs/src/admin "$1$CHECKS"
-}
+read -r -d '' -a stages <<<"${*:-$ALL_STAGES}" || true
+for stage in "${stages[@]}"; do
+    declare -F "stage_${stage//-/_}" >/dev/null ||
+        fail "unknown stage $stage: use some of $(xargs <<<"$ALL_STAGES")"
+done
+if [[ ${stages[0]} != @(node|install|install-previous) && -z $("$MACHINE" list) ]]; then
+    fail "stage ${stages[0]} needs a cluster: put the stage install before it"
+fi
 
-check() {
-    log "$*"
-    "$machine" run "$CHECKS/checks.sh" "$@" || failed+=("$*")
-}
-
-log "build"
+log build
 packaging/setup.sh vm
-source packaging/env.sh
-bin_dir=${GODOCKER_BIN_DIR:-}
-if [ -z "$bin_dir" ]; then
-    cargo build --locked --workspace --bins
-    bin_dir=$CARGO_TARGET_DIR/debug
-fi
+build_packages . current
+[[ " ${stages[*]} " != *' install-previous '* ]] || (build_previous_packages)
 
-log "virtual machine"
-files=$(mktemp -d)
+[[ ${stages[0]} != @(node|install|install-previous) ]] || rm -rf "$STATE"
+mkdir -p "$STATE"
+touch "$STATE"/{ca,examples-run}
 trap clean_up EXIT
-stage_files "$files"
-"$machine" start "$files"
-
-check install
-for runtime in docker process; do
-    check jobs "$runtime"
+for stage in "${stages[@]}"; do
+    log "$stage"
+    "stage_${stage//-/_}"
 done
-for runtime in docker process; do
-    check prereboot "$runtime"
-    log "reboot"
-    "$machine" reboot
-    check postreboot
-done
-check prereboot process
-log "power failure"
-"$machine" reset
-check postreboot
-check guide
 
-echo
-if [ "${#failed[@]}" -gt 0 ]; then
-    printf 'make test-vm: FAILED: %s\n' "${failed[@]}"
-    exit 1
+log result
+not_run=$(examples_not_run | xargs)
+if [ $# = 0 ]; then
+    expect 'examples of the handbook that did not run' '' "$not_run"
+else
+    echo "examples of the handbook that did not run: ${not_run:-none}"
 fi
+[ "$failures" = 0 ] || fail "$failures checks failed: see the lines with FAIL above"
 echo "make test-vm: all checks passed in $SECONDS s"
