@@ -6,7 +6,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo test test-vm mutants fuzz-api test-robustness bench dist docs \
+.PHONY: help setup build demo test test-vm mutants fuzz-api test-robustness bench package docs \
     compare-policies screenshots reference lint fmt images engine stop clean
 
 # Arguments for the script, e.g. make test ARGS='-E "package(raft)"', or make demo ARGS=--keep
@@ -33,8 +33,8 @@ demo: ## run a cluster with Docker, align DNA reads on it, kill the leader meanw
 test: ## install dependencies, check format and lints, run the tests; CI runs this
 	@packaging/test.sh $(ARGS)
 
-test-vm: ## test the systemd service on Debian 12 in a VM; not part of make test
-	@packaging/vm/test.sh
+test-vm: ## install, upgrade and recover a cluster in VMs; ARGS selects stages
+	@packaging/vm/test.sh $(ARGS)
 
 mutants: ## apply known bugs one at a time and check that the tests catch each
 	@packaging/setup.sh build
@@ -48,7 +48,7 @@ test-robustness: ## run fault injection and attacks for hours; ARGS selects part
 	@packaging/setup.sh
 	@packaging/robustness.sh $(ARGS)
 
-bench dist: export GODOCKER_PROFILE := release
+bench package: export GODOCKER_PROFILE := release
 
 bench: ## measure throughput, failover and memory; writes target/bench/report.json
 	@packaging/setup.sh bench
@@ -67,9 +67,10 @@ screenshots: ## take pictures of the web UI, and update those of the docs
 	@packaging/setup.sh
 	@packaging/screenshots.sh
 
-dist: ## build optimised binaries and stage a package's files in dist/ (slow)
-	@packaging/setup.sh build
-	@$(ENV); rm -rf dist; cargo xtask dist dist
+package: ## build and check .deb, .rpm, a tarball and an image in dist/ (slow)
+	@packaging/setup.sh package
+	@packaging/package.sh dist
+	@packaging/package/check.sh dist
 
 docs: ## build the documentation as a book, outside the clone
 	@$(ENV); mdbook=$$GODOCKER_CACHE/mdbook/bin/mdbook; \
@@ -83,7 +84,8 @@ reference: build ## generate the reference pages of the documentation
 	@$(ENV); cargo xtask reference
 
 lint: ## check format, clippy and code structure; changes nothing
-	@packaging/setup.sh build
+	@packaging/setup.sh lint
+	@packaging/ruff.sh check
 	@$(ENV); cargo fmt --all --check
 	@$(ENV); cargo clippy --locked --workspace --all-targets --all-features -- --deny warnings
 	@$(ENV); RUSTDOCFLAGS='--deny rustdoc::broken_intra_doc_links' \
@@ -94,7 +96,8 @@ lint: ## check format, clippy and code structure; changes nothing
 	    echo "$$manifest"; cargo check --locked --manifest-path "$$manifest" || exit 1; done
 
 fmt: ## format the code and apply clippy's automatic fixes
-	@packaging/setup.sh build
+	@packaging/setup.sh lint
+	@packaging/ruff.sh fix
 	@$(ENV); cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	@cargo fmt --all
 

@@ -8,7 +8,7 @@
 # the library. Builds and installs nothing. `cargo build` also works without this file, but then
 # compiles RocksDB from its crate, which takes about ten minutes longer.
 #
-# GODOCKER_PROFILE=release selects a fully optimised RocksDB, as `make bench` and `make dist` do.
+# GODOCKER_PROFILE=release selects a fully optimised RocksDB, as `make bench` and `make package` do.
 
 _godocker_here=$(cd "$(dirname "${BASH_SOURCE[0]:-$0}")" && pwd)
 _godocker_lock=$_godocker_here/../Cargo.lock

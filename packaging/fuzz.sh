@@ -26,7 +26,7 @@ venv=$GODOCKER_CACHE/schemathesis-$VERSION
 if [ ! -x "$venv/bin/schemathesis" ]; then
     log "installing schemathesis $VERSION from PyPI into $venv"
     rm -rf "$venv"
-    python3 -m venv "$venv"
+    /usr/bin/python3 -m venv "$venv"
     "$venv/bin/pip" install --quiet "schemathesis==$VERSION"
 fi
 

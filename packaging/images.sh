@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the small container images for tests and the demo, from Debian packages.
 #
-#   packaging/images.sh NAME…       NAME: godocker/busybox:1 godocker/debian:12 godocker/bowtie2:1
+#   packaging/images.sh NAME…       build these images, e.g. godocker/busybox:1
 #   packaging/images.sh list        print all names
 #   packaging/images.sh wanted      print the names that the test sources mention
 #   packaging/images.sh tar NAME    build the image's tar and print its path; needs no engine
@@ -18,7 +18,7 @@ export PATH=$PATH:/usr/sbin:/sbin LC_ALL=C
 LABEL=org.godocker.recipe
 TARS=$GODOCKER_CACHE/images
 ALWAYS_WANTED=godocker/busybox:1
-NAMES='godocker/busybox:1 godocker/debian:12 godocker/bowtie2:1'
+NAMES='godocker/busybox:1 godocker/debian:12 godocker/bowtie2:1 godocker/python:3'
 
 log() { printf 'images: %s\n' "$*"; }
 fail() { printf 'images: %s\n' "$@" >&2; exit 1; }
@@ -54,6 +54,16 @@ recipe_bowtie2() {
     trim "$root"
 }
 
+# Has the interpreter of the host, so that the environments of tests/clients work in containers.
+recipe_python() {
+    local root=$1
+    tar -xf "$(make_tar godocker/debian:12)" -C "$root"
+    cp -L /etc/resolv.conf "$root/etc/resolv.conf"
+    in_root "$root" apt-get update --quiet
+    in_root "$root" apt-get install --yes --quiet --no-install-recommends python3
+    trim "$root"
+}
+
 # --- Helpers of the recipes ---
 
 # Removes what is not needed, and what differs between builds.
@@ -75,7 +85,7 @@ recipe_digest() {
         [ "$1" = godocker/busybox:1 ] || declare -f in_root trim
         echo "$SUITE" "$(uname -m)"
         [ "$1" != godocker/busybox:1 ] || sha256sum <"$(command -v busybox)"
-        [ "$1" != godocker/bowtie2:1 ] || recipe_digest godocker/debian:12
+        case $1 in godocker/bowtie2:1 | godocker/python:3) recipe_digest godocker/debian:12 ;; esac
     } | sha256sum | cut -c1-12
 }
 
@@ -128,7 +138,7 @@ wanted() {
     local name
     for name in $NAMES; do
         if [ "$name" = "$ALWAYS_WANTED" ] || grep -rqF --include='*.rs' --include='*.txt' \
-            "$name" "$_godocker_here"/../{agent,api,ctl,raft,tests}; then
+            --include='*.py' "$name" "$_godocker_here"/../{agent,api,ctl,raft,tests}; then
             echo "$name"
         fi
     done

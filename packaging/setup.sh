@@ -7,6 +7,8 @@
 #   packaging/setup.sh            all dependencies of `make test`
 #   packaging/setup.sh demo       build dependencies and a container engine
 #   packaging/setup.sh build      only build dependencies (no container engine)
+#   packaging/setup.sh lint       all dependencies of `make lint`
+#   packaging/setup.sh package    all dependencies of `make package`
 #   packaging/setup.sh bench      all dependencies of `make bench`
 #   packaging/setup.sh fuzz       build dependencies and those of `make fuzz-api`
 #   packaging/setup.sh vm         build dependencies and those of `make test-vm`
@@ -32,13 +34,14 @@ has_libclang() {
 has_c_headers() { [ -e /usr/include/stdio.h ]; }
 has_static_busybox() { has_command busybox && ! ldd "$(command -v busybox)" >/dev/null 2>&1; }
 has_keyring() { [ -e /usr/share/keyrings/debian-archive-keyring.gpg ]; }
-has_venv() { python3 -c 'import ensurepip, venv' 2>/dev/null; }
+has_venv() { /usr/bin/python3 -c 'import ensurepip, venv' 2>/dev/null; }
 has_aiosmtpd() { /usr/bin/python3 -c 'import aiosmtpd' 2>/dev/null; }
 # If AppArmor is enabled in the kernel, Docker loads a profile before it starts a container.
 has_apparmor() {
     [ "$(cat /sys/module/apparmor/parameters/enabled 2>/dev/null)" != Y ] ||
         has_command apparmor_parser
 }
+has_time_zones() { [ -d /usr/share/zoneinfo ]; }
 has_certificates() { [ -e /etc/ssl/certs/ca-certificates.crt ]; }
 
 # condition | Debian package that satisfies it
@@ -85,10 +88,29 @@ has_command ssh            | openssh-client
 has_command ssh-audit      | ssh-audit
 has_command rsync          | rsync
 has_command podman         | podman
+has_command systemd-analyze | systemd
 has_command chromium       | chromium
 has_aiosmtpd               | python3-aiosmtpd
+has_venv                   | python3-venv
+has_command haproxy        | haproxy
 has_command curl           | curl
 has_command jq             | jq
+'
+
+LINT='
+has_venv                   | python3-venv
+'
+
+PACKAGE='
+has_command strip          | binutils
+has_command dpkg-deb       | dpkg
+has_command rpmbuild       | rpm
+has_command lintian        | lintian
+has_command rpmlint        | rpmlint
+has_command systemd-analyze | systemd
+has_command jq             | jq
+has_command mount          | mount
+has_time_zones             | tzdata
 '
 
 BENCH='
@@ -101,6 +123,8 @@ has_venv                   | python3-venv
 '
 
 VM='
+has_command strip          | binutils
+has_command jq             | jq
 has_command unshare        | util-linux
 has_command mkfs.ext4      | e2fsprogs
 has_command tar            | tar
@@ -160,6 +184,16 @@ apt_install() {
         apt-get install --yes --quiet --no-install-recommends "$@"
 }
 
+# The tests start their own servers, so those among the packages $@ must not start at boot.
+disable_servers() {
+    local package
+    for package in "$@"; do
+        if [[ $package == haproxy || $package == slapd ]] && has_command systemctl; then
+            as_root systemctl --quiet disable "$package" || log "cannot disable $package.service"
+        fi
+    done
+}
+
 # Runs apt-get update if apt does not know one of the packages $@.
 refresh_lists() {
     local package
@@ -187,6 +221,7 @@ install_missing() {
         apt_install "${packages[@]}" || fail "installation failed: ${packages[*]}" \
             "see the messages of apt above; check the network, then run this again"
     fi
+    disable_servers "${packages[@]}"
     mapfile -t packages < <(missing_packages "$1")
     [ "${#packages[@]}" = 0 ] || fail "still missing after installation: ${packages[*]}"
 }
@@ -215,7 +250,7 @@ install_nextest() {
         fail "cannot install cargo-nextest: see https://nexte.st for other ways"
 }
 
-# Unpacks promtool to the cache. Installing its package would enable a Prometheus server.
+# Unpacks Prometheus and promtool to the cache. Installing the package would enable a server.
 install_promtool() {
     local dir
     log "downloading promtool (once)"
@@ -225,7 +260,7 @@ install_promtool() {
     (cd "$dir" && apt-get download --quiet -o APT::Sandbox::User=root prometheus) ||
         fail "cannot download the package prometheus: run apt-get update, then run this again"
     dpkg --extract "$dir"/*.deb "$dir"
-    install -D "$dir/usr/bin/promtool" "$GODOCKER_CACHE/bin/promtool"
+    install -D --target-directory "$GODOCKER_CACHE/bin" "$dir"/usr/bin/{promtool,prometheus}
     rm -rf "$dir"
 }
 
@@ -240,7 +275,7 @@ install_browser_tests() {
 # The benchmarks compare with HyperQueue. Does nothing if this version is installed.
 install_hyperqueue() {
     local venv=$GODOCKER_CACHE/hyperqueue
-    [ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
+    [ -x "$venv/bin/pip" ] || /usr/bin/python3 -m venv "$venv"
     "$venv/bin/pip" install --quiet --disable-pip-version-check "hyperqueue==$HYPERQUEUE_VERSION" ||
         fail "cannot install HyperQueue from PyPI: check the network, then run this again"
 }
@@ -250,16 +285,19 @@ main() {
         all) install_missing "$BUILD$ENGINE$TEST" ;;
         demo) install_missing "$BUILD$ENGINE" ;;
         build) install_missing "$BUILD" ;;
+        lint) install_missing "$BUILD$LINT" ;;
+        package) install_missing "$BUILD$PACKAGE" ;;
         bench) install_missing "$BUILD$ENGINE$BENCH" ;;
         fuzz) install_missing "$BUILD$FUZZ" ;;
         vm) install_missing "$BUILD$VM" ;;
-        *) fail "usage: packaging/setup.sh [demo|build|bench|fuzz|vm]" ;;
+        *) fail "usage: packaging/setup.sh [demo|build|lint|package|bench|fuzz|vm]" ;;
     esac
     check_rust
     if [ "${1:-all}" = all ]; then
         has_command cargo-nextest || install_nextest
-        has_command promtool || install_promtool
+        { has_command promtool && has_command prometheus; } || install_promtool
         install_browser_tests
+        tests/clients/support/environments.py
     fi
     [ "${1:-all}" != bench ] || install_hyperqueue
     packaging/rocksdb.sh

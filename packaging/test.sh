@@ -65,6 +65,7 @@ cargo fmt --all --check
 export RUSTC_WORKSPACE_WRAPPER=$PWD/packaging/linted-rustc.sh
 cargo build --locked --workspace --bins --tests
 export GODOCKER_BIN_DIR=$CARGO_TARGET_DIR/debug
+packaging/package/check.sh
 # Flushes the build output now. Otherwise fsync calls of the tests would wait for gigabytes of it.
 sync --file-system "$CARGO_TARGET_DIR"
 

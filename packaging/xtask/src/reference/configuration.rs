@@ -23,7 +23,7 @@ const CONFIG: &str = "Config";
 const INTRODUCTION: &str = "\
 `/etc/godocker/goagent.toml` configures one node. All keys are optional, and this page shows their
 defaults. An unknown key is an error. An environment variable `GODOCKER_SECTION__KEY` overrides a
-key, for example `GODOCKER_NODE__NAME=node7`. [Install](../admin/install.md#configuration) has a
+key, for example `GODOCKER_NODE__NAME=node7`. [Configure a node](../admin/configuration.md) has a
 typical file and more details.";
 
 /// A field of a struct.
