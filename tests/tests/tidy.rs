@@ -24,7 +24,7 @@ const LINE_CHARS_MAX: usize = 100;
 const VAGUE_NAMES: [&str; 6] = ["utils", "util", "common", "helpers", "helper", "misc"];
 
 /// External crates, and the packages that may depend on them.
-const RESTRICTED_CRATES: [(&[&str], &[&str]); 26] = [
+const RESTRICTED_CRATES: [(&[&str], &[&str]); 27] = [
     (&["openraft", "rocksdb"], &["raft"]),
     (&["turmoil"], &["raft"]),
     (&["quinn", "ring", "x509-parser"], &["transport"]),
@@ -59,17 +59,18 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 26] = [
         ],
     ),
     (&["rustix"], &["safepath", "shim", "runtime"]),
-    (&["tar", "zip"], &["safepath"]),
+    (&["tar", "zip"], &["safepath", "ctl"]),
     // In `web` only its build script.
-    (&["flate2"], &["safepath", "web"]),
+    (&["flate2"], &["safepath", "web", "ctl"]),
     (&["clap"], &["ctl", "notation", "agent"]),
-    (&["clap_complete", "clap_mangen", "rpassword"], &["ctl"]),
+    (&["clap_complete", "clap_mangen"], &["ctl", "agent"]),
+    (&["rpassword"], &["ctl"]),
     (&["shlex", "serde_norway"], &["ctl", "notation", "web"]),
     // In `head` for InfluxDB and webhooks, in `worker` for the inputs of jobs.
     (&["reqwest"], &["head", "worker", "ctl", "tests"]),
     (&["lettre", "mail-builder"], &["head"]),
     (&["plotters"], &["lab"]),
-    (&["rusty-s3"], &["worker"]),
+    (&["rusty-s3", "glob"], &["worker"]),
     (
         &["rustls"],
         &["transport", "api", "identity", "ctl", "tests"],

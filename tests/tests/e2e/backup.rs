@@ -2,6 +2,7 @@
 
 mod quorum;
 mod restore;
+mod rotation;
 mod schedule;
 
 use std::fs::{self, Permissions};

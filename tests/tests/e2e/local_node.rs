@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use tempfile::TempDir;
 use tests::cluster::{Permanent, binary, eventually};
 use tests::ports::free_address;
@@ -81,6 +83,11 @@ impl LocalNode {
 
     /// Starts `goagent run`, and waits until the node is ready.
     pub(crate) fn serve(&self) -> anyhow::Result<RunningNode> {
+        self.serve_with(&[])
+    }
+
+    /// The same, with more environment variables.
+    pub(crate) fn serve_with(&self, env: &[(&str, &str)]) -> anyhow::Result<RunningNode> {
         let (ready, log) = (self.dir.path().join("ready"), self.dir.path().join("log"));
         if ready.exists() {
             std::fs::remove_file(&ready)?;
@@ -88,6 +95,7 @@ impl LocalNode {
         let file = File::options().create(true).append(true).open(&log)?;
         let ready_arg = ready.to_str().context("the path is not UTF-8")?;
         let mut command = command(&self.config(), &["run", "--ready-file", ready_arg])?;
+        command.envs(env.iter().copied());
         let child = command.stdout(Stdio::null()).stderr(file).spawn()?;
         let mut serving = RunningNode { child, log };
         eventually("the node is ready", || {
@@ -117,6 +125,12 @@ pub(crate) struct RunningNode {
 }
 
 impl RunningNode {
+    /// Asks it to stop.
+    pub(crate) fn terminate(&self) -> nix::Result<()> {
+        let pid = Pid::from_raw(self.child.id().cast_signed());
+        kill(pid, Signal::SIGTERM)
+    }
+
     /// Returns its log.
     pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()

@@ -14,9 +14,8 @@ use super::{names, one_node, run, submit, three_heads};
 use crate::fixture::wait_state;
 
 /// Content of the directory of a finished attempt.
-const JOB_FILES: [&str; 7] = [
+const JOB_FILES: [&str; 6] = [
     "god.err",
-    "god.info",
     "god.log",
     "stderr.log",
     "stdout.log",

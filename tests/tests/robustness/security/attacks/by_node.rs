@@ -148,7 +148,7 @@ pub(super) async fn secrets_of_others(attacker: Attacker) -> anyhow::Result<()> 
                 for held in guessed(&attacker, number) {
                     for kind in [
                         SecretRequestKind::Files,
-                        SecretRequestKind::Registry,
+                        SecretRequestKind::Registry(0),
                         SecretRequestKind::Inputs,
                     ] {
                         match request_secret(

@@ -1,0 +1,1 @@
+"""Clusters and Python environments for the tests."""
