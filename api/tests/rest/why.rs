@@ -273,13 +273,26 @@ async fn check_is_rejected_like_a_submission() {
     }
 }
 
-#[tokio::test]
-async fn explanations_of_one_user_do_not_block_others() {
+#[test]
+fn explanations_of_one_user_do_not_block_others() {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_all().max_blocking_threads(1).build();
+    runtime.unwrap().block_on(flood_with_explanations());
+}
+
+async fn flood_with_explanations() {
     let head = busy_head().await;
     head.cached_token("op").await;
     for path in ["/jobs/2/why", "/jobs/2/priority"] {
         let why = |user| head.request(user, "GET", path, "");
-        let flood = (0..10 * api::limits::SIMULATIONS_PER_USER_MAX).map(|_| why("bob"));
+        // Occupies the only blocking thread until the first response, so that the requests overlap.
+        let (release, released) = std::sync::mpsc::channel();
+        tokio::task::spawn_blocking(move || released.recv());
+        let flood = (0..10 * api::limits::SIMULATIONS_PER_USER_MAX).map(|_| async {
+            let response = why("bob").await;
+            let _ = release.send(());
+            response
+        });
         let (flood, other) = tokio::join!(futures_util::future::join_all(flood), why("op"));
         other.expect(200);
         let (accepted, rejected): (Vec<_>, _) = flood.into_iter().partition(|it| it.status == 200);
