@@ -24,21 +24,24 @@ write_unit() {
     sed "s|/usr/bin/goagent|$goagent|" packaging/systemd/goagent.service >"$1/goagent.service"
 }
 
-# systemd-analyze only warns of unknown keys, so any output about the unit counts as a failure.
+# Verifies the unit file $1. systemd-analyze only warns of unknown keys, so any output about the
+# unit counts as a failure.
 verify_unit() {
     local output
-    output=$(systemd-analyze verify --man=no --recursive-errors=no "$1/goagent.service" 2>&1) ||
+    output=$(systemd-analyze verify --man=no --recursive-errors=no "$1" 2>&1) ||
         fail "systemd-analyze verify: $output"
-    ! grep -F goagent <<<"$output" || fail "systemd-analyze verify warns: see above"
+    ! grep -F "${1##*/}" <<<"$output" || fail "systemd-analyze verify warns: see above"
 }
 
 check_units() {
     local exposures name
     write_unit "$work/node"
-    verify_unit "$work/node"
+    verify_unit "$work/node/goagent.service"
     write_unit "$work/head"
     put packaging/systemd/head-only.conf "$work/head/goagent.service.d/head-only.conf"
-    verify_unit "$work/head"
+    verify_unit "$work/head/goagent.service"
+    verify_unit packaging/systemd/godocker.slice
+    verify_unit packaging/systemd/godocker-shutdown.service
 
     exposures=$(systemd-analyze security --offline=true --json=short "$work/node/goagent.service" |
         jq --raw-output '.[] | select(.exposure != null) | .name')

@@ -89,7 +89,9 @@ stage_agent() {
     put packaging/pam.d/godocker "$root/etc/pam.d/godocker"
     put packaging/firewall/ufw.ini "$root/etc/ufw/applications.d/godocker"
     put packaging/firewall/firewalld.xml "$root/usr/lib/firewalld/services/godocker.xml"
-    put packaging/systemd/goagent.service "$root/usr/lib/systemd/system/goagent.service"
+    for file in packaging/systemd/*.{service,slice}; do
+        put "$file" "$root/usr/lib/systemd/system/${file##*/}"
+    done
     put packaging/systemd/godocker.sysusers "$root/usr/lib/sysusers.d/godocker.conf"
     put packaging/systemd/head-only.conf "$share/systemd/head-only.conf"
     for file in packaging/prometheus/*.yml packaging/grafana/*.json; do

@@ -5,6 +5,7 @@
 #   checks.sh jobs KIND         run jobs; KIND is a runtime, docker or process
 #   checks.sh prereboot KIND    start jobs that a reboot will interrupt
 #   checks.sh postreboot        check the states of these jobs
+#   checks.sh shutdown          check the order in which the last shutdown has stopped the units
 #
 # Prints the result of each check. A step fails if one of its checks fails.
 set -euo pipefail
@@ -20,11 +21,11 @@ source "$HERE/expect.sh"
 
 # --- Jobs ---
 
-# Submits a job on runtime $KIND and prints its id.
+# Submits a job with $CPUS on runtime $KIND, and prints its id.
 submit() {
     local image=()
     [ "$KIND" = process ] || image=(--image busybox:1.37)
-    goctl -q submit "${image[@]}" --cpu 0.5 --mem 32M "$@"
+    goctl -q submit "${image[@]}" --cpu "${CPUS:-0.5}" --mem 32M "$@"
 }
 
 # Prints the control group of the main process of job $1.
@@ -202,7 +203,7 @@ check_leftovers() {
 }
 
 units() {
-    systemctl list-units --all --plain --no-legend 'godocker*' | awk '$1 != "godocker.slice"'
+    systemctl list-units --all --plain --no-legend 'godocker-*.slice' 'godocker*.scope'
 }
 has_no_units() { [ -z "$(units)" ]; }
 
@@ -252,21 +253,26 @@ step_jobs() {
 
 step_prereboot() {
     use_runtime "$1"
-    local once requeued
-    once=$(submit --no-requeue --wrap 'busybox sleep 1000')
-    requeued=$(submit --requeue --wrap 'busybox sleep 1000')
-    wait_until is_in_state "$once" running
-    wait_until is_in_state "$requeued" running
-    echo "$KIND $once $requeued" >"$STATE_FILE"
+    # All jobs fit on one CPU.
+    local job requeued interrupted=() handle_term CPUS=0.25
+    handle_term='trap "exit 0" TERM; echo ready; busybox sleep 1000 & wait'
+    requeued=$(submit --requeue --wrap 'echo ready; busybox sleep 1000')
+    interrupted+=("$(submit --no-requeue --wrap 'echo ready; busybox sleep 1000')")
+    interrupted+=("$(submit --no-requeue --wrap "$handle_term")")
+    [ "$KIND" = process ] || interrupted+=("$(submit --no-requeue --warm --wrap "$handle_term")")
+    for job in "$requeued" "${interrupted[@]}"; do wait_until has_output "$job"; done
+    echo "$KIND $requeued ${interrupted[*]}" >"$STATE_FILE"
     sync
 }
 
 step_postreboot() {
-    local once requeued
-    read -r KIND once requeued <"$STATE_FILE"
+    local job requeued interrupted
+    read -r KIND requeued interrupted <"$STATE_FILE"
     wait_for_service
-    wait_until has_finished "$once"
-    expect "$KIND: job that the reboot interrupted" system_error "$(field "$once" .state)"
+    for job in $interrupted; do
+        wait_until has_finished "$job"
+        expect "$KIND: job $job, which the reboot interrupted" system_error "$(field "$job" .state)"
+    done
     wait_until has_second_attempt "$requeued"
     wait_until is_in_state "$requeued" running
     expect "$KIND: attempts of the requeued job" 2 "$(field "$requeued" '.attempts | length')"
@@ -277,8 +283,14 @@ step_postreboot() {
 
 has_second_attempt() { [ "$(field "$1" '.attempts | length')" = 2 ]; }
 
+step_shutdown() {
+    expect 'order of the shutdown' 'goagent.service godocker.slice docker.service' \
+        "$(journalctl --boot=-1 --output=cat --output-fields=UNIT JOB_TYPE=stop JOB_RESULT=done |
+            grep -xE 'goagent.service|godocker.slice|docker.service' | tail -n 3 | xargs)"
+}
+
 case ${1:-} in
-    install | jobs | prereboot | postreboot) "step_$1" "${@:2}" ;;
-    *) echo "usage: checks.sh install|jobs KIND|prereboot KIND|postreboot" >&2; exit 2 ;;
+    install | jobs | prereboot | postreboot | shutdown) "step_$1" "${@:2}" ;;
+    *) echo "usage: checks.sh install|jobs KIND|prereboot KIND|postreboot|shutdown" >&2; exit 2 ;;
 esac
 [ "$failures" = 0 ]

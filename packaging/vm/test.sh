@@ -90,6 +90,7 @@ stage_node() {
     for runtime in docker process; do
         check_node prereboot "$runtime"
         "$MACHINE" reboot node1
+        check_node shutdown
         check_node postreboot
     done
     check_node prereboot process

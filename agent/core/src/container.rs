@@ -29,7 +29,7 @@ pub enum ContainerState {
         start_info: StartInfo,
         /// The exit status that the engine reports.
         exit: ExitStatus,
-        /// True if the engine itself failed, so that the exit code is not the job's.
+        /// True if the engine or the host has stopped it, so that the exit code is not the job's.
         killed_by_engine: bool,
         /// What the attempt's shim has recorded; `None` if it has none, or was killed.
         shim: Option<ShimExit>,

@@ -158,7 +158,7 @@ pub(crate) fn exited(
         ),
         (None, None) if killed_by_engine => (
             Outcome::SystemError,
-            "the container engine failed and stopped the container",
+            "stopped: the node or its container engine failed or was restarted",
         ),
         (None, None) if failed && exit.oom_killed => (Outcome::OutOfMemory, ""),
         (None, None) if failed => (Outcome::Failed, ""),

@@ -15,7 +15,7 @@ use zbus::Connection;
 use zbus::zvariant::Value;
 
 /// Parent slice of all job units. Limits set on it by an administrator apply to all jobs of the
-/// machine together.
+/// machine together. The package installs it, because the engine may be the first to start it.
 pub(crate) const PARENT_SLICE: &str = "godocker.slice";
 /// Exists if systemd is the init process; see sd_booted(3).
 const BOOTED: &str = "/run/systemd/system";
@@ -84,7 +84,6 @@ pub async fn connect() -> Result<(), UnitError> {
 pub(crate) async fn start_slice(unit: &str, description: &str) -> Result<(), UnitError> {
     with_timeout("start", unit, async {
         let bus = Connection::system().await?;
-        start_parent(&bus).await?;
         start_unit(&bus, unit, slice_properties(description)).await?;
         Ok(())
     })
@@ -100,7 +99,6 @@ pub(crate) async fn start_scope(
 ) -> Result<bool, UnitError> {
     with_timeout("start", unit, async {
         let bus = Connection::system().await?;
-        start_parent(&bus).await?;
         let mut properties = common_properties(description);
         properties.push(("Slice", PARENT_SLICE.into()));
         properties.push(("Delegate", true.into()));
@@ -136,11 +134,6 @@ pub(crate) async fn stop(unit: &str, cgroup: &Path) -> Result<(), UnitError> {
         Ok(())
     })
     .await
-}
-
-async fn start_parent(bus: &Connection) -> zbus::Result<()> {
-    let properties = slice_properties("Jobs of GO-Docker");
-    start_unit(bus, PARENT_SLICE, properties).await.map(drop)
 }
 
 /// Starts a transient unit. Returns false if it exists.

@@ -62,6 +62,8 @@ struct Attempt {
     last_attached_at: u64,
     timer: AttemptTimer,
     stopped: Option<StopReason>,
+    /// [`Record::Terminated`] was written.
+    is_terminated: bool,
     exit: Option<ProcessExit>,
 }
 
@@ -175,6 +177,7 @@ impl Attempt {
             last_attached_at: boot_millis() + FIRST_CLIENT_MS,
             timer: AttemptTimer::default(),
             stopped: None,
+            is_terminated: false,
             exit: None,
         })
     }
@@ -221,6 +224,17 @@ impl Attempt {
         }
     }
 
+    /// Passes a signal to the program.
+    fn forward(&mut self, signal: kernel::Signal) {
+        let is_external_stop = signal.number == libc::SIGTERM && signal.is_external;
+        if is_external_stop && self.exit.is_none() && !self.is_terminated {
+            self.is_terminated = true;
+            // Without the record, the exit code of the program counts.
+            let _ = status::append(&self.status, &Record::Terminated);
+        }
+        kernel::kill(self.program.as_raw_pid(), signal.number);
+    }
+
     fn handle_events(&mut self, timeout: Duration) -> io::Result<()> {
         let own = std::iter::once(self.signals.as_fd());
         let own = own.chain(self.container.iter().map(AsFd::as_fd));
@@ -246,7 +260,8 @@ impl Attempt {
             kill_job();
         }
         if ready[0] {
-            match self.signals.next()? {
+            let signal = self.signals.next()?;
+            match signal.number {
                 libc::SIGCHLD => {
                     if (0..REAP_BATCH).all(|_| self.reap(WaitOptions::NOHANG)) {
                         kernel::kill(1, libc::SIGCHLD);
@@ -254,7 +269,7 @@ impl Attempt {
                 }
                 // The kernel sends these for the shim's own writes.
                 libc::SIGPIPE | libc::SIGXFSZ => {}
-                signal => kernel::kill(self.program.as_raw_pid(), signal),
+                _ => self.forward(signal),
             }
         }
         Ok(())

@@ -50,7 +50,7 @@ fn serve(agent: UnixStream) -> io::Result<()> {
         let mut sources = [agent.as_fd(), signals.as_fd()].map(readable);
         poll(&mut sources, None)?;
         let [has_request, has_signal] = sources.map(|source| !source.revents().is_empty());
-        if has_signal && signals.next()? == libc::SIGTERM {
+        if has_signal && signals.next()?.number == libc::SIGTERM {
             std::process::exit(0);
         }
         reap();

@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::mem::offset_of;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
 use rustix::process::{Gid, Pid, Uid};
@@ -75,12 +76,24 @@ impl Signals {
         Ok(Signals(unsafe { OwnedFd::from_raw_fd(file) }.into()))
     }
 
-    /// Waits for a signal and returns its number.
-    pub(crate) fn next(&self) -> io::Result<i32> {
+    /// Waits for a signal.
+    pub(crate) fn next(&self) -> io::Result<Signal> {
         let mut info = [0; size_of::<libc::signalfd_siginfo>()];
         (&self.0).read_exact(&mut info)?;
-        Ok(i32::from_ne_bytes([info[0], info[1], info[2], info[3]]))
+        let field = |at: usize| [info[at], info[at + 1], info[at + 2], info[at + 3]];
+        Ok(Signal {
+            number: i32::from_ne_bytes(field(offset_of!(libc::signalfd_siginfo, ssi_signo))),
+            is_external: field(offset_of!(libc::signalfd_siginfo, ssi_pid)) == [0; 4],
+        })
     }
+}
+
+/// A received signal.
+#[derive(Clone, Copy)]
+pub(crate) struct Signal {
+    pub(crate) number: i32,
+    /// The sender is not in this PID namespace. A hostile job can forge this.
+    pub(crate) is_external: bool,
 }
 
 impl AsFd for Signals {

@@ -78,6 +78,6 @@ fn run_in_container(program: &Path) -> io::Result<u8> {
 /// Holds the namespaces of a warm container open, until the engine stops it.
 fn pause() -> io::Result<u8> {
     let signals = kernel::Signals::block_all()?;
-    while signals.next()? != libc::SIGTERM {}
+    while signals.next()?.number != libc::SIGTERM {}
     Ok(0)
 }

@@ -39,6 +39,9 @@ pub enum Record {
     },
     /// All processes of the job have exited, and its output is written.
     Exited(Exit),
+    /// The running program gets a SIGTERM from outside the job, as at a shutdown of the host or of
+    /// the engine. Written at most once, and not for the signals that `goagent` requests.
+    Terminated,
 }
 
 impl From<io::Error> for Record {

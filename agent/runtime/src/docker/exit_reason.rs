@@ -41,6 +41,8 @@ pub(super) struct ContainerExit {
     pub(super) ended: Timestamp,
     /// Exit status.
     pub(super) exit: ExitStatus,
+    /// See [`crate::shim::ShimStatus::was_terminated`].
+    pub(super) was_terminated: bool,
     /// True if containers keep running while the engine restarts.
     pub(super) live_restore: bool,
 }
@@ -48,8 +50,7 @@ pub(super) struct ContainerExit {
 /// True if the restart of an engine that started at `engine_start` ended this container.
 ///
 /// Without live-restore an engine kills the containers that it finds when it starts, and stops its
-/// own on a clean shutdown: with SIGTERM (143), then SIGKILL (137). If a job handles SIGTERM and
-/// exits with its own code, that code counts.
+/// own on a clean shutdown: with SIGTERM (143), then SIGKILL (137).
 pub(super) fn killed_by_daemon(container: &ContainerExit, engine_start: Timestamp) -> bool {
     if container.started >= engine_start || !maybe_daemon_kill(container) {
         return false;
@@ -57,7 +58,7 @@ pub(super) fn killed_by_daemon(container: &ContainerExit, engine_start: Timestam
     let killed_after = container.ended >= engine_start
         && container.ended.0 - engine_start.0 <= KILL_AFTER_START_MS;
     let killed_before = container.ended < engine_start
-        && engine_start.0 - container.ended.0 <= KILL_BEFORE_START_MS;
+        && (container.was_terminated || engine_start.0 - container.ended.0 <= KILL_BEFORE_START_MS);
     !container.live_restore && (killed_after || killed_before)
 }
 
@@ -69,7 +70,8 @@ pub(super) fn killed_by_shutdown(container: &ContainerExit, boot: Timestamp) -> 
 
 /// True if the engine may have caused this exit, whenever it started.
 pub(super) fn maybe_daemon_kill(container: &ContainerExit) -> bool {
-    matches!(container.exit.code, Some(137 | 143)) && !container.exit.oom_killed
+    container.was_terminated
+        || (matches!(container.exit.code, Some(137 | 143)) && !container.exit.oom_killed)
 }
 
 /// Start time of the engine at this socket: that of the process that listens there. `None` if it
@@ -220,6 +222,7 @@ mod tests {
                 started: Timestamp(1),
                 ended: Timestamp(ended),
                 exit,
+                was_terminated: false,
                 live_restore,
             };
             killed_by_daemon(&container, engine_start)
@@ -252,12 +255,32 @@ mod tests {
             started,
             ended,
             exit,
+            was_terminated: false,
             live_restore: false,
         };
         assert!(
             !killed_by_daemon(&container, engine_start),
             "started under this engine"
         );
+    }
+
+    #[test]
+    fn terminated_job_is_a_daemon_kill_whatever_its_exit_and_the_downtime() {
+        let mut container = ContainerExit {
+            started: Timestamp(1),
+            ended: Timestamp(2),
+            exit: ExitStatus {
+                code: Some(0),
+                signal: None,
+                oom_killed: true,
+            },
+            was_terminated: true,
+            live_restore: false,
+        };
+        assert!(killed_by_daemon(&container, Timestamp(1_000_000)));
+        container.started = Timestamp(1_000_001);
+        container.ended = Timestamp(1_000_002);
+        assert!(!killed_by_daemon(&container, Timestamp(1_000_000)));
     }
 
     #[test]
@@ -342,6 +365,7 @@ mod tests {
                     code: Some(code),
                     ..ExitStatus::default()
                 },
+                was_terminated: false,
                 live_restore: true,
             };
             assert_eq!(

@@ -75,7 +75,9 @@ impl DockerRuntime {
             let ended = match &status.state {
                 ShimState::Crashed => self.exit_of_shim(attempt_dir, start_info.at).await?,
                 ShimState::Exited(end)
-                    if end.program.code == TERMINATED && end.stopped.is_none() =>
+                    if end.stopped.is_none()
+                        && !*killed_by_engine
+                        && (status.was_terminated || end.program.code == TERMINATED) =>
                 {
                     Some((*exit, Timestamp(end.at)))
                 }
@@ -86,6 +88,7 @@ impl DockerRuntime {
                     started: start_info.at,
                     ended,
                     exit: observed,
+                    was_terminated: status.was_terminated,
                     live_restore: false,
                 };
                 *exit = observed;
@@ -133,8 +136,9 @@ impl DockerRuntime {
         mut container_exit: ContainerExit,
     ) -> Result<bool, RuntimeError> {
         let key = attempt_dir.attempt_ref();
-        let is_signalled = self.local_state().signalled.contains(&key);
-        if is_signalled || !exit_reason::maybe_daemon_kill(&container_exit) {
+        let is_own_signal =
+            !container_exit.was_terminated && self.local_state().signalled.contains(&key);
+        if is_own_signal || !exit_reason::maybe_daemon_kill(&container_exit) {
             return Ok(false);
         }
         let boot = Timestamp(clock::now().0.saturating_sub(clock::boottime().0));

@@ -29,6 +29,9 @@ pub struct ShimStatus {
     pub metadata: Vec<u8>,
     /// The host has not restarted since the launch.
     pub is_of_current_boot: bool,
+    /// See [`Record::Terminated`]. Only together with a restart of the host or of the engine does
+    /// this excuse the job, which can forge it.
+    pub was_terminated: bool,
 }
 
 /// The state of a launched attempt.
@@ -101,6 +104,7 @@ impl ShimStatus {
             started_at: None,
             metadata: Vec::new(),
             is_of_current_boot: false,
+            was_terminated: false,
         };
         for record in records {
             status.state = match record {
@@ -122,6 +126,10 @@ impl ShimStatus {
                 Record::Started { at } => {
                     status.started_at = Some(Timestamp(at));
                     if_locked(ShimState::Running, ShimState::Crashed)
+                }
+                Record::Terminated => {
+                    status.was_terminated = true;
+                    status.state
                 }
                 Record::Exited(exit) => ShimState::Exited(exit),
             };
@@ -173,7 +181,8 @@ impl ShimStatus {
                     signal: exit.program.signal,
                     oom_killed: exit.oom_killed,
                 },
-                killed_by_engine: exit.stopped == Some(StopReason::ContainerExited),
+                killed_by_engine: exit.stopped == Some(StopReason::ContainerExited)
+                    || (self.was_terminated && !self.is_of_current_boot),
                 shim: Some(ShimExit {
                     at: Timestamp(exit.at),
                     stop: exit.stopped.and_then(shim_stop),
@@ -218,7 +227,31 @@ impl ShimState {
 
 #[cfg(test)]
 mod tests {
+    use shim::request::ProcessExit;
+
     use super::*;
+
+    #[test]
+    fn exit_is_not_the_jobs_if_a_shutdown_has_caused_it() {
+        let is_killed = |boot_id, was_terminated: bool, code| {
+            let metadata = Vec::new();
+            let mut records = vec![Record::Created { boot_id, metadata }, Record::Starting];
+            records.extend(was_terminated.then_some(Record::Terminated));
+            records.push(Record::Exited(Exit {
+                at: 0,
+                program: ProcessExit { code, signal: None },
+                oom_killed: false,
+                stopped: None,
+                output_lost: None,
+                shim_cpu_micros: 0,
+            }));
+            let state = ShimStatus::new(records, false, 2).container_state(StartInfo::default());
+            matches!(state, ContainerState::Exited { killed_by_engine, .. } if killed_by_engine)
+        };
+        assert!(is_killed(1, true, 0), "the job has handled the signal");
+        assert!(!is_killed(1, false, 143), "the job has ended before");
+        assert!(!is_killed(2, true, 143), "the host has not restarted");
+    }
 
     #[test]
     fn only_an_attempt_that_cannot_have_run_may_be_launched_again() {

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use crate::fixture::{
     Fixture, IMAGE, TEST_TIMEOUT, argv, assignment, docker, read_text, run, script, socket,
+    wait_ready,
 };
 
 /// A separate engine that the test may crash.
@@ -154,6 +155,10 @@ async fn engine_crash_and_hang_are_not_job_failures() {
         .launch(&exiting, script(wait_for_file))
         .await
         .unwrap();
+    let handling = fixture.attempt_dir(3, 10);
+    let handle_term = script("trap 'exit 0' TERM; echo up; while :; do sleep 0.1; done");
+    fixture.launch(&handling, handle_term).await.unwrap();
+    wait_ready(&handling).await;
     let exits = {
         let (runtime, killed, exiting) = (&fixture.runtime, killed.clone(), exiting.clone());
         let finish_job = || {
@@ -179,6 +184,7 @@ async fn engine_crash_and_hang_are_not_job_failures() {
         "the restarted engine stopped the container"
     );
     assert_eq!(exits.1.unwrap().code, Some(5), "the job exited on its own");
+    assert_eq!(fixture.runtime.wait(&handling).await.unwrap().code, Some(0));
     fixture.restart().await;
     let is_engine_failure = |state: Option<ContainerState>| match state {
         Some(ContainerState::Exited {
@@ -187,6 +193,7 @@ async fn engine_crash_and_hang_are_not_job_failures() {
         other => panic!("not exited: {other:?}"),
     };
     assert!(is_engine_failure(fixture.state(&killed).await));
+    assert!(is_engine_failure(fixture.state(&handling).await));
     assert!(!is_engine_failure(fixture.state(&exiting).await));
     drop(fixture);
     drop(engine);

@@ -7,7 +7,9 @@ use model::attempt::ExitStatus;
 use runtime::Runtime;
 use tokio::time::timeout;
 
-use crate::fixture::{Fixture, TEST_TIMEOUT, argv, docker, read_text, run, script, socket};
+use crate::fixture::{
+    Fixture, TEST_TIMEOUT, argv, docker, read_text, run, script, socket, wait_ready,
+};
 
 fn code(code: i32) -> ExitStatus {
     ExitStatus {
@@ -220,14 +222,4 @@ async fn kill_stops_job_that_ignores_term_and_is_idempotent() {
             .await
             .unwrap();
     }
-}
-
-/// Waits until the job has written its first line, after which its signal handlers are installed.
-async fn wait_ready(attempt_dir: &agent_core::attempt_dir::AttemptDir) {
-    let ready = async {
-        while !std::fs::read(attempt_dir.stdout()).is_ok_and(|text| text.starts_with(b"up\n")) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(TEST_TIMEOUT, ready).await.unwrap();
 }

@@ -239,3 +239,13 @@ pub(crate) fn assignment(attempt_dir: &AttemptDir, spec: JobSpec) -> Assignment 
 pub(crate) fn read_text(path: &Path) -> String {
     String::from_utf8(std::fs::read(path).unwrap()).unwrap()
 }
+
+/// Waits until the job has written its first line, after which its signal handlers are installed.
+pub(crate) async fn wait_ready(attempt_dir: &AttemptDir) {
+    let ready = async {
+        while !std::fs::read(attempt_dir.stdout()).is_ok_and(|text| text.starts_with(b"up\n")) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(TEST_TIMEOUT, ready).await.unwrap();
+}

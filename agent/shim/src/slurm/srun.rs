@@ -161,7 +161,7 @@ fn supervise(
                 highest = code.max(highest);
             }
             Some((pid, _)) => children.labellers.retain(|labeller| *labeller != pid),
-            None => match signals.next()? {
+            None => match signals.next()?.number {
                 libc::SIGCHLD | libc::SIGPIPE => {}
                 signal => signal_all(&children.tasks, signal),
             },
