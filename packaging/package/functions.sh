@@ -30,8 +30,17 @@ may_restart() {
     return 1
 }
 
-report_failed_restart() {
-    echo "goagent.service did not start. Jobs continue; see: journalctl -u goagent" >&2
+# Restarts the service with the command $1. The unit has no time limit for its start, but the
+# package manager must not wait forever.
+restart_with() {
+    status=0
+    timeout 600 "$1" restart goagent.service || status=$?
+    case $status in
+        0) return 0 ;;
+        124) problem='is still starting after 10 minutes' ;;
+        *) problem='did not start' ;;
+    esac
+    echo "goagent.service $problem. Jobs continue; see: journalctl -u goagent" >&2
 }
 
 print_first_step() {

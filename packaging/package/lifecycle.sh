@@ -14,6 +14,8 @@ DATA=/var/lib/godocker
 CONFIG=/etc/godocker/goagent.toml
 # The state of the service, unless it is inactive.
 RUNNING=/run/running
+# While this file exists, the service does not start.
+BROKEN=/run/broken
 
 fail() { printf 'lifecycle: %s: %s\n' "$format" "$1" >&2; cat /run/output >&2; exit 1; }
 
@@ -53,7 +55,12 @@ check_upgrade() {
     echo "{\"cluster_version\":$newest}" >"$DATA/upgrade.json"
     must "upgrade_$format"
     says '^systemctl.* restart goagent'
-    does_not_say '^systemctl.* stop '
+    does_not_say '^systemctl.* stop |did not start'
+
+    touch "$BROKEN"
+    must "upgrade_$format"
+    says 'did not start.*journalctl'
+    rm "$BROKEN"
 
     echo '{"awaited_heads":["head3"]}' >"$DATA/upgrade.json"
     must "upgrade_$format"
@@ -102,7 +109,11 @@ run_checks() {
     cat >/usr/bin/systemctl <<SCRIPT
 #!/bin/sh
 echo "systemctl \$*" >>/run/output
-case \$* in *is-active*) cat $RUNNING 2>/dev/null ;; *is-enabled*) echo enabled ;; esac
+case \$* in
+    *is-active*) cat $RUNNING 2>/dev/null ;;
+    *is-enabled*) echo enabled ;;
+    *restart*) [ ! -e $BROKEN ] ;;
+esac
 SCRIPT
     check_install
     check_upgrade

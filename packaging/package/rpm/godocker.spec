@@ -58,13 +58,13 @@ if [ "$1" -gt 1 ]; then
 fi
 
 %post agent
-#FUNCTIONS is_running reload_units may_restart report_failed_restart print_first_step#
+#FUNCTIONS is_running reload_units may_restart restart_with print_first_step#
 systemd-sysusers godocker.conf
 reload_units
 if [ "$1" = 1 ]; then
     print_first_step
 elif may_restart; then
-    systemctl restart goagent.service || report_failed_restart
+    restart_with systemctl
 fi
 
 %preun agent
