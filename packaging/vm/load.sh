@@ -8,7 +8,7 @@ set -euo pipefail
 # The other jobs use warm containers, which cost less.
 FRESH_CONTAINER_EVERY=5
 PAUSE_SECONDS=0.2
-[ "$(systemd-detect-virt)" != qemu ] || PAUSE_SECONDS=4
+[ "$(systemd-detect-virt)" != qemu ] || PAUSE_SECONDS=15
 
 cd /root/load
 for ((count = 0; ; count++)); do

@@ -171,7 +171,7 @@ start() {
 copy() {
     tar --create --owner=root --group=root --directory "$1" . 1<>"$DIR/transfer.img"
     run_ssh -n 'blockdev --flushbufs /dev/vdb &&
-        tar --extract --file /dev/vdb --no-overwrite-dir --directory /'
+        tar --extract --file /dev/vdb --warning=no-timestamp --no-overwrite-dir --directory /'
 }
 
 # Runs command $1 in the VM after the ssh connection is closed, and waits for the reboot it causes.
