@@ -10,6 +10,7 @@ mod denial_of_service;
 mod events;
 mod files;
 mod fuzz;
+mod health;
 mod hidden_jobs;
 mod history;
 mod identity_providers;

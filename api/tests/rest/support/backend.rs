@@ -28,6 +28,9 @@ use super::NOW;
 use super::files::MockFiles;
 use super::store::MemoryStore;
 
+/// A year after [`NOW`].
+pub const CA_EXPIRES_AT: Timestamp = Timestamp(NOW.0 + 365 * 86_400_000);
+
 /// The request with its input, and the output.
 pub type MockSession = (OpenSession, mpsc::Sender<Output>);
 
@@ -38,6 +41,8 @@ pub struct MockBackend {
     pub files: MockFiles,
     /// The head whose history the others still need.
     pub history_source: Mutex<Option<NodeId>>,
+    /// Segments of the history that this head has not fetched.
+    pub missing_segments: Mutex<u64>,
     pub usage: Mutex<Result<Option<Usage>, BackendError>>,
     pub transfer: Mutex<Result<(), BackendError>>,
     pub counters: Mutex<Counters>,
@@ -79,6 +84,7 @@ impl MockBackend {
             store,
             output: Mutex::new(Ok(Vec::new())),
             history_source: Mutex::default(),
+            missing_segments: Mutex::default(),
             files: MockFiles::default(),
             usage: Mutex::new(Ok(None)),
             transfer: Mutex::new(Ok(())),
@@ -211,7 +217,7 @@ impl Backend for MockBackend {
             snapshot: None,
             millis_since_quorum_ack: Some(12),
             history_bytes: 4_096,
-            missing_segments: 0,
+            missing_segments: *self.missing_segments.lock().unwrap(),
             members: vec![member],
         }
     }
@@ -260,7 +266,7 @@ impl Backend for MockBackend {
             pem: "-----BEGIN CERTIFICATE-----\n".into(),
             sha256: [0xab; 32],
             generation: 1,
-            ..ClusterCa::default()
+            expires_at: CA_EXPIRES_AT,
         }
     }
 
