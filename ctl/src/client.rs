@@ -45,6 +45,8 @@ pub struct Client {
     heads: Vec<String>,
     first: Cell<usize>,
     responded: Cell<bool>,
+    /// The user was warned of a stale response.
+    has_warned_of_stale: Cell<bool>,
     token: Option<String>,
     versions: Preconditions,
     timeout: Option<Duration>,
@@ -91,6 +93,7 @@ impl Client {
                 tls::ServerTrust::Insecure | tls::ServerTrust::None => None,
             },
             ca_retired_at: OnceCell::new(),
+            has_warned_of_stale: Cell::new(false),
             login_hint: None,
         })
     }
@@ -133,7 +136,7 @@ impl Client {
         }
     }
 
-    /// Sends a request and decodes the JSON response.
+    /// Sends a request and decodes the JSON response. Warns of the first one that is stale.
     ///
     /// # Errors
     /// Returns the error of the server, or `Unreachable` if no head responds.
@@ -142,6 +145,12 @@ impl Client {
         request: &Request,
     ) -> Result<T, CliError> {
         let response = self.send(request).await?;
+        let is_stale = response.headers().contains_key(header::STALE);
+        if is_stale && !self.has_warned_of_stale.replace(true) {
+            crate::output::print_stderr(
+                "warning: this may be out of date, because the head reaches no quorum",
+            );
+        }
         self.with_timeout(read(response, request)).await
     }
 

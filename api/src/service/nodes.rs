@@ -16,10 +16,10 @@ use super::{Service, Snapshot, convert};
 
 impl Caller {
     /// Lists all nodes, and the alarms of the cluster.
-    pub(crate) fn list_nodes(&self) -> Result<Snapshot<NodeList>, Error> {
+    pub(crate) async fn list_nodes(&self) -> Result<Snapshot<NodeList>, Error> {
         self.require(Scope::Read, Role::User)?;
         let snapshot = Snapshot {
-            stale: false,
+            stale: self.service.check_quorum().await.is_err(),
             ..self.service.local_snapshot()
         };
         let leader = self.service.store().leader();

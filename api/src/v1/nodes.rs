@@ -11,10 +11,12 @@ use crate::service::error::Error;
 /// List all nodes, and the alarms of the cluster.
 #[utoipa::path(
     get, path = "/nodes", tag = "nodes",
-    responses((status = 200, body = NodeList, headers(("GoDocker-Index" = u64)))),
+    responses((status = 200, body = NodeList, headers(
+        ("GoDocker-Index" = u64), ("GoDocker-Stale" = bool),
+    ))),
 )]
 pub(crate) async fn list_nodes(caller: Caller) -> Result<Snapshot<NodeList>, Error> {
-    caller.list_nodes()
+    caller.list_nodes().await
 }
 
 /// Show a node.

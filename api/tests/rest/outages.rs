@@ -113,6 +113,8 @@ async fn reads_are_marked_stale_without_a_quorum() {
     let response = send_request(&head, &token, "GET", "/jobs/1", "").await;
     assert_eq!(response.header("godocker-stale"), Some("true"));
     assert_eq!(response.expect(200)["state"], "pending");
+    let nodes = send_request(&head, &token, "GET", "/nodes", "").await;
+    assert_eq!(nodes.header("godocker-stale"), Some("true"));
     for path in ["/jobs", "/nodes", "/whoami", "/cluster", "/policy"] {
         send_request(&head, &token, "GET", path, "")
             .await

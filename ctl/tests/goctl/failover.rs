@@ -213,3 +213,10 @@ head-2   2  leader  voter       40    0  127.0.0.1:2
     assert_eq!(local["node"], 1);
     assert_eq!(leader.calls(), ["GET /raft"]);
 }
+
+#[test]
+fn stale_response_is_printed_with_a_warning() {
+    let head = FakeHead::new(|_, request| accepted(request).with("GoDocker-Stale", "true"));
+    let output = Home::with_heads(&[&head.url()]).run(&["nodes"]);
+    output.assert_exit(0, &["may be out of date"]);
+}
