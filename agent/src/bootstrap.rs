@@ -253,13 +253,15 @@ async fn request_join(
         connection.close("done");
         Ok::<_, transport::TransportError>(response)
     };
-    let no_response = || AgentError::JoinRejected {
-        reason: format!("no response from {addr}"),
+    let reason = match tokio::time::timeout(JOIN_TIMEOUT, exchange).await {
+        Ok(Ok(Some(response))) => return Ok(response),
+        Ok(Ok(None)) => "it has closed the stream".into(),
+        Ok(Err(transport::TransportError::Unreachable { reason, .. })) => reason,
+        Ok(Err(error)) => return Err(error.into()),
+        Err(_elapsed) => "timed out".into(),
     };
-    let response = tokio::time::timeout(JOIN_TIMEOUT, exchange)
-        .await
-        .map_err(|_| no_response())??;
-    response.ok_or_else(no_response)
+    let addr = addr.into();
+    Err(AgentError::JoinUnanswered { addr, reason })
 }
 
 fn install_identity(
@@ -407,7 +409,9 @@ fn generate_password() -> String {
 pub fn rejection_message(reason: &Rejection) -> String {
     match reason {
         Rejection::InvalidToken => {
-            "the join token is invalid, expired, already used, or of another cluster".into()
+            "the join token is invalid, expired, already used, or of another cluster: create \
+             another with `goctl admin join-token create`"
+                .into()
         }
         Rejection::NotFound { kind, name } => format!("{kind} {name} not found"),
         Rejection::Conflict { what }

@@ -39,7 +39,10 @@ pub enum AgentError {
     #[error("REST API")]
     Api(#[from] api::ServeError),
     /// The data directory already contains a node.
-    #[error("{path} already contains a node: choose another node.data_dir or remove it")]
+    #[error(
+        "{path} already contains a node, with its keys and state. Start it with `systemctl start \
+         goagent`; to give it up, see \"Reset a node\" in the handbook"
+    )]
     AlreadyInitialized {
         /// The directory.
         path: PathBuf,
@@ -54,6 +57,17 @@ pub enum AgentError {
     #[error("join request rejected: {reason}")]
     JoinRejected {
         /// The head's message.
+        reason: String,
+    },
+    /// No head has responded to the join request.
+    #[error(
+        "no response from {addr} ({reason}): check that goagent runs there and that this UDP port \
+         is open, then try again with the same token"
+    )]
+    JoinUnanswered {
+        /// The address of the last head that was tried.
+        addr: String,
+        /// The reason.
         reason: String,
     },
     /// The join token is malformed.
@@ -96,6 +110,7 @@ impl AgentError {
             | AgentError::AlreadyInitialized { .. }
             | AgentError::NotInitialized { .. }
             | AgentError::JoinRejected { .. }
+            | AgentError::JoinUnanswered { .. }
             | AgentError::DiskFull { .. }
             | AgentError::EngineDetected
             | AgentError::InvalidJoinToken(_) => false,

@@ -140,6 +140,17 @@ fn existing_node_is_not_overwritten() -> anyhow::Result<()> {
     Ok(())
 }
 
+#[test]
+fn join_without_a_head_names_the_remedy() -> anyhow::Result<()> {
+    let result = LocalNode::new()?.goagent(&["join", &some_token()], &[])?;
+    let parts = ["no response from 127.0.0.1:1", "with the same token"];
+    ensure!(
+        !result.success && parts.iter().all(|part| result.stderr.contains(part)),
+        "{result:?}"
+    );
+    Ok(())
+}
+
 /// Returns a well-formed join token of a cluster that does not exist.
 fn some_token() -> String {
     agent_core::join_token::JoinToken {

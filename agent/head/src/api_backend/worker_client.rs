@@ -24,9 +24,8 @@ pub(super) async fn call<T: serde::de::DeserializeOwned>(
     request: StreamRequest,
 ) -> Result<(T, Stream), BackendError> {
     let session = sessions.get(node);
-    let session = session.ok_or_else(|| {
-        BackendError::Unreachable(format!("node {node} is not connected to this head"))
-    })?;
+    let not_connected = || BackendError::Unreachable("it is not connected to this head".into());
+    let session = session.ok_or_else(not_connected)?;
     let exchange = async {
         let mut stream = session.open_stream().await?;
         if let Some(id) = api::backend::request_id() {
@@ -45,7 +44,7 @@ pub(super) async fn call<T: serde::de::DeserializeOwned>(
         Err(_) => {
             let seconds = RESPONSE_TIMEOUT.as_secs();
             Err(BackendError::Unreachable(format!(
-                "no response from node {node} within {seconds} s"
+                "no response within {seconds} s"
             )))
         }
     }

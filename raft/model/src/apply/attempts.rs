@@ -398,7 +398,7 @@ impl ApplyContext<'_> {
                 .first()
                 .ok_or_else(|| not_found(ObjectKind::Attempt, mark.job))?;
             let name = self.node_name(*node);
-            let what = format!("node {name} is not down: it will report the attempt itself");
+            let what = format!("node {name} is not down: if it is off, wait for its lease to end");
             return Err(Rejection::Conflict { what });
         }
         for (id, _) in lost {
