@@ -92,6 +92,8 @@ stage_agent() {
     for file in packaging/systemd/*.{service,slice}; do
         put "$file" "$root/usr/lib/systemd/system/${file##*/}"
     done
+    put packaging/systemd/job-slices.conf \
+        "$root/usr/lib/systemd/system/godocker-.slice.d/job-slices.conf"
     put packaging/systemd/godocker.sysusers "$root/usr/lib/sysusers.d/godocker.conf"
     put packaging/systemd/head-only.conf "$share/systemd/head-only.conf"
     for file in packaging/prometheus/*.yml packaging/grafana/*.json; do

@@ -261,6 +261,8 @@ step_prereboot() {
     interrupted+=("$(submit --no-requeue --wrap "$handle_term")")
     [ "$KIND" = process ] || interrupted+=("$(submit --no-requeue --warm --wrap "$handle_term")")
     for job in "$requeued" "${interrupted[@]}"; do wait_until has_output "$job"; done
+    expect "$KIND: conflicts of the units of jobs, as with shutdown.target" '' \
+        "$(systemctl show -P Conflicts 'godocker*.slice' '*docker*.scope' | xargs)"
     echo "$KIND $requeued ${interrupted[*]}" >"$STATE_FILE"
     sync
 }

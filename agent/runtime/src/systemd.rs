@@ -4,7 +4,7 @@
 //! cgroups below a unit with `Delegate=`. Units of their own also protect jobs from `systemctl kill
 //! goagent`. They are started and stopped over D-Bus; their cgroups are read directly. They have no
 //! default dependencies: on shutdown, jobs must not stop before `goagent`, which would record that
-//! as their normal exit.
+//! as their normal exit. For slices, only the files in `packaging/systemd` achieve that.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -15,7 +15,7 @@ use zbus::Connection;
 use zbus::zvariant::Value;
 
 /// Parent slice of all job units. Limits set on it by an administrator apply to all jobs of the
-/// machine together. The package installs it, because the engine may be the first to start it.
+/// machine together.
 pub(crate) const PARENT_SLICE: &str = "godocker.slice";
 /// Exists if systemd is the init process; see sd_booted(3).
 const BOOTED: &str = "/run/systemd/system";

@@ -89,6 +89,7 @@ fi
 /usr/bin/goagent
 /usr/lib/firewalld/services/godocker.xml
 /usr/lib/systemd/system/goagent.service
+/usr/lib/systemd/system/godocker-.slice.d
 /usr/lib/systemd/system/godocker-shutdown.service
 /usr/lib/systemd/system/godocker.slice
 /usr/lib/sysusers.d/godocker.conf
