@@ -115,7 +115,10 @@ fn socket_disappears(engine: &Dockerd, live: &LiveCluster) -> anyhow::Result<()>
     // Not for a fixed time: after a few seconds, the node would give the attempt up.
     eventually("the agent misses the socket", || {
         let failure = format!("create failed attempt={new}_0#1");
-        Ok(live.cluster.log_of(WORKER).contains(&failure).then_some(()))
+        // A probe may miss it first. Then the node does not get the job.
+        let is_missed = live.cluster.log_of(WORKER).contains(&failure)
+            || node(live, WORKER)?["status"] == "not_ready";
+        Ok(is_missed.then_some(()))
     })?;
     engine.hide_socket(false)?;
     wait_single_attempt(live, exiting, "failed", 4)?;
