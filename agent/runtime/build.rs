@@ -11,7 +11,12 @@ use std::process::Command;
 
 /// Runs a second cargo, because a package cannot have its own linker options for the C library.
 fn main() {
-    for input in ["../shim/src", "../shim/Cargo.toml", "../../Cargo.lock"] {
+    for input in [
+        "../shim/src",
+        "../shim/Cargo.toml",
+        "../../raft/versioned/src",
+        "../../Cargo.lock",
+    ] {
         println!("cargo::rerun-if-changed={input}");
     }
     let out_dir = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());

@@ -177,6 +177,8 @@ async fn propose_initial(
         }
         replies.push(reply);
     }
+    raft.propose(Command::SetClusterVersion(model::format::CLUSTER_VERSION))
+        .await?;
     raft.shutdown().await?;
     Ok(replies)
 }

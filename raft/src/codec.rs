@@ -1,27 +1,18 @@
-//! On-disk record format of the log: version byte, CRC-32, postcard body.
-//!
-//! Versions: readers support every version ever written, writers use the last.
-//! - 1 (2026-11-24): openraft 0.10.0-alpha.37's serde formats.
+//! On-disk record format of the log: version byte, CRC-32, [`versioned`] body.
 //!
 //! The checksum covers the key too, which detects a record stored under another key.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The version that is written.
-pub(crate) const VERSION: u8 = 1;
 /// Bytes of the version and checksum.
 const HEADER_BYTES: usize = 5;
 
 /// Encodes a record that is stored under `key`.
 pub(crate) fn encode<T: Serialize>(key: &[u8], value: &T) -> Vec<u8> {
-    let header = vec![VERSION, 0, 0, 0, 0];
-    // Postcard fails only on sequences of unknown length; no record type has one.
-    let mut bytes = match postcard::to_extend(value, header) {
-        Ok(bytes) => bytes,
-        Err(error) => unreachable!("postcard cannot encode a record type: {error}"),
-    };
-    let crc = checksum(key, &bytes[HEADER_BYTES..]);
+    let mut bytes = vec![0; HEADER_BYTES];
+    bytes[0] = versioned::encode(value, &mut bytes);
+    let crc = checksum(key, bytes[0], &bytes[HEADER_BYTES..]);
     bytes[1..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
     bytes
 }
@@ -31,26 +22,20 @@ pub(crate) fn decode<T: DeserializeOwned>(key: &[u8], bytes: &[u8]) -> Result<T,
     let Some((header, body)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
         return Err(format!("record has only {} bytes", bytes.len()));
     };
-    if header[0] != VERSION {
-        return Err(format!(
-            "unknown version {}: this release reads up to {VERSION}",
-            header[0]
-        ));
-    }
     let crc = u32::from_le_bytes([header[1], header[2], header[3], header[4]]);
-    if crc != checksum(key, body) {
+    if crc != checksum(key, header[0], body) {
         return Err("checksum mismatch".into());
     }
-    match postcard::take_from_bytes(body) {
-        Ok((value, [])) => Ok(value),
-        Ok((_, rest)) => Err(format!("{} trailing bytes", rest.len())),
-        Err(error) => Err(error.to_string()),
-    }
+    versioned::decode(header[0], body).map_err(|error| error.to_string())
 }
 
-fn checksum(key: &[u8], body: &[u8]) -> u32 {
+pub(crate) fn checksum(key: &[u8], version: u8, body: &[u8]) -> u32 {
     let mut crc = crc32fast::Hasher::new();
     crc.update(key);
+    // The checksums of the first version do not cover the version.
+    if version != versioned::FIRST {
+        crc.update(&[version]);
+    }
     crc.update(body);
     crc.finalize()
 }

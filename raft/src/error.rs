@@ -68,14 +68,6 @@ pub enum RaftError {
         /// The newest version that this release supports.
         supported: u8,
     },
-    /// The data has an older cluster version than this release supports. It was not changed.
-    #[error("{path}: {reason}")]
-    ReleaseSkipped {
-        /// The database directory.
-        path: PathBuf,
-        /// The versions and the remedy.
-        reason: String,
-    },
     /// Acknowledged entries are missing on this head's disk. It must not vote under its old id:
     /// remove it and join again as a new node.
     #[error("acknowledged data is missing in {path}: {what}; {RECOVERY_HINT}")]

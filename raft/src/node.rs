@@ -17,7 +17,6 @@ use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
 use model::{LogIndex, NodeId};
 use openraft::BasicNode;
 use openraft::async_runtime::WatchReceiver;
@@ -415,9 +414,4 @@ pub(crate) fn open(
 
 pub(crate) fn fatal(error: impl std::fmt::Display) -> RaftError {
     RaftError::Fatal(error.to_string())
-}
-
-/// Encodes a command for the log and the network.
-pub(crate) fn encoded(command: &model::Command) -> Bytes {
-    Bytes::from(model::format::encode(command))
 }

@@ -22,7 +22,7 @@ use crate::database::storage;
 use crate::disk;
 use crate::error::RaftError;
 use crate::log_store::LogStore;
-use crate::node::{self, encoded};
+use crate::node;
 use crate::state_machine::{StateMachine, load};
 use crate::types::{Entry, LogId, Proposal, Vote};
 
@@ -124,7 +124,11 @@ impl Recovery {
         let addr = recover.info.peer_addr.clone();
         let command = Command::Recover(Box::new(recover));
         let mut state = State::clone(&self.state());
-        let (reply, _) = state.apply(at, command.clone());
+        let encoded = match model::format::encode_command(state.meta().version, &command) {
+            Ok(encoded) => encoded,
+            Err(rejection) => return Ok(Reply::Rejected(rejection)),
+        };
+        let (reply, _) = state.apply(at, command);
         if let Reply::Rejected(_) = reply {
             return Ok(reply);
         }
@@ -132,7 +136,7 @@ impl Recovery {
         let log_id = |index| LogId::new(vote.leader_id.to_committed(), index);
         let nodes = BTreeMap::from([(head.0, BasicNode { addr })]);
         let members = Membership::new(vec![BTreeSet::from([head.0])], nodes);
-        let proposal = Proposal::new(at.time, state.meta().version, encoded(&command));
+        let proposal = Proposal::new(at.time, state.meta().version, encoded.into());
         let last = log_id(at.index.0 + 1);
         let entries = [
             Entry::new_normal(log_id(at.index.0), proposal),

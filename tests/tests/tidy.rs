@@ -24,7 +24,8 @@ const LINE_CHARS_MAX: usize = 100;
 const VAGUE_NAMES: [&str; 6] = ["utils", "util", "common", "helpers", "helper", "misc"];
 
 /// External crates, and the packages that may depend on them.
-const RESTRICTED_CRATES: [(&[&str], &[&str]); 27] = [
+const RESTRICTED_CRATES: [(&[&str], &[&str]); 28] = [
+    (&["postcard"], &["versioned"]),
     (&["openraft", "rocksdb"], &["raft"]),
     (&["turmoil"], &["raft"]),
     (&["quinn", "ring", "x509-parser"], &["transport"]),
@@ -80,7 +81,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 27] = [
 /// Packages without I/O, clocks and randomness.
 const PURE: [&str; 2] = ["model", "scheduler"];
 /// Their only normal dependencies, besides each other.
-const PURE_DEPENDENCIES: [&str; 4] = ["model", "postcard", "rpds", "serde"];
+const PURE_DEPENDENCIES: [&str; 4] = ["model", "versioned", "rpds", "serde"];
 
 fn assert_none(violations: &[String]) {
     assert!(

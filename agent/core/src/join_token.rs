@@ -1,6 +1,6 @@
 //! Join tokens: the heads' addresses, the CA's fingerprint and a secret in one line of text.
 //!
-//! Format: `GOJ1-` and base64url of role, SHA-256 of the CA, token id, secret and head addresses.
+//! Format: `GOJ`, the version, `-`, and base64url of the [`versioned`] body.
 //! The secret admits one node, once. The node verifies the head by the CA's fingerprint before it
 //! sends the secret.
 
@@ -9,7 +9,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::node::NodeRole;
 use serde::{Deserialize, Serialize};
 
-const PREFIX: &str = "GOJ1-";
+const PREFIX: &str = "GOJ";
 
 /// Content of a join token.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -34,8 +34,9 @@ pub struct InvalidJoinToken(pub &'static str);
 impl JoinToken {
     /// Encodes the token as text.
     pub fn encode(&self) -> String {
-        let bytes = postcard::to_allocvec(self).unwrap_or_default();
-        format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
+        let mut bytes = Vec::new();
+        let version = versioned::encode(self, &mut bytes);
+        format!("{PREFIX}{version}-{}", URL_SAFE_NO_PAD.encode(bytes))
     }
 
     /// Decodes the text of a token.
@@ -43,13 +44,19 @@ impl JoinToken {
     /// # Errors
     /// [`InvalidJoinToken`].
     pub fn decode(text: &str) -> Result<JoinToken, InvalidJoinToken> {
-        let body = text.trim().strip_prefix(PREFIX);
-        let body = body.ok_or(InvalidJoinToken("it must begin with GOJ1-"))?;
+        let parts = text.trim().strip_prefix(PREFIX).and_then(|rest| {
+            let (version, body) = rest.split_once('-')?;
+            Some((version.parse().ok()?, body))
+        });
+        let (version, body) = parts.ok_or(InvalidJoinToken("it must begin with GOJ1-"))?;
         let bytes = URL_SAFE_NO_PAD
             .decode(body)
             .map_err(|_| InvalidJoinToken("it is truncated or mistyped"))?;
-        match postcard::take_from_bytes::<JoinToken>(&bytes) {
-            Ok((token, [])) if !token.heads.is_empty() => Ok(token),
+        match versioned::decode::<JoinToken>(version, &bytes) {
+            Ok(token) if !token.heads.is_empty() => Ok(token),
+            Err(versioned::DecodeError::Newer(_)) => {
+                Err(InvalidJoinToken("it needs a newer release"))
+            }
             Ok(_) | Err(_) => Err(InvalidJoinToken("it is truncated or mistyped")),
         }
     }

@@ -45,7 +45,10 @@ pub fn node_changes(
             condition,
         })
     });
-    let register = (!is_registered || node.info != *info).then(|| {
+    // During an upgrade, the state lacks the fields that are newer than the cluster version.
+    let stored = |info| model::format::encode_for(state.meta().version, info);
+    let has_changed = node.info != *info && stored(&node.info) != stored(info);
+    let register = (!is_registered || has_changed).then(|| {
         let info = info.clone();
         Command::RegisterNode(RegisterNode { node: id, info })
     });

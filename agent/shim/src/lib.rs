@@ -12,8 +12,8 @@ pub mod request;
 pub mod sandbox;
 pub mod status;
 
-/// Version of the messages and files. Running shims outlive an upgrade of `goagent`, so changes
-/// must be compatible with the previous release.
+/// Precedes a [`launch::Launch`] message, and never changes. Running shims outlive an upgrade of
+/// `goagent`, so messages and records grow as [`versioned`] describes.
 pub const VERSION: u32 = 1;
 
 /// File name of the executable.

@@ -1,5 +1,7 @@
-//! Messages on a Unix stream socket: a length, then postcard. File descriptors are attached to the
-//! first byte.
+//! Messages on a Unix stream socket: three bytes of length, the version counted from 0, and a
+//! [`versioned`] body. File descriptors are attached to the first byte.
+//!
+//! A shim closes a connection on which it receives a newer version, and its job continues.
 
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut, Read, Write};
 use std::mem::MaybeUninit;
@@ -13,7 +15,7 @@ use rustix::net::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Size of the length before each message.
+/// Size of the length and the version before each message.
 pub const HEADER_BYTES: usize = 4;
 /// Maximum size of a message. More than the kernel allows for arguments and environment.
 const MESSAGE_BYTES_MAX: usize = 8 << 20;
@@ -40,7 +42,7 @@ pub fn receive<T: DeserializeOwned>(mut from: &UnixStream) -> io::Result<(T, Vec
     from.read_exact(&mut header[received..])?;
     let mut body = vec![0; body_length(header)?];
     from.read_exact(&mut body)?;
-    Ok((decode(&body)?, files))
+    Ok((decode(header, &body)?, files))
 }
 
 /// Encodes a message with its header.
@@ -48,10 +50,11 @@ pub fn receive<T: DeserializeOwned>(mut from: &UnixStream) -> io::Result<(T, Vec
 /// # Errors
 /// If it is too large.
 pub fn encode<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
-    let body = postcard::to_allocvec(message).map_err(io::Error::other)?;
-    let header = u32::try_from(body.len()).unwrap_or(u32::MAX).to_le_bytes();
-    body_length(header)?;
-    Ok([&header, body.as_slice()].concat())
+    let mut frame = vec![0; HEADER_BYTES];
+    let version = versioned::encode(message, &mut frame);
+    let [low, middle, high, ..] = check_length(frame.len() - HEADER_BYTES)?.to_le_bytes();
+    frame[..HEADER_BYTES].copy_from_slice(&[low, middle, high, version - versioned::FIRST]);
+    Ok(frame)
 }
 
 /// The size of the body that follows a header.
@@ -59,7 +62,11 @@ pub fn encode<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
 /// # Errors
 /// [`ErrorKind::InvalidData`] if it is too large.
 pub fn body_length(header: [u8; HEADER_BYTES]) -> io::Result<usize> {
-    let length = u32::from_le_bytes(header) as usize;
+    let [low, middle, high, _] = header;
+    check_length(u32::from_le_bytes([low, middle, high, 0]) as usize)
+}
+
+fn check_length(length: usize) -> io::Result<usize> {
     if length > MESSAGE_BYTES_MAX {
         let reason = format!("message of {length} bytes exceeds {MESSAGE_BYTES_MAX}");
         return Err(io::Error::new(ErrorKind::InvalidData, reason));
@@ -71,8 +78,9 @@ pub fn body_length(header: [u8; HEADER_BYTES]) -> io::Result<usize> {
 ///
 /// # Errors
 /// [`ErrorKind::InvalidData`].
-pub fn decode<T: DeserializeOwned>(body: &[u8]) -> io::Result<T> {
-    postcard::from_bytes(body).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
+pub fn decode<T: DeserializeOwned>(header: [u8; HEADER_BYTES], body: &[u8]) -> io::Result<T> {
+    let version = header[3].saturating_add(versioned::FIRST);
+    versioned::decode(version, body).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
 }
 
 /// Sends bytes and descriptors with one system call. Returns how many bytes were sent.

@@ -6,10 +6,15 @@
 use std::fs::File;
 use std::io::{self, Write};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use versioned::DecodeError;
 
 use crate::deadline::{DEADLINES_BYTES, Deadlines};
 use crate::request::ProcessExit;
+
+/// Precedes the version of a record. Records of the first version have neither.
+const VERSION_MARKER: u8 = 0xff;
 
 /// An event of an attempt.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -88,7 +93,7 @@ pub enum StopReason {
 /// # Errors
 /// If the file cannot be written.
 pub fn create(mut status: &File, deadlines: Deadlines, first: &Record) -> io::Result<()> {
-    status.write_all(&[deadlines.to_bytes(), encode(first)?].concat())
+    status.write_all(&[deadlines.to_bytes(), encode(first)].concat())
 }
 
 /// Appends a record.
@@ -96,22 +101,39 @@ pub fn create(mut status: &File, deadlines: Deadlines, first: &Record) -> io::Re
 /// # Errors
 /// If the file cannot be written.
 pub fn append(mut status: &File, record: &Record) -> io::Result<()> {
-    status.write_all(&encode(record)?)
+    status.write_all(&encode(record))
 }
 
-/// The complete records in the content of a status file.
-pub fn parse(content: &[u8]) -> Vec<Record> {
+/// The complete records in the content of a status file, and why the next one does not decode. An
+/// incomplete last record is no error: the shim may be writing it.
+pub fn parse(content: &[u8]) -> (Vec<Record>, Option<DecodeError>) {
     let mut rest = content.get(DEADLINES_BYTES..).unwrap_or_default();
     let mut records = Vec::new();
-    while let Ok((record, after)) = postcard::take_from_bytes(rest) {
-        records.push(record);
-        rest = after;
+    loop {
+        match decode(rest) {
+            Ok((record, after)) => {
+                records.push(record);
+                rest = after;
+            }
+            Err(DecodeError::Truncated) => return (records, None),
+            Err(error) => return (records, Some(error)),
+        }
     }
-    records
 }
 
-fn encode(record: &Record) -> io::Result<Vec<u8>> {
-    postcard::to_allocvec(record).map_err(io::Error::other)
+fn encode<T: Serialize>(record: &T) -> Vec<u8> {
+    let mut body = Vec::new();
+    match versioned::encode(record, &mut body) {
+        versioned::FIRST => body,
+        version => [vec![VERSION_MARKER, version], body].concat(),
+    }
+}
+
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), DecodeError> {
+    match bytes {
+        [VERSION_MARKER, version, body @ ..] => versioned::decode_prefix(*version, body),
+        body => versioned::decode_prefix(versioned::FIRST, body),
+    }
 }
 
 #[cfg(test)]
@@ -132,8 +154,36 @@ mod tests {
         deadlines.write(file.as_file()).unwrap();
         assert_eq!(Deadlines::read(file.as_file()).unwrap(), deadlines);
         let content = std::fs::read(file.path()).unwrap();
-        assert_eq!(parse(&content), records);
-        assert_eq!(parse(&content[..content.len() - 1]), records[..1]);
-        assert_eq!(parse(&content[..3]), []);
+        assert_eq!(parse(&content), (records.to_vec(), None));
+        assert_eq!(
+            parse(&content[..content.len() - 1]),
+            (records[..1].to_vec(), None)
+        );
+        assert_eq!(parse(&content[..3]), (Vec::new(), None));
+        let error_after = |tail: &[u8]| parse(&[&content, tail].concat()).1;
+        assert_eq!(error_after(&[VERSION_MARKER]), None);
+        assert_eq!(
+            error_after(&[VERSION_MARKER, 200, 1]),
+            Some(DecodeError::Newer(200))
+        );
+        assert_eq!(error_after(&[99]), Some(DecodeError::Malformed));
+    }
+
+    #[test]
+    fn records_and_messages_carry_their_version() {
+        #[derive(PartialEq, Debug, Serialize, Deserialize)]
+        struct Grown(u8, #[serde(with = "versioned::Since::<2>")] u8);
+
+        assert_eq!(encode(&Grown(5, 0)), [5]);
+        assert_eq!(encode(&Grown(5, 7)), [VERSION_MARKER, 2, 5, 7]);
+        let (sender, receiver) = std::os::unix::net::UnixStream::pair().unwrap();
+        for value in [Grown(5, 0), Grown(5, 7)] {
+            assert_eq!(decode::<Grown>(&encode(&value)).unwrap().0, value);
+            crate::message::send(&sender, &value, &[]).unwrap();
+            assert_eq!(
+                crate::message::receive::<Grown>(&receiver).unwrap().0,
+                value
+            );
+        }
     }
 }

@@ -329,7 +329,7 @@ mod tests {
         let mut oversized = request("t", "secret", "n1");
         oversized.info.version = "x".repeat(100_000);
         let mut too_new = request("t", "secret", "n1");
-        too_new.info.cluster_versions = model::format::ClusterVersions::up_to(u8::MAX);
+        too_new.info.cluster_versions.oldest = u8::MAX;
         let rejected = [
             too_new,
             request("nobody's", "secret", "n1"),

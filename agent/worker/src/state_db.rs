@@ -24,7 +24,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
 use commit_counter::CommitCounter;
-use error::database_error;
+use error::{database_error, record_error};
 use record::{ASSIGNMENTS, META, PROGRESS, decode_record};
 use writer::{DbWriter, Reply, Write};
 
@@ -207,11 +207,8 @@ fn read_table<T: DeserializeOwned>(
     for row in table.iter().map_err(|error| to_error(error.into()))? {
         let (key, value) = row.map_err(|error| to_error(error.into()))?;
         let key = key.value().to_owned();
-        let damaged = || StateDbError::Corrupted {
-            path: path.into(),
-            record: key.clone(),
-        };
-        let value = decode_record(value.value()).ok_or_else(damaged)?;
+        let value =
+            decode_record(value.value()).map_err(|error| record_error(path, &key, &error))?;
         rows.push((key, value));
     }
     Ok(rows)
@@ -227,10 +224,9 @@ fn read_meta<T: DeserializeOwned + Default>(
         .map_err(|error| database_error(path, &error))?
     {
         None => Ok(T::default()),
-        Some(value) => decode_record(value.value()).ok_or_else(|| StateDbError::Corrupted {
-            path: path.into(),
-            record: key.into(),
-        }),
+        Some(value) => {
+            decode_record(value.value()).map_err(|error| record_error(path, key, &error))
+        }
     }
 }
 

@@ -328,9 +328,10 @@ impl From<Rejection> for Error {
             Rejection::QuotaExceeded { field, message } => {
                 Error::invalid(field, message, "request less").with_code(Code::QuotaExceeded)
             }
-            Rejection::FailedPrecondition { what } => {
-                Error::conflict(what, "run `goagent init` on the first head, once")
-            }
+            Rejection::FailedPrecondition { what } => Error::conflict(
+                what,
+                "nothing was changed; see `goctl admin upgrade status`",
+            ),
         }
     }
 }

@@ -1,8 +1,5 @@
-//! Encoding of all stored and sent data: a version byte followed by postcard.
-//!
-//! Before the first release, a changed type changes version 1 in place, together with its golden
-//! files (`raft/model/golden/README.md`). After it, such a change needs a new version, which may
-//! only be written once the cluster version ([`crate::state::Meta::version`]) allows it.
+//! Records, which are a version byte and a [`versioned`] body, and the cluster version, which
+//! limits the versions that heads write.
 
 use alloc::format;
 use alloc::string::String;
@@ -10,21 +7,18 @@ use alloc::vec::Vec;
 use core::fmt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use versioned::{DecodeError, NeedsVersion};
 
+use crate::command::{Command, Rejection};
 use crate::id::JobId;
 use crate::table::Table;
 
-/// The format version that is written and read.
-pub const VERSION: u8 = 1;
+/// The cluster version after [`Command::InitCluster`].
+pub const FIRST_CLUSTER_VERSION: u8 = versioned::FIRST;
 
-/// The cluster version of a new cluster.
-pub const FIRST_CLUSTER_VERSION: u8 = 1;
-
-/// The newest cluster version that this release supports. Increment it with every change of a
-/// stored or sent type, and with every change of how `apply` handles an entry.
-pub const CLUSTER_VERSION: u8 = 1;
-
-const _: () = assert!(ClusterVersions::up_to(CLUSTER_VERSION).oldest <= FIRST_CLUSTER_VERSION);
+/// The newest cluster version that this release supports. A change of how `apply` handles an entry
+/// must depend on [`crate::state::Meta::version`], because old logs are applied again.
+pub const CLUSTER_VERSION: u8 = versioned::NEWEST;
 
 /// The cluster versions that a release supports. The default is those of this release.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -42,9 +36,9 @@ impl Default for ClusterVersions {
 }
 
 impl ClusterVersions {
-    /// A release supports its own cluster version and the one before.
+    /// A release supports its own cluster version and all earlier ones.
     pub const fn up_to(newest: u8) -> ClusterVersions {
-        let oldest = if newest > 1 { newest - 1 } else { newest };
+        let oldest = FIRST_CLUSTER_VERSION;
         ClusterVersions { oldest, newest }
     }
 
@@ -85,12 +79,7 @@ impl fmt::Display for FormatError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             FormatError::Empty => write!(f, "the record is empty"),
-            FormatError::UnknownVersion(version) => {
-                write!(
-                    f,
-                    "unknown record version {version}: this release reads up to {VERSION}"
-                )
-            }
+            FormatError::UnknownVersion(version) => DecodeError::Newer(*version).fmt(f),
             FormatError::Malformed => write!(f, "the record is malformed"),
             FormatError::BadKey(table) => write!(f, "malformed key in table {}", table.name()),
             FormatError::MissingSpec(job) => write!(f, "job {job} has no spec record"),
@@ -103,15 +92,41 @@ impl core::error::Error for FormatError {}
 /// Initial buffer size: most records fit without reallocation.
 const INITIAL_CAPACITY: usize = 512;
 
-/// Encodes a record: version byte and postcard.
+/// Encodes a record.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
+    let mut bytes = header();
+    bytes[0] = versioned::encode(value, &mut bytes);
+    bytes
+}
+
+/// Encodes a record that all nodes of a cluster with this version can read.
+///
+/// # Errors
+/// If the value needs a newer version.
+pub fn encode_for<T: Serialize>(cluster: u8, value: &T) -> Result<Vec<u8>, NeedsVersion> {
+    let mut bytes = header();
+    bytes[0] = versioned::encode_for(cluster, value, &mut bytes)?;
+    Ok(bytes)
+}
+
+/// Encodes a command for the log of a cluster with this version. Every command passes this gate.
+///
+/// # Errors
+/// If some nodes could not read the command, or the records that result from it.
+pub fn encode_command(cluster: u8, command: &Command) -> Result<Vec<u8>, Rejection> {
+    encode_for(cluster, command).map_err(|NeedsVersion(needed)| Rejection::FailedPrecondition {
+        what: format!(
+            "this needs cluster version {needed}, and the cluster has version {cluster}: finish \
+             the upgrade of all nodes"
+        ),
+    })
+}
+
+/// A buffer with a place for the version.
+fn header() -> Vec<u8> {
     let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
-    bytes.push(VERSION);
-    // Postcard fails only on sequences of unknown length; no record has any.
-    match postcard::to_extend(value, bytes) {
-        Ok(bytes) => bytes,
-        Err(error) => unreachable!("record type not supported by postcard: {error}"),
-    }
+    bytes.push(0);
+    bytes
 }
 
 /// Decodes a record.
@@ -120,12 +135,10 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 /// [`FormatError`] if a newer release wrote the record, or it is malformed.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {
     let (version, rest) = bytes.split_first().ok_or(FormatError::Empty)?;
-    if *version != VERSION {
-        return Err(FormatError::UnknownVersion(*version));
-    }
-    // Trailing bytes are an error.
-    match postcard::take_from_bytes(rest) {
-        Ok((value, [])) => Ok(value),
-        Ok((_, _)) | Err(_) => Err(FormatError::Malformed),
-    }
+    versioned::decode(*version, rest).map_err(|error| match error {
+        DecodeError::Newer(version) => FormatError::UnknownVersion(version),
+        DecodeError::Truncated | DecodeError::TrailingBytes | DecodeError::Malformed => {
+            FormatError::Malformed
+        }
+    })
 }

@@ -11,9 +11,13 @@ use crate::quota::QuotaSubject;
 /// Separates the parts of a key. Only the last part may contain it.
 const SEPARATOR: u8 = 0;
 
-/// Defines [`Table`] and [`RecordKey`] from rows of `Table(parts of the key) = tag, name;`.
+/// Defines [`Table`] and [`RecordKey`] from rows of `Table(parts of the key) = tag, name;`. Keys
+/// are in commands, so a new row has the mark of a variant: on its first part, or after its name.
 macro_rules! tables {
-    ($(#[$doc:meta] $table:ident $(($($part:ident: $ty:ty),+))? = $tag:expr, $name:expr;)+) => {
+    ($(
+        #[$doc:meta] $table:ident $(#[$mark:meta])?
+        $(($($(#[$part_mark:meta])? $part:ident: $ty:ty),+))? = $tag:expr, $name:expr;
+    )+) => {
         /// A table of the state.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
         pub enum Table {
@@ -23,7 +27,7 @@ macro_rules! tables {
         /// The key of one record.
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
         pub enum RecordKey {
-            $(#[$doc] $table $(($($ty),+))?,)+
+            $(#[$doc] $(#[$mark])? $table $(($($(#[$part_mark])? $ty),+))?,)+
         }
 
         impl Table {

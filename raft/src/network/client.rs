@@ -110,6 +110,8 @@ impl Client {
     ) -> Rpc<SnapshotResponse<TypeConfig>> {
         let io_failed =
             |error: std::io::Error| network_error(TransportError::Closed(error.to_string()));
+        let readable = self.peers.check_reads_state(self.node, &self.addr).await;
+        readable.map_err(unreachable)?;
         let (sent, env) = (snapshot.snapshot.clone(), self.peers.env());
         let list = env.run(move || {
             sent.check()?;

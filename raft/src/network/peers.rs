@@ -274,6 +274,21 @@ impl Peers {
         connected.then(|| self.versions().get(&node).copied())?
     }
 
+    /// Fails if a head could not read a snapshot of the state.
+    pub(crate) async fn check_reads_state(
+        self: &Arc<Self>,
+        node: u64,
+        addr: &str,
+    ) -> Result<(), TransportError> {
+        let connection = self.connection(node, addr, limits::CONNECT_TIMEOUT).await?;
+        let supported = connection.version();
+        let needed = self.state_machine.view().state.meta().version;
+        if supported < needed {
+            return Err(TransportError::PeerOutdated { needed, supported });
+        }
+        Ok(())
+    }
+
     fn versions(&self) -> MutexGuard<'_, BTreeMap<u64, u8>> {
         self.versions.lock().unwrap_or_else(PoisonError::into_inner)
     }

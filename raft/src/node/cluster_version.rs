@@ -9,7 +9,6 @@
 
 use std::sync::Weak;
 
-use model::node::DesiredRaftRole;
 use model::{Command, NodeId, store::ReplicatedStore};
 use tokio_util::sync::CancellationToken;
 
@@ -44,8 +43,9 @@ async fn check(head: &RaftNode) {
     if common <= Some(state.meta().version) {
         return;
     }
-    // Other nodes do not read the log, but the messages of the heads.
-    let others = (state.nodes()).filter(|node| node.raft_role == DesiredRaftRole::None);
+    // Workers read the messages of the heads, and a head that has just joined is no member yet.
+    let members = head.metrics().membership_config;
+    let others = (state.nodes()).filter(|node| members.get_node(&node.id.0).is_none());
     let others = others.map(|node| node.info.cluster_versions.newest);
     let common = common.map(|members| others.fold(members, u8::min));
     if let Some(version) = common.filter(|version| *version > state.meta().version) {

@@ -62,12 +62,15 @@ impl RaftNode {
         self.0.tasks.spawn(cancel.run_until_cancelled_owned(all));
     }
 
-    /// Reads a segment for another head; `None` if this head does not have it.
-    pub(super) async fn encoded_segment(&self, number: u64) -> Option<Blob> {
+    /// Reads a segment for another head; `None` if this head does not have it, or if it needs a
+    /// newer version than `reader`.
+    pub(super) async fn encoded_segment(&self, number: u64, reader: u8) -> Option<Blob> {
         let store = self.state_machine().view().segments.clone();
         let read = self.env().run(move || {
             let segment = store.get(number)?;
-            Ok(segment.map(|segment| Blob(Bytes::from(model::format::encode(&segment)))))
+            let encoded = segment.map(|segment| model::format::encode(&segment));
+            let readable = encoded.filter(|record| record[0] <= reader);
+            Ok(readable.map(|record| Blob(Bytes::from(record))))
         });
         read.await.unwrap_or_else(|error| {
             tracing::error!(%error, number, "cannot read a segment of the history");

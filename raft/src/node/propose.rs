@@ -22,7 +22,7 @@ use openraft::{ReadPolicy, async_runtime::WatchReceiver};
 use tokio::time::Instant;
 
 use super::check_quorum::quorum_lost;
-use super::{RaftMetrics, RaftNode, encoded};
+use super::{RaftMetrics, RaftNode};
 use crate::limits;
 use crate::network::message::{ProposeResponse, ReadIndexResponse, Request};
 use crate::network::peers::{Priority, RpcError};
@@ -143,7 +143,11 @@ impl RaftNode {
         if self.term() != term || !matches!(self.route(), Route::Local) {
             return Err(StoreError::NoLeader);
         }
-        match self.write(encoded(command)).await {
+        let response = match self.encode(command) {
+            Ok(command) => self.write(command).await,
+            Err(rejection) => self.rejected(rejection),
+        };
+        match response {
             ProposeResponse::Applied { index, reply } => Ok(CommitResult {
                 index: LogIndex(index),
                 reply,
@@ -158,11 +162,22 @@ impl RaftNode {
     async fn propose_or_forward(&self, command: Command) -> Result<CommitResult, StoreError> {
         self.check_running()?;
         let has_space = self.has_space_for(&command);
-        let command = encoded(&command);
-        if let Some(reply) = too_large(&command) {
-            let index = self.applied();
-            return Ok(CommitResult { index, reply });
+        let mut encoded = self.encode(&command);
+        if matches!(encoded, Err(Rejection::FailedPrecondition { .. })) {
+            // This head may not have applied the latest cluster version yet.
+            self.barrier().await?;
+            encoded = self.encode(&command);
         }
+        let command = match encoded {
+            Ok(command) => command,
+            Err(rejection) => {
+                let reply = Reply::Rejected(rejection);
+                return Ok(CommitResult {
+                    index: self.applied(),
+                    reply,
+                });
+            }
+        };
         let permit = self.0.limiter.try_acquire(command.len());
         let permit = permit.ok_or(StoreError::Overloaded)?;
         let deadline = Instant::now() + limits::LEADER_TIMEOUT;
@@ -247,18 +262,18 @@ impl RaftNode {
             return ProposeResponse::NotLeader;
         }
         // An undecodable command must not enter the log: no head could apply it.
-        match model::format::decode::<Command>(&command) {
-            Ok(command) if self.has_space_for(&command) => {}
+        let encoded = match model::format::decode::<Command>(&command) {
+            Ok(command) if self.has_space_for(&command) => self.encode(&command),
             Ok(_) => return ProposeResponse::NoSpace,
-            Err(reason) => {
-                let (field, message) = ("command".into(), reason.to_string());
-                let reply = Reply::Rejected(Rejection::Invalid { field, message });
-                return ProposeResponse::Applied {
-                    index: self.applied().0,
-                    reply,
-                };
-            }
-        }
+            Err(reason) => Err(Rejection::Invalid {
+                field: "command".into(),
+                message: reason.to_string(),
+            }),
+        };
+        let command = match encoded {
+            Ok(command) => command,
+            Err(rejection) => return self.rejected(rejection),
+        };
         let Some(permit) = self.0.limiter.try_acquire(command.len()) else {
             return ProposeResponse::Overloaded;
         };
@@ -270,17 +285,30 @@ impl RaftNode {
         outcome
     }
 
-    /// Appends a command to the log; every command takes this path. An entry larger than a frame
-    /// could never be replicated and would block all entries after it.
-    async fn write(&self, command: Bytes) -> ProposeResponse {
-        if let Some(reply) = too_large(&command) {
-            tracing::error!(
-                bytes = command.len(),
-                "rejected a command that is too large"
-            );
-            let index = self.applied().0;
-            return ProposeResponse::Applied { index, reply };
+    /// Encodes a command that may enter the log. An entry larger than a frame could never be
+    /// replicated, and would block all entries after it.
+    fn encode(&self, command: &Command) -> Result<Bytes, Rejection> {
+        let encoded = model::format::encode_command(self.read().meta().version, command)?;
+        if encoded.len() > limits::COMMAND_BYTES_MAX {
+            return Err(Rejection::LimitExceeded {
+                name: "command bytes".into(),
+                limit: limits::COMMAND_BYTES_MAX as u64,
+            });
         }
+        Ok(encoded.into())
+    }
+
+    /// The response to a command that a head should not have proposed.
+    fn rejected(&self, rejection: Rejection) -> ProposeResponse {
+        tracing::error!(?rejection, "a command cannot enter the log");
+        ProposeResponse::Applied {
+            index: self.applied().0,
+            reply: Reply::Rejected(rejection),
+        }
+    }
+
+    /// Appends the result of [`RaftNode::encode`] to the log; every command takes this path.
+    async fn write(&self, command: Bytes) -> ProposeResponse {
         let version = self.read().meta().version;
         let proposal = Proposal::new(self.now(), version, command);
         let written = self.0.batcher.write(proposal);
@@ -398,13 +426,4 @@ impl RaftNode {
                 StoreError::HistoryUnavailable
             })
     }
-}
-
-/// The rejection of a command above the size limit.
-fn too_large(command: &Bytes) -> Option<Reply> {
-    let limit = limits::COMMAND_BYTES_MAX;
-    (command.len() > limit).then(|| {
-        let (name, limit) = ("command bytes".into(), limit as u64);
-        Reply::Rejected(Rejection::LimitExceeded { name, limit })
-    })
 }

@@ -174,7 +174,8 @@ async fn handle(head: &RaftNode, mut stream: Stream) -> Result<(), TransportErro
         Request::Clock => sender.send(&head.env().now().0).await?,
         Request::Segment(number) => {
             sender.set_priority(Priority::Snapshot as i32)?;
-            sender.send(&head.encoded_segment(number).await).await?;
+            let segment = head.encoded_segment(number, sender.version()).await;
+            sender.send(&segment).await?;
         }
         Request::MissingSegments(end) => {
             let ranges = head.state_machine().view().segments.missing_ranges(end);

@@ -240,8 +240,8 @@ mod tests {
                 checksum,
                 bytes,
             };
-            let encoded = postcard::to_allocvec(&chunk).unwrap();
-            let decoded: Chunk = postcard::from_bytes(&encoded).unwrap();
+            let encoded = model::format::encode(&chunk);
+            let decoded: Chunk = model::format::decode(&encoded).unwrap();
             assert_eq!(decoded, chunk);
             encoded.len()
         };

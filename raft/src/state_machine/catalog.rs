@@ -34,9 +34,7 @@ pub(crate) struct Catalog {
 
 /// Reading.
 impl Catalog {
-    /// Loads the catalog. Records of the open segment that do not decode are replaced by
-    /// [`Record::Lost`]: all heads have the same ones, so an error would keep the cluster from
-    /// starting.
+    /// Loads the catalog. A record that does not decode is an error.
     pub(crate) fn load(db: &Database) -> io::Result<Catalog> {
         let mut closed = Vec::new();
         let end = keys::prefix_end(&keys::CATALOG);
@@ -46,23 +44,12 @@ impl Catalog {
         })?;
         let open = closed.pop().unwrap_or_default();
         let mut records: VectorSync<Record> = VectorSync::new_sync();
-        let mut has_lost = false;
         let from = keys::open_records(open.number, 0);
         let to = keys::open_records(open.number + 1, 0);
         db.scan(&from, &to, |key, value| {
-            match segment::decode::<Vec<Record>>(key, value) {
-                Ok(decoded) => records.extend(decoded),
-                Err(error) => {
-                    tracing::error!(%error, "records are lost, please report this bug");
-                    has_lost = true;
-                }
-            }
+            records.extend(segment::decode::<Vec<Record>>(key, value)?);
             Ok(ControlFlow::Continue(()))
         })?;
-        if has_lost {
-            let lost = open.checksums.remainder(records.iter());
-            records.push_back_mut(Record::Lost(lost));
-        }
         let first_retained = closed.iter().find(|info| !info.are_jobs_purged);
         Ok(Catalog {
             first_retained: first_retained.unwrap_or(&open).number,

@@ -6,8 +6,9 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use model::format::ClusterVersions;
-use model::{State, Table};
+use model::format::{self, FormatError};
+use model::state::Meta;
+use model::{RecordKey, State, Table};
 use serde::{Deserialize, Serialize};
 
 use super::catalog::Catalog;
@@ -56,8 +57,7 @@ pub(crate) fn open(dir: &Path, kind: Kind, supported: u8) -> Result<OpenedDataba
     };
     remove_others(dir, generation).map_err(|error| storage(dir, error))?;
     let db = Database::open(&current_dir(dir, generation), kind)?;
-    let loaded = load(&db)?;
-    let found = loaded.state.meta().version;
+    let found = cluster_version(&db)?;
     if found > supported {
         return Err(RaftError::Unsupported {
             path: db.path().to_owned(),
@@ -65,12 +65,7 @@ pub(crate) fn open(dir: &Path, kind: Kind, supported: u8) -> Result<OpenedDataba
             supported,
         });
     }
-    if loaded.state.is_initialized()
-        && let Some(reason) = ClusterVersions::up_to(supported).incompatibility(found)
-    {
-        let path = db.path().to_owned();
-        return Err(RaftError::ReleaseSkipped { path, reason });
-    }
+    let loaded = load(&db)?;
     // The recovered records may come from a write-ahead log that was never synced.
     db.flush().map_err(|error| storage(db.path(), error))?;
     Ok(OpenedDatabase {
@@ -78,6 +73,17 @@ pub(crate) fn open(dir: &Path, kind: Kind, supported: u8) -> Result<OpenedDataba
         generation,
         loaded,
     })
+}
+
+/// The cluster version of a database, whose other records this release may be unable to decode.
+fn cluster_version(db: &Database) -> Result<u8, RaftError> {
+    let record = db.get(&keys::state(&RecordKey::Meta));
+    let record = record.map_err(|error| storage(db.path(), error))?;
+    match record.map(|bytes| format::decode::<Meta>(&bytes)) {
+        None => Ok(0),
+        Some(Ok(Meta { version, .. }) | Err(FormatError::UnknownVersion(version))) => Ok(version),
+        Some(Err(error)) => Err(unreadable(db, Table::Meta.name().into(), error.to_string())),
+    }
 }
 
 /// The directory of a generation.

@@ -25,7 +25,7 @@ pub(crate) enum Record {
     Audit(LogIndex, AuditEvent),
     /// Replaces usage records when the jobs of their segment are purged.
     UsageSum(Box<UsageSum>),
-    /// Replaces records that did not decode: the sum of their checksums.
+    /// Written only by release 0.1.0, for records that did not decode: the sum of their checksums.
     Lost(u64),
 }
 
@@ -126,14 +126,13 @@ impl Record {
         }
     }
 
-    /// The length and the CRC-32 of its encoding.
+    /// The length and the CRC-32 of its encoding, which are the same in every release.
     fn measure(&self) -> (u64, u64) {
         if let Record::Lost(checksum) = self {
             return (0, *checksum);
         }
-        // Postcard fails only on sequences of unknown length; no record has one.
-        let bytes = postcard::to_extend(self, Vec::with_capacity(RECORD_CAPACITY));
-        let bytes = bytes.unwrap_or_default();
+        let mut bytes = Vec::with_capacity(RECORD_CAPACITY);
+        versioned::encode(self, &mut bytes);
         (bytes.len() as u64, crc32fast::hash(&bytes).into())
     }
 }
@@ -150,7 +149,7 @@ impl Segment {
 
 impl Checksums {
     /// What the records that are not among these add to the checksum; 0 if there are none.
-    pub(super) fn remainder<'a>(self, records: impl Iterator<Item = &'a Record>) -> u64 {
+    fn remainder<'a>(self, records: impl Iterator<Item = &'a Record>) -> u64 {
         let sums = records.map(|record| record.measure().1);
         let sum = sums.fold(self.before, u64::wrapping_add);
         self.after.wrapping_sub(sum)

@@ -45,7 +45,6 @@ fn error_path(error: &RaftError) -> &Path {
         | RaftError::Corrupted { path, .. }
         | RaftError::Unreadable { path, .. }
         | RaftError::Unsupported { path, .. }
-        | RaftError::ReleaseSkipped { path, .. }
         | RaftError::DataLoss { path, .. } => path,
         RaftError::Config(_)
         | RaftError::WrongNode { .. }

@@ -18,7 +18,7 @@ use model::{JobId, LogIndex, Table, Timestamp};
 use openraft::{BasicNode, EntryPayload, Membership};
 
 use super::stores::log_id;
-use crate::codec::{self, VERSION};
+use crate::codec;
 use crate::log_store::keys as log_keys;
 use crate::log_store::recovery::StoreId;
 use crate::log_store::watermark::{AcknowledgedState, Watermark};
@@ -119,7 +119,7 @@ fn record_encoding_matches_golden_files() {
     keys(&mut samples);
     segments(&mut samples);
     samples.put("watermark", &acknowledged(), &watermark_file());
-    samples.check(&golden(), "records", VERSION);
+    samples.check(&golden(), "records");
 }
 
 /// The containers of the history. `raft/model/golden` has the records in them.

@@ -6,13 +6,21 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use versioned::{DecodeError, NeedsVersion};
 
 use crate::error::TransportError;
 
-/// Version of the frame format and of the messages.
-pub const VERSION: u8 = 1;
 /// Bytes of the frame header: length and version.
 const HEADER_BYTES: usize = 5;
+
+/// An encoded message, or raw bytes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Frame {
+    /// The version of the body. Raw bytes have [`versioned::FIRST`].
+    pub version: u8,
+    /// The body.
+    pub body: Bytes,
+}
 
 /// Splits a byte stream into frames.
 #[derive(Debug)]
@@ -40,17 +48,18 @@ impl Decoder {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Returns the body of the next complete frame, or `None` if more bytes are needed.
+    /// Returns the next complete frame, or `None` if more bytes are needed.
     ///
     /// # Errors
     /// [`TransportError::TooLarge`] or [`TransportError::Malformed`]. The stream is unusable after
     /// an error.
-    pub fn next_frame(&mut self) -> Result<Option<Bytes>, TransportError> {
+    pub fn next_frame(&mut self) -> Result<Option<Frame>, TransportError> {
         let Some(header) = self.buffer.first_chunk::<HEADER_BYTES>() else {
             return Ok(None);
         };
         let length = u32::from_le_bytes([header[0], header[1], header[2], header[3]]) as usize;
-        if header[4] != VERSION {
+        let version = header[4];
+        if !(versioned::FIRST..=versioned::NEWEST).contains(&version) {
             return Err(TransportError::Malformed("unknown version"));
         }
         if length > self.limit {
@@ -63,7 +72,8 @@ impl Decoder {
             return Ok(None);
         }
         self.buffer.advance(HEADER_BYTES);
-        Ok(Some(self.buffer.split_to(length).freeze()))
+        let body = self.buffer.split_to(length).freeze();
+        Ok(Some(Frame { version, body }))
     }
 
     /// Checks at the end of the stream that no partial frame is left.
@@ -83,7 +93,7 @@ impl Decoder {
 ///
 /// # Errors
 /// [`TransportError::TooLarge`] if the body is larger than `limit`.
-pub fn frame(body: &[u8], limit: usize) -> Result<Bytes, TransportError> {
+pub fn frame(version: u8, body: &[u8], limit: usize) -> Result<Bytes, TransportError> {
     if body.len() > limit {
         return Err(TransportError::TooLarge {
             bytes: body.len(),
@@ -96,30 +106,33 @@ pub fn frame(body: &[u8], limit: usize) -> Result<Bytes, TransportError> {
     })?;
     let mut bytes = BytesMut::with_capacity(HEADER_BYTES + body.len());
     bytes.put_u32_le(length);
-    bytes.put_u8(VERSION);
+    bytes.put_u8(version);
     bytes.put_slice(body);
     Ok(bytes.freeze())
 }
 
-/// Encodes a message as a frame body.
+/// Encodes a message for a peer that reads versions up to `supported`.
 ///
 /// # Errors
-/// [`TransportError::Malformed`] for types that postcard cannot encode; no message type is one.
-pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, TransportError> {
-    postcard::to_allocvec(message)
-        .map_err(|_| TransportError::Malformed("cannot encode the message"))
+/// [`TransportError::PeerOutdated`].
+pub fn encode<T: Serialize>(supported: u8, message: &T) -> Result<Frame, TransportError> {
+    let mut body = Vec::new();
+    let version = versioned::encode_for(supported, message, &mut body)
+        .map_err(|NeedsVersion(needed)| TransportError::PeerOutdated { needed, supported })?;
+    let body = body.into();
+    Ok(Frame { version, body })
 }
 
-/// Decodes a message from a frame body.
+/// Decodes the message of a frame.
 ///
 /// # Errors
 /// [`TransportError::Malformed`] if the body is not exactly one message.
-pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, TransportError> {
-    match postcard::take_from_bytes(body) {
-        Ok((message, [])) => Ok(message),
-        Ok((_, _)) => Err(TransportError::Malformed(
-            "trailing bytes after the message",
-        )),
-        Err(_) => Err(TransportError::Malformed("cannot decode the message")),
-    }
+pub fn decode<T: DeserializeOwned>(frame: &Frame) -> Result<T, TransportError> {
+    versioned::decode(frame.version, &frame.body).map_err(|error| {
+        TransportError::Malformed(match error {
+            DecodeError::Newer(_) => "unknown version",
+            DecodeError::TrailingBytes => "trailing bytes after the message",
+            DecodeError::Truncated | DecodeError::Malformed => "cannot decode the message",
+        })
+    })
 }

@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
-use crate::codec;
 use crate::endpoint::{FrameReceiver, FrameSender, Stream};
 use crate::error::TransportError;
 use crate::limits::{DUPLEX_FRAME_MAX, DUPLEX_WINDOW_FRAMES};
@@ -76,8 +75,8 @@ async fn read<T: DeserializeOwned>(
     credit: &Semaphore,
 ) -> Result<(), TransportError> {
     receiver.set_limit(DUPLEX_FRAME_MAX);
-    while let Some(body) = receiver.receive_bytes().await? {
-        let is_allowed = match codec::decode(&body)? {
+    while let Some(frame) = receiver.receive().await? {
+        let is_allowed = match frame {
             Frame::Message(message) => inbox.try_send(message).is_ok(),
             Frame::Credit => {
                 credit.add_permits(1);

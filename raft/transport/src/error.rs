@@ -63,6 +63,14 @@ pub enum TransportError {
     /// The peer sent bytes that cannot be decoded.
     #[error("malformed frame: {0}")]
     Malformed(&'static str),
+    /// The peer's release could not read a message. Nothing was sent.
+    #[error("this needs version {needed}, and the node has {supported}: finish the upgrade")]
+    PeerOutdated {
+        /// The version of the message.
+        needed: u8,
+        /// The newest version that the peer reads.
+        supported: u8,
+    },
     /// A frame is larger than the limit of its protocol.
     #[error("frame too large: {bytes} bytes, the limit is {limit}")]
     TooLarge {

@@ -30,22 +30,31 @@ impl Protocol {
         Protocol::Renew,
     ];
 
-    /// The ALPN protocol name.
-    pub(crate) fn alpn(self) -> &'static [u8] {
-        match self {
-            Protocol::Raft => b"godocker-raft/1",
-            Protocol::Worker => b"godocker-worker/1",
-            Protocol::Data => b"godocker-data/1",
-            Protocol::Join => b"godocker-join/1",
-            Protocol::Images => b"godocker-images/1",
-            Protocol::Renew => b"godocker-renew/1",
-        }
+    /// The ALPN names of all versions, newest first: the handshake selects the newest one that
+    /// both nodes support.
+    pub(crate) fn alpn_names(self) -> impl Iterator<Item = Vec<u8>> {
+        let versions = (versioned::FIRST..=versioned::NEWEST).rev();
+        versions.map(move |version| format!("{}/{version}", self.name()).into_bytes())
     }
 
-    pub(crate) fn from_alpn(name: &[u8]) -> Option<Protocol> {
-        Protocol::ALL
+    /// The protocol and the version that an ALPN name stands for.
+    pub(crate) fn from_alpn(name: &[u8]) -> Option<(Protocol, u8)> {
+        let (name, version) = str::from_utf8(name).ok()?.split_once('/')?;
+        let protocol = Protocol::ALL
             .into_iter()
-            .find(|protocol| protocol.alpn() == name)
+            .find(|known| known.name() == name)?;
+        Some((protocol, version.parse().ok()?))
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Protocol::Raft => "godocker-raft",
+            Protocol::Worker => "godocker-worker",
+            Protocol::Data => "godocker-data",
+            Protocol::Join => "godocker-join",
+            Protocol::Images => "godocker-images",
+            Protocol::Renew => "godocker-renew",
+        }
     }
 
     pub(crate) fn frame_max(self) -> usize {

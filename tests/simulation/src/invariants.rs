@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, bail, ensure};
 use model::accounting::UsageRecord;
 use model::command::SubmitJobs;
-use model::format::{decode, encode};
+use model::format::{FIRST_CLUSTER_VERSION, decode, encode};
 use model::job::FinishedJob;
 use model::table::Table;
 use model::{ChangeSet, Command, EntryMeta, RecordKey, Reply, State, limits};
@@ -108,11 +108,28 @@ impl Replica {
             let (table, bytes) = (key.table(), key.bytes());
             let decoded = RecordKey::parse(table, &bytes).context("malformed key")?;
             ensure!(decoded == *key, "key {key:?} decodes as {decoded:?}");
-            match self.state.record(key) {
+            let record = self.state.record(key);
+            let version = record.as_ref().map_or(0, |record| record[0]);
+            ensure!(
+                version <= self.state.meta().version.max(FIRST_CLUSTER_VERSION),
+                "{key:?} has version {version}, which older heads of this cluster cannot read"
+            );
+            match record {
                 Some(record) => self.disk.insert((position(table)?, bytes), record),
                 None => self.disk.remove(&(position(table)?, bytes)),
             };
         }
+        let history = (
+            &changes.finished_jobs,
+            &changes.finished_tasks,
+            &changes.usage_records,
+            &changes.audit_events,
+            &changes.events,
+        );
+        ensure!(
+            encode(&history)[0] <= self.state.meta().version.max(FIRST_CLUSTER_VERSION),
+            "older heads of this cluster cannot read {history:?}"
+        );
         self.finished_jobs
             .extend(changes.finished_jobs.iter().cloned());
         self.usage_records

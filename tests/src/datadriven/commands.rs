@@ -216,7 +216,8 @@ pub(super) fn node_info(args: &mut Args) -> Result<NodeInfo> {
         api_addr,
         ssh_addr: String::new(),
         shared_dir: String::new(),
-        cluster_versions: Default::default(),
+        // Fixed, so that the digests in the traces are the same in every release.
+        cluster_versions: model::format::ClusterVersions::up_to(1),
         address: args.option_or("address", ""),
         gpus,
     })

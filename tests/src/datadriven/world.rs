@@ -242,7 +242,10 @@ impl World {
             hash: commands::digest("secret"),
             key_hash: commands::digest(&name),
             name: name.clone(),
-            info: NodeInfo::default(),
+            info: NodeInfo {
+                cluster_versions: model::format::ClusterVersions::up_to(1),
+                ..NodeInfo::default()
+            },
         };
         self.apply(&Command::RedeemJoinToken(redeem))?;
         let node = self.node(&name)?;
@@ -278,7 +281,10 @@ pub(super) fn first_entry(timeouts: Timeouts) -> Command {
         name: "test".into(),
         head_name: "h1".into(),
         head_key: commands::digest("h1"),
-        head_info: NodeInfo::default(),
+        head_info: NodeInfo {
+            cluster_versions: model::format::ClusterVersions::up_to(1),
+            ..NodeInfo::default()
+        },
         admin: "root".into(),
         admin_password: "once".into(),
         timeouts,

@@ -78,23 +78,18 @@ async fn admit_worker(raft: &RaftNode) -> anyhow::Result<()> {
 }
 
 #[test]
-fn no_release_is_skipped_and_the_cluster_version_waits_for_workers() -> anyhow::Result<()> {
+fn releases_can_be_skipped_and_the_cluster_version_waits_for_workers() -> anyhow::Result<()> {
     let node = LocalNode::initialised()?;
-    let skipped = run_release(&node, CLUSTER_VERSION + 2, |_, _| Ok(())).unwrap_err();
-    ensure!(
-        skipped.to_string().contains("a release was skipped"),
-        "{skipped}"
-    );
     run_release(&node, CLUSTER_VERSION, |raft, runtime| {
         runtime.block_on(admit_worker(raft))
     })?;
-    run_release(&node, CLUSTER_VERSION + 1, |raft, runtime| {
+    run_release(&node, CLUSTER_VERSION + 5, |raft, runtime| {
         eventually("the head leads", || Ok(raft.is_leading().then_some(())))?;
         std::thread::sleep(VERSION_CHECK);
         ensure!(raft.read().meta().version == CLUSTER_VERSION);
         let node = raft.read().node_named("worker").context("no worker")?.id;
         let info = NodeInfo {
-            cluster_versions: ClusterVersions::up_to(CLUSTER_VERSION + 1),
+            cluster_versions: ClusterVersions::up_to(CLUSTER_VERSION + 5),
             ..NodeInfo::default()
         };
         runtime.block_on(raft.propose(Command::RegisterNode(RegisterNode { node, info })))?;

@@ -85,7 +85,7 @@ fn jobs_run_and_submissions_succeed_while_all_nodes_restart() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn head_accepts_the_next_release_and_refuses_others() -> anyhow::Result<()> {
+async fn head_accepts_later_releases_and_refuses_earlier_ones() -> anyhow::Result<()> {
     transport::tls::install_crypto();
     let mut cluster = Cluster::start(&Layout {
         heads: 1,
@@ -101,19 +101,15 @@ async fn head_accepts_the_next_release_and_refuses_others() -> anyhow::Result<()
         cluster_versions: ClusterVersions::up_to(cluster_version),
         ..NodeInfo::default()
     };
-    for (version, remedy) in [
-        (
-            CLUSTER_VERSION - 1,
-            "install the release that the heads run",
-        ),
-        (CLUSTER_VERSION + 2, "a release was skipped"),
-    ] {
-        let (connection, _stream) = open_session(&endpoint, &peer, release(version)).await?;
-        let reason = connection.closed().await.to_string();
-        ensure!(reason.contains(remedy), "{reason}");
-    }
+    let earlier = release(CLUSTER_VERSION - 1);
+    let (connection, _stream) = open_session(&endpoint, &peer, earlier).await?;
+    let reason = connection.closed().await.to_string();
+    ensure!(
+        reason.contains("install the release that the heads run"),
+        "{reason}"
+    );
 
-    let next = release(CLUSTER_VERSION + 1);
+    let next = release(CLUSTER_VERSION + 5);
     let (_connection, mut stream) = open_session(&endpoint, &peer, next).await?;
     stream.sender.send(&ToHead::Heartbeat(1)).await?;
     let Some(ToWorker::HeartbeatAck(ack)) = stream.receiver.receive().await? else {

@@ -87,7 +87,7 @@ impl Connection {
         self.0.read_exact(&mut header[received..]).await?;
         let mut body = vec![0; message::body_length(header)?];
         self.0.read_exact(&mut body).await?;
-        Ok((message::decode(&body)?, files))
+        Ok((message::decode(header, &body)?, files))
     }
 
     /// Waits until the peer closes the connection.

@@ -10,6 +10,7 @@ use agent_core::runtime_error::{RuntimeError, first_line};
 use model::Timestamp;
 use model::attempt::{ExitStatus, StartInfo};
 use shim::status::{self, Exit, Record, StopReason};
+use versioned::DecodeError;
 
 use super::{STATUS, Shim, io_error};
 
@@ -89,11 +90,24 @@ fn read(file: File) -> io::Result<ShimStatus> {
     };
     let mut content = Vec::with_capacity(1 << 10);
     file.take(STATUS_BYTES_MAX).read_to_end(&mut content)?;
-    Ok(ShimStatus::new(
-        status::parse(&content),
-        is_locked,
-        *BOOT_ID,
-    ))
+    let (records, error) = status::parse(&content);
+    let mut status = ShimStatus::new(records, is_locked, *BOOT_ID);
+    match error {
+        None => {}
+        // The attempt keeps its file, and with it its result, until that release reads it.
+        Some(error @ DecodeError::Newer(_)) => {
+            tracing::error!(%error, "cannot read the status file of an attempt");
+            return Err(io::Error::other(error));
+        }
+        Some(error) => {
+            tracing::error!(%error, "the status file of an attempt is damaged");
+            // The damaged records may include the start, so the attempt must not run again.
+            if !status.is_launched() {
+                status.state = ShimState::Crashed;
+            }
+        }
+    }
+    Ok(status)
 }
 
 impl ShimStatus {
@@ -251,6 +265,24 @@ mod tests {
         assert!(is_killed(1, true, 0), "the job has handled the signal");
         assert!(!is_killed(1, false, 143), "the job has ended before");
         assert!(!is_killed(2, true, 143), "the host has not restarted");
+    }
+
+    #[test]
+    fn undecodable_record_never_allows_a_second_launch() {
+        let read_with = |tail: &[u8]| {
+            let mut file = tempfile::NamedTempFile::new()?;
+            let created = Record::Created {
+                boot_id: *BOOT_ID,
+                metadata: Vec::new(),
+            };
+            status::create(file.as_file(), shim::deadline::Deadlines::NONE, &created)?;
+            io::Write::write_all(&mut file, tail)?;
+            read(file.reopen()?)
+        };
+        assert!(read_with(&[]).is_ok_and(|status| !status.is_launched()));
+        assert!(read_with(&[99]).is_ok_and(|status| status.state == ShimState::Crashed));
+        let newer = read_with(&[0xff, 200, 1]);
+        assert!(newer.is_err_and(|error| error.to_string().contains("newer release")));
     }
 
     #[test]

@@ -2,6 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use model::format::FormatError;
+use versioned::DecodeError;
+
 /// Remedy for a damaged state database.
 const HINT: &str = "do not run this node with it: remove the node \
     (`goctl admin node remove NAME`) and join it again with an empty data directory";
@@ -17,7 +20,17 @@ pub enum StateDbError {
         /// redb's message.
         reason: String,
     },
-    /// A record is damaged, or was written by a later release.
+    /// A record is intact, but this release cannot read it.
+    #[error("state database {path}: record `{record}` was {}", DecodeError::Newer(*version))]
+    Newer {
+        /// The file.
+        path: PathBuf,
+        /// Key of the record.
+        record: String,
+        /// Version of the record.
+        version: u8,
+    },
+    /// A record is damaged.
     #[error("state database {path}: record `{record}` is damaged; {HINT}")]
     Corrupted {
         /// The file.
@@ -45,5 +58,19 @@ pub(super) fn database_error(path: &Path, error: &dyn std::fmt::Display) -> Stat
     StateDbError::Database {
         path: path.to_path_buf(),
         reason: error.to_string(),
+    }
+}
+
+/// Converts the error of a record that does not decode.
+pub(super) fn record_error(path: &Path, key: &str, error: &FormatError) -> StateDbError {
+    let path = path.to_owned();
+    let record = key.to_owned();
+    match *error {
+        FormatError::UnknownVersion(version) => StateDbError::Newer {
+            path,
+            record,
+            version,
+        },
+        _ => StateDbError::Corrupted { path, record },
     }
 }

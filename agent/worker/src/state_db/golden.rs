@@ -9,6 +9,7 @@ mod harness;
 
 use std::path::PathBuf;
 
+use agent_core::join_token::JoinToken;
 use agent_core::lease_deadline::PersistedLease;
 use agent_core::progress::{AttemptProgress, PersistedAttempt, Running, StopCondition};
 use harness::{Codec, Samples, variants};
@@ -18,20 +19,12 @@ use redb::TableHandle;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::record::{ASSIGNMENTS, META, PROGRESS, VERSION, decode_record, encode_record};
+use super::record::{ASSIGNMENTS, META, PROGRESS, decode_record, encode_record};
 
 fn record_codec<T: Serialize + DeserializeOwned>() -> Codec<T> {
     Codec {
         encode: |value| encode_record(value),
-        decode: |bytes| decode_record(bytes).ok_or_else(|| "it is damaged".into()),
-    }
-}
-
-/// Format of a value inside a record.
-fn value_codec<T: Serialize + DeserializeOwned>() -> Codec<T> {
-    Codec {
-        encode: |value| encode_record(value),
-        decode: |bytes| postcard::from_bytes(&bytes[6..]).map_err(|error| error.to_string()),
+        decode: |bytes| decode_record(bytes).map_err(|error| error.to_string()),
     }
 }
 
@@ -62,7 +55,7 @@ fn records_match_the_golden_file() {
         AttemptProgress::Finished(fixtures::exit_report()),
     ];
     let all = variants!(AttemptProgress: Accepted, Running, Finished);
-    samples.put_all(all, &progress, &value_codec());
+    samples.put_all(all, &progress, &record_codec());
     let persisted = PersistedAttempt {
         progress: AttemptProgress::Running(running),
         stop: Some(StopCondition {
@@ -87,5 +80,28 @@ fn records_match_the_golden_file() {
     samples.put("tables", &names.join(" "), &raw);
     samples.put("key", &fixtures::attempt_id().to_string(), &raw);
     let golden = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("golden");
-    samples.check(&golden, "state_db", VERSION);
+    samples.check(&golden, "state_db");
+}
+
+#[test]
+fn join_token_matches_the_golden_file() {
+    let token = JoinToken {
+        role: model::node::NodeRole::Worker,
+        ca: [7; 32],
+        id: "id".into(),
+        secret: "secret".into(),
+        heads: vec!["head1:8443".into()],
+    };
+    let text: Codec<JoinToken> = Codec {
+        encode: |token| token.encode().into_bytes(),
+        decode: |bytes| {
+            JoinToken::decode(str::from_utf8(bytes).unwrap()).map_err(|error| error.to_string())
+        },
+    };
+    let mut samples = Samples::default();
+    samples.put("token", &token, &text);
+    samples.check(
+        &PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("golden"),
+        "join_token",
+    );
 }

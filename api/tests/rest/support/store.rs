@@ -193,6 +193,13 @@ impl ReplicatedStore for MemoryStore {
             if let Some(error) = &inner.propose_fails {
                 return Err(error.clone());
             }
+            let version = inner.state.meta().version;
+            if let Err(rejection) = model::format::encode_command(version, &command) {
+                return Ok(CommitResult {
+                    index: LogIndex(inner.index),
+                    reply: model::Reply::Rejected(rejection),
+                });
+            }
             inner.index += 1;
             if inner.ticks > 0 {
                 inner.ticks += 1;

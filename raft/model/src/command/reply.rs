@@ -136,9 +136,9 @@ pub enum Rejection {
         /// What is wrong with it, including the limit.
         message: String,
     },
-    /// The cluster is not initialized yet, or already is.
+    /// The cluster is not initialized yet, already is, or has too old a cluster version.
     FailedPrecondition {
-        /// Which of the two.
+        /// Which of these.
         what: String,
     },
     /// A job requests more than a quota or its queue allows, so it could never start.

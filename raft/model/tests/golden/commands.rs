@@ -22,12 +22,12 @@ use crate::fixtures::{
     disk_usage, exit_report, finished_parent, ids, node_info, secret, spec, start_info,
     status_update, template, timeouts,
 };
+use crate::form;
 use crate::harness::{Samples, variants};
 use crate::policy_fixtures::{
     actor, identity_provider, job_policy, project, purge_point, queue, quota, retention, ssh_key,
     token, volume,
 };
-use crate::{form, part};
 
 pub(crate) fn commands(samples: &mut Samples) {
     let all = variants!(Command: InitCluster, SubmitJobs, CancelJobs, CommitPlan, UpdateAttempts,
@@ -380,7 +380,7 @@ fn object_kinds(samples: &mut Samples) {
         ObjectKind::Reservation,
         ObjectKind::Template,
     ];
-    samples.put_all(all, &kinds, &part());
+    samples.put_all(all, &kinds, &form());
 }
 
 pub(crate) fn replies(samples: &mut Samples) {
@@ -405,7 +405,7 @@ pub(crate) fn replies(samples: &mut Samples) {
         Reply::Updated(vec![(JobId(300), UpdateResult::HeldByOther)]),
         Reply::Rejected(Rejection::InvalidToken),
     ];
-    samples.put_all(all, &replies, &part());
+    samples.put_all(all, &replies, &form());
     let all = variants!(Rejection: NotFound, Conflict, Changed, LimitExceeded, Forbidden,
         InvalidToken, Invalid, FailedPrecondition, QuotaExceeded);
     let what = || "node 12".to_owned();
@@ -432,7 +432,7 @@ pub(crate) fn replies(samples: &mut Samples) {
             message: "too much".into(),
         },
     ];
-    samples.put_all(all, &rejections, &part());
+    samples.put_all(all, &rejections, &form());
     let all = variants!(CancelResult: Cancelled, Stopping, AlreadyFinished, NotFound);
     let results = [
         CancelResult::Cancelled,
@@ -440,7 +440,7 @@ pub(crate) fn replies(samples: &mut Samples) {
         CancelResult::AlreadyFinished,
         CancelResult::NotFound,
     ];
-    samples.put_all(all, &results, &part());
+    samples.put_all(all, &results, &form());
 }
 
 fn placement_errors(samples: &mut Samples) {
@@ -456,5 +456,5 @@ fn placement_errors(samples: &mut Samples) {
         PlacementError::Reserved,
         PlacementError::IncompleteGang,
     ];
-    samples.put_all(all, &placement_errors, &part());
+    samples.put_all(all, &placement_errors, &form());
 }

@@ -18,8 +18,8 @@ use model::spec::{ContainerReuse, Program, PullPolicy};
 use crate::fixtures::{
     assignment, attempt_ref, exit_report, ports, start_info, status_update, stop,
 };
+use crate::form;
 use crate::harness::{Samples, variants};
-use crate::{form, part};
 
 pub(crate) fn enums(samples: &mut Samples) {
     job_enums(samples);
@@ -34,14 +34,14 @@ pub(crate) fn enums(samples: &mut Samples) {
         AttemptEvent::PortsBound(start_info(), ports()),
         AttemptEvent::Control(ControlEvent::Frozen(7)),
     ];
-    samples.put_all(all, &events, &part());
+    samples.put_all(all, &events, &form());
     samples.put("assignment", &assignment(), &form());
-    samples.put("stop", &stop(), &part());
-    samples.put("held", &attempt_ref(), &part());
+    samples.put("stop", &stop(), &form());
+    samples.put("held", &attempt_ref(), &form());
     samples.put(
         "report",
         &status_update(AttemptEvent::Exited(exit_report())),
-        &part(),
+        &form(),
     );
 }
 
@@ -70,27 +70,27 @@ fn job_enums(samples: &mut Samples) {
         Outcome::Requeued,
         Outcome::Preempted,
     ];
-    samples.put_all(all, &outcomes, &part());
+    samples.put_all(all, &outcomes, &form());
     let all = variants!(Program: Script, Exec);
     let script = Program::Script {
         text: "true\n".into(),
         args: vec!["x".into()],
     };
     let argv = Program::Exec(vec!["sleep".into(), "1".into()]);
-    samples.put_all(all, &[script, argv], &part());
+    samples.put_all(all, &[script, argv], &form());
     let all = variants!(PullPolicy: Missing, Always, Never);
     let policies = [PullPolicy::Missing, PullPolicy::Always, PullPolicy::Never];
-    samples.put_all(all, &policies, &part());
+    samples.put_all(all, &policies, &form());
     let all = variants!(ContainerReuse: Default, Fresh, Warm);
     let options = [
         ContainerReuse::Default,
         ContainerReuse::Fresh,
         ContainerReuse::Warm,
     ];
-    samples.put_all(all, &options, &part());
+    samples.put_all(all, &options, &form());
     let all = variants!(ContainerUse: Warm, Fresh);
     let fresh = ContainerUse::Fresh("it has GPUs".into());
-    samples.put_all(all, &[ContainerUse::Warm, fresh], &part());
+    samples.put_all(all, &[ContainerUse::Warm, fresh], &form());
     let all = variants!(StopCause: Cancel, TimeLimit, LeaseExpired, Orphaned, OutputLimit,
         DiskLimit, Requeue);
     let causes = [
@@ -102,17 +102,17 @@ fn job_enums(samples: &mut Samples) {
         StopCause::DiskLimit,
         StopCause::Requeue,
     ];
-    samples.put_all(all, &causes, &part());
+    samples.put_all(all, &causes, &form());
 }
 
 fn control_enums(samples: &mut Samples) {
     let all = variants!(Signal: Term, Kill, Hup, Int, Quit, Usr1, Usr2);
-    samples.put_all(all, &Signal::ALL, &part());
+    samples.put_all(all, &Signal::ALL, &form());
     let all = variants!(JobRole: Owner, Manager, Operator);
     samples.put_all(
         all,
         &[JobRole::Owner, JobRole::Manager, JobRole::Operator],
-        &part(),
+        &form(),
     );
     let actions = [
         ControlAction::Suspend,
@@ -122,7 +122,7 @@ fn control_enums(samples: &mut Samples) {
     samples.put_all(
         variants!(ControlAction: Suspend, Resume, Requeue),
         &actions,
-        &part(),
+        &form(),
     );
     let all = variants!(ControlEvent: Frozen, NotFrozen, ExtensionRequested, Idle, StepsEnded);
     let events = [
@@ -132,36 +132,36 @@ fn control_enums(samples: &mut Samples) {
         ControlEvent::Idle(model::Millis(3_000)),
         ControlEvent::StepsEnded(vec![crate::fixtures::step_result()]),
     ];
-    samples.put_all(all, &events, &part());
+    samples.put_all(all, &events, &form());
     let levels = [IdleLevel::Active, IdleLevel::Warned, IdleLevel::TimedOut];
     let all = variants!(IdleLevel: Active, Warned, TimedOut);
-    samples.put_all(all, &levels, &part());
+    samples.put_all(all, &levels, &form());
 }
 
 fn account_enums(samples: &mut Samples) {
     let all = variants!(Scope: Read, Jobs, Account, Admin);
-    samples.put_all(all, &Scope::ALL, &part());
+    samples.put_all(all, &Scope::ALL, &form());
     let all = variants!(Network: None, Bridge, Host);
     let networks = [Network::None, Network::Bridge, Network::Host];
-    samples.put_all(all, &networks, &part());
+    samples.put_all(all, &networks, &form());
     let all = variants!(QuotaExceededAction: Wait, Fail);
     samples.put_all(
         all,
         &[QuotaExceededAction::Wait, QuotaExceededAction::Fail],
-        &part(),
+        &form(),
     );
     let all = variants!(RootVolumes: ReadOnly, Denied);
     let root_volumes = [RootVolumes::ReadOnly, RootVolumes::Denied];
-    samples.put_all(all, &root_volumes, &part());
+    samples.put_all(all, &root_volumes, &form());
     let all = variants!(ProjectRole: None, Member, Manager);
     let project_roles = [ProjectRole::None, ProjectRole::Member, ProjectRole::Manager];
-    samples.put_all(all, &project_roles, &part());
+    samples.put_all(all, &project_roles, &form());
     let all = variants!(QuotaSubject: User, Project);
     let subjects = [
         QuotaSubject::User("alice".into()),
         QuotaSubject::Project("lab".into()),
     ];
-    samples.put_all(all, &subjects, &part());
+    samples.put_all(all, &subjects, &form());
     let all = variants!(SecretKind: File, Registry, Webhook);
     let kinds = [
         SecretKind::File,
@@ -173,7 +173,7 @@ fn account_enums(samples: &mut Samples) {
             url: "https://chat.lab/hook".into(),
         },
     ];
-    samples.put_all(all, &kinds, &part());
+    samples.put_all(all, &kinds, &form());
     let all = variants!(AuditResult: Done, Rejected, Denied, Repeated, Failed);
     let audit_results = [
         AuditResult::Done,
@@ -188,21 +188,21 @@ fn account_enums(samples: &mut Samples) {
             times: 2,
         },
     ];
-    samples.put_all(all, &audit_results, &part());
+    samples.put_all(all, &audit_results, &form());
 }
 
 fn node_enums(samples: &mut Samples) {
     let all = variants!(Role: User, Operator, Admin);
-    samples.put_all(all, &[Role::User, Role::Operator, Role::Admin], &part());
+    samples.put_all(all, &[Role::User, Role::Operator, Role::Admin], &form());
     let all = variants!(NodeRole: Head, Worker);
-    samples.put_all(all, &[NodeRole::Head, NodeRole::Worker], &part());
+    samples.put_all(all, &[NodeRole::Head, NodeRole::Worker], &form());
     let all = variants!(DesiredRaftRole: None, Learner, Voter);
     let raft_roles = [
         DesiredRaftRole::None,
         DesiredRaftRole::Learner,
         DesiredRaftRole::Voter,
     ];
-    samples.put_all(all, &raft_roles, &part());
+    samples.put_all(all, &raft_roles, &form());
     let all = variants!(NodeStatus: Initializing, Ready, Suspect, Down, NotReady);
     let statuses = [
         NodeStatus::Initializing,
@@ -211,7 +211,7 @@ fn node_enums(samples: &mut Samples) {
         NodeStatus::Down,
         NodeStatus::NotReady,
     ];
-    samples.put_all(all, &statuses, &part());
+    samples.put_all(all, &statuses, &form());
     let all = variants!(RuntimeKind: Docker, Process, Mock, Plugin);
     let kinds = [
         RuntimeKind::Docker,
@@ -219,5 +219,5 @@ fn node_enums(samples: &mut Samples) {
         RuntimeKind::Mock,
         RuntimeKind::Plugin,
     ];
-    samples.put_all(all, &kinds, &part());
+    samples.put_all(all, &kinds, &form());
 }

@@ -99,7 +99,10 @@ pub(crate) fn node_info() -> NodeInfo {
         ssh_addr: "head1:2222".into(),
         shared_dir: "/srv/godocker".into(),
         address: "head1".into(),
-        cluster_versions: model::format::ClusterVersions::up_to(3),
+        cluster_versions: model::format::ClusterVersions {
+            oldest: 2,
+            newest: 3,
+        },
         gpus: vec![model::gpu::Gpu {
             id: "GPU-1f".into(),
             model: "a100".into(),

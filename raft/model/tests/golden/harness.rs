@@ -78,73 +78,84 @@ impl Samples {
         }
     }
 
-    /// Compares the samples with the golden file `VERSION/FILE_NAME.txt` in `golden`. Regenerates
-    /// the file first if the environment has `GOLDEN=write`.
-    pub(crate) fn check(&self, golden: &Path, file_name: &str, version: u8) {
-        let path = golden
-            .join(version.to_string())
-            .join(format!("{file_name}.txt"));
+    /// Compares the samples with the golden files `VERSION/FILE_NAME.txt` of all versions in
+    /// `golden`. With `GOLDEN=write` in the environment, appends new samples to the newest first.
+    pub(crate) fn check(&self, golden: &Path, file_name: &str) {
         if std::env::var("GOLDEN").is_ok_and(|mode| mode == "write") {
-            self.write(&path);
+            self.append_new(golden, file_name);
         }
-        let lines = read(&path);
+        let lines = read(golden, file_name);
         let mut errors = Vec::new();
         for sample in &self.0 {
-            let name = &sample.name;
-            match lines.get(name) {
-                None => errors.push(format!("{name} is missing")),
-                Some(bytes) if *bytes != sample.bytes => errors.push(format!(
-                    "{name} is encoded differently\n  was {}\n  is  {}",
-                    hex(bytes),
-                    hex(&sample.bytes)
-                )),
-                Some(bytes) => match (sample.reencode)(bytes) {
-                    Ok(reencoded) if reencoded == sample.bytes => {}
-                    Ok(_) => errors.push(format!("{name} is decoded as a different value")),
-                    Err(error) => errors.push(format!("{name} cannot be decoded: {error}")),
-                },
-            }
+            errors.extend(
+                sample
+                    .error(&lines)
+                    .map(|error| format!("{} {error}", sample.name)),
+            );
         }
         let has_sample = |name: &&String| self.0.iter().any(|sample| sample.name == **name);
         let unknown = lines.keys().filter(|name| !has_sample(name));
         errors.extend(unknown.map(|name| format!("{name} has no sample")));
         assert!(
             errors.is_empty(),
-            "{}: {} differences; see raft/model/golden/README.md:\n{}",
-            path.display(),
+            "{}/*/{file_name}.txt: {} differences; see raft/model/golden/README.md:\n{}",
+            golden.display(),
             errors.len(),
             errors.join("\n")
         );
     }
 
-    fn write(&self, path: &Path) {
-        let mut text = String::new();
-        for sample in &self.0 {
+    fn append_new(&self, golden: &Path, file_name: &str) {
+        let lines = read(golden, file_name);
+        let dir = golden.join(versioned::NEWEST.to_string());
+        for sample in self.0.iter().filter(|new| !lines.contains_key(&new.name)) {
+            std::fs::create_dir_all(&dir).unwrap();
+            let path = dir.join(format!("{file_name}.txt"));
+            let mut text = std::fs::read_to_string(&path).unwrap_or_default();
             writeln!(text, "{} {}", sample.name, hex(&sample.bytes)).unwrap();
+            std::fs::write(path, text).unwrap();
         }
-        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-        std::fs::write(path, text).unwrap();
     }
 }
 
+impl Sample {
+    fn error(&self, lines: &Lines) -> Option<String> {
+        let Some(bytes) = lines.get(&self.name) else {
+            return Some("is missing".into());
+        };
+        if *bytes != self.bytes {
+            return Some(format!(
+                "is encoded differently\n  was {}\n  is  {}",
+                hex(bytes),
+                hex(&self.bytes)
+            ));
+        }
+        match (self.reencode)(bytes) {
+            Ok(reencoded) if reencoded == self.bytes => None,
+            Ok(_) => Some("is decoded as a different value".into()),
+            Err(error) => Some(format!("cannot be decoded: {error}")),
+        }
+    }
+}
+
+/// The lines of golden files, by the name of their sample.
 type Lines = BTreeMap<String, Vec<u8>>;
 
-fn read(path: &Path) -> Lines {
-    let text = std::fs::read_to_string(path).unwrap_or_default();
-    let parsed = text.lines().map(|line| {
-        let (name, hex_digits) = line.split_once(' ').unwrap();
-        (name.to_owned(), unhex(hex_digits))
-    });
-    let mut samples = Lines::new();
-    for (name, bytes) in parsed {
-        let duplicate = samples.insert(name.clone(), bytes);
-        assert!(
-            duplicate.is_none(),
-            "{}: duplicate sample {name}",
-            path.display()
-        );
+fn read(golden: &Path, file_name: &str) -> Lines {
+    let mut lines = Lines::new();
+    for version in versioned::FIRST..=versioned::NEWEST {
+        let path = golden.join(format!("{version}/{file_name}.txt"));
+        for line in std::fs::read_to_string(&path).unwrap_or_default().lines() {
+            let (name, hex_digits) = line.split_once(' ').unwrap();
+            let duplicate = lines.insert(name.into(), unhex(hex_digits));
+            assert!(
+                duplicate.is_none(),
+                "{}: duplicate sample {name}",
+                path.display()
+            );
+        }
     }
-    samples
+    lines
 }
 
 /// Encodes bytes as hexadecimal digits.

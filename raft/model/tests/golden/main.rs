@@ -15,11 +15,11 @@ mod scheduling_fixtures;
 use std::path::PathBuf;
 
 use harness::{Codec, Samples};
-use model::format::{self, VERSION};
+use model::format;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Encodes and decodes complete records and commands.
+/// Encodes and decodes records, commands and their parts.
 fn form<T: Serialize + DeserializeOwned>() -> Codec<T> {
     Codec {
         encode: |value| format::encode(value),
@@ -27,17 +27,9 @@ fn form<T: Serialize + DeserializeOwned>() -> Codec<T> {
     }
 }
 
-/// Encodes and decodes their parts, which have no version of their own.
-fn part<T: Serialize + DeserializeOwned>() -> Codec<T> {
-    Codec {
-        encode: |value| format::encode(value),
-        decode: |bytes| postcard::from_bytes(&bytes[1..]).map_err(|error| error.to_string()),
-    }
-}
-
 fn check(samples: &Samples, file_name: &str) {
     let golden = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("golden");
-    samples.check(&golden, file_name, VERSION);
+    samples.check(&golden, file_name);
 }
 
 #[test]

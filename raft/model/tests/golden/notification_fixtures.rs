@@ -8,9 +8,9 @@ use model::notification::{
 use model::quota::QuotaSubject;
 use model::{Command, JobId, Millis, Timestamp};
 
+use crate::form;
 use crate::harness::{Samples, variants};
 use crate::policy_fixtures::access_list;
-use crate::{form, part};
 
 const EVENTS: [NotifyEvent; 7] = [
     NotifyEvent::Begin,
@@ -102,12 +102,12 @@ pub(crate) fn outbox(samples: &mut Samples, name: &str) {
     samples.put_all(
         variants!(Recipient: Account, Mail, Webhook),
         &recipients,
-        &part(),
+        &form(),
     );
     let all = variants!(NotifyEvent: Begin, End, Fail, Time50, Time80, Time90, Idle);
-    samples.put_all(all, &EVENTS, &part());
+    samples.put_all(all, &EVENTS, &form());
     let all = variants!(NotificationKind: Started, TimeUsed, Finished, Idle);
-    samples.put_all(all, &KINDS, &part());
+    samples.put_all(all, &KINDS, &form());
     let modes = [
         SmtpSecurity::Starttls,
         SmtpSecurity::Tls,
@@ -116,6 +116,6 @@ pub(crate) fn outbox(samples: &mut Samples, name: &str) {
     samples.put_all(
         variants!(SmtpSecurity: Starttls, Tls, None),
         &modes,
-        &part(),
+        &form(),
     );
 }

@@ -21,13 +21,13 @@ use crate::fixtures::{
     array, attempt, attempt_id, attempt_result, cancel, disk_usage, finished_parent, ids,
     node_info, resources, secret, spec, timeouts,
 };
+use crate::form;
 use crate::harness::{Codec, Samples, variants};
 use crate::policy_fixtures::{
     actor, identity_provider, job_policy, project, purge_point, queue, quota, retention, ssh_key,
     token, volume,
 };
 use crate::scheduling_fixtures::{alarm, association, reservation};
-use crate::{form, part};
 
 fn job() -> Job {
     Job {
@@ -284,7 +284,7 @@ fn tasks(samples: &mut Samples, name: &str) {
         TaskState::Requeued { .. } => None,
     });
     let phases: Vec<Phase> = phases.collect();
-    samples.put_all(variants!(Phase: Assigned, Running), &phases, &part());
+    samples.put_all(variants!(Phase: Assigned, Running), &phases, &form());
     let (id, cancel) = (JobId(300).task_at(7), Some(Box::new(cancel())));
     for (number, state) in (1..).zip(tasks) {
         let task = Task {
@@ -363,7 +363,7 @@ pub(crate) fn events(samples: &mut Samples) {
         AttemptFinished, JobFinished, NodeJoined, NodeStatus, NodeDrain, NodeRemoved,
         AttemptSuspended, AttemptResumed, AttemptIdle, JobUpdated);
     let events = [job_events(), node_events()].concat();
-    samples.put_all(all, &events, &part());
+    samples.put_all(all, &events, &form());
     let batch = EventBatch {
         index: LogIndex(500),
         time: Timestamp(1_700_000_000_000),

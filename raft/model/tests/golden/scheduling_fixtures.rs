@@ -11,8 +11,8 @@ use model::scheduler_policy::{PolicyKind, SchedulerPolicy, Weights};
 use model::{Command, Millis, NodeId, Timestamp};
 
 use crate::fixtures::resources;
+use crate::form;
 use crate::harness::{Samples, variants};
-use crate::part;
 use crate::policy_fixtures::access_list;
 
 pub(crate) fn policy() -> SchedulerPolicy {
@@ -95,9 +95,9 @@ pub(crate) fn enums(samples: &mut Samples) {
         PolicyKind::FairshareOriginal,
         policy().kind,
     ];
-    samples.put_all(all, &kinds, &part());
+    samples.put_all(all, &kinds, &form());
     let all = variants!(Strategy: Pack, Spread);
-    samples.put_all(all, &[Strategy::Pack, Strategy::Spread], &part());
+    samples.put_all(all, &[Strategy::Pack, Strategy::Spread], &form());
     let all = variants!(StopReason: Requeue, GangRestart, Preemption, DrainDeadline);
     let reasons = [
         StopReason::Requeue("alice".into()),
@@ -105,5 +105,5 @@ pub(crate) fn enums(samples: &mut Samples) {
         StopReason::Preemption,
         StopReason::DrainDeadline,
     ];
-    samples.put_all(all, &reasons, &part());
+    samples.put_all(all, &reasons, &form());
 }

@@ -7,7 +7,6 @@ use openraft::raft::{
     StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
-use transport::codec::VERSION;
 
 use super::frame::framed;
 use super::harness::{Samples, variants};
@@ -49,7 +48,7 @@ fn message_encoding_matches_golden_files() {
     requests(&mut samples);
     responses(&mut samples);
     openraft_responses(&mut samples);
-    samples.check(&golden(), "messages", VERSION);
+    samples.check(&golden(), "messages");
 }
 
 fn requests(samples: &mut Samples) {

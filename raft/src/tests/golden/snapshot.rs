@@ -11,7 +11,6 @@ use openraft::RaftSnapshotBuilder;
 use tempfile::TempDir;
 
 use super::golden;
-use crate::codec::VERSION;
 use crate::database::{Database, Kind};
 use crate::snapshot::transfer;
 use crate::state_machine::segment::Record;
@@ -82,12 +81,7 @@ fn check_content(dir: &Path) {
 async fn golden_snapshot_is_readable() {
     let (_dir, built) = build_snapshot().await;
     check_content(&built);
-    let golden = golden().join(VERSION.to_string()).join("snapshot");
-    if std::env::var("GOLDEN").is_ok_and(|mode| mode == "write") {
-        // Removes files that the new snapshot does not have.
-        drop(fs::remove_dir_all(&golden));
-        copy(&built, &golden);
-    }
+    let golden = golden().join("1/snapshot");
     // Opening a database writes files into its directory: use a copy.
     let dir = tempfile::tempdir().unwrap();
     let copied = dir.path().join("snapshot");

@@ -10,9 +10,8 @@ use crate::disk;
 use crate::failpoints::Failpoint;
 use crate::tests::stores::{
     FaultSwitch, apply, close, crash_image, entries, log_id, open_state_machine,
-    open_state_machine_with, users, vote,
+    open_state_machine_with, users,
 };
-use crate::types::Vote;
 
 /// A reader sees the old or the new content, because the old file is never modified.
 #[test]
@@ -73,8 +72,10 @@ async fn unfinished_snapshot_is_removed() {
 /// Records in a newer format are rejected with their version.
 #[test]
 fn record_of_a_newer_release_is_rejected() {
-    let mut bytes = codec::encode(b"Mvote", &vote(3));
-    bytes[0] += 1;
-    let error = codec::decode::<Vote>(b"Mvote", &bytes).unwrap_err();
-    assert_eq!(error, "unknown version 2: this release reads up to 1");
+    let mut bytes = codec::encode(b"Mvote", &3_u64);
+    bytes[0] = 200;
+    let checksum = codec::checksum(b"Mvote", 200, &bytes[5..]);
+    bytes[1..5].copy_from_slice(&checksum.to_le_bytes());
+    let error = codec::decode::<u64>(b"Mvote", &bytes).unwrap_err();
+    assert!(error.contains("newer release (version 200"), "{error}");
 }

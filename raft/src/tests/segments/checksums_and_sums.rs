@@ -145,8 +145,8 @@ async fn restore_with_a_later_history_keeps_only_the_common_segments() {
 }
 
 #[tokio::test]
-async fn segment_with_lost_records_can_be_fetched() {
-    let mut log = Log::mixed();
+async fn undecodable_record_of_the_history_stops_the_start() {
+    let log = Log::mixed();
     let (dir, state_machine) = log.applied(1_000).await;
     let view = state_machine.view();
     let open = *view.catalog.open();
@@ -156,16 +156,19 @@ async fn segment_with_lost_records_can_be_fetched() {
     drop(view);
     close(state_machine).await;
 
-    let mut restarted = open_state_machine(dir.path()).unwrap();
-    log.run_array(30, 5);
-    log.apply_to(&restarted, 1_000).await;
-    let (_dir, new) = new_head(&mut restarted).await;
-    let (old, new) = (restarted.view(), new.view());
-    let segment = old.segments.get(open.number).unwrap().unwrap();
-    let is_lost = |record: &Record| matches!(record, Record::Lost(_));
-    assert!(matches!(&segment.1, Segment::Complete(records) if records.iter().any(is_lost)));
-    let stored = new.segments.put(&new.catalog, open.number, &segment);
-    stored.unwrap();
+    // Twice: the first start must not remove the record.
+    for _ in 0..2 {
+        let error = open_state_machine(dir.path()).err().unwrap().to_string();
+        assert!(error.contains("newer release (version 255"), "{error}");
+    }
+}
+
+#[test]
+fn segment_in_which_release_1_lost_records_matches_its_checksums() {
+    let segment: Segment = model::format::decode(&[1, 0, 1, 5, 30]).unwrap();
+    assert_eq!(segment, Segment::Complete(vec![Record::Lost(30)]));
+    let checksums = |after| crate::state_machine::segment::Checksums { before: 12, after };
+    assert!(segment.matches(checksums(42)) && !segment.matches(checksums(43)));
 }
 
 #[test]

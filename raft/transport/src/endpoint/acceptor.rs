@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use model::node::NodeRole;
 use model::{ClusterId, NodeId};
-use quinn::crypto::rustls::HandshakeData;
 use tokio::sync::mpsc;
 
 use super::connection::{self, Connection, FORBIDDEN, WeakConnection};
@@ -173,7 +172,7 @@ impl Acceptor {
     /// Returns the negotiated protocol and the client's identity, or why the client is rejected.
     fn check(&self, quic: &quinn::Connection) -> Result<(Protocol, Option<Peer>), TransportError> {
         let forbidden = |reason: &str| Err(TransportError::Forbidden(reason.into()));
-        let Some(protocol) = negotiated_protocol(quic) else {
+        let Some((protocol, _)) = connection::negotiated(quic) else {
             return forbidden("no ALPN protocol was negotiated");
         };
         let peer = match connection::certificate(quic) {
@@ -227,11 +226,6 @@ pub(super) async fn accept_loop(
             }
         });
     }
-}
-
-fn negotiated_protocol(quic: &quinn::Connection) -> Option<Protocol> {
-    let data = quic.handshake_data()?.downcast::<HandshakeData>().ok()?;
-    Protocol::from_alpn(data.protocol.as_deref()?)
 }
 
 fn close_reason(error: &TransportError) -> String {

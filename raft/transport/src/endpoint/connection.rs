@@ -5,6 +5,7 @@ mod stream;
 use std::sync::{Arc, Weak};
 
 use quinn::ConnectionError;
+use quinn::crypto::rustls::HandshakeData;
 use rustls::pki_types::CertificateDer;
 
 pub use stream::{FrameReceiver, FrameSender, Stream};
@@ -39,6 +40,7 @@ pub struct Connection(Arc<ConnectionInner>);
 struct ConnectionInner {
     quic: quinn::Connection,
     protocol: Protocol,
+    version: u8,
     peer: Option<Peer>,
     /// Each half of an open stream has a clone.
     streams: Arc<()>,
@@ -56,6 +58,7 @@ impl Connection {
         peer: Option<Peer>,
     ) -> Connection {
         Connection(Arc::new(ConnectionInner {
+            version: negotiated(&quic).map_or(versioned::FIRST, |(_, version)| version),
             quic,
             protocol,
             peer,
@@ -71,6 +74,11 @@ impl Connection {
     /// The negotiated protocol.
     pub fn protocol(&self) -> Protocol {
         self.0.protocol
+    }
+
+    /// The newest version of messages that both nodes read.
+    pub fn version(&self) -> u8 {
+        self.0.version
     }
 
     /// The peer's role, which determines the messages it may send.
@@ -218,4 +226,10 @@ pub(super) fn rejected_by_tls(error: &ConnectionError, addr: &str) -> Option<Tra
         (code, _) if TLS_ALERTS.contains(&code) => Some(TransportError::Untrusted { addr, reason }),
         (_, _) => None,
     }
+}
+
+/// The protocol and the version that the handshake has selected.
+pub(super) fn negotiated(quic: &quinn::Connection) -> Option<(Protocol, u8)> {
+    let data = quic.handshake_data()?.downcast::<HandshakeData>().ok()?;
+    Protocol::from_alpn(data.protocol.as_deref()?)
 }

@@ -108,7 +108,9 @@ mod tests {
 
     #[test]
     fn lists_above_the_limit_are_rejected() {
-        let decoded = |message: &ToHead| codec::decode::<ToHead>(&codec::encode(message).unwrap());
+        let decoded = |message: &ToHead| {
+            codec::decode::<ToHead>(&codec::encode(versioned::NEWEST, message).unwrap())
+        };
         let reports = |count| ToHead::StatusUpdates((0..count).map(report).collect());
         let max = limits::STATUS_UPDATES_MAX as u64;
         assert_eq!(decoded(&reports(max)), Ok(reports(max)));

@@ -65,8 +65,9 @@ pub(crate) fn server_config(identity: &Identity) -> Result<rustls::ServerConfig,
         .with_single_cert(parsed.chain, parsed.key)
         .map_err(cert_error)?;
     config.alpn_protocols = Protocol::ALL
-        .map(|protocol| protocol.alpn().to_vec())
-        .to_vec();
+        .into_iter()
+        .flat_map(Protocol::alpn_names)
+        .collect();
     // No session resumption: every connection verifies the client certificate.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
@@ -91,7 +92,7 @@ pub(crate) fn client_config(
         .with_custom_certificate_verifier(verifier)
         .with_client_auth_cert(parsed.chain, parsed.key)
         .map_err(cert_error)?;
-    config.alpn_protocols = vec![protocol.alpn().to_vec()];
+    config.alpn_protocols = protocol.alpn_names().collect();
     Ok(VerifiedClientConfig { config, rejection })
 }
 
@@ -114,7 +115,7 @@ pub(crate) fn join_config(
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
-    config.alpn_protocols = vec![protocol.alpn().to_vec()];
+    config.alpn_protocols = protocol.alpn_names().collect();
     Ok(VerifiedClientConfig { config, rejection })
 }
 

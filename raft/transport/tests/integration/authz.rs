@@ -176,15 +176,15 @@ impl Message {
         }
     }
 
-    fn body(&self) -> Vec<u8> {
+    fn frame(&self) -> codec::Frame {
         match self {
-            Message::Join(message) => codec::encode(message),
-            Message::Renew(message) => codec::encode(message),
-            Message::Image(message) => codec::encode(message),
-            Message::Stream(message) => codec::encode(message),
-            Message::ToHead(message) => codec::encode(message),
-            Message::ToWorker(message) => codec::encode(message),
-            Message::RaftMessage(message) => codec::encode(message),
+            Message::Join(message) => codec::encode(1, message),
+            Message::Renew(message) => codec::encode(1, message),
+            Message::Image(message) => codec::encode(1, message),
+            Message::Stream(message) => codec::encode(1, message),
+            Message::ToHead(message) => codec::encode(1, message),
+            Message::ToWorker(message) => codec::encode(1, message),
+            Message::RaftMessage(message) => codec::encode(1, message),
         }
         .unwrap()
     }
@@ -273,7 +273,7 @@ async fn accepted_by_head(
             };
             // On a data connection, the client gets the one stream of a joining node at most.
             let (mut send, _receive) = timeout(dialer.open_bi()).await.unwrap();
-            let frame = codec::frame(&message.body(), usize::MAX).unwrap();
+            let frame = codec::frame(1, &message.frame().body, usize::MAX).unwrap();
             timeout(send.write_all(&frame)).await.unwrap();
             let mut stream = timeout(connection.accept()).await.unwrap();
             if timeout(message.is_accepted(&mut stream.receiver)).await {
@@ -355,7 +355,7 @@ async fn node_accepts_only_messages_head_messages() {
                 .unwrap();
             let server = timeout(head.accept()).await.unwrap();
             let mut stream = timeout(server.open()).await.unwrap();
-            timeout(stream.sender.send_bytes(&message.body()))
+            timeout(stream.sender.send_bytes(&message.frame().body))
                 .await
                 .unwrap();
             let mut incoming = timeout(client.accept()).await.unwrap();

@@ -20,7 +20,6 @@ use model::assignment::AttemptEvent;
 use model::quota::QuotaSubject;
 use model::usage_series::{GpuUsage, Traffic, UsagePoint};
 use model::{ClusterId, NodeId};
-use transport::codec::VERSION;
 use transport::message::{
     ArchiveKind, ByteRange, FileEntry, FileError, FileKind, FileOperation, FilesRequest,
     FilesResponse, HeadAddr, HeartbeatAck, Hello, JoinAccepted, JoinRequest, JoinResponse,
@@ -42,7 +41,7 @@ fn message_encoding_matches_the_golden_file() {
     job_session::messages(&mut samples);
     images::put(&mut samples);
     let golden = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("golden");
-    samples.check(&golden, "messages", VERSION);
+    samples.check(&golden, "messages");
 }
 
 fn request(stream: LogStream, start: LogStart) -> LogRequest {

@@ -242,7 +242,7 @@ async fn malformed_frames_are_errors() {
         malformed("stream ended inside a frame")
     );
     assert_eq!(
-        receive_raw(&[1, 0, 0, 0, 2, 42]).await,
+        receive_raw(&[1, 0, 0, 0, 200, 42]).await,
         malformed("unknown version")
     );
     assert_eq!(
@@ -270,4 +270,38 @@ async fn largest_raft_frame_is_delivered() {
         timeout(async { tokio::join!(sending, server.receiver.receive_bytes()) }).await;
     sent.unwrap();
     assert!(received.unwrap().unwrap()[..] == body[..]);
+}
+
+#[tokio::test]
+async fn peer_is_sent_only_what_its_release_reads() {
+    #[derive(PartialEq, Debug, serde::Serialize, serde::Deserialize)]
+    struct Grown(u8, #[serde(with = "versioned::Since::<2>")] u8);
+
+    let pair = worker_and_head().await;
+    let (mut client, mut server) = stream(&pair).await;
+    timeout(client.sender.send(&Grown(5, 7))).await.unwrap();
+    assert_eq!(
+        timeout(server.receiver.receive()).await,
+        Ok(Some(Grown(5, 7)))
+    );
+
+    let cluster = Cluster::new(1);
+    let (endpoint, addr) = listen(&cluster.head(1));
+    let worker = cluster.worker(2);
+    let old = connect_raw(&cluster, &addr, b"godocker-worker/1", Some(&worker));
+    let old = old.await.unwrap();
+    let head = timeout(endpoint.accept()).await.unwrap();
+    let mut stream = timeout(head.open()).await.unwrap();
+    let outdated = TransportError::PeerOutdated {
+        needed: 2,
+        supported: 1,
+    };
+    assert_eq!(stream.sender.send(&Grown(5, 7)).await, Err(outdated));
+    timeout(stream.sender.send(&Grown(5, 0))).await.unwrap();
+    stream.sender.finish().unwrap();
+    let (_send, mut receive) = timeout(old.accept_bi()).await.unwrap();
+    assert_eq!(
+        timeout(receive.read_to_end(64)).await.unwrap(),
+        [1, 0, 0, 0, 1, 5]
+    );
 }

@@ -235,8 +235,9 @@ fn seccomp_filters(executable: &Path, pid: u32) -> Result<Vec<Vec<u8>>, Unsuppor
     reader.arg(shim::MODE_SECCOMP).arg(pid.to_string());
     let failed = |reason: &str| format!("the container's seccomp filter cannot be read: {reason}");
     let output = reader.output().map_err(|it| failed(&it.to_string()))?;
-    let body = output.stdout.get(shim::message::HEADER_BYTES..);
-    let filters = body.and_then(|body| shim::message::decode::<Vec<Vec<u8>>>(body).ok());
+    let message = output.stdout.split_first_chunk();
+    let filters = message
+        .and_then(|(header, body)| shim::message::decode::<Vec<Vec<u8>>>(*header, body).ok());
     let filters = filters.filter(|filters| !filters.is_empty());
     filters.ok_or_else(|| failed(String::from_utf8_lossy(&output.stderr).trim()))
 }

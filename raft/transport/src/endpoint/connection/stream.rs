@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use super::Connection;
 use crate::authz::Authorize;
-use crate::codec::{self, Decoder};
+use crate::codec::{self, Decoder, Frame};
 use crate::error::TransportError;
 
 /// Stream error code of a sender that was dropped before it finished.
@@ -77,9 +77,16 @@ impl FrameSender {
     /// is dropped, part of the frame may be sent, and the sender is unusable.
     ///
     /// # Errors
-    /// [`TransportError::TooLarge`] if nothing was sent; otherwise as [`Connection::closed`].
+    /// [`TransportError::TooLarge`] or [`TransportError::PeerOutdated`] if nothing was sent;
+    /// otherwise as [`Connection::closed`].
     pub async fn send<T: Serialize>(&mut self, message: &T) -> Result<(), TransportError> {
-        self.send_bytes(&codec::encode(message)?).await
+        let frame = codec::encode(self.version(), message)?;
+        self.send_frame(frame.version, &frame.body).await
+    }
+
+    /// See [`Connection::version`].
+    pub fn version(&self) -> u8 {
+        self.connection.version()
     }
 
     /// Sends a frame with the given body. Otherwise as [`FrameSender::send`].
@@ -87,7 +94,11 @@ impl FrameSender {
     /// # Errors
     /// As [`FrameSender::send`].
     pub async fn send_bytes(&mut self, body: &[u8]) -> Result<(), TransportError> {
-        let frame = codec::frame(body, self.limit)?;
+        self.send_frame(versioned::FIRST, body).await
+    }
+
+    async fn send_frame(&mut self, version: u8, body: &[u8]) -> Result<(), TransportError> {
+        let frame = codec::frame(version, body, self.limit)?;
         let written = self.quic.write_chunk(frame).await;
         written.map_err(|error| match error {
             quinn::WriteError::ConnectionLost(error) => self.connection.close_error(error),
@@ -169,8 +180,8 @@ impl FrameReceiver {
     /// [`TransportError::Closed`] if the peer reset the stream. Otherwise as
     /// [`Connection::closed`].
     pub async fn receive<T: DeserializeOwned>(&mut self) -> Result<Option<T>, TransportError> {
-        match self.receive_bytes().await? {
-            Some(body) => codec::decode(&body).map(Some),
+        match self.receive_frame().await? {
+            Some(frame) => codec::decode(&frame).map(Some),
             None => Ok(None),
         }
     }
@@ -180,6 +191,10 @@ impl FrameReceiver {
     /// # Errors
     /// As [`FrameReceiver::receive`].
     pub async fn receive_bytes(&mut self) -> Result<Option<Bytes>, TransportError> {
+        Ok(self.receive_frame().await?.map(|frame| frame.body))
+    }
+
+    async fn receive_frame(&mut self) -> Result<Option<Frame>, TransportError> {
         loop {
             if let Some(frame) = self.decoder.next_frame()? {
                 return Ok(Some(frame));

@@ -12,15 +12,17 @@ const FRAME_MAX: usize = 1 << 20;
 pub(crate) fn framed<T: Serialize + DeserializeOwned>() -> Codec<T> {
     Codec {
         encode: |message| {
-            let body = codec::encode(message).unwrap();
-            codec::frame(&body, FRAME_MAX).unwrap().to_vec()
+            let frame = codec::encode(versioned::NEWEST, message).unwrap();
+            codec::frame(frame.version, &frame.body, FRAME_MAX)
+                .unwrap()
+                .to_vec()
         },
         decode: |bytes| {
             let mut decoder = Decoder::new(FRAME_MAX);
             decoder.push(bytes);
-            let body = decoder.next_frame().map_err(|reason| reason.to_string())?;
-            let body = body.ok_or("incomplete frame")?;
-            codec::decode(&body).map_err(|reason| reason.to_string())
+            let frame = decoder.next_frame().map_err(|reason| reason.to_string())?;
+            let frame = frame.ok_or("incomplete frame")?;
+            codec::decode(&frame).map_err(|reason| reason.to_string())
         },
     }
 }

@@ -333,7 +333,9 @@ async fn open(
 }
 
 fn encode(message: &ToHead) -> Bytes {
-    codec::encode(message).map(Bytes::from).unwrap_or_default()
+    codec::encode(1, message)
+        .map(|frame| frame.body)
+        .unwrap_or_default()
 }
 
 /// Returns attempts of other nodes, each with a range of guessed fencing tokens.

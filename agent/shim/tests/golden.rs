@@ -1,0 +1,174 @@
+//! Golden samples of what `goagent` and the shim of another release exchange: see
+//! `raft/model/golden/README.md`.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+#[path = "../../../raft/model/tests/golden/harness.rs"]
+mod harness;
+
+use std::path::Path;
+
+use harness::{Codec, Samples, variants};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use shim::deadline::Deadlines;
+use shim::launch::{Launch, ProcessPaths, SlurmJob, Terminal};
+use shim::message;
+use shim::request::{Exec, ProcessExit, Program, Request, Response, WindowSize};
+use shim::sandbox::{Mount, MountSource, Namespaces, Rlimit, Sandbox};
+use shim::status::{self, Exit, Record, StopReason};
+
+const EXIT: ProcessExit = ProcessExit {
+    code: 137,
+    signal: Some(9),
+};
+const SIZE: WindowSize = WindowSize {
+    rows: 24,
+    columns: 300,
+};
+
+fn check(samples: &Samples, file_name: &str) {
+    samples.check(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("golden"),
+        file_name,
+    );
+}
+
+fn framed<T: Serialize + DeserializeOwned>() -> Codec<T> {
+    Codec {
+        encode: |value| message::encode(value).unwrap(),
+        decode: |bytes| {
+            let (header, body) = bytes.split_first_chunk().unwrap();
+            assert_eq!(message::body_length(*header).unwrap(), body.len());
+            message::decode(*header, body).map_err(|error| error.to_string())
+        },
+    }
+}
+
+#[test]
+fn status_files_match_the_golden_file() {
+    let whole_file = Codec {
+        encode: |record| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            let deadlines = Deadlines {
+                terminate_at: 7,
+                kill_at: 9,
+            };
+            status::create(file.as_file(), deadlines, record).unwrap();
+            std::fs::read(file.path()).unwrap()
+        },
+        decode: |bytes| {
+            let (mut records, error) = status::parse(bytes);
+            records.pop().ok_or_else(|| format!("{error:?}"))
+        },
+    };
+    let records = [
+        Record::Created {
+            boot_id: 1 << 100,
+            metadata: b"{}".into(),
+        },
+        Record::Starting,
+        Record::SetupFailed("no space".into()),
+        Record::StartFailed {
+            code: 127,
+            reason: "not found".into(),
+        },
+        Record::Started { at: 70_000 },
+        Record::Exited(Exit {
+            at: 70_001,
+            program: EXIT,
+            oom_killed: true,
+            stopped: Some(StopReason::Detached),
+            output_lost: Some("no space".into()),
+            shim_cpu_micros: 300,
+        }),
+        Record::Terminated,
+    ];
+    let mut samples = Samples::default();
+    let all = variants!(Record: Created, Starting, SetupFailed, StartFailed, Started, Exited,
+        Terminated);
+    samples.put_all(all, &records, &whole_file);
+    check(&samples, "status");
+}
+
+#[test]
+fn messages_match_the_golden_file() {
+    let mut samples = Samples::default();
+    let exec = |program| {
+        Request::Exec(Exec {
+            program,
+            env: vec![("TERM".into(), "xterm".into())],
+            terminal: Some(SIZE),
+        })
+    };
+    let requests = [
+        Request::Signal(15),
+        Request::Kill,
+        exec(Program::Argv(vec!["ls".into()])),
+        exec(Program::Shell),
+        exec(Program::CommandLine("ls -l".into())),
+        exec(Program::Sftp),
+        Request::Attach,
+        Request::Socket { ipv6: true },
+    ];
+    let all = variants!(Request: Signal, Kill, Exec, Attach, Socket);
+    samples.put_all(all, &requests, &framed());
+    let responses = [
+        Response::Ok,
+        Response::Failed("busy".into()),
+        Response::Exited(EXIT),
+    ];
+    let all = variants!(Response: Ok, Failed, Exited);
+    samples.put_all(all, &responses, &framed());
+    samples.put("launch", &(shim::VERSION, launch()), &framed());
+    check(&samples, "messages");
+}
+
+fn launch() -> Launch {
+    Launch {
+        argv: vec!["bwa".into()],
+        env: vec![("A".into(), "b".into())],
+        workdir: "/job/cwd".into(),
+        paths: Some(ProcessPaths {
+            job_dir: "/job".into(),
+            workdir: Some("/data".into()),
+            stdin: Some("in".into()),
+            stdout: Some("out".into()),
+            stderr: Some("err".into()),
+            append: true,
+            create_in: vec!["/new".into()],
+        }),
+        output_bytes: 70_000,
+        terminal: Some(Terminal {
+            size: SIZE,
+            detach_timeout_ms: Some(301),
+        }),
+        stop_on_lease_expiry: true,
+        oom_counters: vec!["memory.events".into()],
+        sandbox: Some(Sandbox {
+            namespaces: Namespaces::Host {
+                hostname: "job".into(),
+                host_network: true,
+            },
+            mounts: vec![
+                Mount::bind("/a", "/b", 1),
+                Mount::with_source(MountSource::Sandbox("/c".into()), "/d", 2),
+                Mount::new("tmpfs", &[("size", "1m")], "/e", 4),
+            ],
+            cgroup_files: vec!["cgroup.procs".into()],
+            uid: 1_000,
+            gid: 1_001,
+            groups: vec![1_002],
+            rlimits: vec![Rlimit {
+                resource: 7,
+                soft: 1_024,
+                hard: 4_096,
+            }],
+            seccomp_filters: vec![vec![6]],
+            apparmor_profile: Some("docker-default".into()),
+        }),
+        slurm: Some(SlurmJob {
+            commands: "/slurm".into(),
+            step_signal: Some(10),
+        }),
+    }
+}
