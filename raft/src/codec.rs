@@ -5,6 +5,9 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::layout;
+use crate::types::Entry;
+
 /// Bytes of the version and checksum.
 const HEADER_BYTES: usize = 5;
 
@@ -27,6 +30,14 @@ pub(crate) fn decode<T: DeserializeOwned>(key: &[u8], bytes: &[u8]) -> Result<T,
         return Err("checksum mismatch".into());
     }
     versioned::decode(header[0], body).map_err(|error| error.to_string())
+}
+
+pub(crate) fn encode_entry(key: &[u8], entry: &Entry) -> Vec<u8> {
+    encode(key, &layout::Entry::from(entry))
+}
+
+pub(crate) fn decode_entry(key: &[u8], bytes: &[u8]) -> Result<Entry, String> {
+    decode::<layout::Entry>(key, bytes).map(Entry::from)
 }
 
 pub(crate) fn checksum(key: &[u8], version: u8, body: &[u8]) -> u32 {

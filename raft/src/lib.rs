@@ -14,6 +14,7 @@ mod disk;
 mod env;
 mod error;
 mod failpoints;
+mod layout;
 mod limits;
 mod log_store;
 mod network;

@@ -7,3 +7,4 @@
 pub(crate) mod client;
 pub(crate) mod message;
 pub(crate) mod peers;
+pub(crate) mod rpc;

@@ -40,7 +40,7 @@ pub(crate) struct Proposal {
 }
 
 /// Result of an entry; `None` for entries without a command.
-#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct EntryResult(pub(crate) Option<Reply>);
 
 impl Proposal {

@@ -18,6 +18,7 @@ use crate::codec;
 use crate::database::{Database, Kind, WriteBatch, storage, wal_files};
 use crate::disk;
 use crate::error::{RaftError, io_error};
+use crate::layout;
 use crate::types::{Entry, LogId, Vote};
 
 /// Identity of a data directory. The incarnation is random, created with the directory and never
@@ -99,9 +100,9 @@ fn owner(db: &Database, dir: &Path, node: u64, initialized: bool) -> Result<Stor
 type Peers = BTreeMap<u64, [u8; 16]>;
 
 fn load(db: &Database) -> Result<(Cache, Peers), RaftError> {
-    let purged: Option<LogId> = meta(db, keys::PURGED)?;
-    let vote: Option<Vote> = meta(db, keys::VOTE)?;
-    let committed: Option<Option<LogId>> = meta(db, keys::COMMITTED)?;
+    let purged = meta::<layout::LogId>(db, keys::PURGED)?.map(LogId::from);
+    let vote = meta::<layout::Vote>(db, keys::VOTE)?.map(Vote::from);
+    let committed: Option<Option<layout::LogId>> = meta(db, keys::COMMITTED)?;
     let peers: Option<Peers> = meta(db, keys::PEERS)?;
     let mut expected = next(purged.as_ref());
     let mut last = None;
@@ -114,7 +115,7 @@ fn load(db: &Database) -> Result<(Cache, Peers), RaftError> {
             return Ok(ControlFlow::Break(()));
         }
         expected = index + 1;
-        match codec::decode::<Entry>(key, value) {
+        match codec::decode_entry(key, value) {
             Ok(entry) if entry.log_id.index == index => last = Some(entry.log_id),
             Ok(entry) => {
                 damage = Some((index, format!("it contains entry {}", entry.log_id.index)))
@@ -132,7 +133,7 @@ fn load(db: &Database) -> Result<(Cache, Peers), RaftError> {
         return Err(unreadable(db, format!("log entry {index}"), reason));
     }
     let mut cache = Cache::loaded(purged, last);
-    (cache.vote, cache.committed) = (vote, committed.flatten());
+    (cache.vote, cache.committed) = (vote, committed.flatten().map(LogId::from));
     Ok((cache, peers.unwrap_or_default()))
 }
 
@@ -166,7 +167,7 @@ fn verify_watermark(
     }
     let key = keys::entry(index);
     let found = db.get(&key).map_err(|error| storage(db.path(), error))?;
-    let entry = found.and_then(|bytes| codec::decode::<Entry>(&key, &bytes).ok());
+    let entry = found.and_then(|bytes| codec::decode_entry(&key, &bytes).ok());
     match entry {
         Some(entry) if entry.log_id.leader_id.term < term => {
             data_loss(format!("entry {index} of term {term}"))
@@ -205,7 +206,7 @@ pub(crate) fn read(db: &Database, from: u64, below: u64, bytes: usize) -> io::Re
         }
         budget = budget.saturating_sub(value.len());
         let index = keys::entry_index(key)?;
-        let entry = codec::decode::<Entry>(key, value);
+        let entry = codec::decode_entry(key, value);
         entries.push(entry.map_err(|reason| io_error(format!("log entry {index}: {reason}")))?);
         Ok(ControlFlow::Continue(()))
     })?;

@@ -20,6 +20,7 @@ use crate::codec;
 use crate::database::{WriteBatch, storage};
 use crate::error::{RaftError, io_error};
 use crate::failpoints::Failpoint;
+use crate::layout;
 use crate::limits;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
@@ -214,12 +215,12 @@ impl LogWriter {
             WriteOp::Append { entries, .. } => {
                 for entry in entries {
                     let key = keys::entry(entry.log_id.index);
-                    batch.put(key, codec::encode(&key, entry));
+                    batch.put(key, codec::encode_entry(&key, entry));
                 }
             }
-            WriteOp::Vote { vote, .. } => put_meta(batch, keys::VOTE, vote),
+            WriteOp::Vote { vote, .. } => put_meta(batch, keys::VOTE, &layout::Vote::from(*vote)),
             WriteOp::Committed(committed) => {
-                put_meta(batch, keys::COMMITTED, committed);
+                put_meta(batch, keys::COMMITTED, &committed.map(layout::LogId::from));
                 return Ok(false);
             }
             WriteOp::Peers { record, .. } => batch.put(keys::PEERS, record),
@@ -229,7 +230,7 @@ impl LogWriter {
                 batch.delete_range(from.as_slice(), keys::ENTRIES_END.as_slice());
             }
             WriteOp::Purge { upto, .. } => {
-                put_meta(batch, keys::PURGED, upto);
+                put_meta(batch, keys::PURGED, &layout::LogId::from(*upto));
                 let (from, to) = (keys::entry(0), keys::entry(upto.index + 1));
                 batch.delete_range(from, to);
             }

@@ -19,11 +19,12 @@ use transport::{FrameReceiver, FrameSender, TransportError};
 
 use super::message::Request;
 use super::peers::{Peers, Priority, RpcError};
-use crate::limits;
+use super::rpc;
 use crate::log_store::{LogStore, cache};
 use crate::snapshot::transfer::{self, Chunk, Reader};
 use crate::snapshot::{RaftSnapshot, Snapshot};
 use crate::types::{TypeConfig, Vote};
+use crate::{layout, limits};
 
 type Appended = StreamAppendResult<TypeConfig>;
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
@@ -120,8 +121,9 @@ impl Client {
         let files = list.await.map_err(io_failed)?;
         let mut reader = Reader::new(snapshot.snapshot.path(), files.clone());
         let request = Request::Snapshot {
-            vote,
-            meta: snapshot.meta.clone(),
+            vote: vote.into(),
+            meta: snapshot.meta.clone().into(),
+            id: String::new(),
             files,
         };
         let mut stream = self
@@ -142,7 +144,8 @@ impl Client {
                 .map_err(network_error)?;
         }
         stream.sender.finish().map_err(network_error)?;
-        let response = stream.receiver.receive().await.map_err(network_error)?;
+        let vote: Option<layout::Vote> = stream.receiver.receive().await.map_err(network_error)?;
+        let response = vote.map(|vote| SnapshotResponse::new(vote.into()));
         response.ok_or_else(|| {
             network_error(TransportError::Closed(
                 "the peer did not install the snapshot".into(),
@@ -168,8 +171,9 @@ impl RaftNetworkV2<TypeConfig> for Client {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
-        self.call(self.priority, &Request::Append(request), &option)
-            .await
+        let request = Request::Append((&request).into());
+        let response: rpc::AppendResponse = self.call(self.priority, &request, &option).await?;
+        Ok(response.into())
     }
 
     /// Pipelined: requests are sent without waiting for earlier responses.
@@ -205,7 +209,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
                 match responses.next().await {
                     Ok(Some(response)) => {
                         let rest = response.is_ok().then_some(responses);
-                        Some((Ok(response), rest))
+                        let matched = response.map(|last| last.map(Into::into));
+                        Some((Ok(matched.map_err(Into::into)), rest))
                     }
                     Ok(None) => None,
                     Err(error) => Some((Err(network_error(error)), None)),
@@ -220,8 +225,9 @@ impl RaftNetworkV2<TypeConfig> for Client {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
-        self.call(Priority::Heartbeat, &Request::Vote(request), &option)
-            .await
+        let request = Request::Vote(request.into());
+        let response: rpc::VoteResponse = self.call(Priority::Heartbeat, &request, &option).await?;
+        Ok(response.into())
     }
 
     async fn pre_vote(
@@ -229,8 +235,9 @@ impl RaftNetworkV2<TypeConfig> for Client {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
-        self.call(Priority::Heartbeat, &Request::PreVote(request), &option)
-            .await
+        let request = Request::PreVote(request.into());
+        let response: rpc::VoteResponse = self.call(Priority::Heartbeat, &request, &option).await?;
+        Ok(response.into())
     }
 
     async fn full_snapshot(
@@ -261,12 +268,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<TransferLeaderResponse<TypeConfig>> {
-        self.call(
-            Priority::Heartbeat,
-            &Request::TransferLeader(request),
-            &option,
-        )
-        .await
+        let request = Request::TransferLeader(request.into());
+        let response: rpc::TransferResponse =
+            self.call(Priority::Heartbeat, &request, &option).await?;
+        Ok(response.map_err(Into::into))
     }
 }
 
@@ -282,7 +287,7 @@ async fn send_loop<S>(
 {
     while let Some(request) = input.next().await {
         sent.fetch_add(1, Ordering::Release);
-        if let Err(error) = sender.send(&request).await {
+        if let Err(error) = sender.send(&rpc::AppendRequest::from(&request)).await {
             tracing::warn!(node, %error, "replication to peer failed");
             return;
         }
@@ -313,7 +318,7 @@ struct ResponseStream {
 
 impl ResponseStream {
     /// The next response; an error if one is overdue.
-    async fn next(&mut self) -> Result<Option<Appended>, TransportError> {
+    async fn next(&mut self) -> Result<Option<rpc::StreamResponse>, TransportError> {
         loop {
             let overdue = self.sent.load(Ordering::Acquire) > self.received;
             let wait = tokio::time::timeout(limits::APPEND_TIMEOUT, self.receiver.receive());

@@ -1,36 +1,37 @@
-//! Messages of the raft protocol. Each stream begins with one [`Request`]; the protocol name in the
-//! TLS handshake carries the version of all messages.
+//! Messages of the raft protocol. Each stream begins with one [`Request`].
 
 use model::Reply;
 use model::recovery::Fence;
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use serde::{Deserialize, Serialize};
 use transport::Protocol;
 use transport::authz::{Authorize, PeerRole};
 
+use super::rpc::{AppendRequest, TransferRequest, VoteRequest};
+use crate::layout::{Applied, Vote};
 use crate::snapshot::transfer::FileInfo;
-use crate::types::{Blob, SnapshotMeta, TypeConfig, Vote};
+use crate::types::Blob;
 
 /// The first message on a stream.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
     /// Required on the first stream of a connection. Response: [`PeerHelloAck`].
     Hello(PeerHello),
-    /// Response: `AppendEntriesResponse`.
-    Append(AppendEntriesRequest<TypeConfig>),
-    /// Followed by any number of `AppendEntriesRequest`; one `StreamAppendResult` for each, in
-    /// order.
+    /// Response: `AppendResponse`.
+    Append(AppendRequest),
+    /// Followed by any number of `AppendRequest`; one `StreamResponse` for each, in order.
     StreamAppend,
     /// Response: `VoteResponse`.
-    Vote(VoteRequest<TypeConfig>),
+    Vote(VoteRequest),
     /// Response: `VoteResponse`.
-    PreVote(VoteRequest<TypeConfig>),
-    /// Response: `TransferLeaderResponse`.
-    TransferLeader(TransferLeaderRequest<TypeConfig>),
-    /// Followed by `Chunk`s until the stream ends. Response: `SnapshotResponse`, once installed.
+    PreVote(VoteRequest),
+    /// Response: `TransferResponse`.
+    TransferLeader(TransferRequest),
+    /// Followed by `Chunk`s until the stream ends. Response: the receiver's vote, once installed.
     Snapshot {
         vote: Vote,
-        meta: SnapshotMeta,
+        meta: Applied,
+        /// Always empty.
+        id: String,
         files: Vec<FileInfo>,
     },
     /// A command for the leader, which does not forward it again. Response: [`ProposeResponse`].

@@ -10,12 +10,13 @@ use transport::{Connection, FrameReceiver, Protocol, Stream, TransportError};
 
 use super::RaftNode;
 use crate::error::io_error;
-use crate::limits;
 use crate::network::message::{PeerHello, PeerHelloAck, ReadIndexResponse, Request};
 use crate::network::peers::Priority;
+use crate::network::rpc;
 use crate::snapshot::transfer::{Assembler, Chunk, FileInfo};
 use crate::snapshot::{RaftSnapshot, Snapshot};
 use crate::types::{SnapshotMeta, TypeConfig, Vote};
+use crate::{layout, limits};
 
 /// Serves a connection until it is closed or this head shuts down.
 pub(crate) async fn serve(head: &RaftNode, connection: Connection) {
@@ -130,38 +131,39 @@ async fn handle(head: &RaftNode, mut stream: Stream) -> Result<(), TransportErro
         Request::Hello(_) => return Err(TransportError::Malformed("hello was sent twice")),
         Request::Fence(_) => return Err(TransportError::Malformed("a fence must be sent first")),
         Request::Append(request) => {
-            sender
-                .send(&raft.append_entries(request).await.map_err(closed)?)
-                .await?;
+            let response = raft.append_entries(request.into()).await.map_err(closed)?;
+            sender.send(&rpc::AppendResponse::from(response)).await?;
         }
         Request::StreamAppend => {
             let mut responses = Box::pin(raft.stream_append(requests(stream.receiver)));
             while let Some(response) = responses.next().await {
-                sender.send(&response.map_err(closed)?).await?;
+                let matched = response.map_err(closed)?.map(|last| last.map(Into::into));
+                let response: rpc::StreamResponse = matched.map_err(Into::into);
+                sender.send(&response).await?;
             }
         }
         Request::Vote(request) => {
-            sender
-                .send(&raft.vote(request).await.map_err(closed)?)
-                .await?;
+            let response = raft.vote(request.into()).await.map_err(closed)?;
+            sender.send(&rpc::VoteResponse::from(response)).await?;
         }
         Request::PreVote(request) => {
-            sender
-                .send(&raft.pre_vote(request).await.map_err(closed)?)
-                .await?;
+            let response = raft.pre_vote(request.into()).await.map_err(closed)?;
+            sender.send(&rpc::VoteResponse::from(response)).await?;
         }
         Request::TransferLeader(_) if head.state_machine().unsupported().is_some() => {
             return Err(closed("this head does not support the cluster version"));
         }
         Request::TransferLeader(request) => {
-            sender
-                .send(&raft.handle_transfer_leader(request).await.map_err(closed)?)
-                .await?;
-        }
-        Request::Snapshot { vote, meta, files } => {
-            let snapshot = receive(head, files, &mut stream.receiver).await?;
-            let response = install(head, vote, meta, snapshot).await?;
+            let handled = raft.handle_transfer_leader(request.into()).await;
+            let response: rpc::TransferResponse = handled.map_err(closed)?.map_err(Into::into);
             sender.send(&response).await?;
+        }
+        Request::Snapshot {
+            vote, meta, files, ..
+        } => {
+            let snapshot = receive(head, files, &mut stream.receiver).await?;
+            let response = install(head, vote.into(), meta.into(), snapshot).await?;
+            sender.send(&layout::Vote::from(response.vote)).await?;
         }
         Request::Propose(command) => {
             sender.send(&head.propose_locally(command.0).await).await?;
@@ -194,8 +196,8 @@ fn requests(
     receiver: FrameReceiver,
 ) -> impl futures_util::Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static {
     stream::unfold(receiver, |mut receiver| async move {
-        match receiver.receive::<AppendEntriesRequest<TypeConfig>>().await {
-            Ok(Some(request)) => Some((request, receiver)),
+        match receiver.receive::<rpc::AppendRequest>().await {
+            Ok(Some(request)) => Some((request.into(), receiver)),
             Ok(None) => None,
             Err(error) => {
                 tracing::warn!(%error, "receiving entries from the leader failed");

@@ -17,15 +17,33 @@ use crate::codec;
 use crate::database::{Database, Kind, storage};
 use crate::disk;
 use crate::error::RaftError;
+use crate::layout;
 use crate::types::{LogId, SnapshotMeta, StoredMembership};
 
 /// Metadata of the state, written with every batch.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "layout::Applied", into = "layout::Applied")]
 pub(crate) struct AppliedState {
     /// The last applied entry.
     pub(crate) last: Option<LogId>,
     /// The last applied membership.
     pub(crate) membership: StoredMembership,
+}
+
+impl From<AppliedState> for layout::Applied {
+    fn from(applied: AppliedState) -> Self {
+        meta(applied).into()
+    }
+}
+
+impl From<layout::Applied> for AppliedState {
+    fn from(stored: layout::Applied) -> Self {
+        let meta = SnapshotMeta::from(stored);
+        AppliedState {
+            last: meta.last_log_id,
+            membership: meta.last_membership,
+        }
+    }
 }
 
 /// The content of the database.

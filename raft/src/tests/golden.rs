@@ -18,7 +18,6 @@ use model::{JobId, LogIndex, Table, Timestamp};
 use openraft::{BasicNode, EntryPayload, Membership};
 
 use super::stores::log_id;
-use crate::codec;
 use crate::log_store::keys as log_keys;
 use crate::log_store::recovery::StoreId;
 use crate::log_store::watermark::{AcknowledgedState, Watermark};
@@ -26,6 +25,7 @@ use crate::state_machine::keys::{self as state_keys, Block, IndexedField};
 use crate::state_machine::load::AppliedState;
 use crate::state_machine::segment::{Checksums, Record, Segment, SegmentInfo, Stage};
 use crate::types::{Entry, LogId, Proposal, StoredMembership, Vote};
+use crate::{codec, layout};
 use harness::{Codec, Samples, variants};
 
 fn golden() -> PathBuf {
@@ -38,6 +38,12 @@ macro_rules! record_under {
         Codec {
             encode: |value| codec::encode(&$key, value),
             decode: |bytes| codec::decode(&$key, bytes),
+        }
+    };
+    ($key:expr, $layout:ty) => {
+        Codec {
+            encode: |value| codec::encode(&$key, &<$layout>::from(*value)),
+            decode: |bytes| codec::decode::<$layout>(&$key, bytes).map(Into::into),
         }
     };
 }
@@ -85,7 +91,10 @@ fn record_encoding_matches_golden_files() {
     samples.put_all(
         (kind, kinds),
         &entries(),
-        &record_under!(log_keys::entry(300)),
+        &Codec {
+            encode: |entry| codec::encode_entry(&log_keys::entry(300), entry),
+            decode: |bytes| codec::decode_entry(&log_keys::entry(300), bytes),
+        },
     );
     let owner = StoreId {
         node: 17,
@@ -93,13 +102,15 @@ fn record_encoding_matches_golden_files() {
     };
     samples.put("owner", &owner, &record_under!(log_keys::STORE_ID));
     let committed: Vote = Vote::new_committed(7, 17);
-    samples.put("vote", &Vote::new(7, 17), &record_under!(log_keys::VOTE));
-    samples.put("vote.committed", &committed, &record_under!(log_keys::VOTE));
-    samples.put("purged", &log_id(3, 300), &record_under!(log_keys::PURGED));
-    let none: Option<LogId> = None;
+    let vote: Codec<Vote> = record_under!(log_keys::VOTE, layout::Vote);
+    samples.put("vote", &Vote::new(7, 17), &vote);
+    samples.put("vote.committed", &committed, &vote);
+    let purged: Codec<LogId> = record_under!(log_keys::PURGED, layout::LogId);
+    samples.put("purged", &log_id(3, 300), &purged);
+    let none: Option<layout::LogId> = None;
     samples.put(
         "committed",
-        &Some(log_id(3, 300)),
+        &Some(layout::LogId::from(log_id(3, 300))),
         &record_under!(log_keys::COMMITTED),
     );
     samples.put("committed.none", &none, &record_under!(log_keys::COMMITTED));

@@ -2,18 +2,16 @@
 
 use bytes::Bytes;
 use model::Reply;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 
 use super::frame::framed;
 use super::harness::{Samples, variants};
 use super::{entries, golden, log_id, membership};
+use crate::layout;
 use crate::network::message::{
     PeerHello, PeerHelloAck, ProposeResponse, ReadIndexResponse, Request,
 };
+use crate::network::rpc::{self, AppendError, AppendResponse as Appended, TransferError};
 use crate::snapshot::transfer::{Chunk, FileInfo};
 use crate::types::{Blob, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 
@@ -26,20 +24,20 @@ fn vote() -> Vote {
     Vote::new_committed(7, 17)
 }
 
-fn append() -> AppendEntriesRequest<TypeConfig> {
-    AppendEntriesRequest {
+fn append() -> rpc::AppendRequest {
+    rpc::AppendRequest::from(&AppendEntriesRequest {
         vote: vote(),
         prev_log_id: Some(log_id(3, 299)),
         entries: entries(),
         leader_commit: Some(log_id(3, 298)),
-    }
+    })
 }
 
-fn vote_request() -> VoteRequest<TypeConfig> {
-    VoteRequest {
+fn vote_request() -> rpc::VoteRequest {
+    rpc::VoteRequest::from(VoteRequest {
         leadership_transfer: true,
         ..VoteRequest::new(Vote::new(8, 17), Some(log_id(3, 300)))
-    }
+    })
 }
 
 #[test]
@@ -71,10 +69,11 @@ fn requests(samples: &mut Samples) {
         Request::StreamAppend,
         Request::Vote(vote_request()),
         Request::PreVote(vote_request()),
-        Request::TransferLeader(TransferLeaderRequest::new(vote(), 1, Some(log_id(3, 300)))),
+        Request::TransferLeader(TransferLeaderRequest::new(vote(), 1, Some(log_id(3, 300))).into()),
         Request::Snapshot {
-            vote: vote(),
-            meta,
+            vote: vote().into(),
+            meta: meta.into(),
+            id: String::new(),
             files: vec![file],
         },
         Request::Propose(Blob(Bytes::from_static(&[1, 20]))),
@@ -131,43 +130,39 @@ fn responses(samples: &mut Samples) {
     );
 }
 
-type Appended = AppendEntriesResponse<TypeConfig>;
-type AppendError = StreamAppendError<TypeConfig>;
-type TransferError = TransferLeaderError<TypeConfig>;
-
 fn openraft_responses(samples: &mut Samples) {
     let appended = [
         Appended::Success,
-        Appended::PartialSuccess(Some(log_id(3, 299))),
+        Appended::PartialSuccess(Some(log_id(3, 299).into())),
         Appended::Conflict,
-        Appended::HigherVote(vote()),
+        Appended::HigherVote(vote().into()),
     ];
     let all = variants!(Appended: Success, PartialSuccess, Conflict, HigherVote);
     samples.put_all(all, &appended, &framed());
     let rejected = [
-        AppendError::Conflict(log_id(3, 299)),
-        AppendError::HigherVote(vote()),
+        AppendError::Conflict(log_id(3, 299).into()),
+        AppendError::HigherVote(vote().into()),
     ];
     samples.put_all(
         variants!(AppendError: Conflict, HigherVote),
         &rejected,
         &framed(),
     );
-    let streamed: StreamAppendResult<TypeConfig> = Ok(Some(log_id(3, 300)));
+    let streamed: rpc::StreamResponse = Ok(Some(log_id(3, 300).into()));
     samples.put("streamed", &streamed, &framed());
-    let streamed: StreamAppendResult<TypeConfig> = Err(AppendError::HigherVote(vote()));
+    let streamed: rpc::StreamResponse = Err(AppendError::HigherVote(vote().into()));
     samples.put("streamed.rejected", &streamed, &framed());
     let voted: VoteResponse<TypeConfig> = VoteResponse::new(vote(), Some(log_id(3, 300)), true);
-    samples.put("voted", &voted, &framed());
-    let transferred: TransferLeaderResponse<TypeConfig> = Ok(());
+    samples.put("voted", &rpc::VoteResponse::from(voted), &framed());
+    let transferred: rpc::TransferResponse = Ok(());
     samples.put("transferred", &transferred, &framed());
     let not = [
         TransferError::VoteChanged {
-            expected: vote(),
-            actual: Vote::new(8, 1),
+            expected: vote().into(),
+            actual: Vote::new(8, 1).into(),
         },
         TransferError::LogNotFlushed {
-            expected: Some(log_id(3, 300)),
+            expected: Some(log_id(3, 300).into()),
             actual: None,
         },
     ];
@@ -176,6 +171,6 @@ fn openraft_responses(samples: &mut Samples) {
         &not,
         &framed(),
     );
-    let installed: SnapshotResponse<TypeConfig> = SnapshotResponse::new(vote());
+    let installed = layout::Vote::from(vote());
     samples.put("installed", &installed, &framed());
 }

@@ -7,13 +7,14 @@ use std::time::Duration;
 use model::command::ReportNodeCondition;
 use model::store::{ReplicatedStore, StoreError};
 use model::{Command, NodeId, Rejection, Reply};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use tokio::time::Instant;
 use transport::{Endpoint, Protocol};
 
 use super::{Heads, with_timeout};
 use crate::failpoints::{Failpoint, Failpoints};
 use crate::network::message::{PeerHello, PeerHelloAck, ProposeResponse, Request};
+use crate::network::rpc::AppendResponse;
 use crate::status::Role;
 use crate::tests::stores::{self, entries, log_id, user, users};
 use crate::types::{TypeConfig, Vote};
@@ -268,17 +269,16 @@ async fn entries_of_an_old_term_are_rejected() {
         entries: entries(term - 1, last + 1, last + 3),
         leader_commit: Some(log_id(term - 1, last + 3)),
     };
-    stream.sender.send(&Request::Append(old)).await.unwrap();
-    let response = with_timeout(
-        stream
-            .receiver
-            .receive::<AppendEntriesResponse<TypeConfig>>(),
-    )
-    .await;
+    stream
+        .sender
+        .send(&Request::Append((&old).into()))
+        .await
+        .unwrap();
+    let response = with_timeout(stream.receiver.receive::<AppendResponse>()).await;
     let response = response.unwrap().unwrap();
     assert!(
-        matches!(response, AppendEntriesResponse::HigherVote(_)),
-        "{response}"
+        matches!(response, AppendResponse::HigherVote(_)),
+        "{response:?}"
     );
     assert_eq!(heads.handle(receiver).status().last_log.0, last);
     heads.propose(leader, user("user-1")).await.unwrap();

@@ -78,7 +78,7 @@ impl Oracle {
     pub(super) fn applied(&mut self, node: u64, entries: Vec<Entry>) {
         for entry in entries {
             let index = entry.log_id.index;
-            let bytes = codec::encode(b"", &entry);
+            let bytes = codec::encode_entry(b"", &entry);
             if let Some(known) = self.committed.get(&index) {
                 if known.bytes != bytes {
                     self.violated(format!(
@@ -88,7 +88,7 @@ impl Oracle {
                 continue;
             }
             match self.early.get(&index) {
-                Some(known) if codec::encode(b"", known) != bytes => {
+                Some(known) if codec::encode_entry(b"", known) != bytes => {
                     self.violated(format!(
                         "head {node} has a different entry {index}: {entry}"
                     ));
@@ -116,7 +116,7 @@ impl Oracle {
 
     fn commit(&mut self, entry: Entry) {
         let index = entry.log_id.index;
-        let bytes = codec::encode(b"", &entry);
+        let bytes = codec::encode_entry(b"", &entry);
         let before = self.state.now();
         let outcome = match entry.payload {
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
