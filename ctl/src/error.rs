@@ -142,6 +142,11 @@ impl CliError {
         if hint.is_none() && problem.code == code::UNAUTHENTICATED {
             hint = Some("goctl login".into());
         }
+        // goctl sends only the fields of its own release.
+        if first.is_some_and(|error| error.message.starts_with("unknown field `")) {
+            let remedy = "if the head runs an older release than goctl, finish the upgrade";
+            hint = Some(format!("{remedy}: see `goctl admin upgrade status`"));
+        }
         CliError {
             kind: ErrorKind::from_problem(&problem),
             message,

@@ -199,7 +199,12 @@ pub fn read_job_file<T: DeserializeOwned>(
 }
 
 /// Replaces fields of a job request in an error response with the options that set them.
-pub fn name_options(mut error: CliError) -> CliError {
+pub fn name_options(error: CliError) -> CliError {
+    rename_fields(error, option_of)
+}
+
+/// Replaces the fields in an error of the server with the options that set them.
+pub fn rename_fields(mut error: CliError, option_of: fn(&str) -> String) -> CliError {
     let Some(problem) = &mut error.problem else {
         return error;
     };

@@ -193,6 +193,20 @@ pub fn node_role(role: NodeRole) -> &'static str {
     }
 }
 
+/// The default memory of a queue: `2G per CPU`, `4G`, or both.
+pub fn default_memory(memory: api_types::project::DefaultMemory) -> Option<String> {
+    match (
+        memory.per_cpu_bytes.map(size),
+        memory.per_job_bytes.map(size),
+    ) {
+        (Some(per_cpu), Some(per_job)) => {
+            Some(format!("{per_cpu} per CPU or {per_job}, whichever is more"))
+        }
+        (Some(per_cpu), None) => Some(format!("{per_cpu} per CPU")),
+        (None, per_job) => per_job,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]

@@ -2,7 +2,8 @@
 
 use api_types::project::{Queue, QueueList, QueueRequest};
 use model::command::Command;
-use model::{State, project};
+use model::command::Precondition;
+use model::{RecordKey, State, project};
 
 use super::caller::Caller;
 use super::error::Error;
@@ -35,11 +36,24 @@ impl Caller {
     pub(crate) async fn put_queue(
         &self,
         name: String,
-        request: QueueRequest,
+        mut request: QueueRequest,
     ) -> Result<Stored<Queue>, Error> {
-        let is_new = self.service.state().queue(&name).is_none();
+        let before = self.service.linearizable_snapshot().await?.data;
+        let current = before.queue(&name);
+        let is_new = current.is_none();
+        // A client that does not know the setting must not remove it.
+        let mut caller = self.clone();
+        let kept = current.and_then(convert::project::default_memory);
+        if request.default_memory.is_none() && kept.is_some() {
+            request.default_memory = kept;
+            let key = RecordKey::Queue(name.clone());
+            let record = before.record(&key);
+            caller
+                .precondition
+                .get_or_insert(Precondition { key, record });
+        }
         let queue = convert::project::queue_from_api(name.clone(), request)?;
-        let state = self.apply_and_read(Command::PutQueue(queue)).await?;
+        let state = caller.apply_and_read(Command::PutQueue(queue)).await?;
         let queue = state
             .queue(&name)
             .ok_or_else(|| Error::unknown("queue", &name))?;

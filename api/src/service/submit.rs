@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, HashMap};
 
 use api_types::header::IDEMPOTENCY_KEY;
-use api_types::job_request::{BatchSubmitRequest, BatchSubmitResponse, JobRequest, SubmitResponse};
+use api_types::job_request::{
+    BatchSubmitRequest, BatchSubmitResponse, DEFAULT_CPU, DEFAULT_MEMORY_BYTES, JobRequest,
+    SubmitResponse,
+};
 use api_types::problem::FieldError;
 use model::account::{Role, Scope, User, UserName};
 use model::command::{Command, IdempotencyKey, ObjectKind, Rejection, Reply, SubmitJobs};
 use model::limits::{NAME_BYTES_MAX, SUBMIT_BATCH_MAX, SUBMIT_CONDITIONS_MAX};
-use model::project::DEFAULT;
+use model::project::{DEFAULT, Queue};
 use model::spec::JobSpec;
 use model::{Millis, State, Timestamp};
 use serde::Serialize;
@@ -227,7 +230,21 @@ fn to_spec(
         }
         request.begin_at = Some(convert::time(now.plus(Millis::seconds(delay))));
     }
+    if request.memory_bytes.is_none() {
+        request.memory_bytes = queue.and_then(|queue| default_memory(queue, &request));
+    }
     convert::request::spec(request, prefix)
+}
+
+/// The bytes that a queue gives to a job that requests no memory.
+fn default_memory(queue: &Queue, request: &JobRequest) -> Option<u64> {
+    let cpu = convert::request::milli_cpus(request.cpu.unwrap_or(DEFAULT_CPU))?;
+    // An exclusive job gets all memory of its node, so a larger request would only exclude nodes.
+    let if_exclusive = request.exclusive.then_some(DEFAULT_MEMORY_BYTES);
+    let limits = if_exclusive
+        .into_iter()
+        .chain(request.retry_memory_max_bytes);
+    Some(limits.fold(queue.default_memory(cpu)?.0, u64::min))
 }
 
 /// The prefix of the fields of a job that is not in a batch.
@@ -343,6 +360,10 @@ fn rejected(rejection: Rejection, references: &References) -> Error {
                 "time_limit" => {
                     "set a shorter time limit, or ask an administrator. A job without one has the \
                      default of its queue, and quotas on hours also count the grace period"
+                }
+                "resources.memory" => {
+                    "request less, or ask an administrator. A job that requests no memory has the \
+                     default of its queue"
                 }
                 _ => "request less, or ask an administrator",
             };

@@ -6,6 +6,7 @@ mod support;
 mod access;
 mod arrays_and_dependencies;
 mod credentials;
+mod default_memory;
 mod denial_of_service;
 mod events;
 mod files;

@@ -78,7 +78,7 @@ pub struct JobRequest {
     /// CPU cores, in steps of 0.001. Default: 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu: Option<f64>,
-    /// Memory in bytes. Default: 1 GiB.
+    /// Memory in bytes. Default: that of the queue, else 1 GiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
     /// Number of GPUs. Default: 0.

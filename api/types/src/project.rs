@@ -184,9 +184,26 @@ pub struct Queue {
     /// Configuration of the queue.
     #[serde(default)]
     pub spec: QueueRequest,
+    /// Memory of jobs that request none. Absent if they get 1 GiB.
+    // Not in `spec`, where `goctl` 0.1.0 rejects unknown fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_memory: Option<DefaultMemory>,
     /// Number of active jobs in the queue.
     #[serde(default)]
     pub jobs: u64,
+}
+
+/// Memory of the jobs in a queue that request none: the larger of the two values, and at most the
+/// queue's maximum. Without either, it is 1 GiB.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DefaultMemory {
+    /// Bytes for each CPU core of a task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per_cpu_bytes: Option<u64>,
+    /// Bytes for a job, or for each of its tasks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per_job_bytes: Option<u64>,
 }
 
 /// Response of `GET /queues`.
@@ -196,7 +213,8 @@ pub struct QueueList {
     pub items: Vec<Queue>,
 }
 
-/// Request body of `PUT /queues/{name}`. Absent fields are reset to their defaults.
+/// Request body of `PUT /queues/{name}`. Absent fields are reset to their defaults, except
+/// `default_memory`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct QueueRequest {
@@ -230,6 +248,11 @@ pub struct QueueRequest {
     /// Maximum memory of a job, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_memory_bytes: Option<u64>,
+    /// Memory of jobs that request none. Absent or null: unchanged; `{}` removes it. Responses
+    /// have it beside `spec`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(write_only)]
+    pub default_memory: Option<DefaultMemory>,
     /// Maximum number of running jobs per user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_running_per_user: Option<u32>,

@@ -184,6 +184,10 @@ fn page(queue: &Queue) -> String {
         ("time", time(spec)),
         ("cpu", spec.max_cpu.map(format::cpus).map(max)),
         ("mem", spec.max_memory_bytes.map(format::size).map(max)),
+        (
+            "default mem",
+            queue.default_memory.and_then(format::default_memory),
+        ),
         ("running", count(spec.max_running_per_user)),
         ("pending", count(spec.max_pending_per_user)),
     ])

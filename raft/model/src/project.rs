@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::account::UserName;
 use crate::limits::PRIORITY_DEFAULT;
+use crate::limits::{MEMORY_MAX, MEMORY_MIN};
 use crate::quota::Quota;
 use crate::resource::Resources;
 use crate::unit::{Bytes, MilliCpus, Millis, Timestamp};
@@ -113,6 +114,12 @@ pub struct Queue {
     pub max_running_per_user: Option<u32>,
     /// Maximum pending jobs per user.
     pub max_pending_per_user: Option<u32>,
+    /// The memory for each CPU of a job that requests no memory.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub default_memory_per_cpu: Option<Bytes>,
+    /// The memory of a job that requests none.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub default_memory_per_job: Option<Bytes>,
 }
 
 impl Queue {
@@ -137,6 +144,18 @@ impl Queue {
     pub fn allows(&self, resources: &Resources) -> bool {
         self.max_cpu.is_none_or(|max| resources.cpu <= max)
             && self.max_memory.is_none_or(|max| resources.memory <= max)
+    }
+
+    /// The memory of a task with these CPUs that requests none: the larger of the two defaults,
+    /// within the queue's maximum. `None` if the queue has neither.
+    pub fn default_memory(&self, cpu: MilliCpus) -> Option<Bytes> {
+        let for_cpus = self.default_memory_per_cpu.map(|each| {
+            let bytes = each.0.saturating_mul(cpu.0) / 1_000;
+            Bytes(bytes.next_multiple_of(Bytes::mebi(1).0))
+        });
+        let memory = for_cpus.max(self.default_memory_per_job)?;
+        let allowed = self.max_memory.map_or(memory, |max| memory.min(max));
+        Some(allowed.clamp(MEMORY_MIN, MEMORY_MAX))
     }
 
     /// The time limit of a job that sets none.

@@ -48,7 +48,7 @@ pub struct JobOptions {
     #[arg(long, aliases = ["cpus", "cpus-per-task"])]
     #[arg(value_name = "COUNT", value_parser = parse::cpus)]
     pub cpu: Option<f64>,
-    /// Memory limit, for example 512M or 8G [default: 1G]
+    /// Memory limit, for example 512M or 8G [default: the queue's, else 1G]
     #[arg(long = "mem", alias = "memory", value_name = "SIZE", value_parser = parse::memory)]
     pub memory_bytes: Option<u64>,
     /// GPUs and licenses.

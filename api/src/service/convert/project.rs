@@ -77,11 +77,21 @@ pub(crate) fn queue(state: &State, queue: &Queue, show_access: bool) -> api::Que
             default_time_limit_seconds: queue.default_time_limit.map(seconds),
             max_cpu: queue.max_cpu.map(cpu),
             max_memory_bytes: queue.max_memory.map(|bytes| bytes.0),
+            default_memory: None,
             max_running_per_user: queue.max_running_per_user,
             max_pending_per_user: queue.max_pending_per_user,
         },
+        default_memory: default_memory(queue),
         jobs: u64::try_from(state.jobs_in(&queue.name)).unwrap_or(u64::MAX),
     }
+}
+
+pub(crate) fn default_memory(queue: &Queue) -> Option<api::DefaultMemory> {
+    let memory = api::DefaultMemory {
+        per_cpu_bytes: queue.default_memory_per_cpu.map(|bytes| bytes.0),
+        per_job_bytes: queue.default_memory_per_job.map(|bytes| bytes.0),
+    };
+    (memory != api::DefaultMemory::default()).then_some(memory)
 }
 
 pub(crate) fn queue_from_api(name: String, request: api::QueueRequest) -> Result<Queue, Error> {
@@ -92,6 +102,7 @@ pub(crate) fn queue_from_api(name: String, request: api::QueueRequest) -> Result
             Error::invalid("max_cpu", message, "use CPU cores in steps of 0.001")
         })?),
     };
+    let default_memory = request.default_memory.unwrap_or_default();
     Ok(Queue {
         name,
         description: request.description,
@@ -106,6 +117,8 @@ pub(crate) fn queue_from_api(name: String, request: api::QueueRequest) -> Result
         default_time_limit: request.default_time_limit_seconds.map(Millis::seconds),
         max_cpu,
         max_memory: request.max_memory_bytes.map(Bytes),
+        default_memory_per_cpu: default_memory.per_cpu_bytes.map(Bytes),
+        default_memory_per_job: default_memory.per_job_bytes.map(Bytes),
         max_running_per_user: request.max_running_per_user,
         max_pending_per_user: request.max_pending_per_user,
     })

@@ -17,7 +17,7 @@ use crate::session::Session;
 use crate::settings::Kind::{Count, Cpus, Flag, Seconds, Size, Text};
 use crate::settings::editor::{Editor, open_to_everyone};
 use crate::settings::quota::limit;
-use crate::settings::{access, group, setting};
+use crate::settings::{access, group, set, setting};
 use crate::ui::pager::{PageNumber, paginate};
 use crate::ui::{self, Tone, resources};
 
@@ -60,6 +60,15 @@ static EDITOR: Editor = Editor {
             ],
         ),
         group(
+            "Jobs that request no memory",
+            &[
+                setting("per_cpu_bytes", "Default per CPU", Size).hint("For example 2G."),
+                setting("per_job_bytes", "Default per job", Size)
+                    .hint("The larger one counts. Without either, a job gets 1G."),
+            ],
+        )
+        .below("default_memory."),
+        group(
             "Limits of a user",
             &[
                 limit("max_running_per_user", "Running jobs", Count),
@@ -69,7 +78,12 @@ static EDITOR: Editor = Editor {
         access("Who may submit jobs", "access."),
     ],
     initial: open_to_everyone,
-    request: |queue| queue["spec"].clone(),
+    request: |queue| {
+        let mut request = queue["spec"].clone();
+        let memory = queue.get("default_memory").cloned();
+        set(&mut request, "default_memory", memory);
+        request
+    },
     removal: "The queue must have no unfinished jobs. The queue “default” is only reset.",
 };
 
@@ -129,7 +143,7 @@ fn card(queue: &Queue, load: &TopQueue, top: &Top, session: &Session) -> Markup 
                 }
             }
             @if !spec.description.is_empty() { p .description { (spec.description) } }
-            (ui::facts(load.into_iter().chain(limits(spec))))
+            (ui::facts(load.into_iter().chain(limits(queue))))
         }
     }
 }
@@ -143,7 +157,8 @@ fn state(spec: &QueueRequest) -> Markup {
 }
 
 /// The limits that are set, and other rules.
-fn limits(spec: &QueueRequest) -> impl Iterator<Item = (&'static str, Markup)> {
+fn limits(queue: &Queue) -> impl Iterator<Item = (&'static str, Markup)> {
+    let spec = &queue.spec;
     let time = |seconds: Option<u64>| seconds.map(format::span);
     let count = |count: Option<u32>| count.map(|count| count.to_string());
     let longest = time(spec.max_time_limit_seconds).or(Some("no limit".into()));
@@ -156,6 +171,10 @@ fn limits(spec: &QueueRequest) -> impl Iterator<Item = (&'static str, Markup)> {
         (
             "Most memory of a job",
             spec.max_memory_bytes.map(format::size),
+        ),
+        (
+            "Default memory",
+            queue.default_memory.and_then(format::default_memory),
         ),
         ("Running jobs per user", count(spec.max_running_per_user)),
         ("Pending jobs per user", count(spec.max_pending_per_user)),

@@ -128,6 +128,12 @@ pub struct QueueSet {
     /// Maximum memory per job, for example 64G, or none
     #[arg(long, value_name = "SIZE", value_parser = or_none(parse::size))]
     pub max_mem: Option<Update<u64>>,
+    /// Memory of a job that requests none, for example 4G, or none
+    #[arg(long, value_name = "SIZE", value_parser = or_none(parse::size))]
+    pub default_mem: Option<Update<u64>>,
+    /// The same for each of its CPUs, for example 2G, or none; the larger default counts
+    #[arg(long, value_name = "SIZE", value_parser = or_none(parse::size))]
+    pub default_mem_per_cpu: Option<Update<u64>>,
     /// Maximum number of running jobs per user, or none
     #[arg(long, value_name = "COUNT", value_parser = or_none(count))]
     pub max_running_per_user: Option<Update<u32>>,

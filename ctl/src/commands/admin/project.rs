@@ -1,7 +1,9 @@
 //! `admin project` and `admin queue`: create, change and delete projects and queues.
 
 use api_types::project::QueueRequest;
-use api_types::project::{AccessList, Project as ApiProject, ProjectRequest, Queue as ApiQueue};
+use api_types::project::{
+    AccessList, DefaultMemory, Project as ApiProject, ProjectRequest, Queue as ApiQueue,
+};
 use reqwest::Method;
 
 use crate::args::admin::project::{Project, ProjectSet, Queue, QueueSet};
@@ -110,10 +112,12 @@ pub async fn run_queue(session: &Session, args: Queue) -> Result<(), CliError> {
                 optional(current)?
             };
             note_if_new(session, "queue", &name, current.is_none());
-            let body = changed_queue(*changes, current.map(|current| current.spec));
+            let body = changed_queue(*changes, current.unwrap_or_default());
             let path = format!("/queues/{}", percent_encode(&name));
             let request = Request::new(Method::PUT, path).body(&body)?;
-            let set: ApiQueue = client.request_json(&request).await?;
+            let set = client.request_json::<ApiQueue>(&request).await;
+            let set =
+                set.map_err(|error| crate::job_request::rename_fields(error, queue_option))?;
             queue::print(session, &set)
         }
         Queue::Remove { name, yes } => {
@@ -127,9 +131,20 @@ pub async fn run_queue(session: &Session, args: Queue) -> Result<(), CliError> {
     }
 }
 
+/// The option that sets a field of a queue, or the field itself.
+fn queue_option(field: &str) -> String {
+    String::from(match field {
+        "default_memory.per_cpu_bytes" => "--default-mem-per-cpu",
+        "default_memory.per_job_bytes" => "--default-mem",
+        other => other,
+    })
+}
+
 /// Applies options to a queue.
-fn changed_queue(changes: QueueSet, current: Option<QueueRequest>) -> QueueRequest {
-    let current = current.unwrap_or_default();
+fn changed_queue(changes: QueueSet, queue: ApiQueue) -> QueueRequest {
+    let current = queue.spec;
+    let memory = queue.default_memory.unwrap_or_default();
+    let changes_memory = changes.default_mem.is_some() || changes.default_mem_per_cpu.is_some();
     let everyone = AccessList {
         everyone: true,
         ..AccessList::default()
@@ -151,6 +166,10 @@ fn changed_queue(changes: QueueSet, current: Option<QueueRequest>) -> QueueReque
         default_time_limit_seconds: Update::apply(changes.default_time, default_time),
         max_cpu: Update::apply(changes.max_cpu, current.max_cpu),
         max_memory_bytes: Update::apply(changes.max_mem, current.max_memory_bytes),
+        default_memory: changes_memory.then(|| DefaultMemory {
+            per_cpu_bytes: Update::apply(changes.default_mem_per_cpu, memory.per_cpu_bytes),
+            per_job_bytes: Update::apply(changes.default_mem, memory.per_job_bytes),
+        }),
         max_running_per_user: Update::apply(
             changes.max_running_per_user,
             current.max_running_per_user,

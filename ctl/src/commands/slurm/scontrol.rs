@@ -219,14 +219,23 @@ async fn partitions(
         };
         let state = line("=a").to_uppercase().replace("INACT", "INACTIVE");
         let (cpus, nodes) = (group.cpu_counts()[3], group.nodes.len());
-        vec![
+        let memory = queue.default_memory.unwrap_or_default();
+        let defaults = [
+            ("CPU", memory.per_cpu_bytes),
+            ("Node", memory.per_job_bytes),
+        ];
+        let defaults = defaults
+            .into_iter()
+            .filter_map(|(unit, bytes)| Some(format!("DefMemPer{unit}={}", bytes? >> 20)));
+        let lines = [
             line("PartitionName=R"),
             format!("Default={is_default}"),
             format!("DefaultTime={default_time} MaxTime={max_time}"),
             line("Nodes=N"),
             line("PriorityTier=p"),
             format!("State{state} TotalCPUs={cpus} TotalNodes={nodes}"),
-        ]
+        ];
+        lines.into_iter().chain(defaults).collect()
     });
     found(records.collect(), "partition", name)
 }

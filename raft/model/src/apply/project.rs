@@ -153,6 +153,15 @@ impl ApplyContext<'_> {
             let message = format!("at most the queue's maximum time limit, {} s", max.0 / 1000);
             return Err(invalid("default_time_limit_seconds", message));
         }
+        for (field, memory) in [
+            ("default_memory.per_cpu_bytes", queue.default_memory_per_cpu),
+            ("default_memory.per_job_bytes", queue.default_memory_per_job),
+        ] {
+            if memory.is_some_and(|size| size < limits::MEMORY_MIN || size > limits::MEMORY_MAX) {
+                let message = format!("must be {} to {}", limits::MEMORY_MIN, limits::MEMORY_MAX);
+                return Err(invalid(field, message));
+            }
+        }
         let exists = self.state.queues.contains_key(&queue.name);
         if !exists && self.state.queues.size() >= limits::QUEUES_MAX {
             return Err(limit_exceeded("queues", limits::QUEUES_MAX));

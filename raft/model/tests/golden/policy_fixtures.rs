@@ -102,6 +102,8 @@ pub(crate) fn queue() -> Queue {
         preemptible: true,
         max_time_limit: Some(Millis(300)),
         default_time_limit: Some(Millis(301)),
+        default_memory_per_cpu: None,
+        default_memory_per_job: None,
         max_cpu: Some(MilliCpus(302)),
         max_memory: Some(Bytes(303)),
         max_running_per_user: Some(304),

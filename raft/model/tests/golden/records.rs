@@ -78,6 +78,12 @@ pub(crate) fn records(samples: &mut Samples) {
     for table in Table::ALL {
         record(samples, table);
     }
+    let with_memory = model::project::Queue {
+        default_memory_per_cpu: Some(model::Bytes(2 << 30)),
+        default_memory_per_job: Some(model::Bytes(4 << 30)),
+        ..queue()
+    };
+    samples.put("queue.default_memory", &with_memory, &form());
     let finished_job = FinishedJob {
         id: JobId(300),
         owner: "alice".into(),

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use model::project::Queue;
 use model::store::ReplicatedStore;
+use model::{Command, Rejection, Reply};
 
 use super::{Heads, with_timeout};
 use crate::error::RaftError;
 use crate::limits;
+use crate::network::message::ProposeResponse;
 use crate::tests::stores::{user, users};
 
 /// The cluster version in a head's state.
@@ -46,12 +49,51 @@ async fn cluster_rolls_to_version_2_and_back_to_mixed_releases() {
             "step {step}"
         );
     }
+    new_command_takes_no_path_into_the_log(&heads).await;
     install(&mut heads, 1, 2).await;
     let all_upgraded = |heads: &Heads| (1..=3).all(|node| version(heads, node) == 2);
     heads.wait_until("cluster version 2", all_upgraded).await;
+    assert_eq!(
+        heads.propose(2, new_command()).await.unwrap().reply,
+        Reply::Done
+    );
 
     downgraded_head_starts_no_raft(&mut heads).await;
     old_head_joins_and_votes_but_does_not_apply(&mut heads).await;
+}
+
+/// A command of version 2.
+fn new_command() -> Command {
+    Command::PutQueue(Queue {
+        default_memory_per_cpu: Some(model::Bytes(1 << 30)),
+        ..Queue::default_queue()
+    })
+}
+
+async fn new_command_takes_no_path_into_the_log(heads: &Heads) {
+    let leader = heads.handle(heads.leader().await);
+    let command = new_command();
+    let forwarded = leader.propose_locally(model::format::encode(&command).into());
+    let ProposeResponse::Applied { reply, .. } = forwarded.await else {
+        panic!("the leader has changed");
+    };
+    assert!(
+        matches!(&reply, Reply::Rejected(Rejection::FailedPrecondition { what })
+            if what.contains("finish the upgrade")),
+        "{reply:?}"
+    );
+    let decided = leader.propose_as_leader(leader.term(), &command).await;
+    assert_eq!(decided.unwrap().reply, reply);
+    for node in 1..=3 {
+        assert_eq!(
+            heads.propose(node, new_command()).await.unwrap().reply,
+            reply
+        );
+    }
+    assert_eq!(
+        leader.read().queue("default"),
+        Some(&Queue::default_queue())
+    );
 }
 
 async fn downgraded_head_starts_no_raft(heads: &mut Heads) {

@@ -81,7 +81,7 @@ pub(super) const SECRET: Field = option("secret", "Other secrets", Lines)
 /// Always in view, below the script.
 pub(super) const RESOURCES: [Field; 4] = [
     option("cpu", "CPUs", Text).default("1"),
-    option("mem", "Memory", Text).default("1G"),
+    option("mem", "Memory", Text).default("the queue's, or 1G"),
     option("time", "Time limit", Text).hint("For example 90m or 2h"),
     option("gpus", "GPUs", Text).hint("For example 1 or 2:a100"),
 ];
