@@ -51,6 +51,8 @@ export GODOCKER_CACHE
 [[ :$PATH: == *":$GODOCKER_CACHE/bin:"* ]] || export PATH=$PATH:$GODOCKER_CACHE/bin
 # Huge pages for rustc's allocator: page faults are slow in virtual machines.
 export MALLOC_CONF=${MALLOC_CONF:-thp:always}
+# Incremental compilation stores gigabytes, and does not speed up the build of a fresh clone.
+[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$GODOCKER_CACHE/target}
 if [ -f "$(_godocker_rocksdb_dir)/librocksdb.a" ]; then
     ROCKSDB_LIB_DIR=$(_godocker_rocksdb_dir)

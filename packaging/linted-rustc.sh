@@ -33,7 +33,7 @@ for arg in "$@"; do
     yes*) arg=$scratch out_dir=no ;;
     no--emit=*) arg=--emit=metadata ;;
     no--json=*) arg=${arg/,artifacts/} ;;
-    noincremental=*) arg=incremental=$scratch/incremental ;;
+    noincremental=*) arg=$arg-clippy ;;
     esac
     clippy_args+=("$arg")
 done

@@ -1,4 +1,4 @@
-//! Installs the third-party browser files with npm, and embeds them, `assets/` and the handbook.
+//! Installs the third-party browser files with npm, and embeds them and `assets/`.
 
 #![allow(
     clippy::print_stdout,
@@ -26,11 +26,13 @@ const THIRD_PARTY: [(&str, &str); 7] = [
     ("xterm-fit.js", "@xterm/addon-fit/lib/addon-fit.mjs"),
 ];
 
-const HANDBOOK: &str = "../../docs/src";
-
 fn main() -> io::Result<()> {
-    for input in ["assets", "package-lock.json", HANDBOOK] {
+    for input in ["assets", "package-lock.json"] {
         println!("cargo::rerun-if-changed={input}");
+    }
+    // A release build embeds the handbook, and the compiler does not notice a new page.
+    if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
+        println!("cargo::rerun-if-changed=../../docs/src");
     }
     let out_dir = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
     let modules = install(&out_dir)?;
@@ -44,17 +46,10 @@ fn main() -> io::Result<()> {
     assets.extend(read_files("assets/js")?);
     assets.extend(read_files("assets")?);
     let mut code = compress(&out_dir, &assets)?;
-    let (licenses, handbook) = (
-        licenses(&modules),
-        handbook(&fs::canonicalize(HANDBOOK)?, "")?,
-    );
+    let licenses = licenses(&modules);
     let _ = writeln!(
         code,
         "pub(crate) const LICENSES: &[(&str, &str)] = &[{licenses}];"
-    );
-    let _ = writeln!(
-        code,
-        "pub(crate) static HANDBOOK: &[(&str, &[u8])] = &[{handbook}];"
     );
     fs::write(out_dir.join("assets.rs"), code)
 }
@@ -108,25 +103,6 @@ fn licenses(modules: &Path) -> String {
     };
     let rows: std::collections::BTreeSet<_> = packages.map(row).collect();
     rows.into_iter().collect()
-}
-
-/// Rows of Rust with the name and the content of each file below `dir`.
-fn handbook(dir: &Path, prefix: &str) -> io::Result<String> {
-    let mut paths: Vec<_> = fs::read_dir(dir)?
-        .flatten()
-        .map(|entry| entry.path())
-        .collect();
-    paths.sort();
-    let mut rows = String::new();
-    for path in paths {
-        let name = format!("{prefix}{}", path.file_name().unwrap_or_default().display());
-        if path.is_dir() {
-            rows.push_str(&handbook(&path, &format!("{name}/"))?);
-        } else {
-            let _ = write!(rows, "({name:?}, include_bytes!({path:?})),");
-        }
-    }
-    Ok(rows)
 }
 
 /// Writes the compressed assets to `dir`. Returns the Rust code that includes them.

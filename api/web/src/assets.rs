@@ -5,7 +5,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 // `VERSION`: a hash of all assets. Names and contents: `FILES` of the assets, `LICENSES` of the
-// third-party ones, `HANDBOOK` of the files in `docs/src`.
+// third-party ones.
 include!(concat!(env!("OUT_DIR"), "/assets.rs"));
 
 /// The address of an asset. It changes with the content, so browsers cache it forever.

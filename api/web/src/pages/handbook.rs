@@ -12,10 +12,14 @@ use axum::routing::get;
 use maud::{Markup, PreEscaped, html};
 use pulldown_cmark::{Alignment, Event, HeadingLevel, Options, Parser, Tag, TagEnd};
 
-use crate::assets::HANDBOOK;
 use crate::error::{Error, Result};
 use crate::form::Redirect;
 use crate::page::Page;
+
+/// Release builds contain these files. Debug builds read them, so that an edit needs no build.
+#[derive(rust_embed::Embed)]
+#[folder = "../../docs/src"]
+struct Handbook;
 
 pub(super) fn routes() -> Router {
     Router::new()
@@ -29,35 +33,39 @@ async fn show(Path(name): Path<String>) -> Result<Response> {
         Some("svg") => "image/svg+xml",
         Some("png") => "image/png",
         _ => {
-            static PAGES: OnceLock<HashMap<&str, Page>> = OnceLock::new();
+            static PAGES: OnceLock<HashMap<String, Page>> = OnceLock::new();
             let page = PAGES.get_or_init(render_all).get(name.as_str());
             return Ok(page.ok_or_else(missing)?.clone().into_response());
         }
     };
+    // A debug build would also read a link outside of the folder.
+    let name = Handbook::iter()
+        .find(|known| *known == name)
+        .ok_or_else(missing)?;
     let headers = [
         (header::CONTENT_TYPE, content_type),
         (header::CACHE_CONTROL, "max-age=3600"),
     ];
-    Ok((headers, file(&name).ok_or_else(missing)?).into_response())
+    Ok((headers, Handbook::get(&name).ok_or_else(missing)?.data).into_response())
 }
 
-fn file(name: &str) -> Option<&'static [u8]> {
-    let found = HANDBOOK.iter().find(|(known, _)| *known == name);
-    found.map(|(_, bytes)| *bytes)
+fn text(name: &str) -> String {
+    let bytes = Handbook::get(name).map(|file| file.data);
+    String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
 }
 
-fn render_all() -> HashMap<&'static str, Page> {
-    let text = |name| str::from_utf8(file(name).unwrap_or_default()).unwrap_or_default();
-    let pages = HANDBOOK.iter().filter(|(name, _)| name.ends_with(".md"));
-    let pages = pages.map(|(name, _)| {
-        let (title, article) = render(text(name));
+fn render_all() -> HashMap<String, Page> {
+    let summary = text("SUMMARY.md");
+    let names = Handbook::iter().filter(|name| name.ends_with(".md"));
+    let pages = names.map(|name| {
+        let (title, article) = render(&text(&name));
         let body = html! {
             div .handbook {
                 article { (article) }
-                nav aria-label="Handbook" { (contents(text("SUMMARY.md"), name)) }
+                nav aria-label="Handbook" { (contents(&summary, &name)) }
             }
         };
-        (*name, Page::new(title, body).command(["help"]))
+        (name.into(), Page::new(title, body).command(["help"]))
     });
     pages.collect()
 }
