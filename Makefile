@@ -6,7 +6,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo test test-vm mutants fuzz-api test-robustness bench package docs \
+.PHONY: help setup build demo check test test-vm mutants fuzz-api test-robustness bench package docs \
     compare-policies screenshots reference lint fmt images engine stop clean
 
 # Arguments for the script, e.g. make test ARGS='-E "package(raft)"', or make demo ARGS=--keep
@@ -29,6 +29,9 @@ build: ## compile goagent and goctl (dev profile)
 
 demo: ## run a cluster with Docker, align DNA reads on it, kill the leader meanwhile
 	@packaging/demo/run.sh $(ARGS)
+
+check: ## check format and lints, and run the fast tests
+	@packaging/check.sh $(ARGS)
 
 test: ## install dependencies, check format and lints, run the tests; CI runs this
 	@packaging/test.sh $(ARGS)
@@ -85,7 +88,7 @@ reference: build ## generate the reference pages of the documentation
 
 lint: ## check format, clippy and code structure; changes nothing
 	@packaging/setup.sh lint
-	@packaging/ruff.sh check
+	@packaging/lint-scripts.sh
 	@$(ENV); cargo fmt --all --check
 	@$(ENV); cargo clippy --locked --workspace --all-targets --all-features -- --deny warnings
 	@$(ENV); RUSTDOCFLAGS='--deny rustdoc::broken_intra_doc_links' \

@@ -7,7 +7,7 @@
 #   packaging/setup.sh            all dependencies of `make test`
 #   packaging/setup.sh demo       build dependencies and a container engine
 #   packaging/setup.sh build      only build dependencies (no container engine)
-#   packaging/setup.sh lint       all dependencies of `make lint`
+#   packaging/setup.sh lint       all dependencies of `make check` and `make lint`
 #   packaging/setup.sh package    all dependencies of `make package`
 #   packaging/setup.sh bench      all dependencies of `make bench`
 #   packaging/setup.sh fuzz       build dependencies and those of `make fuzz-api`
@@ -76,6 +76,7 @@ has_keyring                | debian-archive-keyring
 '
 
 TEST='
+has_command faketime       | faketime
 has_command nft            | nftables
 has_command losetup        | mount
 has_command mkfs.ext4      | e2fsprogs
@@ -98,6 +99,8 @@ has_command jq             | jq
 '
 
 LINT='
+has_command shellcheck     | shellcheck
+has_command xz             | xz-utils
 has_venv                   | python3-venv
 '
 
@@ -264,7 +267,7 @@ install_promtool() {
     rm -rf "$dir"
 }
 
-# Installs Playwright and axe-core in the clone, unless they are there for this lock file.
+# Installs Playwright, axe-core and ESLint in the clone, unless they are there for this lock file.
 install_browser_tests() {
     [ ! tests/web/node_modules/.package-lock.json -nt tests/web/package-lock.json ] || return 0
     log "installing the packages of the browser tests"
@@ -282,7 +285,7 @@ install_hyperqueue() {
 
 main() {
     case ${1:-all} in
-        all) install_missing "$BUILD$ENGINE$TEST" ;;
+        all) install_missing "$BUILD$ENGINE$LINT$TEST" ;;
         demo) install_missing "$BUILD$ENGINE" ;;
         build) install_missing "$BUILD" ;;
         lint) install_missing "$BUILD$LINT" ;;
@@ -293,10 +296,12 @@ main() {
         *) fail "usage: packaging/setup.sh [demo|build|lint|package|bench|fuzz|vm]" ;;
     esac
     check_rust
-    if [ "${1:-all}" = all ]; then
+    if [[ ${1:-all} == all || $1 == lint ]]; then
         has_command cargo-nextest || install_nextest
-        { has_command promtool && has_command prometheus; } || install_promtool
         install_browser_tests
+    fi
+    if [ "${1:-all}" = all ]; then
+        { has_command promtool && has_command prometheus; } || install_promtool
         tests/clients/support/environments.py
     fi
     [ "${1:-all}" != bench ] || install_hyperqueue

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs all checks and tests of the project, as CI does. Called by `make test`.
+# Runs all checks, and a short run of every kind of test, as CI does. Called by `make test`.
 #
 #   packaging/test.sh [ARG…]      arguments for `cargo nextest run`, e.g. a filter
 #
@@ -60,6 +60,7 @@ source packaging/env.sh
 
 start_step "format, build, lints"
 cargo fmt --all --check
+packaging/lint-scripts.sh
 # Builds programs and tests in one call: separate calls would build shared crates twice, with other
 # features. The tests run with the same compiler wrapper, because cargo rebuilds when it changes.
 export RUSTC_WORKSPACE_WRAPPER=$PWD/packaging/linted-rustc.sh

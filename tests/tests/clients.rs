@@ -35,7 +35,6 @@ modules! {
     test_slurm_commands,
     test_slurm_in_job,
     test_slurm_tools,
-    test_style,
     test_tes,
     test_tes_engines,
     test_tes_storage,

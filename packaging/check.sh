@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# Checks format and lints, and runs the tests that need no cluster. Called by `make check`.
+#
+#   packaging/check.sh [ARG…]      arguments for `cargo nextest run`, e.g. a filter
+#
+# Builds as packaging/test.sh does, so that each reuses the output of the other. The profile
+# `check` in .config/nextest.toml selects the tests.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+packaging/setup.sh lint
+source packaging/env.sh
+
+cargo fmt --all --check
+packaging/lint-scripts.sh
+export RUSTC_WORKSPACE_WRAPPER=$PWD/packaging/linted-rustc.sh
+cargo build --locked --workspace --bins --tests
+GODOCKER_BIN_DIR=$CARGO_TARGET_DIR/debug SEEDS=${SEEDS:-10} CASES=${CASES:-50} \
+    cargo nextest run --locked --workspace --profile check --test-threads $((2 * $(nproc))) "$@"
+echo "make check: passed in $SECONDS s"

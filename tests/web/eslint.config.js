@@ -1,0 +1,10 @@
+// Lints of all JavaScript of the project. See packaging/lint-scripts.sh.
+
+import js from "@eslint/js";
+import globals from "globals";
+
+export default [
+  js.configs.recommended,
+  { languageOptions: { globals: globals.browser } },
+  { files: ["tests/**"], languageOptions: { globals: globals.node } },
+];
