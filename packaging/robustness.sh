@@ -7,13 +7,14 @@
 # Each part is an ordinary test with larger counts. Environment variables override a count, e.g.
 # `KILLS=5 packaging/robustness.sh crash`. All parts run, even after one has failed. The output of a
 # part goes to target/robustness/PART.log, the results to target/robustness/report.txt. FROM names
-# the version from which the upgrade test starts: a commit, or a directory that contains goagent.
+# the version from which the upgrade test starts: a commit, or a directory with its programs. The
+# default is the last release.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
 source packaging/env.sh
 
-FROM=${FROM:-HEAD~1}
+FROM=${FROM:-$(packaging/last-release.sh)}
 # Nothing else may run on this host: the tests also check for spurious elections, and compare
 # latencies with their baselines.
 export IDLE_HOST=${IDLE_HOST:-1}
@@ -122,6 +123,8 @@ part_rolling_upgrade() {
     local old_bin_dir=$FROM
     [ -d "$old_bin_dir" ] || old_bin_dir=$(build_commit "$FROM")
     run_module rolling_upgrade FROM_BIN_DIR="$old_bin_dir"
+    start_engine
+    FROM_BIN_DIR=$old_bin_dir tests/releases/run.sh pytest test_upgrade.py
 }
 
 # Builds the programs of commit $1 and prints their directory. The worktree and the target directory
@@ -130,8 +133,10 @@ build_commit() {
     local worktree=$GODOCKER_CACHE/robustness-tree target=$GODOCKER_CACHE/target-robustness commit
     commit=$(git rev-parse "$1^{commit}")
     git worktree prune
-    [ -d "$worktree" ] || git worktree add --quiet --detach "$worktree" "$commit"
-    git -C "$worktree" checkout --quiet --force --detach "$commit"
+    if [ "$(git -C "$worktree" rev-parse HEAD 2>/dev/null)" != "$commit" ]; then
+        rm -rf "$worktree"
+        git worktree add --quiet --force --detach "$worktree" "$commit"
+    fi
     echo "building $commit" >&2
     CARGO_TARGET_DIR=$target cargo build --locked --quiet \
         --manifest-path "$worktree/Cargo.toml" --workspace --bins >&2

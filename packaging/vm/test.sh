@@ -19,7 +19,7 @@
 # The first three start fresh machines. The others continue on the cluster of an earlier stage.
 #
 #   KEEP=yes           leaves the machines running, for machine.sh or for a call with further stages
-#   PREVIOUS           the commit from which to upgrade; default: HEAD~1
+#   PREVIOUS           the commit from which to upgrade; default: the last release
 #   GODOCKER_BIN_DIR   packs the programs of this directory instead of building the working tree
 #   PREVIOUS_BIN_DIR   the same for the previous commit
 set -euo pipefail
@@ -56,7 +56,7 @@ build_packages() {
 }
 
 build_previous_packages() {
-    local commit=${PREVIOUS:-HEAD~1} tree=$GODOCKER_CACHE/vm/previous-source
+    local commit=${PREVIOUS:-$(packaging/last-release.sh)} tree=$GODOCKER_CACHE/vm/previous-source
     export PACKAGE_VERSION=$PREVIOUS_VERSION
     if [ -n "${PREVIOUS_BIN_DIR:-}" ]; then
         GODOCKER_BIN_DIR=$PREVIOUS_BIN_DIR build_packages . previous

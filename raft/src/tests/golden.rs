@@ -5,6 +5,7 @@ mod frame;
 #[path = "../../model/tests/golden/harness.rs"]
 mod harness;
 mod messages;
+mod released;
 mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,16 +1,16 @@
 //! A rolling upgrade and downgrade of all nodes under load.
 //!
 //! `FROM_BIN_DIR` is the directory of the older goagent. Without it, this is a rolling restart.
-//! `DOWNGRADE=0` omits the downgrade, for a version whose data the older one cannot read.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use api_types::upgrade::UpgradeStatus;
 use nix::sys::signal::Signal;
-use tests::cluster::binary;
+use tests::cluster::{binary, eventually};
+use tests::robustness::Times;
 use tests::robustness::validate::Tolerance;
-use tests::robustness::{Times, env_or};
 
 use crate::env::{ClusterOptions, NetnsEnv, print_times};
 use crate::netns_cluster::{HEADS, WORKERS, name};
@@ -29,30 +29,42 @@ fn rolling_upgrade_and_downgrade_lose_no_jobs() -> anyhow::Result<()> {
     };
     let mut env = options.open()?;
     let mut gaps = Times::default();
-    for host in WORKERS {
-        gaps.push(replace(&mut env, host, &new)?);
-    }
-    for host in followers_first(&env)? {
-        gaps.push(replace(&mut env, host, &new)?);
-    }
-    let mut restarts = WORKERS.len();
-    if old != new && env_or("DOWNGRADE", 1)? == 1 {
-        for host in followers_first(&env)? {
-            gaps.push(replace(&mut env, host, &old)?);
+    let version = cluster_version(&env)?;
+    // The last worker holds back the cluster version, so the other nodes can be downgraded.
+    let [workers @ .., last] = WORKERS;
+    let rounds = if old == new {
+        vec![&new]
+    } else {
+        vec![&new, &old, &new]
+    };
+    for program in &rounds {
+        for host in workers.into_iter().chain(followers_first(&env)?) {
+            gaps.push(replace(&mut env, host, program)?);
         }
-        for host in WORKERS {
-            gaps.push(replace(&mut env, host, &old)?);
-        }
-        restarts += WORKERS.len();
+        assert_eq!(cluster_version(&env)?, version);
     }
+    gaps.push(replace(&mut env, last, &new)?);
+    eventually("the cluster version is raised", || {
+        Ok((cluster_version(&env)? == model::format::CLUSTER_VERSION).then_some(()))
+    })?;
+    env.wait_for_traffic()?;
     print_times(
         "replacement of a node's binary: longest time without an acknowledgement",
         &gaps,
     );
 
     env.validate(Tolerance {
-        missing_starts: restarts,
+        missing_starts: rounds.len() * workers.len() + 1,
     })
+}
+
+fn cluster_version(env: &NetnsEnv) -> anyhow::Result<u8> {
+    let status: UpgradeStatus = eventually("a head responds", || {
+        let client = env.client();
+        env.block_on(async move { client.get(0, "/upgrade").await })
+            .map(Some)
+    })?;
+    Ok(status.cluster_version)
 }
 
 /// Returns the heads, with the leader last.

@@ -1,0 +1,181 @@
+"""Nodes of any release, in a network namespace: stored data has their addresses."""
+
+import contextlib
+import ctypes
+import json
+import os
+import re
+import signal
+import ssl
+import subprocess
+import tempfile
+import time
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+from support.processes import TIMEOUT_SECONDS, Process, wait_until
+
+CLONE_NEWNET = 0x40000000
+PORTS = {"head1": 8401, "head2": 8402, "head3": 8403, "head4": 8404}
+PASSWORD = "made up for these tests"
+CONFIG = """
+[node]
+name = "{name}"
+data_dir = "{root}/{name}"
+advertise = "127.0.0.1"
+peer_listen = "127.0.0.1:{port}"
+api_listen = "127.0.0.1:{port}"
+ssh_listen = ""
+[runtime]
+kind = "{runtime}"
+docker_socket = "{docker}"
+cpus = 16.0
+memory_mib = 16384
+gpus = "none"
+[raft]
+heartbeat_interval_ms = 200
+election_timeout_min_ms = 1000
+election_timeout_max_ms = 2000
+"""
+
+
+class Site:
+    """The nodes of one cluster. Their names begin with `head`, `process` or `docker`."""
+
+    def __init__(self, root, programs):
+        self.root = root
+        # Of goctl, and of the nodes that are started next.
+        self.programs = programs
+        self.env = {"PATH": os.environ["PATH"], "TZ": "UTC"}
+        self.tokens = {}
+        self.nodes = {}
+        self.heads = ["head1"]
+
+    @classmethod
+    @contextlib.contextmanager
+    def create(cls, programs):
+        assert ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0, "these tests need root"
+        subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+        signal.signal(signal.SIGTERM, signal.default_int_handler)
+        with tempfile.TemporaryDirectory(prefix="godocker-release-", dir="/tmp") as root:
+            site = cls(Path(root), programs)
+            site.root.chmod(0o755)
+            (site.root / "passphrase").write_text(PASSWORD)
+            (site.root / "passphrase").chmod(0o600)
+            try:
+                yield site
+            except BaseException:
+                for name, node in site.nodes.items():
+                    print(f"--- {name}\n{node.stderr[-3000:]}")
+                raise
+            finally:
+                for name in reversed(list(site.nodes)):
+                    site.stop(name)
+
+    def set_clock(self, seconds):
+        """Lets the programs continue from this time, so that nothing has expired."""
+        [library] = Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")
+        self.env |= {
+            "LD_PRELOAD": str(library),
+            "FAKETIME": f"{round(seconds - time.time()):+}",
+            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+            "FAKETIME_FORCE_MONOTONIC_FIX": "0",
+            "NO_FAKE_STAT": "1",
+        }
+
+    def goagent(self, name, *args, **env):
+        config = self.root / f"{name}.toml"
+        runtime = "none" if name in PORTS else name.rstrip("0123456789")
+        docker = os.environ.get("DOCKER_HOST", "unix:///missing.sock")
+        port = PORTS.get(name, 8400)
+        config.write_text(
+            CONFIG.format(name=name, root=self.root, port=port, runtime=runtime, docker=docker)
+        )
+        argv = [self.programs / "goagent", "--config", config, *args]
+        return Process(argv, name=name, stop_signal=signal.SIGTERM, env=self.env | env)
+
+    def init(self, **env):
+        output = self.goagent("head1", "init", "--name", "lab", "--no-check", "--no-start").wait()
+        self.start("head1", **env)
+        password = re.search(r"one-time password +(\S+)", output.stdout)[1]
+        self.login("admin", password=password, new_password=PASSWORD)
+
+    def join(self, name, **env):
+        role = "head" if name in PORTS else "worker"
+        token = self.api("admin", "POST", "/join-tokens", {"role": role})["token"]
+        self.goagent(name, "join", "--no-check", "--no-start", token).wait()
+        self.start(name, **env)
+
+    def start(self, name, **env):
+        ready = self.root / "ready"
+        ready.unlink(missing_ok=True)
+        node = self.nodes[name] = self.goagent(name, "run", "--ready-file", ready, **env)
+        node.wait_until(ready.exists, "it is ready")
+        if name in PORTS:
+            node.wait_until(lambda: self.request(name, "", "GET", "/readyz")[0] == 200, "a quorum")
+
+    def stop(self, name):
+        self.nodes.pop(name).stop()
+
+    def login(self, user, **fields):
+        body = {"user": user, "password": PASSWORD} | fields
+        self.tokens[user] = self.api("", "POST", "/login", body)["token"]
+
+    def goctl(self, user, *args, input="", code=0, programs=None):
+        """Returns the standard output, or the standard error if `code` is not 0."""
+        env = self.env | {
+            "HOME": str(self.root),
+            "GOCTL_SERVER": ",".join(f"https://127.0.0.1:{PORTS[head]}" for head in self.heads),
+            "GOCTL_TOKEN": self.tokens[user],
+            "GOCTL_CA_FILE": str(self.root / "head1/tls/ca.crt"),
+        }
+        argv = [(programs or self.programs) / "goctl", *map(str, args)]
+        done = subprocess.run(
+            argv,
+            env=env,
+            cwd=self.root,
+            input=input,
+            capture_output=True,
+            text=True,
+            timeout=TIMEOUT_SECONDS,
+        )
+        assert done.returncode == code, (
+            f"goctl {args}: {done.returncode} {done.stdout}{done.stderr}"
+        )
+        return (done.stderr if code else done.stdout).strip()
+
+    def api(self, user, method, path, body=None):
+        """Calls the first of `heads`. Repeats the request while it is unavailable."""
+
+        def call():
+            response = self.request(self.heads[0], user, method, path, body)
+            return response[0] not in (429, 502, 503) and response
+
+        status, content = wait_until(call, f"{method} {path}")
+        assert status < 300, f"{method} {path}: {status} {content}"
+        return content
+
+    def request(self, head, user, method, path, body=None):
+        request = urllib.request.Request(
+            f"https://127.0.0.1:{PORTS[head]}/api/v1{path}", method=method
+        )
+        if user:
+            request.add_header("Authorization", f"Bearer {self.tokens[user]}")
+        if body is not None:
+            request.data = json.dumps(body).encode()
+            request.add_header("Content-Type", "application/json")
+        # This process has the real time, by which stored certificates expire. goctl verifies them.
+        tls = urllib.request.HTTPSHandler(context=ssl._create_unverified_context())
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), tls)
+        try:
+            response = opener.open(request, timeout=TIMEOUT_SECONDS)
+        except urllib.error.HTTPError as error:
+            response = error
+        with response:
+            text = response.read().decode(errors="backslashreplace")
+            is_json = "json" in response.headers.get_content_type()
+            return response.status, json.loads(text) if is_json else text
+
+    def cluster_version(self):
+        return self.api("admin", "GET", "/upgrade")["cluster_version"]

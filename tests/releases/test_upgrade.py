@@ -1,0 +1,74 @@
+"""A cluster of the release in FROM_BIN_DIR is upgraded node by node while its jobs run."""
+
+import os
+from pathlib import Path
+
+import scenario
+from nodes import Site
+from release import PROGRAMS
+from support.processes import wait_until
+
+OLD = Path(os.environ["FROM_BIN_DIR"])
+IMAGE = ["--image", "godocker/busybox:1", "--network", "none"]
+SET_MEMORY = ["admin", "queue", "set", "wide", "--default-mem", "2G"]
+
+
+def install(site, name, programs):
+    def is_safe():
+        nodes = site.api("admin", "GET", "/upgrade")["nodes"]
+        return all(node["safe_to_restart"] for node in nodes)
+
+    wait_until(is_safe, "all nodes may restart")
+    site.stop(name)
+    site.programs = programs
+    site.start(name)
+
+
+def test_everything_is_as_before():
+    with Site.create(OLD) as site:
+        site.init()
+        for name in ("head2", "head3", "process1", "docker1"):
+            site.join(name)
+        site.heads = ["head1", "head2", "head3"]
+        scenario.fill(site)
+        jobs = [scenario.start_long_job(site, *args) for args in ([], IMAGE, [*IMAGE, "--warm"])]
+        expected = scenario.observe(site)
+        version = site.cluster_version()
+
+        # docker1 is the last, so the others can return to the old release.
+        steps = [
+            ("head2", PROGRAMS),
+            ("process1", PROGRAMS),
+            ("head1", PROGRAMS),
+            ("process1", OLD),
+            ("head1", OLD),
+            ("head3", PROGRAMS),
+            ("process1", PROGRAMS),
+            ("head1", PROGRAMS),
+        ]
+        for name, programs in steps:
+            install(site, name, programs)
+            jobs.append(scenario.start_long_job(site))
+            scenario.check(site, expected)
+            assert site.cluster_version() == version
+            if version == 1:
+                code = 2 if site.api("admin", "GET", "/cluster")["version"] == "0.1.0" else 9
+                error = site.goctl("admin", *SET_MEMORY, code=code, programs=PROGRAMS)
+                assert "finish the upgrade" in error
+        install(site, "docker1", PROGRAMS)
+        scenario.check_default_memory(site)
+
+        (site.root / "end").touch()
+        for job in jobs:
+            # Through the socket of the shim that the job was started with.
+            assert site.goctl("bob", "exec", job, "--", "echo", "inside") == "inside"
+            site.goctl("bob", "files", "put", job, "end")
+            scenario.check_long_job(site, job)
+        scenario.check_new_head(site, "head4", expected)
+
+        # Users upgrade goctl later.
+        site.programs = OLD
+        scenario.check(site, expected)
+        site.goctl("admin", "admin", "queue", "set", "wide", "--priority", 60)
+        assert "wide" in site.goctl("bob", "queues")
+        assert "100M per CPU" in site.goctl("bob", "queue", "show", "wide", programs=PROGRAMS)

@@ -1,0 +1,20 @@
+//! Runs the comparisons with earlier releases in `tests/releases`.
+
+use std::process::Command;
+
+fn pytest(file: &str) -> anyhow::Result<()> {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/releases/run.sh");
+    let status = Command::new(script).args(["pytest", file]).status()?;
+    anyhow::ensure!(status.success(), "{file} failed: see its output");
+    Ok(())
+}
+
+#[test]
+fn interfaces_are_not_narrowed() -> anyhow::Result<()> {
+    pytest("test_interfaces.py")
+}
+
+#[test]
+fn stored_data_opens() -> anyhow::Result<()> {
+    pytest("test_data.py")
+}
