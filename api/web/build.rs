@@ -116,7 +116,11 @@ fn compress(dir: &Path, assets: &[(String, Vec<u8>)]) -> io::Result<String> {
         encoder.finish()?;
         let _ = write!(rows, "({name:?}, include_bytes!({path:?})),");
     }
-    let version = format!("{:.12x}", hash.finalize());
+    let version = String::from_iter(
+        hash.finalize()[..6]
+            .iter()
+            .map(|byte| format!("{byte:02x}")),
+    );
     Ok(format!(
         "const VERSION: &str = {version:?};\nconst FILES: &[(&str, &[u8])] = &[{rows}];\n"
     ))

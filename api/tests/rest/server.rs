@@ -62,6 +62,7 @@ impl TestServer {
     }
 }
 
+#[expect(deprecated, reason = "ring: see rustls in the root Cargo.toml")]
 fn server_config() -> rustls::ServerConfig {
     let chain = CertificateDer::from_pem_slice(include_bytes!("server/head.pem")).unwrap();
     let key = PrivateKeyDer::from_pem_slice(include_bytes!("server/head.key")).unwrap();

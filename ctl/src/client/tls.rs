@@ -30,6 +30,7 @@ pub enum ServerTrust<'a> {
 ///
 /// # Errors
 /// Returns an error if the CA certificate is invalid.
+#[expect(deprecated, reason = "ring: see rustls in the root Cargo.toml")]
 pub fn config(trust: ServerTrust<'_>) -> Result<ClientConfig, CliError> {
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider.clone())

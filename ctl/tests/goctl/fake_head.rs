@@ -135,6 +135,7 @@ impl FakeHead {
     }
 
     /// Starts a head with TLS.
+    #[expect(deprecated, reason = "ring: see rustls in the root Cargo.toml")]
     pub(crate) fn tls(
         handler: impl Fn(usize, &ReceivedRequest) -> Response + Send + Sync + 'static,
     ) -> FakeHead {

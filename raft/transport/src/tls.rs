@@ -80,6 +80,7 @@ fn cert_error(error: impl core::fmt::Display) -> TransportError {
 }
 
 /// Installs *ring* as the process-wide default crypto provider of rustls. Idempotent.
+#[expect(deprecated, reason = "ring: see rustls in the root Cargo.toml")]
 pub fn install_crypto() {
     // An error means that a provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();

@@ -60,7 +60,13 @@ impl Job {
         let mut roots = RootCertStore::empty();
         let ca = CertificateDer::from_pem_slice(self.client.ca_pem());
         roots.add(ca.unwrap()).unwrap();
-        let config = ClientConfig::builder().with_root_certificates(roots);
+        let provider = rustls::crypto::CryptoProvider::get_default()
+            .unwrap()
+            .clone();
+        let config = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots);
         let config = Arc::new(config.with_no_client_auth());
         let url = &self.client.heads()[self.head].url;
         let tcp = TcpStream::connect(url.trim_start_matches("https://")).unwrap();

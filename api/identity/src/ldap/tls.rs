@@ -14,6 +14,7 @@ use super::settings::LdapSettings;
 use crate::IdentityError;
 
 /// Creates the TLS connector with the CA certificates of the settings.
+#[expect(deprecated, reason = "ring: see rustls in the root Cargo.toml")]
 pub(crate) fn connector(settings: &LdapSettings) -> Result<TlsConnector, IdentityError> {
     let roots = match (&settings.ca_file, &settings.ca_pem) {
         (Some(file), _) => roots("ca_file", &read(file)?)?,

@@ -100,6 +100,7 @@ impl Pam {
     /// Loads libpam.
     pub(super) fn open() -> Result<Pam, IdentityError> {
         let load_failed = |error: libloading::Error| {
+            let error = std::error::Error::source(&error).unwrap_or(&error);
             let reason = format!(
                 "cannot load {LIBRARY} ({error}): \
                  install it (Debian: libpam0g) or use another kind"

@@ -165,6 +165,7 @@ impl Client {
     }
 }
 
+#[expect(deprecated, reason = "ring: see rustls in the root Cargo.toml")]
 fn config(ca_certificates: &[CertificateDer<'static>]) -> ClientConfig {
     let mut roots = RootCertStore::empty();
     for certificate in ca_certificates {

@@ -83,7 +83,7 @@ fn subcommands(help: &str) -> Vec<&str> {
     let lines = help.lines().take_while(|line| *line != "Options:");
     let names = lines.filter_map(|line| {
         let (name, about) = line.strip_prefix("  ")?.split_once(' ')?;
-let has_about = about.trim_start().starts_with(char::is_uppercase);
+        let has_about = about.trim_start().starts_with(char::is_uppercase);
         let is_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_lowercase() || c == '-');
         (is_name && has_about && name != "help").then_some(name)
     });

@@ -17,6 +17,7 @@ use super::{Identity, cert_error};
 use crate::error::TransportError;
 use crate::protocol::Protocol;
 
+#[expect(deprecated, reason = "ring: see rustls in the root Cargo.toml")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

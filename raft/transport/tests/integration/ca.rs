@@ -98,6 +98,7 @@ fn request_key_hash_matches_the_key() {
 }
 
 /// True if a client that trusts the CA accepts the node's REST API under this host name.
+#[expect(deprecated, reason = "ring: see rustls in the root Cargo.toml")]
 fn https_accepts(cluster: &Cluster, node: &Identity, name: &str) -> bool {
     let mut roots = rustls::RootCertStore::empty();
     let ca = CertificateDer::from_pem_slice(cluster.ca.cert_pem().as_bytes()).unwrap();

@@ -135,6 +135,7 @@ pub(crate) async fn is_pending<T>(future: impl Future<Output = T>) -> bool {
 }
 
 /// Connects with plain quinn: any ALPN protocol name, with or without a certificate.
+#[expect(deprecated, reason = "ring: see rustls in the root Cargo.toml")]
 pub(crate) async fn connect_raw(
     cluster: &Cluster,
     addr: &str,

@@ -14,7 +14,7 @@ use agent_core::clock;
 use agent_core::error_chain::error_chain;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use model::Timestamp;
 use model::notification::{Notification, NotificationKind, NotificationPolicy};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};

@@ -63,6 +63,7 @@ fn ada(dn: &str, login: &str) -> Vec<u8> {
 }
 
 /// Starts a fake server and returns a provider that uses it.
+#[expect(deprecated, reason = "ring: see rustls in the root Cargo.toml")]
 async fn provider_with(responses: Responses) -> Box<dyn IdentityProvider> {
     let test_ca = TestCa::new("site");
     let server_cert = test_ca.issue(&["localhost"], FAR_YEAR);

@@ -39,7 +39,11 @@ impl Connection {
         let (host, _port) = address.rsplit_once(':').context("the URL has no port")?;
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(client.ca_pem())?)?;
-        let config = rustls::ClientConfig::builder().with_root_certificates(roots);
+        let provider = rustls::crypto::CryptoProvider::get_default().cloned();
+        let provider = provider.ok_or_else(|| anyhow::anyhow!("no TLS provider is installed"))?;
+        let config = rustls::ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots);
         let mut config = config.with_no_client_auth();
         config.alpn_protocols = vec![b"h2".to_vec()];
         let tcp = TcpStream::connect(address).await?;
