@@ -108,6 +108,14 @@ pub enum RaftError {
         /// Why it was refused.
         reason: String,
     },
+    /// The requested head did not become leader.
+    #[error("node {to} did not become leader: {reason}")]
+    NotTransferred {
+        /// The requested head.
+        to: NodeId,
+        /// The cause.
+        reason: &'static str,
+    },
     /// An operation timed out: retry.
     #[error("timed out: {0}")]
     TimedOut(&'static str),

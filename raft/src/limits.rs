@@ -120,6 +120,8 @@ pub(crate) const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Entries that a learner may lag and still count as caught up.
 pub(crate) const CATCH_UP_LAG: u64 = 64;
+/// How long the requested successor of a leader may take to respond and to catch up.
+pub(crate) const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a leadership transfer may take.
 pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Steps of one membership reconciliation.

@@ -12,6 +12,7 @@ pub(crate) mod membership;
 mod metrics;
 mod propose;
 mod serve;
+mod transfer;
 
 use std::future::Future;
 use std::sync::Arc;

@@ -188,7 +188,7 @@ impl Backend for ApiBackend {
             self.raft
                 .transfer_leadership(to)
                 .await
-                .map_err(transfer_error)
+                .map_err(|error| transfer_error(&self.raft.read(), error))
         })
     }
 
@@ -264,8 +264,12 @@ impl Backend for ApiBackend {
     }
 }
 
-fn transfer_error(error: RaftError) -> BackendError {
+fn transfer_error(state: &model::State, error: RaftError) -> BackendError {
     match error {
+        RaftError::NotTransferred { to, reason } => {
+            let name = state.node(to).map_or("the head", |node| &node.name);
+            BackendError::Rejected(format!("{name} did not become leader: {reason}"))
+        }
         RaftError::TimedOut(_) => BackendError::Store(StoreError::OutcomeUnknown),
         other => BackendError::Rejected(other.to_string()),
     }

@@ -1,4 +1,4 @@
-//! Membership changes and leadership transfer, one committed step at a time.
+//! Membership changes, one committed step at a time.
 //!
 //! A new member joins as a learner and becomes a voter once it has caught up, so that adding it
 //! never makes a quorum harder to reach. Each step is planned from the current members, which makes
@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::NodeId;
 use openraft::errors::{ClientWriteError, RaftError as OpenraftError};
-use openraft::{BasicNode, ChangeMembers, Instant};
+use openraft::{BasicNode, ChangeMembers};
 
-use super::{RaftMetrics, RaftNode, fatal};
+use super::{RaftMetrics, RaftNode};
 use crate::error::RaftError;
 use crate::limits;
 use crate::types::TypeConfig;
@@ -148,54 +148,6 @@ impl RaftNode {
             .await;
         wait.map(drop)
             .map_err(|_| RaftError::NotCaughtUp { node: NodeId(node) })
-    }
-
-    /// Transfers leadership to the voter `to`, or to the most advanced one. Does nothing if this
-    /// head is not leader.
-    ///
-    /// # Errors
-    /// [`RaftError::Membership`] if there is no such voter; [`RaftError::TimedOut`] if it did not
-    /// become leader: this head may still be leader.
-    pub async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<(), RaftError> {
-        let metrics = self.metrics();
-        let me = self.me().0;
-        if metrics.current_leader != Some(me) || to == Some(self.me()) {
-            return Ok(());
-        }
-        // Voters that responded recently come first: the others may be dead.
-        let responsive = |node: &u64| {
-            let last_response = metrics.heartbeat.as_ref()?.get(node)?.as_ref()?;
-            Some(last_response.elapsed() <= self.election_timeout())
-        };
-        let matched = |node: &u64| {
-            let replication = metrics.replication.as_ref()?;
-            let at = replication.get(node)?.as_ref().map(|at| at.index);
-            Some((responsive(node)?, at))
-        };
-        let others = metrics
-            .membership_config
-            .voter_ids()
-            .filter(|node| *node != me);
-        let chosen = match to {
-            Some(to) => others.into_iter().find(|node| *node == to.0),
-            None => others.max_by_key(matched),
-        };
-        let Some(chosen) = chosen else {
-            return Err(RaftError::Membership {
-                reason: "no other voter to transfer leadership to".into(),
-            });
-        };
-        self.raft()
-            .trigger()
-            .transfer_leader(chosen)
-            .await
-            .map_err(fatal)?;
-        let transferred = self.raft().wait(Some(limits::TRANSFER_TIMEOUT));
-        let other = move |m: &RaftMetrics| m.current_leader.is_some_and(|leader| leader != me);
-        let transferred = transferred.metrics(other, "another leader").await;
-        transferred
-            .map(drop)
-            .map_err(|_| RaftError::TimedOut("leadership transfer"))
     }
 }
 

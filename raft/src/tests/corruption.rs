@@ -52,6 +52,7 @@ fn error_path(error: &RaftError) -> &Path {
         | RaftError::NotLeader { .. }
         | RaftError::NotCaughtUp { .. }
         | RaftError::Membership { .. }
+        | RaftError::NotTransferred { .. }
         | RaftError::TimedOut(_)
         | RaftError::Fatal(_)
         | RaftError::Fenced(_)

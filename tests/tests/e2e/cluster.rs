@@ -112,6 +112,42 @@ fn killed_leader_loses_no_jobs() -> anyhow::Result<()> {
 }
 
 #[test]
+fn change_of_heads_that_misses_its_aim_fails_with_the_cause() -> anyhow::Result<()> {
+    let cluster = Cluster::start(&with_mock_runtime())?;
+    tolerate_stalls(&cluster)?;
+    let admin = |line: &str| cluster.goctl_at("head-1", &Vec::from_iter(line.split(' ')));
+    // Repeated, because an election on a busy host gives another error.
+    let fails = |line: &str, cause: &str| {
+        eventually(cause, || match admin(line) {
+            Ok(output) => Err(tests::cluster::Permanent(format!("{line}: {output}")).into()),
+            Err(error) if error.to_string().contains(cause) => Ok(Some(())),
+            Err(error) => Err(error),
+        })
+    };
+    eventually("head-1 leads", || {
+        admin("admin raft transfer head-1").map(Some)
+    })?;
+    cluster.signal("head-3", nix::sys::signal::Signal::SIGSTOP)?;
+    fails(
+        "admin raft transfer head-3",
+        "head-3 did not become leader: it does not respond",
+    )?;
+    admin("admin head remove head-3 --yes")?;
+    fails("admin raft transfer head-3", "it is not a voter")?;
+    admin("admin head promote head-3")?;
+    fails(
+        "admin head demote head-2",
+        "head-2 still votes: head-3 must catch up first",
+    )?;
+    cluster.signal("head-3", nix::sys::signal::Signal::SIGCONT)?;
+    eventually("head-2 is demoted", || {
+        admin("admin head demote head-2").map(Some)
+    })?;
+    // The head that answers the command is the one that leaves.
+    admin("admin head remove head-1 --yes").map(drop)
+}
+
+#[test]
 fn head_can_be_replaced_under_load() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(&with_mock_runtime())?;
     tolerate_stalls(&cluster)?;

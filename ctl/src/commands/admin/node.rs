@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use api_types::node::{
-    DesiredRaftRole, DrainRequest, LabelRequest, Node, NodeList, NodeRole, RaftMemberRequest,
+    DesiredRaftRole, DrainRequest, LabelRequest, Node, NodeList, NodeRole, NodeStatus,
+    RaftMemberRequest,
 };
 use jiff::Timestamp;
 use reqwest::Method;
@@ -50,6 +51,14 @@ pub async fn head(session: &Session, args: Head) -> Result<(), CliError> {
     );
     let request = request.body(&RaftMemberRequest { raft_role })?;
     let node: Node = session.client()?.request_json(&request).await?;
+    if raft_role != DesiredRaftRole::Voter {
+        super::raft::wait_demoted(session.client()?, &node).await?;
+    } else if !matches!(node.status, NodeStatus::Ready | NodeStatus::NotReady) {
+        let name = format::sanitize(&node.name);
+        crate::output::print_stderr(&format!(
+            "warning: {name} does not respond; until it does, no other head can leave"
+        ));
+    }
     session.output.print_one(&node, |_| {
         format!("{} {result}\n", format::sanitize(&node.name))
     })?;

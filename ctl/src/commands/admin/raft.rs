@@ -2,8 +2,10 @@
 //!
 //! Only the leader knows the progress of the other heads, so the status is requested from it.
 
+use std::time::{Duration, Instant};
+
 use api_types::cluster::ClusterInfo;
-use api_types::node::DesiredRaftRole;
+use api_types::node::{DesiredRaftRole, Node};
 use api_types::raft::{Member, RaftStatus, TransferRequest};
 use reqwest::Method;
 
@@ -14,6 +16,10 @@ use crate::error::{CliError, ErrorKind};
 use crate::output::table::{Column, ColumnPriority};
 use crate::output::{View, format};
 use crate::session::Session;
+
+/// How long a demoted or removed head may keep its vote, and how often that is checked.
+const DEMOTION_TIMEOUT: Duration = Duration::from_secs(15);
+const DEMOTION_INTERVAL: Duration = Duration::from_millis(200);
 
 /// `goctl admin raft …`.
 ///
@@ -70,6 +76,52 @@ async fn transfer(session: &Session, to: Option<String>) -> Result<(), CliError>
     session
         .output
         .print_one(&status, |_| format!("leader: {leader}\n"))
+}
+
+/// Waits until a head that was demoted or removed is no voter.
+pub(super) async fn wait_demoted(client: &Client, head: &Node) -> Result<(), CliError> {
+    let deadline = Instant::now() + DEMOTION_TIMEOUT;
+    loop {
+        // Errors are expected while the leader, or the head that answers, leaves.
+        let status = leader_status(client).await;
+        let votes = |member: &Member| member.node == head.id && member.voter;
+        if status
+            .as_ref()
+            .is_some_and(|status| !status.members.iter().any(votes))
+        {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            let is_awaited =
+                |member: &&Member| !member.voter && member.desired_role == DesiredRaftRole::Voter;
+            let awaited = status
+                .iter()
+                .flat_map(|status| &status.members)
+                .find(is_awaited);
+            let cause = match awaited.map(|member| format::sanitize(&member.name)) {
+                Some(name) => format!("{name} must catch up first; start it, or remove it too"),
+                None => "no quorum has confirmed the change".into(),
+            };
+            let message = format!("{} still votes: {cause}", format::sanitize(&head.name));
+            let hint = "the request stays in effect; see `goctl admin raft status`";
+            return Err(CliError::new(ErrorKind::Conflict, message).hint(hint));
+        }
+        tokio::time::sleep(DEMOTION_INTERVAL).await;
+    }
+}
+
+/// The status at the leader, or else at any head; `None` if none responds.
+async fn leader_status(client: &Client) -> Option<RaftStatus> {
+    let request = Request::get("/raft");
+    let at_leader = async {
+        let url = leader_url(client).await.ok()??;
+        client.request_json_at(&url, &request).await.ok()
+    };
+    match at_leader.await {
+        Some(status) => Some(status),
+        // Behind a load balancer, the leader's own address may be unreachable.
+        None => client.request_json(&request).await.ok(),
+    }
 }
 
 fn name_of(status: &RaftStatus, id: u64) -> String {
