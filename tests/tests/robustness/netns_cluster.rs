@@ -44,6 +44,8 @@ pub(crate) struct NetnsCluster {
     programs: BTreeMap<u8, PathBuf>,
     /// Nice value of all nodes.
     nice: u8,
+    /// Appended to the configuration of the nodes that start next.
+    pub(crate) more_config: &'static str,
 }
 
 impl Drop for NetnsCluster {
@@ -77,6 +79,7 @@ impl NetnsCluster {
             dir: dir.into(),
             programs: programs.unwrap_or_default(),
             nice,
+            more_config: "",
         })
     }
 
@@ -203,7 +206,7 @@ impl NetnsCluster {
             std::env::var("TEST_LOG").unwrap_or_else(|_| "warn".into())
         );
         let path = self.dir.join(format!("{name}.toml"));
-        std::fs::write(&path, text)?;
+        std::fs::write(&path, text + self.more_config)?;
         Ok(path)
     }
 
@@ -236,6 +239,11 @@ impl NetnsCluster {
         );
         self.children.insert(host, child);
         Ok(())
+    }
+
+    /// Returns what changes when a head installs a snapshot.
+    pub(crate) fn state_generation(&self, host: u8) -> std::io::Result<Vec<u8>> {
+        std::fs::read(self.dir.join(name(host)).join("state/CURRENT"))
     }
 
     /// Returns the process id of a node.

@@ -1,4 +1,4 @@
-//! A rolling upgrade and downgrade of all nodes under load.
+//! A rolling upgrade and downgrade of all nodes under load, and Raft between two releases.
 //!
 //! `FROM_BIN_DIR` is the directory of the older goagent. Without it, this is a rolling restart.
 
@@ -9,11 +9,13 @@ use anyhow::Context;
 use api_types::upgrade::UpgradeStatus;
 use nix::sys::signal::Signal;
 use tests::cluster::{binary, eventually};
+use tests::netns::Partition;
 use tests::robustness::Times;
 use tests::robustness::validate::Tolerance;
 
 use crate::env::{ClusterOptions, NetnsEnv, print_times};
 use crate::netns_cluster::{HEADS, WORKERS, name};
+use crate::steady_state::request_transfer;
 
 /// After a node has stopped, acknowledgements are observed for this long.
 const OBSERVE_AFTER: Duration = Duration::from_millis(300);
@@ -56,6 +58,79 @@ fn rolling_upgrade_and_downgrade_lose_no_jobs() -> anyhow::Result<()> {
     env.validate(Tolerance {
         missing_starts: rounds.len() * workers.len() + 1,
     })
+}
+
+#[test]
+#[ignore = "needs FROM_BIN_DIR"]
+fn heads_of_two_releases_lead_and_repair_each_other() -> anyhow::Result<()> {
+    let old = PathBuf::from(std::env::var("FROM_BIN_DIR")?).join("goagent");
+    let new = binary("goagent")?;
+    let options = ClusterOptions {
+        program: Some(old.clone()),
+        ..ClusterOptions::default()
+    };
+    let mut env = options.open()?;
+    let [single, second, third] = HEADS;
+    for (minority, majority) in [(&new, &old), (&old, &new)] {
+        env.cluster.more_config = "";
+        for (host, program) in [(single, minority), (second, majority), (third, majority)] {
+            replace(&mut env, host, program)?;
+        }
+        for host in [second, single, third] {
+            transfer(&env, host)?;
+        }
+        // The next leader needs the votes of both releases.
+        env.stop_node(third, Signal::SIGKILL)?;
+        env.recovery_time(Instant::now())?;
+        env.cluster.start(third)?;
+        eventually("the head had a conflicting log", || diverge(&env, single))?;
+
+        env.cluster.more_config = "[raft]\nsnapshot_threshold = 50\ntrailing_logs = 10\n";
+        for host in [second, third] {
+            replace(&mut env, host, majority)?;
+        }
+        catch_up_from_snapshot(&mut env, single)?;
+    }
+    env.validate(Tolerance::default())
+}
+
+fn transfer(env: &NetnsEnv, to: u8) -> anyhow::Result<()> {
+    eventually("the transfer succeeds", || {
+        request_transfer(env, env.leader()?, to)?;
+        Ok((env.leader()? == to).then_some(()))
+    })?;
+    env.wait_for_traffic()
+}
+
+/// Isolates a head as leader until another one leads. `None` if it appended nothing meanwhile.
+fn diverge(env: &NetnsEnv, host: u8) -> anyhow::Result<Option<()>> {
+    transfer(env, host)?;
+    let others = Vec::from_iter(HEADS.into_iter().filter(|other| *other != host));
+    env.cluster.net.partition(host, &others, Partition::Full)?;
+    // Read before an election: the others cannot have more of this leader's entries.
+    let replicated = env
+        .raft_status(others[0])?
+        .last_log
+        .max(env.raft_status(others[1])?.last_log);
+    env.recovery_time(Instant::now())?;
+    let has_diverged = env.raft_status(host)?.last_log > replicated;
+    env.cluster.net.heal(host)?;
+    env.wait_caught_up(host)?;
+    Ok(has_diverged.then_some(()))
+}
+
+fn catch_up_from_snapshot(env: &mut NetnsEnv, host: u8) -> anyhow::Result<()> {
+    env.stop_node(host, Signal::SIGKILL)?;
+    let generation = env.cluster.state_generation(host)?;
+    env.recovery_time(Instant::now())?;
+    let last = env.raft_status(env.leader()?)?.last_log;
+    eventually("the entries that the head lacks are purged", || {
+        Ok((env.raft_status(env.leader()?)?.snapshot > Some(last + 200)).then_some(()))
+    })?;
+    env.cluster.start(host)?;
+    env.wait_caught_up(host)?;
+    assert_ne!(env.cluster.state_generation(host)?, generation);
+    Ok(())
 }
 
 fn cluster_version(env: &NetnsEnv) -> anyhow::Result<u8> {

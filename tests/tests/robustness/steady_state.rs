@@ -81,7 +81,7 @@ fn transfer_to_next(env: &NetnsEnv) -> anyhow::Result<()> {
 }
 
 /// Requests a leadership transfer from the leader.
-fn request_transfer(env: &NetnsEnv, from: u8, to: u8) -> anyhow::Result<()> {
+pub(crate) fn request_transfer(env: &NetnsEnv, from: u8, to: u8) -> anyhow::Result<()> {
     let client = env.client();
     let at = client.head(&name(from))?;
     let body = serde_json::json!({ "to": name(to) });
