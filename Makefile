@@ -7,7 +7,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .PHONY: help setup build demo check test test-vm mutants fuzz-api test-robustness bench package docs \
-    compare-policies screenshots reference lint fmt images engine stop clean
+    compare-policies screenshots reference lint advisories fmt images engine stop clean
 
 # Arguments for the script, e.g. make test ARGS='-E "package(raft)"', or make demo ARGS=--keep
 ARGS ?=
@@ -89,6 +89,7 @@ reference: build ## generate the reference pages of the documentation
 lint: ## check format, clippy and code structure; changes nothing
 	@packaging/setup.sh lint
 	@packaging/lint-scripts.sh
+	@packaging/deny.sh licenses sources
 	@$(ENV); cargo fmt --all --check
 	@$(ENV); cargo clippy --locked --workspace --all-targets --all-features -- --deny warnings
 	@$(ENV); RUSTDOCFLAGS='--deny rustdoc::broken_intra_doc_links' \
@@ -97,6 +98,9 @@ lint: ## check format, clippy and code structure; changes nothing
 	@# Checked one by one: in a workspace build, a package also gets the features that others enable.
 	@$(ENV); for manifest in $$(git ls-files '*/Cargo.toml'); do \
 	    echo "$$manifest"; cargo check --locked --manifest-path "$$manifest" || exit 1; done
+
+advisories: ## check the dependencies for known vulnerabilities; needs the network
+	@packaging/deny.sh advisories
 
 fmt: ## format the code and apply clippy's automatic fixes
 	@packaging/setup.sh lint
