@@ -37,6 +37,8 @@ pub use stop_time::{DEADLINE_MARGIN, StopTime};
 const EXECUTABLE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/goshim"));
 /// Extension of an attempt's status file.
 pub(crate) const STATUS: &str = "status";
+/// Extensions of the files that replace those in `/etc` of a warm container.
+pub(crate) const ETC_FILES: [&str; 2] = ["hosts", "hostname"];
 /// Extension of an attempt's socket.
 const SOCKET: &str = "sock";
 /// Poll interval while a shim is starting or exiting.
@@ -225,7 +227,8 @@ impl Shim {
     /// # Errors
     /// [`RuntimeError::Io`].
     pub fn remove(&self) -> Result<(), RuntimeError> {
-        for path in [SOCKET, STATUS].map(|extension| self.path(extension)) {
+        for extension in ETC_FILES.into_iter().chain([SOCKET, STATUS]) {
+            let path = self.path(extension);
             ignore_missing(fs::remove_file(&path)).map_err(|error| io_error(&path, error))?;
         }
         Ok(())

@@ -130,6 +130,10 @@ fn enter_namespaces(
                 | ThreadNameSpaceType::HOST_NAME_AND_NIS_DOMAIN_NAME;
             move_into_thread_name_spaces(container.as_fd(), shared)?;
             kernel::unshare(always)?;
+            if let Some(hostname) = &sandbox.hostname {
+                kernel::unshare(UnshareFlags::NEWUTS)?;
+                rustix::system::sethostname(hostname.as_bytes())?;
+            }
         }
     }
     // Unmounts on the host still propagate into the sandbox, but nothing propagates out.

@@ -38,6 +38,9 @@ pub struct Sandbox {
     pub seccomp_filters: Vec<Vec<u8>>,
     /// Name of the AppArmor profile.
     pub apparmor_profile: Option<String>,
+    /// With [`Namespaces::Container`]: a host name that replaces the container's.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub hostname: Option<String>,
 }
 
 impl Sandbox {

@@ -120,6 +120,12 @@ fn messages_match_the_golden_file() {
     let all = variants!(Response: Ok, Failed, Exited);
     samples.put_all(all, &responses, &framed());
     samples.put("launch", &(shim::VERSION, launch()), &framed());
+    let named = Sandbox {
+        namespaces: Namespaces::Container,
+        hostname: Some("12-3-1".into()),
+        ..launch().sandbox.unwrap()
+    };
+    samples.put("sandbox.hostname", &named, &framed());
     check(&samples, "messages");
 }
 
@@ -165,6 +171,7 @@ fn launch() -> Launch {
             }],
             seccomp_filters: vec![vec![6]],
             apparmor_profile: Some("docker-default".into()),
+            hostname: None,
         }),
         slurm: Some(SlurmJob {
             commands: "/slurm".into(),

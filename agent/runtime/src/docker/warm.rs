@@ -11,6 +11,7 @@
 
 mod baseline;
 mod container;
+mod hostname;
 mod pool;
 mod profile;
 
@@ -196,8 +197,11 @@ impl DockerRuntime {
     ) -> Result<SandboxSpec, RuntimeError> {
         let argv = create::program(assignment, image)?;
         let mut launch = LaunchSpec::new(assignment, argv, JOB_DIR.into());
+        let has_own_name = !container.hostname.is_shared;
+        let own_name = has_own_name.then(|| attempt_dir.name());
+        let hostname = own_name.as_ref().unwrap_or(&container.hostname.name);
         // Later entries win, as in the engine.
-        let defaults = [("PATH", DEFAULT_PATH), ("HOSTNAME", &container.hostname)];
+        let defaults = [("PATH", DEFAULT_PATH), ("HOSTNAME", hostname)];
         let of_image = image.env.iter().filter_map(|line| line.split_once('='));
         let inherited = defaults.into_iter().chain(of_image);
         let env = &mut launch.launch.env;
@@ -207,7 +211,11 @@ impl DockerRuntime {
         let cgroup = container.profile.cgroup.child(name.name());
         let (work, tmp) = (attempt_dir.work(), self.warm.sandboxes.tmp_dir(attempt_dir));
         let work = std::path::absolute(&work).unwrap_or(work);
-        launch.launch.sandbox = Some(container.profile.sandbox(assignment, &cgroup, work, tmp));
+        let mut sandbox = container.profile.sandbox(assignment, &cgroup, work, tmp);
+        if has_own_name {
+            container.hostname.replace(hostname, &mut sandbox, &name)?;
+        }
+        launch.launch.sandbox = Some(sandbox);
         let start_info = StartInfo {
             container: container.name().into(),
             image_digest: image.id.clone(),

@@ -155,6 +155,7 @@ pub(super) fn sandbox_spec(
         ],
         seccomp_filters: Vec::new(),
         apparmor_profile: None,
+        hostname: None,
     });
     let start_info = StartInfo::default();
     Ok(SandboxSpec {

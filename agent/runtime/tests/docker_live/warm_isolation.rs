@@ -166,3 +166,20 @@ async fn files_outside_the_job_directory_count_towards_the_disk_limit() {
         fixture.finish(&attempt_dir, started).await;
     }
 }
+
+#[tokio::test]
+async fn each_warm_task_has_its_own_host_name() {
+    let image = ImageBuilder::new().build("host-name", IMAGE_FILES, &[]);
+    let fixture = Fixture::new().await;
+    let script = "echo $(hostname) $HOSTNAME $(cat /etc/hostname) \
+        $(grep -w $HOSTNAME /etc/hosts | wc -l)";
+    let mut containers = Vec::new();
+    for job in [1, 2] {
+        let warm = fixture
+            .run_task(job, task(&image, ContainerReuse::Warm, script))
+            .await;
+        assert_eq!(warm.stdout, format!("{job}-0-1 {job}-0-1 {job}-0-1 1\n"));
+        containers.push(warm.started.container);
+    }
+    assert_eq!(containers[0], containers[1]);
+}

@@ -18,6 +18,7 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
 use super::WarmContainers;
 use super::baseline::Baseline;
+use super::hostname::Hostname;
 use super::profile::{Profile, Unsupported};
 use crate::blocking;
 use crate::docker::container::{self, HostContext, HostLimits, LABEL_OWNER};
@@ -44,7 +45,7 @@ static STARTS: AtomicU64 = AtomicU64::new(0);
 /// A running warm container. It is removed when this is dropped.
 #[derive(Debug)]
 pub(super) struct WarmContainer {
-    pub(super) hostname: String,
+    pub(super) hostname: Hostname,
     /// Its PID 1.
     pub(super) pidfd: Arc<OwnedFd>,
     pub(super) profile: Profile,
@@ -96,6 +97,11 @@ impl DockerRuntime {
                 .unwrap_or_default()
                 .to_string_lossy()
                 .into(),
+        };
+        let hostname = Hostname {
+            name: hostname,
+            is_shared: body.hostname.is_none(),
+            hosts: container::hosts(&self.config, assignment),
         };
         let id = self.create_container(&name.name, body, assignment).await?;
         let id = id.ok_or_else(|| unavailable("create", &"the container's name is in use"))?;
@@ -156,7 +162,7 @@ impl WarmContainer {
     fn open(
         info: ContainerInfo,
         name: Name,
-        hostname: String,
+        mut hostname: Hostname,
         shim_dir: &Path,
         assignment: &Assignment,
     ) -> Result<WarmContainer, Unsupported> {
@@ -170,6 +176,7 @@ impl WarmContainer {
             return Err(not_visible.into());
         }
         let profile = Profile::read(pid, &shim_dir.join(shim::EXECUTABLE), assignment)?;
+        hostname.inspect(pid, &info.engine_files)?;
         let moved = profile.cgroup.move_to_supervisor(pid);
         moved.map_err(|error| format!("the container's cgroup cannot be divided: {error}"))?;
         let writable_files = writable_files(info).ok_or("the engine does not use overlayfs")?;

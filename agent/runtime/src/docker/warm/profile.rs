@@ -79,6 +79,7 @@ impl Profile {
                 Some(_) => seccomp_filters(executable, pid)?,
             },
             apparmor_profile: apparmor_profile(pid)?,
+            hostname: None,
         };
         let mount_points: Vec<PathBuf> = mounts.into_iter().map(|mount| mount.point).collect();
         let volumes = assignment.mounts.iter().map(|it| it.mount_path.as_str());
