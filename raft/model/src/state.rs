@@ -87,6 +87,8 @@ pub struct State {
     pub(crate) outboxes: Map<OutboxKey, Outbox>,
     /// Finished jobs that did not succeed: bitmaps of the 64 ids from `64 * key`.
     pub(crate) unsuccessful_jobs: Map<u64, u64>,
+    /// Those of them that did not run because no job before them had failed.
+    pub(crate) unneeded_jobs: Map<u64, u64>,
     pub(crate) finished_parents: Map<JobId, FinishedParent>,
     /// Disk usage of finished attempts, by node.
     pub(crate) disk_usages: Map<NodeId, DiskUsage>,

@@ -132,6 +132,8 @@ tables! {
     Template(user: UserName, name: String) = b'e', "template";
     /// A single record, absent while it has its defaults: the settings of the CA.
     Authority = b'C', "authority";
+    /// The unsuccessful jobs that were not needed, as one bitmap for every 64 ids.
+    UnneededJobs(#[serde(with = "versioned::VariantSince::<2>")] word: u64) = b'i', "unneeded_jobs";
 }
 
 fn join(parts: &[&dyn KeyPart]) -> Vec<u8> {

@@ -25,7 +25,7 @@ pub const FIRST: u8 = 1;
 ///
 /// | version | adds |
 /// |---|---|
-/// | 2 | the default memory of a queue; the host name of a warm task |
+/// | 2 | the default memory of a queue; the host name of a warm task; unneeded jobs |
 pub const NEWEST: u8 = 2;
 
 /// A value needs this version, which its reader does not support.

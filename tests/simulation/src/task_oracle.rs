@@ -17,7 +17,10 @@ use model::{ChangeSet, Command, Event, JobId, Reply, TaskId, Timestamp};
 
 /// The model: all jobs that were ever submitted.
 #[derive(Clone, Default)]
-pub(crate) struct TaskOracle(BTreeMap<JobId, JobModel>);
+pub(crate) struct TaskOracle {
+    jobs: BTreeMap<JobId, JobModel>,
+    cluster_version: u8,
+}
 
 #[derive(Clone, Default)]
 struct JobModel {
@@ -35,6 +38,8 @@ struct JobModel {
     /// The tasks that finished on a node, and whether they succeeded.
     finished: BTreeMap<u32, bool>,
     outcome: Option<Outcome>,
+    /// It waited for a failure that did not happen.
+    is_unneeded: bool,
 }
 
 impl TaskOracle {
@@ -48,6 +53,9 @@ impl TaskOracle {
     ) -> Result<()> {
         if let Command::Audited(audited) = command {
             return self.observe(now, &audited.command, reply, changes);
+        }
+        if let (Command::SetClusterVersion(version), Reply::Done) = (command, reply) {
+            self.cluster_version = self.cluster_version.max(*version);
         }
         if let (Command::UpdateJobs(update), Reply::Updated(results)) = (command, reply) {
             for (id, _) in results
@@ -111,6 +119,9 @@ impl TaskOracle {
                     && self.is_satisfied(job.task(), true);
                 ensure!(!is_wrong, "the dependency could still be satisfied");
                 self.job(*job)?.outcome = Some(*outcome);
+                self.job(*job)?.is_unneeded = self.cluster_version >= 2
+                    && *outcome == Outcome::DependencyFailed
+                    && self.no_failure_blocks(&self.jobs[job]);
             }
             _ => {}
         }
@@ -128,7 +139,7 @@ impl TaskOracle {
                 max_running: limit.map_or(0, u32::from),
                 ..JobModel::default()
             };
-            self.0.insert(id, job);
+            self.jobs.insert(id, job);
         }
     }
 
@@ -157,7 +168,7 @@ impl TaskOracle {
 
     /// Whether the dependency of a task holds, if conditions that are not decided are `undecided`.
     fn is_satisfied(&self, task: TaskId, undecided: bool) -> bool {
-        let job = &self.0[&task.job];
+        let job = &self.jobs[&task.job];
         let Some(dependency) = &job.spec.dependency else {
             return true;
         };
@@ -169,9 +180,9 @@ impl TaskOracle {
     }
 
     fn decide(&self, task: TaskId, condition: Condition) -> Option<bool> {
-        let job = &self.0[&task.job];
+        let job = &self.jobs[&task.job];
         let Condition::After(parent, after) = condition else {
-            let mut earlier = self.0.range(..task.job).map(|(_, other)| other);
+            let mut earlier = self.jobs.range(..task.job).map(|(_, other)| other);
             let blocks = |other: &JobModel| {
                 other.outcome.is_none()
                     && other.owner == job.owner
@@ -179,22 +190,47 @@ impl TaskOracle {
             };
             return (!earlier.any(blocks)).then_some(true);
         };
-        let parent = &self.0[&match parent {
-            Parent::Job(id) => id,
-            Parent::BatchIndex(position) => JobId(job.first.0 + u64::from(position)),
-        }];
+        let parent = self.parent(job, parent);
         let succeeded = parent.outcome.map(|outcome| outcome == Outcome::Succeeded);
         match after {
             After::Ok => succeeded,
-            After::NotOk => succeeded.map(|succeeded| !succeeded),
+            After::NotOk => succeeded.map(|succeeded| !succeeded && !parent.is_unneeded),
             After::Any => succeeded.map(|_| true),
             After::Start(_) => (parent.has_started || succeeded.is_some()).then_some(true),
             After::Corresponding => parent.finished.get(&task.index).copied(),
         }
     }
 
+    /// True if some finished parents block a job, and none of these has failed.
+    fn no_failure_blocks(&self, job: &JobModel) -> bool {
+        let conditions = job.spec.dependency.iter().flat_map(|all| &all.conditions);
+        let blocking = conditions.filter_map(|condition| {
+            let Condition::After(parent, after) = *condition else {
+                return None;
+            };
+            let parent = self.parent(job, parent);
+            let succeeded = parent.outcome? == Outcome::Succeeded;
+            let failed = !succeeded && !parent.is_unneeded;
+            match after {
+                After::Ok | After::Corresponding => (!succeeded).then_some(failed),
+                After::NotOk => (!failed).then_some(failed),
+                After::Any | After::Start(_) => None,
+            }
+        });
+        blocking.max() == Some(false)
+    }
+
+    fn parent(&self, job: &JobModel, parent: Parent) -> &JobModel {
+        &self.jobs[&match parent {
+            Parent::Job(id) => id,
+            Parent::BatchIndex(position) => JobId(job.first.0 + u64::from(position)),
+        }]
+    }
+
     fn job(&mut self, id: JobId) -> Result<&mut JobModel> {
-        self.0.get_mut(&id).context("the job was never submitted")
+        self.jobs
+            .get_mut(&id)
+            .context("the job was never submitted")
     }
 }
 

@@ -48,6 +48,7 @@ pub(super) fn parse(world: &World, name: &str, args: &mut Args) -> Result<Option
 fn node(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>> {
     Ok(Some(match name {
         "init" => first_entry(timeouts(Timeouts::default(), args)?),
+        "cluster-version" => Command::SetClusterVersion(args.next("version")?.parse()?),
         "join-token" => Command::CreateJoinToken(CreateJoinToken {
             id: TokenId(expand(&args.next("token id")?)),
             hash: digest(&args.option_or("secret", "secret")),

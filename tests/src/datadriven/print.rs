@@ -390,7 +390,9 @@ fn record(key: &RecordKey) -> String {
     match key {
         RecordKey::Meta | RecordKey::Policy | RecordKey::Authority => table.name().into(),
         RecordKey::Task(id) => format!("{} {id}", table.name()),
-        RecordKey::UnsuccessfulJobs(word) => format!("{} {word}", table.name()),
+        RecordKey::UnsuccessfulJobs(word) | RecordKey::UnneededJobs(word) => {
+            format!("{} {word}", table.name())
+        }
         RecordKey::User(name) => format!("{} {name}", table.name()),
         RecordKey::Token(id) | RecordKey::JoinToken(id) => {
             format!("{} {}", table.name(), id.0)

@@ -19,6 +19,9 @@ use crate::state::DependencyStatus;
 use crate::table::RecordKey;
 use crate::unit::Timestamp;
 
+/// Before this cluster version, a job that was not needed counts as failed.
+const UNNEEDED_JOBS_VERSION: u8 = 2;
+
 /// At submission.
 impl ApplyContext<'_> {
     /// Checks the parents of a submission, and replaces references to its members by their ids. The
@@ -123,6 +126,13 @@ impl ApplyContext<'_> {
             let key = self.state.set_unsuccessful(job.id);
             self.mark_dirty(key);
         }
+        if self.state.meta.version >= UNNEEDED_JOBS_VERSION
+            && job.outcome == Outcome::DependencyFailed
+            && self.state.awaits_absent_failure(&job.spec)
+        {
+            let key = self.state.set_unneeded(job.id);
+            self.mark_dirty(key);
+        }
         self.keep_parent(job.id, || job.as_parent());
         self.notify_dependents(job.id, Trigger::Start);
         self.notify_dependents(job.id, Trigger::End);
@@ -220,7 +230,7 @@ impl ApplyContext<'_> {
                     id,
                     None,
                     Outcome::DependencyFailed,
-                    failure(condition),
+                    failure(self.state, condition),
                 );
             }
         };
@@ -229,7 +239,10 @@ impl ApplyContext<'_> {
                 .waiting_tasks(id)
                 .intersection(&self.state.unsuccessful_tasks(parent));
             if !failed.is_empty() {
-                let message = failure(Condition::After(Parent::Job(parent), After::Corresponding));
+                let message = failure(
+                    self.state,
+                    Condition::After(Parent::Job(parent), After::Corresponding),
+                );
                 self.finish_pending_tasks(id, Some(&failed), Outcome::DependencyFailed, message);
             }
         }
@@ -295,8 +308,9 @@ fn corresponding_parents(spec: &JobSpec) -> impl Iterator<Item = JobId> {
 }
 
 /// Why a condition can never be satisfied.
-fn failure(condition: Condition) -> String {
+fn failure(state: &crate::State, condition: Condition) -> String {
     let cause = match condition {
+        Condition::After(Parent::Job(id), _) if state.is_unneeded(id) => "that job was not needed",
         Condition::After(_, After::NotOk) => "that job succeeded",
         Condition::After(_, After::Corresponding) => "tasks of that job did not succeed",
         Condition::After(..) | Condition::Singleton => "that job did not succeed",

@@ -10,6 +10,7 @@ use crate::dependency::{After, Condition, Parent};
 use crate::id::JobId;
 use crate::index_set::IndexSet;
 use crate::job::Job;
+use crate::spec::JobSpec;
 use crate::table::RecordKey;
 use crate::unit::{Millis, Timestamp};
 
@@ -68,7 +69,7 @@ impl State {
             (After::Corresponding, _) | (After::Any, None) => SATISFIED,
             (After::Ok | After::NotOk | After::Any, Some(_)) => undecided,
             (After::Ok, None) if !self.is_unsuccessful(id) => SATISFIED,
-            (After::NotOk, None) if self.is_unsuccessful(id) => SATISFIED,
+            (After::NotOk, None) if self.has_failed(id) => SATISFIED,
             (After::Ok | After::NotOk, None) => DependencyStatus::Failed(condition),
         }
     }
@@ -94,6 +95,39 @@ impl State {
     pub(crate) fn is_unsuccessful(&self, id: JobId) -> bool {
         let word = self.unsuccessful_jobs.get(&(id.0 / WORD_BITS));
         word.is_some_and(|word| word & bit(id) != 0)
+    }
+
+    /// True if a job did not run because it was not needed.
+    pub(crate) fn is_unneeded(&self, id: JobId) -> bool {
+        let word = self.unneeded_jobs.get(&(id.0 / WORD_BITS));
+        word.is_some_and(|word| word & bit(id) != 0)
+    }
+
+    fn has_failed(&self, id: JobId) -> bool {
+        self.is_unsuccessful(id) && !self.is_unneeded(id)
+    }
+
+    /// True if a dependency has failed only because it waited for a failure that did not happen,
+    /// directly or through unneeded jobs.
+    pub(crate) fn awaits_absent_failure(&self, spec: &JobSpec) -> bool {
+        let mut is_unneeded = false;
+        for (id, after) in spec.parents().filter(|(id, _)| self.job(*id).is_none()) {
+            match after {
+                After::Ok | After::Corresponding if self.has_failed(id) => return false,
+                After::Ok | After::Corresponding => is_unneeded |= self.is_unneeded(id),
+                After::NotOk => is_unneeded |= !self.has_failed(id),
+                After::Any | After::Start(_) => {}
+            }
+        }
+        is_unneeded
+    }
+
+    /// Records that a job was not needed, and returns the key of the changed record.
+    pub(crate) fn set_unneeded(&mut self, id: JobId) -> RecordKey {
+        let index = id.0 / WORD_BITS;
+        let word = self.unneeded_jobs.get(&index).copied().unwrap_or(0);
+        self.unneeded_jobs.insert_mut(index, word | bit(id));
+        RecordKey::UnneededJobs(index)
     }
 
     /// Records that a job did not succeed, and returns the key of the changed record.

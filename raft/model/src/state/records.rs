@@ -52,6 +52,7 @@ impl State {
             RecordKey::Association(user, project) => self.association(user, project).map(encode),
             RecordKey::Alarm(name) => self.alarms.get(name).map(encode),
             RecordKey::Template(user, name) => self.template(user, name).map(encode),
+            RecordKey::UnneededJobs(word) => self.unneeded_jobs.get(word).map(encode),
             RecordKey::Authority => self.stored_authority().map(encode),
         }
     }
@@ -117,6 +118,7 @@ impl State {
             RecordKey::Template(user, name) => {
                 self.templates.insert_mut((user, name), decode(bytes)?)
             }
+            RecordKey::UnneededJobs(word) => self.unneeded_jobs.insert_mut(word, decode(bytes)?),
             RecordKey::Authority => self.authority = Arc::new(decode(bytes)?),
         }
         Ok(())
@@ -173,6 +175,7 @@ impl State {
             Table::Template => keys(&self.templates, |(user, name)| {
                 RecordKey::Template(user, name)
             }),
+            Table::UnneededJobs => keys(&self.unneeded_jobs, RecordKey::UnneededJobs),
             Table::Authority => {
                 Box::new((self.stored_authority().into_iter()).map(|_| RecordKey::Authority))
             }

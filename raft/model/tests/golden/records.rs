@@ -154,7 +154,7 @@ fn record(samples: &mut Samples, table: Table) {
         Table::SshKey => samples.put(name, &ssh_key(), &form()),
         Table::Secret => samples.put(name, &secret(), &form()),
         Table::Task => tasks(samples, name),
-        Table::UnsuccessfulJobs => samples.put(name, &0x8001_u64, &form()),
+        Table::UnsuccessfulJobs | Table::UnneededJobs => samples.put(name, &0x8001_u64, &form()),
         Table::FinishedParent => samples.put(name, &finished_parent(), &form()),
         Table::DiskUsage => samples.put(name, &disk_usage(), &form()),
         Table::Outbox => crate::notification_fixtures::outbox(samples, name),
@@ -317,7 +317,7 @@ pub(crate) fn keys(samples: &mut Samples) {
     let all = variants!(RecordKey: Meta, Policy, User, Token, JoinToken, Volume, Node, Spec, Job,
         IdempotencyKey, NodeCondition, Project, Queue, UsageHistory, IdentityProvider, SshKey,
         Secret, Task, UnsuccessfulJobs, FinishedParent, DiskUsage, Outbox, Reservation, Association,
-        Alarm, Template, Authority);
+        Alarm, Template, Authority, UnneededJobs);
     let keys = [
         RecordKey::Meta,
         RecordKey::Policy,
@@ -348,6 +348,7 @@ pub(crate) fn keys(samples: &mut Samples) {
         RecordKey::Alarm("scheduler_plugin".into()),
         RecordKey::Template("alice".into(), "align".into()),
         RecordKey::Authority,
+        RecordKey::UnneededJobs(4),
     ];
     let form = Codec {
         encode: |key: &RecordKey| [key.table().name().as_bytes(), b"=", &key.bytes()].concat(),

@@ -39,6 +39,7 @@ impl CommandGenerator {
                 max_pending_per_user: self.rng.choose([None, None, Some(2)]),
                 ..Queue::default()
             }),
+            6 if self.rng.chance(50) => Command::SetClusterVersion(model::format::CLUSTER_VERSION),
             6 => Command::RemoveQueue(self.rng.choose(["night", "default"]).into()),
             7 => {
                 let (user, quota) = (self.user(), self.quota());
