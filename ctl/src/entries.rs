@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use notation::job::EntriesFormat;
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::error::CliError;
 use crate::limits::ENTRIES_BYTES_MAX;
@@ -39,14 +39,45 @@ fn lines(text: &str) -> Vec<String> {
     lines.map(str::to_owned).collect()
 }
 
-/// The elements of a JSON array: strings as they are, other values as JSON.
+/// The elements of a JSON array: strings as they are, other values as their own text, because
+/// parsing would round numbers and sort keys.
 fn json_elements(text: &str) -> Result<Vec<String>, String> {
-    let values: Vec<Value> =
+    let values: Vec<&RawValue> =
         serde_json::from_str(text).map_err(|error| format!("is not a JSON array: {error}"))?;
-    let entry = |value: &Value| {
-        value
-            .as_str()
-            .map_or_else(|| value.to_string(), str::to_owned)
+    let entry = |(index, value): (usize, &RawValue)| match value.get() {
+        string if string.starts_with('"') => serde_json::from_str(string)
+            .map_err(|error| format!("has an invalid string as element {index}: {error}")),
+        other => Ok(compact(other)),
     };
-    Ok(values.iter().map(entry).collect())
+    values.into_iter().enumerate().map(entry).collect()
+}
+
+/// Removes the white space between the tokens of valid JSON.
+fn compact(json: &str) -> String {
+    let mut in_string = false;
+    let mut is_escaped = false;
+    let is_kept = |character: &char| {
+        in_string ^= *character == '"' && !is_escaped;
+        is_escaped = *character == '\\' && !is_escaped;
+        in_string || !character.is_ascii_whitespace()
+    };
+    json.chars().filter(is_kept).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_elements_keep_their_numbers_and_the_order_of_their_keys() {
+        let text = r#"[{"v": 1.10, "seed": 243799254704924441050048792905230269161},
+            0.9611757480989835, "a \"b", ["c \" d\\", "e f", 1E400]]"#;
+        let expected = [
+            r#"{"v":1.10,"seed":243799254704924441050048792905230269161}"#,
+            "0.9611757480989835",
+            r#"a "b"#,
+            r#"["c \" d\\","e f",1E400]"#,
+        ];
+        assert_eq!(json_elements(text), Ok(expected.map(String::from).into()));
+    }
 }
