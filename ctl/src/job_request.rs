@@ -4,13 +4,12 @@
 use std::io::Read;
 use std::path::Path;
 
-use clap::CommandFactory;
+use clap::Args;
 use notation::job::file::FileFormat;
-use notation::job::options::DirectiveLine;
 use notation::job::{Program, directive, name_of_script, option_of, unix_lines};
 use serde::de::DeserializeOwned;
 
-use crate::args::job::JobArgs;
+use crate::args::job::{JobArgs, Submit};
 use crate::error::CliError;
 use crate::limits::{JOB_FILE_BYTES_MAX, SCRIPT_BYTES_MAX};
 use crate::text;
@@ -160,9 +159,11 @@ fn script(
     Ok((text, origin))
 }
 
-/// Returns a warning if a job option follows the script, where it is an argument of the script.
+/// Returns a warning if an option follows the script, where it is an argument of the script.
 fn misplaced(path: &str, args: &[String]) -> Option<String> {
-    let line = DirectiveLine::command();
+    let line = Submit::augment_args(clap::Command::new("submit"));
+    // Other global options, such as --verbose, are as likely to be meant for the script.
+    let line = line.arg(clap::Arg::new("context").long("context"));
     let is_ours = |word: &&String| {
         let name = word.strip_prefix("--").map(|name| name.split('=').next());
         name.flatten().is_some_and(|name| {

@@ -115,6 +115,13 @@ fn options_after_the_script_cause_a_warning() {
         head.requests()[0].json(),
         json!({"name": "job", "script": "echo $*\n", "args": ["-n", "3", "--mem", "8G", "file"]})
     );
+    for option in ["--dry-run", "--check", "--wait", "--context=test"] {
+        let output = home.run(&["submit", "job.sh", option]);
+        assert!(
+            output.stderr.contains(&format!("{option} follows job.sh")),
+            "{output:?}"
+        );
+    }
 }
 
 #[test]
