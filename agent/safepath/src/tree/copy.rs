@@ -10,6 +10,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::time::SystemTime;
 
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, fchmod, fstat, fsync};
 use rustix::fs::{linkat, mkdirat, openat, readlinkat, renameat, symlinkat, unlinkat};
@@ -73,7 +74,7 @@ impl Root {
         let to = RelativePath::parse(to.as_os_str().as_bytes())?;
         self.as_user(|| {
             let target = Target::create_parents(self.fd(), to, options)?;
-            target.write_file(reader, FILE_MODE, options)?;
+            target.write_file(reader, FILE_MODE, None, options)?;
             target.sync_parent()
         })
     }
@@ -212,7 +213,8 @@ impl<'a> Target<'a> {
         match entry.kind() {
             Kind::File => {
                 let file = reopen(entry.fd.as_fd(), READ_FLAGS).map_err(unreadable)?;
-                self.write_file(file, mode, options)
+                let modified = file.metadata().and_then(|source| source.modified());
+                self.write_file(file, mode, modified.ok(), options)
             }
             Kind::Directory => {
                 options.reserve(ENTRY_BYTES)?;
@@ -239,6 +241,7 @@ impl<'a> Target<'a> {
         &self,
         mut reader: impl Read,
         mode: u32,
+        modified: Option<SystemTime>,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
         options.reserve(ENTRY_BYTES)?;
@@ -264,6 +267,11 @@ impl<'a> Target<'a> {
                     path: self.path.truncated(),
                     source,
                 })?;
+        }
+        // Programs compare these times, as of an index and its data. File systems that map all
+        // users to one owner refuse to set them, and the copy must work there too.
+        if let Some(modified) = modified {
+            let _ = file.set_modified(modified);
         }
         fsync(&file).map_err(failed)?;
         // The caller may have given up during the sync.

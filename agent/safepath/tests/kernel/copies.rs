@@ -32,7 +32,7 @@ fn copy(fixture: &Fixture, from: &str, to: &str, mut allowed: u64) -> Result<(),
 }
 
 #[test]
-fn directory_is_copied_with_its_links_but_without_set_id_bits() {
+fn directory_is_copied_with_its_links_and_times_but_without_set_id_bits() {
     with_fixture(|fixture| {
         let from = fixture.job.join("made");
         directory(&from, USER);
@@ -40,6 +40,11 @@ fn directory_is_copied_with_its_links_but_without_set_id_bits() {
         file(&from.join("bin/tool"), "text", USER);
         mode(&from.join("bin/tool"), 0o4750);
         link(&from.join("away"), &fixture.outside);
+        let modified = std::time::UNIX_EPOCH + std::time::Duration::new(1_000_000_000, 7);
+        fs::File::open(from.join("bin/tool"))
+            .unwrap()
+            .set_modified(modified)
+            .unwrap();
         // The second copy replaces the first.
         for _ in 0..2 {
             copy(fixture, "made", "a/b", u64::MAX).unwrap();
@@ -48,6 +53,7 @@ fn directory_is_copied_with_its_links_but_without_set_id_bits() {
         assert_eq!(fs::read(to.join("bin/tool")).unwrap(), b"text");
         let tool = to.join("bin/tool").metadata().unwrap();
         assert_eq!((tool.uid(), tool.mode() & 0o7777), (USER, 0o750));
+        assert_eq!(tool.modified().unwrap(), modified);
         assert_eq!(fs::read_link(to.join("away")).unwrap(), fixture.outside);
         assert_eq!(fs::read_dir(&to).unwrap().count(), 2);
     });
