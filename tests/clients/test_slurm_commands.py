@@ -133,7 +133,9 @@ def test_aiida(here, cluster):
     here.script("_aiidasubmit.sh", header, UNTIL_CONTINUE)
     done = here.run("sbatch _aiidasubmit.sh")
     job = re.match(r"(.*:\s*)?[Ss]ubmitted batch job\s+(?P<jobid>\d+)", done.stdout)["jobid"]
-    ignored, mail = done.stderr.splitlines()
+    assert done.stderr == ""
+    spec = cluster.api("GET", f"/jobs/{job}")["spec"]
+    ignored, mail = spec["annotations"]["slurm.notices"].splitlines()
     assert ignored.endswith(": --get-user-env, --qos") and "no mail server" in mail
 
     def fields(job):
@@ -275,6 +277,9 @@ def test_scripts_of_hpc_handbooks(here, cluster):
     assert "--ignore-pbs" in here.error("sbatch", input=pbs)
     done = here.run("sbatch --test-only --ignore-pbs --mail-type=END -o logs/%j", input=pbs)
     assert f"{here.path}/logs, which does not exist" in done.stderr
+    line = "sbatch -W --qos=debug --wrap true"
+    on_terminal = here.out(f"script --quiet --return --command '{line}' /dev/null")
+    assert "--qos" in on_terminal
 
 
 def test_empty_variable_cancels_nothing(here):

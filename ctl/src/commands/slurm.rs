@@ -120,7 +120,7 @@ async fn execute(
     // sbatch has further options in its script.
     let is_silent = command == Command::Sbatch || options.has("quiet");
     if let Some(notice) = options.notice().filter(|_| !is_silent) {
-        print_stderr(&format!("{name}: {notice}"));
+        print_notice(name, &notice);
     }
     let connect = || Context::connect(session);
     match command {
@@ -154,4 +154,11 @@ fn link(session: &Session, dir: &Path) -> Result<(), CliError> {
     let text = format!("Slurm's commands are in {}: add it to PATH", dir.display());
     session.output.status(&text);
     Ok(())
+}
+
+/// Prints what Slurm would not print, but only on a terminal: programs parse both streams.
+fn print_notice(command: &str, text: &str) {
+    if std::io::IsTerminal::is_terminal(&std::io::stderr()) {
+        print_stderr(&format!("{command}: {text}"));
+    }
 }

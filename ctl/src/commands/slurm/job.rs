@@ -19,7 +19,6 @@ use super::{export, values};
 use crate::client::{Request, new_idempotency_key, percent_encode};
 use crate::commands::{pending, why};
 use crate::error::{CliError, ErrorKind};
-use crate::output::print_stderr;
 
 /// Longest name and tag that the API accepts.
 const NAME_BYTES_MAX: usize = 128;
@@ -27,6 +26,8 @@ const NAME_BYTES_MAX: usize = 128;
 const NICE_DEFAULT: i64 = 100;
 /// Slurm's default for `--signal` without `@SECONDS`.
 const SIGNAL_SECONDS_DEFAULT: u64 = 60;
+/// The annotation with the notices about a submission, one on each line.
+const NOTICES_ANNOTATION: &str = "slurm.notices";
 /// Values of `--mail-type` for which the cluster sends no mail.
 const OTHER_MAIL_TYPES: [&str; 3] = ["ARRAY_TASKS", "REQUEUE", "STAGE_OUT"];
 
@@ -95,9 +96,17 @@ impl<'a> Draft<'a> {
         Ok(draft)
     }
 
-    fn notice(&self, text: &str) {
-        if !self.options.has("quiet") {
-            print_stderr(&format!("{}: {text}", self.command));
+    /// Tells the user on a terminal, and in the job.
+    pub(super) fn notice(&mut self, text: &str) {
+        record_notice(&mut self.request, text);
+        if self.options.has("quiet") {
+            return;
+        }
+        if self.options.has("test-only") {
+            // No job will have it.
+            crate::output::print_stderr(&format!("{}: {text}", self.command));
+        } else {
+            super::print_notice(self.command, text);
         }
     }
 
@@ -289,8 +298,10 @@ pub(super) async fn submit(
     let id = match post(context, &request).await {
         Err(error) if request.notify.is_some() && is_rejection(&error) => {
             (request.notify, request.mail_user) = (None, None);
+            let notice = format!("no mail is sent: {}", error.message);
+            record_notice(&mut request, &notice);
             let id = post(context, &request).await?;
-            print_stderr(&format!("warning: no mail is sent: {}", error.message));
+            super::print_notice("warning", &notice);
             id
         }
         result => result?,
@@ -302,6 +313,11 @@ pub(super) async fn submit(
         Some(error) => Err(error),
         None => Ok(id),
     }
+}
+
+fn record_notice(request: &mut JobRequest, text: &str) {
+    let notices = request.annotations.entry(NOTICES_ANNOTATION.into());
+    notices.or_default().push_str(&format!("{text}\n"));
 }
 
 fn is_rejection(error: &CliError) -> bool {

@@ -23,12 +23,11 @@ pub(super) async fn run(session: &Session, command_line: Options) -> Result<u8, 
     if !options.has("ignore-pbs") {
         job_options::check_no_pbs(&script)?;
     }
-    // Some tools merge both streams and read the ID from the last line, so notices come first.
-    if let Some(notice) = options.notice().filter(|_| !options.has("quiet")) {
-        print_stderr(&format!("sbatch: {notice}"));
-    }
     let context = &Context::connect(session).await?;
     let mut draft = Draft::new(context, &options, ("sbatch", &name)).await?;
+    if let Some(notice) = options.notice() {
+        draft.notice(&notice);
+    }
     if draft.resources.nodes > 1 {
         let remedy = "a batch script runs on one node; to run a program on each of several, \
             use srun -N outside of a job, or goctl submit -N";
