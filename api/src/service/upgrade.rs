@@ -1,5 +1,6 @@
 //! The progress of an upgrade: the release of each node, and which nodes may restart now.
 
+use api_types::node::NodeStatus;
 use api_types::upgrade::{NodeVersion, UpgradeStatus};
 use model::account::{Role, Scope};
 use model::node::{Node, NodeRole};
@@ -111,13 +112,26 @@ fn restart_risk(state: &State, node: NodeId, voters: &[(NodeId, bool)]) -> Optio
 
 fn next_step(nodes: &[NodeVersion], cluster_version: u8) -> String {
     let outdated = || nodes.iter().filter(|node| node.outdated);
-    if let Some(node) = outdated().find(|node| node.safe_to_restart) {
+    let is_absent =
+        |node: &&NodeVersion| matches!(node.status, NodeStatus::Suspect | NodeStatus::Down);
+    if let Some(NodeVersion { name, .. }) = outdated().next()
+        && outdated().all(|node| is_absent(&node))
+    {
+        return format!(
+            "{name} does not respond: upgrade and start it, or remove it if it is lost"
+        );
+    }
+    let present = || outdated().filter(|node| !is_absent(node));
+    if let Some(node) = present().find(|node| node.safe_to_restart) {
         let left = outdated().count();
         return format!("upgrade {} ({left} of {} left)", node.name, nodes.len());
     }
-    if let Some(node) = outdated().next() {
+    if let Some(node) = present().next() {
         let reason = node.reason.as_deref().unwrap_or_default();
         return format!("upgrade {}, but {reason}", node.name);
+    }
+    if let Some(NodeVersion { name, .. }) = nodes.iter().find(is_absent) {
+        return format!("nothing to upgrade, but {name} does not respond: see its log");
     }
     match (nodes.iter()).all(|node| node.newest_cluster_version > cluster_version) {
         true => "the leader raises the cluster version once all heads are connected".into(),
@@ -128,6 +142,28 @@ fn next_step(nodes: &[NodeVersion], cluster_version: u8) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn next_step_names_a_node_that_does_not_respond() {
+        let next = |status, outdated| {
+            let node = NodeVersion {
+                name: "n1".into(),
+                role: api_types::node::NodeRole::Worker,
+                leader: false,
+                status,
+                version: String::new(),
+                oldest_cluster_version: 1,
+                newest_cluster_version: 1,
+                outdated,
+                safe_to_restart: true,
+                reason: None,
+            };
+            next_step(&[node], 1)
+        };
+        assert!(next(NodeStatus::Down, true).ends_with("remove it if it is lost"));
+        assert!(next(NodeStatus::Suspect, false).ends_with("see its log"));
+        assert!(next(NodeStatus::Ready, false).starts_with("nothing"));
+    }
 
     #[test]
     fn versions_are_ordered_by_number() {
