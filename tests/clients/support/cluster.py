@@ -184,7 +184,12 @@ class Cluster:
         head = self._heads[0]
         os.kill(head["pid"], signal.SIGKILL)
         self._killed.append(head)
-        wait_until(lambda: self._ready_head() not in (None, "head1"), "a new leader")
+        wait_until(lambda: self._ready_head() not in (None, "head1"), "another head")
+        # A head reports its last quorum for a moment, so it is ready before the election too.
+        wait_until(
+            lambda: self.api("GET", "/raft", admin=True).get("leader") not in (None, head["id"]),
+            "a new leader",
+        )
 
     def reset(self) -> None:
         """Ends the clients of a test, and restarts the head that it has killed."""
