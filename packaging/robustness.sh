@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs fault injection and attacks for hours. `make test` runs the same tests with small counts.
+# Runs fault injection and attacks for hours. `make test` runs most of them with small counts.
 # Called by `make test-robustness`.
 #
 #   packaging/robustness.sh [PART…]     all parts, or only those named (`--list` prints them)
@@ -75,6 +75,15 @@ start_engine() {
     export DOCKER_HOST GODOCKER_TEST_DOCKER=$DOCKER_HOST
     packaging/images.sh godocker/busybox:1
 }
+# The tests that `make test` omits, several at a time.
+part_long() {
+    local images
+    start_engine
+    mapfile -t images < <(packaging/images.sh wanted)
+    packaging/images.sh "${images[@]}"
+    env -u IDLE_HOST cargo nextest run --locked --workspace --test-threads $((2 * $(nproc))) \
+        --profile short --ignore-default-filter -E 'not default()'
+}
 part_engine() {
     start_engine
     run_module engine \
@@ -143,8 +152,8 @@ build_commit() {
     echo "$target/debug"
 }
 
-PARTS=(crash pause partition packet_loss steady_state overload security engine arrays dependencies
-    shapes priority property simulation raft power_loss rolling_upgrade ssh)
+PARTS=(long crash pause partition packet_loss steady_state overload security engine arrays
+    dependencies shapes priority property simulation raft power_loss rolling_upgrade ssh)
 
 if [ "${1:-}" = --list ]; then
     printf '%s\n' "${PARTS[@]}"

@@ -85,4 +85,6 @@ packaging/images.sh "${images[@]}"
 start_step "tests"
 export GODOCKER_TEST_LOGS=$GODOCKER_CACHE/test-logs
 rm -rf --one-file-system "$GODOCKER_TEST_LOGS"
+# With arguments, long tests can be selected too.
+[ $# -gt 0 ] || set -- --profile short
 cargo nextest run --locked --workspace --test-threads $((2 * $(nproc))) "$@" 8>&-

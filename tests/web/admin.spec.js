@@ -85,7 +85,7 @@ test("the audit log shows a hostile request as text", async ({ page, admin }) =>
   await checkPage(page);
 });
 
-test("users are refused the pages of administrators", async ({ page, user }) => {
+test("users are refused the pages of administrators @short", async ({ page, user }) => {
   await page.goto("/account");
   await expect(page.getByRole("navigation", { name: "Main" })).not.toContainText("Administration");
   for (const name of [

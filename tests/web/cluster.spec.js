@@ -107,7 +107,7 @@ test("a reservation is created, changed and removed", async ({ page, admin }) =>
   expect((await admin.api("GET", "/reservations")).items).toEqual([]);
 });
 
-test("a queue is created, shows its load, and is changed and removed", async ({ page, admin }) => {
+test("a queue is created, shows its load, and is changed and removed @short", async ({ page, admin }) => {
   await page.goto("/queues");
   const values = { Name: "default", Description: ATTACK, "Longest time": "90m", Stopped: true };
   await send(page, button(page, "New queue"), values, "Create");

@@ -35,7 +35,7 @@ async function finishedJob(user, script, ...options) {
   return id;
 }
 
-test("hostile names and content are shown as they are, and downloaded", async ({ page, user }) => {
+test("hostile names and content are shown as they are, and downloaded @short", async ({ page, user }) => {
   const script = `mkdir "$N" many; printf %s "$X" > "$N/$N"; ln -s "$X" link; mkfifo pipe
     echo odd > "$(printf 'a\\nb\\377')"; echo '<svg onload="alert(1)"/>' > fake.png
     cd many; touch $(seq 100 200)`;

@@ -14,7 +14,7 @@ test("the handbook is readable without a login", async ({ page }) => {
   }
 });
 
-test("all links, anchors and images of the handbook exist", async ({ page }) => {
+test("all links, anchors and images of the handbook exist @short", async ({ page }) => {
   await page.goto("/docs");
   const { visited, broken } = await page.evaluate(async () => {
     const [links, pages, broken] = [new Set([location.href]), new Map(), []];

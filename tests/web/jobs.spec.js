@@ -33,7 +33,7 @@ async function confirm(page, summary) {
   await expect(page.getByRole("status")).toHaveText(summary);
 }
 
-test("the overview shows jobs, failures, quotas and reasons, live", async ({
+test("the overview shows jobs, failures, quotas and reasons, live @short", async ({
   page, user, cluster,
 }) => {
   await cluster.admin.api("PUT", `/users/${user.name}/quota`, { cpu: 8 });

@@ -21,7 +21,7 @@ async function numbers(page) {
   return { first: found[0], last: found.at(-1), count: found.length };
 }
 
-test("output is live, with colours, progress and groups, and never runs", async ({
+test("output is live, with colours, progress and groups, and never runs @short", async ({
   page, user,
 }) => {
   const script = `printf '\\033[31m%s\\033[0m\\n' "$X" | tee /dev/stderr

@@ -10,7 +10,7 @@ async function enter(page, user, password) {
   await page.keyboard.press("Enter");
 }
 
-test("login leads to the requested page, and logout revokes the session", async ({
+test("login leads to the requested page, and logout revokes the session @short", async ({
   page, cluster, context,
 }) => {
   const user = await cluster.createUser(uniqueName("user"));
@@ -48,7 +48,7 @@ test.describe("without JavaScript", () => {
   });
 });
 
-test("changes from other origins are refused", async ({ page, user, cluster }) => {
+test("changes from other origins are refused @short", async ({ page, user, cluster }) => {
   const otherPort = cluster.url.replace(/\d+$/, "1");
   for (const headers of [
     {},

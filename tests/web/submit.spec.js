@@ -50,7 +50,7 @@ async function countJobs(user) {
   return (await user.api("GET", "/jobs?include_finished=true")).items.length;
 }
 
-test("the form offers what I may use, and submits what goctl would", async ({
+test("the form offers what I may use, and submits what goctl would @short", async ({
   page, user, cluster,
 }) => {
   const [mine, others] = [uniqueName("mine"), uniqueName("others")];
