@@ -14,6 +14,9 @@ shift
 # cargo also calls the wrapper to query the compiler's version and target.
 [[ " $* " == *" --crate-name "* && " $* " != *" --print"* ]] || exec "$rustc" "$@"
 
+# An incremental build reuses whole codegen units, so one unit would reuse nothing.
+[[ " $* " != *" incremental="* ]] || set -- "$@" -C codegen-units=256
+
 # Every library and program is compiled again for its unit tests, and clippy reads it then.
 [[ " $* " == *" --test "* ]] || exec "$rustc" "$@" --deny warnings
 

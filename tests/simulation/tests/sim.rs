@@ -106,7 +106,8 @@ fn faults_break_no_invariant_and_every_job_finishes() {
     });
     let all = all.into_inner().unwrap();
     println!("{all:#?}");
-    if single_seed.is_none() {
+    // Fewer seeds need not reach every situation.
+    if single_seed.is_none() && variable("SEEDS").is_none_or(|count| count >= SEEDS) {
         for mark in COVERAGE_MARKS {
             assert!(all.contains_key(mark), "it never happened that {mark}");
         }
