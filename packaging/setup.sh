@@ -94,6 +94,8 @@ has_command chromium       | chromium
 has_aiosmtpd               | python3-aiosmtpd
 has_venv                   | python3-venv
 has_command haproxy        | haproxy
+has_command docker-registry | docker-registry
+has_command patchelf       | patchelf
 has_command curl           | curl
 has_command jq             | jq
 '
@@ -191,7 +193,7 @@ apt_install() {
 disable_servers() {
     local package
     for package in "$@"; do
-        if [[ $package == haproxy || $package == slapd ]] && has_command systemctl; then
+        if [[ $package =~ ^(haproxy|slapd|docker-registry)$ ]] && has_command systemctl; then
             as_root systemctl --quiet disable "$package" || log "cannot disable $package.service"
         fi
     done
@@ -303,6 +305,8 @@ main() {
     if [ "${1:-all}" = all ]; then
         { has_command promtool && has_command prometheus; } || install_promtool
         tests/clients/support/environments.py
+        packaging/current-engine.sh install
+        packaging/conda.sh minio-server
     fi
     [ "${1:-all}" != bench ] || install_hyperqueue
     packaging/rocksdb.sh
