@@ -1,5 +1,6 @@
 //! Reads the result files of a finished attempt. The job controls them, so they may be anything.
 
+use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::Path;
 
@@ -11,6 +12,7 @@ use model::limits::{RESULT_BYTES_MAX, RESULT_DEPTH_MAX, RESULT_FILE_BYTES_MAX};
 use model::results::{ERROR_FILE, RESULT_FILE, Results, SUMMARY_FILE, is_within_limits};
 use runtime::attempt_meta::AttemptMeta;
 use safepath::Root;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 /// The content of the result files.
@@ -60,11 +62,33 @@ fn parse(bytes: &[u8]) -> Result<Map<String, Value>, String> {
     if bytes.len() as u64 > RESULT_FILE_BYTES_MAX {
         return Err(format!("more than {}", Bytes(RESULT_FILE_BYTES_MAX)));
     }
-    match serde_json::from_slice(bytes) {
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    // The first pass limits the depth.
+    let parsed = serde_json::from_slice::<Value>(bytes);
+    match parsed.and_then(|_| exact_value(serde_json::from_slice(bytes)?)) {
         Ok(Value::Object(fields)) => Ok(fields),
         Ok(_) => Err("not a JSON object".into()),
         Err(error) => Err(format!("invalid JSON: {error}")),
     }
+}
+
+/// Parses JSON. An integer of more than 64 bits becomes a string, because it would be rounded.
+fn exact_value(json: &RawValue) -> serde_json::Result<Value> {
+    let text = json.get();
+    if text.starts_with('[') {
+        let items: Vec<&RawValue> = serde_json::from_str(text)?;
+        return items.into_iter().map(exact_value).collect();
+    }
+    if text.starts_with('{') {
+        let fields: BTreeMap<String, &RawValue> = serde_json::from_str(text)?;
+        return fields
+            .into_iter()
+            .map(|(name, json)| Ok((name, exact_value(json)?)))
+            .collect();
+    }
+    let value: Value = serde_json::from_str(text)?;
+    let is_rounded = value.is_f64() && !text.contains(['.', 'e', 'E']) && text != "-0";
+    Ok(if is_rounded { text.into() } else { value })
 }
 
 /// Encodes as many fields as the limits allow, the shortest first. Warns if some are left out.
