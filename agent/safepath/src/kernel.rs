@@ -30,6 +30,7 @@ pub(crate) fn mount_setattr(
     mount: BorrowedFd<'_>,
     attributes: MountAttrFlags,
     userns: Option<&OwnedFd>,
+    is_recursive: bool,
 ) -> io::Result<()> {
     let attributes = match userns {
         Some(_) => attributes | MountAttrFlags::MOUNT_ATTR_IDMAP,
@@ -42,7 +43,7 @@ pub(crate) fn mount_setattr(
         propagation: libc::MS_PRIVATE,
         userns_fd: userns.map_err(io::Error::other)?,
     };
-    let flags = libc::AT_EMPTY_PATH;
+    let flags = libc::AT_EMPTY_PATH | if is_recursive { libc::AT_RECURSIVE } else { 0 };
     // SAFETY: the descriptor stays open while it is borrowed, the path is a constant C string, and
     // `attr` is initialised, has the size that is passed, and is only read by the kernel.
     let result = unsafe {

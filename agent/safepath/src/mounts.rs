@@ -15,6 +15,7 @@
 mod detached;
 mod directory;
 mod files;
+mod nested;
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -64,7 +65,7 @@ impl BindMounts {
         Ok(BindMounts { dir, path })
     }
 
-    /// Mounts a directory without the mounts below it, or a file. Returns the path of the mount
+    /// Mounts a directory with the mounts below it, or a file. Returns the path of the mount
     /// point.
     ///
     /// # Errors
@@ -80,7 +81,13 @@ impl BindMounts {
         check_name(name)?;
         let tree = clone_mount(what.as_fd(), what.display(), options)?;
         self.attach(&tree, name)?;
-        Ok(self.mount_point(name))
+        let point = self.mount_point(name);
+        if let Err(error) = nested::detach_private(what.as_fd(), tree.as_fd(), &point) {
+            // If this fails too, `remove_stale` removes it later.
+            let _ = self.detach(name.as_bytes());
+            return Err(error);
+        }
+        Ok(point)
     }
 
     /// Creates a read-only tmpfs with the given files, and returns the path of the mount point.

@@ -74,7 +74,10 @@ pub(super) fn names(dir: &OwnedFd) -> Result<Vec<Vec<u8>>, PathError> {
         if names.len() == MOUNTS_MAX {
             break;
         }
-        if matches!(entry.file_type(), FileType::Directory | FileType::Unknown) {
+        if matches!(
+            entry.file_type(),
+            FileType::Directory | FileType::RegularFile | FileType::Unknown
+        ) {
             names.push(name.to_vec());
         }
     }
