@@ -23,9 +23,12 @@ pub enum PathError {
     /// There is no such file or directory.
     #[error("`{0}`: no such file or directory")]
     Missing(String),
-    /// The path is or leads through a symbolic link.
-    #[error("`{0}` is a symbolic link; links are not followed: use its target")]
-    Link(String),
+    /// The path is or leads through a symbolic link, with this target if it is known.
+    #[error(
+        "`{0}` is a symbolic link; links are not followed: use its target{target}",
+        target = .1.as_ref().map(|target| format!(" `{target}`")).unwrap_or_default()
+    )]
+    Link(String, Option<String>),
     /// The path is not a directory, or leads through something that is not one.
     #[error("`{0}` is not a directory")]
     NotDirectory(String),

@@ -12,13 +12,16 @@ use std::io;
 use std::panic::resume_unwind;
 use std::thread;
 
-use rustix::process::{getegid, geteuid, getgroups};
+use nix::sched::{CloneFlags, unshare};
+use rustix::process::{getegid, geteuid, getgroups, umask};
 use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 use rustix::thread::{Gid, set_thread_groups};
 
 use crate::error::PathError;
 use crate::limits::GROUPS_MAX;
 
+/// The umask of work for a user, which is that of jobs.
+pub(crate) const UMASK: u32 = 0o022;
 /// The kernel interprets this id as "unchanged".
 const NO_ID: u32 = u32::MAX;
 
@@ -85,6 +88,10 @@ pub fn as_user<T: Send>(
     thread::scope(|scope| {
         let builder = thread::Builder::new().name("as-user".into());
         let started = builder.spawn_scoped(scope, || {
+            // The service has a stricter umask. Only a seccomp filter can forbid this.
+            if unshare(CloneFlags::CLONE_FS).is_ok() {
+                umask(UMASK.into());
+            }
             set_fs_credentials(ids)?;
             check(ids)?;
             Ok(work())

@@ -78,22 +78,26 @@ pub(crate) fn locate_error(
     for prefix in path.prefixes() {
         let fd = open_beneath(dir, prefix.lookup(), O_PATH_FLAGS, mount_crossing);
         let is_last = prefix.bytes() == path.bytes();
-        match fd.and_then(fstat).map(|stat| Kind::of(&stat)) {
+        match fd.and_then(|fd| Ok((Kind::of(&fstat(&fd)?), fd))) {
             // EACCES means that the directory above is not searchable.
             Err(Errno::ACCESS) => return map_errno("open", parent, Errno::ACCESS, mount_crossing),
             Err(errno) => return map_errno("open", prefix.bytes(), errno, mount_crossing),
-            Ok(Kind::Link) => {
-                return map_errno("open", prefix.bytes(), Errno::LOOP, mount_crossing);
-            }
-            Ok(Kind::File | Kind::Other) if !is_last => {
+            Ok((Kind::Link, link)) => return link_error(prefix.truncated(), &link),
+            Ok((Kind::File | Kind::Other, _)) if !is_last => {
                 return map_errno("open", prefix.bytes(), Errno::NOTDIR, mount_crossing);
             }
-            Ok(Kind::Directory | Kind::File | Kind::Other) => {}
+            Ok((Kind::Directory | Kind::File | Kind::Other, _)) => {}
         }
         parent = prefix.bytes();
     }
     // The last component failed, or the error has disappeared since.
     map_errno("open", path.lookup(), errno, mount_crossing)
+}
+
+/// The error for a symbolic link that was opened with `O_PATH`.
+pub(crate) fn link_error(path: String, link: &OwnedFd) -> PathError {
+    let target = rustix::fs::readlinkat(link, "", Vec::new());
+    PathError::Link(path, target.ok().map(|target| truncated(target.as_bytes())))
 }
 
 /// Reopens the file of an `O_PATH` descriptor with other flags, regardless of renames. The kernel
@@ -118,7 +122,7 @@ pub(crate) fn map_errno(
     };
     match (errno, mount_crossing) {
         (Errno::NOENT, _) => PathError::Missing(path),
-        (Errno::LOOP, _) => PathError::Link(path),
+        (Errno::LOOP, _) => PathError::Link(path, None),
         (Errno::NOTDIR, _) => PathError::NotDirectory(path),
         (Errno::ISDIR, _) => PathError::Directory(path),
         (Errno::ACCESS | Errno::PERM, _) => PathError::Denied(path),

@@ -168,6 +168,11 @@ fn move_up(
         let new = format!(".removing-{name_counter}");
         match renameat_with(dir, name, top, &new, RenameFlags::NOREPLACE) {
             Err(Errno::EXIST) => {}
+            // NFS lacks the flag. A directory replaces only an empty one, which is to be removed.
+            Err(Errno::INVAL) => match rustix::fs::renameat(dir, name, top, &new) {
+                Err(Errno::EXIST | Errno::NOTEMPTY | Errno::NOTDIR) => {}
+                result => return result,
+            },
             result => return result,
         }
     }

@@ -4,11 +4,13 @@
 //! need, and there are no more such threads than attempts.
 
 mod address;
+mod failure;
 mod http;
 mod matches;
 mod outputs;
 mod s3;
 
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
@@ -20,15 +22,15 @@ use model::Bytes;
 use model::assignment::Assignment;
 use model::staging::{Input, Location, S3Object, StagingAccess};
 use nix::errno::Errno;
-use reqwest::Url;
 use safepath::{CopyOptions, Credentials, PathError, Root};
+use sha2::{Digest, Sha256};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 use transport::message::SecretFile;
 
 use crate::files::attempt_dirs::AttemptDirs;
 use crate::files::disk_usage::QuotaReservation;
-use http::{Http, parse_url};
+use http::{Http, Target, parse_url};
 use s3::Bucket;
 
 /// Longest time for all inputs of an attempt, and for all its outputs.
@@ -39,6 +41,10 @@ const TRANSFER_BYTES_MAX: Bytes = Bytes(1 << 40);
 const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bytes of inputs after which the free disk space is checked again.
 const SPACE_CHECK_BYTES: u64 = 4 << 20;
+/// Pages of the listing of an S3 prefix. A page usually has 1,000 keys.
+const LISTING_PAGES_MAX: usize = 2_000;
+/// Keys of one page.
+const PAGE_KEYS_MAX: usize = 10_000;
 
 /// Errors of the operating system that no job causes. A job can fill a disk, and a directory that
 /// is missing may be missing on all nodes.
@@ -127,6 +133,8 @@ impl Transfer {
         };
         let mut options = CopyOptions {
             temporary_name: &self.temporary_name(),
+            // No attempt continues after a power failure with inputs from before it.
+            is_durable: false,
             reserve: &mut reserve,
         };
         let (staging, mut http) = (self.assignment.spec.staging.iter(), self.http()?);
@@ -154,26 +162,31 @@ impl Transfer {
     ) -> Result<(), TransferError> {
         let (work, to) = (self.work()?, Path::new(&input.path));
         if let Some(content) = &input.content {
-            let written = work.copy_stream(content.as_bytes(), to, options);
+            let written = work.copy_stream(content.as_bytes(), None, to, options);
             return written.map_err(describe);
         }
         if input.empty_directory {
             return work.create_directories(to, options).map_err(describe);
         }
         let source = Location::parse(&input.source)?;
-        let url = match source {
+        match source {
             Location::Volume(found) => {
                 let volume = self.volume(found.volume, false)?;
                 let copied = work.copy_from(&volume, Path::new(found.path), to, options);
-                return copied.map_err(describe);
+                copied.map_err(describe)
             }
-            Location::Http(url) => parse_url(url)?,
+            Location::Http(url) => {
+                let url = parse_url(url)?;
+                self.download(&|| url.clone(), to, http, options)
+            }
             Location::S3(object) if source.is_directory() => {
-                return self.download_all(object, secrets, to, http, options);
+                self.download_all(object, secrets, to, http, options)
             }
-            Location::S3(object) => Bucket::of(object, secrets)?.download_url(object.key),
-        };
-        self.download(url, to, http, options)
+            Location::S3(object) => {
+                let bucket = Bucket::of(object, secrets)?;
+                self.download(&|| bucket.download_url(object.key), to, http, options)
+            }
+        }
     }
 
     /// Downloads all objects whose keys begin with that of `prefix`.
@@ -186,8 +199,18 @@ impl Transfer {
         options: &mut CopyOptions<'_>,
     ) -> Result<(), TransferError> {
         let (bucket, mut token, mut is_empty) = (Bucket::of(prefix, secrets)?, None, true);
-        loop {
+        let mut last_keys = BTreeSet::new();
+        for _ in 0..LISTING_PAGES_MAX {
             let (keys, next) = bucket.list(http, prefix.key, token)?;
+            if keys.len() > PAGE_KEYS_MAX {
+                return Err("the server has listed more keys than were requested".into());
+            }
+            if keys
+                .last()
+                .is_some_and(|key| !last_keys.insert(Sha256::digest(key)))
+            {
+                return Err("the server repeats its listing".into());
+            }
             is_empty &= keys.is_empty();
             for key in &keys {
                 // Such a key would have the node sign a request for an object outside the prefix.
@@ -201,7 +224,7 @@ impl Transfer {
                     let created = self.work()?.create_directories(path, options);
                     created.map_err(describe)?;
                 } else {
-                    self.download(bucket.download_url(key), path, http, options)?;
+                    self.download(&|| bucket.download_url(key), path, http, options)?;
                 }
             }
             token = match next {
@@ -210,11 +233,15 @@ impl Transfer {
                 None => return Ok(()),
             };
         }
+        Err(
+            format!("the listing has more than {LISTING_PAGES_MAX} pages: use a longer prefix")
+                .into(),
+        )
     }
 
     fn download(
         &self,
-        url: Url,
+        url: Target<'_>,
         to: &Path,
         http: &mut Http<'_>,
         options: &mut CopyOptions<'_>,
@@ -223,7 +250,8 @@ impl Transfer {
         if let Some(length) = download.length() {
             self.check_size(length).map_err(|error| error.to_string())?;
         }
-        let copied = self.work()?.copy_stream(download, to, options);
+        let modified = download.modified();
+        let copied = self.work()?.copy_stream(download, modified, to, options);
         copied.map_err(describe)
     }
 

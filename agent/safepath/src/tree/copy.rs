@@ -1,9 +1,11 @@
-//! Copies files and directories durably. A file gets its name only once it is complete and synced.
+//! Copies files and directories. A file gets its name only once it is complete.
 //!
 //! Until then it has no name (`O_TMPFILE`), so not even a crash leaves a part of it. On file
 //! systems without that feature, such as NFS, it has a fixed name that the next try reuses. Unlike
 //! other operations, the two paths of a copy may lead into file systems that are mounted below the
 //! root directory, as those of [`resolve`](crate::resolve()) may.
+
+mod attributes;
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
@@ -12,10 +14,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::SystemTime;
 
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, fchmod, fstat, fsync};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, Stat, fstat, fsync, futimens, statat, utimensat};
 use rustix::fs::{linkat, mkdirat, openat, readlinkat, renameat, symlinkat, unlinkat};
 use rustix::io::Errno;
 
+use self::attributes::MODE_MASK;
 use super::Root;
 use super::read::READ_FLAGS;
 use crate::error::PathError;
@@ -24,19 +27,17 @@ use crate::kind::Kind;
 use crate::limits::COPY_BUFFER_BYTES;
 use crate::name::{RelativePath, truncated};
 use crate::openat::{
-    MountCrossing, O_PATH_DIRECTORY_FLAGS, O_PATH_FLAGS, READ_DIR_FLAGS, locate_error, map_errno,
-    open_beneath, open_with_error, reopen,
+    MountCrossing, O_PATH_DIRECTORY_FLAGS, O_PATH_FLAGS, READ_DIR_FLAGS, link_error, locate_error,
+    map_errno, open_beneath, open_with_error, reopen,
 };
 use crate::resolve::open_root;
 use crate::walk::{WalkEntry, WalkEvent, walk};
 
 const MOUNT_CROSSING: MountCrossing = MountCrossing::AnyMount;
-/// Permissions of a file that is not copied from another one.
-const FILE_MODE: u32 = 0o644;
+/// Permissions of a file that is not copied from another one, before the umask.
+const FILE_MODE: u32 = 0o666;
 /// Permissions of created parent directories, before the umask.
-const DIRECTORY_MODE: u32 = 0o755;
-/// The permissions that are copied: no set-id and sticky bits.
-const MODE_MASK: u32 = 0o777;
+const DIRECTORY_MODE: u32 = 0o777;
 /// What each file, link and directory counts besides its content.
 const ENTRY_BYTES: u64 = 4 << 10;
 
@@ -44,6 +45,8 @@ const ENTRY_BYTES: u64 = 4 << 10;
 pub struct CopyOptions<'a> {
     /// A file name that no concurrent copy uses, and that is the same in each try.
     pub temporary_name: &'a str,
+    /// Syncs the copy, so that it survives a power failure.
+    pub is_durable: bool,
     /// Called with the number of bytes that are about to be written. An error aborts the copy, and
     /// is returned as [`PathError::Reader`].
     pub reserve: &'a mut (dyn FnMut(u64) -> io::Result<()> + Send),
@@ -68,14 +71,15 @@ impl Root {
     pub fn copy_stream(
         &self,
         reader: impl Read + Send,
+        modified: Option<SystemTime>,
         to: &Path,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
         let to = RelativePath::parse(to.as_os_str().as_bytes())?;
         self.as_user(|| {
             let target = Target::create_parents(self.fd(), to, options)?;
-            target.write_file(reader, FILE_MODE, None, options)?;
-            target.sync_parent()
+            target.write_file(reader, None, modified, options)?;
+            options.sync_directory(target.dir.as_fd(), to.bytes())
         })
     }
 
@@ -113,42 +117,69 @@ impl Root {
             let stat = fstat(&fd).map_err(error_of("open", path))?;
             let top = WalkEntry { path, fd, stat };
             if top.kind() == Kind::Link {
-                return Err(PathError::Link(from.truncated()));
+                return Err(link_error(from.truncated(), &top.fd));
             }
             let target = Target::create_parents(self.fd(), to, options)?;
-            target.write_entry(&top, options)?;
-            if top.kind() == Kind::Directory {
-                let dir = open_with_error(self.fd(), to, O_PATH_DIRECTORY_FLAGS, MOUNT_CROSSING)?;
-                copy_contents(&top, dir.as_fd(), options)?;
+            if let Some(dir) = target.write_entry(&top, options)? {
+                copy_contents(&top, dir, options)?;
             }
-            target.sync_parent()
+            options.sync_directory(target.dir.as_fd(), to.bytes())
         })
     }
 }
 
 fn copy_contents(
     from: &WalkEntry<'_>,
-    to: BorrowedFd<'_>,
+    top: CopiedDir,
     options: &mut CopyOptions<'_>,
 ) -> Result<(), PathError> {
     let entries = open_beneath(from.fd.as_fd(), b".", READ_DIR_FLAGS, MOUNT_CROSSING);
     let entries = entries.map_err(error_of("list", from.path))?;
-    let walked = walk(entries, &mut |event| match event {
+    // The directories from the top to the current entry.
+    let mut parents = vec![top];
+    walk(entries, &mut |event| match event {
         WalkEvent::Entry(entry) => {
             let path = RelativePath::parse(entry.path)?;
             let (parent, name) = path.split()?;
-            let dir = open_with_error(to, parent, O_PATH_DIRECTORY_FLAGS, MOUNT_CROSSING)?;
-            let target = Target { dir, name, path };
-            target.write_entry(entry, options)?;
-            target.sync_parent()
+            let depth = parent.components().count().min(parents.len() - 1);
+            for complete in parents.drain(depth + 1..) {
+                complete.finish(from.path, options)?;
+            }
+            let top = parents[0].dir.as_fd();
+            let dir = open_with_error(top, parent, O_PATH_DIRECTORY_FLAGS, MOUNT_CROSSING)?;
+            parents.extend(Target { dir, name, path }.write_entry(entry, options)?);
+            Ok(())
         }
         WalkEvent::Skipped(path, reason) => Err(PathError::System {
             what: "copy",
             path: truncated(path),
             source: io::Error::other(reason),
         }),
-    });
-    walked.map(drop)
+    })?;
+    parents
+        .into_iter()
+        .try_for_each(|dir| dir.finish(from.path, options))
+}
+
+/// A directory whose contents are being copied.
+struct CopiedDir {
+    dir: OwnedFd,
+    /// Its source, unless it existed before.
+    source: Option<Stat>,
+}
+
+impl CopiedDir {
+    fn finish(self, path: &[u8], options: &CopyOptions<'_>) -> Result<(), PathError> {
+        let parent = self.dir.as_fd();
+        if let Some(source) = &self.source
+            && let Ok(dir) = open_beneath(parent, b".", READ_DIR_FLAGS, MOUNT_CROSSING)
+        {
+            // A directory inherits the default ACL of its parent.
+            attributes::undo_umask(&dir, source.st_mode, parent);
+            let _ = futimens(dir, &attributes::times(source));
+        }
+        options.sync_directory(parent, path)
+    }
 }
 
 /// Creates the missing directories of a path, and opens the last one.
@@ -167,7 +198,7 @@ fn create_directories(
         match mkdirat(&dir, component, Mode::from_raw_mode(DIRECTORY_MODE)) {
             Ok(()) => {
                 options.reserve(ENTRY_BYTES)?;
-                sync_directory(dir.as_fd(), path.bytes())?;
+                options.sync_directory(dir.as_fd(), path.bytes())?;
             }
             Err(Errno::EXIST) => {}
             Err(errno) => return Err(error_of("create the directory", path.bytes())(errno)),
@@ -207,28 +238,41 @@ impl<'a> Target<'a> {
         &self,
         entry: &WalkEntry<'_>,
         options: &mut CopyOptions<'_>,
-    ) -> Result<(), PathError> {
+    ) -> Result<Option<CopiedDir>, PathError> {
         let (mode, unreadable) = (entry.stat.st_mode & MODE_MASK, error_of("read", entry.path));
         let failed = error_of("write", self.path.bytes());
         match entry.kind() {
             Kind::File => {
                 let file = reopen(entry.fd.as_fd(), READ_FLAGS).map_err(unreadable)?;
                 let modified = file.metadata().and_then(|source| source.modified());
-                self.write_file(file, mode, modified.ok(), options)
+                self.write_file(file, Some(mode), modified.ok(), options)?;
+                Ok(None)
             }
             Kind::Directory => {
                 options.reserve(ENTRY_BYTES)?;
-                match mkdirat(&self.dir, self.name, Mode::from_raw_mode(mode) | Mode::RWXU) {
-                    Ok(()) | Err(Errno::EXIST) => Ok(()),
-                    Err(errno) => Err(failed(errno)),
-                }
+                let source = match mkdirat(&self.dir, self.name, Mode::from(mode) | Mode::RWXU) {
+                    Ok(()) => Some(entry.stat),
+                    Err(Errno::EXIST) => None,
+                    Err(errno) => return Err(failed(errno)),
+                };
+                let name = RelativePath::parse(self.name)?;
+                let dir = open_with_error(
+                    self.dir.as_fd(),
+                    name,
+                    O_PATH_DIRECTORY_FLAGS,
+                    MOUNT_CROSSING,
+                )?;
+                Ok(Some(CopiedDir { dir, source }))
             }
             Kind::Link => {
                 options.reserve(ENTRY_BYTES)?;
                 let link = readlinkat(&entry.fd, "", Vec::new()).map_err(unreadable)?;
                 let temporary = TemporaryName::new(&self.dir, options.temporary_name);
                 symlinkat(&link, &self.dir, temporary.name).map_err(failed)?;
-                renameat(&self.dir, temporary.name, &self.dir, self.name).map_err(failed)
+                let times = attributes::times(&entry.stat);
+                let _ = utimensat(&self.dir, temporary.name, &times, AtFlags::SYMLINK_NOFOLLOW);
+                renameat(&self.dir, temporary.name, &self.dir, self.name).map_err(failed)?;
+                Ok(None)
             }
             kind @ Kind::Other => {
                 let path = truncated(entry.path);
@@ -240,17 +284,23 @@ impl<'a> Target<'a> {
     fn write_file(
         &self,
         mut reader: impl Read,
-        mode: u32,
+        source_mode: Option<u32>,
         modified: Option<SystemTime>,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
         options.reserve(ENTRY_BYTES)?;
         let failed = error_of("write", self.path.bytes());
         let temporary = TemporaryName::new(&self.dir, options.temporary_name);
-        let (flags, private) = (OFlags::WRONLY | OFlags::CLOEXEC, Mode::RUSR | Mode::WUSR);
-        let unnamed = openat(&self.dir, ".", flags | OFlags::TMPFILE, private);
+        let replaced = statat(&self.dir, self.name, AtFlags::SYMLINK_NOFOLLOW).ok();
+        let replaced = replaced.filter(|stat| Kind::of(stat) == Kind::File);
+        let mode = replaced
+            .map(|stat| stat.st_mode & MODE_MASK)
+            .or(source_mode);
+        let mode = Mode::from(mode.unwrap_or(FILE_MODE));
+        let flags = OFlags::WRONLY | OFlags::CLOEXEC;
+        let unnamed = openat(&self.dir, ".", flags | OFlags::TMPFILE, mode);
         let (is_unnamed, flags) = (unnamed.is_ok(), flags | OFlags::CREATE | OFlags::EXCL);
-        let created = unnamed.or_else(|_| openat(&self.dir, temporary.name, flags, private));
+        let created = unnamed.or_else(|_| openat(&self.dir, temporary.name, flags, mode));
         let mut file = File::from(created.map_err(failed)?);
         let mut buffer = vec![0; COPY_BUFFER_BYTES];
         loop {
@@ -268,12 +318,22 @@ impl<'a> Target<'a> {
                     source,
                 })?;
         }
-        // Programs compare these times, as of an index and its data. File systems that map all
-        // users to one owner refuse to set them, and the copy must work there too.
+        if let Some(replaced) = &replaced {
+            attributes::inherit(&file, replaced);
+        } else if let Some(mode) = source_mode {
+            attributes::undo_umask(&file, mode, self.dir.as_fd());
+        }
         if let Some(modified) = modified {
             let _ = file.set_modified(modified);
         }
-        fsync(&file).map_err(failed)?;
+        if options.is_durable {
+            fsync(&file).map_err(failed)?;
+        } else {
+            // Network file systems report errors of writes when a descriptor is closed.
+            let closed =
+                nix::unistd::close(rustix::io::fcntl_dupfd_cloexec(&file, 0).map_err(failed)?);
+            closed.map_err(|errno| failed(Errno::from_raw_os_error(errno as i32)))?;
+        }
         // The caller may have given up during the sync.
         options.reserve(0)?;
         if is_unnamed {
@@ -287,25 +347,23 @@ impl<'a> Target<'a> {
             )
             .map_err(failed)?;
         }
-        fchmod(&file, Mode::from_raw_mode(mode)).map_err(failed)?;
         renameat(&self.dir, temporary.name, &self.dir, self.name).map_err(failed)
-    }
-
-    fn sync_parent(&self) -> Result<(), PathError> {
-        sync_directory(self.dir.as_fd(), self.path.bytes())
-    }
-}
-
-/// Makes the names in a directory durable, unless the user may write to it but not read it.
-fn sync_directory(dir: BorrowedFd<'_>, path: &[u8]) -> Result<(), PathError> {
-    match open_beneath(dir, b".", READ_DIR_FLAGS, MOUNT_CROSSING).and_then(fsync) {
-        // Some network file systems cannot sync directories.
-        Ok(()) | Err(Errno::ACCESS | Errno::INVAL) => Ok(()),
-        Err(errno) => Err(error_of("write", path)(errno)),
     }
 }
 
 impl CopyOptions<'_> {
+    /// Makes the names in a directory durable, unless the user may write to it but not read it.
+    fn sync_directory(&self, dir: BorrowedFd<'_>, path: &[u8]) -> Result<(), PathError> {
+        if !self.is_durable {
+            return Ok(());
+        }
+        match open_beneath(dir, b".", READ_DIR_FLAGS, MOUNT_CROSSING).and_then(fsync) {
+            // Some network file systems cannot sync directories.
+            Ok(()) | Err(Errno::ACCESS | Errno::INVAL) => Ok(()),
+            Err(errno) => Err(error_of("write", path)(errno)),
+        }
+    }
+
     fn reserve(&mut self, bytes: u64) -> Result<(), PathError> {
         (self.reserve)(bytes).map_err(PathError::Reader)
     }

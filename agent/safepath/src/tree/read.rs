@@ -13,7 +13,7 @@ use crate::entry::{modified, size};
 use crate::error::PathError;
 use crate::kind::Kind;
 use crate::name::RelativePath;
-use crate::openat::{O_PATH_FLAGS, map_errno, open_with_error, reopen};
+use crate::openat::{O_PATH_FLAGS, link_error, map_errno, open_with_error, reopen};
 
 /// Opening does not wait for the other end of a pipe or for the holder of a lease.
 pub(super) const READ_FLAGS: OFlags = OFlags::RDONLY.union(OFlags::NONBLOCK);
@@ -45,7 +45,7 @@ impl Root {
             match Kind::of(&stat) {
                 Kind::File => {}
                 Kind::Directory => return Err(PathError::Directory(path.truncated())),
-                Kind::Link => return Err(PathError::Link(path.truncated())),
+                Kind::Link => return Err(link_error(path.truncated(), &fd)),
                 kind @ Kind::Other => {
                     let path = path.truncated();
                     return Err(PathError::NotFile { path, kind });

@@ -18,7 +18,8 @@ use crate::kind::Kind;
 use crate::limits::COPY_BUFFER_BYTES;
 use crate::name::RelativePath;
 use crate::openat::{
-    O_PATH_DIRECTORY_FLAGS, O_PATH_FLAGS, locate_error, map_errno, open_beneath, open_with_error,
+    O_PATH_DIRECTORY_FLAGS, O_PATH_FLAGS, link_error, locate_error, map_errno, open_beneath,
+    open_with_error,
 };
 use crate::resolve::ResolvedDir;
 use temporary::{CreatedDirs, Temporary};
@@ -72,7 +73,7 @@ impl Root {
             let (kind, path) = (Kind::of(&fstat(&fd).map_err(failed)?), path.truncated());
             match kind {
                 Kind::Directory | Kind::File => Ok(ResolvedDir { fd, path }),
-                Kind::Link => Err(PathError::Link(path)),
+                Kind::Link => Err(link_error(path, &fd)),
                 Kind::Other => Err(PathError::NotFile { path, kind }),
             }
         })

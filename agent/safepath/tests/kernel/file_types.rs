@@ -233,7 +233,7 @@ fn root_must_be_a_directory() {
         link(&fixture.top.join("link"), &fixture.outside);
         file(&fixture.top.join("file"), "", USER);
         let open = |name: &str| Root::open(&fixture.top.join(name), crate::fixture::user());
-        assert!(matches!(open("link").unwrap_err(), PathError::Link(_)));
+        assert!(matches!(open("link").unwrap_err(), PathError::Link(..)));
         assert!(matches!(
             open("file").unwrap_err(),
             PathError::NotDirectory(_)

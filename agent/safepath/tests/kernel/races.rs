@@ -65,7 +65,7 @@ impl Counts {
 
     fn reject(&mut self, error: &PathError) {
         assert!(
-            matches!(error, PathError::Link(_) | PathError::NotDirectory(_)),
+            matches!(error, PathError::Link(..) | PathError::NotDirectory(_)),
             "{error:?}"
         );
         self.rejected += 1;
@@ -218,7 +218,7 @@ fn race_file(fixture: &Fixture, other: &Path) {
                     assert_eq!(content, b"inside");
                     counts.inside += 1;
                 }
-                Err(PathError::Link(_) | PathError::NotFile { .. }) => counts.rejected += 1,
+                Err(PathError::Link(..) | PathError::NotFile { .. }) => counts.rejected += 1,
                 Err(error) => panic!("{error:?}"),
             }
             let (format, mut output) = ([Format::Tar, Format::Zip][round % 2], Vec::new());

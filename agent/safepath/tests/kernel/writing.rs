@@ -101,7 +101,7 @@ fn link_is_replaced_not_followed() {
         tree.write(Path::new("link"), &b"mine"[..], 9).unwrap();
         assert_eq!(fs::read(fixture.job.join("link")).unwrap(), b"mine");
         let error = tree.write(Path::new("dir/new"), &b"mine"[..], 9);
-        assert!(matches!(error.unwrap_err(), PathError::Link(path) if path == "dir"));
+        assert!(matches!(error.unwrap_err(), PathError::Link(path, Some(_)) if path == "dir"));
         assert_eq!(snapshot(&fixture.outside), before);
     });
 }

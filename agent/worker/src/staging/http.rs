@@ -1,33 +1,41 @@
 //! A blocking HTTP client for one transfer. The address of each request is checked, also of a
-//! redirect.
+//! redirect. Requests that fail for a reason that may pass are repeated.
+
+mod download;
 
 use std::fs::File;
-use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_core::error_chain::error_chain;
-use bytes::{Buf, Bytes};
+use agent_core::backoff::Backoff;
 use futures_util::stream;
 use model::staging::StagingAccess;
-use reqwest::header::{CONTENT_LENGTH, HeaderMap, LOCATION};
+use reqwest::header::{CONTENT_LENGTH, HeaderMap, LOCATION, RANGE};
 use reqwest::redirect::Policy;
 use reqwest::{Body, Client, Method, Response, StatusCode, Url};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Notify, watch};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
+use self::download::Download;
 use super::address;
+use super::failure::Failure;
 
 /// Longest time in which a request makes no progress.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Tries of a request in a row, and the delays between them: half a minute in total.
+const TRIES: u32 = 8;
+const BACKOFF: Backoff = Backoff {
+    min: Duration::from_millis(250),
+    max: Duration::from_secs(16),
+};
 /// Redirects of one download.
 const REDIRECTS_MAX: usize = 10;
 /// Bytes of a response that is read into memory. A page of an S3 listing has up to 4 MiB.
-const TEXT_BYTES_MAX: u64 = 8 << 20;
+const TEXT_BYTES_MAX: usize = 8 << 20;
 /// Bytes of a file that an upload reads at once.
 const CHUNK_BYTES: usize = 128 << 10;
 
@@ -44,12 +52,8 @@ pub(super) struct Http<'a> {
 /// An origin, and its addresses that the policy allows.
 type Server = (String, Vec<SocketAddr>);
 
-/// The body of a successful response.
-pub(super) struct Download<'a, 'b> {
-    http: &'b mut Http<'a>,
-    response: Response,
-    chunk: Bytes,
-}
+/// Returns the URL for each try, because a signature expires.
+pub(super) type Target<'a> = &'a (dyn Fn() -> Url + Sync);
 
 /// Parses the URL of an input or an output.
 pub(super) fn parse_url(text: &str) -> Result<Url, String> {
@@ -67,48 +71,87 @@ impl<'a> Http<'a> {
     }
 
     /// Requests a URL, and follows redirects.
-    pub(super) fn get(&mut self, mut url: Url) -> Result<Download<'a, '_>, String> {
+    pub(super) fn get<'b>(&'b mut self, target: Target<'b>) -> Result<Download<'a, 'b>, String> {
+        let response = self.with_retries(|http| http.get_once(target, None))?;
+        Ok(Download::new(self, target, response))
+    }
+
+    /// Like [`Http::get`], for a short text.
+    pub(super) fn get_text(&mut self, target: Target<'_>) -> Result<String, String> {
+        self.with_retries(|http| {
+            let response = http.get_once(target, None)?;
+            http.text(response)
+        })
+    }
+
+    fn get_once(&mut self, target: Target<'_>, offset: Option<u64>) -> Result<Response, Failure> {
+        let mut url = target();
         for _ in 0..=REDIRECTS_MAX {
-            let request = self.client(&url)?.get(url.clone());
-            let response = self.run(async { request.send().await.map_err(describe) })?;
+            let mut request = self.client(&url)?.get(url.clone());
+            if let Some(offset) = offset {
+                request = request.header(RANGE, format!("bytes={offset}-"));
+            }
+            let response = self.run(async { Ok(request.send().await?) })?;
             let status = response.status();
-            if status == StatusCode::OK {
-                return Ok(self.download(response));
+            if status == StatusCode::OK || status == StatusCode::PARTIAL_CONTENT && offset.is_some()
+            {
+                return Ok(response);
             }
             let location = response.headers().get(LOCATION);
             let next = location
                 .filter(|_| status.is_redirection())
-                .and_then(|location| url.join(location.to_str().ok()?).ok())
-                .ok_or_else(|| format!("HTTP {status}"))?;
+                .and_then(|location| url.join(location.to_str().ok()?).ok());
+            let Some(next) = next else {
+                return self.run(async { Err(Failure::of_response(response).await) });
+            };
             let (from, to) = (url.scheme(), next.scheme());
             if to != "https" && to != from {
-                return Err(format!("redirected from {from} to {to:.20}"));
+                return Err(format!("redirected from {from} to {to:.20}").into());
             }
             url = next;
         }
-        Err(format!("more than {REDIRECTS_MAX} redirects"))
+        Err(format!("more than {REDIRECTS_MAX} redirects").into())
     }
 
     /// Sends a text and returns that of the response. A redirect is an error.
     pub(super) fn send(
         &mut self,
-        method: Method,
-        url: Url,
-        text: String,
+        method: &Method,
+        target: Target<'_>,
+        text: &str,
     ) -> Result<String, String> {
-        let request = self.client(&url)?.request(method, url);
-        let request = request.header(CONTENT_LENGTH, text.len()).body(text);
-        let response = self.run(async { successful(request.send().await) })?;
-        self.download(response).text()
+        self.with_retries(|http| {
+            let url = target();
+            let request = http.client(&url)?.request(method.clone(), url);
+            let request = request
+                .header(CONTENT_LENGTH, text.len())
+                .body(text.to_owned());
+            let response = http.run(async { successful(request.send().await?).await })?;
+            let text = http.text(response)?;
+            // S3 servers send the status before they know the result.
+            if text.contains("<Error>") {
+                return Err(Failure::of_body(StatusCode::OK, &text));
+            }
+            Ok(text)
+        })
     }
 
     /// Uploads bytes of a file and returns the headers of the response. A redirect is an error.
     pub(super) fn put(
         &mut self,
-        url: Url,
+        target: Target<'_>,
         file: &Arc<File>,
         range: Range<u64>,
     ) -> Result<HeaderMap, String> {
+        self.with_retries(|http| http.put_once(target(), file, range.clone()))
+    }
+
+    fn put_once(
+        &mut self,
+        url: Url,
+        file: &Arc<File>,
+        range: Range<u64>,
+    ) -> Result<HeaderMap, Failure> {
         let (file, end, progress) = (file.clone(), range.end, Arc::new(Notify::new()));
         let request = self.client(&url)?.put(url);
         let request = request.header(CONTENT_LENGTH, end - range.start);
@@ -120,7 +163,7 @@ impl<'a> Http<'a> {
             file.read_exact_at(&mut chunk, offset).map(|()| chunk)
         });
         let request = request.body(Body::wrap_stream(stream::iter(chunks)));
-        let mut sent = Box::pin(async { successful(request.send().await) });
+        let mut sent = Box::pin(async { successful(request.send().await?).await });
         loop {
             let step = async {
                 tokio::select! {
@@ -134,17 +177,50 @@ impl<'a> Http<'a> {
         }
     }
 
-    fn download(&mut self, response: Response) -> Download<'a, '_> {
-        Download {
-            http: self,
-            response,
-            chunk: Bytes::new(),
+    fn text(&mut self, mut response: Response) -> Result<String, Failure> {
+        let mut bytes = Vec::new();
+        while bytes.len() < TEXT_BYTES_MAX
+            && let Some(chunk) = self.run(async { Ok(response.chunk().await?) })?
+        {
+            bytes.extend_from_slice(&chunk);
+        }
+        String::from_utf8(bytes).map_err(|error| error.to_string().into())
+    }
+
+    fn with_retries<T>(
+        &mut self,
+        once: impl Fn(&mut Self) -> Result<T, Failure>,
+    ) -> Result<T, String> {
+        let mut tries = 0;
+        loop {
+            tries += 1;
+            match once(self) {
+                Ok(value) => return Ok(value),
+                Err(failure) => self.back_off(failure, tries)?,
+            }
         }
     }
 
+    /// Waits for the next try, or returns the error if there is none.
+    fn back_off(&mut self, failure: Failure, tries: u32) -> Result<(), String> {
+        let message = failure.message;
+        if !failure.is_transient {
+            return Err(message);
+        }
+        if tries >= TRIES {
+            return Err(format!("{message} ({tries} tries)"));
+        }
+        let waited = self.run(async {
+            sleep(BACKOFF.delay(tries)).await;
+            Ok(())
+        });
+        waited.map_err(|aborted| format!("{message}; {}", aborted.message))
+    }
+
     /// A client that connects only to the allowed addresses of this URL.
-    fn client(&mut self, url: &Url) -> Result<Client, String> {
-        let addresses = self.run(address::resolve(url, self.access))?;
+    fn client(&mut self, url: &Url) -> Result<Client, Failure> {
+        let access = self.access;
+        let addresses = self.run(async { Ok(address::resolve(url, access).await?) })?;
         let server = (url.origin().ascii_serialization(), addresses);
         if let Some((_, client)) = self.client.as_ref().filter(|(last, _)| *last == server) {
             return Ok(client.clone());
@@ -162,12 +238,12 @@ impl<'a> Http<'a> {
             // Skips loading the certificates of the system, which may have none.
             client = client.tls_certs_only([]);
         }
-        let client = client.build().map_err(describe)?;
+        let client = client.build()?;
         self.client = Some((server, client.clone()));
         Ok(client)
     }
 
-    fn run<T>(&mut self, work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    fn run<T>(&mut self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         let runtime = match self.runtime.take() {
             Some(runtime) => Ok(runtime),
             None => Builder::new_current_thread().enable_all().build(),
@@ -177,10 +253,11 @@ impl<'a> Http<'a> {
         self.runtime.insert(runtime).block_on(async {
             tokio::select! {
                 result = timeout(IDLE_TIMEOUT, work) => result.unwrap_or_else(|_| {
-                    Err(format!("the server sent nothing for {} s", IDLE_TIMEOUT.as_secs()))
+                    let seconds = IDLE_TIMEOUT.as_secs();
+                    Err(Failure::transient(format!("the server sent nothing for {seconds} s")))
                 }),
                 reason = abort.wait_for(Option::is_some) => {
-                    Err(reason.ok().and_then(|reason| reason.clone()).unwrap_or_default())
+                    Err(reason.ok().and_then(|reason| reason.clone()).unwrap_or_default().into())
                 }
             }
         })
@@ -196,42 +273,9 @@ impl Drop for Http<'_> {
     }
 }
 
-impl Download<'_, '_> {
-    /// The length in bytes, if the server has announced it.
-    pub(super) fn length(&self) -> Option<u64> {
-        self.response.content_length()
+async fn successful(response: Response) -> Result<Response, Failure> {
+    if response.status().is_success() {
+        return Ok(response);
     }
-
-    /// Reads at most [`TEXT_BYTES_MAX`] bytes.
-    pub(super) fn text(self) -> Result<String, String> {
-        io::read_to_string(self.take(TEXT_BYTES_MAX)).map_err(|error| error.to_string())
-    }
-}
-
-impl Read for Download<'_, '_> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        while self.chunk.is_empty() {
-            let next = async { self.response.chunk().await.map_err(describe) };
-            match self.http.run(next).map_err(io::Error::other)? {
-                Some(chunk) => self.chunk = chunk,
-                None => return Ok(0),
-            }
-        }
-        let count = self.chunk.len().min(into.len());
-        self.chunk.copy_to_slice(&mut into[..count]);
-        Ok(count)
-    }
-}
-
-fn successful(sent: reqwest::Result<Response>) -> Result<Response, String> {
-    let response = sent.map_err(describe)?;
-    match response.status() {
-        status if status.is_success() => Ok(response),
-        status => Err(format!("HTTP {status}")),
-    }
-}
-
-/// Omits the URL, which may contain a signature.
-fn describe(error: reqwest::Error) -> String {
-    error_chain(&error.without_url())
+    Err(Failure::of_response(response).await)
 }

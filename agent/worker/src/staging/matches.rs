@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use glob::{MatchOptions, Pattern};
+use model::staging::Output;
 use safepath::limits::PAGE_MAX;
 use safepath::{Entry, Kind, PathError, Root};
 
@@ -29,10 +30,17 @@ pub(super) struct Search<'a> {
     pub(super) check: &'a dyn Fn() -> Result<(), TransferError>,
 }
 
-/// Parses a pattern into one for each of its components.
-pub(super) fn parse_pattern(text: &str) -> Result<Vec<Pattern>, String> {
-    let patterns: Result<_, _> = text.split('/').map(Pattern::new).collect();
-    patterns.map_err(|error| format!("invalid pattern: {}", error.msg))
+/// Parses a pattern into one for each of its components. As in a shell, every text is one: several
+/// stars are one star, and a bracket that is not closed stands for itself.
+pub(super) fn parse_pattern(text: &str) -> Vec<Pattern> {
+    let mut characters: Vec<char> = text.chars().collect();
+    characters.dedup_by(|one, other| (*one, *other) == ('*', '*'));
+    let parse =
+        |part: &str| Pattern::new(part).or_else(|_| Pattern::new(&part.replace('[', "[[]")));
+    let text = String::from_iter(characters);
+    text.split('/')
+        .map(|part| parse(part).unwrap_or_default())
+        .collect()
 }
 
 /// Appends a path that may be empty.
@@ -67,6 +75,23 @@ impl Search<'_> {
         self.entries(dir, &mut |path, entry| match entry.kind {
             Kind::Directory => self.files(path, visit),
             Kind::File | Kind::Link | Kind::Other => visit(path, entry),
+        })
+    }
+
+    /// Turns an output whose path has wildcards into one with a pattern, unless a file has
+    /// exactly that name.
+    pub(super) fn split_wildcards(&self, output: &Output) -> Option<Output> {
+        let first = output.path.find(['*', '?', '['])?;
+        if !output.pattern.is_empty() || self.exists(Path::new(&output.path)) {
+            return None;
+        }
+        let (path, pattern) = output
+            .path
+            .split_at(output.path[..first].rfind('/').unwrap_or(0));
+        Some(Output {
+            path: path.into(),
+            pattern: pattern.trim_start_matches('/').into(),
+            ..output.clone()
         })
     }
 

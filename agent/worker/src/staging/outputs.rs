@@ -54,7 +54,9 @@ impl Transfer {
         let staging = self.assignment.spec.staging.iter();
         for (index, output) in staging.flat_map(|staging| &staging.outputs).enumerate() {
             let output = output.for_task(self.assignment.attempt.task);
-            let copied = copier.copy_output((index, &output)).map_err(|cause| {
+            let with_pattern = search.split_wildcards(&output);
+            let copied = copier.copy_output((index, with_pattern.as_ref().unwrap_or(&output)));
+            let copied = copied.map_err(|cause| {
                 let (path, destination) = (&output.path, without_query(&output.destination));
                 format!("output {path}:{destination}: {}", cause.message).into()
             });
@@ -78,7 +80,7 @@ impl Copier<'_> {
         if output.pattern.is_empty() {
             return self.copy(indexed, top);
         }
-        let (patterns, mut has_matched) = (parse_pattern(&output.pattern)?, false);
+        let (patterns, mut has_matched) = (parse_pattern(&output.pattern), false);
         let _ = search.matches(top, &patterns, &mut |path, _| {
             has_matched = true;
             self.copy(indexed, path).map(ControlFlow::Continue)
@@ -126,6 +128,7 @@ impl Copier<'_> {
         let (transfer, total) = (self.transfer, &mut self.total);
         let mut options = CopyOptions {
             temporary_name: &transfer.temporary_name(),
+            is_durable: true,
             reserve: &mut |bytes| transfer.count(total, bytes),
         };
         let copied = volume.copy_from(self.search.work, from, to, &mut options);
@@ -160,7 +163,7 @@ impl Copier<'_> {
         {
             segments.pop_if_empty().extend(target.split('/'));
         }
-        self.http.put(url, &file, 0..length)?;
+        self.http.put(&|| url.clone(), &file, 0..length)?;
         Ok(())
     }
 

@@ -12,6 +12,7 @@ use rusty_s3::actions::ListObjectsV2;
 use rusty_s3::{Credentials, S3Action, UrlStyle};
 use transport::message::SecretFile;
 
+use super::failure::element;
 use super::http::{Http, parse_url};
 
 /// Validity of a signature. Servers check it when the request begins.
@@ -75,7 +76,7 @@ impl Bucket {
         if let Some(token) = token {
             request.with_continuation_token(token);
         }
-        let text = http.get(request.sign(SIGNATURE_TTL))?.text()?;
+        let text = http.get_text(&|| request.sign(SIGNATURE_TTL))?;
         let page = ListObjectsV2::parse_response(&text).map_err(|_| invalid_response())?;
         let keys = page.contents.into_iter().map(|object| object.key);
         Ok((keys.collect(), page.next_continuation_token))
@@ -90,17 +91,17 @@ impl Bucket {
     ) -> Result<(), String> {
         let (bucket, credentials) = (&self.bucket, self.credentials.as_ref());
         if length <= PART_BYTES {
-            let url = bucket.put_object(credentials, key).sign(SIGNATURE_TTL);
-            return http.put(url, file, 0..length).map(drop);
+            let url = || bucket.put_object(credentials, key).sign(SIGNATURE_TTL);
+            return http.put(&url, file, 0..length).map(drop);
         }
         let create = bucket.create_multipart_upload(credentials, key);
-        let text = http.send(Method::POST, create.sign(SIGNATURE_TTL), String::new())?;
-        let id = element(&text, "UploadId")?;
+        let text = http.send(&Method::POST, &|| create.sign(SIGNATURE_TTL), "")?;
+        let id = element(&text, "UploadId").ok_or_else(invalid_response)?;
         let result = self.upload_parts(http, key, id, (file, length));
         if result.is_err() {
             let abort = bucket.abort_multipart_upload(credentials, key, id);
             // If this fails too, the parts stay until a lifecycle rule of the bucket removes them.
-            let _ = http.send(Method::DELETE, abort.sign(SIGNATURE_TTL), String::new());
+            let _ = http.send(&Method::DELETE, &|| abort.sign(SIGNATURE_TTL), "");
         }
         result
     }
@@ -118,17 +119,18 @@ impl Bucket {
         for (number, start) in (1..=PARTS_MAX).zip(starts) {
             let part = bucket.upload_part(credentials, key, number, id);
             let range = start..length.min(start + size);
-            let headers = http.put(part.sign(SIGNATURE_TTL), file, range)?;
+            let headers = http.put(&|| part.sign(SIGNATURE_TTL), file, range)?;
             let tag = headers.get(ETAG).and_then(|tag| tag.to_str().ok());
             let tag = tag.filter(|tag| tag.len() <= ETAG_BYTES_MAX);
             tags.push(tag.ok_or_else(invalid_response)?.to_owned());
         }
         let tags = tags.iter().map(String::as_str);
         let complete = bucket.complete_multipart_upload(credentials, key, id, tags);
-        let url = complete.sign(SIGNATURE_TTL);
-        let text = http.send(Method::POST, url, complete.body())?;
-        // The status is 200 even after an error.
-        element(&text, "ETag").map(drop)
+        let url = || complete.sign(SIGNATURE_TTL);
+        let text = http.send(&Method::POST, &url, &complete.clone().body())?;
+        element(&text, "ETag")
+            .map(drop)
+            .ok_or_else(invalid_response)
     }
 }
 
@@ -162,14 +164,6 @@ impl<'a> Account<'a> {
         }
         Ok(account)
     }
-}
-
-/// The text of an XML element. The parsers of `rusty_s3` require a namespace, which some servers
-/// omit in the responses about uploads.
-fn element<'a>(xml: &'a str, name: &str) -> Result<&'a str, String> {
-    let rest = xml.split_once(&format!("<{name}>"));
-    let found = rest.and_then(|(_, rest)| rest.split_once('<'));
-    found.map(|(text, _)| text).ok_or_else(invalid_response)
 }
 
 fn invalid_response() -> String {

@@ -22,11 +22,36 @@ pub fn input(text: &str) -> Result<Input, String> {
              {volume}"
         ));
     }
+    if source.starts_with("http") && host > 0 && continues_url(source, path) {
+        return Err(format!(
+            "`:{path}` may be part of the URL or the name of the file: append `:` or `:FILE` to \
+             fetch the whole URL, or write `:./{path}`"
+        ));
+    }
     Ok(Input {
         source: source.into(),
         path: path.trim_start_matches("./").into(),
         ..Input::default()
     })
+}
+
+/// True if what follows the last colon of a URL does not look like the name of a file, as in
+/// `?region=chr1:100-200` or `?id=GO:0008150`.
+fn continues_url(source: &str, path: &str) -> bool {
+    if path.is_empty() || path.starts_with("./") {
+        return false;
+    }
+    if !source.contains(['?', '#']) {
+        let is_range = |separator| {
+            let bounds = path.split_once(separator);
+            bounds.is_some_and(|(from, to)| from.parse::<u64>().and(to.parse::<u64>()).is_ok())
+        };
+        return path.contains('?') || is_range("-") || is_range("..");
+    }
+    let extension = path.rsplit_once('.').map_or("", |(_, extension)| extension);
+    let is_name = extension.starts_with(char::is_alphabetic)
+        || path.starts_with(|first: char| first.is_lowercase() || first == '{');
+    !is_name || path.starts_with('/') || path.contains(['?', '&', '=', '+', '%', ')'])
 }
 
 /// Parses `PATH:VOLUME/PATH` or `PATH:URL`.
@@ -58,6 +83,13 @@ mod tests {
                 "s3+http://h:9000/b/k?secret=s",
                 "x",
             ),
+            ("http://h/s?r=chr1:1-2:", "http://h/s?r=chr1:1-2", ""),
+            (
+                "http://h/s?r=chr1:1-2:1.fa",
+                "http://h/s?r=chr1:1-2",
+                "1.fa",
+            ),
+            ("http://h/s?id=1:./7", "http://h/s?id=1", "7"),
             ("genomes/{task}.fa:ref.fa", "genomes/{task}.fa", "ref.fa"),
         ] {
             let parsed = input(text).unwrap();
@@ -71,6 +103,11 @@ mod tests {
             "./reads.fq",
             "/home/ada/reads.fq",
             "https://h:1",
+            "http://h/seq.fa?region=chr1:100-200",
+            "http://h/search?query=gene:BRCA1",
+            "http://h/search?query=reviewed:true&format=tsv",
+            "http://h/get?url=ftp://other/a.fa",
+            "http://h/region/X:100..200",
         ] {
             assert!(input(text).is_err(), "{text}");
         }

@@ -1,12 +1,14 @@
 //! Converts the inputs and outputs of jobs.
 
+use std::borrow::Cow;
 use std::mem;
 use std::sync::Arc;
 
 use api_types::job_request::JobRequest;
 use api_types::staging as api;
 use model::spec::JobSpec;
-use model::staging::{Input, Output, Staging};
+use model::staging::{Input, Location, Output, Staging};
+use percent_encoding::percent_decode_str;
 
 /// Takes the inputs and outputs out of a request. Secrets are resolved when the job is submitted.
 pub(super) fn take(request: &mut JobRequest) -> Option<Arc<Staging>> {
@@ -24,11 +26,23 @@ pub(super) fn take(request: &mut JobRequest) -> Option<Arc<Staging>> {
         optional: it.optional,
     });
     let staging = Staging {
-        inputs: inputs.collect(),
+        inputs: inputs.map(with_decoded_name).collect(),
         outputs: outputs.collect(),
         secrets: Vec::new(),
     };
     (staging != Staging::default()).then(|| Arc::new(staging))
+}
+
+/// Names the file of `https://HOST/my%20reads.fq` as a browser does.
+fn with_decoded_name(mut input: Input) -> Input {
+    if input.path.is_empty()
+        && matches!(Location::parse(&input.source), Ok(Location::Http(_)))
+        && let Ok(Cow::Owned(name)) = percent_decode_str(input.target()).decode_utf8()
+        && !name.contains(|character: char| character == '/' || character.is_control())
+    {
+        input.path = name;
+    }
+    input
 }
 
 pub(super) fn inputs(spec: &JobSpec) -> Vec<api::Input> {

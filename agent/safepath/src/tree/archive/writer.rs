@@ -13,7 +13,7 @@ use crate::error::PathError;
 use crate::kind::Kind;
 use crate::name::RelativePath;
 use crate::openat::{
-    O_PATH_FLAGS, READ_DIR_FLAGS, map_errno, open_beneath, open_with_error, reopen,
+    O_PATH_FLAGS, READ_DIR_FLAGS, link_error, map_errno, open_beneath, open_with_error, reopen,
 };
 use crate::skipped::SkipReason;
 use crate::tree::read::READ_FLAGS;
@@ -84,7 +84,7 @@ impl<'a, P: ArchiveFormat> ArchiveWriter<'a, P> {
                 let found = WalkEntry { path, fd, stat };
                 self.handle_event(WalkEvent::Entry(&found))
             }
-            Kind::Link => Err(PathError::Link(path.truncated())),
+            Kind::Link => Err(link_error(path.truncated(), &fd)),
             kind @ Kind::Other => Err(PathError::NotFile {
                 path: path.truncated(),
                 kind,

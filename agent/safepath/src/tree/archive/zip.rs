@@ -76,10 +76,34 @@ impl ArchiveFormat for Zip<'_> {
 fn options(metadata: &EntryMetadata) -> io::Result<FullFileOptions<'static, 'static>> {
     let plain = SimpleFileOptions::default()
         .compression_method(CompressionMethod::Deflated)
+        .last_modified_time(dos_time(metadata).unwrap_or_default())
         .unix_permissions(metadata.mode)
         .large_file(metadata.size >= LARGE_BYTES);
     let modified = u32::try_from(metadata.modified).ok();
     Ok(plain.with_extended_timestamp(modified, None, None)?)
+}
+
+/// The time in the zone of the node, for programs that do not read the extended timestamp.
+fn dos_time(metadata: &EntryMetadata) -> Option<::zip::DateTime> {
+    let time = jiff::Timestamp::from_second(u32::try_from(metadata.modified).ok()?.into()).ok()?;
+    let time = jiff::tz::TimeZone::system().to_datetime(time);
+    let parts = [
+        time.month(),
+        time.day(),
+        time.hour(),
+        time.minute(),
+        time.second(),
+    ];
+    let [month, day, hour, minute, second] = parts.map(i8::cast_unsigned);
+    ::zip::DateTime::from_date_and_time(
+        time.year().cast_unsigned(),
+        month,
+        day,
+        hour,
+        minute,
+        second,
+    )
+    .ok()
 }
 
 /// Maps the error for duplicate names, which is detected before anything is written. It occurs if

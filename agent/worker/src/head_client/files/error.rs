@@ -27,7 +27,7 @@ impl From<PathError> for FileErrorResponse {
         let code = match &error {
             PathError::Name { .. } => FileError::InvalidPath,
             PathError::Missing(_) => FileError::NotFound,
-            PathError::Link(_)
+            PathError::Link(..)
             | PathError::NotFile { .. }
             | PathError::Outside(_)
             | PathError::OtherFileSystem(_) => FileError::NotFile,
