@@ -142,7 +142,8 @@ pub struct JobRequest {
     /// Queue to submit to. Default: `default`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<String>,
-    /// Replaces the entrypoint of the image. Only for jobs with `argv`.
+    /// Replaces the entrypoint of the image, which by default precedes only `argv`. `[""]` removes
+    /// it. With `["{image}"]`, it also precedes a script, the shell and the commands of sessions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entrypoint: Option<Vec<String>>,
     /// Container network. Default: set by the cluster policy.

@@ -9,13 +9,29 @@ use serde::{Deserialize, Serialize};
 use crate::id::TaskId;
 use crate::mount;
 use crate::spec::{ContainerReuse, JobSpec, Program};
-use crate::staging::expand;
+use crate::staging::{TASK_PLACEHOLDER, expand};
 use crate::unit::{Bytes, Timestamp};
 
 /// Replaced by the name of the node.
 const NODE_PLACEHOLDER: &str = "{node}";
 /// Replaced by [`TaskId::number`] in an array, else by the id of the job.
 const NUMBER_PLACEHOLDER: &str = "{number}";
+
+/// As the entry point or the directory of a program: that of its image.
+pub const IMAGE_PLACEHOLDER: &str = "{image}";
+
+/// What [`JobSpec::entrypoint`] means.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Entrypoint<'a> {
+    /// That of the image precedes a command, but no script, shell or session.
+    Default,
+    /// That of the image precedes all of them.
+    Image,
+    /// There is none. Written as one empty word, as in Docker.
+    Disabled,
+    /// These words precede the command or script.
+    Custom(&'a [String]),
+}
 
 /// The options of a job that say how its program is executed.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -28,6 +44,10 @@ pub struct Execution {
     pub mounts: Vec<WorkMount>,
     /// Run in this order before the program.
     pub init_steps: Vec<Step>,
+    /// Whether all tasks of an array have the same file for standard output, and for standard
+    /// error. Set by [`Execution::expand`].
+    #[serde(skip)]
+    pub shared_streams: [bool; 2],
 }
 
 /// The directory and the streams of a program: paths as it sees them, with placeholders.
@@ -37,9 +57,9 @@ pub struct ProcessPaths {
     pub workdir: Option<String>,
     /// The file that it reads.
     pub stdin: Option<String>,
-    /// The file that gets a copy of its standard output.
+    /// The file that gets its standard output.
     pub stdout: Option<String>,
-    /// The file that gets a copy of its standard error.
+    /// The file that gets its standard error.
     pub stderr: Option<String>,
 }
 
@@ -96,6 +116,7 @@ impl Execution {
         append_output: false,
         mounts: Vec::new(),
         init_steps: Vec::new(),
+        shared_streams: [false; 2],
     };
 
     /// All texts that the user supplied.
@@ -107,6 +128,9 @@ impl Execution {
 
     /// Replaces the placeholders in the paths of the program and of the mounts.
     pub fn expand(&mut self, task: TaskId, is_array: bool, node: &str) {
+        let is_shared = |path: &String| is_array && self.paths.is_same_in_all_tasks(path);
+        let outputs = [&self.paths.stdout, &self.paths.stderr];
+        self.shared_streams = outputs.map(|path| path.as_ref().is_some_and(is_shared));
         let number = if is_array { task.number() } else { task.job.0 };
         let number = number.to_string();
         let further = [(NUMBER_PLACEHOLDER, &*number), (NODE_PLACEHOLDER, node)];
@@ -136,6 +160,14 @@ impl ProcessPaths {
         (all.into_iter()).filter_map(|(name, path)| Some((name, path.as_ref()?)))
     }
 
+    fn is_same_in_all_tasks(&self, path: &str) -> bool {
+        let workdir = self.workdir.as_deref().filter(|_| !path.starts_with('/'));
+        let path = [workdir.unwrap_or_default(), path].concat();
+        path.starts_with('/')
+            && !path.contains(TASK_PLACEHOLDER)
+            && !path.contains(NUMBER_PLACEHOLDER)
+    }
+
     fn texts(&self) -> impl Iterator<Item = &String> {
         self.named().map(|(_, path)| path)
     }
@@ -154,6 +186,16 @@ impl JobSpec {
     /// How its program is executed.
     pub fn execution(&self) -> &Execution {
         self.execution.as_deref().unwrap_or(Execution::DEFAULT)
+    }
+
+    /// What precedes its program.
+    pub fn entrypoint(&self) -> Entrypoint<'_> {
+        match self.entrypoint.as_deref() {
+            None => Entrypoint::Default,
+            Some([word]) if word.is_empty() => Entrypoint::Disabled,
+            Some([word]) if word == IMAGE_PLACEHOLDER => Entrypoint::Image,
+            Some(words) => Entrypoint::Custom(words),
+        }
     }
 
     /// The index of its program among its steps: the number of its init steps.

@@ -120,14 +120,14 @@ pub const ANNOTATION_BYTES_MAX: usize = 256 << 10;
 /// Bytes of a job's script.
 pub const SCRIPT_BYTES_MAX: usize = 1 << 20;
 /// Arguments of a job's program.
-pub const ARGV_MAX: usize = 1_024;
+pub const ARGV_MAX: usize = 100_000;
 /// Bytes of one argument or one environment value.
 pub const ARG_BYTES_MAX: usize = 128 << 10;
 /// Total bytes of a job's arguments and environment: what Linux accepts at exec, and what fits into
 /// a message to a node together with the script.
 pub const EXEC_BYTES_MAX: usize = 2 << 20;
 /// Environment variables of a job.
-pub const ENV_MAX: usize = 1_024;
+pub const ENV_MAX: usize = 10_000;
 /// Bytes of a name (job, tag, node, user, volume, environment variable).
 pub const NAME_BYTES_MAX: usize = 128;
 /// Bytes of an image reference.
@@ -148,11 +148,11 @@ pub const ADDR_BYTES_MAX: usize = 300;
 pub const TEXT_BYTES_MAX: usize = 4 << 10;
 
 /// Inputs of a job.
-pub const JOB_INPUTS_MAX: usize = 512;
+pub const JOB_INPUTS_MAX: usize = 10_000;
 /// Outputs of a job.
-pub const JOB_OUTPUTS_MAX: usize = 128;
+pub const JOB_OUTPUTS_MAX: usize = 1_000;
 /// Total bytes of the sources, paths and destinations of a job's inputs and outputs.
-pub const STAGING_BYTES_MAX: usize = 128 << 10;
+pub const STAGING_BYTES_MAX: usize = 1 << 20;
 /// Total bytes of the content that is written in the inputs of a job.
 pub const INPUT_CONTENT_BYTES_MAX: usize = 1 << 20;
 /// Bytes of the list of the files that the outputs of an attempt have copied.

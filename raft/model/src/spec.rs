@@ -10,6 +10,7 @@ mod validate_retry;
 mod validate_staging;
 mod validate_tasks;
 mod validate_terminal;
+mod validate_version;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -21,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::array::ArraySpec;
 use crate::attempt::{AttemptResult, Outcome};
 use crate::dependency::{After, Dependency};
-use crate::execution::{Execution, Step, StepResult};
+use crate::execution::{Entrypoint, Execution, Step, StepResult};
 use crate::gang::GangNode;
 use crate::id::JobId;
 use crate::limits;
@@ -250,10 +251,11 @@ impl JobSpec {
     }
 
     /// True if the job has a terminal and names no program. It runs the shell of its image, without
-    /// the image's entry point and default command.
+    /// the image's default command.
     pub fn runs_shell(&self) -> bool {
         let has_no_command = matches!(&self.program, Program::Exec(argv) if argv.is_empty());
-        self.terminal.is_some() && has_no_command && self.entrypoint.is_none()
+        let has_no_program = !matches!(self.entrypoint(), Entrypoint::Custom(_));
+        self.terminal.is_some() && has_no_command && has_no_program
     }
 
     /// Its placement options.

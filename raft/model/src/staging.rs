@@ -15,7 +15,7 @@ use crate::spec::SecretRef;
 pub use location::{Location, S3Object, VolumePath};
 
 /// Replaced by the index of the task in sources, paths and destinations.
-const TASK_PLACEHOLDER: &str = "{task}";
+pub(crate) const TASK_PLACEHOLDER: &str = "{task}";
 /// Replaced by the id of the job.
 const JOB_PLACEHOLDER: &str = "{job}";
 /// Replaced by `{`, so that a path can contain the text of a placeholder.
@@ -139,6 +139,12 @@ impl Staging {
     /// The contents of the inputs that have one.
     pub fn contents(&self) -> impl Iterator<Item = &String> {
         self.inputs.iter().flat_map(|input| &input.content)
+    }
+
+    /// Bytes of all sources, paths, destinations and patterns.
+    pub(crate) fn path_bytes(&self) -> usize {
+        let content: usize = self.contents().map(String::len).sum();
+        self.texts().map(String::len).sum::<usize>() - content
     }
 
     /// All texts that the user supplied.

@@ -28,6 +28,7 @@ pub(super) fn take(request: &mut JobRequest) -> Option<Arc<Execution>> {
             .map(|api::WorkMount { path, target }| WorkMount { path, target })
             .collect(),
         init_steps: steps.map(step_from_api).collect(),
+        ..Execution::default()
     };
     (execution != *Execution::DEFAULT).then(|| Arc::new(execution))
 }
@@ -39,6 +40,7 @@ pub(super) fn with_request(request: JobRequest, execution: &Execution) -> JobReq
         append_output,
         mounts,
         init_steps,
+        shared_streams: _,
     } = execution.clone();
     let mount = |WorkMount { path, target }| api::WorkMount { path, target };
     JobRequest {

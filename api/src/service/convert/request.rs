@@ -31,6 +31,7 @@ pub(crate) fn spec(mut request: JobRequest, prefix: &str) -> Result<JobSpec, Vec
     }
     errors.extend(check_program(&request, prefix));
     errors.extend(check_numbers(&request, prefix));
+    let too_long = check_exec_size(&request, prefix);
     let millicores = milli_cpus(request.cpu.unwrap_or(DEFAULT_CPU));
     let name = request.name.take();
     let name = name.unwrap_or_else(|| default_name(&request));
@@ -86,6 +87,7 @@ pub(crate) fn spec(mut request: JobRequest, prefix: &str) -> Result<JobSpec, Vec
         let field = api_field(&error.field);
         errors.push(field_error(prefix, &field, &error.message, &error.hint));
     }
+    errors.extend(too_long.filter(|_| errors.is_empty()));
     if errors.is_empty() {
         Ok(spec)
     } else {
@@ -155,6 +157,43 @@ fn check_program(request: &JobRequest, prefix: &str) -> Vec<FieldError> {
         ));
     }
     errors
+}
+
+/// Reports arguments and variables that Linux does not pass to a program. It counts the name of a
+/// variable, `=`, a final NUL and a pointer too.
+fn check_exec_size(request: &JobRequest, prefix: &str) -> Option<FieldError> {
+    let steps = request
+        .init_steps
+        .iter()
+        .map(|step| ("init_steps", &step.argv, &step.env));
+    let own = [
+        ("argv", &request.argv, &request.env),
+        ("args", &request.args, &request.env),
+    ];
+    own.into_iter().chain(steps).find_map(|(field, argv, env)| {
+        let words = argv.iter().map(|word| (field, "an argument", word.len()));
+        let variables = env
+            .iter()
+            .map(|(name, value)| ("env", &**name, name.len() + 1 + value.len()));
+        let mut total = 0;
+        words.chain(variables).find_map(|(field, what, bytes)| {
+            total += bytes + 1 + size_of::<u64>();
+            let (what, bytes, max) = if bytes >= limits::ARG_BYTES_MAX {
+                (what, bytes, limits::ARG_BYTES_MAX - 1)
+            } else {
+                (
+                    "the command with its variables",
+                    total,
+                    limits::EXEC_BYTES_MAX,
+                )
+            };
+            (bytes > max).then(|| {
+                let message =
+                    format!("{what:.40} has {bytes} bytes, and Linux allows at most {max}");
+                field_error(prefix, field, &message, "pass data in a file")
+            })
+        })
+    })
 }
 
 /// Reports numbers that a job specification cannot represent.

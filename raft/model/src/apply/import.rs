@@ -65,7 +65,7 @@ impl ApplyContext<'_> {
             if let Some((field, message)) = job.invalid_field(self.now()) {
                 return Err(invalid(field, message));
             }
-            if let Some(error) = job.spec.validate().into_iter().next() {
+            if let Some(error) = job.spec.first_error(self.state.meta().version) {
                 return Err(invalid(&error.field, error.message));
             }
         }

@@ -43,7 +43,7 @@ impl ApplyContext<'_> {
         self.check_spec_bytes_limit(&submit.by, spec_bytes)?;
         let mut counts = SubmissionCounts::default();
         for spec in &mut submit.specs {
-            if let Some(error) = spec.validate().into_iter().next() {
+            if let Some(error) = spec.first_error(self.state.meta().version) {
                 return Err(invalid(&error.field, error.message));
             }
             self.admit(&submit.by, spec)?;

@@ -12,6 +12,9 @@ use crate::name::{is_printable_name, is_valid_name};
 use crate::policy::Network;
 use crate::resource::Resources;
 
+/// Errors that are reported of the arguments, and of the variables.
+const ERRORS_PER_LIST_MAX: usize = 1_024;
+
 impl JobSpec {
     /// Returns all errors in the spec; empty if it is valid.
     pub fn validate(&self) -> Vec<FieldError> {
@@ -156,12 +159,13 @@ impl JobSpec {
                 "leave it out to use the image's entry point",
             ));
         }
-        if self.entrypoint.is_some() && matches!(self.program, Program::Script { .. }) {
-            let message = String::from("not allowed with a script");
+        let is_script = matches!(self.program, Program::Script { .. });
+        if self.entrypoint.is_some() && is_script && self.image.is_empty() {
+            let message = String::from("not allowed without a container");
             errors.push(field_error(
                 "entrypoint",
                 message,
-                "leave it out, or give a command",
+                "set an image, or leave it out",
             ));
         }
         if self.run_as_root && self.image.is_empty() {
@@ -281,6 +285,7 @@ impl JobSpec {
             .iter()
             .enumerate()
             .filter(|(_, word)| !is_valid_arg(word))
+            .take(ERRORS_PER_LIST_MAX)
         {
             let message = format!(
                 "{} bytes long or contains a NUL, at most {} bytes",
@@ -305,7 +310,11 @@ impl JobSpec {
             let message = format!("{} variables, at most {}", self.env.len(), limits::ENV_MAX);
             errors.push(field_error("env", message, "pass long lists in a file"));
         }
+        let errors_max = errors.len() + ERRORS_PER_LIST_MAX;
         for (name, value) in &self.env {
+            if errors.len() == errors_max {
+                break;
+            }
             let field = format!("env.{}", excerpt(name));
             if !is_env_name(name) {
                 let message = String::from("is not a variable name (letters, digits, `_`)");

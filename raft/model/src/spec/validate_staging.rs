@@ -113,7 +113,7 @@ fn size_error(staging: &Staging) -> Option<FieldError> {
         (count > max).then(|| field_error(field, format!("{count} {what}, at most {max}"), hint))
     };
     let content: usize = staging.contents().map(String::len).sum();
-    let bytes = staging.texts().map(String::len).sum::<usize>() - content;
+    let bytes = staging.path_bytes();
     let secrets = || staging.secret_names().len();
     exceeds("inputs", staging.inputs.len(), JOB_INPUTS_MAX, "inputs")
         .or_else(|| exceeds("outputs", staging.outputs.len(), JOB_OUTPUTS_MAX, "outputs"))

@@ -241,6 +241,7 @@ fn execution() -> Execution {
         stderr: Some("err".into()),
     };
     Execution {
+        shared_streams: [false; 2],
         paths: paths.clone(),
         append_output: true,
         mounts: vec![WorkMount {
