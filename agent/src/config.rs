@@ -83,6 +83,8 @@ pub struct RuntimeConfig {
     pub docker_network: String,
     /// Host port range for published container ports, `first-last`; empty: the engine chooses.
     pub docker_port_range: String,
+    /// Longest time for Docker to pull one image. A pull without progress ends much earlier.
+    pub pull_timeout_minutes: u32,
     /// Disk usage of the engine, in percent, above which unused images are removed; 100: never.
     pub image_gc_high_percent: u8,
     /// Disk usage, in percent, at which the image removal stops.
@@ -197,6 +199,7 @@ impl Default for RuntimeConfig {
             docker_socket: "unix:///var/run/docker.sock".into(),
             docker_network: "godocker".into(),
             docker_port_range: String::new(),
+            pull_timeout_minutes: 240,
             image_gc_high_percent: 85,
             image_gc_low_percent: 80,
             cpus: 0.0,
@@ -344,6 +347,9 @@ impl Config {
             let reason =
                 format!("invalid port range `{ports}`: use the form `20000-29999`, or empty");
             return invalid("runtime.docker_port_range", reason);
+        }
+        if self.runtime.pull_timeout_minutes == 0 {
+            return invalid("runtime.pull_timeout_minutes", "must be at least 1".into());
         }
         let (low, high) = (
             self.runtime.image_gc_low_percent,

@@ -66,7 +66,8 @@ def image(params):
         raise
     config = {key.lower(): value for key, value in found["Config"].items()}
     lists = {key: config.get(key) or [] for key in ("entrypoint", "cmd", "env")}
-    return {"id": found["Id"], "digest": found["Digest"], **lists}
+    texts = {"workdir": config.get("workingdir", ""), "stop_signal": config.get("stopsignal", "")}
+    return {"id": found["Id"], "digest": found["Digest"], **lists, **texts}
 
 
 def run(spec):

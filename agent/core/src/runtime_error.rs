@@ -66,7 +66,7 @@ pub enum RuntimeError {
         reason: String,
     },
     /// An I/O error on this node's disk.
-    #[error("{path}")]
+    #[error("{path}: {source}")]
     Io {
         /// The file or directory.
         path: PathBuf,

@@ -31,6 +31,7 @@ mod pull;
 mod pull_cached;
 mod pull_endpoint;
 mod pull_error;
+mod pull_progress;
 mod read_only_mount;
 mod responses;
 mod start_limit;
@@ -42,10 +43,12 @@ pub(crate) mod writable_layer;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerStatus, Signal};
 use agent_core::runtime_error::RuntimeError;
+use model::JobId;
 use model::assignment::{Assignment, AttemptRef};
 use model::attempt::{ExitStatus, StartInfo, Usage};
 use model::node::RuntimeKind;
@@ -97,6 +100,8 @@ struct LocalState {
     killed: BTreeSet<AttemptRef>,
     /// Names of the image containers in use.
     image_containers: HashSet<String>,
+    /// When a registry has last served an image to a job, by the key of the pull.
+    granted_images: BTreeMap<(JobId, String), Instant>,
 }
 
 impl DockerRuntime {
@@ -292,7 +297,8 @@ impl Runtime for DockerRuntime {
     }
 
     fn gc_images(&self) -> BoxFuture<'_, Result<usize, RuntimeError>> {
-        let engine_dir = Path::new(&self.info.root_dir);
+        let engine_dir = self.info.containerd_dir.as_deref();
+        let engine_dir = engine_dir.unwrap_or(Path::new(&self.info.root_dir));
         let thresholds = self.config.image_gc;
         Box::pin(self.pulled.collect(&self.engine, engine_dir, thresholds))
     }

@@ -15,6 +15,7 @@ pub mod docker;
 mod environment;
 pub mod force;
 mod gang;
+mod image_config;
 mod image_source;
 pub mod kernel;
 #[cfg(any(test, feature = "mock"))]

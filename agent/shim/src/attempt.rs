@@ -140,7 +140,7 @@ impl Attempt {
             Isolation::enter(sandbox, files.namespaces.as_ref(), networks)
         };
         let isolation = launch.sandbox.map(enter).transpose()?;
-        let spawner = Spawner::new(launch.env, &launch.workdir, isolation)?;
+        let spawner = Spawner::new(launch.env, &launch.workdir, isolation, launch.image)?;
         let (mut streams, logs, master) = match launch.terminal {
             Some(terminal) => {
                 let (streams, master) = spawner.terminal(terminal.size)?;

@@ -32,6 +32,9 @@ pub(crate) fn of(program: &OsStr, error: &io::Error, path: &OsStr) -> (u8, Strin
         (ErrorKind::PermissionDenied, _) => {
             format!("`{name}` is not executable by the job's user: permission denied")
         }
+        (ErrorKind::ArgumentListTooLong, _) => {
+            format!("the arguments and variables of `{name}` are too long: pass them in a file")
+        }
         _ if error.raw_os_error() == Some(ENOEXEC) => {
             format!("`{name}` is not an executable for this node's CPU architecture")
         }

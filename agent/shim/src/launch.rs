@@ -32,6 +32,22 @@ pub struct Launch {
     pub sandbox: Option<Sandbox>,
     /// Set for a job that expects the environment of Slurm.
     pub slurm: Option<SlurmJob>,
+    /// What the shim needs of the image's configuration.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub image: ImageSettings,
+}
+
+/// The parts of an image's configuration that apply to a job.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ImageSettings {
+    /// Precedes the shell and the commands of sessions.
+    pub entrypoint: Vec<String>,
+    /// Replaces SIGTERM.
+    pub stop_signal: Option<i32>,
+    /// The program starts here if one of `needed_files` is here, and none in the job directory.
+    pub workdir: PathBuf,
+    /// Relative paths that the command names.
+    pub needed_files: Vec<PathBuf>,
 }
 
 /// What the shim does for a job that expects the environment of Slurm.
@@ -53,14 +69,17 @@ pub struct ProcessPaths {
     pub workdir: Option<PathBuf>,
     /// The file that it reads.
     pub stdin: Option<PathBuf>,
-    /// The file that gets a copy of the standard output.
+    /// The file that gets the standard output.
     pub stdout: Option<PathBuf>,
-    /// The file that gets a copy of the standard error. If both are equal, the streams are one.
+    /// The file that gets the standard error. If both are equal, the streams are one.
     pub stderr: Option<PathBuf>,
     /// The output files are not truncated.
     pub append: bool,
     /// Below these directories, a missing `workdir` and parents of output files are created.
     pub create_in: Vec<PathBuf>,
+    /// Whether other tasks write to `stdout` too, and to `stderr`.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub shared: [bool; 2],
 }
 
 /// The terminal of an interactive job.

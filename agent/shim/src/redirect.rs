@@ -2,27 +2,28 @@
 //!
 //! Any access to a user's path can block: it may be a FIFO, or on a stalled file system. So the
 //! shim never touches one. The program's own process opens the files before it is executed, and
-//! passes each output file to a *copier*: a process of the job that writes the stream to both the
-//! file and the shim.
+//! passes each output file to a *copier*: a process of the job that feeds the job's log.
+//!
+//! The program writes to a regular file itself, and the copier reads it back: only then do its
+//! writes keep their order with those through other descriptors. Where reading back would not give
+//! the program's output, as with a device or a file of several tasks, the program writes to a pipe,
+//! and the copier to the file.
+
+pub(crate) mod copier;
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Seek, SeekFrom};
 use std::net::Shutdown;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use rustix::event::{PollFd, PollFlags, poll};
-use rustix::fs::{OFlags, fstat};
-use rustix::io::{Errno, ioctl_fionread};
+use rustix::fs::{FileType, OFlags, fstat};
 use rustix::process::Pid;
-use rustix::stdio::{dup2_stdin, stderr, stdin, stdout};
+use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout, stderr, stdout};
 use shim::launch::ProcessPaths;
 
-use crate::{FAILED, kernel};
-
-/// Bytes per read: the capacity of a pipe.
-const CHUNK_BYTES: usize = 64 << 10;
+use crate::kernel;
 
 /// The paths of a program, and the copiers that have not exited.
 pub(crate) struct Redirection {
@@ -30,7 +31,7 @@ pub(crate) struct Redirection {
     pub(crate) copiers: Vec<Copier>,
 }
 
-/// A process that runs [`copy`].
+/// A process that runs [`copier::run`].
 pub(crate) struct Copier {
     pub(crate) pid: Pid,
     /// Carries the open file. Its end means that the program has exited.
@@ -56,11 +57,34 @@ impl Redirection {
         if let Some(path) = &paths.stdin {
             open_input(path).map_err(|error| failure("read the input from", path, &error))?;
         }
+        let mut direct: Vec<(&PathBuf, OwnedFd)> = Vec::new();
         for Copier { socket, path, .. } in &self.copiers {
+            let failed = |error| failure("write the output to", path, &error);
             self.create_missing(&current, path.parent().unwrap_or(path));
-            let file = open_output(path, paths.append);
-            let sent = file.and_then(|file| shim::message::send(socket, path, &[file]));
-            sent.map_err(|error| failure("write the output to", path, &error))?;
+            let file = open_output(path, paths.append).map_err(failed)?;
+            let is_shared = paths.shared[usize::from(paths.stdout.as_ref() != Some(path))];
+            let reader = (!is_shared).then(|| open_at_end(path, &file)).flatten();
+            // Two paths may name one file, which the log must get once.
+            let is_read = direct.iter().any(|(_, other)| is_same(other, &file));
+            if reader.is_some() {
+                direct.push((path, file.try_clone().map_err(failed)?));
+            }
+            let files = Vec::from_iter([file].into_iter().chain(reader.filter(|_| !is_read)));
+            shim::message::send(socket, path, &files).map_err(failed)?;
+        }
+        for (path, file) in direct {
+            let replaced = self.replace_streams(path, &file);
+            replaced.map_err(|error| failure("write the output to", path, &error))?;
+        }
+        Ok(())
+    }
+
+    fn replace_streams(&self, path: &Path, file: &OwnedFd) -> io::Result<()> {
+        if self.paths.stdout.as_deref() == Some(path) {
+            dup2_stdout(file)?;
+        }
+        if self.paths.stderr.as_deref() == Some(path) {
+            dup2_stderr(file)?;
         }
         Ok(())
     }
@@ -105,73 +129,24 @@ fn open_output(path: &Path, append: bool) -> io::Result<OwnedFd> {
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::APPEND | OFlags::CLOEXEC;
     let flags = if append { flags } else { flags | OFlags::TRUNC };
     let file = rustix::fs::open(path, flags, 0o666.into())?;
-    let identity = |file: BorrowedFd<'_>| fstat(file).ok().map(|it| (it.st_dev, it.st_ino));
     // With `/dev/stdout`, a copier would read its own output.
-    if [stdout(), stderr()]
-        .map(identity)
-        .contains(&identity(file.as_fd()))
-    {
+    if is_same(stdout(), &file) || is_same(stderr(), &file) {
         return Ok(File::options().write(true).open("/dev/null")?.into());
     }
     Ok(file)
 }
 
-/// The main function of a copier: copies its standard input to its standard output, and to the
-/// file that it receives. Its standard error is the other end of [`Copier::socket`].
-pub(crate) fn copy() -> io::Result<u8> {
-    // It must outlast the signals that stop the job, to copy all output of the program.
-    let _signals = kernel::Signals::block_all()?;
-    let mut source = File::from(stdin().try_clone_to_owned()?);
-    let mut log = File::from(stdout().try_clone_to_owned()?);
-    let socket = UnixStream::from(stderr().try_clone_to_owned()?);
-    // There is none if the program's process could not open it.
-    let (path, mut files): (PathBuf, _) = shim::message::receive(&socket).unwrap_or_default();
-    let mut file = Ok(files.pop().map(File::from));
-    let mut buffer = vec![0; CHUNK_BYTES];
-    // Bytes to copy, once the program has exited. Its children may go on writing.
-    let mut left: Option<usize> = None;
-    while left != Some(0) {
-        if left.is_none() && has_program_exited(&source, &socket)? {
-            left = Some(usize::try_from(ioctl_fionread(&source)?).unwrap_or(0));
-            continue;
-        }
-        let length = left.map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES));
-        let length = source.read(&mut buffer[..length])?;
-        if length == 0 {
-            break;
-        }
-        left = left.map(|left| left - length);
-        log.write_all(&buffer[..length])?;
-        if let Ok(Some(open)) = &mut file
-            && let Err(error) = open.write_all(&buffer[..length])
-        {
-            file = Err(error);
-        }
+/// Opens an output file for reading, if it is a regular file and the user may.
+fn open_at_end(path: &Path, output: &OwnedFd) -> Option<OwnedFd> {
+    if FileType::from_raw_mode(fstat(output).ok()?.st_mode) != FileType::RegularFile {
+        return None;
     }
-    let Err(error) = file.and_then(sync) else {
-        return Ok(0);
-    };
-    writeln!(log, "{}", failure("write the output to", &path, &error))?;
-    Ok(FAILED)
+    let mut reader = File::open(path).ok().filter(|file| is_same(file, output))?;
+    reader.seek(SeekFrom::End(0)).ok()?;
+    Some(reader.into())
 }
 
-/// Waits for that or for output.
-fn has_program_exited(source: &File, socket: &UnixStream) -> io::Result<bool> {
-    loop {
-        let mut sources = [source.as_fd(), socket.as_fd()]
-            .map(|source| PollFd::from_borrowed_fd(source, PollFlags::IN));
-        match poll(&mut sources, None) {
-            // The freezer interrupts the call.
-            Err(Errno::INTR) => {}
-            result => return Ok(result.map(|_| !sources[1].revents().is_empty())?),
-        }
-    }
-}
-
-/// Network file systems report errors only now. Devices and FIFOs cannot be synced.
-fn sync(file: Option<File>) -> io::Result<()> {
-    match file.map_or(Ok(()), |file| file.sync_data()) {
-        Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
-        result => result,
-    }
+fn is_same(one: impl AsFd, other: impl AsFd) -> bool {
+    let both = fstat(one).ok().zip(fstat(other).ok());
+    both.is_some_and(|(one, other)| (one.st_dev, one.st_ino) == (other.st_dev, other.st_ino))
 }

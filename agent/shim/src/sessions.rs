@@ -133,6 +133,10 @@ impl Sessions {
 
     /// Sends a signal of the cluster to the job's program.
     pub(crate) fn signal_job(&self, signal: i32) {
+        let stop_signal = self.spawner.image.stop_signal;
+        let signal = stop_signal
+            .filter(|_| signal == libc::SIGTERM)
+            .unwrap_or(signal);
         match &self.slurm {
             Some(job) => slurm::signal_job(job, self.program, signal),
             None => kernel::kill(self.program.as_raw_pid(), signal),

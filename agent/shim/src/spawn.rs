@@ -18,7 +18,7 @@ use rustix::process::{Pid, Resource, Rlimit, getrlimit, setrlimit};
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
 use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout};
 use rustix::termios::{InputModes, OptionalActions, Winsize, tcgetattr, tcsetattr, tcsetwinsize};
-use shim::launch::ProcessPaths;
+use shim::launch::{ImageSettings, ProcessPaths};
 use shim::request::{Exec, Program, WindowSize};
 use shim::status::Record;
 
@@ -46,6 +46,7 @@ type Environment = BTreeMap<OsString, OsString>;
 pub(crate) struct Spawner {
     env: Environment,
     isolation: Option<Isolation>,
+    pub(crate) image: ImageSettings,
 }
 
 /// The standard streams of a new process.
@@ -62,6 +63,7 @@ impl Spawner {
         env: Vec<(String, String)>,
         workdir: &Path,
         isolation: Option<Isolation>,
+        image: ImageSettings,
     ) -> io::Result<Spawner> {
         std::env::set_current_dir(workdir).map_err(|error| {
             io::Error::other(format!("cannot enter the job directory: {error}"))
@@ -72,6 +74,7 @@ impl Spawner {
         Ok(Spawner {
             env: inherited.chain(added).collect(),
             isolation,
+            image,
         })
     }
 
@@ -121,7 +124,7 @@ impl Spawner {
         let pid = kernel::fork(move || {
             let copied = self.prepare(streams).and_then(|()| {
                 kernel::close_other_files();
-                redirect::copy()
+                redirect::copier::run()
             });
             copied.unwrap_or(FAILED)
         })?;
@@ -179,15 +182,11 @@ impl Spawner {
         redirection: Option<&Redirection>,
     ) -> Result<Pid, Record> {
         let (parent, child) = UnixStream::pair()?;
-        let program = match argv {
-            [] => Program::Shell,
-            _ => Program::Argv(argv.to_vec()),
-        };
         let pid = kernel::fork(move || {
             let record = match self.prepare(streams) {
                 Ok(()) => {
                     let (code, reason) = match redirection.map_or(Ok(()), |it| it.apply(&child)) {
-                        Ok(()) => execute(&program, &self.env),
+                        Ok(()) => self.execute_program(argv),
                         Err(reason) => (FAILED, reason),
                     };
                     Record::StartFailed { code, reason }
@@ -218,6 +217,24 @@ impl Spawner {
         }
     }
 
+    fn execute_program(&self, argv: &[String]) -> (u8, String) {
+        let image = &self.image;
+        if argv.is_empty() {
+            return execute(&image.entrypoint, &Program::Shell, &self.env);
+        }
+        let has_any = |dir: &Path| {
+            image
+                .needed_files
+                .iter()
+                .any(|file| dir.join(file).is_file())
+        };
+        if !has_any(Path::new(".")) && has_any(&image.workdir) {
+            // Otherwise the program reports its missing file.
+            let _ = std::env::set_current_dir(&image.workdir);
+        }
+        execute(&[], &Program::Argv(argv.to_vec()), &self.env)
+    }
+
     /// Starts the process of a session. Does not wait for it, because it may be frozen as soon as
     /// it has joined the job's cgroup.
     pub(crate) fn start_session(&self, exec: Exec, streams: Streams) -> io::Result<Pid> {
@@ -230,7 +247,7 @@ impl Spawner {
                 let mut env = self.env.clone();
                 let added = exec.env.into_iter();
                 env.extend(added.map(|(name, value)| (name.into(), value.into())));
-                Ok(execute(&exec.program, &env))
+                Ok(execute(&self.image.entrypoint, &exec.program, &env))
             });
             let (code, reason) = result.unwrap_or_else(|error| (FAILED, error.to_string()));
             if !reason.is_empty() {
@@ -276,7 +293,7 @@ impl Streams {
 }
 
 /// Replaces this process by the program. Returns an exit code and the reason if that fails.
-fn execute(program: &Program, env: &Environment) -> (u8, String) {
+fn execute(entrypoint: &[String], program: &Program, env: &Environment) -> (u8, String) {
     let shell_with = |args: &[&str]| {
         let args = args.iter().map(OsString::from);
         find_shell(env).map(|shell| std::iter::once(shell).chain(args).collect())
@@ -286,6 +303,8 @@ fn execute(program: &Program, env: &Environment) -> (u8, String) {
         Program::CommandLine(line) => shell_with(&["-c", line]),
         Program::Shell | Program::Sftp => shell_with(&[]),
     };
+    let entrypoint = entrypoint.iter().map(OsString::from);
+    let argv = argv.map(|argv| Vec::from_iter(entrypoint.chain(argv)));
     let Some((program, args)) = argv.as_ref().and_then(|argv| argv.split_first()) else {
         let reason = "the image has no shell (bash or sh): name a program to run instead";
         return (exec_error::NOT_FOUND, reason.into());

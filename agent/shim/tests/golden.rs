@@ -126,6 +126,15 @@ fn messages_match_the_golden_file() {
         ..launch().sandbox.unwrap()
     };
     samples.put("sandbox.hostname", &named, &framed());
+    let mut of_image = launch();
+    of_image.paths.as_mut().unwrap().shared = [false, true];
+    of_image.image = shim::launch::ImageSettings {
+        entrypoint: vec!["/activate".into()],
+        stop_signal: Some(2),
+        workdir: "/app".into(),
+        needed_files: vec!["main.sh".into()],
+    };
+    samples.put("launch.image", &of_image, &framed());
     check(&samples, "messages");
 }
 
@@ -134,7 +143,9 @@ fn launch() -> Launch {
         argv: vec!["bwa".into()],
         env: vec![("A".into(), "b".into())],
         workdir: "/job/cwd".into(),
+        image: shim::launch::ImageSettings::default(),
         paths: Some(ProcessPaths {
+            shared: [false; 2],
             job_dir: "/job".into(),
             workdir: Some("/data".into()),
             stdin: Some("in".into()),

@@ -206,6 +206,7 @@ async fn docker(
     options.mounts = dir.mounts();
     options.private_images = dir.private_images();
     options.pulled_images = dir.pulled_images();
+    options.timeouts.pull = Duration::from_secs(60) * config.runtime.pull_timeout_minutes;
     options.image_gc = ImageGc {
         high_percent: config.runtime.image_gc_high_percent,
         low_percent: config.runtime.image_gc_low_percent,

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use api_types::job_request::JobRequest;
 use api_types::step::{INIT_STEPS_MAX, Step};
+use model::execution::IMAGE_PLACEHOLDER;
 use model::limits::{MEMORY_MIN, NAME_BYTES_MAX, SELECTOR_VALUES_MAX};
 use model::name::is_valid_name;
 use model::project::DEFAULT;
@@ -230,7 +231,7 @@ fn set_executors(executors: &[Executor], job: &mut JobRequest) -> Result<(), Err
             argv: executor.command.clone(),
             entrypoint: None,
             env: env.map(|(name, it)| (name.clone(), it.clone())).collect(),
-            workdir: path(&executor.workdir),
+            workdir: path(&executor.workdir).or(Some(IMAGE_PLACEHOLDER.into())),
             stdin: path(&executor.stdin),
             stdout: path(&executor.stdout),
             stderr: path(&executor.stderr),

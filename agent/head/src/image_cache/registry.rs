@@ -187,7 +187,14 @@ impl Repository {
     }
 
     async fn request_descriptor(&self, resource: &Resource) -> Result<Descriptor, ImageError> {
-        let response = self.request(Method::HEAD, resource).await?;
+        let response = match (self.request(Method::HEAD, resource).await, resource) {
+            // Amazon's public registry, and URLs that are signed for GET, refuse HEAD. Only the
+            // headers of the response are read.
+            (Err(ImageError::Denied | ImageError::InvalidResponse), Resource::Blob(_)) => {
+                self.get(resource).await?
+            }
+            (response, _) => response?,
+        };
         let digest = match resource {
             Resource::Tag(_) => header(&response, "docker-content-digest").and_then(Digest::parse),
             Resource::Manifest(digest) | Resource::Blob(digest) => Some(*digest),

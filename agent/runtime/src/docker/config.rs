@@ -68,7 +68,7 @@ impl Default for Timeouts {
             call: Duration::from_secs(10),
             create: Duration::from_secs(60),
             start: Duration::from_secs(60),
-            pull: Duration::from_secs(30 * 60),
+            pull: Duration::from_secs(4 * 3_600),
             pull_progress: Duration::from_secs(60),
             unavailable: Duration::from_secs(60),
             probe: Duration::from_secs(15),

@@ -21,7 +21,7 @@ use super::ports;
 use super::read_only_mount::ReadOnlyMount;
 use super::responses::Image;
 use crate::container::{JOB_DIR, LABEL_DIRECTORY, ROOT_CAPABILITIES};
-use crate::container::{cluster_prefix, command, runs_as};
+use crate::container::{cluster_prefix, runs_as};
 use crate::environment;
 use crate::shim::container::entrypoint;
 
@@ -35,6 +35,9 @@ pub(super) const LABEL_ATTEMPT: &str = "godocker.attempt";
 pub(super) const LABEL_FENCING_TOKEN: &str = "godocker.fencing-token";
 /// Label with the job's owner.
 pub(super) const LABEL_OWNER: &str = "godocker.owner";
+/// Words of a command that the engine shows.
+const SHOWN_WORDS_MAX: usize = 16;
+
 /// The container's name.
 pub(super) fn name(cluster: ClusterId, attempt: AttemptId) -> String {
     let attempt = attempt_dir::name(attempt);
@@ -107,12 +110,14 @@ pub(super) fn create_body(
     let vars = environment::variables(assignment, JOB_DIR, &image.env);
     let env = vars.iter().map(|(name, value)| format!("{name}={value}"));
     let network = network(config, assignment);
+    let mut command = image.config().command(&assignment.spec);
+    command.truncate(SHOWN_WORDS_MAX);
     ContainerCreateBody {
         // By id, because the name may meanwhile refer to another image.
         image: Some(image.id.clone()),
         entrypoint: Some(entrypoint(shim::MODE_INIT)),
         // Only for `docker ps`: the shim receives the program in its launch message.
-        cmd: Some(command(&assignment.spec, &image.entrypoint, &image.cmd)),
+        cmd: Some(command),
         user: Some(format!("{uid}:{gid}")),
         hostname: (!shares_hostname(&network)).then(|| attempt_dir.name()),
         // Otherwise the engine manages the empty network, which can take half of a start.
@@ -121,6 +126,8 @@ pub(super) fn create_body(
         env: Some(env.collect()),
         labels: Some(labels(config, assignment)),
         exposed_ports: ports::exposed(&assignment.spec.ports),
+        // The shim recognizes a shutdown of the engine by it.
+        stop_signal: Some("SIGTERM".into()),
         healthcheck: Some(no_health_check()),
         host_config: Some(host_config(config, context, assignment, attempt_dir)),
         ..ContainerCreateBody::default()

@@ -18,7 +18,7 @@ use super::responses::Image;
 use super::start_limit::Call;
 use super::{DockerRuntime, container, exit_reason};
 use crate::blocking::blocking;
-use crate::container::{JOB_DIR, command, require_program, runs_as};
+use crate::container::{JOB_DIR, runs_as};
 use crate::script;
 use crate::shim::LaunchSpec;
 
@@ -32,12 +32,6 @@ pub(super) struct CreatedContainer {
     /// Its id and image.
     pub(super) start_info: StartInfo,
     pub(super) spec: LaunchSpec,
-}
-
-/// The program of a job with this image; an error if there is none.
-pub(super) fn program(assignment: &Assignment, image: &Image) -> Result<Vec<String>, RuntimeError> {
-    let spec = &assignment.spec;
-    require_program(spec, command(spec, &image.entrypoint, &image.cmd))
 }
 
 impl DockerRuntime {
@@ -54,7 +48,7 @@ impl DockerRuntime {
         }
         let image = self.ensure_image(assignment, key).await?;
         image.check_config()?;
-        let argv = program(assignment, &image)?;
+        let argv = image.config().program(&assignment.spec)?;
         let reuse = self
             .create_warm_task(assignment, attempt_dir, &image)
             .await?;
@@ -80,6 +74,8 @@ impl DockerRuntime {
         // Not before, because the directory may belong to a container with another fencing token.
         let ids = assignment.runs_as(self.config.default_ids);
         script::write_files(attempt_dir, assignment, (ids.uid, ids.gid)).await?;
+        let mut spec = LaunchSpec::in_container(assignment, argv, JOB_DIR.into());
+        image.config().configure(&assignment.spec, &mut spec.launch);
         let created = CreatedContainer {
             user: assignment.owner.0.clone(),
             start_info: StartInfo {
@@ -88,7 +84,7 @@ impl DockerRuntime {
                 reuse,
                 ..StartInfo::default()
             },
-            spec: LaunchSpec::in_container(assignment, argv, JOB_DIR.into()),
+            spec,
         };
         let mut local_state = self.local_state();
         local_state.created.insert(key, Arc::new(created));

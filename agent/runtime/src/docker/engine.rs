@@ -2,8 +2,12 @@
 //!
 //! Makes no decisions: returns what the engine answered, or that it did not answer.
 
+mod compatibility;
+
 use std::collections::HashMap;
 use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use agent_core::error_chain::error_chain;
@@ -42,6 +46,8 @@ const DOCKER_HUB: &str = "https://index.docker.io/v1/";
 pub(super) struct Engine {
     docker: Docker,
     timeouts: Timeouts,
+    /// See [`super::pull_progress::Layers`].
+    pub(super) pull_changes: Arc<AtomicUsize>,
 }
 
 /// Why an API call failed.
@@ -75,6 +81,8 @@ pub(super) struct PullProgress {
     pub(super) layer: Option<String>,
     /// Its current operation.
     pub(super) status: Option<String>,
+    /// How far that is.
+    pub(super) offset: Option<i64>,
 }
 
 pub(super) type ApiResult<T> = Result<T, ApiError>;
@@ -86,10 +94,14 @@ impl Engine {
         let docker =
             Docker::connect_with_unix(socket, CLIENT_TIMEOUT_SECONDS, bollard::API_DEFAULT_VERSION)
                 .map_err(|error| api_error(call, &error).into_runtime_error(call))?;
-        let docker = with_timeout(call, timeouts.call, docker.negotiate_version())
+        let docker = with_timeout(call, timeouts.call, compatibility::negotiate(docker))
             .await
             .map_err(|error| error.into_runtime_error(call))?;
-        Ok(Engine { docker, timeouts })
+        Ok(Engine {
+            docker,
+            timeouts,
+            pull_changes: Arc::default(),
+        })
     }
 
     /// Version and configuration of the engine, and the size of its host.
@@ -98,7 +110,10 @@ impl Engine {
             .await
             .map_err(|error| error.into_runtime_error("info"))?;
         let to_u64 = |value: Option<i64>| u64::try_from(value.unwrap_or(0)).unwrap_or(0);
+        let mut options = info.security_options.iter().flatten();
         Ok(EngineInfo {
+            has_selinux: options.any(|option| option == "name=selinux"),
+            containerd_dir: compatibility::containerd_dir(&info).await,
             version: info.server_version.unwrap_or_default(),
             api: self.docker.client_version().to_string(),
             cpus: MilliCpus(to_u64(info.ncpu).saturating_mul(1000)),
@@ -199,7 +214,7 @@ impl Engine {
 
     /// Inspects an image on this node; `None` if it does not exist.
     pub(super) async fn image(&self, name: &str) -> Result<Option<Image>, RuntimeError> {
-        let request = self.docker.inspect_image(name);
+        let request = Box::pin(compatibility::inspect_image(&self.docker, name));
         match with_timeout("inspect image", self.timeouts.call, request).await {
             Ok(response) => Ok(Some(Image::from(response))),
             Err(ApiError::Status { status: 404, .. }) => Ok(None),
@@ -320,6 +335,7 @@ impl Engine {
             Ok(info) => Ok(PullProgress {
                 layer: info.id,
                 status: info.status,
+                offset: info.progress_detail.and_then(|detail| detail.current),
             }),
             Err(error) => Err(api_error("pull", &error)),
         })
@@ -381,7 +397,7 @@ async fn with_timeout<T>(
 }
 
 /// Converts an error of the client, the only source of engine messages. They may contain megabytes
-/// from a registry or a user, so only one line of limited length is used.
+/// from a registry or a user, so they become one line of limited length.
 fn api_error(call: &'static str, error: &Error) -> ApiError {
     match error {
         Error::DockerResponseServerError {
@@ -389,7 +405,7 @@ fn api_error(call: &'static str, error: &Error) -> ApiError {
             message,
         } => ApiError::Status {
             status: *status_code,
-            reason: first_line(message),
+            reason: first_line(&message.replace('\n', " ")),
         },
         // Errors within the stream of a pull come from the registry, not from the engine.
         Error::DockerStreamError { error } => ApiError::Status {

@@ -154,6 +154,13 @@ fn is_job_error(reason: &str) -> bool {
 /// Classifies the engine's error for a start request. The container's first process is the shim, so
 /// a missing program is not among the causes, but a volume that does not fit the image is.
 pub(super) fn classify_start_error(status: u16, reason: String) -> RuntimeError {
+    // NVIDIA's hook checks the variables `NVIDIA_REQUIRE_*` and `NVIDIA_DRIVER_CAPABILITIES`.
+    let mut of_image = ["requirement error: ", "unsupported capabilities found"].into_iter();
+    if let Some(start) = of_image.find_map(|error| reason.find(error)) {
+        let cause = reason[start..].trim_end_matches(": unknown");
+        let reason = format!("the image does not fit the GPU driver of the node: {cause}");
+        return RuntimeError::InvalidRequest { reason };
+    }
     let container_error = reason.split_once("container process: ");
     let Some((_, detail)) = container_error.filter(|_| !reason.contains(&executable())) else {
         // Docker 20.10 answers 400 if the OCI runtime fails.
@@ -192,6 +199,20 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
 
     use super::*;
+
+    #[test]
+    fn image_that_needs_a_newer_driver_is_no_fault_of_the_node() {
+        let error = |cause: &str| {
+            let hook = "unable to start container process: error running prestart hook #0: exit \
+                        status 1, stderr: Auto-detected mode as 'legacy' nvidia-container-cli";
+            classify_start_error(500, format!("{hook}: {cause}: unknown"))
+        };
+        let too_new = error("requirement error: unsatisfied condition: cuda>=13.0");
+        assert!(matches!(too_new, RuntimeError::InvalidRequest { .. }));
+        assert!(too_new.to_string().ends_with("cuda>=13.0"));
+        let broken = error("initialization error: nvml error: driver not loaded");
+        assert!(matches!(broken, RuntimeError::Unavailable { .. }));
+    }
 
     #[test]
     fn engine_timestamps_are_parsed() {

@@ -132,6 +132,8 @@ mod tests {
         let cluster = ClusterId(*b"\xab\xcd\xef\x01 and more...");
         let config = DockerConfig::new("unix:///run/docker.sock".into(), cluster, NodeId(3));
         let info = EngineInfo {
+            containerd_dir: None,
+            has_selinux: false,
             version: "20.10.24".into(),
             api: "1.41".into(),
             cpus: MilliCpus(2_000),

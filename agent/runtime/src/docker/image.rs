@@ -3,19 +3,23 @@
 //! The engine only gets full references, never the user's text, which could be the id of an image
 //! that no policy and no registry has allowed.
 
+use std::time::{Duration, Instant};
+
 use agent_core::runtime_error::RuntimeError;
+use model::JobId;
 use model::assignment::{Assignment, AttemptRef};
 use model::image::{Reference, normalize};
 use model::spec::PullPolicy;
-use transport::message::RegistryCredentials;
 
 use super::DockerRuntime;
-use super::engine::ApiError;
 use super::private_images::{AccessCheck, repository};
-use super::pull::{PullRequest, PullResult, pull_once, with_retries};
+use super::pull::{PullFailure, PullRequest, PullResult, pull_once, with_retries};
 use super::pull_cached::is_private_pull_of_other;
-use super::pull_error;
 use super::responses::Image;
+
+/// How long the tasks of a job use a private image with the same login before its registry is asked
+/// again. Registries count these requests against their rate limits.
+const GRANT_TTL: Duration = Duration::from_secs(3_600);
 
 /// Registries that serve only content that was pushed to them. Any other registry could claim to
 /// have an image that is already on the node, and the engine would not verify it.
@@ -168,17 +172,16 @@ impl DockerRuntime {
             // Recorded before the pull, so that the image is never on the node unrecorded.
             self.private.mark_private(repository(reference))?;
         }
-        // For a digest that is on the node the engine does not contact the registry.
-        if reference.contains('@')
-            && let Err(reason) = self.check_registry(reference, credentials.as_ref()).await?
-        {
-            return Ok(Err(reason));
-        }
         // Only jobs with the same credentials may share this pull.
         let credential_id = credentials
             .as_ref()
             .map_or("", |credentials| &credentials.credential_id);
         let key = format!("{reference} {credential_id}");
+        let grant = (assignment.attempt.task.job, key.clone());
+        let is_wanted = previous.is_none() || assignment.spec.pull == PullPolicy::Always;
+        if !is_wanted && self.is_granted(&grant) {
+            return Ok(Ok(()));
+        }
         let request = PullRequest {
             key: &key,
             user: &assignment.owner.0,
@@ -187,6 +190,11 @@ impl DockerRuntime {
         let (engine, timeouts) = (&self.engine, self.config.timeouts);
         let once = || async {
             let credentials = credentials.as_ref();
+            // For a digest that is on the node the engine does not contact the registry.
+            if reference.contains('@') {
+                let checked = engine.check_registry(reference, credentials).await;
+                checked.map_err(|error| PullFailure::of_engine(reference, error))?;
+            }
             match self.image_source(parsed) {
                 Some(source) => {
                     let of = (attempt_ref, step);
@@ -211,6 +219,10 @@ impl DockerRuntime {
             PullResult::Done => {
                 if credentials.is_none() {
                     self.private.mark_public(repository(reference))?;
+                } else {
+                    let granted = &mut self.local_state().granted_images;
+                    granted.retain(|_, at| at.elapsed() < GRANT_TTL);
+                    granted.insert(grant, Instant::now());
                 }
                 Ok(Ok(()))
             }
@@ -222,21 +234,10 @@ impl DockerRuntime {
         }
     }
 
-    async fn check_registry(
-        &self,
-        reference: &str,
-        credentials: Option<&RegistryCredentials>,
-    ) -> Result<Result<(), String>, RuntimeError> {
-        match self.engine.check_registry(reference, credentials).await {
-            Ok(()) => Ok(Ok(())),
-            Err(ApiError::Status { reason, .. }) => {
-                let (_, message) = pull_error::classify(reference, &reason);
-                Ok(Err(message.into()))
-            }
-            Err(ApiError::Transport(RuntimeError::TimedOut { seconds, .. })) => {
-                Ok(Err(format!("registry sent no data for {seconds} s")))
-            }
-            Err(ApiError::Transport(error)) => Err(error),
-        }
+    fn is_granted(&self, grant: &(JobId, String)) -> bool {
+        let granted = &self.local_state().granted_images;
+        granted
+            .get(grant)
+            .is_some_and(|at| at.elapsed() < GRANT_TTL)
     }
 }

@@ -141,6 +141,7 @@ impl DockerRuntime {
                 }
             }
         }
+        self.warm.remove_stale_files().await;
         Ok(removed)
     }
 

@@ -254,8 +254,8 @@ impl DockerRuntime {
 
 fn shim_replaced() -> RuntimeError {
     let reason = format!(
-        "PID 1 has failed: check that no link in the image leads to {MOUNT_POINT}, and that no \
-         variable such as MALLOC_* makes the C library fail"
+        "PID 1 has failed before it could report why: the image or a variable keeps \
+         {MOUNT_POINT}/goshim from starting"
     );
     RuntimeError::InvalidRequest { reason }
 }

@@ -65,7 +65,9 @@ impl DockerRuntime {
         paths: &BTreeSet<PathBuf>,
     ) -> Result<(), RuntimeError> {
         let container = self.create_image_container(image, attempt).await?;
-        let checked = self.check_in_container(&container.name, paths).await;
+        let checked = self
+            .check_in_container(&container.name, &image.volumes, paths)
+            .await;
         container.remove().await?;
         checked
     }
@@ -75,6 +77,7 @@ impl DockerRuntime {
     async fn check_in_container(
         &self,
         container: &str,
+        volumes: &[String],
         paths: &BTreeSet<PathBuf>,
     ) -> Result<(), RuntimeError> {
         let invalid = |path: &Path, problem: &str| {
@@ -94,7 +97,16 @@ impl DockerRuntime {
             if missing.is_some_and(|missing| path.starts_with(missing)) {
                 continue;
             }
-            match self.engine.kind(container, &path.to_string_lossy()).await? {
+            let kind = self.engine.kind(container, &path.to_string_lossy()).await;
+            // Newer engines first mount the image's volumes, and fail without a reason.
+            if let Some(volume) = volumes.first()
+                && matches!(&kind, Err(RuntimeError::Unavailable { reason, .. }) if reason.is_empty())
+            {
+                let problem = "or another volume that the image declares cannot be mounted by the \
+                    engine: check whether a part of its path is a link";
+                return invalid(Path::new(volume), problem);
+            }
+            match kind? {
                 Some(Kind::Link) => {
                     let problem = "is a link in the image, and files are mounted there: use an \
                         image without this link, another target for a mount, or mount the job's \

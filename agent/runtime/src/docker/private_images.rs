@@ -1,6 +1,6 @@
 //! Records which images are private: pulled with someone's credentials.
 //!
-//! Their layers are on the node, but not everybody may use them. Before each start the registry is
+//! Their layers are on the node, but not everybody may use them. For each job the registry is
 //! asked again, with the credentials of the job's own owner or with none.
 //!
 //! The file has one repository per line, fsynced before an image is pulled: an image on the node

@@ -3,20 +3,22 @@
 //!
 //! A pull is cancelled when the last attempt that waits for it is.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use agent_core::backoff::Backoff;
+use agent_core::runtime_error::RuntimeError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use transport::message::RegistryCredentials;
 
 use super::config::Timeouts;
-use super::engine::{ApiError, Engine, PullProgress};
+use super::engine::{ApiError, Engine};
 use super::pull_error::{self, PullErrorKind};
+use super::pull_progress::Layers;
 
 /// Maximum number of concurrent pulls per user.
 const PER_USER_MAX: usize = 2;
@@ -163,36 +165,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The status of each layer of a running pull, as the engine reports it.
-#[derive(Default)]
-struct LayerProgress(BTreeMap<String, String>);
-
-impl LayerProgress {
-    fn record(&mut self, step: PullProgress) {
-        if let PullProgress {
-            layer: Some(layer),
-            status: Some(status),
-        } = step
-        {
-            self.0.insert(layer, status);
-        }
-    }
-
-    /// True if this pull makes no progress because it waits for others: the engine limits the
-    /// concurrent layer downloads of all pulls.
-    fn wait_for_others(&self) -> bool {
-        let idle_states = [
-            "Waiting",
-            "Already exists",
-            "Pull complete",
-            "Download complete",
-        ];
-        let mut layers = self.0.values();
-        let waits = layers.clone().any(|status| status == "Waiting");
-        waits && layers.all(|status| idle_states.contains(&status.as_str()))
-    }
-}
-
 /// Why one try to pull an image has failed.
 pub(super) struct PullFailure {
     kind: PullErrorKind,
@@ -206,8 +178,11 @@ impl PullFailure {
         PullFailure { kind, message }
     }
 
-    fn of_engine(reference: &str, error: ApiError) -> PullFailure {
+    pub(super) fn of_engine(reference: &str, error: ApiError) -> PullFailure {
         match error {
+            ApiError::Transport(RuntimeError::TimedOut { .. }) => {
+                PullFailure::new(PullErrorKind::Transient, &pull_error::TIMED_OUT)
+            }
             ApiError::Transport(error) => PullFailure::new(PullErrorKind::Node, &error),
             ApiError::Status { status, reason } => match pull_error::classify(reference, &reason) {
                 (PullErrorKind::Transient, message) if status < 500 => {
@@ -249,7 +224,10 @@ pub(super) async fn with_retries<F: Future<Output = Result<(), PullFailure>>>(
         }
     };
     timeout(limit, tries).await.unwrap_or_else(|_| {
-        PullResult::Unavailable(format!("pull timed out after {} s", limit.as_secs()))
+        PullResult::Unavailable(format!(
+            "pull timed out after {} s (runtime.pull_timeout_minutes)",
+            limit.as_secs()
+        ))
     })
 }
 
@@ -262,13 +240,18 @@ pub(super) async fn pull_once(
 ) -> Result<(), PullFailure> {
     let limit = timeouts.pull_progress;
     let mut stream = std::pin::pin!(engine.pull(reference, credentials));
-    let mut layers = LayerProgress::default();
+    let mut layers = Layers::new(&engine.pull_changes);
+    let mut deadline = Instant::now() + limit;
     let error = loop {
-        match timeout(limit, futures_util::StreamExt::next(&mut stream)).await {
+        match timeout_at(deadline, futures_util::StreamExt::next(&mut stream)).await {
             Ok(None) => return Ok(()),
-            Ok(Some(Ok(step))) => layers.record(step),
+            Ok(Some(Ok(step))) => {
+                if layers.record(step) {
+                    deadline = Instant::now() + limit;
+                }
+            }
             Ok(Some(Err(error))) => break error,
-            Err(_) if layers.wait_for_others() => {}
+            Err(_) if !layers.is_stalled() => deadline = Instant::now() + limit,
             Err(_) => {
                 let seconds = limit.as_secs();
                 let reason = format!("registry sent no data for {seconds} s");
@@ -376,22 +359,5 @@ mod tests {
         };
         join_all((0..6).map(|n| join(format!("image-{n}")))).await;
         assert_eq!(max_running.load(Ordering::SeqCst), 3);
-    }
-
-    #[test]
-    fn pull_waiting_for_other_pulls_is_not_stalled() {
-        let mut layers = LayerProgress::default();
-        let mut record = |layer: &str, status: &str| {
-            layers.record(PullProgress {
-                layer: Some(layer.into()),
-                status: Some(status.into()),
-            });
-            layers.wait_for_others()
-        };
-        assert!(!record("a", "Pulling fs layer"));
-        assert!(record("a", "Waiting"));
-        assert!(!record("b", "Downloading"));
-        assert!(record("b", "Download complete"));
-        assert!(!record("a", "Downloading"));
     }
 }

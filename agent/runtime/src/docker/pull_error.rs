@@ -19,12 +19,13 @@ pub(super) enum PullErrorKind {
 const DENIED: &str = "access denied: the repository does not exist, or requires a login";
 const NOT_FOUND: &str = "not found in the registry: check the name and the tag";
 const INVALID_RESPONSE: &str = "invalid response from the registry";
-const TIMED_OUT: &str = "the registry sent no data in time";
+pub(super) const TIMED_OUT: &str = "the registry sent no data in time";
+const RATE_LIMITED: &str = "registry rate limit reached";
 const CORRUPTED: &str = "a layer or manifest does not match its digest";
 const OTHER: &str = "the pull failed: an administrator can find the cause in the node's log";
 
 /// Part of the engine's error, its kind, and the message for users. The first match applies.
-const ERRORS: [(&str, PullErrorKind, &str); 22] = [
+const ERRORS: [(&str, PullErrorKind, &str); 30] = [
     (" response body: ", Transient, INVALID_RESPONSE),
     (": malformed ", Transient, INVALID_RESPONSE),
     ("unexpected HTTP status", Transient, INVALID_RESPONSE),
@@ -32,13 +33,19 @@ const ERRORS: [(&str, PullErrorKind, &str); 22] = [
     ("denied", Permanent, DENIED),
     ("unauthorized", Permanent, DENIED),
     ("no basic auth credentials", Permanent, DENIED),
+    ("authentication required", Permanent, DENIED),
+    ("401 Unauthorized", Permanent, DENIED),
+    ("403 Forbidden", Permanent, DENIED),
+    ("no match for platform", Permanent, "no matching platform"),
     ("no matching manifest", Permanent, "no matching platform"),
     ("manifest unknown", Permanent, NOT_FOUND),
     ("not found", Permanent, NOT_FOUND),
     ("invalid reference", Permanent, "invalid image reference"),
     ("verification failed", Transient, CORRUPTED),
     ("unexpected commit digest", Transient, CORRUPTED),
-    ("toomanyrequests", Transient, "registry rate limit reached"),
+    ("toomanyrequests", Transient, RATE_LIMITED),
+    ("rate limit", Transient, RATE_LIMITED),
+    ("429 Too Many Requests", Transient, RATE_LIMITED),
     ("x509: ", Transient, "untrusted registry certificate"),
     ("no such host", Transient, "registry host not found"),
     ("connection refused", Transient, "connection refused"),
@@ -47,6 +54,8 @@ const ERRORS: [(&str, PullErrorKind, &str); 22] = [
     ("Timeout exceeded", Transient, TIMED_OUT),
     // The engine's prefix for a registry error without a known code.
     ("unknown: ", Transient, OTHER),
+    ("error from registry", Transient, OTHER),
+    ("unexpected status", Transient, INVALID_RESPONSE),
     ("no space left on device", Node, "no space left on device"),
 ];
 
@@ -68,6 +77,26 @@ mod tests {
             (
                 "HTTP 404 response body: secret no space left on device",
                 (Transient, INVALID_RESPONSE),
+            ),
+            (
+                "authentication required - incorrect username or password",
+                (Permanent, DENIED),
+            ),
+            (
+                "unexpected status from HEAD request to u: 403 Forbidden",
+                (Permanent, DENIED),
+            ),
+            (
+                "error from registry: You have reached your pull rate limit",
+                (Transient, RATE_LIMITED),
+            ),
+            (
+                "error from registry: no space left on device",
+                (Transient, OTHER),
+            ),
+            (
+                "no match for platform in manifest: not found",
+                (Permanent, "no matching platform"),
             ),
             ("denied: secret", (Permanent, DENIED)),
             (

@@ -1,9 +1,12 @@
 //! What the engine reports about itself and its images.
 
+use std::path::PathBuf;
+
 use agent_core::runtime_error::RuntimeError;
 use bollard::models::ImageInspect;
 use model::{Bytes, MilliCpus};
 
+use crate::image_config::ImageConfig;
 use crate::shim::container::MOUNT_POINT;
 
 /// Maximum size of an image's configuration, as JSON. The engine repeats the labels in every list
@@ -31,6 +34,10 @@ pub struct EngineInfo {
     pub live_restore: bool,
     /// The engine's data directory.
     pub root_dir: String,
+    /// The data directory of containerd, if that stores the images.
+    pub containerd_dir: Option<PathBuf>,
+    /// The engine confines containers with SELinux.
+    pub has_selinux: bool,
 }
 
 /// An image on this node.
@@ -44,6 +51,10 @@ pub(super) struct Image {
     pub(super) entrypoint: Vec<String>,
     /// The default arguments.
     pub(super) cmd: Vec<String>,
+    /// Where its program starts.
+    pub(super) workdir: String,
+    /// The signal that stops its program.
+    pub(super) stop_signal: String,
     /// Its environment variables, `NAME=VALUE`.
     pub(super) env: Vec<String>,
     /// The paths that it declares as volumes.
@@ -64,6 +75,8 @@ impl From<ImageInspect> for Image {
                 .collect(),
             entrypoint: config.entrypoint.unwrap_or_default(),
             cmd: config.cmd.unwrap_or_default(),
+            workdir: config.working_dir.unwrap_or_default(),
+            stop_signal: config.stop_signal.unwrap_or_default(),
             env: config.env.unwrap_or_default(),
             volumes: config.volumes.unwrap_or_default(),
             config_bytes,
@@ -72,6 +85,16 @@ impl From<ImageInspect> for Image {
 }
 
 impl Image {
+    /// What it says about its program.
+    pub(super) fn config(&self) -> ImageConfig<'_> {
+        ImageConfig {
+            entrypoint: &self.entrypoint,
+            cmd: &self.cmd,
+            workdir: &self.workdir,
+            stop_signal: &self.stop_signal,
+        }
+    }
+
     /// Rejects an image whose containers would be a burden for the engine.
     pub(super) fn check_config(&self) -> Result<(), RuntimeError> {
         let (bytes, volumes) = (self.config_bytes, self.volumes.len());

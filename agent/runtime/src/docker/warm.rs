@@ -27,9 +27,9 @@ use model::attempt::{ContainerUse, StartInfo};
 use model::spec::{ContainerReuse, JobSpec};
 use tokio::sync::Notify;
 
+use super::DockerRuntime;
 use super::engine::Engine;
 use super::responses::Image;
-use super::{DockerRuntime, create};
 use crate::container::{JOB_DIR, wants_reuse};
 use crate::sandbox::{SandboxInfo, SandboxSpec, Sandboxes};
 use crate::shim::{LaunchSpec, ShimState, Shims};
@@ -195,8 +195,11 @@ impl DockerRuntime {
         image: &Image,
         container: &WarmContainer,
     ) -> Result<SandboxSpec, RuntimeError> {
-        let argv = create::program(assignment, image)?;
+        let argv = image.config().program(&assignment.spec)?;
         let mut launch = LaunchSpec::new(assignment, argv, JOB_DIR.into());
+        image
+            .config()
+            .configure(&assignment.spec, &mut launch.launch);
         let has_own_name = !container.hostname.is_shared;
         let own_name = has_own_name.then(|| attempt_dir.name());
         let hostname = own_name.as_ref().unwrap_or(&container.hostname.name);

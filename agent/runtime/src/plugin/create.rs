@@ -48,9 +48,9 @@ impl PluginRuntime {
             return Ok(());
         }
         let image = self.ensure_image(&assignment.spec).await?;
-        let argv = container::command(&assignment.spec, &image.entrypoint, &image.cmd);
-        let argv = container::require_program(&assignment.spec, argv)?;
+        let argv = image.config().program(&assignment.spec)?;
         let mut spec = LaunchSpec::in_container(assignment, argv, JOB_DIR.into());
+        image.config().configure(&assignment.spec, &mut spec.launch);
         let variables = environment::variables(assignment, JOB_DIR, &image.env);
         spec.launch.env = variables.into_iter().collect();
         let container = describe(assignment, attempt_dir, &image, self.config.default_ids)?;

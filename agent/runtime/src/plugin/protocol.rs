@@ -6,6 +6,8 @@ use std::time::Duration;
 use model::port::PortBinding;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
+
+use crate::image_config::ImageConfig;
 use serde_json::{Value, json};
 
 /// Version of the protocol. It stays the same when fields are added.
@@ -99,6 +101,22 @@ pub(super) struct Image {
     /// `NAME=VALUE`.
     #[serde(default)]
     pub(super) env: Vec<String>,
+    #[serde(default)]
+    workdir: String,
+    #[serde(default)]
+    stop_signal: String,
+}
+
+impl Image {
+    /// What it says about its program.
+    pub(super) fn config(&self) -> ImageConfig<'_> {
+        ImageConfig {
+            entrypoint: &self.entrypoint,
+            cmd: &self.cmd,
+            workdir: &self.workdir,
+            stop_signal: &self.stop_signal,
+        }
+    }
 }
 
 impl Request for InspectImage<'_> {

@@ -16,6 +16,7 @@ use agent_core::clock;
 use agent_core::runtime_error::RuntimeError;
 use model::Millis;
 use model::assignment::Assignment;
+use model::execution::IMAGE_PLACEHOLDER;
 use model::spec::{Compat, JobSpec};
 use nix::fcntl::OFlag;
 use shim::deadline::Deadlines;
@@ -90,11 +91,13 @@ fn process_paths(spec: &JobSpec, job_dir: &Path) -> Option<ProcessPaths> {
     let mounts = mounts.map(|mount| PathBuf::from(&mount.target));
     paths.named().next().map(|_| ProcessPaths {
         job_dir: job_dir.into(),
-        workdir: path(&paths.workdir),
+        // Without an image that has one, it is the job directory.
+        workdir: path(&paths.workdir).filter(|dir| dir != Path::new(IMAGE_PLACEHOLDER)),
         stdin: path(&paths.stdin),
         stdout: path(&paths.stdout),
         stderr: path(&paths.stderr),
         append: execution.append_output,
+        shared: execution.shared_streams,
         create_in: mounts.chain([job_dir.into()]).collect(),
     })
 }

@@ -78,7 +78,7 @@ async fn image_cannot_create_files_in_a_volume() {
             "volume-link",
             "ln -s /data/alice /link",
             vec!["VOLUME /link/new".into()],
-            "/link is a link",
+            " is a link",
         ),
         (
             "volume-inside",

@@ -192,7 +192,7 @@ fn script_replaces_entrypoint_and_argv_keeps_it() {
             entrypoint,
             ..JobSpec::default()
         };
-        command(&spec, &image().entrypoint, &image().cmd)
+        image().config().command(&spec)
     };
     let script = |text: &str| Program::Script {
         text: text.into(),

@@ -17,6 +17,8 @@ pub(super) struct Hostname {
     pub(super) name: String,
     /// It is that of the node or of another container, for fresh containers too.
     pub(super) is_shared: bool,
+    /// The engine provides `/etc/hostname`. Newer ones do not without a network.
+    pub(super) has_file: bool,
     /// The content of `/etc/hosts`, once it is known.
     pub(super) hosts: Option<String>,
 }
@@ -41,6 +43,7 @@ impl Hostname {
         if etc.is_symlink() || !ETC_FILES.into_iter().all(is_file) {
             return Err("/etc/hosts or /etc/hostname of the container is no regular file".into());
         }
+        self.has_file = engine_files.iter().any(|file| file.ends_with("hostname"));
         if self.hosts.is_none() {
             let file = engine_files.iter().find(|file| file.ends_with("hosts"));
             let text = file.and_then(|file| fs::read_to_string(file).ok());
@@ -69,6 +72,9 @@ impl Hostname {
             .map(rename)
             .collect();
         for (file, content) in ETC_FILES.into_iter().zip([hosts, format!("{name}\n")]) {
+            if file == "hostname" && !self.has_file {
+                continue;
+            }
             let path = shim.path(file);
             fs::write(&path, content)
                 .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o644)))
