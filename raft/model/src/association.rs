@@ -12,9 +12,12 @@ use crate::unit::{Millis, Timestamp};
 pub struct Association {
     /// The resources of the user's attempts in the project, from their placement to their end.
     pub usage: DecayedUsage,
-    /// When a job last started at the head of the queue because it had waited for
+    /// When a job last came to the head of the queue because it had waited for
     /// [`crate::scheduler_policy::SchedulerPolicy::max_wait`].
     pub promoted_at: Option<Timestamp>,
+    /// That job, until it starts.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub promoted_job: Option<crate::JobId>,
     /// The last attempts that ran to their end, oldest first. They predict the next ones.
     pub runtimes: Vec<RuntimeSample>,
 }

@@ -11,6 +11,7 @@ use core::mem;
 use core::ops::ControlFlow;
 
 use model::account::UserName;
+use model::association::Association;
 use model::blocked::BlockedReason;
 use model::command::{CommitPlan, Placement, Preemption};
 use model::limits::PLAN_MAX;
@@ -150,7 +151,7 @@ impl<'a> Pass<'a> {
     /// All classes. Of each user, the oldest that has waited too long and can start once enough
     /// attempts have ended is promoted.
     pub(crate) fn classes(&mut self) -> Vec<ClassCursor<'a>> {
-        let (state, policy) = (self.state, &self.state.policy().scheduler);
+        let policy = &self.state.policy().scheduler;
         let mut classes = Vec::with_capacity(self.classes.len());
         classes.extend(self.classes.first_jobs().map(ClassCursor::new));
         let is_overdue =
@@ -160,10 +161,8 @@ impl<'a> Pass<'a> {
             overdue.entry(class.job.owner).or_default().push(class);
         }
         for (user, mut classes) in overdue {
-            let promotions = state.associations_of(user);
-            let last = promotions.filter_map(|(_, it)| it.promoted_at).max();
-            if last.is_some_and(|at| at <= self.now && self.now.since(at) < policy.max_wait) {
-                continue;
+            if let Some(recent) = self.recent_promotion(user) {
+                classes.retain(|class| Some(class.job.id) == recent.promoted_job);
             }
             classes.sort_unstable_by_key(|class| class.job.id);
             if let Some(class) = classes
@@ -174,6 +173,17 @@ impl<'a> Pass<'a> {
             }
         }
         classes
+    }
+
+    /// The association in which a user was promoted, if that is too recent for another promotion.
+    fn recent_promotion(&self, user: &'a UserName) -> Option<&'a Association> {
+        let associations = self
+            .state
+            .associations_of(user)
+            .map(|(_, association)| association);
+        let last = associations.max_by_key(|association| association.promoted_at)?;
+        let (at, max_wait) = (last.promoted_at?, self.state.policy().scheduler.max_wait);
+        (at <= self.now && self.now.since(at) < max_wait).then_some(last)
     }
 
     /// Places the next request of a class, or plans for it.
@@ -201,6 +211,13 @@ impl<'a> Pass<'a> {
             }
             self.plan_blocked_starts();
             self.plan_start(request, class.is_promoted);
+            if class.is_promoted
+                && self.state.meta().version >= 2
+                && self.state.policy().scheduler.max_wait.0 > 0
+                && self.recent_promotion(class.job.owner).is_none()
+            {
+                self.plan.new_promotions.push(request.job.id);
+            }
             class.skip();
         }
         // A task whose memory has grown says nothing about the rest of its class.

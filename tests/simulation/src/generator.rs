@@ -252,6 +252,7 @@ impl CommandGenerator {
             resume: vec![self.job(state).task()],
             preemptions: Vec::new(),
             promoted: vec![self.job(state)],
+            new_promotions: Vec::new(),
         }
     }
 

@@ -55,6 +55,11 @@ pub(super) fn planned(plan: &CommitPlan) -> String {
     let lines = [
         print::list(plan.placements.iter().map(placement)),
         print::list(plan.promoted.iter().map(|job| format!("promoted {job}"))),
+        print::list(
+            plan.new_promotions
+                .iter()
+                .map(|job| format!("promotes {job}")),
+        ),
         print::list(plan.preemptions.iter().map(preemption)),
     ];
     let lines = lines.into_iter().filter(|line| !line.is_empty());

@@ -34,6 +34,13 @@ impl State {
             }
         } else if report.outcome == Outcome::Failed && job.is_gang() && !is_cancelled {
             self.blame_peers(job, stop, report);
+        } else if let Some(stop) = stop.filter(|stop| stop.reason.outcome() == Outcome::Requeued)
+            && job.is_gang()
+            && !is_cancelled
+            && self.meta().version >= 2
+        {
+            // A gang with a finished task could not start again.
+            set_stopped(report, stop);
         }
     }
 

@@ -41,6 +41,9 @@ impl ApplyContext<'_> {
         for preemption in plan.preemptions.iter().take(limits::PLAN_MAX) {
             self.preempt(preemption);
         }
+        for id in plan.new_promotions.iter().take(limits::PLAN_MAX) {
+            self.record_promotion(*id);
+        }
         let (mut accepted, mut rejected) = (0, Vec::new());
         let mut rest = plan.placements.as_slice();
         while let Some(first) = rest.first() {
@@ -168,6 +171,7 @@ impl ApplyContext<'_> {
         let association = self.update_allocated(key, |sum| sum.plus(&resources));
         if is_promoted {
             association.promoted_at = Some(now);
+            association.promoted_job = None;
         }
         self.put_task(task);
         self.emit(event);

@@ -126,12 +126,23 @@ impl ApplyContext<'_> {
         Ok(Reply::Done)
     }
 
+    /// Binds the owner's promotion to this job, so that no other job gets it, whatever happens.
+    pub(super) fn record_promotion(&mut self, id: JobId) {
+        if let Some(job) = self.state.job(id) {
+            let (key, now) = ((job.owner.clone(), job.spec.project.clone()), self.now());
+            let association = self.association_mut(key);
+            (association.promoted_at, association.promoted_job) = (Some(now), Some(id));
+        }
+    }
+
     /// Uses up the owner's promotion if a job that may have it is cancelled or changed. Each of
     /// their other old jobs could otherwise keep nodes idle in turn.
     pub(super) fn forfeit_promotion(&mut self, job: &Job) {
         if self.is_overdue(job) {
             let key = (job.owner.clone(), job.spec.project.clone());
-            self.association_mut(key).promoted_at = Some(self.now());
+            let now = self.now();
+            let association = self.association_mut(key);
+            (association.promoted_at, association.promoted_job) = (Some(now), None);
         }
     }
 

@@ -73,6 +73,9 @@ pub struct CommitPlan {
     /// Jobs that are placed ahead of their turn, because they have waited for
     /// [`crate::scheduler_policy::SchedulerPolicy::max_wait`].
     pub promoted: Vec<JobId>,
+    /// Jobs that are promoted from now on, and must still wait for resources.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub new_promotions: Vec<JobId>,
 }
 
 impl CommitPlan {
@@ -81,6 +84,7 @@ impl CommitPlan {
         self.placements.is_empty()
             && self.over_quota.is_empty()
             && self.evaluate.is_empty()
+            && self.new_promotions.is_empty()
             && self.resume.is_empty()
             && self.preemptions.is_empty()
     }

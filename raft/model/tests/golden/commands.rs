@@ -254,6 +254,7 @@ fn jobs() -> Vec<Command> {
                 by: Some(JobId(306)),
             }],
             promoted: vec![JobId(300)],
+            new_promotions: Vec::new(),
         }),
         Command::UpdateAttempts(UpdateAttempts {
             updates: vec![

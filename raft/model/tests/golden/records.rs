@@ -84,6 +84,16 @@ pub(crate) fn records(samples: &mut Samples) {
         ..queue()
     };
     samples.put("queue.default_memory", &with_memory, &form());
+    let promoted = model::association::Association {
+        promoted_job: Some(JobId(300)),
+        ..crate::scheduling_fixtures::association()
+    };
+    samples.put("association.promoted_job", &promoted, &form());
+    let plan = model::command::CommitPlan {
+        new_promotions: vec![JobId(300)],
+        ..Default::default()
+    };
+    samples.put("plan.new_promotions", &plan, &form());
     let finished_job = FinishedJob {
         id: JobId(300),
         owner: "alice".into(),

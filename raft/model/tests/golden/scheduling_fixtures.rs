@@ -55,6 +55,7 @@ pub(crate) fn association() -> Association {
     }
     Association {
         usage,
+        promoted_job: None,
         promoted_at: Some(Timestamp(1_700_000_000_500)),
         runtimes: vec![RuntimeSample {
             time_limit: Some(Millis(70_005)),
