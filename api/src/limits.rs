@@ -85,7 +85,7 @@ pub const LARGE_BODIES_ACTIVE_PER_USER_MAX: usize = 2;
 pub const BODY_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of a rejected body that is read and discarded, so that the client sees the
 /// response.
-pub const DRAIN_BYTES_MAX: usize = BATCH_BYTES_MAX;
+pub const DRAIN_BYTES_MAX: usize = 256 << 20;
 /// Timeout for discarding a rejected body.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of an uploaded file.

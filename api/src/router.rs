@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use api_types::header::RETIRED_CAS;
+use api_types::header::{INDEX, RETIRED_CAS, STALE};
 use axum::Router;
-use axum::extract::State;
-use axum::http::{HeaderName, HeaderValue};
-use axum::middleware::{from_fn, from_fn_with_state, map_response_with_state};
+use axum::extract::{Request, State};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::{HeaderName, HeaderValue, Method};
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_response_with_state};
 use axum::response::Response;
 use tokio_util::sync::CancellationToken;
 use tower_http::catch_panic::CatchPanicLayer;
@@ -33,6 +34,7 @@ pub(crate) fn build(app: &AppState) -> Router {
     v1::routes(app)
         .merge(tes::routes(app))
         .merge(legacy::routes(app))
+        .layer(from_fn_with_state(app.service.clone(), mark_stale))
         .layer(from_fn_with_state(unauthenticated, record_denied))
         .with_state(app.clone())
         .layer(CatchPanicLayer::custom(on_panic))
@@ -44,6 +46,29 @@ pub(crate) fn build(app: &AppState) -> Router {
         ))
         .layer(from_fn(log_request))
         .layer(from_fn(drain_rejected_body))
+}
+
+/// Marks what a head reads from its own state while no quorum confirms that it is current.
+async fn mark_stale(State(service): State<Service>, request: Request, next: Next) -> Response {
+    let is_read = request.method() == Method::GET && request.headers().contains_key(AUTHORIZATION);
+    let mut response = next.run(request).await;
+    let headers = response.headers();
+    let is_json = headers
+        .get(CONTENT_TYPE)
+        .is_some_and(|kind| kind == "application/json");
+    // A response with a log index has been marked already, if necessary.
+    if is_read
+        && is_json
+        && response.status().is_success()
+        && !headers.contains_key(INDEX)
+        && service.check_quorum().await.is_err()
+        && let Ok(name) = HeaderName::try_from(STALE)
+    {
+        response
+            .headers_mut()
+            .insert(name, HeaderValue::from_static("true"));
+    }
+    response
 }
 
 /// Tells clients that still trust a former CA to replace it.

@@ -193,6 +193,7 @@ fn account_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(tokens::revoke_token))
         .routes(routes!(keys::list_keys, keys::add_key))
         .routes(routes!(keys::remove_key))
+        .routes(routes!(keys::list_user_keys, keys::remove_user_keys))
         .routes(routes!(secrets::list_secrets))
         .routes(routes!(secrets::put_secret, secrets::remove_secret))
         .routes(routes!(templates::list_templates))

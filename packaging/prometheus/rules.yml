@@ -89,6 +89,27 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from those of the other heads."
           runbook: /docs/admin/runbook.md#godockerclockwrong
+      - alert: GodockerNodeClock
+        expr: max by (job) (godocker_health_check_failing{check="node_clock"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of a node differs from that of the leader."
+          runbook: /docs/admin/runbook.md#godockernodeclock
+      - alert: GodockerNodeDuplicate
+        expr: max by (job) (godocker_health_check_failing{check="node_duplicate"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A copy of a node has tried to connect."
+          runbook: /docs/admin/runbook.md#godockernodeduplicate
+      - alert: GodockerNodeDegraded
+        expr: max by (job) (godocker_health_check_failing{check="node_degraded"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A node does not work as it is configured."
+          runbook: /docs/admin/runbook.md#godockernodedegraded
       - alert: GodockerNodeDown
         expr: max by (job) (godocker_health_check_failing{check="node_down"}) == 1
         for: 5m

@@ -311,6 +311,72 @@ tests:
       - alertname: GodockerClockWrong
         eval_time: 6m
         exp_alerts: []
+  - name: GodockerNodeClock fires
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="node_clock"}'
+        values: 1x10
+    alert_rule_test:
+      - alertname: GodockerNodeClock
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: godocker}
+            exp_annotations:
+              summary: "The clock of a node differs from that of the leader."
+              runbook: /docs/admin/runbook.md#godockernodeclock
+  - name: GodockerNodeClock is silent
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="node_clock"}'
+        values: 1x2 0x10
+    alert_rule_test:
+      - alertname: GodockerNodeClock
+        eval_time: 6m
+        exp_alerts: []
+  - name: GodockerNodeDuplicate fires
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="node_duplicate"}'
+        values: 1x10
+    alert_rule_test:
+      - alertname: GodockerNodeDuplicate
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: godocker}
+            exp_annotations:
+              summary: "A copy of a node has tried to connect."
+              runbook: /docs/admin/runbook.md#godockernodeduplicate
+  - name: GodockerNodeDuplicate is silent
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="node_duplicate"}'
+        values: 1x2 0x10
+    alert_rule_test:
+      - alertname: GodockerNodeDuplicate
+        eval_time: 6m
+        exp_alerts: []
+  - name: GodockerNodeDegraded fires
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="node_degraded"}'
+        values: 1x10
+    alert_rule_test:
+      - alertname: GodockerNodeDegraded
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: godocker}
+            exp_annotations:
+              summary: "A node does not work as it is configured."
+              runbook: /docs/admin/runbook.md#godockernodedegraded
+  - name: GodockerNodeDegraded is silent
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="node_degraded"}'
+        values: 1x2 0x10
+    alert_rule_test:
+      - alertname: GodockerNodeDegraded
+        eval_time: 6m
+        exp_alerts: []
   - name: GodockerNodeDown fires
     interval: 1m
     input_series:

@@ -71,6 +71,11 @@ impl Caller {
         }
     }
 
+    /// Fails without the scope `read`.
+    pub(crate) fn require_reading(&self) -> Result<(), Error> {
+        self.read().map(drop)
+    }
+
     /// The local state of this head, which may be stale. Requires the scope `read`.
     pub(super) fn read(&self) -> Result<Arc<State>, Error> {
         self.require(Scope::Read, Role::User)?;

@@ -1,4 +1,4 @@
-//! SSH public keys of the caller.
+//! SSH public keys of users.
 
 use api_types::key::{SshKey, SshKeyList, SshKeyRequest};
 use model::account::{self, Role, Scope};
@@ -9,6 +9,7 @@ use ssh_key::{HashAlg, PublicKey};
 use super::caller::Caller;
 use super::convert;
 use super::error::Error;
+use super::users::find_visible;
 
 /// Minimum size of RSA keys in bits.
 const RSA_BITS_MIN: usize = 2048;
@@ -21,6 +22,30 @@ impl Caller {
         Ok(SshKeyList {
             items: keys.collect(),
         })
+    }
+
+    /// Lists the SSH public keys of a user.
+    pub(crate) fn list_user_keys(&self, name: &str) -> Result<SshKeyList, Error> {
+        let state = self.read()?;
+        let keys = state.ssh_keys_of(&find_visible(&state, self, name)?.name);
+        Ok(SshKeyList {
+            items: keys.map(key_to_api).collect(),
+        })
+    }
+
+    /// Removes all SSH public keys of a user.
+    pub(crate) async fn remove_user_keys(&self, name: &str) -> Result<(), Error> {
+        self.require(Scope::Account, Role::User)?;
+        let state = self.service.linearizable_snapshot().await?.data;
+        let keys = state.ssh_keys_of(&find_visible(&state, self, name)?.name);
+        let removals = Vec::from_iter(keys.map(|key| RemoveSshKey {
+            user: key.user.clone(),
+            fingerprint: key.fingerprint.clone(),
+        }));
+        for removal in removals {
+            self.apply(Command::RemoveSshKey(removal)).await?;
+        }
+        Ok(())
     }
 
     /// Adds an SSH public key for the caller.

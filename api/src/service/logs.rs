@@ -27,8 +27,10 @@ pub(crate) struct JobLog {
 /// The attempt whose output is requested.
 struct LogTarget {
     attempt: AttemptId,
-    /// Node and owner of the attempt. `None` if the attempt finished before it started.
-    location: Option<(NodeId, UserName)>,
+    node: NodeId,
+    owner: UserName,
+    /// Otherwise it has finished, and may have run while its node could not report that.
+    has_started: bool,
 }
 
 impl Caller {
@@ -44,14 +46,14 @@ impl Caller {
         let follow = query.follow.unwrap_or(false);
         let permit = self.stream_permit()?;
         let target = self.find_log(id, query.attempt, follow).await?;
-        let Some(LogTarget { attempt, location }) = target else {
+        let Some(LogTarget {
+            attempt,
+            node,
+            owner,
+            has_started,
+        }) = target
+        else {
             return Ok(JobLog::default());
-        };
-        let Some((node, owner)) = location else {
-            return Ok(JobLog {
-                attempt: Some(attempt),
-                ..JobLog::default()
-            });
         };
         let permits = (permit, self.node_permit(node)?);
         let request = LogRequest {
@@ -61,11 +63,18 @@ impl Caller {
             owner,
             stream,
             position,
-            follow,
+            follow: follow && has_started,
         };
         let result = timeout(NODE_TIMEOUT, self.service.backend().open_log(request)).await;
         let timed_out = || BackendError::Unreachable("request timed out".into());
-        let LogResponse { offset, chunks } = result.unwrap_or_else(|_| Err(timed_out()))?;
+        let result = result.unwrap_or_else(|_| Err(timed_out()));
+        if result.is_err() && !has_started {
+            return Ok(JobLog {
+                attempt: Some(attempt),
+                ..JobLog::default()
+            });
+        }
+        let LogResponse { offset, chunks } = result?;
         Ok(JobLog {
             attempt: Some(attempt),
             offset,
@@ -88,7 +97,9 @@ impl Caller {
             if let Some(info) = attempt.filter(|info| info.started || info.finished) {
                 return Ok(Some(LogTarget {
                     attempt: info.id,
-                    location: info.started.then(|| (info.node, record.owner().clone())),
+                    node: info.node,
+                    owner: record.owner().clone(),
+                    has_started: info.started,
                 }));
             }
             let done = record.is_finished() || Instant::now() >= deadline;

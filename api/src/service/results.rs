@@ -51,7 +51,7 @@ impl Caller {
     pub(crate) async fn job_summary(&self, id: JobRef) -> Result<Summary, Error> {
         let start = self.read_result_file(id, SUMMARY_FILE, Part::First(RESULT_FILE_BYTES_MAX));
         let start = start.await?;
-        let is_hidden = |c: char| c.is_control() && c != '\n' && c != '\t';
+        let is_hidden = |c: char| api_types::text::is_layout_control(c) && c != '\n' && c != '\t';
         Ok(Summary {
             markdown: start.text.replace(is_hidden, ""),
             truncated: start.is_partial,
@@ -112,7 +112,10 @@ fn parse_progress(line: &str) -> Option<Progress> {
         None => amount.split_once('/').unwrap_or((amount, "1")),
     };
     let fraction = done.parse::<f64>().ok()? / total.parse::<f64>().ok()?;
-    let text = text.trim().chars().filter(|c| !c.is_control());
+    let text = text
+        .trim()
+        .chars()
+        .filter(|c| !api_types::text::is_layout_control(*c));
     (0.0..=1.0).contains(&fraction).then(|| Progress {
         fraction: Some(fraction.abs()),
         text: text.take(PROGRESS_TEXT_MAX).collect(),

@@ -47,13 +47,18 @@ fn status(state: &State, raft: &RaftStatus, voters: &[(NodeId, bool)]) -> Upgrad
     let newest_release = newest.map(release);
     let mut nodes: Vec<&Node> = state.nodes().collect();
     nodes.sort_by_key(|node| (node.role == NodeRole::Head, raft.leader == Some(node.id)));
+    let is_disconnected = |node| voters.contains(&(node, false));
     let nodes = nodes.into_iter().map(|node| {
         let reason = restart_risk(state, node.id, voters);
         NodeVersion {
             name: node.name.clone(),
             role: convert::node::role(node.role),
             leader: raft.leader == Some(node.id),
-            status: convert::node::status(node.status),
+            status: match convert::node::status(node.status) {
+                // Without a quorum, nobody can record that.
+                NodeStatus::Ready if is_disconnected(node.id) => NodeStatus::Suspect,
+                status => status,
+            },
             version: node.info.version.clone(),
             oldest_cluster_version: node.info.cluster_versions.oldest,
             newest_cluster_version: node.info.cluster_versions.newest,

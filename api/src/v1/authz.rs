@@ -182,6 +182,8 @@ pub const PERMISSIONS: &[Permission] = &[
     row("POST", "/tokens", Account, User, Own),
     row("DELETE", "/tokens/{id}", Account, User, Own),
     row("POST", "/tokens/{id}/rotate", Account, User, Own),
+    row("GET", "/users/{name}/keys", Read, User, Own),
+    row("DELETE", "/users/{name}/keys", Account, User, Own),
     row("GET", "/keys", Read, User, Own),
     row("POST", "/keys", Account, User, Own),
     row("DELETE", "/keys/{fingerprint}", Account, User, Own),

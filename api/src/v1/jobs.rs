@@ -22,7 +22,9 @@ use crate::service::error::Error;
 /// List jobs: active jobs, newest first, then on request finished jobs, the last to end first.
 #[utoipa::path(
     get, path = "/jobs", tag = "jobs", params(JobQuery),
-    responses((status = 200, body = JobPage, headers(("GoDocker-Index" = u64)))),
+    responses((status = 200, body = JobPage, headers(
+        ("GoDocker-Index" = u64), ("GoDocker-Stale" = bool),
+    ))),
 )]
 pub(crate) async fn list_jobs(
     caller: Caller,
@@ -37,7 +39,11 @@ pub(crate) async fn list_jobs(
 /// `Idempotency-Key` and the same body return the same job for 24 hours, with status 200.
 #[utoipa::path(
     post, path = "/jobs", tag = "jobs",
-    params(("Idempotency-Key" = Option<String>, Header, description = "1 to 128 printable bytes")),
+    params(
+        ("Idempotency-Key" = Option<String>, Header, description = "1 to 128 printable bytes"),
+        ("GoDocker-Follow" = Option<String>, Header,
+            description = "With any value: submit only if the token may also read the job"),
+    ),
     request_body = JobRequest,
     responses(
         (status = 201, body = SubmitResponse, headers(("Location" = String))),
@@ -50,6 +56,9 @@ pub(crate) async fn submit_job(
     Json(request): Json<JobRequest>,
 ) -> Result<Response, Error> {
     let key = idempotency_key(&headers);
+    if headers.contains_key(api_types::header::FOLLOW) {
+        caller.require_reading()?;
+    }
     let submitted = caller.submit_job(key, request).await?;
     let (id, replayed) = (submitted.id, submitted.replayed);
     Ok(submission(id, replayed, axum::Json(submitted)))

@@ -1,4 +1,4 @@
-//! SSH public keys of the caller.
+//! SSH public keys of users.
 
 use api_types::key::{SshKey, SshKeyList, SshKeyRequest};
 use axum::http::StatusCode;
@@ -39,5 +39,30 @@ pub(crate) async fn remove_key(
     PathName(fingerprint): PathName,
 ) -> Result<StatusCode, Error> {
     caller.remove_key(fingerprint).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// List the SSH public keys of a user.
+#[utoipa::path(
+    get, path = "/users/{name}/keys", tag = "keys", params(("name" = String, Path)),
+    responses((status = 200, body = SshKeyList)),
+)]
+pub(crate) async fn list_user_keys(
+    caller: Caller,
+    PathName(name): PathName,
+) -> Result<axum::Json<SshKeyList>, Error> {
+    Ok(axum::Json(caller.list_user_keys(&name)?))
+}
+
+/// Remove all SSH public keys of a user.
+#[utoipa::path(
+    delete, path = "/users/{name}/keys", tag = "keys", params(("name" = String, Path)),
+    responses((status = 204)),
+)]
+pub(crate) async fn remove_user_keys(
+    caller: Caller,
+    PathName(name): PathName,
+) -> Result<StatusCode, Error> {
+    caller.remove_user_keys(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -24,3 +24,5 @@ pub const LOG_ATTEMPT: &str = "GoDocker-Log-Attempt";
 
 /// Response header of job files: the attempt that the file belongs to, for example `12_0#1`.
 pub const FILE_ATTEMPT: &str = "GoDocker-Attempt";
+/// Request header of a submission: the client will follow the job, so its token must be able to.
+pub const FOLLOW: &str = "GoDocker-Follow";

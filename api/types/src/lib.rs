@@ -33,6 +33,7 @@ pub mod raft;
 pub mod key;
 pub mod login;
 pub mod project;
+pub mod text;
 pub mod token;
 pub mod usage;
 pub mod user;

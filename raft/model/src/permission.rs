@@ -52,7 +52,7 @@ impl Command {
             Command::CreateToken(token) => own(Scope::Account, &token.user),
             Command::RotateToken(rotate) => own(Scope::Account, &rotate.user),
             Command::PutSshKey(key) => own(Scope::Account, &key.user),
-            Command::RemoveSshKey(remove) => own(Scope::Account, &remove.user),
+            Command::RemoveSshKey(remove) => managed(Scope::Account, &remove.user),
             Command::PutMember(put) => own(Scope::Account, &put.by),
             Command::PutSecret(secret) => own(Scope::Account, &secret.changed_by),
             Command::RemoveSecret(remove) => own(Scope::Account, &remove.by),

@@ -1,6 +1,7 @@
 //! Looks up accounts in the node's name service (NSS, `nsswitch.conf`). The calls block.
 
 use std::ffi::CString;
+use std::process::Command;
 
 use nix::errno::Errno;
 use nix::unistd::{Gid, Group, User, getgrouplist};
@@ -10,8 +11,9 @@ use crate::{IdentityError, ProviderEntry};
 
 /// Looks up an account and its groups; `None` if the login does not exist.
 pub(super) fn look_up(login: &str) -> Result<Option<ProviderEntry>, IdentityError> {
-    let failed =
-        |error: Errno| IdentityError::unavailable_from("name service lookup failed", error);
+    let failed = |error: Errno| {
+        IdentityError::unavailable_from(format!("name service lookup failed: {error}"), error)
+    };
     let Some(user) = User::from_name(login).map_err(failed)? else {
         return Ok(None);
     };
@@ -26,8 +28,7 @@ pub(super) fn look_up(login: &str) -> Result<Option<ProviderEntry>, IdentityErro
     let mut group_names = Vec::new();
     for gid in &groups {
         // A group id may have no name.
-        let group = Group::from_gid(Gid::from_raw(gid.as_raw())).map_err(failed)?;
-        group_names.extend(group.map(|group| group.name));
+        group_names.extend(group_name(*gid).map_err(failed)?);
     }
     Ok(Some(ProviderEntry {
         login: user.name,
@@ -38,4 +39,19 @@ pub(super) fn look_up(login: &str) -> Result<Option<ProviderEntry>, IdentityErro
         mail: None,
         group_names,
     }))
+}
+
+/// The C library returns a group only with all its members, for which `nix` allows 1 MiB.
+fn group_name(gid: Gid) -> Result<Option<String>, Errno> {
+    match Group::from_gid(gid) {
+        Err(Errno::ERANGE) => {}
+        found => return Ok(found?.map(|group| group.name)),
+    }
+    let output = Command::new("/usr/bin/getent")
+        .args(["group", &gid.to_string()])
+        .output();
+    let entry = output.map_err(|_| Errno::ERANGE)?.stdout;
+    let entry = String::from_utf8_lossy(&entry);
+    let (name, _) = entry.split_once(':').ok_or(Errno::ERANGE)?;
+    Ok(Some(name.into()))
 }

@@ -88,6 +88,10 @@ pub(crate) fn from_active(
         .as_ref()
         .and_then(|attempt| attempt.started_at.clone());
     converted.node = current.as_ref().map(|attempt| attempt.node.clone());
+    let condition = task
+        .attempt()
+        .and_then(|attempt| state.node_condition(attempt.node));
+    converted.message = condition.map(|reason| format!("its node has a problem: {reason}"));
     converted.cancel = job.cancel_of(task).map(cancel);
     converted.attempts = finished.chain(current).collect();
     converted.attempt = converted.attempts.last().map(|attempt| attempt.id.clone());

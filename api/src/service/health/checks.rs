@@ -23,7 +23,7 @@ const NAMES_MAX: usize = 3;
 pub(crate) type Check = fn(&Observed) -> Option<Problem>;
 
 /// All checks by name, causes before their effects.
-pub(crate) const CHECKS: [(&str, Check); 17] = [
+pub(crate) const CHECKS: [(&str, Check); 20] = [
     ("no_leader", no_leader),
     ("state_inconsistent", state_inconsistent),
     ("disk_pressure", disk_pressure),
@@ -31,6 +31,9 @@ pub(crate) const CHECKS: [(&str, Check); 17] = [
     ("no_schedulable_node", no_schedulable_node),
     ("head_unavailable", head_unavailable),
     ("clock_wrong", clock_wrong),
+    (alarm::NODE_CLOCK, node_clock),
+    (alarm::NODE_DUPLICATE, node_duplicate),
+    (alarm::NODE_DEGRADED, node_degraded),
     ("node_down", node_down),
     ("node_not_ready", node_not_ready),
     ("node_failing", node_failing),
@@ -186,6 +189,25 @@ fn clock_wrong(seen: &Observed) -> Option<Problem> {
     let message = format!("has a clock that is {seconds:+} s from those of the other heads");
     let remedy = "synchronize its clock: see `timedatectl`";
     (offset != 0).then(|| seen.local(Warning, &message, remedy))
+}
+
+fn node_clock(seen: &Observed) -> Option<Problem> {
+    seen.alarm(
+        alarm::NODE_CLOCK,
+        "run `timedatectl` on both, and synchronize the clock that is wrong",
+    )
+}
+
+fn node_duplicate(seen: &Observed) -> Option<Problem> {
+    let remedy = "on the copy, empty the data directory and join with another name";
+    seen.alarm(alarm::NODE_DUPLICATE, remedy)
+}
+
+fn node_degraded(seen: &Observed) -> Option<Problem> {
+    seen.alarm(
+        alarm::NODE_DEGRADED,
+        "correct that; `goagent check` there shows more",
+    )
 }
 
 fn node_down(seen: &Observed) -> Option<Problem> {

@@ -56,6 +56,15 @@ impl ApplyContext<'_> {
             return Err(forbidden(format!("{name} lacks the role `{role}`")));
         }
         let is_admin = account.role >= Role::Admin && scopes.contains(&Scope::Admin);
+        if let Command::RemoveSshKey(remove) = command
+            && remove.user != caller.user
+            && is_admin
+            && self.state.meta().version < 2
+        {
+            return Err(forbidden(
+                "removing the key of another user needs cluster version 2".into(),
+            ));
+        }
         match permission.subject {
             Subject::Any => Ok(()),
             Subject::Caller(user) | Subject::Managed(user) if *user == caller.user => Ok(()),
