@@ -5,6 +5,7 @@
 //! directory. A temporary file and an empty container are removed again.
 
 mod engine;
+mod gpus;
 mod machine;
 mod network;
 mod plugin;
@@ -31,6 +32,7 @@ pub async fn run(config: &Config) -> Vec<CheckResult> {
         RuntimeChoice::Exec(program) => plugin::run(config, program, cluster, node).await,
         RuntimeChoice::Process | RuntimeChoice::Mock | RuntimeChoice::None => Vec::new(),
     });
+    results.extend(gpus::run(config).await);
     results.extend(machine::units().await);
     results.extend(machine::control_groups());
     results.extend(storage::run(&config.node.data_dir));

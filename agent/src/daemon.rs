@@ -7,8 +7,10 @@
 mod api_server;
 mod certificates;
 mod disk_pressure;
+mod duplicate;
 mod join;
 mod renewals;
+mod retention;
 pub(crate) mod runtime_detection;
 mod supervision;
 mod worker_setup;
@@ -24,6 +26,7 @@ use std::time::Duration;
 use head::backup::Backups;
 use head::{ApiBackend, ImageCache, LeaderLoop, Sessions};
 use model::NodeId;
+use model::node::NodeRole;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use transport::tls::Ca;
@@ -34,6 +37,7 @@ use crate::bootstrap;
 use crate::config::Config;
 use crate::error::AgentError;
 use crate::failpoint;
+use crate::gpus;
 use crate::identity::{self, DataDir, NodeRecord};
 use crate::systemd::Notifier;
 use certificates::Certificates;
@@ -88,6 +92,7 @@ pub async fn run(
     dir.create()?;
     let file = dir.load()?;
     let identity = dir.identity(&file)?;
+    duplicate::check(&dir, &file, &identity).await?;
     tracing::info!(
         node = file.node,
         name = file.name,
@@ -129,7 +134,7 @@ pub async fn run(
         identity::write(&dir.fenced(), format!("{fenced}\n").as_bytes(), 0o644)?;
         return Err(error);
     }
-    if let AgentError::EngineDetected = error {
+    if let AgentError::Detected(_) = error {
         tracing::info!(%error, "restarting");
         return Err(error);
     }
@@ -179,8 +184,12 @@ impl Node<'_> {
                 tokio::select! {
                     task = tasks.join_next() => Err(task_ended(task)),
                     () = runtime_detection::wait_for_engine(config, current, is_idle) => {
-                        Err(AgentError::EngineDetected)
+                        Err(AgentError::Detected("container engine"))
                     }
+                    () = gpus::wait_for_driver(&config.runtime.gpus, head_client.info()) => {
+                        Err(AgentError::Detected("GPU"))
+                    }
+                    () = head_client.refused_as_duplicate() => Err(duplicate::retire(self.dir)),
                 }
             };
             tokio::select! {
@@ -196,7 +205,7 @@ impl Node<'_> {
         tracing::info!("shutting down");
         self.supervision.enter(Phase::Stopping);
         if let Some(head) = &head {
-            let graceful = matches!(result, Ok(()) | Err(AgentError::EngineDetected));
+            let graceful = matches!(result, Ok(()) | Err(AgentError::Detected(_)));
             close_head(&head.raft, &api_stop_tx, graceful).await?;
         }
         tasks.shutdown().await;
@@ -241,6 +250,7 @@ impl Node<'_> {
         };
         tasks.spawn(accept(self.endpoint.clone(), head.clone()));
         tasks.spawn(head.leader.clone().run());
+        tasks.spawn(follow_addresses(head.clone()));
         if config.backup.is_enabled() {
             tasks.spawn(head.backups.clone().run_schedule(config.backup.clone()));
         }
@@ -308,6 +318,10 @@ async fn start_head(
     };
     let raft = raft::RaftNode::start(settings, endpoint).await?;
     let sessions = Sessions::new();
+    sessions.set_head_address(
+        node,
+        &bootstrap::node_info(config, NodeRole::Head).peer_addr,
+    );
     let influx = config.influxdb.clone();
     let cipher = ca.borrow().secret_cipher();
     let programs = config.node.scheduler_programs.clone();
@@ -321,6 +335,16 @@ async fn start_head(
         leader,
         ca,
     })
+}
+
+/// Tells Raft the addresses that the other heads report.
+async fn follow_addresses(head: Arc<Head>) {
+    let mut addresses = head.sessions.head_addresses.subscribe();
+    addresses.mark_changed();
+    while addresses.changed().await.is_ok() {
+        head.raft
+            .prefer_addresses(addresses.borrow_and_update().clone());
+    }
 }
 
 /// Opens the image cache, if this head has one. The head also runs without it.

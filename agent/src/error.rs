@@ -82,9 +82,18 @@ pub enum AgentError {
         #[source]
         source: Box<AgentError>,
     },
-    /// A container engine has become available: the node restarts to use it.
-    #[error("container engine detected")]
-    EngineDetected,
+    /// A container engine or a GPU has become available: the node restarts to use it.
+    #[error("{0} detected")]
+    Detected(&'static str),
+    /// The data directory is a copy of that of a running node.
+    #[error(
+        "another machine runs this node, with a copy of its data directory: empty the directory \
+         here, and join with another name; if the other machine is off for good, remove {marker}"
+    )]
+    Duplicate {
+        /// The file that keeps the node from starting.
+        marker: PathBuf,
+    },
     /// A system call failed.
     #[error("{what}")]
     Io {
@@ -112,7 +121,8 @@ impl AgentError {
             | AgentError::JoinRejected { .. }
             | AgentError::JoinUnanswered { .. }
             | AgentError::DiskFull { .. }
-            | AgentError::EngineDetected
+            | AgentError::Detected(_)
+            | AgentError::Duplicate { .. }
             | AgentError::InvalidJoinToken(_) => false,
         }
     }

@@ -1,7 +1,14 @@
 //! The GPUs that this node offers: those in `runtime.gpus`, or those that `nvidia-smi` lists.
 
+use std::time::Duration;
+
+use agent_core::runtime_error::first_line;
 use model::gpu::{self, Gpu};
 use model::limits::GPUS_MAX;
+use model::node::NodeInfo;
+
+/// Interval at which a failed discovery is repeated.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Parses `runtime.gpus`; `None` for `auto`.
 ///
@@ -20,15 +27,29 @@ pub(crate) fn parse(setting: &str) -> Result<Option<Vec<Gpu>>, String> {
     }
 }
 
-/// Returns the GPUs for a valid `runtime.gpus`. A failed discovery is logged and finds none.
-pub(crate) async fn offered(setting: &str) -> Vec<Gpu> {
+/// Returns the GPUs for a valid `runtime.gpus`, or why they are not known.
+pub(crate) async fn offered(setting: &str) -> Result<Vec<Gpu>, String> {
     if let Ok(Some(configured)) = parse(setting) {
-        return configured;
+        return Ok(configured);
     }
-    discover().await.unwrap_or_else(|error| {
-        tracing::warn!(error, "nvidia-smi failed, offering no GPUs");
-        Vec::new()
-    })
+    let failed =
+        |error: String| format!("no GPUs, because nvidia-smi fails: {}", first_line(&error));
+    discover().await.map_err(failed)
+}
+
+/// Waits until a node that offers no GPUs has some, as when its driver was loaded late.
+pub(crate) async fn wait_for_driver(setting: &str, offered_now: &NodeInfo) {
+    if offered_now.capacity.is_some() && offered_now.gpus.is_empty() {
+        loop {
+            tokio::time::sleep(DISCOVERY_INTERVAL).await;
+            match offered(setting).await {
+                Ok(gpus) if gpus.is_empty() => break,
+                Ok(_) => return,
+                Err(_) => {}
+            }
+        }
+    }
+    std::future::pending().await
 }
 
 async fn discover() -> Result<Vec<Gpu>, String> {

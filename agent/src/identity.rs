@@ -113,6 +113,16 @@ impl DataDir {
         self.0.join("fenced")
     }
 
+    /// While this file exists, the node does not start: it is a copy of another one.
+    pub fn duplicate(&self) -> PathBuf {
+        self.0.join("duplicate")
+    }
+
+    /// The time by which old results were last removed.
+    pub fn trusted_time(&self) -> PathBuf {
+        self.0.join("trusted-time")
+    }
+
     /// What the service last knew about upgrades, for the scripts of the packages.
     pub fn upgrade_state(&self) -> PathBuf {
         self.0.join("upgrade.json")

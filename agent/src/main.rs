@@ -175,7 +175,7 @@ async fn run(
     };
     match daemon::run(config, notifier.cloned(), ready, stop).await {
         Ok(()) => Ok(ExitReason::With(ExitCode::SUCCESS)),
-        Err(AgentError::DiskFull { .. } | AgentError::EngineDetected) => Ok(ExitReason::Restart),
+        Err(AgentError::DiskFull { .. } | AgentError::Detected(_)) => Ok(ExitReason::Restart),
         Err(AgentError::Raft(raft::RaftError::Fenced(_))) => Ok(ExitReason::Restart),
         Err(error) => Err(error.into()),
     }

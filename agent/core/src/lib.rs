@@ -23,6 +23,7 @@ pub mod runtime_error;
 pub mod session_state;
 pub mod status_updates;
 pub mod steps;
+pub mod trusted_time;
 pub mod update_inbox;
 pub mod usage_recorder;
 pub mod worker_view;

@@ -10,6 +10,7 @@ mod context;
 mod dispatch;
 pub(crate) mod influx;
 mod membership;
+mod node_alarms;
 mod node_lifecycle;
 pub(crate) mod notifications;
 mod retention;
@@ -131,6 +132,7 @@ impl LeaderLoop {
         loops.spawn(supervise("retention", ctx.clone(), retention::run));
         loops.spawn(supervise("membership", ctx.clone(), membership::run));
         loops.spawn(supervise("certificates", ctx.clone(), certificates::run));
+        loops.spawn(supervise("node alarms", ctx.clone(), node_alarms::run));
         let notifier = Notifier {
             cipher: self.cipher.clone(),
             metrics: self.delivery_metrics(),
@@ -176,6 +178,10 @@ impl LeaderStatus for LeaderLoop {
         let is_leader = term != 0 && self.raft.term() == term && self.raft.is_leading();
         let lease_ms = self.raft.read().policy().timeouts.lease.0;
         is_leader.then_some(LeaderLease { term, lease_ms })
+    }
+
+    fn now(&self) -> model::Timestamp {
+        self.raft.now()
     }
 
     fn idle_policy(&self) -> model::idle::IdlePolicy {

@@ -6,7 +6,9 @@
 
 mod changes;
 mod data_connection;
+mod duplicates;
 mod secrets;
+mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +17,7 @@ use std::time::Duration;
 
 use agent_core::activity;
 use agent_core::clock;
-use agent_core::session_state::INCOMPATIBLE_RELEASE;
+use agent_core::session_state::{INCOMPATIBLE_RELEASE, SESSION_REPLACED};
 use agent_core::update_inbox::UpdateInbox;
 use agent_core::worker_view::{Acks, WorkerView};
 use model::assignment::StatusUpdate;
@@ -23,19 +25,20 @@ use model::certificate::{CertificateProfile, NodeCertificate};
 use model::disk_usage::DiskUsage;
 use model::node::{NodeInfo, NodeRole};
 use model::text::truncated;
-use model::{NodeId, State, unit::Millis};
+use model::{NodeId, State, Timestamp, unit::Millis};
 use tokio::sync::{mpsc, watch};
-use transport::limits::SESSION_PRIORITY;
 use transport::message::{
-    HeadAddr, HeartbeatAck, Hello, LeaderLease, SecretRequest, SecretResponse, StreamRequest,
-    ToHead, ToWorker, WorkerCommand,
+    HeadAddr, HeartbeatAck, LeaderLease, NodeWarnings, SecretRequest, SecretResponse, ToHead,
+    ToWorker, WorkerCommand,
 };
-use transport::{Connection, FrameReceiver, FrameSender, Protocol, TransportError};
+use transport::{Connection, FrameReceiver, Protocol, TransportError};
 
 pub use changes::ChangedNodes;
 use changes::Subscribers;
 use data_connection::DataConnection;
+use duplicates::Duplicates;
 use secrets::serve_secrets;
+use streams::{open, write};
 
 /// Maximum number of commands queued for a slow worker; beyond it the session is closed.
 const OUTGOING_CAPACITY: usize = 1_024;
@@ -46,6 +49,10 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 pub trait LeaderStatus: Send + Sync {
     /// The lease that this head may grant; `None` unless it is leader with a recent quorum.
     fn leader_lease(&self) -> Option<LeaderLease>;
+    /// The time of this head.
+    fn now(&self) -> Timestamp {
+        clock::now()
+    }
     /// Heartbeat interval for workers.
     fn heartbeat(&self) -> Millis;
     /// When workers report idle attempts.
@@ -71,6 +78,10 @@ pub struct Sessions {
     last_heartbeats: Mutex<BTreeMap<NodeId, Arc<AtomicU64>>>,
     /// Nodes that are about to be marked as down: they get no lease and no commands.
     suspended: Mutex<BTreeSet<NodeId>>,
+    pub(crate) duplicates: Duplicates,
+    /// The addresses that connected heads report. The state has them only once a quorum has
+    /// committed them, for which the heads must reach each other.
+    pub head_addresses: watch::Sender<BTreeMap<NodeId, String>>,
 }
 
 /// Session with one worker.
@@ -83,6 +94,8 @@ pub struct Session {
     pub connection: Connection,
     data: DataConnection,
     id: u64,
+    instance: u64,
+    warnings: watch::Sender<Option<NodeWarnings>>,
     outgoing: mpsc::Sender<ToWorker>,
     /// Response to the latest heartbeat. It covers earlier ones, and is sent before any command.
     heartbeat_ack: watch::Sender<Option<HeartbeatAck>>,
@@ -104,6 +117,8 @@ impl Sessions {
             opened: AtomicU64::new(0),
             last_heartbeats: Mutex::default(),
             suspended: Mutex::default(),
+            duplicates: Duplicates::default(),
+            head_addresses: watch::Sender::default(),
         })
     }
 
@@ -129,6 +144,12 @@ impl Sessions {
             connection.close(&reason);
             return;
         }
+        if !self
+            .admit(peer.node, hello.instance, &connection, &*status)
+            .await
+        {
+            return;
+        }
         if peer.role == NodeRole::Worker {
             // Only heads accept connections.
             (info.peer_addr, info.api_addr) = (String::new(), String::new());
@@ -144,6 +165,8 @@ impl Sessions {
             connection: connection.clone(),
             data: DataConnection::default(),
             id: self.opened.fetch_add(1, Ordering::Relaxed),
+            instance: hello.instance,
+            warnings: watch::Sender::new(None),
             outgoing,
             heartbeat_ack,
             inbox: Mutex::default(),
@@ -167,13 +190,32 @@ impl Sessions {
         connection.close("session ended");
     }
 
+    /// Records the address at which a head listens now.
+    pub fn set_head_address(&self, node: NodeId, addr: &str) {
+        self.head_addresses
+            .send_modify(|known| drop(known.insert(node, addr.into())));
+    }
+
+    /// The heads, at their latest addresses.
+    fn heads(&self, status: &dyn LeaderStatus) -> Vec<HeadAddr> {
+        let mut heads = status.heads();
+        let reported = self.head_addresses.borrow();
+        for head in &mut heads {
+            if let Some(addr) = reported.get(&head.node) {
+                head.addr.clone_from(addr);
+            }
+        }
+        heads
+    }
+
     fn insert(&self, session: Arc<Session>) {
         let node = session.node;
+        if !session.info.peer_addr.is_empty() {
+            self.set_head_address(node, &session.info.peer_addr);
+        }
         let previous = self.sessions().insert(node, session);
         if let Some(previous) = previous {
-            previous
-                .connection
-                .close("replaced by a new session of the node");
+            previous.connection.close(SESSION_REPLACED);
         }
         self.changed.notify(node);
     }
@@ -185,6 +227,7 @@ impl Sessions {
             .is_some_and(|current| current.id == session.id);
         if same {
             sessions.remove(&session.node);
+            (self.head_addresses).send_if_modified(|known| known.remove(&session.node).is_some());
         }
         drop(sessions);
         self.changed.notify(session.node);
@@ -282,7 +325,8 @@ impl Sessions {
                             .leader_lease()
                             .filter(|_| !self.lease_suspended(session.node)),
                         heartbeat_ms: status.heartbeat().0,
-                        heads: status.heads(),
+                        heads: self.heads(&*status),
+                        time: Some(status.now()),
                         idle: status.idle_policy(),
                         certificate: status.certificate(),
                         cluster_version: status.cluster_version(),
@@ -303,6 +347,10 @@ impl Sessions {
                 ToHead::Certificate(certificate) => {
                     session.certificate.send_replace(Some(certificate));
                     self.changed.notify(session.node);
+                }
+                ToHead::Warnings(mut warnings) => {
+                    warnings.degraded = warnings.degraded.map(truncated);
+                    session.warnings.send_replace(Some(warnings));
                 }
                 ToHead::StatusUpdates(updates) => {
                     session.pending_updates().put(updates);
@@ -328,6 +376,11 @@ impl Session {
     /// Disk usage of finished attempts on the node, as last reported.
     pub fn disk_usage(&self) -> Option<Arc<DiskUsage>> {
         self.current_disk_usage().clone()
+    }
+
+    /// The warnings of the node; `None` until it has compared the clocks.
+    pub(crate) fn warnings(&self) -> Option<NodeWarnings> {
+        self.warnings.borrow().clone()
     }
 
     /// The certificate of the node, as last reported.
@@ -422,53 +475,4 @@ fn refusal(info: &NodeInfo, cluster_version: Option<u8>) -> Option<String> {
     }
     let reason = info.cluster_versions.incompatibility(cluster_version?)?;
     Some(format!("{INCOMPATIBLE_RELEASE}: {reason}"))
-}
-
-async fn open(
-    connection: &Connection,
-) -> Result<(Hello, FrameSender, FrameReceiver), TransportError> {
-    let mut stream = connection.accept().await?;
-    stream.sender.set_priority(SESSION_PRIORITY)?;
-    match stream
-        .receiver
-        .receive_authorized::<StreamRequest>()
-        .await?
-    {
-        Some(StreamRequest::Session(hello)) => Ok((hello, stream.sender, stream.receiver)),
-        Some(
-            StreamRequest::Secrets(_)
-            | StreamRequest::Files(_)
-            | StreamRequest::JobSession(_)
-            | StreamRequest::Diagnostics
-            | StreamRequest::RequestId(_)
-            | StreamRequest::Log { .. }
-            | StreamRequest::Usage { .. }
-            | StreamRequest::Samples(_),
-        )
-        | None => Err(TransportError::Closed("expected a session request".into())),
-    }
-}
-
-/// Sends heartbeat responses before commands, so that a long queue cannot let the lease expire.
-async fn write(
-    mut sender: FrameSender,
-    mut commands: mpsc::Receiver<ToWorker>,
-    mut acks: watch::Receiver<Option<HeartbeatAck>>,
-) -> Result<(), TransportError> {
-    loop {
-        let message = tokio::select! {
-            biased;
-            Ok(()) = acks.changed() => {
-                let ack = acks.borrow_and_update().clone();
-                ack.map(ToWorker::HeartbeatAck)
-            }
-            command = commands.recv() => match command {
-                Some(command) => Some(command),
-                None => return Ok(()),
-            },
-        };
-        if let Some(message) = message {
-            sender.send(&message).await?;
-        }
-    }
 }

@@ -111,7 +111,7 @@ impl Fixture {
             .await
             .unwrap();
         let mut stream = connection.open().await.unwrap();
-        let hello = StreamRequest::Session(Hello { info });
+        let hello = StreamRequest::Session(Hello { info, instance: 0 });
         stream.sender.send(&hello).await.unwrap();
         (connection, stream, endpoint)
     }

@@ -25,12 +25,36 @@ pub(super) async fn run(config: &Config, cluster: ClusterId, node: NodeId) -> Ve
     match DockerRuntime::connect(options).await {
         Ok(docker) => {
             let mut results = evaluate(docker.engine_info());
+            let mode = std::fs::read_to_string("/sys/fs/selinux/enforce").ok();
+            results.extend(
+                mode.map(|mode| selinux(mode.trim() == "1" && docker.engine_info().has_selinux)),
+            );
             let probe = docker.probe().await;
             results.push(container(probe.err().map(|error| error.to_string())));
             results
         }
         Err(error) => vec![unavailable(config, &socket, &error.to_string())],
     }
+}
+
+/// The engine does not relabel the files that jobs mount, and a warm task cannot take on the label
+/// of its container.
+fn selinux(confines_containers: bool) -> CheckResult {
+    let name = "selinux";
+    if confines_containers {
+        let detail = "the usual policy denies containers their job directory and volumes";
+        return CheckResult::warn(
+            name,
+            detail,
+            "remove \"selinux-enabled\" from the options of dockerd",
+        );
+    }
+    let detail = "tasks of arrays cannot share containers, and start more slowly";
+    CheckResult::warn(
+        name,
+        detail,
+        "for many short tasks, use nodes without SELinux",
+    )
 }
 
 /// Result of the container probe.
@@ -94,6 +118,12 @@ fn evaluate(info: &EngineInfo) -> Vec<CheckResult> {
         )
     };
     let mut results = vec![version, restore];
+    if let Some(dir) = &info.containerd_dir {
+        results.push(CheckResult::ok(
+            "images",
+            format!("containerd stores them in {}", dir.display()),
+        ));
+    }
     if info.cgroup_driver == "systemd" && info.cgroup_version == "1" {
         let detail = "cgroup v1 with the systemd driver: the usage of short jobs is too low";
         let hint = "boot with cgroup v2, or set \"native.cgroupdriver=cgroupfs\" in \

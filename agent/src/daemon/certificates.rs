@@ -114,11 +114,13 @@ impl Certificates {
         *self.endpoint.certificate().borrow()
     }
 
-    /// Also true if a wrong clock has issued the certificate, so that it is not yet valid.
+    /// Also true if a head has other names now, or if its clock was wrong when it signed.
     fn is_due(&self) -> bool {
         let (own, now) = (self.current(), clock::now());
         let skew = Millis::seconds(CLOCK_SKEW.as_secs());
-        now >= own.renew_at(self.node) || now.plus(skew) < own.issued_at()
+        let is_wrong =
+            || now.plus(skew) < own.issued_at() || !self.endpoint.identity().has_names(&self.names);
+        now >= own.renew_at(self.node) || self.ca.is_some() && is_wrong()
     }
 
     async fn wait_due(&self) {
@@ -236,7 +238,10 @@ impl Certificates {
             ..self.endpoint.identity()
         };
         let (profile, own) = (new.certificate()?.profile, self.current().profile);
-        if !(profile.supersedes(&own) || (profile == own && self.is_due())) {
+        // A head whose clock was ahead may have issued the current one.
+        let skew = Millis::seconds(CLOCK_SKEW.as_secs());
+        let is_early = new.certificate()?.issued_at().plus(skew) < self.current().issued_at();
+        if !(profile.supersedes(&own) || (profile == own && (is_early || self.is_due()))) {
             return Ok(false);
         }
         // First, because it checks that the certificate is for this node's key.

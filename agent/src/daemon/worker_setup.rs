@@ -1,33 +1,26 @@
 //! Sets up the worker part of a node: state database, runtime, runner and head client.
 
-use std::convert::Infallible;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use agent_core::attempt_dir;
 use model::node::{NodeInfo, NodeRole, RuntimeKind};
 use model::{Bytes, MilliCpus, Resources};
 use runtime::disabled::DisabledRuntime;
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
 use transport::Endpoint;
 use worker::{
-    AttemptDirs, HeadClient, HeadClientConfig, ImageClient, Lease, PersistHeads, RestoredState,
-    Runner, RunnerOptions, SecretsClient, StateDb, StateDbError, Volumes,
+    AttemptDirs, HeadClient, HeadClientConfig, ImageClient, Lease, PersistHeads, Runner,
+    RunnerOptions, SecretsClient, StateDb, StateDbError, Volumes,
 };
 
+use super::duplicate;
+use super::retention::Retention;
 use super::runtime_detection::{self, RegistryAccess, for_existing_attempts};
 use crate::bootstrap;
 use crate::config::{Config, RuntimeConfig};
 use crate::error::AgentError;
 use crate::gpus;
 use crate::identity::{DataDir, NodeRecord};
-
-/// Interval of the garbage collection of attempt directories.
-const GC_INTERVAL: Duration = Duration::from_secs(3_600);
-/// Interval at which free disk space is checked.
-const FREE_SPACE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Restores the persisted attempts and creates the client for the heads.
 pub(super) async fn start(
@@ -46,12 +39,12 @@ pub(super) async fn start(
         credentials: secrets_client.clone(),
         cache: Some(Arc::new(images)),
     };
-    let retention = Retention::of(config);
+    let mut retention = Retention::open(config, dir);
     let storage = AttemptDirs::new(dir.attempts(), owner.cluster)
         .with_shared(config.storage.shared_dir())
         .with_min_free(config.storage.min_free_mib.saturating_mul(1 << 20));
     let attempts = &restored.attempts;
-    let waiting = without_engine(&storage, &restored, retention.min_age);
+    let waiting = retention.without_engine(&storage, &restored);
     let runtime = tokio::select! {
         runtime = for_existing_attempts(config, dir, owner, attempts, &registries) => runtime?,
         never = waiting => match never {},
@@ -61,7 +54,7 @@ pub(super) async fn start(
         let reason = format!("{count} attempts exist on this node, but runtime.kind is `none`");
         return Err(AgentError::Runtime { reason });
     }
-    let info = node_info(config, &file, runtime.as_ref().map(|r| r.kind())).await;
+    let (info, degraded) = node_info(config, &file, runtime.as_ref().map(|r| r.kind())).await;
     let (term, lease) = (restored.term, restored.lease);
     let runtime = runtime.unwrap_or_else(|| Arc::new(DisabledRuntime));
     let storage = match runtime.uses_workdir() {
@@ -76,12 +69,14 @@ pub(super) async fn start(
         restored,
         failed.clone(),
     ));
-    tokio::spawn(run_gc(Arc::downgrade(&runner), retention));
+    tokio::spawn(retention.run(Arc::downgrade(&runner)));
     let heads = file.head_addrs();
     let save_heads = persist_head_addrs(file, dir.clone());
     Ok(HeadClient::new(HeadClientConfig {
         endpoint,
         info,
+        instance: duplicate::instance(dir),
+        degraded,
         runner,
         state_db,
         lease: Lease::resume(lease),
@@ -94,45 +89,37 @@ pub(super) async fn start(
     }))
 }
 
-/// What the node reports about itself. Without a runtime it runs no jobs.
-async fn node_info(config: &Config, file: &NodeRecord, runtime: Option<RuntimeKind>) -> NodeInfo {
+/// What the node reports about itself, and why that is not what is configured. Without a
+/// runtime it runs no jobs.
+async fn node_info(
+    config: &Config,
+    file: &NodeRecord,
+    runtime: Option<RuntimeKind>,
+) -> (NodeInfo, Option<String>) {
     let role = match file.head {
         true => NodeRole::Head,
         false => NodeRole::Worker,
     };
     let gpus = match runtime {
         Some(_) => gpus::offered(&config.runtime.gpus).await,
-        None => Vec::new(),
+        None => Ok(Vec::new()),
     };
-    NodeInfo {
+    let name = &config.node.name;
+    let renamed = (!name.is_empty() && *name != file.name).then(|| {
+        format!("node.name `{name}` is ignored: to rename the node, remove it and join again")
+    });
+    let degraded = gpus.as_ref().err().cloned().or(renamed);
+    if let Some(reason) = &degraded {
+        tracing::warn!(reason, "the node does not work as configured");
+    }
+    let gpus = gpus.unwrap_or_default();
+    let info = NodeInfo {
         capacity: runtime.map(|_| capacity(&config.runtime, gpus.len())),
         gpus,
         runtime: runtime.unwrap_or_default(),
         ..bootstrap::node_info(config, role)
-    }
-}
-
-/// Removes old directories when space is short, while the node waits for the engine of its
-/// attempts. Never returns.
-async fn without_engine(
-    storage: &AttemptDirs,
-    restored: &RestoredState,
-    age: Duration,
-) -> Infallible {
-    let attempts = restored.attempts.iter();
-    let names: Vec<String> = attempts
-        .map(|(assignment, _)| attempt_dir::name(assignment.attempt))
-        .collect();
-    loop {
-        let (storage, names) = (storage.clone(), names.clone());
-        let removed = spawn_blocking(move || {
-            storage.gc_to_min_free(age, |name| names.iter().any(|in_use| in_use == name))
-        });
-        if let Err(error) = removed.await {
-            tracing::error!(%error, "garbage collection of attempt directories failed");
-        }
-        sleep(FREE_SPACE_INTERVAL).await;
-    }
+    };
+    (info, degraded)
 }
 
 fn options(
@@ -151,45 +138,6 @@ fn options(
         secrets,
         volumes,
     })
-}
-
-/// How long the directories of finished attempts are kept.
-#[derive(Clone, Copy)]
-struct Retention {
-    max_age: Duration,
-    /// While the disk is short of space.
-    min_age: Duration,
-}
-
-impl Retention {
-    fn of(config: &Config) -> Retention {
-        Retention {
-            max_age: Duration::from_secs(config.storage.retention_days.saturating_mul(86_400)),
-            min_age: Duration::from_secs(config.storage.retention_min_hours.saturating_mul(3_600)),
-        }
-    }
-}
-
-/// Garbage collection of attempt directories and unused images. Ends when the runner is dropped.
-async fn run_gc(runner: Weak<Runner>, retention: Retention) {
-    let mut last_gc: Option<Instant> = None;
-    while let Some(runner) = runner.upgrade() {
-        let is_due = last_gc.is_none_or(|at| at.elapsed() >= GC_INTERVAL);
-        if is_due {
-            last_gc = Some(Instant::now());
-        }
-        runner.gc_images().await;
-        let removed = tokio::task::spawn_blocking(move || {
-            if is_due {
-                runner.gc(retention.max_age);
-            }
-            runner.free_space(retention.min_age);
-        });
-        if let Err(error) = removed.await {
-            tracing::error!(%error, "garbage collection of attempt directories failed");
-        }
-        tokio::time::sleep(FREE_SPACE_INTERVAL).await;
-    }
 }
 
 /// Persists the heads' addresses in `node.json`.

@@ -75,12 +75,26 @@ impl Node {
             _port_locks: Vec::new(),
         };
         node.config = Config::read(&node.config_path(), true, std::iter::empty())?;
+        // The directory may have been moved or copied.
+        let config = &mut node.config;
+        let original = config.node.data_dir.parent().unwrap_or(dir).to_owned();
+        for path in [
+            &mut config.node.data_dir,
+            &mut config.storage.shared_dir,
+            &mut config.backup.dir,
+            &mut config.image_cache.dir,
+        ] {
+            if let Ok(relative) = path.strip_prefix(&original) {
+                *path = dir.join(relative);
+            }
+        }
         if head {
             let addresses = [node.config.node.peer_listen, node.config.node.api_listen];
             let addresses = addresses.into_iter().chain(node.config.node.ssh_address());
-            // If another cluster has taken a port meanwhile, the start of the node reports it.
-            let locks = addresses.map(|address| lock_port(address.port()));
-            node._port_locks = locks.flatten().collect();
+            let locks: io::Result<_> = addresses.map(|address| lock_port(address.port())).collect();
+            node._port_locks = locks.context(
+                "another `goagent dev` has the ports of this cluster, perhaps its original: stop it",
+            )?;
         }
         Ok(node)
     }

@@ -14,10 +14,13 @@ mod session;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agent_core::backoff::Backoff;
-use agent_core::session_state::{INCOMPATIBLE_RELEASE, NODE_REMOVED};
+use agent_core::session_state::{
+    DUPLICATE_NODE, INCOMPATIBLE_RELEASE, NODE_REMOVED, SESSION_REPLACED,
+};
 use model::NodeId;
 use tokio::task::JoinSet;
 use transport::TransportError;
@@ -90,7 +93,20 @@ impl HeadClient {
                     {
                         self.endpoint.request_renewal();
                     }
+                    let is_unreachable = matches!(
+                        error,
+                        TransportError::Unreachable { .. } | TransportError::PeerExpired { .. }
+                    );
                     let reason = error.to_string();
+                    if reason.contains(DUPLICATE_NODE) {
+                        return self.is_duplicate.notify_one();
+                    }
+                    // A machine that was cloned with its memory has the same instance.
+                    if reason.contains(SESSION_REPLACED)
+                        && let Ok(instance) = getrandom::u64()
+                    {
+                        self.instance.store(instance, Ordering::Relaxed);
+                    }
                     if reason != last_error && reason.contains(NODE_REMOVED) {
                         let hint = "join again with an empty data directory";
                         tracing::error!(
@@ -98,6 +114,9 @@ impl HeadClient {
                         );
                     } else if reason != last_error && reason.contains(INCOMPATIBLE_RELEASE) {
                         tracing::error!(head = %node, reason, "the head refuses this node");
+                    } else if reason != last_error && is_unreachable {
+                        let hint = "if no head is at its address any more: goagent reconnect";
+                        tracing::warn!(head = %node, addr, reason, hint, "cannot reach a head");
                     } else {
                         tracing::debug!(head = %node, addr, reason, "session ended");
                     }

@@ -79,6 +79,7 @@ impl Runner {
             state_db,
             options,
             health,
+            head_time: watch::Sender::new(None),
             disk_usage,
             usage: UsageTable::new(),
             table: Mutex::new(table),
@@ -203,6 +204,19 @@ impl Runner {
     /// Subscribes to the reason why the node cannot run attempts; `None` while it is healthy.
     pub fn unhealthy_reason(&self) -> watch::Receiver<Option<String>> {
         self.shared.health.unhealthy_reason()
+    }
+
+    /// Records the time of a head on another machine.
+    pub(crate) fn set_time_of_head(&self, time: model::Timestamp) {
+        let received_at = agent_core::clock::boottime();
+        self.shared
+            .head_time
+            .send_replace(Some((time, received_at)));
+    }
+
+    /// What the clock of a head on another machine shows now, if one has responded.
+    pub fn time_of_head(&self) -> Option<model::Timestamp> {
+        self.shared.time_of_head()
     }
 
     /// Runs the health checks of the node, until dropped.

@@ -45,6 +45,10 @@ pub(crate) struct Peers {
     links: Mutex<BTreeMap<u64, Link>>,
     /// The newest cluster version that each head supports, as of its last connection.
     versions: Mutex<BTreeMap<u64, u8>>,
+    /// The addresses in the membership. openraft keeps its clients when one changes.
+    member_addresses: watch::Sender<BTreeMap<NodeId, String>>,
+    /// The addresses that heads have reported themselves, which take precedence.
+    pub(crate) reported_addresses: watch::Sender<BTreeMap<NodeId, String>>,
     failed: watch::Sender<Option<RaftError>>,
     tasks: TaskTracker,
     /// The runtime of the raft node: connections belong to it, whichever runtime requests them.
@@ -76,6 +80,8 @@ impl Peers {
             state_machine,
             links,
             versions: Mutex::default(),
+            member_addresses: watch::Sender::default(),
+            reported_addresses: watch::Sender::default(),
             failed,
             tasks,
             runtime: tokio::runtime::Handle::current(),
@@ -123,6 +129,10 @@ impl Peers {
     ) {
         loop {
             let members = status.borrow_and_update().members.clone();
+            let addresses = members
+                .iter()
+                .map(|member| (member.node, member.addr.clone()));
+            self.member_addresses.send_replace(addresses.collect());
             for member in members.iter().filter(|member| member.node != me) {
                 drop(self.link(member.node.0, &member.addr));
             }
@@ -153,7 +163,9 @@ impl Peers {
         }
         let (result_tx, connecting) = watch::channel(None);
         links.insert(node, Link::Connecting(connecting.clone()));
-        let (peers, addr) = (self.clone(), addr.to_owned());
+        let mut known = [&self.reported_addresses, &self.member_addresses].into_iter();
+        let latest = known.find_map(|known| known.borrow().get(&NodeId(node)).cloned());
+        let (peers, addr) = (self.clone(), latest.unwrap_or_else(|| addr.into()));
         let dial = async move {
             let result = tokio::select! {
                 result = tokio::time::timeout(limits::CONNECT_TIMEOUT, peers.dial(node, &addr)) => {

@@ -32,6 +32,11 @@ enum Step {
 }
 
 impl RaftNode {
+    /// Connects to these heads at these addresses, whatever the membership says.
+    pub fn prefer_addresses(&self, addresses: BTreeMap<NodeId, String>) {
+        self.0.peers.reported_addresses.send_replace(addresses);
+    }
+
     /// Changes the members to exactly `voters` and `learners`, given with their addresses. Only the
     /// leader can do this. Idempotent; steps that are committed stay so after a failure.
     ///

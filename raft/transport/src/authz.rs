@@ -122,6 +122,7 @@ impl Authorize for ToHead {
             | ToHead::StatusUpdates(_)
             | ToHead::Condition(_)
             | ToHead::DiskUsage(_)
+            | ToHead::Warnings(_)
             | ToHead::Certificate(_) => PeerRole::Worker,
         }
     }

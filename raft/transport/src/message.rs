@@ -19,7 +19,7 @@ use model::control::DesiredState;
 use model::disk_usage::DiskUsage;
 use model::idle::IdlePolicy;
 use model::node::NodeInfo;
-use model::{AttemptId, ClusterId, NodeId};
+use model::{AttemptId, ClusterId, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 pub use files::{
@@ -78,6 +78,18 @@ pub enum StreamRequest {
 pub struct Hello {
     /// Resources, version and addresses of the node.
     pub info: NodeInfo,
+    /// Tells a node from a copy of it. Sessions with the same number replace each other at once.
+    #[serde(default, with = "versioned::OptionalSince::<2>")]
+    pub instance: u64,
+}
+
+/// What an administrator should know about a node that runs jobs nevertheless.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct NodeWarnings {
+    /// How far its clock is ahead of that of this head; 0 if they agree.
+    pub clock_offset_seconds: i64,
+    /// Why it does not work as it is configured.
+    pub degraded: Option<String>,
 }
 
 /// Messages from a worker to a head in a session.
@@ -104,6 +116,8 @@ pub enum ToHead {
     DiskUsage(#[serde(deserialize_with = "bounded::disk_usage")] DiskUsage),
     /// The certificate that the node uses. Sent in each session, and again after a renewal.
     Certificate(NodeCertificate),
+    /// Sent after the first [`HeartbeatAck::time`], and again whenever they change.
+    Warnings(#[serde(with = "versioned::VariantSince::<2>")] NodeWarnings),
 }
 
 /// Messages from a head to a worker in a session.
@@ -155,6 +169,9 @@ pub struct HeartbeatAck {
     pub certificate: CertificateProfile,
     /// The cluster version, if the head has a state. Only that of the leader counts.
     pub cluster_version: Option<u8>,
+    /// The time of the head.
+    #[serde(default, with = "versioned::OptionalSince::<2>")]
+    pub time: Option<Timestamp>,
 }
 
 /// Leader lease granted to a worker.

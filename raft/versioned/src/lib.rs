@@ -26,6 +26,8 @@ pub const FIRST: u8 = 1;
 /// | version | adds |
 /// |---|---|
 /// | 2 | the default memory of a queue; the host name of a warm task; unneeded jobs |
+/// | | longer commands and more inputs; scripts with an entry point; settings of images in shims |
+/// | | instances, clocks and warnings of nodes; recorded promotions; removing the keys of others |
 pub const NEWEST: u8 = 2;
 
 /// A value needs this version, which its reader does not support.

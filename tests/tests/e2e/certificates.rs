@@ -140,7 +140,7 @@ pub(crate) async fn open_session(
 ) -> Result<(Connection, Stream), TransportError> {
     let connection = endpoint.connect(peer, None, Protocol::Worker).await?;
     let mut stream = connection.open().await?;
-    let hello = StreamRequest::Session(Hello { info });
+    let hello = StreamRequest::Session(Hello { info, instance: 0 });
     stream.sender.send(&hello).await?;
     Ok((connection, stream))
 }

@@ -362,10 +362,15 @@ fn heads_accept_only_tls_1_3() -> anyhow::Result<()> {
     let report = String::from_utf8(scan.stdout)?;
     let enabled = report.matches("enabled=\"1\"").count();
     let newest = "<protocol type=\"tls\" version=\"1.3\" enabled=\"1\" />";
-    ensure!(enabled == 1 && report.contains(newest), "{report}");
+    ensure!(enabled == 2 && report.contains(newest), "{report}");
     let ciphers = report.lines().filter(|line| line.contains("<cipher "));
     let (newer, older): (Vec<_>, Vec<_>) = ciphers.partition(|line| line.contains("TLSv1.3"));
-    ensure!(!newer.is_empty() && older.is_empty(), "{report}");
+    let is_modern = |line: &&str| {
+        line.contains("TLSv1.2")
+            && line.contains("ECDHE-")
+            && (line.contains("GCM") || line.contains("POLY1305"))
+    };
+    ensure!(!newer.is_empty() && older.iter().all(is_modern), "{report}");
     ensure!(!report.contains("vulnerable=\"1\""), "{report}");
 
     let http = std::process::Command::new("curl")

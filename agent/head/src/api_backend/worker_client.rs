@@ -16,6 +16,8 @@ use crate::sessions::Sessions;
 
 /// Timeout for the first frame of a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for removing a directory, which may have millions of files.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 /// Sends a request to a node and waits for the first frame of the response.
 pub(super) async fn call<T: serde::de::DeserializeOwned>(
@@ -26,6 +28,12 @@ pub(super) async fn call<T: serde::de::DeserializeOwned>(
     let session = sessions.get(node);
     let not_connected = || BackendError::Unreachable("it is not connected to this head".into());
     let session = session.ok_or_else(not_connected)?;
+    let limit = match &request {
+        StreamRequest::Files(files) if files.operation == message::FileOperation::Remove => {
+            REMOVAL_TIMEOUT
+        }
+        _ => RESPONSE_TIMEOUT,
+    };
     let exchange = async {
         let mut stream = session.open_stream().await?;
         if let Some(id) = api::backend::request_id() {
@@ -38,11 +46,11 @@ pub(super) async fn call<T: serde::de::DeserializeOwned>(
             response.ok_or_else(|| TransportError::Closed("the node closed the stream".into()))?;
         Ok::<_, TransportError>((response, stream))
     };
-    match timeout(RESPONSE_TIMEOUT, exchange).await {
+    match timeout(limit, exchange).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(error)) => Err(BackendError::Unreachable(error.to_string())),
         Err(_) => {
-            let seconds = RESPONSE_TIMEOUT.as_secs();
+            let seconds = limit.as_secs();
             Err(BackendError::Unreachable(format!(
                 "no response within {seconds} s"
             )))

@@ -19,6 +19,7 @@ use model::{Command, NodeId, State};
 use scheduler::failure_detector::FailureDetector;
 
 use super::context::LeaderContext;
+use super::node_alarms::is_clock_confirmed;
 
 /// Interval of the loop while no session changes.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -85,7 +86,7 @@ async fn propose_in_order(ctx: &LeaderContext, commands: Vec<Command>) {
 }
 
 /// Removes expired records. Expiry is by wall-clock time, and a removed record cannot be restored:
-/// so only while the clocks of most heads agree.
+/// so only while other nodes confirm the clock.
 pub(super) async fn expire(ctx: LeaderContext) {
     let mut interval = tokio::time::interval(EXPIRE_INTERVAL);
     loop {
@@ -94,8 +95,8 @@ pub(super) async fn expire(ctx: LeaderContext) {
         if !has_expired() {
             continue;
         }
-        if !ctx.raft.check_clock().await {
-            tracing::warn!("clocks of most heads disagree, not removing expired records");
+        if !is_clock_confirmed(&ctx).await {
+            tracing::warn!("other nodes do not confirm the clock, not removing expired records");
         } else if has_expired() {
             ctx.propose(Command::Expire).await;
         }

@@ -6,6 +6,7 @@ use model::{Command, Reply, Timestamp};
 use tokio::time::Instant;
 
 use super::context::LeaderContext;
+use super::node_alarms::is_clock_confirmed;
 
 /// Interval of the check.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,7 +22,7 @@ struct DelayedClock {
     previous: Option<Timestamp>,
 }
 
-/// Purged history cannot be restored. So age counts only while the clocks of most heads agree, and
+/// Purged history cannot be restored. So age counts only while other nodes confirm the clock, and
 /// only by a time that was read [`AGE_DELAY`] ago: a clock that is briefly wrong purges nothing.
 pub(super) async fn run(ctx: LeaderContext) {
     let mut clock = DelayedClock::new(ctx.raft.now(), Instant::now());
@@ -31,7 +32,7 @@ pub(super) async fn run(ctx: LeaderContext) {
         if ctx.raft.excess_history(earlier).is_none() {
             continue;
         }
-        let clocks_agree = ctx.raft.check_clock().await;
+        let clocks_agree = is_clock_confirmed(&ctx).await;
         if let Some(points) = ctx.raft.excess_history(earlier.filter(|_| clocks_agree)) {
             let reply = ctx.propose(Command::PurgeHistory(points)).await;
             if matches!(reply, Some(Reply::Done)) {

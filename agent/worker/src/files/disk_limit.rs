@@ -78,6 +78,16 @@ enum MeasureError {
 }
 
 impl RunningAttempt {
+    fn new(storage: &AttemptDirs, attempt_dir: &AttemptDir, mount_points: Vec<PathBuf>) -> Self {
+        RunningAttempt {
+            storage: storage.clone(),
+            attempt_dir: attempt_dir.clone(),
+            mount_points,
+            extra_files: Vec::new(),
+            cgroup: None,
+        }
+    }
+
     /// Measures all files of the attempt. `None` if that fails.
     async fn measure(&self) -> Option<MeasuredUsage> {
         let attempt = self.clone();
@@ -139,6 +149,22 @@ fn measure_pause(duration: Duration) -> Duration {
     (duration * PAUSE_FACTOR).clamp(MEASURE_INTERVAL, PAUSE_MAX)
 }
 
+/// Compares the directory of an attempt with its limit, between two steps. A short step ends before
+/// its first measurement.
+pub(crate) async fn excess_after_step(
+    storage: &AttemptDirs,
+    attempt_dir: &AttemptDir,
+    limit: Option<Bytes>,
+) -> Option<DiskLimitExcess> {
+    let limit = limit?;
+    excess(
+        &RunningAttempt::new(storage, attempt_dir, Vec::new())
+            .measure()
+            .await?,
+        limit,
+    )
+}
+
 /// Waits until a running attempt exceeds its disk limit. Pending forever without a limit.
 /// `suspended` is locked by whoever uses the freezer, and true while the attempt must stay frozen.
 /// `mount_points` are those of parts of its working directory, where deleted files remain writable.
@@ -153,13 +179,7 @@ pub async fn wait_disk_limit(
     let Some(limit) = limit else {
         return std::future::pending().await;
     };
-    let mut attempt = RunningAttempt {
-        storage: storage.clone(),
-        attempt_dir: attempt_dir.clone(),
-        mount_points,
-        extra_files: Vec::new(),
-        cgroup: None,
-    };
+    let mut attempt = RunningAttempt::new(storage, attempt_dir, mount_points);
     // Short jobs end before this, and cause no request to the engine.
     sleep(FIRST_MEASURE_DELAY).await;
     let mut next_freeze = Instant::now();

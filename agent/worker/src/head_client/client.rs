@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use agent_core::session_state::{TermOrder, compare_term};
 use model::node::{NodeInfo, RuntimeKind};
 use model::{NodeId, unit::Millis};
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use transport::message::{Diagnostics, HeadAddr};
 
 use super::free_space::FreeSpaceCache;
@@ -47,7 +48,11 @@ pub type ReadDiagnostics = Box<dyn Fn() -> Diagnostics + Send + Sync>;
 /// State shared by the sessions with all heads.
 pub struct HeadClient {
     pub(super) endpoint: Arc<transport::Endpoint>,
+    pub(super) node: NodeId,
     pub(super) info: NodeInfo,
+    pub(super) instance: AtomicU64,
+    pub(super) degraded: Option<String>,
+    pub(super) is_duplicate: Notify,
     pub(super) runner: Arc<Runner>,
     pub(super) state_db: StateDb,
     pub(super) lease: Lease,
@@ -74,6 +79,10 @@ pub struct HeadClientConfig {
     pub endpoint: Arc<transport::Endpoint>,
     /// Version, capacity and addresses of this node.
     pub info: NodeInfo,
+    /// See [`transport::message::Hello::instance`].
+    pub instance: u64,
+    /// Why the node does not work as it is configured.
+    pub degraded: Option<String>,
     /// Runner of the node's attempts.
     pub runner: Arc<Runner>,
     /// Persists the term and the lease.
@@ -102,7 +111,11 @@ impl HeadClient {
             .into_iter()
             .map(|head| (head.node, head.addr))
             .collect();
-        Arc::new(HeadClient {
+        let client = Arc::new(HeadClient {
+            node: config.endpoint.identity().node,
+            instance: config.instance.into(),
+            degraded: config.degraded,
+            is_duplicate: Notify::new(),
             endpoint: config.endpoint,
             info: config.info,
             runner: config.runner,
@@ -127,7 +140,19 @@ impl HeadClient {
             ),
             free_space: FreeSpaceCache::default(),
             failed: config.storage_errors,
-        })
+        });
+        client.update_heads(&[], false);
+        client
+    }
+
+    /// Waits until the leader refuses this node because another machine runs it.
+    pub async fn refused_as_duplicate(&self) {
+        self.is_duplicate.notified().await;
+    }
+
+    /// What the node offers.
+    pub fn info(&self) -> &NodeInfo {
+        &self.info
     }
 
     /// Kind of the container runtime.
@@ -164,6 +189,13 @@ impl HeadClient {
                 new.clear();
             }
             new.extend(heads.iter().map(|head| (head.node, head.addr.clone())));
+            // A head may have moved, and knows best where it is.
+            if let Some(own) = new
+                .get_mut(&self.node)
+                .filter(|_| !self.info.peer_addr.is_empty())
+            {
+                own.clone_from(&self.info.peer_addr);
+            }
             std::mem::replace(current, new) != *current
         });
         if changed {

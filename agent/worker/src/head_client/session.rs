@@ -1,17 +1,21 @@
 //! One session with one head: heartbeats, status updates and commands.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agent_core::clock;
 use agent_core::session_state::SessionState;
-use model::NodeId;
+use agent_core::trusted_time::CLOCK_TOLERANCE;
 use model::assignment::Assignment;
 use model::unit::Millis;
+use model::{NodeId, Timestamp};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use transport::limits::SESSION_PRIORITY;
-use transport::message::{HeartbeatAck, Hello, StreamRequest, ToHead, ToWorker, WorkerCommand};
+use transport::message::{
+    HeartbeatAck, Hello, NodeWarnings, StreamRequest, ToHead, ToWorker, WorkerCommand,
+};
 use transport::{FrameReceiver, FrameSender, Protocol, TransportError};
 
 use super::client::HeadClient;
@@ -20,6 +24,8 @@ use crate::state_db::StateDbError;
 
 /// Lower limit of the heartbeat interval that a head requests.
 const HEARTBEAT_INTERVAL_MIN: Millis = Millis(10);
+/// The time in a response that took longer is not compared.
+const CLOCK_DELAY_MAX: Millis = Millis::seconds(10);
 
 /// Status updates per message: few, so that a heartbeat is not delayed for long on a slow link.
 const UPDATES_PER_MESSAGE: usize = 128;
@@ -61,6 +67,8 @@ struct Session<'a> {
     last_heartbeat: Instant,
     /// When the collected status updates are due, if there are any.
     updates_due: Option<Instant>,
+    /// The offset of the clock that was last reported to this head, in seconds.
+    reported_offset: Option<i64>,
 }
 
 /// Opens a session and runs it until the connection fails.
@@ -79,6 +87,7 @@ pub(super) async fn run(
     sender
         .send(&StreamRequest::Session(Hello {
             info: client.info.clone(),
+            instance: client.instance.load(Ordering::Relaxed),
         }))
         .await?;
     tracing::debug!(head = %node, addr, "session open");
@@ -91,6 +100,7 @@ pub(super) async fn run(
         state: SessionState::default(),
         last_heartbeat: Instant::now(),
         updates_due: None,
+        reported_offset: None,
     };
     let result = session.run(&mut receiver).await;
     if let Err(SessionError::Transport(error)) = &result {
@@ -196,6 +206,11 @@ impl Session<'_> {
 
     async fn on_heartbeat_ack(&mut self, ack: HeartbeatAck) -> Result<(), SessionError> {
         let sent_at = self.state.heartbeat_acked(ack.number);
+        if let Some((time, sent_at)) = ack.time.zip(sent_at)
+            && clock::boottime().minus(sent_at) < CLOCK_DELAY_MAX
+        {
+            self.compare_clocks(time).await?;
+        }
         self.client.heartbeat.send_if_modified(|interval| {
             let new = Millis(ack.heartbeat_ms).max(HEARTBEAT_INTERVAL_MIN);
             std::mem::replace(interval, new) != new
@@ -234,6 +249,31 @@ impl Session<'_> {
             self.send_updates().await?;
         }
         Ok(())
+    }
+
+    async fn compare_clocks(&mut self, of_head: Timestamp) -> Result<(), SessionError> {
+        if self.head.0 != self.client.node {
+            self.client.runner.set_time_of_head(of_head);
+        }
+        let tolerance = CLOCK_TOLERANCE.0 / 1_000;
+        let ahead = (clock::now().0 / 1_000).cast_signed() - (of_head.0 / 1_000).cast_signed();
+        let offset = if ahead.unsigned_abs() > tolerance {
+            ahead
+        } else {
+            0
+        };
+        if self
+            .reported_offset
+            .is_some_and(|reported| reported.abs_diff(ahead) <= tolerance)
+        {
+            return Ok(());
+        }
+        self.reported_offset = Some(offset);
+        let warnings = NodeWarnings {
+            clock_offset_seconds: offset,
+            degraded: self.client.degraded.clone(),
+        };
+        Ok(self.sender.send(&ToHead::Warnings(warnings)).await?)
     }
 
     async fn handle_command(&mut self, command: WorkerCommand) -> Result<(), SessionError> {

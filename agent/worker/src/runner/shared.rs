@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use agent_core::attempt_table::AttemptTable;
 use model::assignment::{AttemptEvent, AttemptRef};
-use model::unit::Millis;
+use model::unit::{Millis, Timestamp};
 use runtime::Runtime;
 use tokio::sync::{mpsc, watch};
 
@@ -23,6 +23,8 @@ pub(super) struct Shared {
     pub(super) state_db: StateDb,
     pub(super) options: RunnerOptions,
     pub(super) health: Arc<Health>,
+    /// The last time that a head on another machine has sent, and the boot time at which it came.
+    pub(super) head_time: watch::Sender<Option<(Timestamp, Millis)>>,
     pub(super) disk_usage: DiskUsageTable,
     pub(super) usage: UsageTable,
     pub(super) table: Mutex<AttemptTable>,
@@ -49,6 +51,12 @@ pub struct RunnerOptions {
 }
 
 impl Shared {
+    /// What the clock of a head on another machine shows now.
+    pub(super) fn time_of_head(&self) -> Option<Timestamp> {
+        let (time, received_at) = (*self.head_time.borrow())?;
+        Some(time.plus(agent_core::clock::boottime().minus(received_at)))
+    }
+
     pub(super) fn table(&self) -> MutexGuard<'_, AttemptTable> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -146,6 +146,8 @@ fn node(dir: &Path, identity: &Identity, head: String) -> (Arc<Runner>, Arc<Head
     );
     let runner = Arc::new(runner);
     let client = HeadClient::new(HeadClientConfig {
+        instance: 1,
+        degraded: None,
         endpoint: Arc::new(Endpoint::dialer(identity).unwrap()),
         info: NodeInfo {
             capacity: None,

@@ -1,5 +1,6 @@
 //! Reads certificates: PEM sections, generations of CAs, and validity.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use model::certificate::{CertificateProfile, FIRST_GENERATION, NodeCertificate};
@@ -7,6 +8,7 @@ use model::{ClusterId, Millis, Timestamp};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use sha2::{Digest, Sha256};
+use x509_parser::extensions::GeneralName;
 use x509_parser::time::ASN1Time;
 use x509_parser::x509::X509Name;
 
@@ -58,6 +60,24 @@ impl CaCertificate {
 }
 
 impl Identity {
+    /// True if the certificate has these host names and addresses, and besides only the node's id.
+    pub fn has_names(&self, names: &[String]) -> bool {
+        let is_equal = |found: &GeneralName<'_>, name: &String| match (found, name.parse()) {
+            (GeneralName::IPAddress(bytes), Ok(IpAddr::V4(address))) => *bytes == address.octets(),
+            (GeneralName::IPAddress(bytes), Ok(IpAddr::V6(address))) => *bytes == address.octets(),
+            (GeneralName::DNSName(found), _) => found.eq_ignore_ascii_case(name),
+            _ => false,
+        };
+        let compare = || {
+            let der = CertificateDer::from_pem_slice(self.cert_pem.as_bytes()).ok()?;
+            let (_, parsed) = x509_parser::parse_x509_certificate(&der).ok()?;
+            let found = &parsed.subject_alternative_name().ok()??.value.general_names;
+            let is_found = |name| found.iter().any(|found| is_equal(found, name));
+            Some(found.len() == names.len() + 1 && names.iter().all(is_found))
+        };
+        compare() == Some(true)
+    }
+
     /// The CA, the lifetime and the expiry of the node's certificate.
     ///
     /// # Errors

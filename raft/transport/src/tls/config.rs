@@ -10,7 +10,7 @@ use rustls::server::{
     ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier,
 };
 use rustls::sign::CertifiedKey;
-use rustls::version::TLS13;
+use rustls::version::{TLS12, TLS13};
 
 use super::verify::{ExpectedPeer, HeadVerifier, Rejection, TrustAnchor};
 use super::{Identity, cert_error};
@@ -149,7 +149,7 @@ impl HttpsCertificate {
     /// [`TransportError::Certificate`] if the crypto provider lacks TLS 1.3.
     pub fn server_config(self: Arc<Self>) -> Result<rustls::ServerConfig, TransportError> {
         let mut config = rustls::ServerConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&TLS13])
+            .with_protocol_versions(&[&TLS13, &TLS12])
             .map_err(cert_error)?
             .with_no_client_auth()
             .with_cert_resolver(self);

@@ -116,6 +116,8 @@ impl HeadVerifier {
         let roots = self.roots(intermediates)?;
         let parsed = ParsedCertificate::try_from(end_entity).map_err(reject_reason)?;
         let algorithms = self.algorithms.all;
+        // A node whose clock is behind must still connect, so that the heads can report it.
+        let now = valid_from(end_entity).map_or(now, |start| start.max(now));
         verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, algorithms)
             .map_err(reject_reason)?;
         let Some((peer, cluster)) = peer_from_certificate(end_entity) else {
@@ -135,6 +137,14 @@ impl HeadVerifier {
             (ExpectedPeer::Node(_) | ExpectedPeer::AnyHead, NodeRole::Head) => Ok(()),
         }
     }
+}
+
+fn valid_from(certificate: &CertificateDer<'_>) -> Option<UnixTime> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let seconds = u64::try_from(parsed.validity().not_before.timestamp()).ok()?;
+    Some(UnixTime::since_unix_epoch(std::time::Duration::from_secs(
+        seconds,
+    )))
 }
 
 fn reject_reason(error: Error) -> RejectReason {

@@ -89,7 +89,10 @@ impl Message {
                 object: ImageObject::Root,
                 offset: None,
             }),
-            Message::Stream(StreamRequest::Session(Hello { info: node_info() })),
+            Message::Stream(StreamRequest::Session(Hello {
+                info: node_info(),
+                instance: 0,
+            })),
             Message::Stream(StreamRequest::Secrets(secrets)),
             Message::Stream(StreamRequest::Files(files)),
             Message::Stream(StreamRequest::Log {
@@ -114,6 +117,7 @@ impl Message {
 
     fn session_messages() -> Vec<Message> {
         let ack = HeartbeatAck {
+            time: None,
             number: 1,
             leader: None,
             heartbeat_ms: 250,
@@ -167,7 +171,7 @@ impl Message {
             Message::ToHead(ToHead::StatusUpdates(_)) => "status updates",
             Message::ToHead(ToHead::Condition(_)) => "condition",
             Message::ToHead(ToHead::DiskUsage(_)) => "disk usage",
-            Message::ToHead(ToHead::Certificate(_)) => "certificate",
+            Message::ToHead(ToHead::Certificate(_) | ToHead::Warnings(_)) => "certificate",
             Message::ToWorker(ToWorker::HeartbeatAck(_)) => "heartbeat ack",
             Message::ToWorker(ToWorker::Command { .. }) => "command",
             Message::ToWorker(ToWorker::ConnectData) => "connect data",

@@ -60,8 +60,18 @@ fn stream_requests(samples: &mut Samples) {
     let streams = [LogStream::Stdout, LogStream::Stderr];
     samples.put_all(variants!(LogStream: Stdout, Stderr), &streams, &framed());
     let hello = Hello {
+        instance: 0,
         info: fixtures::node_info(),
     };
+    let instance = 300;
+    samples.put(
+        "Hello.instance",
+        &Hello {
+            instance,
+            ..hello.clone()
+        },
+        &framed(),
+    );
     let stream_requests = [
         StreamRequest::Session(hello),
         StreamRequest::Secrets(SecretRequest {
@@ -313,9 +323,15 @@ fn session_messages(samples: &mut Samples) {
         ToHead::Condition(Some("no runc".into())),
         ToHead::DiskUsage(fixtures::disk_usage()),
         ToHead::Certificate(Default::default()),
+        ToHead::Warnings(transport::message::NodeWarnings {
+            clock_offset_seconds: -300,
+            degraded: Some("no GPUs".into()),
+        }),
     ];
     samples.put_all(
-        variants!(ToHead: Heartbeat, Attempts, StatusUpdates, Condition, DiskUsage, Certificate),
+        variants!(
+            ToHead: Heartbeat, Attempts, StatusUpdates, Condition, DiskUsage, Certificate, Warnings
+        ),
         &to_head,
         &framed(),
     );
@@ -329,6 +345,7 @@ fn session_messages(samples: &mut Samples) {
     let all = variants!(WorkerCommand: Assign, Stop, AckRunning, AckExited, Control);
     samples.put_all(all, &commands, &framed());
     let ack = HeartbeatAck {
+        time: None,
         number: 300,
         leader: Some(LeaderLease {
             term: 7,
@@ -340,6 +357,15 @@ fn session_messages(samples: &mut Samples) {
         cluster_version: Some(1),
         heads: heads(),
     };
+    let time = Some(model::Timestamp(1_700_000_000_000));
+    samples.put(
+        "HeartbeatAck.time",
+        &HeartbeatAck {
+            time,
+            ..ack.clone()
+        },
+        &framed(),
+    );
     let command = ToWorker::Command {
         term: 7,
         command: commands[1].clone(),

@@ -94,7 +94,7 @@ async fn open(worker: &Worker, head: &HeadAddr) -> anyhow::Result<Stream> {
     let connecting = endpoint.connect(&head.addr, Some(head.node), Protocol::Worker);
     let mut stream = connecting.await?.open().await?;
     stream.sender.set_priority(SESSION_PRIORITY)?;
-    let hello = StreamRequest::Session(Hello { info });
+    let hello = StreamRequest::Session(Hello { info, instance: 0 });
     stream.sender.send(&hello).await?;
     let disk_usage = ToHead::DiskUsage(DiskUsage::default());
     stream.sender.send(&disk_usage).await?;

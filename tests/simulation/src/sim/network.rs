@@ -132,7 +132,10 @@ impl World {
                 inbox.put(reports);
             }
             // Disk usage and certificates are not simulated.
-            ToHead::StatusUpdates(_) | ToHead::DiskUsage(_) | ToHead::Certificate(_) => {}
+            ToHead::StatusUpdates(_)
+            | ToHead::DiskUsage(_)
+            | ToHead::Certificate(_)
+            | ToHead::Warnings(_) => {}
         }
     }
 
@@ -146,6 +149,7 @@ impl World {
             lease_ms: timeouts.lease.0,
         });
         let ack = HeartbeatAck {
+            time: None,
             number,
             leader,
             heartbeat_ms: timeouts.heartbeat.0,

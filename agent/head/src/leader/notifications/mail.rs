@@ -73,12 +73,18 @@ impl Mailer {
         let envelope = Envelope::new(Some(self.from.clone()), vec![to]).map_err(retryable)?;
         let sent = tokio::time::timeout(MAIL_TIMEOUT, self.transport.send_raw(&envelope, &mail));
         let sent = sent.await.map_err(|_| retryable("the server timed out"))?;
-        sent.map(drop).map_err(|error| match error.status() {
-            Some(code) if REJECTIONS.contains(&code.into()) => {
-                DeliveryError::Permanent(error.to_string())
-            }
-            Some(_) | None => retryable(error),
-        })
+        let Err(error) = sent else {
+            return Ok(());
+        };
+        // Servers refuse a connection or a login with the same codes as a recipient.
+        let is_rejection = error
+            .status()
+            .is_some_and(|code| REJECTIONS.contains(&code.into()));
+        let login = tokio::time::timeout(MAIL_TIMEOUT, self.transport.test_connection());
+        if is_rejection && matches!(login.await, Ok(Ok(_))) {
+            return Err(DeliveryError::Permanent(error.to_string()));
+        }
+        Err(retryable(error))
     }
 }
 

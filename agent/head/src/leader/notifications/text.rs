@@ -135,5 +135,5 @@ fn duration(length: Millis) -> String {
 
 /// Replaces control characters, which users and nodes can put into messages.
 fn one_line(text: &str) -> String {
-    text.replace(char::is_control, " ")
+    text.replace(api_types::text::is_layout_control, " ")
 }

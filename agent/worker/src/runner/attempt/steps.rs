@@ -19,6 +19,7 @@ use tokio::time::sleep_until;
 
 use super::AttemptRunner;
 use crate::files;
+use crate::files::disk_limit::excess_after_step;
 use crate::state_db::StateDbError;
 
 /// Permissions of the logs.
@@ -86,6 +87,14 @@ impl AttemptRunner {
         let limit = self.assignment.spec.output_limit;
         if limit.is_some_and(|limit| output > limit) {
             return self.finalize(output_limit_exceeded(result)).await;
+        }
+        let (storage, limit) = (
+            &self.shared.options.storage,
+            self.assignment.spec.disk_limit,
+        );
+        if let Some(excess) = excess_after_step(storage, &self.attempt_dir, limit).await {
+            self.disk_excess = excess;
+            self.stop_for(StopCause::DiskLimit, self.assignment.spec.grace_period);
         }
         let missing_output = self.missing_output().await;
         self.read_usage().await;

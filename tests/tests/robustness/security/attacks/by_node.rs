@@ -327,7 +327,7 @@ async fn open(
     let mut session = connection.open().await?;
     session
         .sender
-        .send(&StreamRequest::Session(Hello { info }))
+        .send(&StreamRequest::Session(Hello { info, instance: 0 }))
         .await?;
     Ok((connection, session))
 }

@@ -1,0 +1,119 @@
+//! Raises alarms for what only the sessions show: wrong clocks, copies of nodes, and nodes that do
+//! not work as configured.
+
+use std::time::Duration;
+
+use model::alarm::{NODE_CLOCK, NODE_DEGRADED, NODE_DUPLICATE};
+use model::command::SetAlarm;
+use model::node::{Node, NodeStatus};
+use model::store::ReplicatedStore;
+use model::{Command, State};
+
+use super::context::LeaderContext;
+
+/// Interval of the checks, each of which reads all nodes.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Nodes that one alarm names.
+const NAMED_MAX: usize = 3;
+
+pub(super) async fn run(ctx: LeaderContext) {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let commands = changes(&ctx, &ctx.raft.read());
+        for command in commands {
+            ctx.propose(command).await;
+        }
+    }
+}
+
+/// True if other machines agree with the clock of this head: most heads, or for a single head at
+/// least half of the other nodes that are not down.
+pub(super) async fn is_clock_confirmed(ctx: &LeaderContext) -> bool {
+    let status = ctx.raft.status();
+    if status.members.iter().filter(|member| member.voter).count() > 1 {
+        return ctx.raft.check_clock().await;
+    }
+    let state = ctx.raft.read();
+    let others = state.nodes().filter(|node| {
+        node.id != status.node
+            && !matches!(node.status, NodeStatus::Down | NodeStatus::Initializing)
+    });
+    let (agreeing, rest): (Vec<_>, Vec<_>) = others.partition(|node| {
+        let warnings = ctx
+            .sessions
+            .get(node.id)
+            .and_then(|session| session.warnings());
+        warnings.is_some_and(|warnings| warnings.clock_offset_seconds == 0)
+    });
+    agreeing.len() >= rest.len()
+}
+
+fn changes(ctx: &LeaderContext, state: &State) -> Vec<Command> {
+    let (mut clocks, mut degraded) = (Vec::new(), Vec::new());
+    for node in state.nodes() {
+        let warnings = ctx
+            .sessions
+            .get(node.id)
+            .and_then(|session| session.warnings());
+        let (name, warnings) = (&node.name, warnings.unwrap_or_default());
+        let seconds = warnings.clock_offset_seconds;
+        if seconds != 0 {
+            let side = if seconds > 0 { "ahead of" } else { "behind" };
+            let distance = rounded(seconds.unsigned_abs());
+            clocks.push(format!(
+                "the clock of {name} is {distance} {side} that of the leader"
+            ));
+        }
+        let reason = warnings.degraded.or_else(|| unapproved_gpus(node));
+        degraded.extend(reason.map(|reason| format!("{name}: {reason}")));
+    }
+    let duplicates = ctx.sessions.duplicates.recent().clone().into_iter();
+    let duplicates = duplicates.filter_map(|(node, copy)| {
+        Some(format!(
+            "a copy of {} at {} was refused",
+            state.node(node)?.name,
+            copy.address
+        ))
+    });
+    let alarms = [
+        (NODE_CLOCK, clocks),
+        (NODE_DEGRADED, degraded),
+        (NODE_DUPLICATE, duplicates.collect()),
+    ];
+    alarms
+        .into_iter()
+        .filter_map(|(name, problems)| change(state, name, problems))
+        .collect()
+}
+
+fn rounded(seconds: u64) -> String {
+    match seconds {
+        ..7_200 => format!("{} minutes", (seconds + 30) / 60),
+        7_200..172_800 => format!("{} hours", (seconds + 1_800) / 3_600),
+        172_800.. => format!("{} days", (seconds + 43_200) / 86_400),
+    }
+}
+
+fn unapproved_gpus(node: &Node) -> Option<String> {
+    let has_more = node.info.capacity?.gpus > node.approved_capacity?.gpus;
+    has_more.then(|| {
+        format!(
+            "its new GPUs are used after `goctl admin node undrain {}`",
+            node.name
+        )
+    })
+}
+
+/// Returns the command that raises, changes or clears an alarm, if that is due.
+fn change(state: &State, name: &str, mut problems: Vec<String>) -> Option<Command> {
+    if let others @ 1.. = problems.len().saturating_sub(NAMED_MAX) {
+        problems.truncate(NAMED_MAX);
+        problems.push(format!("and {others} more"));
+    }
+    let message = (!problems.is_empty()).then(|| model::text::truncated(problems.join("; ")));
+    let raised = state.alarms().find(|alarm| alarm.name == name);
+    (raised.map(|alarm| &alarm.message) != message.as_ref()).then(|| {
+        let name = name.into();
+        Command::SetAlarm(SetAlarm { name, message })
+    })
+}

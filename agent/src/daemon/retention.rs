@@ -1,0 +1,120 @@
+//! Removes the directories of old attempts, and unused images.
+
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::sync::Weak;
+use std::time::{Duration, UNIX_EPOCH};
+
+use agent_core::{attempt_dir, clock, trusted_time};
+use model::{Millis, Timestamp};
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+use worker::{AttemptDirs, RestoredState, Runner};
+
+use crate::config::Config;
+use crate::identity::{self, DataDir};
+
+/// Interval of the garbage collection of attempt directories, in trusted time.
+const GC_INTERVAL: Millis = Millis::seconds(3_600);
+/// Interval at which free disk space is checked.
+const FREE_SPACE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long the directories of finished attempts are kept, and the time by which that is counted.
+pub(super) struct Retention {
+    max_age: Duration,
+    /// While the disk is short of space.
+    min_age: Duration,
+    /// See [`trusted_time`].
+    trusted: Timestamp,
+    /// The boot time at which that was.
+    trusted_at: Millis,
+    /// Has the trusted time for the next start.
+    file: PathBuf,
+}
+
+impl Retention {
+    pub(super) fn open(config: &Config, dir: &DataDir) -> Retention {
+        let file = dir.trusted_time();
+        let stored = identity::read(&file)
+            .ok()
+            .and_then(|text| text.trim().parse().ok());
+        let last_attempt = || {
+            let modified = dir.attempts().metadata().ok()?.modified().ok()?;
+            u64::try_from(modified.duration_since(UNIX_EPOCH).ok()?.as_millis()).ok()
+        };
+        Retention {
+            max_age: Duration::from_secs(config.storage.retention_days.saturating_mul(86_400)),
+            min_age: Duration::from_secs(config.storage.retention_min_hours.saturating_mul(3_600)),
+            trusted: stored
+                .or_else(last_attempt)
+                .map_or_else(clock::now, Timestamp),
+            trusted_at: clock::boottime(),
+            file,
+        }
+    }
+
+    /// Advances the trusted time. Returns the maximum and the minimum age by the wall clock.
+    fn ages(&mut self, of_head: Option<Timestamp>) -> [Duration; 2] {
+        let (wall, now) = (clock::now(), clock::boottime());
+        let elapsed = now.minus(std::mem::replace(&mut self.trusted_at, now));
+        self.trusted = trusted_time::advance(self.trusted, elapsed, wall, of_head);
+        let doubt = Duration::from_millis(wall.since(self.trusted).0);
+        [self.max_age, self.min_age].map(|age| {
+            if age.is_zero() {
+                age
+            } else {
+                age.saturating_add(doubt)
+            }
+        })
+    }
+
+    /// Removes old directories when space is short, while the node waits for the engine of its
+    /// attempts. Never returns.
+    pub(super) async fn without_engine(
+        &mut self,
+        storage: &AttemptDirs,
+        restored: &RestoredState,
+    ) -> Infallible {
+        let attempts = restored.attempts.iter();
+        let names: Vec<String> = attempts
+            .map(|(assignment, _)| attempt_dir::name(assignment.attempt))
+            .collect();
+        loop {
+            let (storage, names) = (storage.clone(), names.clone());
+            let [_, age] = self.ages(None);
+            let removed = spawn_blocking(move || {
+                storage.gc_to_min_free(age, |name| names.iter().any(|in_use| in_use == name))
+            });
+            if let Err(error) = removed.await {
+                tracing::error!(%error, "garbage collection of attempt directories failed");
+            }
+            sleep(FREE_SPACE_INTERVAL).await;
+        }
+    }
+
+    /// Ends when the runner is dropped.
+    pub(super) async fn run(mut self, runner: Weak<Runner>) {
+        let mut last_gc = Timestamp(0);
+        while let Some(runner) = runner.upgrade() {
+            runner.gc_images().await;
+            let [max_age, min_age] = self.ages(runner.time_of_head());
+            let is_due = self.trusted.0.abs_diff(last_gc.0) >= GC_INTERVAL.0;
+            if is_due {
+                last_gc = self.trusted;
+            }
+            let file = self.file.clone();
+            let removed = spawn_blocking(move || {
+                if is_due {
+                    runner.gc(max_age);
+                    // An older time only keeps directories longer.
+                    let _ = identity::write(&file, last_gc.0.to_string().as_bytes(), 0o644);
+                }
+                runner.free_space(min_age);
+            });
+            if let Err(error) = removed.await {
+                tracing::error!(%error, "garbage collection of attempt directories failed");
+            }
+            sleep(FREE_SPACE_INTERVAL).await;
+        }
+    }
+}
