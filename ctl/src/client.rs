@@ -136,7 +136,7 @@ impl Client {
         }
     }
 
-    /// Sends a request and decodes the JSON response. Warns of the first one that is stale.
+    /// Sends a request and decodes the JSON response.
     ///
     /// # Errors
     /// Returns the error of the server, or `Unreachable` if no head responds.
@@ -145,12 +145,6 @@ impl Client {
         request: &Request,
     ) -> Result<T, CliError> {
         let response = self.send(request).await?;
-        let is_stale = response.headers().contains_key(header::STALE);
-        if is_stale && !self.has_warned_of_stale.replace(true) {
-            crate::output::print_stderr(
-                "warning: this may be out of date, because the head reaches no quorum",
-            );
-        }
         self.with_timeout(read(response, request)).await
     }
 
@@ -204,12 +198,21 @@ impl Client {
         let mut last = None;
         let rounds = self.retry_rounds(request, timeout, &mut last);
         match tokio::time::timeout(timeout, rounds).await {
-            Ok(response) => response,
+            Ok(response) => response.inspect(|response| self.warn_if_stale(response)),
             Err(_elapsed) if self.timeout.is_some() => Err(timed_out()),
             Err(_elapsed) => Err(last.unwrap_or_else(|| {
                 let message = format!("no response within {} s", timeout.as_secs());
                 CliError::new(ErrorKind::Unreachable, message)
             })),
+        }
+    }
+
+    fn warn_if_stale(&self, response: &Response) {
+        if response.headers().contains_key(header::STALE) && !self.has_warned_of_stale.replace(true)
+        {
+            crate::output::print_stderr(
+                "warning: this may be out of date, because the head reaches no quorum",
+            );
         }
     }
 

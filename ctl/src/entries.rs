@@ -9,6 +9,8 @@ use crate::error::CliError;
 use crate::limits::ENTRIES_BYTES_MAX;
 use crate::text;
 
+/// What separates the columns of a table.
+const SEPARATORS: [char; 3] = [',', ';', '\t'];
 const SIZE_HINT: &str = "put the file into a volume, and let each task of --array read its part";
 
 /// Reads the entries in a file.
@@ -21,7 +23,12 @@ pub fn read(path: &Path, format: EntriesFormat) -> Result<Vec<String>, CliError>
     let text = text.map_err(|error| error.field(option))?;
     let text = text.trim_start_matches('\u{feff}');
     let entries = match format {
-        EntriesFormat::Lines => Ok(lines(text)),
+        EntriesFormat::Lines => {
+            for mistake in mistakes(path, text) {
+                crate::output::warn_once(&format!("{}: {mistake}", text::display_name(path)));
+            }
+            Ok(lines(text))
+        }
         EntriesFormat::Json => json_elements(text),
     };
     let problem = match entries {
@@ -39,11 +46,58 @@ fn lines(text: &str) -> Vec<String> {
     lines.map(str::to_owned).collect()
 }
 
-/// The elements of a JSON array: strings as they are, other values as their own text, because
+/// What suggests that the lines of a file are not the entries that the user means.
+fn mistakes(path: &Path, text: &str) -> Vec<String> {
+    let mut mistakes = Vec::new();
+    let entries = lines(text);
+    if has_header(path, &entries) {
+        mistakes.push(format!(
+            "this looks like a table with a header, but each of its {} lines becomes a task, also \
+             `{:.40}`: remove the header, empty rows and line breaks in cells",
+            entries.len(),
+            entries[0]
+        ));
+    }
+    let is_space = |character: char| character != '\t' && character.is_whitespace();
+    let is_padded = |line: &str| !line.trim().is_empty() && line.trim_matches(is_space) != line;
+    if let Some(index) = text.lines().position(is_padded) {
+        let line = index + 1;
+        mistakes.push(format!(
+            "line {line} begins or ends with a space, which is part of its entry"
+        ));
+    }
+    mistakes
+}
+
+/// True if the first line has names of columns: words that differ from those below them.
+fn has_header(path: &Path, lines: &[String]) -> bool {
+    let [first, second, ..] = lines else {
+        return false;
+    };
+    let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+    let has_columns = SEPARATORS
+        .iter()
+        .any(|&separator| first.contains(separator) && second.contains(separator));
+    let is_name = |cell: &str| {
+        let cell = cell.trim_matches(['"', ' ', '#']);
+        cell.is_empty() || cell.starts_with(char::is_alphabetic) && !cell.contains('/')
+    };
+    let mut pairs = first.split(SEPARATORS).zip(second.split(SEPARATORS));
+    (has_columns || extension == "csv" || extension == "tsv")
+        && first.split(SEPARATORS).all(is_name)
+        && pairs.all(|(name, value)| name.is_empty() || name != value)
+}
+
+/// The elements of a JSON array, or the values of JSON Lines:
+/// strings as they are, other values as their own text, because
 /// parsing would round numbers and sort keys.
 fn json_elements(text: &str) -> Result<Vec<String>, String> {
-    let values: Vec<&RawValue> =
-        serde_json::from_str(text).map_err(|error| format!("is not a JSON array: {error}"))?;
+    let values = serde_json::Deserializer::from_str(text).into_iter();
+    let values: Result<Vec<&RawValue>, _> = values.collect();
+    let values = match values.map_err(|error| format!("is not a JSON array: {error}"))? {
+        lines if lines.len() > 1 => lines,
+        _ => serde_json::from_str(text).map_err(|error| format!("is not a JSON array: {error}"))?,
+    };
     let entry = |(index, value): (usize, &RawValue)| match value.get() {
         string if string.starts_with('"') => serde_json::from_str(string)
             .map_err(|error| format!("has an invalid string as element {index}: {error}")),

@@ -88,6 +88,10 @@ impl Client for Environment {
         })
     }
 
+    fn warn(&self, message: &str) {
+        crate::output::warn_once(message);
+    }
+
     fn time_zone(&self) -> TimeZone {
         TimeZone::system()
     }

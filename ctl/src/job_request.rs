@@ -4,10 +4,10 @@
 use std::io::Read;
 use std::path::Path;
 
+use api_types::job_request::JobRequest;
 use clap::Args;
 use notation::job::file::FileFormat;
-use notation::job::{Program, directive, name_of_script, option_of, unix_lines};
-use serde::de::DeserializeOwned;
+use notation::job::{Client, Program, directive, name_of_script, option_of, unix_lines};
 
 use crate::args::job::{JobArgs, Submit};
 use crate::error::CliError;
@@ -24,6 +24,7 @@ const INPUT_HINT: &str =
 /// Returns a usage error if no program is given, or a file cannot be read.
 pub fn load_program(
     job: &JobArgs,
+    client: &dyn Client,
     stdin: &mut dyn Read,
     warnings: &mut Vec<String>,
 ) -> Result<Program, CliError> {
@@ -50,7 +51,10 @@ pub fn load_program(
         });
     }
     if let Some(path) = job_file(job)? {
-        let request = read_job_file(path, stdin).map_err(|error| error.field("--file"))?;
+        let request = read_job_file(path, stdin, |format, text| format.parse_job(text, client));
+        let request = request.map_err(|error| error.field("--file"))?;
+        let mistakes = mistakes_in_file(path, &request).into_iter();
+        warnings.extend(mistakes.map(|what| format!("{}: {what}", path.display())));
         return Ok(Program::Description(Box::new(request)));
     }
     match &job.argv[..] {
@@ -65,6 +69,52 @@ pub fn load_program(
         }
         command => Ok(Program::Argv(command.to_vec())),
     }
+}
+
+/// Probable mistakes in a valid job file.
+fn mistakes_in_file(path: &Path, request: &JobRequest) -> Vec<String> {
+    let mut mistakes = Vec::new();
+    let script = request.script.as_deref().unwrap_or_default();
+    let name = script.trim();
+    if !name.is_empty() && !name.starts_with('/') && path.with_file_name(name).is_file() {
+        mistakes.push(format!(
+            "`script` is the text of a script, so the file {name} is not sent: use goctl submit \
+             {name}, or --batch"
+        ));
+    }
+    if directive::parse(script).is_ok_and(|lines| !lines.is_empty()) {
+        mistakes
+            .push("the #GO lines in `script` are ignored: only the keys of the file apply".into());
+    }
+    let mut values = request
+        .argv
+        .iter()
+        .chain(&request.args)
+        .chain(request.env.values())
+        .chain(&request.name)
+        .chain(&request.tags);
+    if let Some(value) = values.find(|value| value.starts_with(['“', '„', '‘'])) {
+        mistakes.push(format!(
+            "the curly quotes are part of the value {value:.40}: use \" or '"
+        ));
+    }
+    mistakes
+}
+
+/// The interpreter that the name of a script suggests.
+fn interpreter_of(path: &str) -> Option<&'static str> {
+    Some(
+        match path.rsplit_once('.')?.1.to_ascii_lowercase().as_str() {
+            "py" => "python3",
+            "r" => "Rscript",
+            "pl" => "perl",
+            "rb" => "ruby",
+            "jl" => "julia",
+            "js" => "node",
+            "bash" => "bash",
+            _ => return None,
+        },
+    )
 }
 
 /// Loads a script. Appends `warnings` about probable mistakes, also in `#GO` lines if `directives`
@@ -150,10 +200,27 @@ fn script(
     if text.trim().is_empty() {
         return Err(CliError::usage(format!("{path} is empty")).field("SCRIPT"));
     }
-    let (text, was_windows) = unix_lines(text);
-    if was_windows {
+    let endings = if text.contains("\r\n") {
+        "Windows line endings (CRLF)"
+    } else {
+        "CR line endings"
+    };
+    let (text, was_converted) = unix_lines(text);
+    if was_converted {
+        warnings.push(format!("{origin} has {endings}: converted to Unix ones"));
+    }
+    let late_line = text
+        .trim_start()
+        .lines()
+        .next()
+        .filter(|line| line.starts_with("#!"));
+    let first_line = interpreter_of(path).map(|name| format!("#!/usr/bin/env {name}"));
+    if let Some(line) = late_line
+        .or(first_line.as_deref())
+        .filter(|_| !text.starts_with("#!"))
+    {
         warnings.push(format!(
-            "{origin} has Windows line endings (CRLF): converted to Unix ones"
+            "{origin} does not begin with #!, so sh runs it: begin it with {line}"
         ));
     }
     Ok((text, origin))
@@ -181,9 +248,10 @@ fn misplaced(path: &str, args: &[String]) -> Option<String> {
 ///
 /// # Errors
 /// Returns a usage error if the file cannot be read or is invalid.
-pub fn read_job_file<T: DeserializeOwned>(
+pub fn read_job_file<T>(
     path: &Path,
     stdin: &mut dyn Read,
+    parse: impl FnOnce(FileFormat, &str) -> Result<T, String>,
 ) -> Result<T, CliError> {
     let text = text::read_limited(path, JOB_FILE_BYTES_MAX, INPUT_HINT, stdin)?;
     let name = path.display();
@@ -193,7 +261,7 @@ pub fn read_job_file<T: DeserializeOwned>(
         CliError::usage(format!("{name}: unknown file type"))
             .hint("use the extension .toml, .yaml or .json; for a script omit -f")
     })?;
-    format.parse(&text).map_err(|what| {
+    parse(format, &text).map_err(|what| {
         CliError::usage(format!("{name}: {what}"))
             .hint("to get a template, run `goctl submit --dry-run …` or `goctl show --spec JOB`")
     })

@@ -47,6 +47,17 @@ pub fn main() -> ExitCode {
         output::print_error(&error, Format::Table, error.kind.exit_code());
         return ExitCode::from(error.kind.exit_code());
     }
+    // Programs read all output of the Slurm commands.
+    let is_read_by_people =
+        environment.stderr_tty || !matches!(cli.command, args::Command::Slurm(_));
+    if let Some(zone) = environment.get("TZ").filter(|_| is_read_by_people)
+        && jiff::tz::TimeZone::try_system().is_err()
+    {
+        output::print_stderr(&format!(
+            "warning: TZ={zone} is not a time zone, so times are in UTC: use a name such as \
+             Europe/Paris"
+        ));
+    }
     let format = cli.global.format.unwrap_or_default();
     let propagates_exit_code = cli.command.propagates_exit_code();
     let cli_error = environment.cli_error_code();

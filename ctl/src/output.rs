@@ -261,6 +261,17 @@ pub fn print_error(error: &CliError, format: Format, exit: u8) {
     }
 }
 
+/// Prints a warning, unless it was printed before.
+pub fn warn_once(message: &str) {
+    static PRINTED: std::sync::Mutex<Vec<String>> = std::sync::Mutex::new(Vec::new());
+    if let Ok(mut printed) = PRINTED.lock()
+        && !printed.iter().any(|known| known == message)
+    {
+        printed.push(message.into());
+        print_stderr(&format!("warning: {}", format::sanitize(message)));
+    }
+}
+
 /// Prints a line to standard error, and ends an unfinished line of a job before it. Ignores errors,
 /// for example if standard error is closed.
 pub fn print_stderr(text: &str) {

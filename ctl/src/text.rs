@@ -41,7 +41,12 @@ pub fn read_limited(
     }
     let text = String::from_utf8(bytes).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
-        invalid(format!("not a text file: invalid UTF-8 at byte {at}")).hint(hint)
+        if error.as_bytes().contains(&0) {
+            return invalid(format!("not a text file: invalid UTF-8 at byte {at}")).hint(hint);
+        }
+        let line = error.as_bytes()[..at].split(|byte| *byte == b'\n').count();
+        invalid(format!("line {line} is not UTF-8, perhaps Windows-1252"))
+            .hint("save the file as UTF-8; in Excel, as CSV UTF-8")
     })?;
     Ok(strip_bom(text))
 }

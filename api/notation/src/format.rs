@@ -1,21 +1,13 @@
 //! Formats single values: durations, sizes, CPUs, times.
 
 use api_types::node::NodeRole;
+use api_types::text::is_layout_control;
 use api_types::user::Role;
 use jiff::Timestamp;
 
-/// Makes untrusted text safe for a terminal: replaces control characters and those that change the
-/// text direction with spaces.
+/// Makes untrusted text safe for a terminal: replaces what [`is_layout_control`] with spaces.
 pub fn sanitize(text: &str) -> String {
-    let changes_direction = |c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    let replace = |c: char| {
-        if c.is_control() || changes_direction(c) {
-            ' '
-        } else {
-            c
-        }
-    };
-    text.chars().map(replace).collect()
+    text.replace(is_layout_control, " ")
 }
 
 /// Formats an optional value for programs; empty if it is `None`.

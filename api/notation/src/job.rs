@@ -6,6 +6,7 @@
 pub mod directive;
 pub mod file;
 pub mod options;
+pub mod typography;
 pub mod write;
 
 use std::path::Path;
@@ -37,6 +38,9 @@ pub trait Client {
 
     /// The time zone of times without an offset.
     fn time_zone(&self) -> TimeZone;
+
+    /// Tells the user of a probable mistake.
+    fn warn(&self, _message: &str) {}
 }
 
 /// A client of which only the time zone is known, such as a browser. Options that need its files or
@@ -142,11 +146,6 @@ pub fn build_request(
         );
     }
     typed.apply(&mut request, client)?;
-    if request.script.is_some() && request.entrypoint.is_some() {
-        return Err(UsageError::new("--entrypoint is not allowed with a script")
-            .field("--entrypoint")
-            .hint("omit it, or use a command after --"));
-    }
     Ok(request)
 }
 
@@ -162,6 +161,9 @@ fn parse_directives(origin: &str, text: &str) -> Result<Vec<JobOptions>, UsageEr
         parser.parse(&line.words).map_err(|mut error| {
             error.message = format!("{origin}:{}: {}", line.line, error.message);
             let hint = "only job options are allowed here: see goctl help submit";
+            if let Some(found) = typography::suspect(&line.words.join(" ")) {
+                error.hint = Some(format!("the line has {found}"));
+            }
             error.hint.get_or_insert_with(|| hint.into());
             error
         })
@@ -176,7 +178,7 @@ pub fn name_of_script(path: &Path) -> Option<String> {
     is_name.then(|| stem.into())
 }
 
-/// Converts Windows line endings (CRLF) to Unix ones; true if the text had them.
+/// Converts the line endings of Windows (CRLF) and old Macs (CR) to Unix ones; true if the text had them.
 ///
 /// Only the first line is checked: a script whose first line ends with a carriage return cannot
 /// start. Carriage returns in other scripts are data.
@@ -184,6 +186,8 @@ pub fn unix_lines(text: String) -> (String, bool) {
     let first = text.split('\n').next().unwrap_or_default();
     if first.ends_with('\r') && text.contains('\n') {
         (text.replace("\r\n", "\n"), true)
+    } else if first.contains('\r') && !text.trim_end().contains('\n') && text.starts_with('#') {
+        (text.replace('\r', "\n"), true)
     } else {
         (text, false)
     }

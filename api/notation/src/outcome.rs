@@ -94,8 +94,21 @@ fn details(job: &Job) -> Option<String> {
     let exit = describe_exit(job.state, job.exit_code, job.signal, job.oom_killed);
     let message = job.message.as_deref().map(format::sanitize);
     let counts = task_counts(job, |_| String::new());
-    let parts: Vec<String> = counts.into_iter().chain(exit).chain(message).collect();
+    let hint = entrypoint_hint(job).map(String::from);
+    let parts: Vec<String> = counts
+        .into_iter()
+        .chain(exit)
+        .chain(message)
+        .chain(hint)
+        .collect();
     (!parts.is_empty()).then(|| parts.join(", "))
+}
+
+/// A likely remedy for a script that has not found a command.
+pub fn entrypoint_hint(job: &Job) -> Option<&'static str> {
+    let spec = job.spec.as_ref().filter(|_| job.exit_code == Some(127))?;
+    (spec.script.is_some() && spec.image.is_some() && spec.entrypoint.is_none())
+        .then_some("if the entry point of the image sets PATH, use --entrypoint image")
 }
 
 /// The progress in whole percent, 0 to 100, rounded down.

@@ -92,7 +92,7 @@ pub fn percent(text: &str) -> Result<u16, String> {
     })
 }
 
-/// Parses `[Dd]H:MM:SS` or `M:SS` to milliseconds.
+/// Parses `[Dd]H:MM:SS`, `M:SS` or Slurm's `D-H:MM` to milliseconds.
 fn clock(text: &str) -> Option<u64> {
     let (days, rest) = match text.split_once(['d', '-']) {
         Some((days, rest)) => (days.parse::<u64>().ok()?, rest),
@@ -103,6 +103,7 @@ fn clock(text: &str) -> Option<u64> {
         .map(|part| part.parse().ok())
         .collect::<Option<_>>()?;
     let (hours, minutes, seconds) = match parts[..] {
+        [hours, minutes @ ..60] if text.contains('-') => (hours, minutes, 0),
         [minutes, seconds] => (0, minutes, seconds),
         [hours, minutes, seconds] => (hours, minutes, seconds),
         _ => return None,
@@ -248,6 +249,17 @@ pub fn volume(text: &str) -> Result<VolumeMount, String> {
     let (what, mode) = text.split_once(':').unwrap_or((text, ""));
     let (name, sub_path) = what.split_once('/').unwrap_or((what, ""));
     let read_only = mode == "ro";
+    if text.starts_with(['.', '/', '~']) {
+        return Err(format!(
+            "`{what}` is a path of this computer, which a job cannot mount: use the NAME of a \
+             volume (see goctl volumes)"
+        ));
+    }
+    if mode.starts_with('/') {
+        return Err(format!(
+            "a volume has a fixed path in the job (see goctl volumes): use {what}"
+        ));
+    }
     if name.is_empty() || text.ends_with(':') {
         return Err(format!(
             "`{text}` is not a volume: use NAME or NAME:ro, or NAME/SUB/PATH for a directory in it \

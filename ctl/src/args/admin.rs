@@ -292,6 +292,16 @@ pub enum User {
         /// User name
         name: String,
     },
+    /// List the SSH keys of a user
+    Keys {
+        /// User name
+        name: String,
+    },
+    /// End all access to a stolen account: disable it, and remove its tokens, SSH keys and password
+    Revoke {
+        /// User name
+        name: String,
+    },
     /// Set a one-time password; prints it unless --password-stdin is given
     SetPassword {
         /// User name

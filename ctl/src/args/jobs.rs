@@ -21,10 +21,9 @@ const ACTIVE_SELECTORS: &str = "Select jobs by ID (42), range of IDs (40-50), ag
     '42_[1-5,9]', '42_*'.";
 
 /// Filters of `ps`, which conflict with explicitly selected jobs.
-const PS_FILTERS: [&str; 12] = [
+const PS_FILTERS: [&str; 11] = [
     "finished",
     "all_users",
-    "state",
     "user",
     "project",
     "queue",
@@ -104,6 +103,9 @@ pub struct Show {
     /// Job or task: 42, 42_7, last, name:NAME or tag:TAG
     #[arg(value_parser = parse_single)]
     pub job: Selector,
+    /// Further jobs or tasks
+    #[arg(value_name = "JOB", value_parser = parse_single, conflicts_with = "spec")]
+    pub others: Vec<Selector>,
     /// Print a job file for `goctl submit -f`
     #[arg(long)]
     pub spec: bool,

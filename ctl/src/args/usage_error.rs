@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use clap::error::ErrorKind as ClapErrorKind;
+use clap::error::{ContextKind, ErrorKind as ClapErrorKind};
 use notation::usage_error::{UsageError, slurm_hint};
 
 use crate::environment::Environment;
@@ -13,10 +13,12 @@ use crate::output::{self, Format};
 pub fn report_usage_error(error: &clap::Error, args: &[OsString], environment: &Environment) -> u8 {
     let default_format = environment.get("GOCTL_FORMAT");
     let json = wants_json(args) || matches!(default_format, Some("json" | "jsonl"));
-    let explained = CliError::from(UsageError::from(error));
+    let mut explained = CliError::from(UsageError::from(error));
+    let tip = command_tip(error, args);
+    explained.hint = tip.clone().or(explained.hint);
     if error.use_stderr() && json {
         output::print_error(&explained, Format::Json, ErrorKind::Usage.exit_code());
-    } else if slurm_hint(error).is_some() {
+    } else if tip.is_some() || slurm_hint(error).is_some() {
         output::print_error(&explained, Format::Table, ErrorKind::Usage.exit_code());
     } else {
         // A closed stderr does not change the exit code.
@@ -27,6 +29,22 @@ pub fn report_usage_error(error: &clap::Error, args: &[OsString], environment: &
         // A command line without a command also prints the help; clap's kinds are non-exhaustive.
         _ => ErrorKind::Usage.exit_code(),
     }
+}
+
+/// The counterpart of a command of Docker, Kubernetes or another batch system.
+fn command_tip(error: &clap::Error, args: &[OsString]) -> Option<String> {
+    let typed = error.get(ContextKind::InvalidSubcommand)?.to_string();
+    let command = match args.get(1)?.to_str().filter(|first| *first == typed)? {
+        "ls" | "list" | "jobs" | "qstat" | "bjobs" => "ps".into(),
+        "rm" | "kill" | "stop" | "delete" | "qdel" | "bkill" => "cancel JOB".into(),
+        "status" | "inspect" | "describe" => "ps, or goctl show JOB".into(),
+        "qsub" | "bsub" => "submit".into(),
+        "sbatch" | "squeue" | "scancel" | "sacct" | "sinfo" | "scontrol" | "srun" => {
+            format!("slurm {typed}")
+        }
+        _ => return None,
+    };
+    Some(format!("use goctl {command}"))
 }
 
 /// True if an invalid command line requests JSON output.

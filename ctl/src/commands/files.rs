@@ -241,7 +241,7 @@ async fn remove(session: &Session, args: Rm) -> Result<(), CliError> {
         attempt: args.attempt_args.attempt,
     };
     let request = Request::new(Method::DELETE, format!("/jobs/{job}/files/content"));
-    client.execute(&request.query(&query)?).await
+    client.execute(&request.query(&query)?.slow()).await
 }
 
 /// Removes the trailing slash that shells add when they complete a directory name.

@@ -109,7 +109,7 @@ fn public_key<'a>(path: &Path, text: &'a str) -> Result<&'a str, CliError> {
     }
 }
 
-fn columns() -> [Column<SshKey>; 4] {
+pub(super) fn columns() -> [Column<SshKey>; 4] {
     [
         Column::left("key", ColumnPriority::Always, |key, _| {
             format::sanitize(&key.fingerprint)

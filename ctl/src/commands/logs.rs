@@ -19,7 +19,7 @@ use crate::client::{Client, Request, response_interrupted};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{OUTAGE_TIMEOUT, POLL_INTERVAL_MAX, POLL_INTERVAL_MIN};
 use crate::output::{print_stderr, write_stderr, write_stdout};
-use crate::parse::selector::Selector;
+use crate::parse::selector::{ALL_INDICES, Selector};
 use crate::resolve;
 use crate::session::Session;
 
@@ -56,11 +56,22 @@ impl Stream {
 /// Returns an error if the job does not exist, or its node is unreachable.
 pub async fn logs(session: &Session, args: &Logs) -> Result<(), CliError> {
     let client = session.client()?;
-    let Selector::Tasks(job, indices) = &args.job else {
-        return Box::pin(print(session, resolve::one(client, &args.job).await?, args)).await;
+    let (job, indices) = match &args.job {
+        Selector::Tasks(job, indices) => (*job, indices.as_str()),
+        selector => {
+            let id = resolve::one(client, selector).await?;
+            let printed = Box::pin(print(session, id, args)).await;
+            let is_invalid = printed
+                .as_ref()
+                .is_err_and(|error| error.has_code(code::INVALID));
+            if !is_invalid || resolve::job(client, id).await?.array.is_none() {
+                return printed;
+            }
+            (id.job, ALL_INDICES)
+        }
     };
     let mut first_purged = None;
-    for task in resolve::tasks(client, *job, indices).await? {
+    for task in resolve::tasks(client, job, indices).await? {
         session.output.status(&format!("==> {task} <=="));
         match Box::pin(print(session, task, args)).await {
             Err(error) if error.has_code(code::PURGED) => {

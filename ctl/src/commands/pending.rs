@@ -93,7 +93,12 @@ fn unsatisfiable(job: &Job) -> Option<CliError> {
         job.id,
         format::sanitize(reason)
     );
-    Some(CliError::failed(message).hint("available resources: goctl nodes, goctl quota"))
+    let hint = if reason.contains("has no image") {
+        "name one with --image, for example --image debian:12"
+    } else {
+        "available resources: goctl nodes, goctl quota"
+    };
+    Some(CliError::failed(message).hint(hint))
 }
 
 /// Cancels a job that can never start, and adds the result to the error.

@@ -49,6 +49,7 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
             jobs = resolve::with_finished_tasks(client, jobs).await?;
             jobs.retain(|job| filter.matches(job));
         }
+        jobs.retain(|job| args.state.is_empty() || args.state.contains(&job.state));
         print(session, &jobs, &columns, args.tree)?;
         if jobs.is_empty() && !session.output.is_document() {
             session.output.status("no job matches");

@@ -11,12 +11,13 @@ use api_types::results::{Progress, Summary};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::outcome::{describe_exit, run_seconds, started_at};
+use super::outcome::{describe_exit, entrypoint_hint, run_seconds, started_at};
 use super::results;
 use crate::args::jobs::Show;
 use crate::client::Request;
 use crate::error::CliError;
-use crate::output::{View, fields, format};
+use crate::output::{Format, View, fields, format};
+use crate::parse::selector::Selector;
 use crate::resolve;
 use crate::session::Session;
 
@@ -69,9 +70,22 @@ struct Details<'a> {
 /// # Errors
 /// Returns an error if the job does not exist.
 pub async fn show(session: &Session, args: &Show) -> Result<(), CliError> {
+    show_one(session, &args.job, args.spec).await?;
+    for job in &args.others {
+        match session.output.format {
+            Format::Table | Format::Wide => session.output.stdout("\n")?,
+            Format::Yaml => session.output.stdout("---\n")?,
+            _ => {}
+        }
+        show_one(session, job, args.spec).await?;
+    }
+    Ok(())
+}
+
+async fn show_one(session: &Session, job: &Selector, only_spec: bool) -> Result<(), CliError> {
     let client = session.client()?;
-    let mut job = resolve::job(client, resolve::one(client, &args.job).await?).await?;
-    if args.spec {
+    let mut job = resolve::job(client, resolve::one(client, job).await?).await?;
+    if only_spec {
         if job.task.is_some() {
             return Err(CliError::usage("--spec requires a whole job")
                 .hint("to run a task again: goctl rerun"));
@@ -112,6 +126,7 @@ pub async fn show(session: &Session, args: &Show) -> Result<(), CliError> {
     };
     session.output.print_one(&details, |view| {
         let mut lines = job_fields(&job, details.usage_error.as_deref(), view);
+        lines.push(("hint", entrypoint_hint(&job).map(String::from)));
         lines.extend(steps::fields(&job));
         lines.extend(result_fields(&details));
         lines.extend(scheduling::fields(&job, details.priority.as_ref()));

@@ -51,7 +51,7 @@ pub async fn submit_request(
     waits: bool,
 ) -> Result<u8, CliError> {
     let client = session.client()?;
-    let submitted = send(client, job, request).await?;
+    let submitted = send(client, job, request, waits).await?;
     let hint = match is_array(request) {
         true => "to see its tasks: goctl show",
         false => "to follow the output: goctl logs -f",
@@ -87,7 +87,7 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
         return Err(CliError::usage(format!("goctl run cannot follow {what}")).hint(hint));
     }
     let client = session.client()?;
-    let submitted = send(client, &args.job, &request).await?;
+    let submitted = send(client, &args.job, &request, true).await?;
     let (id, name) = (
         JobRef::from(submitted.id),
         format::sanitize(&submitted.name),
@@ -95,6 +95,12 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
     session
         .output
         .status(&format!("job {id} \"{name}\" submitted"));
+    if has_unread_input() {
+        let remedy = "use --input and --stdin, or goctl exec in a running job";
+        crate::output::print_stderr(&format!(
+            "warning: the job gets no standard input: {remedy}"
+        ));
+    }
     let follow = client.with_timeout(async {
         logs::follow_both(client, id).await?;
         wait::until_finished(client, id).await
@@ -136,6 +142,13 @@ pub(crate) async fn cancel(client: &Client, id: JobRef) -> CliError {
     }
 }
 
+/// True if data waits in a pipe or a file. Reads nothing: a loop in a shell may share the input.
+fn has_unread_input() -> bool {
+    let stdin = std::io::stdin();
+    !std::io::IsTerminal::is_terminal(&stdin)
+        && rustix::io::ioctl_fionread(stdin).is_ok_and(|bytes| bytes > 0)
+}
+
 fn is_array(request: &JobRequest) -> bool {
     request.array.is_some() || !request.entries.is_empty() || request.nodes.is_some()
 }
@@ -147,7 +160,12 @@ pub(super) fn build_request(session: &Session, job: &JobArgs) -> Result<JobReque
         session.output.status("enter the script, then press Ctrl-D");
     }
     let mut warnings = Vec::new();
-    let program = job_request::load_program(job, &mut std::io::stdin().lock(), &mut warnings)?;
+    let program = job_request::load_program(
+        job,
+        &session.environment,
+        &mut std::io::stdin().lock(),
+        &mut warnings,
+    )?;
     for warning in warnings {
         crate::output::print_stderr(&format!("warning: {warning}"));
     }
@@ -161,8 +179,13 @@ pub(super) async fn send(
     client: &Client,
     job: &JobArgs,
     request: &JobRequest,
+    follows: bool,
 ) -> Result<SubmitResponse, CliError> {
-    with_option_names(job, post(client, "/jobs", job, request).await)
+    let mut submit = Request::new(Method::POST, "/jobs");
+    if follows {
+        submit = submit.header(api_types::header::FOLLOW, "true");
+    }
+    with_option_names(job, post(client, submit, job, request).await)
 }
 
 /// Makes an error name options instead of fields, unless the job is from a job file.
@@ -177,7 +200,7 @@ fn with_option_names<T>(job: &JobArgs, result: Result<T, CliError>) -> Result<T,
 /// Sends a submission, with retries under the same idempotency key.
 async fn post<T: DeserializeOwned>(
     client: &Client,
-    path: &str,
+    submit: Request,
     job: &JobArgs,
     request: &impl Serialize,
 ) -> Result<T, CliError> {
@@ -185,9 +208,7 @@ async fn post<T: DeserializeOwned>(
         .idempotency_key
         .clone()
         .map_or_else(new_idempotency_key, Ok)?;
-    let submit = Request::new(Method::POST, path)
-        .body(request)?
-        .idempotency_key(&key);
+    let submit = submit.body(request)?.idempotency_key(&key);
     client
         .request_json(&submit)
         .await

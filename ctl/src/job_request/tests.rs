@@ -21,9 +21,13 @@ fn job_files_in_toml_yaml_and_json_are_equivalent() {
             file: Some(path),
             ..JobArgs::default()
         };
-        let Program::Description(request) =
-            load_program(&job, &mut std::io::empty(), &mut Vec::new()).unwrap()
-        else {
+        let Program::Description(request) = load_program(
+            &job,
+            &crate::environment::Environment::default(),
+            &mut std::io::empty(),
+            &mut Vec::new(),
+        )
+        .unwrap() else {
             panic!("{name} is not read as a job file");
         };
         assert_eq!(
@@ -40,7 +44,13 @@ fn script_from_stdin_has_no_name_and_accepts_arguments() {
         argv: ["-", "x", "--y"].map(String::from).into(),
         ..JobArgs::default()
     };
-    let program = load_program(&job, &mut "echo $1\n".as_bytes(), &mut Vec::new()).unwrap();
+    let program = load_program(
+        &job,
+        &crate::environment::Environment::default(),
+        &mut "echo $1\n".as_bytes(),
+        &mut Vec::new(),
+    )
+    .unwrap();
     let expected = Program::Script {
         origin: "standard input".into(),
         name: None,
@@ -56,9 +66,13 @@ fn wrap_creates_a_shell_script() {
         wrap: Some("echo a | wc".into()),
         ..JobArgs::default()
     };
-    let Program::Script { text, name, .. } =
-        load_program(&job, &mut std::io::empty(), &mut Vec::new()).unwrap()
-    else {
+    let Program::Script { text, name, .. } = load_program(
+        &job,
+        &crate::environment::Environment::default(),
+        &mut std::io::empty(),
+        &mut Vec::new(),
+    )
+    .unwrap() else {
         panic!("not a script");
     };
     assert_eq!((text.as_str(), name), ("#!/bin/sh\necho a | wc\n", None));

@@ -10,7 +10,7 @@ pub(super) fn record(value: &Value, with_names: bool) -> String {
     let mut fields = Vec::new();
     collect("", value, &mut fields);
     // The result of a job can have escape sequences in its names and values.
-    let is_hidden = |c: char| c.is_control() && c != '\n' && c != '\t';
+    let is_hidden = |c: char| api_types::text::is_layout_control(c) && c != '\n' && c != '\t';
     for text in fields.iter_mut().flat_map(|(name, value)| [name, value]) {
         *text = text.replace(is_hidden, " ");
     }

@@ -74,7 +74,12 @@ impl Trace {
     /// # Errors
     /// Returns the first invalid line.
     pub fn parse(text: &str, options: &ReadOptions) -> Result<Trace, Error> {
-        let lines = (1..).zip(text.lines().map(str::trim));
+        let line_end = if text.contains('\n') { '\n' } else { '\r' };
+        let lines = (1..).zip(
+            text.trim_start_matches('\u{feff}')
+                .split(line_end)
+                .map(str::trim),
+        );
         let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with(';'));
         let has_commas = lines.clone().next().is_some_and(|it| it.1.contains(','));
         let lines = lines.map(|(number, line)| Line {

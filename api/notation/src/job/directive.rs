@@ -84,6 +84,10 @@ pub fn ignored_directives(script: &str) -> Vec<(usize, String)> {
     let mut lines = (1..).zip(script.lines().map(str::trim)).peekable();
     let is_leading = |(_, text): &(usize, &str)| text.is_empty() || text.starts_with('#');
     while let Some((at, text)) = lines.next_if(is_leading) {
+        let is_meant = is_directive(text) || misspelled_options(text).is_some();
+        if let Some(found) = super::typography::suspect(text).filter(|_| is_meant) {
+            warnings.push((at, format!("this line has {found}")));
+        }
         if let Some(options) = misspelled_options(text).filter(|_| !is_directive(text)) {
             warnings.push((at, format!("this line is ignored: write #GO {options}")));
         } else if let Some((_, name)) = OTHER_SYSTEMS
@@ -114,7 +118,7 @@ fn is_directive(text: &str) -> bool {
 fn misspelled_options(text: &str) -> Option<&str> {
     let text = text.strip_prefix('#')?.trim_start();
     let (word, options) = text.split_at_checked(2)?;
-    let options = options.trim_start_matches([':', ' ', '\t']);
+    let options = options.trim_start_matches(|c: char| c == ':' || c.is_whitespace());
     let mut letters = options.trim_start_matches('-').chars();
     let is_option = options.starts_with('-') && letters.next().is_some_and(char::is_alphabetic);
     (word.eq_ignore_ascii_case("go") && is_option).then_some(options)

@@ -1,11 +1,17 @@
 //! Job files: a job request, or a batch of them, in TOML, YAML or JSON.
 
 mod cost;
+mod keys;
+mod node;
 
 use std::path::Path;
 
-use api_types::job_request::JobRequest;
-use serde::de::DeserializeOwned;
+use api_types::job_request::{BatchSubmitRequest, JobRequest};
+use serde::de::{DeserializeOwned, DeserializeSeed};
+
+use self::node::{Node, Reader};
+use super::options::LineParser;
+use super::{Client, typography};
 
 /// The format of a job file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,7 +32,7 @@ impl FileFormat {
 
     /// The format with this extension, without the dot.
     pub fn from_extension(extension: &str) -> Option<FileFormat> {
-        match extension {
+        match extension.to_ascii_lowercase().as_str() {
             "yaml" | "yml" => Some(FileFormat::Yaml),
             "json" => Some(FileFormat::Json),
             "toml" => Some(FileFormat::Toml),
@@ -43,11 +49,78 @@ impl FileFormat {
         }
     }
 
-    /// Parses a file.
+    /// Parses a file with one job.
     ///
     /// # Errors
     /// Returns what is wrong, and where.
-    pub fn parse<T: DeserializeOwned>(self, text: &str) -> Result<T, String> {
+    pub fn parse_job(self, text: &str, client: &dyn Client) -> Result<JobRequest, String> {
+        self.parse_or(text, |tree| {
+            keys::request(tree, &mut LineParser::default(), client).map_err(|invalid| {
+                match line_of_key(text, &invalid.key) {
+                    Some(line) => format!("line {line}: {}", invalid.message),
+                    None => invalid.message,
+                }
+            })
+        })
+    }
+
+    /// Parses a file with a list of jobs.
+    ///
+    /// # Errors
+    /// Returns what is wrong, and where.
+    pub fn parse_batch(
+        self,
+        text: &str,
+        client: &dyn Client,
+    ) -> Result<BatchSubmitRequest, String> {
+        self.parse_or(text, |tree| {
+            let expected = "expected only the key `jobs`, with a list of jobs";
+            let Node::Map(entries) = tree else {
+                return Err(expected.into());
+            };
+            if let Some((key, _)) = entries.iter().find(|(key, _)| key != "jobs") {
+                return Err(format!("unknown field `{key:.60}`: {expected}"));
+            }
+            let [(_, Node::List(jobs))] = &entries[..] else {
+                return Err(expected.into());
+            };
+            let parser = &mut LineParser::default();
+            let jobs = jobs.iter().enumerate().map(|(index, job)| {
+                let request = keys::request(job, parser, client);
+                request.map_err(|invalid| format!("jobs[{index}]: {}", invalid.message))
+            });
+            Ok(BatchSubmitRequest {
+                jobs: jobs.collect::<Result<_, _>>()?,
+            })
+        })
+    }
+
+    /// Parses a file in the format of the API, or else converts its tree.
+    fn parse_or<T: DeserializeOwned>(
+        self,
+        text: &str,
+        convert: impl FnOnce(&Node) -> Result<T, String>,
+    ) -> Result<T, String> {
+        let is_yaml = self == FileFormat::Yaml;
+        if is_yaml {
+            cost::check_depth(text)?;
+        }
+        let converted = self.parse(text).or_else(|_| {
+            let mut tree: Node = self.parse(text)?;
+            if is_yaml {
+                let source = serde_norway::Deserializer::from_str(text);
+                let with_texts = Reader(Some(&tree)).deserialize(source);
+                tree = with_texts.map_err(|error| error.to_string())?.merged();
+            }
+            convert(&tree)
+        });
+        converted.map_err(|error| match typography::first_suspect(text, is_yaml) {
+            Some(cause) => format!("{cause} ({error})"),
+            None => error,
+        })
+    }
+
+    fn parse<T: DeserializeOwned>(self, text: &str) -> Result<T, String> {
         match self {
             FileFormat::Yaml => serde_norway::from_str(text).map_err(|error| error.to_string()),
             FileFormat::Json => serde_json::from_str(text).map_err(|error| error.to_string()),
@@ -63,20 +136,35 @@ impl FileFormat {
     ///
     /// # Errors
     /// Returns what is wrong, and where.
-    pub fn parse_untrusted(self, text: &str) -> Result<JobRequest, String> {
+    pub fn parse_untrusted(self, text: &str, client: &dyn Client) -> Result<JobRequest, String> {
         match self {
             FileFormat::Yaml => cost::check_size(text).and(cost::check_yaml(text))?,
             FileFormat::Toml => cost::check_size(text)?,
+            FileFormat::Json if cost::check_size(text).is_err() => return self.parse(text),
             FileFormat::Json => {}
         }
-        self.parse(text)
+        self.parse_job(text, client)
     }
+}
+
+/// The number of the least indented line that begins with this key.
+fn line_of_key(text: &str, key: &str) -> Option<usize> {
+    let lines = (1..).zip(text.lines()).filter_map(|(number, line)| {
+        let rest = line
+            .trim_start_matches([' ', '\t', '{', '"'])
+            .strip_prefix(key)?;
+        let is_key = !key.is_empty() && rest.trim_start_matches([' ', '"']).starts_with([':', '=']);
+        is_key.then_some((line.len() - rest.len(), number))
+    });
+    lines.min().map(|(_, number)| number)
 }
 
 /// Writes a job file in YAML, or in JSON if [`FileFormat::parse_untrusted`] would not return the
 /// same request from that. The text is [plain](super::write::is_plain).
 pub fn write(request: &JobRequest) -> (FileFormat, String) {
-    let is_same = |text: &String| FileFormat::Yaml.parse_untrusted(text).as_ref() == Ok(request);
+    let client = super::RemoteClient(jiff::tz::TimeZone::UTC);
+    let is_same =
+        |text: &String| FileFormat::Yaml.parse_untrusted(text, &client).as_ref() == Ok(request);
     let is_plain = |text: &String| super::write::is_plain(text);
     let yaml = serde_norway::to_string(request).ok();
     if let Some(text) = yaml.filter(is_plain).filter(is_same) {

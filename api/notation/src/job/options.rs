@@ -58,8 +58,8 @@ pub struct JobOptions {
     #[command(flatten)]
     pub placement: PlacementOptions,
     /// Time limit, for example 90s, 2h or 1h30m [default: that of the queue]
-    #[arg(long = "time", value_name = "TIME", value_parser = or_none(parse::positive_seconds))]
-    pub time_limit_seconds: Option<Update<u64>>,
+    #[arg(long = "time", value_name = "TIME", value_parser = time_limit)]
+    pub time_limit_seconds: Option<TimeLimit>,
     /// Time between SIGTERM and SIGKILL when the job is stopped, for example 2m [default: 30s]
     #[arg(long = "grace", value_name = "TIME", value_parser = parse::seconds)]
     pub grace_period_seconds: Option<u64>,
@@ -102,8 +102,9 @@ pub struct JobOptions {
     /// Whether tasks share containers.
     #[command(flatten)]
     pub reuse: ReuseOptions,
-    /// Override the entry point of the image, for example '/bin/sh -c'
-    #[arg(long, value_name = "WORDS", value_parser = words)]
+    /// Entry point: words such as '/bin/sh -c'; none; or image, to run scripts and sessions
+    /// through that of the image too
+    #[arg(long, value_name = "WORDS", value_parser = entrypoint)]
     pub entrypoint: Option<Words>,
     /// The directory and the streams of the program.
     #[command(flatten)]
@@ -163,6 +164,14 @@ pub struct JobOptions {
     pub hold: bool,
 }
 
+/// The value of `--time`.
+#[derive(Clone, Debug)]
+pub struct TimeLimit {
+    seconds: Update<u64>,
+    /// It was written as a bare number, which means minutes to Slurm.
+    number: Option<u64>,
+}
+
 /// The value of `--begin`; without either field for `none`.
 #[derive(Clone, Debug, Default)]
 pub struct Begin {
@@ -216,6 +225,18 @@ impl LineParser {
         self.0.get_arguments().filter_map(clap::Arg::get_long)
     }
 
+    /// The option that a key of a job file names: by its name, or by the field that it sets.
+    pub(super) fn option_of_key(&self, key: &str) -> Option<&clap::Arg> {
+        let name = key.replace('_', "-");
+        self.0.get_arguments().find(|option| {
+            let aliases = option.get_all_aliases().unwrap_or_default();
+            // The field `entries` has the lines, and its option names a file.
+            option.get_id() == key && key != "entries"
+                || option.get_long() == Some(&name)
+                || aliases.contains(&&*name)
+        })
+    }
+
     /// Parses the words of one line.
     ///
     /// # Errors
@@ -234,6 +255,7 @@ impl JobOptions {
     /// # Errors
     /// Returns an error if `client` lacks a variable or file that an option refers to.
     pub fn apply(self, request: &mut JobRequest, client: &dyn Client) -> Result<(), UsageError> {
+        self.warn(client);
         self.apply_scheduling(request, client)?;
         self.retry.apply(request);
         self.gpus_and_licenses.apply(request);
@@ -248,8 +270,8 @@ impl JobOptions {
         request.pull = self.pull.or(request.pull);
         request.cpu = self.cpu.or(request.cpu);
         request.memory_bytes = self.memory_bytes.or(request.memory_bytes);
-        request.time_limit_seconds =
-            Update::apply(self.time_limit_seconds, request.time_limit_seconds);
+        let time_limit = self.time_limit_seconds.map(|limit| limit.seconds);
+        request.time_limit_seconds = Update::apply(time_limit, request.time_limit_seconds);
         request.grace_period_seconds = self.grace_period_seconds.or(request.grace_period_seconds);
         request.signal = Update::apply(self.signal, request.signal.take());
         request.requeue = self.requeue.value().or(request.requeue);
@@ -281,6 +303,31 @@ impl JobOptions {
         Update::apply_all(self.ports, &mut request.ports, add_missing);
         Update::apply_all(self.tags, &mut request.tags, add_missing);
         Ok(())
+    }
+
+    /// Warns of values that are easily meant as something else.
+    fn warn(&self, client: &dyn Client) {
+        if let Some(number) = self
+            .time_limit_seconds
+            .as_ref()
+            .and_then(|limit| limit.number)
+        {
+            client.warn(&format!(
+                "--time {number} means {number} seconds: write {number}s, or {number}m for minutes"
+            ));
+        }
+        for input in &self.inputs {
+            if let Update::Set(Input { source, path, .. }) = input
+                && source.starts_with("http")
+                && source.contains('?')
+                && !path.is_empty()
+                && !path.contains(['.', '/'])
+            {
+                client.warn(&format!(
+                    "--input: `{path}` names the file; if it is part of the URL, append `:`"
+                ));
+            }
+        }
     }
 
     /// Applies the options that say which tasks a job has and when they may start.
@@ -358,6 +405,21 @@ fn file_name(secret: &SecretRef) -> String {
 fn add_missing<T: PartialEq>(list: &mut Vec<T>, item: T) {
     if !list.contains(&item) {
         list.push(item);
+    }
+}
+
+fn time_limit(text: &str) -> Result<TimeLimit, String> {
+    Ok(TimeLimit {
+        seconds: or_none(parse::positive_seconds)(text)?,
+        number: text.trim().parse().ok(),
+    })
+}
+
+fn entrypoint(text: &str) -> Result<Words, String> {
+    match text {
+        "" | "none" => Ok(Words(vec![String::new()])),
+        "image" => Ok(Words(vec!["{image}".into()])),
+        _ => words(text),
     }
 }
 

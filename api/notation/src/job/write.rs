@@ -270,7 +270,10 @@ true
             let job = request(json!({"script": "true\n", "tags": [value]}));
             assert_eq!(script(&job), None, "{value}");
             let (format, text) = file::write(&job);
-            assert_eq!(FileFormat::parse(format, &text), Ok(job));
+            assert_eq!(
+                FileFormat::parse_job(format, &text, &RemoteClient(TimeZone::UTC)),
+                Ok(job)
+            );
         }
     }
 }

@@ -1,5 +1,6 @@
 //! `admin user`: manage user accounts.
 
+use api_types::key::SshKeyList;
 use api_types::query::PageQuery;
 use api_types::token::TokenList;
 use api_types::user::{PasswordRequest, User as Account, UserList, UserRequest};
@@ -8,7 +9,7 @@ use reqwest::Method;
 use crate::args::admin::{AccountArgs, User};
 use crate::client::{Client, Request, new_idempotency_key, percent_encode};
 use crate::commands::account::{account_fields, runs_as};
-use crate::commands::token;
+use crate::commands::{key, token};
 use crate::error::{CliError, ErrorKind};
 use crate::output::table::{Column, ColumnPriority};
 use crate::output::{fields, format};
@@ -63,6 +64,8 @@ pub async fn run(session: &Session, args: User) -> Result<(), CliError> {
             let list: TokenList = client.request_json(&request).await?;
             session.output.list(&list.items, &token::columns())
         }
+        User::Keys { name } => list_keys(session, &name).await,
+        User::Revoke { name } => revoke(session, &name).await,
         User::Logout { name } => {
             let path = format!("/users/{}/tokens", percent_encode(&name));
             client.execute(&Request::new(Method::DELETE, path)).await?;
@@ -118,6 +121,36 @@ async fn create(
     session.output.status(&format!(
         "  one-time password: {} must change it at the first login",
         format::sanitize(name)
+    ));
+    Ok(())
+}
+
+async fn list_keys(session: &Session, name: &str) -> Result<(), CliError> {
+    let request = Request::get(format!("/users/{}/keys", percent_encode(name)));
+    let list: SshKeyList = session.client()?.request_json(&request).await?;
+    session.output.list(&list.items, &key::columns())
+}
+
+/// Disables the account first, so that no credential can be used to create another.
+async fn revoke(session: &Session, name: &str) -> Result<(), CliError> {
+    let client = session.client()?;
+    set_disabled(session, name, true).await?;
+    let next = if get(client, name).await?.identity_provider.is_some() {
+        "change the password at the identity provider"
+    } else {
+        set_password(client, name, None, true).await?;
+        "goctl admin user set-password"
+    };
+    for credentials in ["tokens", "keys"] {
+        let path = format!("/users/{}/{credentials}", percent_encode(name));
+        client
+            .execute(&Request::new(Method::DELETE, path).idempotent())
+            .await?;
+    }
+    let name = format::sanitize(name);
+    session.output.status(&format!(
+        "tokens and SSH keys removed\n  its jobs continue: goctl ps --user {name}\n  to give the \
+         account back: {next}, then goctl admin user enable"
     ));
     Ok(())
 }

@@ -40,7 +40,7 @@ const DIRECTORIES: [&str; 4] = ["HOME", "TEMP", "TMP", "TMPDIR"];
 const SEARCH_PATHS: [&str; 4] = ["LD_LIBRARY_PATH", "PATH", "PYTHONHOME", "PYTHONPATH"];
 /// Limits of the API.
 const NAME_BYTES_MAX: usize = 128;
-const VALUE_BYTES_MAX: usize = 128 << 10;
+const VALUE_BYTES_MAX: usize = (128 << 10) - NAME_BYTES_MAX - 2;
 
 /// What decides about some variables.
 pub(super) struct Container<'a> {

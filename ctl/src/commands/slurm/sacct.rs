@@ -207,7 +207,11 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
         _ => items(default.unwrap_or(DEFAULT_FORMAT)),
     };
     let layout = Layout::of_accounting_command(FIELDS, EMPTY, options, &format)?;
-    let mut selection = Selection::new(context, options, &[])?;
+    let mut selection = Selection::of_ids(
+        context,
+        options,
+        options.list("jobs").into_iter().map(without_step),
+    )?;
     let time = |name| options.parsed(name, |text| values::time(text, &context.now));
     let midnight = context.now.start_of_day().ok().map(|at| at.timestamp());
     selection.since = time("starttime")?.or(midnight.filter(|_| selection.targets.is_empty()));
@@ -230,4 +234,12 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
         rows.extend(step);
     }
     layout.print(&rows, context).map(|()| 0)
+}
+
+/// Steps have no records of their own, so `12.0` stands for its job.
+fn without_step(id: &str) -> &str {
+    match id.split_once('.') {
+        Some((job, step)) if step == "extern" || step.parse::<u32>().is_ok() => job,
+        Some(_) | None => id,
+    }
 }

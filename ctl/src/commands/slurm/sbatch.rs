@@ -71,7 +71,7 @@ fn read_script(options: &Options) -> Result<(String, String), CliError> {
     };
     let (hint, mut stdin) = ("use --wrap to run a program", std::io::stdin().lock());
     let script = text::read_limited(Path::new(path), SCRIPT_BYTES_MAX, hint, &mut stdin)?;
-    Ok((script, name.into()))
+    Ok((notation::job::unix_lines(script).0, name.into()))
 }
 
 fn set_streams(draft: &mut Draft<'_>, options: &Options, user: &str) -> Result<(), CliError> {

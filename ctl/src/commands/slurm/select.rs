@@ -71,10 +71,19 @@ impl<'a> Selection<'a> {
         args: &[String],
     ) -> Result<Selection<'a>, CliError> {
         let args = args.iter().flat_map(|arg| super::options::items(arg));
+        Selection::of_ids(context, options, args.chain(options.list("jobs")))
+    }
+
+    /// The same with other IDs than those of the options.
+    pub(super) fn of_ids<'b>(
+        context: &'a Context<'_>,
+        options: &'a Options,
+        ids: impl Iterator<Item = &'b str>,
+    ) -> Result<Selection<'a>, CliError> {
         let users = options.list("user").into_iter();
         let me = options.has("me").then_some(context.me.user.name.as_str());
         Ok(Selection {
-            targets: targets(args.chain(options.list("jobs")))?,
+            targets: targets(ids)?,
             users: users.map(|user| context.account(user)).chain(me).collect(),
             names: options.list("name").into_iter().map(job::shorten).collect(),
             queues: options.list("partition"),

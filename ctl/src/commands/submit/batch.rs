@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use api_types::job_request::{BatchSubmitRequest, BatchSubmitResponse, JobRequest};
+use notation::job::file::FileFormat;
 use notation::job::options::JobOptions;
 use notation::job::{Program, build_request};
 use serde_json::{Value, json};
 
 use crate::args::job::Submit;
+use crate::client::Request;
 use crate::error::CliError;
 use crate::job_request;
 use crate::output::{Format, print_stderr};
@@ -20,14 +22,16 @@ pub(super) async fn submit(session: &Session, path: &Path, args: &Submit) -> Res
     if args.dry_run {
         return session.output.print_document(&batch);
     }
-    let submitted = super::post(session.client()?, "/jobs:batch", &args.job, &batch).await?;
+    let request = Request::new(reqwest::Method::POST, "/jobs:batch");
+    let submitted = super::post(session.client()?, request, &args.job, &batch).await?;
     print_submitted(session, &submitted)
 }
 
 /// Reads the file and its scripts. Job options take precedence over the fields of a job, and those
 /// over its `#GO` lines.
 fn read(session: &Session, path: &Path, args: &Submit) -> Result<BatchSubmitRequest, CliError> {
-    let batch: BatchSubmitRequest = job_request::read_job_file(path, &mut std::io::stdin().lock())
+    let parse = |format: FileFormat, text: &str| format.parse_batch(text, &session.environment);
+    let batch = job_request::read_job_file(path, &mut std::io::stdin().lock(), parse)
         .map_err(|error| error.field("--batch"))?;
     let (directives, environment) = (!args.job.no_directives, &session.environment);
     let (mut jobs, mut warnings) = (Vec::new(), Vec::new());

@@ -12,6 +12,17 @@ const NESTING_COST_MAX: usize = 1 << 27;
 const ALIAS_COST_MAX: usize = 1 << 20;
 /// Maximum number of characters that can start a value or a table. Each can take over 1 KiB.
 const INDICATORS_MAX: usize = 20_000;
+/// Maximum number of brackets that open in a row.
+const DEPTH_MAX: usize = 1_000;
+
+/// Rejects YAML that is plainly nested too deeply. The brackets of a script need not be balanced.
+pub(super) fn check_depth(text: &str) -> Result<(), String> {
+    let mut runs = text.split([']', '}', '\\']);
+    if runs.any(|run| run.matches(['[', '{']).count() > DEPTH_MAX) {
+        return Err(format!("more than {DEPTH_MAX} nested brackets"));
+    }
+    Ok(())
+}
 
 pub(super) fn check_size(text: &str) -> Result<(), String> {
     let indicators = text.matches(['[', '{', ',', '.', '=', ':', '-', '?']);

@@ -172,7 +172,7 @@ impl Draft {
             Mode::File => {
                 let format = FileFormat::from_extension(self.get("format"));
                 let format = format.unwrap_or(FileFormat::Yaml);
-                let request = format.parse_untrusted(self.get("text"));
+                let request = format.parse_untrusted(self.get("text"), &client);
                 let request = request.map_err(|what| Error::invalid("job file", what))?;
                 build(Program::Description(request.into()), JobOptions::default())
             }

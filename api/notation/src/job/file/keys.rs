@@ -1,0 +1,118 @@
+//! The keys of a job in a file: fields of the API, and options with their notation.
+
+use std::collections::BTreeMap;
+
+use api_types::job_request::JobRequest;
+use serde_json::Value;
+
+use super::node::Node;
+use crate::job::Client;
+use crate::job::options::LineParser;
+
+/// What is wrong with a job, and with which of its keys.
+pub(super) struct Invalid {
+    pub(super) key: String,
+    pub(super) message: String,
+}
+
+/// Reads one job.
+pub(super) fn request(
+    job: &Node,
+    parser: &mut LineParser,
+    client: &dyn Client,
+) -> Result<JobRequest, Invalid> {
+    let invalid = |key: &str, message| Invalid {
+        key: key.into(),
+        message,
+    };
+    let Node::Map(entries) = job else {
+        return Err(invalid(
+            "",
+            "expected keys with values, such as `image: debian:12`".into(),
+        ));
+    };
+    let (mut fields, mut options) = (Vec::new(), Vec::new());
+    let mut keys_by_field = BTreeMap::new();
+    for entry @ (key, value) in entries {
+        let option = parser.option_of_key(key).cloned();
+        let field = option
+            .as_ref()
+            .map_or(key.clone(), |option| option.get_id().to_string());
+        if let Some(other) = keys_by_field.insert(field, key) {
+            return Err(invalid(
+                key,
+                format!("`{key}` repeats `{other}`: remove one of them"),
+            ));
+        }
+        let Err(error) = from_fields(vec![entry.clone()]) else {
+            fields.push(entry.clone());
+            continue;
+        };
+        let is_unknown = error.contains(&format!("unknown field `{key}`"));
+        let words = match option.map(|option| words(&option, value)) {
+            Some(Some(words)) => words,
+            Some(None) if is_unknown => {
+                return Err(invalid(
+                    key,
+                    format!("{key}: write the value as for --{key}"),
+                ));
+            }
+            None if is_unknown => return Err(invalid(key, unknown(key, parser))),
+            Some(None) | None => return Err(invalid(key, error)),
+        };
+        let parsed = parser.parse(&words);
+        options.push((
+            key,
+            parsed.map_err(|error| invalid(key, format!("{key}: {}", error.message)))?,
+        ));
+    }
+    let mut request = from_fields(fields).map_err(|error| invalid("", error))?;
+    for (key, option) in options {
+        option
+            .apply(&mut request, client)
+            .map_err(|error| invalid(key, error.message))?;
+    }
+    Ok(request)
+}
+
+fn from_fields(fields: Vec<(String, Node)>) -> Result<JobRequest, String> {
+    serde_path_to_error::deserialize(&Node::Map(fields)).map_err(|error| error.to_string())
+}
+
+/// The command line that gives an option this value; `None` if there is none.
+fn words(option: &clap::Arg, value: &Node) -> Option<Vec<String>> {
+    let name = option.get_long()?;
+    let is_repeatable = matches!(option.get_action(), clap::ArgAction::Append);
+    match value {
+        Node::Scalar(Value::Null, _) => return Some(Vec::new()),
+        Node::Scalar(Value::Bool(is_set), _) if !option.get_action().takes_values() => {
+            return Some(Vec::from_iter(is_set.then(|| format!("--{name}"))));
+        }
+        Node::List(_) if !is_repeatable => return None,
+        Node::Scalar(..) | Node::List(_) | Node::Map(_) => {}
+    }
+    let word = |item: &Node| match item {
+        Node::Scalar(_, Some(text)) | Node::Scalar(Value::String(text), None) => {
+            Some(format!("--{name}={text}"))
+        }
+        Node::Scalar(value, None) => Some(format!("--{name}={value}")),
+        Node::List(_) | Node::Map(_) => None,
+    };
+    value.items().iter().map(word).collect()
+}
+
+fn unknown(key: &str, parser: &mut LineParser) -> String {
+    let tip = parser
+        .parse(&[format!("--{key}")])
+        .err()
+        .and_then(|error| error.hint);
+    let similar = tip
+        .as_deref()
+        .and_then(|tip| tip.strip_prefix("a similar argument exists: '--"));
+    let remedy = match similar {
+        _ if matches!(key, "command" | "cmd" | "run" | "wrap") => "use `argv` or `script`".into(),
+        Some(name) => format!("did you mean `{}`?", name.trim_end_matches('\'')),
+        None => "use `argv`, `script` or an option of goctl submit".into(),
+    };
+    format!("unknown field `{key:.60}`: {remedy}")
+}
