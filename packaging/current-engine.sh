@@ -7,6 +7,7 @@
 # The engine comes from Debian's suite ENGINE_SUITE, and is only unpacked into the cache. The
 # command finds its socket in DOCKER_HOST and GODOCKER_TEST_DOCKER, and its programs in PATH. Both
 # run in a network namespace of their own, so that no other engine is disturbed.
+# CONTAINERD_STORE=false selects the classic image store.
 set -euo pipefail
 shopt -s inherit_errexit
 source "$(dirname "$0")/env.sh"
@@ -71,7 +72,7 @@ disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.cri.v1.runtime",
 [grpc]
 address = "$dir/containerd.sock"
 TOML
-    echo '{"features": {"containerd-snapshotter": true}}' >"$dir/daemon.json"
+    echo "{\"features\": {\"containerd-snapshotter\": ${CONTAINERD_STORE:-true}}}" >"$dir/daemon.json"
     containerd --config "$dir/containerd.toml" >>"$dir/log" 2>&1 &
     daemons=("$!")
     wait_until test -S "$dir/containerd.sock"

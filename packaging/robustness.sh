@@ -78,11 +78,26 @@ start_engine() {
 # The tests that `make test` omits, several at a time.
 part_long() {
     local images
+    packaging/conda.sh cromwell
     start_engine
     mapfile -t images < <(packaging/images.sh wanted)
     packaging/images.sh "${images[@]}"
     env -u IDLE_HOST cargo nextest run --locked --workspace --test-threads $((2 * $(nproc))) \
         --profile short --ignore-default-filter -E 'not default()'
+}
+part_site() {
+    tests/site/run.sh
+    CONTAINERD_STORE=false tests/site/run.sh test_registry.py test_jobs.py
+}
+part_current_engine() {
+    local images
+    mapfile -t images < <(packaging/images.sh wanted)
+    start_engine
+    # Builds them where there is a network.
+    packaging/images.sh "${images[@]}"
+    packaging/current-engine.sh run bash -c "packaging/images.sh ${images[*]} &&
+        env -u IDLE_HOST cargo nextest run --offline --workspace \
+            -E 'binary(=docker_live) or (binary(=e2e) or binary(=worker)) and test(/docker/)'"
 }
 part_engine() {
     start_engine
@@ -153,7 +168,8 @@ build_commit() {
 }
 
 PARTS=(long crash pause partition packet_loss steady_state overload security engine arrays
-    dependencies shapes priority property simulation raft power_loss rolling_upgrade ssh)
+    dependencies shapes priority property simulation raft power_loss rolling_upgrade ssh site
+    current_engine)
 
 if [ "${1:-}" = --list ]; then
     printf '%s\n' "${PARTS[@]}"

@@ -51,11 +51,12 @@ class Site:
         self.tokens = {}
         self.nodes = {}
         self.heads = ["head1"]
+        self.ports = dict(PORTS)
 
     @classmethod
     @contextlib.contextmanager
-    def create(cls, programs):
-        assert ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0, "these tests need root"
+    def create(cls, programs, is_isolated=False):
+        assert is_isolated or ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0, "these tests need root"
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
         signal.signal(signal.SIGTERM, signal.default_int_handler)
         with tempfile.TemporaryDirectory(prefix="godocker-release-", dir="/tmp") as root:
@@ -75,10 +76,15 @@ class Site:
 
     def set_clock(self, seconds):
         """Lets the programs continue from this time, so that nothing has expired."""
+        self.env |= self.shifted_clock(seconds - time.time())
+
+    @staticmethod
+    def shifted_clock(seconds):
+        """The variables that make the wall clock of a program wrong."""
         [library] = Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")
-        self.env |= {
+        return {
             "LD_PRELOAD": str(library),
-            "FAKETIME": f"{round(seconds - time.time()):+}",
+            "FAKETIME": f"{round(seconds):+}",
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
             "FAKETIME_FORCE_MONOTONIC_FIX": "0",
             "NO_FAKE_STAT": "1",
@@ -88,7 +94,7 @@ class Site:
         config = self.root / f"{name}.toml"
         runtime = "none" if name in PORTS else name.rstrip("0123456789")
         docker = os.environ.get("DOCKER_HOST", "unix:///missing.sock")
-        port = PORTS.get(name, 8400)
+        port = self.ports.get(name, 8400)
         config.write_text(
             CONFIG.format(name=name, root=self.root, port=port, runtime=runtime, docker=docker)
         )
@@ -107,12 +113,12 @@ class Site:
         self.goagent(name, "join", "--no-check", "--no-start", token).wait()
         self.start(name, **env)
 
-    def start(self, name, **env):
+    def start(self, name, needs_quorum=True, **env):
         ready = self.root / "ready"
         ready.unlink(missing_ok=True)
         node = self.nodes[name] = self.goagent(name, "run", "--ready-file", ready, **env)
         node.wait_until(ready.exists, "it is ready")
-        if name in PORTS:
+        if name in PORTS and needs_quorum:
             node.wait_until(lambda: self.request(name, "", "GET", "/readyz")[0] == 200, "a quorum")
 
     def stop(self, name):
@@ -122,11 +128,17 @@ class Site:
         body = {"user": user, "password": PASSWORD} | fields
         self.tokens[user] = self.api("", "POST", "/login", body)["token"]
 
-    def goctl(self, user, *args, input="", code=0, programs=None):
+    def goctl(self, user, *args, code=0, **options):
         """Returns the standard output, or the standard error if `code` is not 0."""
+        done = self.run_goctl(user, *args, code=code, **options)
+        return (done.stderr if code else done.stdout).strip()
+
+    def run_goctl(self, user, *args, input="", code=0, programs=None):
         env = self.env | {
             "HOME": str(self.root),
-            "GOCTL_SERVER": ",".join(f"https://127.0.0.1:{PORTS[head]}" for head in self.heads),
+            "GOCTL_SERVER": ",".join(
+                f"https://127.0.0.1:{self.ports[head]}" for head in self.heads
+            ),
             "GOCTL_TOKEN": self.tokens[user],
             "GOCTL_CA_FILE": str(self.root / "head1/tls/ca.crt"),
         }
@@ -143,7 +155,7 @@ class Site:
         assert done.returncode == code, (
             f"goctl {args}: {done.returncode} {done.stdout}{done.stderr}"
         )
-        return (done.stderr if code else done.stdout).strip()
+        return done
 
     def api(self, user, method, path, body=None):
         """Calls the first of `heads`. Repeats the request while it is unavailable."""
@@ -158,7 +170,7 @@ class Site:
 
     def request(self, head, user, method, path, body=None):
         request = urllib.request.Request(
-            f"https://127.0.0.1:{PORTS[head]}/api/v1{path}", method=method
+            f"https://127.0.0.1:{self.ports[head]}/api/v1{path}", method=method
         )
         if user:
             request.add_header("Authorization", f"Bearer {self.tokens[user]}")

@@ -25,6 +25,7 @@ macro_rules! modules {
 }
 
 modules! {
+    test_cromwell,
     test_harness,
     test_original_api,
     test_original_cli,
