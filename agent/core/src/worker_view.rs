@@ -157,7 +157,7 @@ fn to_messages(assignments: Vec<Assignment>) -> Vec<WorkerCommand> {
         let access = assignment.staging.as_ref().map(model::format::encode);
         let array = assignment.array.as_ref().map(model::format::encode);
         let encoded = [access, array].into_iter().flatten();
-        let size = assignment.spec.text_bytes() + encoded.map(|part| part.len()).sum::<usize>();
+        let size = assignment.spec.heap_bytes() + encoded.map(|part| part.len()).sum::<usize>();
         let full = bytes + size > BYTES_PER_MESSAGE || message.len() >= COMMANDS_PER_MESSAGE;
         if full && !message.is_empty() {
             messages.push(WorkerCommand::Assign(std::mem::take(&mut message)));

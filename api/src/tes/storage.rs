@@ -46,10 +46,11 @@ impl Storage {
         let is_mounted = |name: &String| whole.clone().any(|mount| mount.name == *name);
         let mounted = self.volumes.iter().filter(|(name, _)| is_mounted(name));
         layout.volumes = mounted.map(|(_, path)| path.clone()).collect();
+        let mut known: std::collections::HashSet<_> = job.inputs.iter().cloned().collect();
         let mut origins = Vec::new();
         for (index, input) in inputs.iter().enumerate() {
             let converted = self.input(&format!("inputs[{index}]"), input, &mut layout)?;
-            if let Some(converted) = converted.filter(|it| !job.inputs.contains(it)) {
+            if let Some(converted) = converted.filter(|input| known.insert(input.clone())) {
                 job.inputs.push(converted);
                 origins.push(index);
             }

@@ -326,19 +326,6 @@ impl JobSpec {
         argv.map(String::len).sum::<usize>() + env.sum::<usize>()
     }
 
-    /// Bytes of all user-supplied text that may be long.
-    pub fn text_bytes(&self) -> usize {
-        let script = match &self.program {
-            Program::Script { text, .. } => text.len(),
-            Program::Exec(_) => 0,
-        };
-        let paths = self.volumes.iter().map(|volume| &volume.sub_path);
-        let paths = paths.chain(self.execution().texts());
-        let paths = paths.chain(self.annotation_texts()).map(String::len);
-        let staging = self.staging.iter().flat_map(|staging| staging.texts());
-        script + self.exec_bytes() + paths.chain(staging.map(String::len)).sum::<usize>()
-    }
-
     /// Estimated memory of the spec: all user-supplied text, an overhead for each string, and the
     /// most that its array, dependency and retries can take. Never much less than the encoded size.
     pub fn heap_bytes(&self) -> usize {

@@ -25,6 +25,7 @@ pub const COPIED_FILES_NAME: &str = "outputs.json";
 
 /// The inputs and outputs of a job.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Staging {
     /// Fetched in this order.
     pub inputs: Vec<Input>,
@@ -32,6 +33,23 @@ pub struct Staging {
     pub outputs: Vec<Output>,
     /// The secrets that the URLs name; set when the job is submitted. They are not mounted.
     pub secrets: Vec<SecretRef>,
+    /// One position among the inputs and outputs for each volume, secret and direction. Every
+    /// comparison of job classes reads these, and must not parse thousands of inputs.
+    #[serde(skip)]
+    distinct: Vec<usize>,
+}
+
+impl Serialize for Staging {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Staging::serialize(self, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Staging {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Staging, D::Error> {
+        let stored = Staging::deserialize(deserializer)?;
+        Ok(Staging::new(stored.inputs, stored.outputs, stored.secrets))
+    }
 }
 
 /// A file or directory to put into the working directory.
@@ -103,12 +121,43 @@ pub struct VolumeAccess {
 }
 
 impl Staging {
-    /// The valid locations, each with true if an output is copied to it.
+    /// The inputs and outputs must not be changed afterwards.
+    pub fn new(inputs: Vec<Input>, outputs: Vec<Output>, secrets: Vec<SecretRef>) -> Staging {
+        let positions = 0..inputs.len() + outputs.len();
+        let mut staging = Staging {
+            inputs,
+            outputs,
+            secrets,
+            distinct: Vec::new(),
+        };
+        let mut seen = BTreeSet::new();
+        let distinct = positions.filter(|position| {
+            let location = staging.location(*position);
+            location
+                .is_some_and(|(at, is_written)| seen.insert((at.volume(), at.secret(), is_written)))
+        });
+        staging.distinct = distinct.collect();
+        staging
+    }
+
+    /// The location at a position if it is valid, with true if an output is copied to it.
+    fn location(&self, position: usize) -> Option<(Location<'_>, bool)> {
+        match self.inputs.get(position) {
+            Some(input) => Some((Location::parse(&input.source).ok()?, false)),
+            None => Some((
+                self.outputs
+                    .get(position - self.inputs.len())?
+                    .location()
+                    .ok()?,
+                true,
+            )),
+        }
+    }
+
     fn locations(&self) -> impl Iterator<Item = (Location<'_>, bool)> {
-        let inputs = self.inputs.iter();
-        let read = inputs.filter_map(|input| Some((Location::parse(&input.source).ok()?, false)));
-        let outputs = self.outputs.iter();
-        read.chain(outputs.filter_map(|output| Some((output.location().ok()?, true))))
+        self.distinct
+            .iter()
+            .filter_map(|position| self.location(*position))
     }
 
     /// True if an input or an output needs the network.

@@ -8,7 +8,7 @@ use super::{MountOptions, system_error};
 use crate::error::PathError;
 use crate::kernel::{create_user_namespace, mount_setattr};
 
-/// Clones a directory and the mounts below it as a detached tree, and applies the options to all.
+/// Clones a directory as a detached mount, and applies the options.
 pub(super) fn clone_mount(
     what: BorrowedFd<'_>,
     path: &str,
@@ -16,7 +16,6 @@ pub(super) fn clone_mount(
 ) -> Result<OwnedFd, PathError> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
-        | OpenTreeFlags::AT_RECURSIVE
         | OpenTreeFlags::AT_EMPTY_PATH;
     let tree = open_tree(what, "", flags);
     let tree = tree.map_err(|errno| system_error("clone the mount of", path.as_bytes(), errno))?;
@@ -29,12 +28,9 @@ pub(super) fn clone_mount(
     let userns = options
         .root_mapped_to
         .map(|(uid, gid)| create_user_namespace(uid, gid));
-    let restricted = userns.transpose().and_then(|userns| {
-        let set =
-            |userns, is_recursive| mount_setattr(tree.as_fd(), attributes, userns, is_recursive);
-        // A file system below that cannot map ids must not leave the top one unmapped.
-        set(userns.as_ref(), true).or_else(|_| set(None, true).and(set(userns.as_ref(), false)))
-    });
+    let restricted = userns
+        .transpose()
+        .and_then(|userns| mount_setattr(tree.as_fd(), attributes, userns.as_ref()));
     match restricted {
         Ok(()) => Ok(tree),
         Err(source) => Err(PathError::System {

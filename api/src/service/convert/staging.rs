@@ -25,11 +25,11 @@ pub(super) fn take(request: &mut JobRequest) -> Option<Arc<Staging>> {
         pattern: it.pattern,
         optional: it.optional,
     });
-    let staging = Staging {
-        inputs: inputs.map(with_decoded_name).collect(),
-        outputs: outputs.collect(),
-        secrets: Vec::new(),
-    };
+    let staging = Staging::new(
+        inputs.map(with_decoded_name).collect(),
+        outputs.collect(),
+        Vec::new(),
+    );
     (staging != Staging::default()).then(|| Arc::new(staging))
 }
 
@@ -37,6 +37,8 @@ pub(super) fn take(request: &mut JobRequest) -> Option<Arc<Staging>> {
 fn with_decoded_name(mut input: Input) -> Input {
     if input.path.is_empty()
         && matches!(Location::parse(&input.source), Ok(Location::Http(_)))
+        // It would become a placeholder.
+        && !input.target().to_ascii_uppercase().contains("%7B")
         && let Ok(Cow::Owned(name)) = percent_decode_str(input.target()).decode_utf8()
         && !name.contains(|character: char| character == '/' || character.is_control())
     {

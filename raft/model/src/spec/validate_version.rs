@@ -15,7 +15,7 @@ const STAGING_BYTES_MAX: usize = 128 << 10;
 
 impl JobSpec {
     /// The first error of the spec in a cluster of this version.
-    pub fn first_error(&self, version: u8) -> Option<FieldError> {
+    pub(crate) fn first_error(&self, version: u8) -> Option<FieldError> {
         self.validate().into_iter().next().or_else(|| {
             let field = (version < 2).then(|| self.field_beyond_version_1())??;
             let message =
@@ -28,7 +28,8 @@ impl JobSpec {
         })
     }
 
-    fn field_beyond_version_1(&self) -> Option<&'static str> {
+    /// The first field with such a value.
+    pub fn field_beyond_version_1(&self) -> Option<&'static str> {
         let (Program::Script { args, .. } | Program::Exec(args)) = &self.program;
         let is_long = |words: &[String]| words.len() > WORDS_MAX;
         let is_script = matches!(self.program, Program::Script { .. });

@@ -188,8 +188,8 @@ fn placement() -> PlacementSpec {
 }
 
 fn staging() -> Staging {
-    Staging {
-        inputs: vec![
+    Staging::new(
+        vec![
             Input {
                 source: "s3+https://s3.lab/reads/{task}.fq?secret=s3".into(),
                 path: "reads.fq".into(),
@@ -202,18 +202,18 @@ fn staging() -> Staging {
                 empty_directory: false,
             },
         ],
-        outputs: vec![Output {
+        vec![Output {
             path: "out".into(),
             destination: "results/{task}".into(),
             pattern: "*.bam".into(),
             optional: true,
         }],
-        secrets: vec![SecretRef {
+        vec![SecretRef {
             name: "s3".into(),
             file: String::new(),
             owner: Some(QuotaSubject::Project("lab".into())),
         }],
-    }
+    )
 }
 
 fn staging_access() -> StagingAccess {

@@ -366,23 +366,23 @@ fn staging(args: &mut Args) -> Option<Staging> {
         pairs.map(|(from, to)| (from.into(), to.into())).collect()
     };
     let (inputs, outputs) = (pairs("inputs").into_iter(), pairs("outputs").into_iter());
-    let staging = Staging {
-        inputs: inputs
+    let staging = Staging::new(
+        inputs
             .map(|(source, path)| Input {
                 source,
                 path,
                 ..Input::default()
             })
             .collect(),
-        outputs: outputs
+        outputs
             .map(|(path, destination)| Output {
                 path,
                 destination,
                 ..Output::default()
             })
             .collect(),
-        secrets: Vec::new(),
-    };
+        Vec::new(),
+    );
     (staging != Staging::default()).then_some(staging)
 }
 

@@ -16,14 +16,15 @@ async fn fetch(dir: &Path, file: &str, min_free: u64) -> (Outcome, String) {
     let runner = fixture.runner(fixture.local().with_min_free(min_free));
     let mut job = assignment(1, "exit 0");
     let (source, path) = (format!("data/{file}"), String::new());
-    let staging = Staging {
-        inputs: vec![Input {
+    let staging = Staging::new(
+        vec![Input {
             source,
             path,
             ..Input::default()
         }],
-        ..Staging::default()
-    };
+        Vec::new(),
+        Vec::new(),
+    );
     Arc::make_mut(&mut job.spec).staging = Some(staging.into());
     let volume = VolumeAccess {
         host_path: dir.to_str().unwrap().into(),
