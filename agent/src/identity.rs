@@ -118,6 +118,11 @@ impl DataDir {
         self.0.join("duplicate")
     }
 
+    /// Tells whether the machine has booted, or the directory was copied, since the last start.
+    pub fn instance(&self) -> PathBuf {
+        self.0.join("instance")
+    }
+
     /// The time by which old results were last removed.
     pub fn trusted_time(&self) -> PathBuf {
         self.0.join("trusted-time")

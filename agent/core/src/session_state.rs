@@ -15,6 +15,8 @@ const UNANSWERED_MAX: usize = 10;
 pub const NODE_REMOVED: &str = "this node was removed from the cluster";
 /// The reason with which the leader refuses a copy of a node that is connected.
 pub const DUPLICATE_NODE: &str = "another machine runs this node";
+/// The reason with which other heads refuse it.
+pub const SESSION_EXISTS: &str = "the node has another session";
 /// The reason with which a head closes a session when its node opens another.
 pub const SESSION_REPLACED: &str = "replaced by a new session of the node";
 /// Begins the reason with which a head refuses a node that does not support the cluster version.

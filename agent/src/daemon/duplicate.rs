@@ -4,25 +4,26 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
+use agent_core::session_state::{DUPLICATE_NODE, SESSION_EXISTS};
 use futures_util::future::join_all;
 use model::node::NodeInfo;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 use transport::message::{HeadAddr, Hello, StreamRequest};
-use transport::{Endpoint, Identity, Protocol, TransportError};
+use transport::{Endpoint, Identity, Protocol};
 use worker::StateDb;
 
 use crate::error::AgentError;
 use crate::identity::{self, DataDir, NodeRecord};
 
-/// How long a head waits for a response at its last address.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a head that may be a copy tries to reach the heads.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a copy waits for the heads to refuse it.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A number that stays the same when `goagent` restarts, and differs in a copy. The lock of the
 /// state database allows only one process for each.
-pub(super) fn instance(dir: &DataDir) -> u64 {
+fn instance(dir: &DataDir) -> u64 {
     let boot = std::fs::read("/proc/sys/kernel/random/boot_id").ok();
     let file = dir
         .state_db()
@@ -31,6 +32,14 @@ pub(super) fn instance(dir: &DataDir) -> u64 {
     let mut hasher = DefaultHasher::new();
     (boot, file.ok()).hash(&mut hasher);
     hasher.finish()
+}
+
+/// Returns the instance of this start, and stores it for the next.
+pub(super) fn record_instance(dir: &DataDir) -> u64 {
+    let instance = instance(dir);
+    // A node with a full disk must still start.
+    let _ = identity::write(&dir.instance(), instance.to_string().as_bytes(), 0o644);
+    instance
 }
 
 /// Keeps the node from starting again: it would take over whenever the other one restarts.
@@ -53,44 +62,47 @@ pub(super) async fn check(
     if marker.exists() {
         return Err(AgentError::Duplicate { marker });
     }
-    let heads = file.head_addrs();
-    let Some(last) = heads.iter().find(|head| head.node == own.node) else {
-        return Ok(());
-    };
-    let endpoint = Endpoint::dialer(own)?;
-    let responds = async {
-        // An address that can be bound is local and unused.
-        let is_free = UdpSocket::bind(&last.addr).await.is_ok();
-        !is_free
-            && endpoint
-                .connect(&last.addr, Some(own.node), Protocol::Worker)
-                .await
-                .is_ok()
-    };
+    let current = instance(dir);
+    let is_unchanged = identity::read(&dir.instance())
+        .ok()
+        .is_none_or(|last| last == current.to_string());
     // If the database is locked, the node was started twice on the same directory.
-    if timeout(PROBE_TIMEOUT, responds).await != Ok(true) || StateDb::open(&dir.state_db()).is_err()
-    {
+    if !file.head || is_unchanged || StateDb::open(&dir.state_db()).is_err() {
         return Ok(());
     }
-    let reports = heads
-        .iter()
-        .map(|head| report(&endpoint, head, instance(dir)));
-    let _ = timeout(REPORT_TIMEOUT, join_all(reports)).await;
-    Err(retire(dir))
+    let (endpoint, heads) = (Endpoint::dialer(own)?, file.head_addrs());
+    let refusals = heads.iter().map(|head| refusal(&endpoint, head, current));
+    let is_copy =
+        |reason: &String| reason.contains(DUPLICATE_NODE) || reason.contains(SESSION_EXISTS);
+    if join_all(refusals).await.iter().flatten().any(is_copy) {
+        return Err(retire(dir));
+    }
+    Ok(())
 }
 
-/// Asks a head for a session, so that it raises the alarm.
-async fn report(endpoint: &Endpoint, head: &HeadAddr, instance: u64) -> Result<(), TransportError> {
-    let connection = endpoint
-        .connect(&head.addr, Some(head.node), Protocol::Worker)
-        .await?;
-    let mut stream = connection.open().await?;
+/// Asks a head for a session that ends at once, and returns why it was closed.
+async fn refusal(endpoint: &Endpoint, head: &HeadAddr, instance: u64) -> Option<String> {
+    let connect = async {
+        // An address that can be bound is local and unused.
+        UdpSocket::bind(&head.addr).await.err()?;
+        endpoint
+            .connect(&head.addr, Some(head.node), Protocol::Worker)
+            .await
+            .ok()
+    };
+    let connection = timeout(CONNECT_TIMEOUT, connect).await.ok()??;
+    let mut stream = connection.open().await.ok()?;
     let info = NodeInfo::default();
     stream
         .sender
         .send(&StreamRequest::Session(Hello { info, instance }))
-        .await?;
-    // A head that has no session of the original accepts this one, and it ends at once.
-    stream.sender.finish()?;
-    Err(connection.closed().await)
+        .await
+        .ok()?;
+    stream.sender.finish().ok()?;
+    Some(
+        timeout(REFUSAL_TIMEOUT, connection.closed())
+            .await
+            .ok()?
+            .to_string(),
+    )
 }

@@ -28,6 +28,8 @@ pub(super) struct Retention {
     trusted: Timestamp,
     /// The boot time at which that was.
     trusted_at: Millis,
+    /// The wall clock and the boot time at the start, or at the last jump of the wall clock.
+    steady_since: (Timestamp, Millis),
     /// Has the trusted time for the next start.
     file: PathBuf,
 }
@@ -49,6 +51,7 @@ impl Retention {
                 .or_else(last_attempt)
                 .map_or_else(clock::now, Timestamp),
             trusted_at: clock::boottime(),
+            steady_since: (clock::now(), clock::boottime()),
             file,
         }
     }
@@ -58,9 +61,15 @@ impl Retention {
         let (wall, now) = (clock::now(), clock::boottime());
         let elapsed = now.minus(std::mem::replace(&mut self.trusted_at, now));
         self.trusted = trusted_time::advance(self.trusted, elapsed, wall, of_head);
+        let expected = self.steady_since.0.plus(now.minus(self.steady_since.1));
+        if wall.since(expected) > trusted_time::CLOCK_TOLERANCE {
+            self.steady_since = (wall, now);
+        }
+        // A clock measures ages up to this one correctly, whatever time it shows.
+        let steady_for = Duration::from_millis(now.minus(self.steady_since.1).0);
         let doubt = Duration::from_millis(wall.since(self.trusted).0);
         [self.max_age, self.min_age].map(|age| {
-            if age.is_zero() {
+            if age <= steady_for {
                 age
             } else {
                 age.saturating_add(doubt)

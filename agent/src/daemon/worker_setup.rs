@@ -75,7 +75,7 @@ pub(super) async fn start(
     Ok(HeadClient::new(HeadClientConfig {
         endpoint,
         info,
-        instance: duplicate::instance(dir),
+        instance: duplicate::record_instance(dir),
         degraded,
         runner,
         state_db,

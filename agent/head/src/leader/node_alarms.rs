@@ -27,17 +27,17 @@ pub(super) async fn run(ctx: LeaderContext) {
 }
 
 /// True if other machines agree with the clock of this head: most heads, or for a single head at
-/// least half of the other nodes that are not down.
+/// least one other node and half of those that are up. A cluster of one node has no second clock.
 pub(super) async fn is_clock_confirmed(ctx: &LeaderContext) -> bool {
     let status = ctx.raft.status();
     if status.members.iter().filter(|member| member.voter).count() > 1 {
         return ctx.raft.check_clock().await;
     }
     let state = ctx.raft.read();
-    let others = state.nodes().filter(|node| {
-        node.id != status.node
-            && !matches!(node.status, NodeStatus::Down | NodeStatus::Initializing)
-    });
+    // Nodes of version 1 do not compare clocks.
+    let others = state
+        .nodes()
+        .filter(|node| node.id != status.node && node.info.cluster_versions.newest > 1);
     let (agreeing, rest): (Vec<_>, Vec<_>) = others.partition(|node| {
         let warnings = ctx
             .sessions
@@ -45,7 +45,8 @@ pub(super) async fn is_clock_confirmed(ctx: &LeaderContext) -> bool {
             .and_then(|session| session.warnings());
         warnings.is_some_and(|warnings| warnings.clock_offset_seconds == 0)
     });
-    agreeing.len() >= rest.len()
+    let is_up = |node: &&&Node| matches!(node.status, NodeStatus::Ready | NodeStatus::NotReady);
+    rest.is_empty() || agreeing.len() >= rest.iter().filter(is_up).count().max(1)
 }
 
 fn changes(ctx: &LeaderContext, state: &State) -> Vec<Command> {

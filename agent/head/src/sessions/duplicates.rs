@@ -5,13 +5,13 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use agent_core::session_state::DUPLICATE_NODE;
+use agent_core::session_state::{DUPLICATE_NODE, SESSION_EXISTS};
 use model::NodeId;
 use tokio::time::{Instant, timeout};
 use transport::Connection;
 use transport::limits::IDLE_TIMEOUT;
 
-use super::{LeaderStatus, Sessions};
+use super::{LeaderStatus, Session, Sessions};
 
 /// How long a refused copy is reported.
 const REPORT_TIME: Duration = Duration::from_secs(3_600);
@@ -46,10 +46,13 @@ impl Sessions {
         connection: &Connection,
         status: &dyn LeaderStatus,
     ) -> bool {
-        // Nodes of cluster version 1 have no instance.
-        let is_other = |known| known != instance && known != 0 && instance != 0;
+        // Nodes of cluster version 1 have no instance, and a clone of the memory has the same.
+        let is_other = |known: &Session| {
+            let has_moved = known.connection.remote_addr().ip() != connection.remote_addr().ip();
+            known.instance != 0 && instance != 0 && (known.instance != instance || has_moved)
+        };
         while let Some(current) = self.get(node)
-            && is_other(current.instance)
+            && is_other(&current)
             && current.connection.is_open()
         {
             let known = self.duplicates.recent().get(&node).copied();
@@ -70,7 +73,7 @@ impl Sessions {
             self.duplicates.recent().insert(node, duplicate);
             // Heads may have chosen different copies, so only the leader stops one for good.
             let reason = status.leader_lease().map(|_| DUPLICATE_NODE);
-            connection.close(reason.unwrap_or("the node has another session"));
+            connection.close(reason.unwrap_or(SESSION_EXISTS));
             return false;
         }
         connection.is_open()

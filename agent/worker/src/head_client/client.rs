@@ -1,6 +1,6 @@
 //! State shared by the sessions with all heads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -60,6 +60,8 @@ pub struct HeadClient {
     pub(super) heartbeat: watch::Sender<Millis>,
     pub(super) cluster_version: watch::Sender<Option<u8>>,
     pub(super) heads: watch::Sender<BTreeMap<NodeId, String>>,
+    /// The heads with which the last connection has failed.
+    pub(super) unreachable: watch::Sender<BTreeSet<NodeId>>,
     pub(super) save_heads: PersistHeads,
     pub(super) diagnostics: ReadDiagnostics,
     pub(super) requests: Arc<Semaphore>,
@@ -125,6 +127,7 @@ impl HeadClient {
             heartbeat: watch::Sender::new(HEARTBEAT_INITIAL),
             cluster_version: watch::Sender::new(None),
             heads: watch::Sender::new(heads),
+            unreachable: watch::Sender::default(),
             save_heads: config.save_heads,
             diagnostics: config.diagnostics,
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
@@ -180,15 +183,21 @@ impl HeadClient {
         *self.cluster_version.borrow()
     }
 
-    /// Updates and persists the heads' addresses. Only the current leader removes heads: others may
-    /// be from before a recovery.
+    /// Updates and persists the heads' addresses. Only the current leader removes heads, or replaces
+    /// an address that works: others may know only those from before a recovery or a move.
     pub(super) fn update_heads(&self, heads: &[HeadAddr], is_leader: bool) {
         let changed = self.heads.send_if_modified(|current| {
             let mut new = current.clone();
             if is_leader && !heads.is_empty() {
                 new.clear();
             }
-            new.extend(heads.iter().map(|head| (head.node, head.addr.clone())));
+            for head in heads {
+                if !new.contains_key(&head.node) || self.unreachable.borrow().contains(&head.node) {
+                    new.insert(head.node, head.addr.clone());
+                }
+            }
+            self.unreachable
+                .send_modify(|nodes| nodes.retain(|node| new.get(node) == current.get(node)));
             // A head may have moved, and knows best where it is.
             if let Some(own) = new
                 .get_mut(&self.node)

@@ -80,7 +80,15 @@ pub(super) async fn run(
     let connection = client
         .endpoint
         .connect(addr, Some(node), Protocol::Worker)
-        .await?;
+        .await;
+    client.unreachable.send_if_modified(|nodes| {
+        if connection.is_ok() {
+            nodes.remove(&node)
+        } else {
+            nodes.insert(node)
+        }
+    });
+    let connection = connection?;
     let stream = connection.open().await?;
     let (mut sender, mut receiver) = (stream.sender, stream.receiver);
     sender.set_priority(SESSION_PRIORITY)?;
@@ -264,7 +272,7 @@ impl Session<'_> {
         };
         if self
             .reported_offset
-            .is_some_and(|reported| reported.abs_diff(ahead) <= tolerance)
+            .is_some_and(|reported| reported.abs_diff(offset) <= tolerance)
         {
             return Ok(());
         }
