@@ -8,6 +8,8 @@ import pytest
 from lab import PROGRAMS
 
 GIB = 1 << 30
+ALIASES = "a0: &a0 [" + "x," * 9000 + "]"
+ALIASES += "".join(f"\na{n + 1}: &a{n + 1} [*a{n}, *a{n}]" for n in range(16))
 LINES = "--each-line {} -- true"
 
 
@@ -81,7 +83,9 @@ def test_merge_keys_json_lines_and_carriage_returns(submit):
             "line 2: unknown field `imgae`: did you mean `image`",
         ),
         ("a.yaml", "mem: 1G\nmemory_bytes: 9", "{}", 2, "`memory_bytes` repeats `mem`"),
-        pytest.param("a.yaml", "[" * 100_000, "{}", 2, "nested brackets", id="nested"),
+        pytest.param("a.yaml", "[[]," * 100_000, "{}", 2, "nested brackets", id="nested"),
+        pytest.param("a.yaml", ALIASES, "{}", 2, "aliases expanded", id="aliases"),
+        ("a.yaml", "```yaml\ncpu: 1\n```", "{}", 2, "line 1 has a Markdown fence"),
         ("a.sh", "true", "-v .:/work {}", 2, "a path of this computer"),
     ],
 )

@@ -7,9 +7,9 @@ mod node;
 use std::path::Path;
 
 use api_types::job_request::{BatchSubmitRequest, JobRequest};
-use serde::de::{DeserializeOwned, DeserializeSeed};
+use serde::de::DeserializeOwned;
 
-use self::node::{Node, Reader};
+use self::node::Node;
 use super::options::LineParser;
 use super::{Client, typography};
 
@@ -109,7 +109,7 @@ impl FileFormat {
             let mut tree: Node = self.parse(text)?;
             if is_yaml {
                 let source = serde_norway::Deserializer::from_str(text);
-                let with_texts = Reader(Some(&tree)).deserialize(source);
+                let with_texts = tree.with_texts(source);
                 tree = with_texts.map_err(|error| error.to_string())?.merged();
             }
             convert(&tree)

@@ -319,9 +319,11 @@ impl JobOptions {
         for input in &self.inputs {
             if let Update::Set(Input { source, path, .. }) = input
                 && source.starts_with("http")
-                && source.contains('?')
+                && (source.contains('?') || path.starts_with(char::is_numeric))
                 && !path.is_empty()
-                && !path.contains(['.', '/'])
+                && !path
+                    .rsplit_once(['.', '/'])
+                    .is_some_and(|(_, end)| end.starts_with(char::is_alphabetic))
             {
                 client.warn(&format!(
                     "--input: `{path}` names the file; if it is part of the URL, append `:`"

@@ -20,7 +20,10 @@ pub fn suspect(line: &str) -> Option<&'static str> {
 pub(super) fn first_suspect(text: &str, forbids_tabs: bool) -> Option<String> {
     (1..).zip(text.lines()).find_map(|(number, line)| {
         let tab = (forbids_tabs && line.starts_with('\t')).then_some("a tab: indent with spaces");
-        let found = tab.or(suspect(line.split('#').next()?))?;
+        let fence = line
+            .starts_with("```")
+            .then_some("a Markdown fence: remove it");
+        let found = tab.or(fence).or(suspect(line.split('#').next()?))?;
         Some(format!("line {number} has {found}"))
     })
 }

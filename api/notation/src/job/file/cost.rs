@@ -12,14 +12,22 @@ const NESTING_COST_MAX: usize = 1 << 27;
 const ALIAS_COST_MAX: usize = 1 << 20;
 /// Maximum number of characters that can start a value or a table. Each can take over 1 KiB.
 const INDICATORS_MAX: usize = 20_000;
-/// Maximum number of brackets that open in a row.
+/// Maximum number of brackets that are open at once.
 const DEPTH_MAX: usize = 1_000;
 
 /// Rejects YAML that is plainly nested too deeply. The brackets of a script need not be balanced.
 pub(super) fn check_depth(text: &str) -> Result<(), String> {
-    let mut runs = text.split([']', '}', '\\']);
-    if runs.any(|run| run.matches(['[', '{']).count() > DEPTH_MAX) {
-        return Err(format!("more than {DEPTH_MAX} nested brackets"));
+    let mut depth: usize = 0;
+    for byte in text.bytes() {
+        depth = match byte {
+            b'[' | b'{' => depth + 1,
+            // A backslash is in a script, often before the bracket of an escape sequence.
+            b']' | b'}' | b'\\' => depth.saturating_sub(1),
+            _ => depth,
+        };
+        if depth > DEPTH_MAX {
+            return Err(format!("more than {DEPTH_MAX} nested brackets"));
+        }
     }
     Ok(())
 }

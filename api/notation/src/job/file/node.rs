@@ -1,6 +1,7 @@
 //! A job file as a tree. Scalars keep their text: in YAML, `1.10` is a number or a string, depending
 //! on its place.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -11,6 +12,8 @@ use serde_json::{Error, Value};
 
 /// The key with which YAML includes other mappings.
 const MERGE_KEY: &str = "<<";
+/// Maximum memory of a tree. Each level of aliases can double it.
+const TREE_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Clone, Debug)]
 pub(super) enum Node {
@@ -21,6 +24,18 @@ pub(super) enum Node {
 }
 
 impl Node {
+    /// Reads the source of this tree again, for the texts of its scalars.
+    pub(super) fn with_texts<'de, D: Deserializer<'de>>(
+        &self,
+        source: D,
+    ) -> Result<Node, D::Error> {
+        Reader {
+            known: Some(self),
+            bytes: &Cell::new(0),
+        }
+        .deserialize(source)
+    }
+
     /// Replaces the merge keys. The keys of a mapping itself take precedence.
     pub(super) fn merged(self) -> Node {
         let entries = match self {
@@ -55,11 +70,31 @@ impl Node {
 
 /// Reads a tree. With the tree of an earlier pass, it reads the text of each scalar too.
 #[derive(Clone, Copy)]
-pub(super) struct Reader<'a>(pub(super) Option<&'a Node>);
+struct Reader<'a> {
+    known: Option<&'a Node>,
+    /// The memory that the tree has taken so far.
+    bytes: &'a Cell<usize>,
+}
+
+impl Reader<'_> {
+    /// Counts a node with a text of this length.
+    fn count<E: de::Error>(self, length: usize) -> Result<(), E> {
+        self.bytes
+            .set(self.bytes.get() + size_of::<Node>() + length);
+        if self.bytes.get() > TREE_BYTES_MAX {
+            return Err(E::custom("too large, with its aliases expanded"));
+        }
+        Ok(())
+    }
+}
 
 impl<'de> Deserialize<'de> for Node {
     fn deserialize<D: Deserializer<'de>>(source: D) -> Result<Node, D::Error> {
-        Reader(None).deserialize(source)
+        Reader {
+            known: None,
+            bytes: &Cell::new(0),
+        }
+        .deserialize(source)
     }
 }
 
@@ -67,13 +102,17 @@ impl<'de> DeserializeSeed<'de> for Reader<'_> {
     type Value = Node;
 
     fn deserialize<D: Deserializer<'de>>(self, source: D) -> Result<Node, D::Error> {
-        match self.0 {
-            Some(Node::Scalar(value, _)) => Ok(Node::Scalar(
-                value.clone(),
-                Some(String::deserialize(source)?),
-            )),
-            Some(Node::List(_) | Node::Map(_)) | None => source.deserialize_any(self),
-        }
+        let node = match self.known {
+            Some(Node::Scalar(value, _)) => {
+                Node::Scalar(value.clone(), Some(String::deserialize(source)?))
+            }
+            Some(Node::List(_) | Node::Map(_)) | None => source.deserialize_any(self)?,
+        };
+        self.count(match &node {
+            Node::Scalar(_, Some(text)) | Node::Scalar(Value::String(text), None) => text.len(),
+            Node::Scalar(..) | Node::List(_) | Node::Map(_) => 0,
+        })?;
+        Ok(node)
     }
 }
 
@@ -101,9 +140,12 @@ impl<'de> Visitor<'de> for Reader<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Node, A::Error> {
-        let known = self.0.map_or(&[][..], Node::items);
+        let known = self.known.map_or(&[][..], Node::items);
         let mut items = Vec::new();
-        while let Some(item) = list.next_element_seed(Reader(known.get(items.len())))? {
+        while let Some(item) = list.next_element_seed(Reader {
+            known: known.get(items.len()),
+            ..self
+        })? {
             items.push(item);
         }
         Ok(Node::List(items))
@@ -111,12 +153,13 @@ impl<'de> Visitor<'de> for Reader<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Node, A::Error> {
         let mut entries = Vec::new();
-        while let Some(key) = map.next_key()? {
-            let known = match self.0 {
+        while let Some(key) = map.next_key::<String>()? {
+            self.count(key.len())?;
+            let known = match self.known {
                 Some(Node::Map(known)) => known.get(entries.len()).map(|(_, node)| node),
                 Some(Node::Scalar(..) | Node::List(_)) | None => None,
             };
-            entries.push((key, map.next_value_seed(Reader(known))?));
+            entries.push((key, map.next_value_seed(Reader { known, ..self })?));
         }
         Ok(Node::Map(entries))
     }
