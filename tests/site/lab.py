@@ -122,7 +122,8 @@ class Exchange(http.server.BaseHTTPRequestHandler):
     def begin(self):
         """Asks the real server, passes its headers on, and returns its body."""
         upstream = http.client.HTTPConnection("127.0.0.1", self.server.upstream)
-        upstream.request(self.command, self.path, self.body, dict(self.headers))
+        headers = {name: ", ".join(self.headers.get_all(name)) for name in self.headers}
+        upstream.request(self.command, self.path, self.body, headers)
         response = upstream.getresponse()
         self.send_response_only(response.status)
         for name, value in response.getheaders():

@@ -190,7 +190,7 @@ def test_full_disk_is_named(site):
         restart(site, "process1", **env)
         job = site.goctl("alice", "submit", "-q", "--wrap", "cat /dev/zero >big; seq 9999")
         message = wait_until(lambda: site.job(job).get("message"), "an explanation", 50)
-        assert site.job(job)["state"] == "running" and "free" in message
+        assert site.job(job)["state"] == "running" and "storage.shared_dir" in message
         next(shared.rglob("big")).unlink()
         site.goctl("alice", "wait", job)
     finally:

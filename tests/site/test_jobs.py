@@ -26,7 +26,7 @@ def test_stream_file_behaves_like_one_that_the_job_opened(lab):
     assert lab.goctl("alice", "logs", "--stdout", job).split() == ["42", "a", "b", "c"] * 8
     assert lab.goctl("alice", "logs", "--stderr", job).split() == ["4"] * 8
     assert "warm" in lab.goctl("alice", "show", f"{job}_1", f"{job}_8")
-    assert lab.goctl("alice", "ps", "-q", f"{job}_*", "--state", "failed") == ""
+    assert lab.goctl("alice", "ps", "-oname", f"{job}_*", "--state", "failed") == ""
     assert "COMPLETED" in lab.goctl("alice", "slurm", "sacct", "-j", f"{job}_1.0")
 
 
@@ -66,14 +66,16 @@ def test_file_systems_below_a_volume(lab):
         assert (nested / "out").read_text() == "data"
         assert "/data/nested tmpfs rw,nosuid,nodev" in mounts
         assert "closed" not in mounts
+        lab.admin("policy", "set", "--root-everyone", "--root-volumes", "read-only")
+        assert lab.run("--root", "-v", "data:ro", "--", "cat", "/data/nested/in") == "data"
         assert "Read-only" in lab.run("-v", "data:ro", "--", "touch", "/data/nested/x", code=1)
 
 
 def test_output_with_wildcards(lab):
-    outputs = ["--output", "*.out:data/wild/{task}/", "--output", "d/[1].txt:data/wild/"]
-    lab.run(*outputs, "--wrap", "mkdir d; touch a.out b.out c.log 'd/[1].txt' d/1.txt")
+    outputs = ["--output", "**/*.out:data/wild/{task}/", "--output", "d/[1].txt:data/wild/"]
+    lab.run(*outputs, "--wrap", "mkdir -p d/e; touch a.out d/e/b.out c.log 'd/[1].txt' d/1.txt")
     copied = {str(path.relative_to(lab.data / "wild")) for path in lab.data.glob("wild/**/*.*")}
-    assert copied == {"0/a.out", "0/b.out", "[1].txt"}
+    assert copied == {"0/a.out", "0/d/e/b.out", "[1].txt"}
     (lab.data / "latest").symlink_to("wild")
     assert "use its target `wild`" in lab.run("--input", "data/latest/0", "--", "true", code=125)
 
@@ -134,7 +136,7 @@ def test_run_says_what_it_cannot_do(lab):
     lab.tokens["blind"] = lab.api("alice", "POST", "/tokens", {"scopes": ["jobs"]})["token"]
     command = ["run", "--image", IMAGE, *SMALL, "--tag", "blind", "--", "true"]
     assert "`read`" in lab.goctl("blind", *command, code=125)
-    assert lab.goctl("alice", "ps", "-aq", "--tag", "blind") == ""
+    assert lab.goctl("alice", "ps", "-a", "-oname", "--tag", "blind") == ""
     assert "no standard input" in lab.run_goctl("alice", *command, input="data").stderr
     assert "--image" in lab.goctl("alice", "run", "--", "true", code=125)
     assert "use goctl slurm squeue" in lab.goctl("alice", "squeue", code=2)

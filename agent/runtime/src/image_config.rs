@@ -89,9 +89,14 @@ impl<'a> ImageConfig<'a> {
             .iter()
             .flat_map(|word| word.split([' ', ';', '"', '\'']));
         let words: Vec<&str> = words.take(EXAMINED_WORDS_MAX).collect();
-        let named = words.iter().filter(|word| word.contains(['.', '/']));
+        let is_default = own_words(spec).is_empty();
+        let named = words
+            .iter()
+            .filter(|word| is_default && word.contains(['.', '/']));
         let mut files: Vec<PathBuf> = named.map(PathBuf::from).collect();
-        files.extend((0..words.len()).flat_map(|start| executed_files(&words[start..])));
+        // The command of the image may be a line for a shell.
+        let starts = (1..words.len()).filter(|start| ["-c", "exec"].contains(&words[start - 1]));
+        files.extend(starts.flat_map(|start| executed_files(&words[start..])));
         for command in [own_words(spec), self.command(spec)] {
             let words = command.iter().take(EXAMINED_WORDS_MAX).map(String::as_str);
             files.extend(executed_files(&words.collect::<Vec<_>>()));

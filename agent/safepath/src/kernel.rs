@@ -30,7 +30,6 @@ pub(crate) fn mount_setattr(
     mount: BorrowedFd<'_>,
     attributes: MountAttrFlags,
     userns: Option<&OwnedFd>,
-    is_recursive: bool,
 ) -> io::Result<()> {
     let attributes = match userns {
         Some(_) => attributes | MountAttrFlags::MOUNT_ATTR_IDMAP,
@@ -43,7 +42,7 @@ pub(crate) fn mount_setattr(
         propagation: libc::MS_PRIVATE,
         userns_fd: userns.map_err(io::Error::other)?,
     };
-    let flags = libc::AT_EMPTY_PATH | if is_recursive { libc::AT_RECURSIVE } else { 0 };
+    let flags = libc::AT_EMPTY_PATH | libc::AT_RECURSIVE;
     // SAFETY: the descriptor stays open while it is borrowed, the path is a constant C string, and
     // `attr` is initialised, has the size that is passed, and is only read by the kernel.
     let result = unsafe {

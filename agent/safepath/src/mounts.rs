@@ -79,10 +79,16 @@ impl BindMounts {
         options: MountOptions,
     ) -> Result<PathBuf, PathError> {
         check_name(name)?;
-        let tree = clone_mount(what.as_fd(), what.display(), options)?;
+        let is_recursive = options.root_mapped_to.is_none();
+        let tree = clone_mount(what.as_fd(), what.display(), options, is_recursive)?;
         self.attach(&tree, name)?;
         let point = self.mount_point(name);
-        if let Err(error) = nested::detach_private(what.as_fd(), tree.as_fd(), &point) {
+        let completed = if is_recursive {
+            nested::detach_private(what.as_fd(), tree.as_fd(), &point)
+        } else {
+            nested::attach_mapped(what.as_fd(), tree.as_fd(), options)
+        };
+        if let Err(error) = completed {
             // If this fails too, `remove_stale` removes it later.
             let _ = self.detach(name.as_bytes());
             return Err(error);

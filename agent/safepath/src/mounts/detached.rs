@@ -13,10 +13,12 @@ pub(super) fn clone_mount(
     what: BorrowedFd<'_>,
     path: &str,
     options: MountOptions,
+    is_recursive: bool,
 ) -> Result<OwnedFd, PathError> {
-    let flags = OpenTreeFlags::OPEN_TREE_CLONE
+    let mut flags = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
         | OpenTreeFlags::AT_EMPTY_PATH;
+    flags.set(OpenTreeFlags::AT_RECURSIVE, is_recursive);
     let tree = open_tree(what, "", flags);
     let tree = tree.map_err(|errno| system_error("clone the mount of", path.as_bytes(), errno))?;
     let attributes = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;

@@ -33,7 +33,7 @@ pub(super) fn create_tmpfs(
         write(&tree, name, bytes, owner)?;
     }
     let attributes = restrictions() | MountAttrFlags::MOUNT_ATTR_RDONLY;
-    match mount_setattr(tree.as_fd(), attributes, None, false) {
+    match mount_setattr(tree.as_fd(), attributes, None) {
         Ok(()) => Ok(tree),
         Err(source) => Err(PathError::System {
             what: "set the attributes of the mount of",

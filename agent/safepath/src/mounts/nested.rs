@@ -1,16 +1,19 @@
-//! Mounts below a bind mount that must not be part of it.
+//! The mounts below a bind mount.
 //!
 //! A volume may contain the data directory of this daemon or of the engine. A copy of their mounts
 //! would keep the mount points from being removed, and each new copy would contain the earlier ones.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{fstat, getxattr};
-use rustix::mount::{UnmountFlags, unmount};
+use rustix::mount::{MoveMountFlags, UnmountFlags, move_mount, unmount};
 
+use super::MountOptions;
+use super::detached::clone_mount;
 use crate::error::PathError;
 use crate::mountinfo;
 use crate::openat::{MountCrossing, O_PATH_DIRECTORY_FLAGS, open_beneath};
@@ -36,6 +39,38 @@ pub(super) fn detach_private(
     Ok(())
 }
 
+/// Adds the mounts below `original` to its copy one by one, so that root is mapped in each whose
+/// file system supports that.
+pub(super) fn attach_mapped(
+    original: BorrowedFd<'_>,
+    copy: BorrowedFd<'_>,
+    options: MountOptions,
+) -> Result<(), PathError> {
+    let top = path_of(&original).read_link().unwrap_or_default();
+    let unmapped = MountOptions {
+        root_mapped_to: None,
+        ..options
+    };
+    for mount in BTreeSet::from_iter(mountinfo::mount_points()?) {
+        if let Ok(path) = Path::new(OsStr::from_bytes(&mount)).strip_prefix(&top)
+            && !path
+                .ancestors()
+                .skip(1)
+                .any(|dir| is_private(original, dir))
+            && let Some((source, target)) = open(original, path).zip(open(copy, path))
+        {
+            let clone = |options| clone_mount(source.as_fd(), "", options, false);
+            let flags =
+                MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
+            // After an error, the caller would mount all of them without the mapping.
+            if let Ok(tree) = clone(options).or_else(|_| clone(unmapped)) {
+                let _ = move_mount(tree, "", target, "", flags);
+            }
+        }
+    }
+    Ok(())
+}
+
 /// True for a directory that only root can enter.
 fn is_private(top: BorrowedFd<'_>, path: &Path) -> bool {
     open(top, path).is_some_and(|dir| {
@@ -49,6 +84,6 @@ fn open(top: BorrowedFd<'_>, path: &Path) -> Option<OwnedFd> {
     open_beneath(top, path, O_PATH_DIRECTORY_FLAGS, MountCrossing::AnyMount).ok()
 }
 
-fn path_of(dir: &OwnedFd) -> PathBuf {
+fn path_of(dir: &impl AsRawFd) -> PathBuf {
     format!("/proc/thread-self/fd/{}", dir.as_raw_fd()).into()
 }

@@ -281,31 +281,16 @@ impl<'a> Target<'a> {
         }
     }
 
-    fn write_file(
+    fn write_content(
         &self,
         mut reader: impl Read,
-        source_mode: Option<u32>,
-        modified: Option<SystemTime>,
+        file: &mut File,
         options: &mut CopyOptions<'_>,
     ) -> Result<(), PathError> {
-        options.reserve(ENTRY_BYTES)?;
-        let failed = error_of("write", self.path.bytes());
-        let temporary = TemporaryName::new(&self.dir, options.temporary_name);
-        let replaced = statat(&self.dir, self.name, AtFlags::SYMLINK_NOFOLLOW).ok();
-        let replaced = replaced.filter(|stat| Kind::of(stat) == Kind::File);
-        let mode = replaced
-            .map(|stat| stat.st_mode & MODE_MASK)
-            .or(source_mode);
-        let mode = Mode::from(mode.unwrap_or(FILE_MODE));
-        let flags = OFlags::WRONLY | OFlags::CLOEXEC;
-        let unnamed = openat(&self.dir, ".", flags | OFlags::TMPFILE, mode);
-        let (is_unnamed, flags) = (unnamed.is_ok(), flags | OFlags::CREATE | OFlags::EXCL);
-        let created = unnamed.or_else(|_| openat(&self.dir, temporary.name, flags, mode));
-        let mut file = File::from(created.map_err(failed)?);
         let mut buffer = vec![0; COPY_BUFFER_BYTES];
         loop {
             let count = match reader.read(&mut buffer) {
-                Ok(0) => break,
+                Ok(0) => return Ok(()),
                 Ok(count) => count,
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Err(error) => return Err(PathError::Reader(error)),
@@ -318,10 +303,31 @@ impl<'a> Target<'a> {
                     source,
                 })?;
         }
+    }
+
+    fn write_file(
+        &self,
+        reader: impl Read,
+        source_mode: Option<u32>,
+        modified: Option<SystemTime>,
+        options: &mut CopyOptions<'_>,
+    ) -> Result<(), PathError> {
+        options.reserve(ENTRY_BYTES)?;
+        let failed = error_of("write", self.path.bytes());
+        let temporary = TemporaryName::new(&self.dir, options.temporary_name);
+        let replaced = statat(&self.dir, self.name, AtFlags::SYMLINK_NOFOLLOW).ok();
+        let replaced = replaced.filter(|stat| Kind::of(stat) == Kind::File);
+        let allowed = replaced.map_or(MODE_MASK, |stat| stat.st_mode | 0o700);
+        let mode = Mode::from(source_mode.unwrap_or(FILE_MODE) & allowed);
+        let flags = OFlags::WRONLY | OFlags::CLOEXEC;
+        let unnamed = openat(&self.dir, ".", flags | OFlags::TMPFILE, mode);
+        let (is_unnamed, flags) = (unnamed.is_ok(), flags | OFlags::CREATE | OFlags::EXCL);
+        let created = unnamed.or_else(|_| openat(&self.dir, temporary.name, flags, mode));
+        let mut file = File::from(created.map_err(failed)?);
+        self.write_content(reader, &mut file, options)?;
+        attributes::undo_umask(&file, source_mode.unwrap_or(0) & allowed, self.dir.as_fd());
         if let Some(replaced) = &replaced {
-            attributes::inherit(&file, replaced);
-        } else if let Some(mode) = source_mode {
-            attributes::undo_umask(&file, mode, self.dir.as_fd());
+            attributes::inherit(&file, replaced, self.dir.as_fd(), self.name);
         }
         if let Some(modified) = modified {
             let _ = file.set_modified(modified);

@@ -37,7 +37,7 @@ pub(crate) fn run() -> io::Result<u8> {
     let mut file = Ok(files.next());
     match files.next().map(|reader| follow(reader, &mut log, &socket)) {
         None => copy_pipe(&mut file, &mut log, &socket)?,
-        Some(Ok(())) => {}
+        Some(Ok(())) => file = file.and_then(check_space),
         Some(Err(error)) => writeln!(log, "{}", failure("read the output in", &path, &error))?,
     }
     let Err(error) = file.and_then(sync) else {
@@ -118,6 +118,14 @@ fn has_program_exited(source: &File, socket: &UnixStream) -> io::Result<bool> {
             Err(Errno::INTR) => {}
             result => return Ok(result.map(|_| !sources[1].revents().is_empty())?),
         }
+    }
+}
+
+/// Scripts ignore failed writes, and the log lacks their output too.
+fn check_space(file: Option<File>) -> io::Result<Option<File>> {
+    match file.as_ref().map(rustix::fs::fstatvfs) {
+        Some(Ok(disk)) if disk.f_blocks > 0 && disk.f_bavail == 0 => Err(Errno::NOSPC.into()),
+        Some(_) | None => Ok(file),
     }
 }
 

@@ -11,6 +11,8 @@ use safepath::{Entry, Kind, PathError, Root};
 
 use super::{TransferError, describe};
 
+/// The component of a pattern that matches any number of directories.
+const ANY_DIRECTORIES: &str = "**";
 /// As in a shell, wildcards do not match a dot at the beginning of a name.
 const OPTIONS: MatchOptions = MatchOptions {
     case_sensitive: true,
@@ -30,17 +32,18 @@ pub(super) struct Search<'a> {
     pub(super) check: &'a dyn Fn() -> Result<(), TransferError>,
 }
 
-/// Parses a pattern into one for each of its components. As in a shell, every text is one: several
-/// stars are one star, and a bracket that is not closed stands for itself.
+/// Parses a pattern into one for each of its components. As in a shell, every text is one: a
+/// bracket that is not closed stands for itself. Only the first `**` is more than one star.
 pub(super) fn parse_pattern(text: &str) -> Vec<Pattern> {
-    let mut characters: Vec<char> = text.chars().collect();
-    characters.dedup_by(|one, other| (*one, *other) == ('*', '*'));
-    let parse =
-        |part: &str| Pattern::new(part).or_else(|_| Pattern::new(&part.replace('[', "[[]")));
-    let text = String::from_iter(characters);
-    text.split('/')
-        .map(|part| parse(part).unwrap_or_default())
-        .collect()
+    let recursive = text.split('/').position(|part| part == ANY_DIRECTORIES);
+    let parse = |(index, part): (usize, &str)| {
+        let mut characters: Vec<char> = part.chars().collect();
+        characters.dedup_by(|one, other| (*one, *other) == ('*', '*') && Some(index) != recursive);
+        let part = String::from_iter(characters);
+        let parsed = Pattern::new(&part).or_else(|_| Pattern::new(&part.replace('[', "[[]")));
+        parsed.unwrap_or_default()
+    };
+    text.split('/').enumerate().map(parse).collect()
 }
 
 /// Appends a path that may be empty.
@@ -59,6 +62,11 @@ impl Search<'_> {
         let Some((pattern, rest)) = patterns.split_first() else {
             return Ok(ControlFlow::Continue(()));
         };
+        let is_recursive = pattern.as_str() == ANY_DIRECTORIES && !rest.is_empty();
+        if is_recursive && self.matches(dir, rest, visit)?.is_break() {
+            return Ok(ControlFlow::Break(()));
+        }
+        let rest = if is_recursive { patterns } else { rest };
         self.entries(dir, &mut |path, entry| {
             let is_match = pattern.matches_with(&entry.name.to_string_lossy(), OPTIONS);
             match (is_match, rest.is_empty(), entry.kind) {

@@ -7,12 +7,16 @@
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 
 use rustix::fs::{Stat, Timespec, Timestamps, UTIME_OMIT, fchmod, fchown, fstat, getxattr};
+use rustix::fs::{XattrFlags, fsetxattr, lgetxattr};
 use rustix::process::Gid;
 
 use crate::ids::UMASK;
 
 /// The permissions that are copied: no set-id and sticky bits.
 pub(super) const MODE_MASK: u32 = 0o777;
+/// The extended attribute with the ACL of a file, and the largest size that Linux allows.
+const ACCESS_ACL: &str = "system.posix_acl_access";
+const ACL_BYTES_MAX: usize = 64 << 10;
 
 /// The modification time of a file. Programs compare these times, as of an index and its data.
 pub(super) fn times(source: &Stat) -> Timestamps {
@@ -40,7 +44,17 @@ pub(super) fn undo_umask(copy: impl AsFd, mode: u32, dir: BorrowedFd<'_>) {
 }
 
 /// Gives a copy the group and the permissions of the file that it replaces, as `cp` keeps them.
-pub(super) fn inherit(copy: impl AsFd, replaced: &Stat) {
-    let _ = fchown(&copy, None, Some(Gid::from_raw(replaced.st_gid)));
-    let _ = fchmod(copy, (replaced.st_mode & MODE_MASK).into());
+/// Those of another user's file could reveal what its owner may not read.
+pub(super) fn inherit(copy: impl AsFd, replaced: &Stat, dir: BorrowedFd<'_>, name: &[u8]) {
+    if fstat(&copy).is_ok_and(|copy| copy.st_uid == replaced.st_uid)
+        && fchown(&copy, None, Some(Gid::from_raw(replaced.st_gid))).is_ok()
+    {
+        let dir = format!("/proc/thread-self/fd/{}/", dir.as_raw_fd());
+        let path = [dir.as_bytes(), name].concat();
+        let mut acl = vec![0; ACL_BYTES_MAX];
+        let _ = match lgetxattr(path, ACCESS_ACL, &mut acl[..]) {
+            Ok(length) => fsetxattr(copy, ACCESS_ACL, &acl[..length], XattrFlags::empty()),
+            Err(_) => fchmod(copy, (replaced.st_mode & MODE_MASK).into()),
+        };
+    }
 }
