@@ -1,17 +1,21 @@
 """Accidents of a site: wrong clocks, new addresses, copied nodes, stolen accounts."""
 
+import json
 import os
 import shutil
 import signal
 import socket
 import ssl
 import subprocess
+import threading
 import time
 import urllib.request
+import uuid
+from pathlib import Path
 
 import pytest
 
-from lab import PROGRAMS, SMALL, Lab
+from lab import PROGRAMS, SMALL, Lab, proxy
 from nodes import PASSWORD
 from scenario import KEY
 from support.processes import Process, wait_until
@@ -151,6 +155,49 @@ def test_node_that_was_moved_after_a_crash_is_no_copy(site):
     assert "node_duplicate" not in site.findings()
 
 
+def test_disks_do_not_have_the_environment_of_sbatch(site):
+    value = "made-up-credential"
+    options = ["--parsable", "-W", "-D", "/tmp", "-o", "none", f"--export=KEY={value}"]
+    job = site.goctl("alice", "slurm", "sbatch", *options, "--wrap", "echo ${#KEY} # plain-text")
+    assert site.goctl("alice", "logs", job) == str(len(value))
+    assert site.api("alice", "GET", f"/jobs/{job}")["spec"]["env"]["KEY"] == value
+    assert "env" not in site.job(job)["spec"]
+    for node in ("head1", "process1"):
+        files = [path.read_bytes() for path in (site.root / node).rglob("*") if path.is_file()]
+        assert any(b"plain-text" in content for content in files)
+        assert not any(value.encode() in content for content in files)
+
+
+@pytest.mark.long
+def test_old_snapshot_of_a_worker_runs_nothing_again(site):
+    def slow(exchange):
+        may_respond.wait()
+        exchange.send_response(200)
+        exchange.end_headers()
+
+    may_respond = threading.Event()
+    site.admin("volume", "set", "data", "--path", site.data, "--mount", "/mnt", "--rw")
+    with proxy(9003, None, slow) as requests:
+        options = ["-v", "data", "--input", "http://127.0.0.1:9003/in"]
+        job = site.goctl("alice", "submit", "-q", *options, "--wrap", "echo ran >>/mnt/runs")
+        wait_until(lambda: requests)
+        copy_node(site, "process1", "process2")
+        may_respond.set()
+        site.goctl("alice", "wait", job)
+        site.stop("process1")
+        site.stop("head1")
+        # The restored machine has booted.
+        (site.root / "boot").write_text(str(uuid.uuid4()))
+        wrapper = site.root / "goagent"
+        boot = f"mount --bind {site.root}/boot /proc/sys/kernel/random/boot_id"
+        wrapper.write_text(f'#!/usr/bin/env -S unshare -m sh\n{boot}\nexec {PROGRAMS}/goagent "$@"')
+        wrapper.chmod(0o755)
+        site.programs = site.root
+        site.start("process2")
+        wait_until(lambda: "no head sent" in site.nodes["process2"].stderr, "the request", 90)
+    assert (site.data / "runs").read_text() == "ran\n"
+
+
 def test_one_command_ends_all_access(site):
     site.api("alice", "POST", "/keys", {"key": KEY})
     assert "laptop" in site.admin("user", "keys", "alice")
@@ -210,6 +257,9 @@ def test_killed_worker_leaves_nothing(lab):
     lab.goctl("alice", "wait", job)
     assert lab.goctl("alice", "logs", "--stdout", job).split() == ["ran"] * 60
     wait_until(lambda: not [*warm.iterdir(), *warm.with_name("attempts").iterdir()], "", 150)
+    cluster = json.loads((lab.root / "docker1/node.json").read_text())["cluster"][:8]
+    cgroups = Path("/sys/fs/cgroup")
+    wait_until(lambda: not list(cgroups.glob(f"*/godocker-{cluster}/*/")), "the cgroups", 20)
 
 
 def test_copy_of_a_development_cluster_runs_on_the_copy(tmp_path):

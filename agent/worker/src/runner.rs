@@ -58,7 +58,9 @@ impl Runner {
         let lease = LeaseDeadline::resume(restored.lease, clock::boot_id());
         let lease_valid = lease.remaining(clock::boottime()) > Millis(0);
         let (table, handles) = AttemptTable::resume(restored.attempts, lease_valid);
+        let mut before_boot = Vec::new();
         if restored.lease.boot_id != clock::boot_id() {
+            before_boot = table.attempts();
             table.stop_steps_after_reboot(&handles);
         }
         let to_dir = |attempt_ref: AttemptRef| {
@@ -79,6 +81,7 @@ impl Runner {
             state_db,
             options,
             health,
+            before_boot,
             head_time: watch::Sender::new(None),
             disk_usage,
             usage: UsageTable::new(),

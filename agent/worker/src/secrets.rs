@@ -88,6 +88,19 @@ impl SecretsClient {
         self.request_files(attempt, SecretRequestKind::Inputs).await
     }
 
+    /// Requests the encrypted variables of an attempt.
+    pub(crate) async fn variables(
+        &self,
+        attempt: AttemptRef,
+    ) -> Result<Vec<(String, String)>, RuntimeError> {
+        let files = self
+            .request_files(attempt, SecretRequestKind::Environment)
+            .await?;
+        let variable =
+            |file: SecretFile| (file.name, String::from_utf8_lossy(&file.value.0).into());
+        Ok(files.into_iter().map(variable).collect())
+    }
+
     async fn request_files(
         &self,
         attempt: AttemptRef,

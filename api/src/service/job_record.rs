@@ -33,6 +33,8 @@ pub(super) struct JobRecord<'a> {
     can_view_delivery_failures: bool,
     /// True if the caller has submitted the job.
     is_own: bool,
+    /// Decrypts the environment.
+    service: super::Service,
 }
 
 /// An attempt of a task. Until its start is reported, the node may not know the attempt.
@@ -64,6 +66,7 @@ impl Caller {
             is_purged: false,
             can_view_delivery_failures: self.can_view_all(),
             is_own: false,
+            service: self.service.clone(),
         };
         record.is_own = record.owner() == self.name();
         record.can_view_delivery_failures |= record.is_own;
@@ -147,6 +150,15 @@ impl JobRecord<'_> {
         }
     }
 
+    fn decrypted_env(&self) -> Option<Vec<(String, String)>> {
+        let aad = JobSpec::env_aad(self.owner());
+        let encoded = self
+            .service
+            .backend()
+            .decrypt_for(&aad, self.spec().encrypted_env.as_ref()?)?;
+        model::format::decode(&encoded).ok()
+    }
+
     /// Converts the job or task with all its fields.
     pub(super) fn to_api(&self, state: &State, now: Timestamp) -> api::Job {
         self.to_api_as(state, now, View::Full)
@@ -160,9 +172,16 @@ impl JobRecord<'_> {
             StoredJob::Finished(job) => convert::job::from_finished(job, self.id.task, view),
         };
         // sbatch copies the whole environment of its user, including credentials.
-        let hides_env = !self.is_own && self.spec().compat == Some(Compat::Slurm);
-        if let Some(spec) = job.spec.as_mut().filter(|_| hides_env) {
-            spec.env.clear();
+        if let Some(spec) = job
+            .spec
+            .as_mut()
+            .filter(|_| self.spec().compat == Some(Compat::Slurm))
+        {
+            if self.is_own {
+                spec.env.extend(self.decrypted_env().unwrap_or_default());
+            } else {
+                spec.env.clear();
+            }
         }
         let has_failures = view == View::Full && self.can_view_delivery_failures;
         if let Some(notify) = self.spec().notify.as_ref().filter(|_| has_failures) {

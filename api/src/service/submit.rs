@@ -105,6 +105,9 @@ impl Caller {
         let fields = ErrorFields::new(&self.service.state(), &specs, prefix);
         let mut command = self.submission(key, specs);
         command.by = owner.clone();
+        for spec in &mut command.specs {
+            self.encrypt_env(owner, spec)?;
+        }
         let committed = match command
             .specs
             .iter()
@@ -114,6 +117,21 @@ impl Caller {
             false => self.propose(Command::SubmitJobs(command)).await?,
         };
         fields.response(committed.reply)
+    }
+
+    fn encrypt_env(&self, owner: &UserName, spec: &mut JobSpec) -> Result<(), Error> {
+        let is_copied = spec.compat == Some(model::spec::Compat::Slurm) && !spec.env.is_empty();
+        if is_copied && self.service.state().meta().version >= 2 {
+            let encoded = model::format::encode(&std::mem::take(&mut spec.env));
+            let encrypted = self
+                .service
+                .backend()
+                .encrypt_for(&JobSpec::env_aad(owner), &encoded);
+            let encrypted =
+                encrypted.ok_or_else(|| Error::internal("cannot encrypt the environment"))?;
+            spec.encrypted_env = Some(encrypted.into());
+        }
+        Ok(())
     }
 
     /// Validates and converts the request for one job.

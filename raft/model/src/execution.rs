@@ -235,6 +235,7 @@ impl JobSpec {
             program: Program::Exec(step.argv),
             entrypoint: step.entrypoint,
             env: step.env,
+            encrypted_env: None,
             container_reuse: ContainerReuse::Fresh,
             execution: Some(Arc::new(execution)),
             ..self.clone()

@@ -117,6 +117,10 @@ pub struct JobSpec {
     pub compat: Option<Compat>,
     /// Directory, streams, mounts and init steps; `None`: the defaults.
     pub execution: Option<Arc<Execution>>,
+    /// In place of `env`, which `sbatch` fills with all variables of its user: that list, encoded,
+    /// and encrypted for [`JobSpec::env_aad`].
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub encrypted_env: Option<Arc<[u8]>>,
 }
 
 /// The program of a job: a script or an argument vector.
@@ -312,6 +316,11 @@ impl JobSpec {
         mounted.chain(staged).map(String::from).collect()
     }
 
+    /// The associated data of [`JobSpec::encrypted_env`].
+    pub fn env_aad(owner: &crate::account::UserName) -> String {
+        alloc::format!("environment of {owner}")
+    }
+
     /// Bytes of arguments and environment, which the kernel limits at exec.
     pub fn exec_bytes(&self) -> usize {
         let args = match &self.program {
@@ -367,6 +376,7 @@ impl JobSpec {
             .map_or(0, Dependency::corresponding_count);
         let ranges = self.array.as_deref().map_or(0, ArraySpec::range_bytes_max);
         let steps = self.main_step() * size_of::<Step>();
+        let text = text + self.encrypted_env.as_deref().map_or(0, <[u8]>::len);
         text + steps + arrays * ranges + self.condition_count() * limits::CONDITION_BYTES
     }
 

@@ -26,6 +26,7 @@ pub const FIRST: u8 = 1;
 /// | version | adds |
 /// |---|---|
 /// | 2 | the default memory of a queue; the host name of a warm task; unneeded jobs |
+/// | | the encrypted environment of a job |
 /// | | longer commands and more inputs; scripts with an entry point; settings of images in shims |
 /// | | instances, clocks and warnings of nodes; recorded promotions; removing the keys of others |
 pub const NEWEST: u8 = 2;

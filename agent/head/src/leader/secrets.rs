@@ -4,7 +4,7 @@
 use model::account::UserName;
 use model::job::Job;
 use model::secret::{Secret, SecretKind};
-use model::spec::SecretRef;
+use model::spec::{JobSpec, SecretRef};
 use model::{NodeId, State};
 use transport::message::{
     RegistryCredentials, SecretBytes, SecretFile, SecretRequest, SecretRequestKind, SecretResponse,
@@ -32,6 +32,7 @@ pub(super) fn handle(
             let requested = staging.map_or(&[][..], |staging| &staging.secrets);
             files(state, cipher, job, requested).map(SecretResponse::Files)
         }
+        SecretRequestKind::Environment => variables(cipher, job).map(SecretResponse::Files),
         SecretRequestKind::Registry(step) => {
             credentials(state, cipher, job, step).map(SecretResponse::Registry)
         }
@@ -57,6 +58,19 @@ fn files(
         });
     }
     Ok(files)
+}
+
+fn variables(cipher: Option<&SecretCipher>, job: &Job) -> Result<Vec<SecretFile>, String> {
+    let decrypt = || {
+        let aad = JobSpec::env_aad(&job.owner);
+        model::format::decode(&cipher?.decrypt_for(&aad, job.spec.encrypted_env.as_ref()?)?).ok()
+    };
+    let variables: Vec<(String, String)> = decrypt().ok_or("cannot decrypt the environment")?;
+    let file = |(name, value): (String, String)| SecretFile {
+        name,
+        value: SecretBytes(value.into()),
+    };
+    Ok(variables.into_iter().map(file).collect())
 }
 
 fn credentials(

@@ -36,7 +36,7 @@ use runtime::shim::StopTime;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::prestart::{create_dirs, ensure_closed, mount_secrets, mount_volumes};
+use super::prestart::{ask_heads, create_dirs, ensure_closed, mount_secrets, mount_volumes};
 use super::shared::Shared;
 use crate::files::disk_limit::DiskLimitExcess;
 use crate::state_db::StateDbError;
@@ -261,6 +261,7 @@ impl AttemptRunner {
                 }
                 create_dirs(shared.clone(), dir(), assignment.clone()).await?;
                 let mounted = mount_volumes(shared.clone(), dir(), assignment.clone()).await?;
+                let mounted = ask_heads(&shared, attempt_dir.attempt_ref(), mounted).await?;
                 let mounted = mount_secrets(shared.clone(), dir(), mounted).await?;
                 self.secrets_mounted = true;
                 shared.runtime.create(&mounted, &attempt_dir).await

@@ -97,3 +97,19 @@ pub(super) async fn mount_secrets(
     assignment.mounts.push(mounted.await?);
     Ok(assignment)
 }
+
+/// Requests what the heads must contribute to a start: the encrypted variables, and for an attempt
+/// from before the boot, that it is still assigned. The disk may be a copy or an old snapshot.
+pub(super) async fn ask_heads(
+    shared: &Shared,
+    attempt: AttemptRef,
+    mut assignment: Assignment,
+) -> Result<Assignment, RuntimeError> {
+    let secrets = &shared.options.secrets;
+    if assignment.spec.encrypted_env.is_some() {
+        Arc::make_mut(&mut assignment.spec).env = secrets.variables(attempt).await?;
+    } else if shared.before_boot.contains(&attempt) {
+        secrets.files(attempt).await?;
+    }
+    Ok(assignment)
+}

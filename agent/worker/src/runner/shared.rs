@@ -23,6 +23,8 @@ pub(super) struct Shared {
     pub(super) state_db: StateDb,
     pub(super) options: RunnerOptions,
     pub(super) health: Arc<Health>,
+    /// The attempts that the node accepted before its last boot.
+    pub(super) before_boot: Vec<AttemptRef>,
     /// The last time that a head on another machine has sent, and the boot time at which it came.
     pub(super) head_time: watch::Sender<Option<(Timestamp, Millis)>>,
     pub(super) disk_usage: DiskUsageTable,

@@ -168,6 +168,7 @@ pub(crate) fn spec() -> JobSpec {
         annotations: [("tes/name".into(), "align".into())].into(),
         compat: Some(model::spec::Compat::Slurm),
         execution: Some(Arc::new(execution())),
+        encrypted_env: None,
         warning_signal: "USR1@60".parse().ok(),
         terminal: Some(model::terminal::TerminalSpec {
             rows: 40,

@@ -84,6 +84,11 @@ pub(crate) fn records(samples: &mut Samples) {
         ..queue()
     };
     samples.put("queue.default_memory", &with_memory, &form());
+    let encrypted = model::spec::JobSpec {
+        encrypted_env: Some([1, 2, 3].into()),
+        ..Default::default()
+    };
+    samples.put("spec.encrypted_env", &encrypted, &form());
     let promoted = model::association::Association {
         promoted_job: Some(JobId(300)),
         ..crate::scheduling_fixtures::association()

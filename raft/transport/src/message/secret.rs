@@ -26,6 +26,9 @@ pub enum SecretRequestKind {
     Registry(usize),
     /// Credentials for the inputs and outputs. The response is [`SecretResponse::Files`].
     Inputs,
+    /// The encrypted variables of the job. Each is a [`SecretFile`].
+    #[serde(with = "versioned::UnitVariantSince::<2>")]
+    Environment,
 }
 
 /// Response to a [`SecretRequest`].

@@ -176,9 +176,10 @@ fn secrets(samples: &mut Samples) {
         SecretRequestKind::Files,
         SecretRequestKind::Registry(1),
         SecretRequestKind::Inputs,
+        SecretRequestKind::Environment,
     ];
     samples.put_all(
-        variants!(SecretRequestKind: Files, Registry, Inputs),
+        variants!(SecretRequestKind: Files, Registry, Inputs, Environment),
         &secret_kinds,
         &framed(),
     );
