@@ -165,7 +165,11 @@ fn mail_is_sent_only_over_verified_tls_and_explains_the_failure() -> anyhow::Res
     )?;
     site.use_mail_server("starttls", "starttls")?;
     site.wait_for_log("UnknownIssuer")?;
+    let refusal = site.dir.path().join("refuse-login");
+    std::fs::write(&refusal, "")?;
     site.goctl("admin notifications set --ca-file ca.pem")?;
+    site.wait_for_log("5.7.30")?;
+    std::fs::remove_file(refusal)?;
     let mail = site.wait_for("starttls", "job 1 \\\"größe\\\" failed")?;
     ensure!(mail["to"] == json!(["ada@lab.org"]) && mail["authenticated"] == true);
     let body = mail["body"].as_str().unwrap_or_default();

@@ -50,6 +50,8 @@ class Mailbox:
 
 
 def authenticate(_smtp, _session, _envelope, _mechanism, login):
+    if Path("refuse-login").exists():
+        return AuthResult(success=False, handled=False, message="550 5.7.30 no passwords")
     is_valid = (login.login, login.password) == (b"jobs", Path("password").read_bytes())
     return AuthResult(success=is_valid, handled=False)
 
