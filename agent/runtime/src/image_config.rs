@@ -53,6 +53,17 @@ impl<'a> ImageConfig<'a> {
         let settings = &mut launch.image;
         if spec.entrypoint() == Entrypoint::Image {
             settings.entrypoint = self.entrypoint.to_vec();
+            if let Some(program) = settings
+                .entrypoint
+                .first_mut()
+                .filter(|name| name.contains('/'))
+            {
+                *program = Path::new("/")
+                    .join(self.workdir)
+                    .join(&program)
+                    .display()
+                    .to_string();
+            }
         }
         // Scripts are written for the cluster, and expect SIGTERM.
         if matches!(spec.program, Program::Exec(_)) && !spec.runs_shell() && spec.compat.is_none() {

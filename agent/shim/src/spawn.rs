@@ -229,6 +229,11 @@ impl Spawner {
                 .any(|file| dir.join(file).is_file())
         };
         if !has_any(Path::new(".")) && has_any(&image.workdir) {
+            if std::fs::read_dir(".").is_ok_and(|mut inputs| inputs.next().is_some()) {
+                let dir = image.workdir.display();
+                let files = "the files of the job are in $GO_JOBDIR";
+                let _ = writeln!(io::stderr(), "starting in {dir} of the image; {files}");
+            }
             // Otherwise the program reports its missing file.
             let _ = std::env::set_current_dir(&image.workdir);
         }

@@ -11,7 +11,6 @@ use tokio::net::UdpSocket;
 use tokio::time::timeout;
 use transport::message::{HeadAddr, Hello, StreamRequest};
 use transport::{Endpoint, Identity, Protocol};
-use worker::StateDb;
 
 use crate::error::AgentError;
 use crate::identity::{self, DataDir, NodeRecord};
@@ -66,8 +65,7 @@ pub(super) async fn check(
     let is_unchanged = identity::read(&dir.instance())
         .ok()
         .is_none_or(|last| last == current.to_string());
-    // If the database is locked, the node was started twice on the same directory.
-    if !file.head || is_unchanged || StateDb::open(&dir.state_db()).is_err() {
+    if !file.head || is_unchanged {
         return Ok(());
     }
     let (endpoint, heads) = (Endpoint::dialer(own)?, file.head_addrs());

@@ -93,7 +93,7 @@ impl Node {
             let addresses = addresses.into_iter().chain(node.config.node.ssh_address());
             let locks: io::Result<_> = addresses.map(|address| lock_port(address.port())).collect();
             node._port_locks = locks.context(
-                "another `goagent dev` has the ports of this cluster, perhaps its original: stop it",
+                "another `goagent dev` has its ports, perhaps that of its original: stop it",
             )?;
         }
         Ok(node)

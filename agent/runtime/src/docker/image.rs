@@ -215,14 +215,25 @@ impl DockerRuntime {
                 Err(error) => PullResult::EngineError(error.to_string()),
             }
         };
-        match self.pulls.join(request, pull).await {
+        let result = self.pulls.join(request, pull).await;
+        self.record_access(result, reference, credentials.is_some().then_some(grant))
+    }
+
+    /// Records who may use an image after a pull. A pull without credentials has no `grant`.
+    fn record_access(
+        &self,
+        result: PullResult,
+        reference: &str,
+        grant: Option<(JobId, String)>,
+    ) -> Result<Result<(), String>, RuntimeError> {
+        match result {
             PullResult::Done => {
-                if credentials.is_none() {
-                    self.private.mark_public(repository(reference))?;
-                } else {
+                if let Some(grant) = grant {
                     let granted = &mut self.local_state().granted_images;
                     granted.retain(|_, at| at.elapsed() < GRANT_TTL);
                     granted.insert(grant, Instant::now());
+                } else {
+                    self.private.mark_public(repository(reference))?;
                 }
                 Ok(Ok(()))
             }

@@ -100,7 +100,8 @@ impl DockerRuntime {
             let kind = self.engine.kind(container, &path.to_string_lossy()).await;
             // Newer engines first mount the image's volumes, and fail without a reason.
             if let Some(volume) = volumes.first()
-                && matches!(&kind, Err(RuntimeError::Unavailable { reason, .. }) if reason.is_empty())
+                && let Err(RuntimeError::Unavailable { reason, .. }) = &kind
+                && reason.is_empty()
             {
                 let problem = "or another volume that the image declares cannot be mounted by the \
                     engine: check whether a part of its path is a link";

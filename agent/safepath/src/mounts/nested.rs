@@ -1,7 +1,7 @@
 //! The mounts below a bind mount.
 //!
 //! A volume may contain the data directory of this daemon or of the engine. A copy of their mounts
-//! would keep the mount points from being removed, and each new copy would contain the earlier ones.
+//! would keep the mount points from being removed, and each copy would contain the earlier ones.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;

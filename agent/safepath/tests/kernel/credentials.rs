@@ -204,11 +204,11 @@ fn errors_name_the_failing_component() {
             ("home/file", "`home/file` is not a directory"),
             (
                 "home/link/x/y",
-                "`home/link` is a symbolic link; links are not followed: use its target",
+                "`home/link` is a symbolic link; links are not followed: use its target `.`",
             ),
             (
                 "home/link",
-                "`home/link` is a symbolic link; links are not followed: use its target",
+                "`home/link` is a symbolic link; links are not followed: use its target `.`",
             ),
             ("home/../x", "invalid path `home/../x`: `..` is not allowed"),
         ] {

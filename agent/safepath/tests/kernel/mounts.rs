@@ -189,7 +189,7 @@ fn stale_mounts_are_removed() {
 }
 
 #[test]
-fn submounts_are_excluded() {
+fn submounts_are_included() {
     with_fixture(|fixture| {
         let bind_mounts = bind_mounts(fixture);
         let below = fixture.home.join("below");
@@ -198,9 +198,9 @@ fn submounts_are_excluded() {
         let _mounted = TmpfsMount::new(&below, "mode=0777");
         file(&below.join("mounted"), "", USER);
         let found = resolve(&fixture.volume, "home", &user()).unwrap();
-        let without_submounts = bind_mounts.mount(&found, "alone", WRITE).unwrap();
-        assert!(without_submounts.join("below/underneath").exists());
-        assert!(!without_submounts.join("below/mounted").exists());
+        let whole = bind_mounts.mount(&found, "whole", WRITE).unwrap();
+        assert!(!whole.join("below/underneath").exists());
+        assert!(whole.join("below/mounted").exists());
         // A directory on another file system can be mounted on its own.
         let found = resolve(&fixture.volume, "home/below", &user()).unwrap();
         let itself = bind_mounts.mount(&found, "itself", READ).unwrap();

@@ -183,7 +183,7 @@ impl HeadClient {
         *self.cluster_version.borrow()
     }
 
-    /// Updates and persists the heads' addresses. Only the current leader removes heads, or replaces
+    /// Updates and persists the heads' addresses. Only the leader removes heads, or replaces
     /// an address that works: others may know only those from before a recovery or a move.
     pub(super) fn update_heads(&self, heads: &[HeadAddr], is_leader: bool) {
         let changed = self.heads.send_if_modified(|current| {

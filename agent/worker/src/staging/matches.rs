@@ -37,7 +37,7 @@ pub(super) struct Search<'a> {
 pub(super) fn parse_pattern(text: &str) -> Vec<Pattern> {
     let recursive = text.split('/').position(|part| part == ANY_DIRECTORIES);
     let parse = |(index, part): (usize, &str)| {
-        let mut characters: Vec<char> = part.chars().collect();
+        let mut characters: Vec<char> = part.replace("[^", "[!").chars().collect();
         characters.dedup_by(|one, other| (*one, *other) == ('*', '*') && Some(index) != recursive);
         let part = String::from_iter(characters);
         let parsed = Pattern::new(&part).or_else(|_| Pattern::new(&part.replace('[', "[[]")));

@@ -137,6 +137,7 @@ fn container_has_exactly_these_settings() {
             "Image",
             "Labels",
             "NetworkDisabled",
+            "StopSignal",
             "User",
             "WorkingDir"
         ]

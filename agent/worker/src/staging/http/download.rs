@@ -93,7 +93,8 @@ impl<'a, 'b> Download<'a, 'b> {
                     .get(CONTENT_RANGE)
                     .is_some_and(|found| *found == range)
         } else {
-            self.response.content_length() == self.length && self.skip_beginning()?
+            let lengths = self.response.content_length().zip(self.length);
+            lengths.is_none_or(|(new, first)| new == first) && self.skip_beginning()?
         };
         if !is_same {
             return Err(
@@ -132,6 +133,11 @@ impl Read for Download<'_, '_> {
         self.chunk.copy_to_slice(&mut into[..count]);
         self.checksum.update(&into[..count]);
         self.offset += count as u64;
+        if self.length.is_some_and(|length| self.offset > length) {
+            return Err(io::Error::other(
+                "the server has sent more than it announced",
+            ));
+        }
         Ok(count)
     }
 }
