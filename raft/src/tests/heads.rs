@@ -79,6 +79,8 @@ impl Heads {
                 heartbeat_interval: Duration::from_millis(100),
                 election_timeout_min: Duration::from_millis(500),
                 election_timeout_max: Duration::from_millis(1_000),
+                // That of `stores::init`, so that the leader proposes no upgrade during a test.
+                cluster_version: 1,
                 ..Config::default()
             },
             failpoints: BTreeMap::new(),

@@ -1,5 +1,5 @@
-//! What a [`JobSpec`] may contain only from cluster version 2. Heads of version 1 reject it, and all
-//! heads must decide alike.
+//! What a [`JobSpec`] may contain only from cluster version 2. Heads of version 1 reject it, and
+//! all heads must decide alike.
 
 use alloc::format;
 use alloc::string::String;

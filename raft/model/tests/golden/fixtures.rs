@@ -189,20 +189,18 @@ fn placement() -> PlacementSpec {
 }
 
 fn staging() -> Staging {
+    let reads = Input {
+        source: "s3+https://s3.lab/reads/{task}.fq?secret=s3".into(),
+        path: "reads.fq".into(),
+        ..Input::default()
+    };
+    let samples = Input {
+        path: "samples.csv".into(),
+        content: Some("a,b".into()),
+        ..Input::default()
+    };
     Staging::new(
-        vec![
-            Input {
-                source: "s3+https://s3.lab/reads/{task}.fq?secret=s3".into(),
-                path: "reads.fq".into(),
-                ..Input::default()
-            },
-            Input {
-                source: String::new(),
-                path: "samples.csv".into(),
-                content: Some("a,b".into()),
-                empty_directory: false,
-            },
-        ],
+        vec![reads, samples],
         vec![Output {
             path: "out".into(),
             destination: "results/{task}".into(),
