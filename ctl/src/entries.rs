@@ -58,12 +58,26 @@ fn mistakes(path: &Path, text: &str) -> Vec<String> {
             entries[0]
         ));
     }
-    let is_space = |character: char| character != '\t' && character.is_whitespace();
+    let is_space = |character: char| {
+        matches!(character, '\u{200b}' | '\u{feff}')
+            || character.is_whitespace() && !matches!(character, '\t' | '\r')
+    };
     let is_padded = |line: &str| !line.trim().is_empty() && line.trim_matches(is_space) != line;
     if let Some(index) = text.lines().position(is_padded) {
         let line = index + 1;
         mistakes.push(format!(
             "line {line} begins or ends with a space, which is part of its entry"
+        ));
+    }
+    let is_split = |line: &str| line.trim().contains('\r');
+    if let Some(index) = text
+        .lines()
+        .position(is_split)
+        .filter(|_| text.contains('\n'))
+    {
+        mistakes.push(format!(
+            "line {} has a carriage return inside, which splits it",
+            index + 1
         ));
     }
     mistakes

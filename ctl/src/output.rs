@@ -140,6 +140,18 @@ impl Output {
         self.stdout(&text)
     }
 
+    /// Separates two objects of [`Output::print_one`].
+    ///
+    /// # Errors
+    /// Returns an error if standard output is closed.
+    pub fn print_separator(&self) -> Result<(), CliError> {
+        match self.format {
+            Format::Table | Format::Wide => self.stdout("\n"),
+            Format::Yaml => self.stdout("---\n"),
+            _ => Ok(()),
+        }
+    }
+
     /// Prints a single item: as JSON, YAML or CSV if requested, otherwise as `text`.
     ///
     /// # Errors

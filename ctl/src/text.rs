@@ -41,12 +41,13 @@ pub fn read_limited(
     }
     let text = String::from_utf8(bytes).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
-        if error.as_bytes().contains(&0) {
+        let is_binary = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+        if error.as_bytes().iter().any(is_binary) {
             return invalid(format!("not a text file: invalid UTF-8 at byte {at}")).hint(hint);
         }
         let line = error.as_bytes()[..at].split(|byte| *byte == b'\n').count();
         invalid(format!("line {line} is not UTF-8, perhaps Windows-1252"))
-            .hint("save the file as UTF-8; in Excel, as CSV UTF-8")
+            .hint("save the file as UTF-8, or a table as CSV UTF-8")
     })?;
     Ok(strip_bom(text))
 }

@@ -72,8 +72,8 @@ def test_file_systems_below_a_volume(lab):
 
 
 def test_output_with_wildcards(lab):
-    outputs = ["--output", "**/*.out:data/wild/{task}/", "--output", "d/[1].txt:data/wild/"]
-    lab.run(*outputs, "--wrap", "mkdir -p d/e; touch a.out d/e/b.out c.log 'd/[1].txt' d/1.txt")
+    outputs = ["--output", "**/[^c].out:data/wild/{task}/", "--output", "d/[1].txt:data/wild/"]
+    lab.run(*outputs, "--wrap", "mkdir -p d/e; touch a.out d/e/b.out c.out 'd/[1].txt' d/1.txt")
     copied = {str(path.relative_to(lab.data / "wild")) for path in lab.data.glob("wild/**/*.*")}
     assert copied == {"0/a.out", "0/d/e/b.out", "[1].txt"}
     (lab.data / "latest").symlink_to("wild")
@@ -82,7 +82,7 @@ def test_output_with_wildcards(lab):
 
 def test_entry_point_can_be_switched_on_and_off(lab):
     files = {"activate": b'#!/bin/sh\nPATH=/opt exec "$@"', "opt/tool": b"#!/bin/sh\necho found"}
-    image = import_image("lab/conda:1", files, ENTRYPOINT=["/activate"])
+    image = import_image("lab/conda:1", files, ENTRYPOINT=["./activate"])
     assert lab.run("--", "tool", image=image) == "found"
     assert "--entrypoint image" in lab.run("--wrap", "tool", image=image, code=127)
     lab.run("--entrypoint", "none", "--", "tool", image=image, code=127)

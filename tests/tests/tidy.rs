@@ -59,7 +59,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 28] = [
             "tests",
         ],
     ),
-    (&["rustix"], &["safepath", "shim", "runtime"]),
+    (&["rustix"], &["safepath", "shim", "runtime", "ctl"]),
     (&["tar", "zip"], &["safepath", "ctl"]),
     // In `web` only its build script.
     (&["flate2"], &["safepath", "web", "ctl"]),

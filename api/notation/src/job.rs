@@ -178,7 +178,8 @@ pub fn name_of_script(path: &Path) -> Option<String> {
     is_name.then(|| stem.into())
 }
 
-/// Converts the line endings of Windows (CRLF) and old Macs (CR) to Unix ones; true if the text had them.
+/// Converts the line endings of Windows (CRLF) and old Macs (CR) to Unix ones. Returns true if
+/// the text had them.
 ///
 /// Only the first line is checked: a script whose first line ends with a carriage return cannot
 /// start. Carriage returns in other scripts are data.

@@ -30,7 +30,7 @@ enum Access {
 use Access::{Admins, Operators, Public, Users};
 
 /// Alice has the pending job 1 and the finished job 2, bob the pending jobs 3 and 4.
-const ROWS: [Row; 115] = [
+const ROWS: [Row; 117] = [
     ("GET", "/cluster", "/cluster", "", Public),
     ("GET", "/livez", "/livez", "", Public),
     ("GET", "/readyz", "/readyz", "", Public),
@@ -207,6 +207,8 @@ const ROWS: [Row; 115] = [
         "",
         Admins,
     ),
+    ("GET", "/users/{name}/keys", "/users/bob/keys", "", Admins),
+    ("DELETE", "/users/{name}/keys", CAROLS_KEYS, "", Admins),
     ("PUT", "/users/{name}", "/users/carol", "{}", Admins),
     (
         "PUT",
@@ -376,6 +378,7 @@ const KEY: &str = concat!(
     r#"SqtI alice@laptop"}"#
 );
 
+const CAROLS_KEYS: &str = "/users/carol/keys";
 const TIMEOUTS: &str = concat!(
     r#"{"timeouts":{"heartbeat_ms":1000,"suspect_after_ms":15000,"#,
     r#""lease_ms":60000,"lease_margin_ms":15000}}"#

@@ -186,7 +186,7 @@ async fn every_invalid_request_is_explained_and_changes_nothing() {
         "$cursor",
         first_page["next_cursor"].as_str().unwrap().into(),
     ));
-    names.push(("$words", [r#""<a*131072>""#; 9].join(",")));
+    names.push(("$words", [r#""<a*131071>""#; 9].join(",")));
     names.push(("$megabytes", [r#"{"script":"<x*1048000>"}"#; 9].join(",")));
     let mut tokens = std::collections::HashMap::new();
     for user in ["alice", "bob", "op", "admin"] {

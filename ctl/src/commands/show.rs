@@ -16,7 +16,7 @@ use super::results;
 use crate::args::jobs::Show;
 use crate::client::Request;
 use crate::error::CliError;
-use crate::output::{Format, View, fields, format};
+use crate::output::{View, fields, format};
 use crate::parse::selector::Selector;
 use crate::resolve;
 use crate::session::Session;
@@ -72,11 +72,7 @@ struct Details<'a> {
 pub async fn show(session: &Session, args: &Show) -> Result<(), CliError> {
     show_one(session, &args.job, args.spec).await?;
     for job in &args.others {
-        match session.output.format {
-            Format::Table | Format::Wide => session.output.stdout("\n")?,
-            Format::Yaml => session.output.stdout("---\n")?,
-            _ => {}
-        }
+        session.output.print_separator()?;
         show_one(session, job, args.spec).await?;
     }
     Ok(())

@@ -171,7 +171,22 @@ pub(super) fn build_request(session: &Session, job: &JobArgs) -> Result<JobReque
     }
     let (options, directives) = (job.options.clone(), !job.no_directives);
     let request = notation::job::build_request(program, options, directives, &session.environment);
-    Ok(request?)
+    Ok(request.inspect(warn_of_shared_stream)?)
+}
+
+fn warn_of_shared_stream(request: &JobRequest) {
+    let workdir = std::path::Path::new(request.workdir.as_deref().unwrap_or_default());
+    for file in request.stdout.iter().chain(&request.stderr) {
+        let path = workdir.join(file).display().to_string();
+        let is_own = ["{task}", "{number}"]
+            .iter()
+            .any(|name| path.contains(name));
+        let is_shared = path.starts_with('/') && !path.starts_with("/dev/") && !is_own;
+        if is_shared && is_array(request) && !request.append_output {
+            let remedy = "put {task} into its name, or use --append-output";
+            crate::output::warn_once(&format!("each task empties {path}: {remedy}"));
+        }
+    }
 }
 
 /// Submits one job.

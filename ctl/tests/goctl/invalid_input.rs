@@ -319,7 +319,7 @@ const FILES: [(&str, &str, &[&str]); 8] = [
     (
         "job.toml",
         "argv = [\"a\"]\nmemroy_bytes = 1\n",
-        &["line 2", "memroy_bytes", "memory_bytes"],
+        &["line 2", "memroy_bytes", "`memory`"],
     ),
     ("job.toml", "argv = [\"a\"\n", &["line"]),
     ("job.toml", "cpu = \"two\"\n", &["line 1"]),

@@ -118,7 +118,8 @@ fn is_directive(text: &str) -> bool {
 fn misspelled_options(text: &str) -> Option<&str> {
     let text = text.strip_prefix('#')?.trim_start();
     let (word, options) = text.split_at_checked(2)?;
-    let options = options.trim_start_matches(|c: char| c == ':' || c.is_whitespace());
+    let options =
+        options.trim_start_matches(|c: char| matches!(c, ':' | '\u{200b}') || c.is_whitespace());
     let mut letters = options.trim_start_matches('-').chars();
     let is_option = options.starts_with('-') && letters.next().is_some_and(char::is_alphabetic);
     (word.eq_ignore_ascii_case("go") && is_option).then_some(options)

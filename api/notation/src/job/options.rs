@@ -319,11 +319,7 @@ impl JobOptions {
         for input in &self.inputs {
             if let Update::Set(Input { source, path, .. }) = input
                 && source.starts_with("http")
-                && (source.contains('?') || path.starts_with(char::is_numeric))
-                && !path.is_empty()
-                && !path
-                    .rsplit_once(['.', '/'])
-                    .is_some_and(|(_, end)| end.starts_with(char::is_alphabetic))
+                && may_be_cut(source, path)
             {
                 client.warn(&format!(
                     "--input: `{path}` names the file; if it is part of the URL, append `:`"
@@ -408,6 +404,13 @@ fn add_missing<T: PartialEq>(list: &mut Vec<T>, item: T) {
     if !list.contains(&item) {
         list.push(item);
     }
+}
+
+/// True if the name of an input could also be the end of its URL, as in `/log-12:30.txt`.
+fn may_be_cut(url: &str, name: &str) -> bool {
+    let end = name.rsplit_once(['.', '/']).map(|(_, end)| end);
+    let is_plain = name.is_empty() || end.is_some_and(|end| end.starts_with(char::is_alphabetic));
+    name.starts_with(char::is_numeric) || url.contains('?') && !is_plain
 }
 
 fn time_limit(text: &str) -> Result<TimeLimit, String> {

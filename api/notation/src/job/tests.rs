@@ -151,13 +151,13 @@ fn job_file_is_changed_only_by_typed_options() {
 }
 
 #[test]
-fn entrypoint_is_rejected_with_a_script() {
+fn script_can_have_an_entrypoint() {
     let typed = JobOptions {
         entrypoint: Some(crate::parse::update::words("sh -c").unwrap()),
         ..JobOptions::default()
     };
-    let finished = build_request(script("true\n"), typed, true, &Laptop).unwrap_err();
-    assert_eq!(finished.field.as_deref(), Some("--entrypoint"));
+    let request = build_request(script("true\n"), typed, true, &Laptop).unwrap();
+    assert_eq!(request.entrypoint.unwrap(), ["sh", "-c"]);
 }
 
 /// If two secrets use the same file, the typed one replaces the other.

@@ -88,11 +88,7 @@ pub(crate) fn spec(mut request: JobRequest, prefix: &str) -> Result<JobSpec, Vec
         errors.push(field_error(prefix, &field, &error.message, &error.hint));
     }
     errors.extend(too_long.filter(|_| errors.is_empty()));
-    if errors.is_empty() {
-        Ok(spec)
-    } else {
-        Err(errors)
-    }
+    errors.is_empty().then_some(spec).ok_or(errors)
 }
 
 /// Converts the fields that say which tasks a job has, when and where they may start, how they are

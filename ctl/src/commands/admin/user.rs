@@ -149,8 +149,8 @@ async fn revoke(session: &Session, name: &str) -> Result<(), CliError> {
     }
     let name = format::sanitize(name);
     session.output.status(&format!(
-        "tokens and SSH keys removed\n  its jobs continue: goctl ps --user {name}\n  to give the \
-         account back: {next}, then goctl admin user enable"
+        "tokens, SSH keys and local password removed\n  its jobs remain, also those of the thief: \
+         goctl cancel --user {name}\n  to give it back: {next}, then goctl admin user enable"
     ));
     Ok(())
 }

@@ -40,7 +40,7 @@ const DIRECTORIES: [&str; 4] = ["HOME", "TEMP", "TMP", "TMPDIR"];
 const SEARCH_PATHS: [&str; 4] = ["LD_LIBRARY_PATH", "PATH", "PYTHONHOME", "PYTHONPATH"];
 /// Limits of the API.
 const NAME_BYTES_MAX: usize = 128;
-const VALUE_BYTES_MAX: usize = (128 << 10) - NAME_BYTES_MAX - 2;
+const VARIABLE_BYTES_MAX: usize = (128 << 10) - "=\0".len();
 
 /// What decides about some variables.
 pub(super) struct Container<'a> {
@@ -79,7 +79,7 @@ fn is_copied(name: &str, value: &str, container: &Container<'_>) -> bool {
         || OMITTED_PREFIXES.iter().any(|it| name.starts_with(it))
         || DIRECTORIES.contains(&name) && !(container.can_write)(value)
         || SEARCH_PATHS.contains(&name) && container.has_own_image;
-    is_valid_name(name) && value.len() <= VALUE_BYTES_MAX && !is_omitted
+    is_valid_name(name) && name.len() + value.len() <= VARIABLE_BYTES_MAX && !is_omitted
 }
 
 /// False also for the functions that bash exports, such as `BASH_FUNC_module%%`.

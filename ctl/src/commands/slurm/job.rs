@@ -160,6 +160,13 @@ impl<'a> Draft<'a> {
         let mut variables = export::variables(list, own, &container)?;
         variables.append(&mut self.request.env);
         self.request.env = variables;
+        let items: Vec<&str> = list.split(',').collect();
+        for (name, _) in std::env::vars_os().filter(|(_, value)| value.to_str().is_none()) {
+            let name = name.to_string_lossy();
+            if items.contains(&"ALL") || items.contains(&&*name) {
+                self.notice(&format!("{name} is not copied, because it is not UTF-8"));
+            }
+        }
         self.site.apply(&mut self.request);
         Ok(self.request)
     }

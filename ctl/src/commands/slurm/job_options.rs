@@ -255,6 +255,9 @@ pub(super) fn of_script(script: &str) -> Result<Options, CliError> {
         };
         options.append(of_line(rest).map_err(|mut error| {
             error.message = format!("line {} of the script: {}", index + 1, error.message);
+            if let Some(found) = notation::job::typography::suspect(line) {
+                error.hint = Some(format!("the line has {found}"));
+            }
             error
         })?);
     }

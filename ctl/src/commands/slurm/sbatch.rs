@@ -28,6 +28,13 @@ pub(super) async fn run(session: &Session, command_line: Options) -> Result<u8, 
     if let Some(notice) = options.notice() {
         draft.notice(&notice);
     }
+    let lines = (1..).zip(script.lines());
+    for (number, line) in lines.filter(|(_, line)| line.starts_with("#SBATCH")) {
+        if let Some(found) = notation::job::typography::suspect(line) {
+            draft.notice(&format!("line {number} of the script has {found}"));
+            break;
+        }
+    }
     if draft.resources.nodes > 1 {
         let remedy = "a batch script runs on one node; to run a program on each of several, \
             use srun -N outside of a job, or goctl submit -N";

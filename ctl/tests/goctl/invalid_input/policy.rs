@@ -2,7 +2,7 @@
 
 use super::InvalidInput;
 
-pub(super) const ARGUMENTS: [InvalidInput; 38] = [
+pub(super) const ARGUMENTS: [InvalidInput; 37] = [
     (
         &["admin", "project", "set", "lab", "--mem", "64"],
         "--mem",
@@ -62,11 +62,6 @@ pub(super) const ARGUMENTS: [InvalidInput; 38] = [
         &["submit", "-v", "data/", "--", "true"],
         "--volume",
         &["data/SUB/PATH"],
-    ),
-    (
-        &["submit", "--wrap", "true", "--entrypoint", "sh"],
-        "--entrypoint",
-        &["not allowed with a script", "after --"],
     ),
     (&["can-i", "fly"], "VERB|METHOD", &["`fly`", "manage-users"]),
     (

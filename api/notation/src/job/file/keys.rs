@@ -60,11 +60,12 @@ pub(super) fn request(
             None if is_unknown => return Err(invalid(key, unknown(key, parser))),
             Some(None) | None => return Err(invalid(key, error)),
         };
-        let parsed = parser.parse(&words);
-        options.push((
-            key,
-            parsed.map_err(|error| invalid(key, format!("{key}: {}", error.message)))?,
-        ));
+        let parsed = parser.parse(&words).map_err(|error| {
+            let hint = error.hint.map(|hint| format!("; {hint}"));
+            let hint = hint.unwrap_or_default();
+            invalid(key, format!("{key}: {}{hint}", error.message))
+        });
+        options.push((key, parsed?));
     }
     let mut request = from_fields(fields).map_err(|error| invalid("", error))?;
     for (key, option) in options {

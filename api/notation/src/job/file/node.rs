@@ -1,5 +1,5 @@
-//! A job file as a tree. Scalars keep their text: in YAML, `1.10` is a number or a string, depending
-//! on its place.
+//! A job file as a tree. Scalars keep their text: in YAML, `1.10` is a number or a string,
+//! depending on its place.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

@@ -14,11 +14,11 @@ pub struct PathOptions {
     /// Read the standard input from this file in the container
     #[arg(long, value_name = "FILE", value_parser = text_or_none)]
     pub stdin: Option<Update<String>>,
-    /// Also write the standard output to this file in the container; {job}, {task} and {node} are
+    /// Write the standard output to this file in the container; {job}, {task} and {node} are
     /// replaced
     #[arg(long, value_name = "FILE", value_parser = text_or_none)]
     pub stdout: Option<Update<String>>,
-    /// Also write the standard error to this file in the container, which may be that of --stdout
+    /// Write the standard error to this file in the container, which may be that of --stdout
     #[arg(long, value_name = "FILE", value_parser = text_or_none)]
     pub stderr: Option<Update<String>>,
     /// Append to the files of --stdout and --stderr instead of truncating them
