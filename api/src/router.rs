@@ -61,7 +61,7 @@ async fn mark_stale(State(service): State<Service>, request: Request, next: Next
         && is_json
         && response.status().is_success()
         && !headers.contains_key(INDEX)
-        && service.check_quorum().await.is_err()
+        && service.is_stale().await
         && let Ok(name) = HeaderName::try_from(STALE)
     {
         response

@@ -79,7 +79,7 @@ use std::time::Duration;
 
 use model::command::{Command, Precondition, Reply};
 use model::store::{CommitResult, ReplicatedStore, StoreError};
-use model::{LogIndex, RecordKey, State, Timestamp};
+use model::{LogIndex, NodeId, RecordKey, State, Timestamp};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -110,10 +110,19 @@ pub(crate) struct Inner {
     audit_buffer: AuditBuffer,
     identity_clients: IdentityClients,
     ssh_host_key: OnceLock<Option<ssh_key::PrivateKey>>,
-    /// Last result of the quorum check, and its time.
-    ready: tokio::sync::Mutex<Option<(Instant, Result<(), StoreError>)>>,
+    last_quorum_check: tokio::sync::Mutex<Option<QuorumCheck>>,
     hourly_usage: tokio::sync::Mutex<overview::HourlyUsage>,
     stopping: CancellationToken,
+}
+
+#[derive(Clone)]
+struct QuorumCheck {
+    at: Instant,
+    /// The leader when the check began.
+    leader: Option<NodeId>,
+    result: Result<(), StoreError>,
+    /// Since when frequent checks with this leader have had this result.
+    since: Instant,
 }
 
 /// Data of the replicated state, and the log index that it reflects.
@@ -161,7 +170,7 @@ impl Service {
             audit_buffer: AuditBuffer::default(),
             identity_clients: IdentityClients::default(),
             ssh_host_key: OnceLock::new(),
-            ready: tokio::sync::Mutex::default(),
+            last_quorum_check: tokio::sync::Mutex::default(),
             hourly_usage: tokio::sync::Mutex::default(),
             stopping,
         }))
@@ -245,18 +254,54 @@ impl Service {
             .unwrap_or(Err(StoreError::NoLeader))
     }
 
-    /// Checks that a quorum responds. The result is cached for [`READY_CACHE_TTL`], so that
-    /// frequent probes cost nothing.
+    /// Checks that a quorum responds.
     pub(crate) async fn check_quorum(&self) -> Result<(), StoreError> {
-        let mut ready = self.ready.lock().await;
-        if let Some((checked_at, result)) = &*ready
-            && checked_at.elapsed() < READY_CACHE_TTL
-        {
-            return result.clone();
+        self.recent_quorum_check().await.result
+    }
+
+    /// True if no quorum has responded for [`BARRIER_TIMEOUT`]. Waits until that is known, so that
+    /// an election or a busy leader gives users no warning.
+    pub(crate) async fn is_stale(&self) -> bool {
+        let deadline = Instant::now() + BARRIER_TIMEOUT;
+        loop {
+            let check = self.recent_quorum_check().await;
+            if check.result.is_ok() {
+                return false;
+            }
+            let is_current = check.leader == self.store().leader();
+            if check.at >= deadline || (is_current && check.at >= check.since + BARRIER_TIMEOUT) {
+                return true;
+            }
+            tokio::time::sleep_until(check.at + READY_CACHE_TTL).await;
         }
+    }
+
+    /// A check is cached for [`READY_CACHE_TTL`], so that frequent probes cost nothing, but not
+    /// beyond an election.
+    async fn recent_quorum_check(&self) -> QuorumCheck {
+        let mut cached = self.last_quorum_check.lock().await;
+        let leader = self.store().leader();
+        let last = cached.clone().filter(|last| last.leader == leader);
+        if let Some(last) = &last
+            && last.at.elapsed() < READY_CACHE_TTL
+        {
+            return last.clone();
+        }
+        let began = Instant::now();
         let result = self.barrier(READY_TIMEOUT).await.map(drop);
-        *ready = Some((Instant::now(), result.clone()));
-        result
+        let since = last
+            .filter(|last| {
+                last.result.is_ok() == result.is_ok() && began < last.at + BARRIER_TIMEOUT
+            })
+            .map_or(began, |last| last.since);
+        cached
+            .insert(QuorumCheck {
+                at: Instant::now(),
+                leader,
+                result,
+                since,
+            })
+            .clone()
     }
 
     /// The precondition that a record does not change. This is a linearizable read: with a stale

@@ -29,7 +29,7 @@ impl Caller {
             return self.list_jobs_by_id(query).await;
         }
         let snapshot = Snapshot {
-            stale: self.service.check_quorum().await.is_err(),
+            stale: self.service.is_stale().await,
             ..self.service.local_snapshot()
         };
         let limit = pagination::job_limit(query.limit)?;

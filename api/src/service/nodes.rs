@@ -19,7 +19,7 @@ impl Caller {
     pub(crate) async fn list_nodes(&self) -> Result<Snapshot<NodeList>, Error> {
         self.require(Scope::Read, Role::User)?;
         let snapshot = Snapshot {
-            stale: self.service.check_quorum().await.is_err(),
+            stale: self.service.is_stale().await,
             ..self.service.local_snapshot()
         };
         let leader = self.service.store().leader();

@@ -134,6 +134,22 @@ async fn reads_are_marked_stale_without_a_quorum() {
         .expect_status(200);
 }
 
+#[tokio::test(start_paused = true)]
+async fn probe_that_failed_during_an_election_marks_no_later_read() {
+    for path in ["/jobs", "/nodes", "/queues"] {
+        let head = TestHead::new().await;
+        let token = head.token("alice").await;
+        head.store.fail(None, Some(StoreError::NoLeader));
+        send_request(&head, &token, "GET", "/readyz", "")
+            .await
+            .expect_status(503);
+        head.store.fail(None, None);
+        let response = send_request(&head, &token, "GET", path, "").await;
+        assert_eq!(response.header("godocker-stale"), None, "{path}");
+        response.expect(200);
+    }
+}
+
 #[tokio::test]
 async fn job_is_read_linearizably_by_default() {
     let head = TestHead::new().await;

@@ -190,7 +190,6 @@ class Cluster:
             lambda: self.api("GET", "/raft", admin=True).get("leader") not in (None, head["id"]),
             "a new leader",
         )
-        wait_until(self._ready_head, "the head to report the new quorum")
 
     def reset(self) -> None:
         """Ends the clients of a test, and restarts the head that it has killed."""
