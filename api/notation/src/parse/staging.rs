@@ -2,6 +2,18 @@
 
 use api_types::staging::{Input, Output};
 
+/// Parameters that end signed links and download links, and whose values have no colon.
+const PARAMETERS_WITHOUT_COLON: [&str; 8] = [
+    "secret",
+    "sig",
+    "signature",
+    "x-amz-signature",
+    "x-goog-signature",
+    "download",
+    "dl",
+    "raw",
+];
+
 /// Parses `SOURCE[:PATH]`. The path follows the last colon after the host and its port.
 pub fn input(text: &str) -> Result<Input, String> {
     let host = text.find("://").map_or(0, |scheme| scheme + "://".len());
@@ -48,6 +60,11 @@ fn continues_url(source: &str, path: &str) -> bool {
         };
         return path.contains('?') || is_range("-") || is_range("..");
     }
+    let parameter = source.rsplit(['?', '&']).next().unwrap_or_default();
+    let (key, _) = parameter.split_once('=').unwrap_or_default();
+    if PARAMETERS_WITHOUT_COLON.contains(&&*key.to_lowercase()) && !path.contains(['&', '=']) {
+        return false;
+    }
     let extension = path.rsplit_once('.').map_or("", |(_, extension)| extension);
     let is_name = extension.starts_with(char::is_alphabetic)
         || path.starts_with(|first: char| first.is_lowercase() || first == '{');
@@ -88,6 +105,11 @@ mod tests {
                 "http://h/s?r=chr1:1-2:1.fa",
                 "http://h/s?r=chr1:1-2",
                 "1.fa",
+            ),
+            (
+                "http://h/s?v=1&sig=x:README",
+                "http://h/s?v=1&sig=x",
+                "README",
             ),
             ("http://h/s?id=1:./7", "http://h/s?id=1", "7"),
             ("genomes/{task}.fa:ref.fa", "genomes/{task}.fa", "ref.fa"),
