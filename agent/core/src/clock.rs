@@ -3,6 +3,8 @@ use std::sync::OnceLock;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use model::unit::{Millis, Timestamp};
+
+use crate::trusted_time::Clocks;
 use nix::time::{ClockId, clock_gettime};
 
 /// Wall-clock time.
@@ -38,4 +40,13 @@ pub fn boot_id() -> u128 {
     let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     let digits: String = text.chars().filter(char::is_ascii_hexdigit).collect();
     u128::from_str_radix(&digits, 16).unwrap_or(0)
+}
+
+/// Reads the clocks of this node, beside the time of a head on another machine.
+pub fn read_with(of_head: Option<Timestamp>) -> Clocks {
+    Clocks {
+        wall: now(),
+        boottime: boottime(),
+        of_head,
+    }
 }

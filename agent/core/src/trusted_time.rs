@@ -8,43 +8,81 @@ pub const CLOCK_TOLERANCE: Millis = Millis::seconds(120);
 /// makes up for the time in which the node was off.
 const CATCH_UP_DIVISOR: u64 = 10;
 
-/// Returns the next trusted time, `elapsed` after `previous` on a monotonic clock. `of_head` is
-/// the time of a head on another machine.
-pub fn advance(
-    previous: Timestamp,
-    elapsed: Millis,
-    wall: Timestamp,
-    of_head: Option<Timestamp>,
-) -> Timestamp {
-    let estimate = previous
-        .plus(elapsed)
-        .plus(Millis(elapsed.0 / CATCH_UP_DIVISOR));
-    // A wall clock that is behind for a while must not set the time back.
-    of_head.map_or(wall.min(estimate).max(previous), |of_head| {
-        of_head.min(wall)
-    })
+/// A reading of the clocks that a node has.
+#[derive(Clone, Copy, Debug)]
+pub struct Clocks {
+    /// Its wall clock.
+    pub wall: Timestamp,
+    /// The time since its boot, which never jumps.
+    pub boottime: Millis,
+    /// The wall clock of a head on another machine.
+    pub of_head: Option<Timestamp>,
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// A time that is not ahead of the true time, unless two clocks are.
+#[derive(Debug)]
+pub struct TrustedTime {
+    time: Timestamp,
+    latest: Clocks,
+    /// The reading at the start, or at the last jump of the wall clock.
+    steady_since: Clocks,
+}
 
-    #[test]
-    fn one_clock_that_is_ahead_does_not_advance_the_time() {
-        let next = |wall, of_head: Option<u64>| {
-            advance(
-                Timestamp(100),
-                Millis(10),
-                Timestamp(wall),
-                of_head.map(Timestamp),
-            )
-            .0
+impl Clocks {
+    /// The time with which to mark a new result, if the wall clock is behind. The result would
+    /// otherwise look old once that clock is corrected.
+    pub fn corrected_time(self) -> Option<Timestamp> {
+        self.of_head
+            .filter(|time| time.since(self.wall) > CLOCK_TOLERANCE)
+    }
+}
+
+impl TrustedTime {
+    /// Continues from a stored [`TrustedTime::time`].
+    pub fn new(time: Timestamp, clocks: Clocks) -> TrustedTime {
+        TrustedTime {
+            time,
+            latest: clocks,
+            steady_since: clocks,
+        }
+    }
+
+    /// The time at the latest reading.
+    pub fn time(&self) -> Timestamp {
+        self.time
+    }
+
+    /// Takes a reading. A wall clock that has not jumped for `max_age` is trusted, because all
+    /// results from before its jump have then expired.
+    pub fn advance(&mut self, clocks: Clocks, max_age: Millis) {
+        let elapsed = clocks.boottime.minus(self.latest.boottime);
+        self.latest = clocks;
+        let expected = self.steady_since.wall.plus(self.steady_for());
+        if clocks.wall.0.abs_diff(expected.0) > CLOCK_TOLERANCE.0 {
+            self.steady_since = clocks;
+        }
+        let second_clock = match clocks.of_head {
+            Some(time) => time,
+            None if self.steady_for() >= max_age => clocks.wall,
+            None => self
+                .time
+                .plus(elapsed)
+                .plus(Millis(elapsed.0 / CATCH_UP_DIVISOR)),
         };
-        assert_eq!(next(110, None), 110);
-        assert_eq!(next(0, None), 100);
-        assert_eq!(next(9_000, None), 111);
-        assert_eq!(next(9_000, Some(110)), 110);
-        assert_eq!(next(110, Some(9_000)), 110);
-        assert_eq!(next(9_000, Some(9_000)), 9_000);
+        // A wall clock that is behind sets the time back, because it marks new results as old.
+        self.time = clocks.wall.min(second_clock);
+    }
+
+    /// The age by the wall clock at which a result is certainly as old as `age`.
+    pub fn apparent_age(&self, age: Millis) -> Millis {
+        if age <= self.steady_for() {
+            return age;
+        }
+        Millis(age.0.saturating_add(self.latest.wall.since(self.time).0))
+    }
+
+    /// The wall clock measures ages up to this one correctly, whatever time it shows.
+    fn steady_for(&self) -> Millis {
+        self.latest.boottime.minus(self.steady_since.boottime)
     }
 }

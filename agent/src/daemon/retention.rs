@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::sync::Weak;
 use std::time::{Duration, UNIX_EPOCH};
 
-use agent_core::{attempt_dir, clock, trusted_time};
+use agent_core::trusted_time::TrustedTime;
+use agent_core::{attempt_dir, clock};
 use model::{Millis, Timestamp};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -21,15 +22,10 @@ const FREE_SPACE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long the directories of finished attempts are kept, and the time by which that is counted.
 pub(super) struct Retention {
-    max_age: Duration,
+    max_age: Millis,
     /// While the disk is short of space.
-    min_age: Duration,
-    /// See [`trusted_time`].
-    trusted: Timestamp,
-    /// The boot time at which that was.
-    trusted_at: Millis,
-    /// The wall clock and the boot time at the start, or at the last jump of the wall clock.
-    steady_since: (Timestamp, Millis),
+    min_age: Millis,
+    trusted: TrustedTime,
     /// Has the trusted time for the next start.
     file: PathBuf,
 }
@@ -44,37 +40,23 @@ impl Retention {
             let modified = dir.attempts().metadata().ok()?.modified().ok()?;
             u64::try_from(modified.duration_since(UNIX_EPOCH).ok()?.as_millis()).ok()
         };
+        let time = stored
+            .or_else(last_attempt)
+            .map_or_else(clock::now, Timestamp);
         Retention {
-            max_age: Duration::from_secs(config.storage.retention_days.saturating_mul(86_400)),
-            min_age: Duration::from_secs(config.storage.retention_min_hours.saturating_mul(3_600)),
-            trusted: stored
-                .or_else(last_attempt)
-                .map_or_else(clock::now, Timestamp),
-            trusted_at: clock::boottime(),
-            steady_since: (clock::now(), clock::boottime()),
+            max_age: Millis(config.storage.retention_days.saturating_mul(86_400_000)),
+            min_age: Millis(config.storage.retention_min_hours.saturating_mul(3_600_000)),
+            trusted: TrustedTime::new(time, clock::read_with(None)),
             file,
         }
     }
 
     /// Advances the trusted time. Returns the maximum and the minimum age by the wall clock.
     fn ages(&mut self, of_head: Option<Timestamp>) -> [Duration; 2] {
-        let (wall, now) = (clock::now(), clock::boottime());
-        let elapsed = now.minus(std::mem::replace(&mut self.trusted_at, now));
-        self.trusted = trusted_time::advance(self.trusted, elapsed, wall, of_head);
-        let expected = self.steady_since.0.plus(now.minus(self.steady_since.1));
-        if wall.since(expected) > trusted_time::CLOCK_TOLERANCE {
-            self.steady_since = (wall, now);
-        }
-        // A clock measures ages up to this one correctly, whatever time it shows.
-        let steady_for = Duration::from_millis(now.minus(self.steady_since.1).0);
-        let doubt = Duration::from_millis(wall.since(self.trusted).0);
-        [self.max_age, self.min_age].map(|age| {
-            if age <= steady_for {
-                age
-            } else {
-                age.saturating_add(doubt)
-            }
-        })
+        self.trusted
+            .advance(clock::read_with(of_head), self.max_age);
+        [self.max_age, self.min_age]
+            .map(|age| Duration::from_millis(self.trusted.apparent_age(age).0))
     }
 
     /// Removes old directories when space is short, while the node waits for the engine of its
@@ -107,9 +89,9 @@ impl Retention {
         while let Some(runner) = runner.upgrade() {
             runner.gc_images().await;
             let [max_age, min_age] = self.ages(runner.time_of_head());
-            let is_due = self.trusted.0.abs_diff(last_gc.0) >= GC_INTERVAL.0;
+            let is_due = self.trusted.time().0.abs_diff(last_gc.0) >= GC_INTERVAL.0;
             if is_due {
-                last_gc = self.trusted;
+                last_gc = self.trusted.time();
             }
             let file = self.file.clone();
             let removed = spawn_blocking(move || {

@@ -8,7 +8,6 @@ use agent_core::clock;
 use agent_core::outcome::{AttemptOutcome, exit_report, output_limit_exceeded};
 use agent_core::progress::AttemptProgress;
 use agent_core::runtime_error::RuntimeError;
-use agent_core::trusted_time::CLOCK_TOLERANCE;
 use model::assignment::AttemptEvent;
 use model::attempt::Outcome;
 use model::results::Results;
@@ -205,9 +204,7 @@ impl AttemptRunner {
         let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());
         let measured = blocking("measure disk usage", move || {
             shared.disk_usage.measure(&attempt_dir);
-            // With a clock that is behind, the directory would look old once that is corrected.
-            let time = shared.time_of_head();
-            if let Some(time) = time.filter(|time| time.since(clock::now()) > CLOCK_TOLERANCE) {
+            if let Some(time) = clock::read_with(shared.time_of_head()).corrected_time() {
                 let time = UNIX_EPOCH + Duration::from_millis(time.0);
                 let _ = File::open(&attempt_dir.dir).and_then(|dir| dir.set_modified(time));
             }
