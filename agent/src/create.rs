@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use agent::bootstrap::{self, InitialToken};
 use agent::check::{self, CheckStatus};
 use agent::config::Config;
-use agent::identity::{self, DataDir};
+use agent::identity::DataDir;
 use agent::systemd;
 use agent_core::clock;
 use anyhow::ensure;
@@ -121,7 +121,7 @@ pub(crate) async fn init(
     let commands = tokens.iter().map(|it| it.command(expires_at)).collect();
     let created = bootstrap::init(config, args.name, timeouts, commands).await?;
     let api = bootstrap::node_info(config, NodeRole::Head).api_addr;
-    let (admin, fingerprint) = (&created.admin, identity::hex(&created.ca));
+    let (admin, fingerprint) = (&created.admin, hex::encode(created.ca));
     println!(
         "Created cluster {} with one head in {}.\n",
         created.cluster,

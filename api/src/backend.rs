@@ -24,6 +24,7 @@ use model::histogram::Histogram;
 use model::node::NodeRole;
 use model::store::{BoxFuture, ReplicatedStore, StoreError};
 use model::{AttemptId, LogIndex, NodeId, Timestamp};
+pub use primitives::LogStream;
 
 use self::sessions::{NodeSession, OpenSession, SessionError};
 pub use crate::request_log::request_id;
@@ -145,15 +146,6 @@ pub trait Backend: Send + Sync {
 
 /// The file of a backup. An error means that it is incomplete.
 pub type SnapshotStream = Pin<Box<dyn Stream<Item = Result<Bytes, BackendError>> + Send>>;
-
-/// An output stream of a job.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LogStream {
-    /// Standard output.
-    Stdout,
-    /// Standard error.
-    Stderr,
-}
 
 /// Position at which to start reading an output stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

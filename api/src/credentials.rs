@@ -92,14 +92,9 @@ pub(crate) fn constant_time_eq(left: &[u8; 32], right: &[u8; 32]) -> bool {
     left.ct_eq(right).into()
 }
 
-/// Encodes bytes as hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// 64 random bits as hexadecimal digits, for IDs. Too short for a secret.
 pub(crate) fn random_hex() -> String {
-    hex(&random::<8>())
+    hex::encode(random::<8>())
 }
 
 fn random_secret() -> String {

@@ -7,6 +7,10 @@ pub mod ssh;
 
 use std::time::Duration;
 
+pub use primitives::limits::PAGE_MAX;
+pub use primitives::limits::PASSWORD_BYTES_MAX;
+pub use primitives::limits::PASSWORD_BYTES_MIN;
+
 /// Maximum number of connections without an authenticated request. Beyond it, the address with the
 /// most connections loses its oldest one.
 pub const ANONYMOUS_CONNECTIONS_MAX: usize = 1_024;
@@ -204,8 +208,6 @@ pub const EVENTS_CAPACITY: usize = 512;
 /// it does not follow. Half of what heads retain, so that the stream does not fall behind.
 pub const EVENTS_HISTORY: u64 = 100_000;
 
-/// Maximum number of items per page.
-pub const PAGE_MAX: u32 = 1_000;
 /// Default number of items per page.
 pub const PAGE_DEFAULT: u32 = 50;
 /// Default number of audit events per page.
@@ -247,10 +249,6 @@ pub const FAILURE_BACKOFF_MIN: Duration = Duration::from_secs(2);
 pub const FAILURE_BACKOFF_MAX: Duration = Duration::from_secs(300);
 /// Number of pairs of user and address whose failed logins are stored.
 pub const LOGIN_FAILURES_CAPACITY: usize = 10_000;
-/// Minimum length of a password in bytes.
-pub const PASSWORD_BYTES_MIN: usize = 8;
-/// Maximum length of a password in bytes.
-pub const PASSWORD_BYTES_MAX: usize = 1_024;
 /// Maximum number of unknown bearer tokens that are looked up on the quorum concurrently.
 pub const TOKEN_LOOKUPS_MAX: usize = 64;
 /// Maximum number of such lookups per address.

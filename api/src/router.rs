@@ -14,7 +14,6 @@ use tower_http::catch_panic::CatchPanicLayer;
 
 use crate::app::AppState;
 use crate::backend::Backend;
-use crate::credentials::hex;
 use crate::denied_requests::record_denied;
 use crate::drain_body::drain_rejected_body;
 use crate::front_end::error::write_problems;
@@ -74,7 +73,7 @@ async fn mark_stale(State(service): State<Service>, request: Request, next: Next
 /// Tells clients that still trust a former CA to replace it.
 async fn name_retired_cas(State(service): State<Service>, mut response: Response) -> Response {
     let retired = service.backend().retired_cas();
-    let retired: Vec<String> = retired.iter().map(|sha256| hex(sha256)).collect();
+    let retired: Vec<String> = retired.iter().map(hex::encode).collect();
     if !retired.is_empty()
         && let Ok(name) = HeaderName::try_from(RETIRED_CAS)
         && let Ok(value) = HeaderValue::try_from(retired.join(","))

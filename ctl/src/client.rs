@@ -465,5 +465,5 @@ async fn read<T: DeserializeOwned>(response: Response, request: &Request) -> Res
 pub fn new_idempotency_key() -> Result<String, CliError> {
     let mut bytes = [0_u8; 16];
     getrandom::fill(&mut bytes).map_err(|error| CliError::failed(error.to_string()))?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex::encode(bytes))
 }

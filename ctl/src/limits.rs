@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use api_types::limits;
+pub use api_types::limits::{EDIT_BATCH_MAX, PASSWORD_BYTES_MIN};
+
 /// Total time to try a request on all heads, unless `--timeout` is given.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time to connect to a head.
@@ -38,14 +41,14 @@ pub const SECOND_INTERRUPT_WINDOW: Duration = Duration::from_secs(2);
 pub const PROBLEM_BYTES_MAX: usize = 64 << 10;
 /// Maximum bytes of a line of an event stream.
 pub const EVENT_BYTES_MAX: usize = 1 << 20;
-/// Maximum bytes of a script; same as the limit of the server.
-pub const SCRIPT_BYTES_MAX: u64 = 1 << 20;
+/// Maximum bytes of a script.
+pub const SCRIPT_BYTES_MAX: u64 = limits::SCRIPT_BYTES_MAX as u64;
 /// Maximum bytes of a job file, which contains a script and options.
 pub const JOB_FILE_BYTES_MAX: u64 = 4 << 20;
 /// Maximum size of the file with the entries of an array.
 pub const ENTRIES_BYTES_MAX: u64 = 2 << 20;
-/// Maximum bytes of a public key; same as the limit of the server.
-pub const KEY_BYTES_MAX: u64 = 16 << 10;
+/// Maximum bytes of a public key.
+pub const KEY_BYTES_MAX: u64 = limits::SSH_KEY_BYTES_MAX as u64;
 /// Maximum bytes of a file with image rules.
 pub const IMAGE_RULES_BYTES_MAX: u64 = 1 << 20;
 /// Maximum bytes of a configuration or certificate file.
@@ -59,15 +62,13 @@ pub const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Jobs per page of a list request.
 pub const PAGE_SIZE: u32 = 500;
 /// Maximum bytes of a secret.
-pub const SECRET_BYTES_MAX: u64 = 64 << 10;
+pub const SECRET_BYTES_MAX: u64 = limits::SECRET_BYTES_MAX as u64;
 /// Jobs listed by default; see `--limit`.
 pub const LIST_LIMIT_DEFAULT: usize = 50;
 /// Maximum number of jobs selected by a command.
 pub const SELECTED_JOBS_MAX: usize = 100_000;
-/// Maximum number of jobs per cancel request; same as the limit of the server.
-pub const CANCEL_BATCH_MAX: usize = 10_000;
-/// Maximum number of jobs per request that changes their descriptions, which the heads write again.
-pub const EDIT_BATCH_MAX: usize = 200;
+/// Maximum number of jobs per cancel request.
+pub const CANCEL_BATCH_MAX: usize = limits::SELECTED_JOBS_MAX;
 /// Maximum number of projects whose quotas are shown in a list; each takes a request.
 pub const PROJECT_QUOTAS_MAX: usize = 200;
 /// Maximum number of concurrent requests.
@@ -89,8 +90,6 @@ pub const PENDING_CHECK_DELAY: Duration = Duration::from_secs(1);
 pub const PENDING_CHECK_MAX: Duration = Duration::from_secs(30);
 /// Time for `submit` to check whether the cluster can ever run the job.
 pub const WARNING_TIMEOUT: Duration = Duration::from_secs(5);
-/// Minimum bytes of a password; same as the limit of the server.
-pub const PASSWORD_BYTES_MIN: usize = 8;
 /// Attempts to enter a new password.
 pub const PASSWORD_ATTEMPTS_MAX: u32 = 3;
 /// Bytes at the end of the output that are searched first for the last lines.

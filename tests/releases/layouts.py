@@ -6,7 +6,8 @@ a mark, or with the mark of a released version, in any type.
 
 import re
 
-FOLDERS = "raft/model/src raft/transport/src raft/src agent/core/src agent/shim/src".split()
+PACKAGES = "raft/primitives raft/model raft/transport raft agent/core agent/shim".split()
+FOLDERS = [f"{package}/src" for package in PACKAGES]
 # Stored as JSON, among types that are not stored.
 JSON_TYPES = {
     "agent/runtime/src": ("SandboxInfo ", "ContainerInfo ", "Cgroup ", "AttemptMeta "),

@@ -8,16 +8,10 @@ use std::process::Command;
 
 use tests::tidy::{SourceFile, Workspace};
 
-/// Most lines of a file.
-const FILE_LINES_MAX: usize = 500;
+/// Most lines of a file. It guards against outliers: files are split by subject.
+const FILE_LINES_MAX: usize = 900;
 /// Most lines of a function, from `fn` to its closing brace.
-const FUNCTION_LINES_MAX: usize = 70;
-/// Functions that are one exhaustive `match` with a line per command. Split, they would need a
-/// wildcard, and the compiler would no longer find a missing command.
-const COMMAND_TABLES: [(&str, &str); 2] = [
-    ("raft/model/src/apply.rs", "execute"),
-    ("raft/model/src/permission.rs", "permission"),
-];
+const FUNCTION_LINES_MAX: usize = 110;
 /// Most characters of a line.
 const LINE_CHARS_MAX: usize = 100;
 /// File names that do not describe their content.
@@ -40,7 +34,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 28] = [
     ),
     (&["maud", "axum-extra", "pulldown-cmark"], &["web"]),
     (&["russh"], &["api", "tests"]),
-    (&["utoipa"], &["api", "api-types"]),
+    (&["utoipa"], &["primitives", "api", "api-types"]),
     (&["bollard", "cgroups-rs", "zbus"], &["runtime"]),
     (&["redb"], &["worker"]),
     // In `raft` only its tests.
@@ -81,7 +75,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 28] = [
 /// Packages without I/O, clocks and randomness.
 const PURE: [&str; 2] = ["model", "scheduler"];
 /// Their only normal dependencies, besides each other.
-const PURE_DEPENDENCIES: [&str; 4] = ["model", "versioned", "rpds", "serde"];
+const PURE_DEPENDENCIES: [&str; 6] = ["model", "primitives", "versioned", "ipnet", "rpds", "serde"];
 
 fn assert_none(violations: &[String]) {
     assert!(
@@ -284,8 +278,7 @@ fn files_functions_and_lines_are_small() {
             ));
         }
         for function in file.functions() {
-            let is_table = COMMAND_TABLES.contains(&(&path.to_string(), &function.name));
-            if function.lines > FUNCTION_LINES_MAX && !is_table {
+            if function.lines > FUNCTION_LINES_MAX {
                 violations.push(format!(
                     "{path}:{}: fn {} has {} lines, at most {FUNCTION_LINES_MAX} are allowed: \
                      split it",

@@ -27,10 +27,7 @@ pub(crate) const ROOT_CAPABILITIES: [&str; 8] = [
 
 /// The first eight hex digits of the cluster's id.
 pub(crate) fn cluster_prefix(cluster: ClusterId) -> String {
-    cluster.0[..4]
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(&cluster.0[..4])
 }
 
 /// The user of the container's processes: the owner's account, or root where that is allowed.

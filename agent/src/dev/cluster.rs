@@ -234,7 +234,7 @@ impl Cluster {
             "current = \"dev\"\n\n[context.dev]\nheads = {apis:?}\nca = {:?}\n\
              ca_sha256 = {:?}\nuser = \"admin\"\n",
             ca.pem,
-            identity::hex(&ca.fingerprint)
+            hex::encode(ca.fingerprint)
         );
         let goctl_config = self.dir.join("goctl.toml");
         identity::write(&goctl_config, goctl.as_bytes(), 0o600)?;
@@ -252,7 +252,7 @@ impl Cluster {
         let file = ClusterFile {
             admin_token_file: self.dir.join("admin.token"),
             ca: self.ca_file(),
-            ca_sha256: identity::hex(&self.ca()?.fingerprint),
+            ca_sha256: hex::encode(self.ca()?.fingerprint),
             context: "dev".into(),
             goctl_config: self.dir.join("goctl.toml"),
             heads: describe_all(true)?,

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+pub use primitives::limits::GROUPS_MAX;
+pub use primitives::limits::PASSWORD_BYTES_MAX;
+
 /// Maximum length of a login.
 pub const LOGIN_BYTES_MAX: usize = 64;
-/// Maximum length of a password. Longer ones are rejected without a request.
-pub const PASSWORD_BYTES_MAX: usize = 1_024;
-/// Maximum number of groups of an account. An account with more is rejected, not truncated.
-pub const GROUPS_MAX: usize = 1_024;
 /// Maximum length of a group name. Groups with a longer name keep only their id.
 pub const GROUP_NAME_BYTES_MAX: usize = 256;
 /// Maximum length of a home directory or a mail address.

@@ -13,14 +13,12 @@ use std::path::Path;
 
 use api_types::header::IDEMPOTENCY_KEY;
 use api_types::job_request::JobRequest;
+use api_types::limits::NAME_BYTES_MAX;
 use clap::CommandFactory;
 use jiff::tz::TimeZone;
 
 use self::options::{DirectiveLine, JobOptions, LineParser};
 use crate::usage_error::UsageError;
-
-/// Bytes of a job name; same as the limit of the server.
-const NAME_BYTES_MAX: usize = 128;
 
 /// The computer of the user, which some options refer to. They can reach nothing else.
 pub trait Client {

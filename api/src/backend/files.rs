@@ -8,6 +8,7 @@ use model::account::UserName;
 use model::disk_usage::RemainingQuota;
 use model::store::BoxFuture;
 use model::{AttemptId, NodeId};
+pub use primitives::{ArchiveKind, FileKind};
 
 use super::BackendError;
 
@@ -103,19 +104,6 @@ pub struct FileEntry {
     pub target: Option<String>,
 }
 
-/// File type.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FileKind {
-    /// Regular file.
-    File,
-    /// Directory.
-    Directory,
-    /// Symbolic link.
-    Link,
-    /// Pipe, socket or device.
-    Other,
-}
-
 /// A file that is open on its node.
 pub struct OpenFile {
     /// Size in bytes when the file was opened.
@@ -124,17 +112,6 @@ pub struct OpenFile {
     pub version: u64,
     /// Sends a range of the file: offset and length in bytes.
     pub send: Box<dyn FnOnce(u64, u64) -> Content + Send>,
-}
-
-/// Archive format.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ArchiveKind {
-    /// Uncompressed tar.
-    Tar,
-    /// Tar with gzip compression.
-    TarGz,
-    /// Zip.
-    Zip,
 }
 
 /// Why a file operation failed. Each variant calls for a different reaction of the user.

@@ -8,7 +8,6 @@ use model::{Command, Millis, State};
 use super::caller::Caller;
 use super::convert::{self, time};
 use super::error::Error;
-use crate::credentials::hex;
 
 impl Caller {
     /// Returns the CA and the certificates of all nodes. For operators.
@@ -46,7 +45,7 @@ impl Caller {
         let awaited = state.nodes_awaited_by_rotation();
         let rotation = authority.rotation.as_ref().map(|rotation| CaRotation {
             generation: rotation.generation,
-            sha256: hex(&rotation.fingerprint),
+            sha256: hex::encode(rotation.fingerprint),
             started_at: time(rotation.started_at),
             finished_at: rotation.finished_at.map(time),
             waiting_for: awaited.map(|node| node.name.clone()).collect(),
@@ -60,7 +59,7 @@ impl Caller {
         });
         CaStatus {
             generation: ca.generation,
-            sha256: hex(&ca.sha256),
+            sha256: hex::encode(ca.sha256),
             expires_at: time(ca.expires_at),
             certificate_lifetime_seconds: authority.lifetime.0 / 1_000,
             rotation,

@@ -6,7 +6,6 @@ use ssh_key::{HashAlg, PrivateKey};
 
 use super::Service;
 use super::error::public_text;
-use crate::credentials::hex;
 
 impl Service {
     /// Returns the name, the heads and the CA certificate of the cluster. Needs no token.
@@ -30,7 +29,7 @@ impl Service {
             version: env!("CARGO_PKG_VERSION").into(),
             api_version: api_types::VERSION.into(),
             heads: heads.collect(),
-            ca_sha256: hex(&ca.sha256),
+            ca_sha256: hex::encode(ca.sha256),
             ca_pem: ca.pem,
             ssh_host_key: host_key.unwrap_or_default(),
             ssh_host_key_fingerprint: fingerprint.unwrap_or_default(),

@@ -15,7 +15,7 @@ use super::{blocking, convert};
 use crate::limits::{BARRIER_TIMEOUT, SPEC_BYTES_MAX, SUBMISSION_BYTES_MAX};
 
 const _: () = assert!(api::IMPORT_BATCH_MAX == IMPORT_BATCH_MAX);
-const _: () = assert!(api::IMPORTED_ID_MAX == IMPORTED_JOB_ID_MAX);
+const _: () = assert!(api::IMPORTED_JOB_ID_MAX == IMPORTED_JOB_ID_MAX);
 
 impl Caller {
     /// Imports the valid jobs that were not imported before. For administrators.

@@ -15,7 +15,6 @@ use model::{JobId, State, Timestamp};
 use sha2::{Digest, Sha256};
 
 use super::error::Error;
-use crate::credentials::hex;
 use crate::limits::{CURSOR_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX, SCAN_MAX};
 
 /// Position at which a page starts.
@@ -206,7 +205,7 @@ fn query_hash(query: &JobQuery, user: &str) -> String {
     let mut hash = Sha256::new_with_prefix(serde_json::to_vec(&filters).unwrap_or_default());
     hash.update([0]);
     hash.update(user);
-    hex(&hash.finalize()[..6])
+    hex::encode(&hash.finalize()[..6])
 }
 
 #[cfg(test)]

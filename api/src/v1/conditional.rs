@@ -12,7 +12,6 @@ use axum::response::Response;
 use model::RecordKey;
 use sha2::{Digest, Sha256};
 
-use crate::credentials::hex;
 use crate::service::Service;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
@@ -78,7 +77,12 @@ fn record_of(path: &str) -> Option<RecordKey> {
 fn version(record: Option<&[u8]>) -> String {
     record.map_or_else(
         || DEFAULT_VERSION.into(),
-        |record| format!("\"{}\"", hex(&Sha256::digest(record)[..VERSION_BYTES])),
+        |record| {
+            format!(
+                "\"{}\"",
+                hex::encode(&Sha256::digest(record)[..VERSION_BYTES])
+            )
+        },
     )
 }
 

@@ -3,6 +3,7 @@
 //! File names are encoded as one line of text: bytes that are not UTF-8, control characters and
 //! backslashes are written as `\xNN`. Paths in requests use the same encoding.
 
+pub use primitives::FileKind;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -36,21 +37,6 @@ pub struct File {
     /// Target of a symbolic link. Links are not followed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
-}
-
-/// File type.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum FileKind {
-    /// Regular file.
-    #[default]
-    File,
-    /// Directory.
-    Directory,
-    /// Symbolic link.
-    Link,
-    /// Pipe, socket or device.
-    Other,
 }
 
 /// Response of `PUT /jobs/{id}/files/content`.

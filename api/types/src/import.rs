@@ -1,6 +1,8 @@
 //! Import of finished jobs from another scheduler, and what `goctl admin import` shares with the
 //! API of the original GO-Docker.
 
+pub use primitives::limits::IMPORT_BATCH_MAX;
+pub use primitives::limits::IMPORTED_JOB_ID_MAX;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -16,10 +18,6 @@ pub const IMAGE: &str = "godocker/image";
 pub const GIB: f64 = (1_u64 << 30) as f64;
 /// Seconds per hour.
 const HOUR: f64 = 3_600.0;
-/// Maximum number of jobs in an [`ImportRequest`].
-pub const IMPORT_BATCH_MAX: usize = 1_000;
-/// Highest ID that a job may have had in the other scheduler.
-pub const IMPORTED_ID_MAX: u64 = 100_000_000;
 
 /// Request body of `POST /jobs:import`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 
+pub use primitives::{CancelResult, Compat, Network, PullPolicy, Strategy as Placement};
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
@@ -236,58 +237,12 @@ fn deserialize_entries<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<String>
     Ok(entries)
 }
 
-/// Another scheduler whose environment a job gets in addition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Compat {
-    /// The `SLURM_` variables, `srun`, and `scontrol show hostnames`.
-    Slurm,
-    /// The variables of the original GO-Docker.
-    Legacy,
-}
-
-/// Container network.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Network {
-    /// No network except loopback.
-    #[default]
-    None,
-    /// Bridge network of the container engine.
-    Bridge,
-    /// Network of the node, in which the tasks of a job on several nodes reach each other.
-    Host,
-}
-
-/// Which of several nodes with room gets a task.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Placement {
-    /// The fullest, which keeps other nodes free for large jobs.
-    Pack,
-    /// The one with the smallest part of its CPUs in use.
-    Spread,
-}
-
 /// Default CPU cores of a job.
 pub const DEFAULT_CPU: f64 = 1.0;
 /// Default memory of a job in bytes.
 pub const DEFAULT_MEMORY_BYTES: u64 = 1 << 30;
 /// Default number of seconds between SIGTERM and SIGKILL.
 pub const DEFAULT_GRACE_SECONDS: u64 = 30;
-
-/// When to pull a container image from its registry.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum PullPolicy {
-    /// Only if the image is not on the node.
-    #[default]
-    Missing,
-    /// Before every attempt.
-    Always,
-    /// Never. The attempt fails if the image is not on the node.
-    Never,
-}
 
 /// Which tasks may run one after the other in the same container.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
@@ -334,7 +289,7 @@ pub struct BatchSubmitRequest {
 }
 
 /// Maximum number of jobs in a batch.
-pub const BATCH_MAX: usize = 10_000;
+pub const BATCH_MAX: usize = primitives::limits::SUBMIT_BATCH_MAX;
 
 fn deserialize_jobs<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<JobRequest>, D::Error> {
     json.deserialize_seq(BoundedList(BATCH_MAX, "jobs", PhantomData))
@@ -442,20 +397,6 @@ pub struct CancelledJob {
     pub tasks: Option<String>,
     /// Result of the cancellation.
     pub result: CancelResult,
-}
-
-/// Result of a cancellation.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum CancelResult {
-    /// No task was on a node, so the job has been cancelled at once.
-    Cancelled,
-    /// The job is being stopped on its node.
-    Stopping,
-    /// The job had already finished.
-    AlreadyFinished,
-    /// The job does not exist or is not visible to the caller.
-    NotFound,
 }
 
 #[cfg(test)]

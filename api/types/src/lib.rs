@@ -54,6 +54,8 @@ pub mod template;
 pub mod upgrade;
 pub mod volume;
 
+pub use primitives::limits;
+
 /// Path prefix of this version of the API.
 pub const PREFIX: &str = "/api/v1";
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+pub use primitives::{DesiredRaftRole, NodeRole, NodeStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -86,45 +87,6 @@ pub struct Amount {
     /// Number of GPUs.
     #[serde(default)]
     pub gpus: u32,
-}
-
-/// Role of a node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum NodeRole {
-    /// Replicates the state, serves the REST API and can become leader.
-    Head,
-    /// Runs jobs only.
-    Worker,
-}
-
-/// Status of a node's agent.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum NodeStatus {
-    /// Joined, but not connected yet.
-    Initializing,
-    /// Connected.
-    Ready,
-    /// Missed heartbeats. No new jobs are scheduled on the node.
-    Suspect,
-    /// Disconnected for longer than its lease.
-    Down,
-    /// Connected, but unable to start jobs. No new jobs are scheduled until it recovers.
-    NotReady,
-}
-
-/// Desired Raft role of a head.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum DesiredRaftRole {
-    /// Not a member.
-    #[default]
-    None,
-    /// Receives the log, but does not vote.
-    Learner,
-    /// Votes, and can become leader.
-    Voter,
 }
 
 /// Response of `GET /nodes`.

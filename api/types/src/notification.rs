@@ -2,45 +2,11 @@
 
 use std::fmt;
 
+pub use primitives::{NotifyEvent, SmtpSecurity};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::project::AccessList;
-
-/// An event that a job can request a notification for. An array counts as one job.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum NotifyEvent {
-    /// The job has started.
-    Begin,
-    /// The job has finished, in any state.
-    End,
-    /// The job has finished without success, and its owner did not cancel it.
-    Fail,
-    /// The job has used 50 % of its time limit.
-    Time50,
-    /// The job has used 80 % of its time limit.
-    Time80,
-    /// The job has used 90 % of its time limit.
-    Time90,
-    /// The job has not used its CPUs or GPUs for the warning time of the cluster.
-    Idle,
-}
-
-impl NotifyEvent {
-    /// Name of the event in JSON.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            NotifyEvent::Begin => "begin",
-            NotifyEvent::End => "end",
-            NotifyEvent::Fail => "fail",
-            NotifyEvent::Time50 => "time50",
-            NotifyEvent::Time80 => "time80",
-            NotifyEvent::Time90 => "time90",
-            NotifyEvent::Idle => "idle",
-        }
-    }
-}
 
 /// Why the last message of a user to a recipient was not delivered. Kept for a day.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
@@ -111,17 +77,4 @@ impl fmt::Debug for Smtp {
             .field("host", &self.host)
             .finish_non_exhaustive()
     }
-}
-
-/// Encryption of the connection to a mail server.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum SmtpSecurity {
-    /// STARTTLS. Nothing is sent to a server that does not offer it.
-    #[default]
-    Starttls,
-    /// TLS from the start.
-    Tls,
-    /// No encryption, and no login.
-    None,
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+pub use primitives::{QuotaExceededAction, RootVolumes};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -139,28 +140,6 @@ pub struct JobPolicy {
     /// should be the paths at which users see these directories.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slurm_volumes: Vec<String>,
-}
-
-/// What to do with a pending job that would exceed a quota.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum QuotaExceededAction {
-    /// The job stays pending, with the reason code `Quota`.
-    #[default]
-    Wait,
-    /// The job fails.
-    Fail,
-}
-
-/// Volume access of jobs that run as root.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum RootVolumes {
-    /// Volumes are mounted read-only. Root can read all files in them, whatever their permissions.
-    ReadOnly,
-    /// Jobs that run as root cannot mount volumes.
-    #[default]
-    Denied,
 }
 
 /// A rule that allows or denies container images.

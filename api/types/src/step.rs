@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 
+pub use primitives::limits::INIT_STEPS_MAX;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-/// Maximum number of init steps of a job.
-pub const INIT_STEPS_MAX: usize = 32;
 
 /// A container that runs before the program of a job, in the same attempt. Of the fields here, it
 /// inherits only the image from the job.

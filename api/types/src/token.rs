@@ -1,5 +1,6 @@
 //! Bearer tokens.
 
+pub use primitives::Scope;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -73,33 +74,4 @@ pub struct RotateRequest {
     /// Password of the user. Required if the new token shall outlive the token of this request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
-}
-
-/// Scope of a token. A scope never permits more than the user's own role.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Scope {
-    /// Read everything that the user may see.
-    Read,
-    /// Submit, cancel and otherwise change jobs.
-    Jobs,
-    /// Change the password, tokens, keys and secrets of the user, and the projects they manage.
-    Account,
-    /// Act as operator or administrator, if the user has that role.
-    Admin,
-}
-
-impl Scope {
-    /// Every scope.
-    pub const ALL: [Scope; 4] = [Scope::Read, Scope::Jobs, Scope::Account, Scope::Admin];
-
-    /// Name of the scope in JSON.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Scope::Read => "read",
-            Scope::Jobs => "jobs",
-            Scope::Account => "account",
-            Scope::Admin => "admin",
-        }
-    }
 }

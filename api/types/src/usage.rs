@@ -1,28 +1,8 @@
 //! Accounting reports.
 
+pub use primitives::UsageBy;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
-
-/// Grouping of an accounting report.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum UsageBy {
-    /// By owner of the job.
-    #[default]
-    User,
-    /// By project.
-    Project,
-    /// By queue.
-    Queue,
-    /// By container image.
-    Image,
-    /// By node.
-    Node,
-    /// By final state of the attempt.
-    State,
-    /// By the day (UTC) on which the attempt finished.
-    Day,
-}
 
 /// Query parameters of `GET /usage`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]

@@ -1,5 +1,6 @@
 //! User accounts.
 
+pub use primitives::Role;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -42,19 +43,6 @@ pub struct User {
     pub must_change_password: bool,
     /// Time at which the account was created.
     pub created_at: String,
-}
-
-/// Role of a user, which defines their permissions beyond their own objects.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Role {
-    /// No further permissions.
-    #[default]
-    User,
-    /// See and cancel all jobs, and drain nodes.
-    Operator,
-    /// All permissions.
-    Admin,
 }
 
 /// Response of `GET /users`.

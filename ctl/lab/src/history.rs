@@ -5,13 +5,13 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use api_types::job::Job;
-use api_types::job_request::{JobRequest, Placement};
+use api_types::job_request::JobRequest;
 use api_types::{node, project, scheduler_policy};
 use model::array::ArraySpec;
 use model::gpu::Gpu;
 use model::index_set::IndexSet;
 use model::node::{NodeInfo, RuntimeKind};
-use model::placement::{PlacementSpec, Strategy};
+use model::placement::PlacementSpec;
 use model::project::{Project, Queue};
 use model::scheduler_policy::{SchedulerPolicy, Weights};
 use model::{Bytes, MilliCpus, Millis, Resources, Timestamp};
@@ -143,7 +143,7 @@ fn trace_job(job: &Job, request: &JobRequest, tasks: u32) -> TraceJob {
         required: selectors(&request.constraints),
         preferred: selectors(&request.preferences),
         exclusive: request.exclusive,
-        strategy: request.placement.map(strategy),
+        strategy: request.placement,
         nodes: request.nodes,
     }));
     let array = job.array.as_ref().filter(|_| request.nodes.is_none());
@@ -155,13 +155,6 @@ fn trace_job(job: &Job, request: &JobRequest, tasks: u32) -> TraceJob {
         })
     });
     traced
-}
-
-fn strategy(placement: Placement) -> Strategy {
-    match placement {
-        Placement::Pack => Strategy::Pack,
-        Placement::Spread => Strategy::Spread,
-    }
 }
 
 fn resources(cpus: f64, memory_bytes: u64, gpus: u32) -> Resources {
@@ -240,7 +233,7 @@ fn settings(policy: &scheduler_policy::SchedulerPolicy) -> SchedulerPolicy {
             policy.assumed_time_limit_seconds,
             default.assumed_time_limit,
         ),
-        strategy: policy.placement.map_or(default.strategy, strategy),
+        strategy: policy.placement.unwrap_or(default.strategy),
         plugin_timeout: (policy.plugin_timeout_ms).map_or(default.plugin_timeout, Millis),
         user_priorities: priorities.collect(),
     }

@@ -57,7 +57,7 @@ pub fn config(trust: ServerTrust<'_>) -> Result<ClientConfig, CliError> {
 /// Returns an error if the certificate is invalid.
 pub fn fingerprint(pem: &str) -> Result<String, CliError> {
     let digest = Sha256::digest(certificate(pem)?.as_ref());
-    Ok(digest.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex::encode(digest))
 }
 
 /// Compares two fingerprints in any notation (`9F:2C…`, `sha256:9f2c…`).

@@ -6,35 +6,13 @@
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
+pub use primitives::{Role, Scope};
 use serde::{Deserialize, Serialize};
 
 use crate::quota::Quota;
 use crate::unit::{Millis, Timestamp};
 
 pub use crate::name::UserName;
-
-/// A user's role, which grants access to what other users own.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-pub enum Role {
-    /// Access to their own jobs.
-    #[default]
-    User,
-    /// Access to all jobs, and may drain nodes.
-    Operator,
-    /// Full access.
-    Admin,
-}
-
-impl Role {
-    /// The name in the API.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Role::User => "user",
-            Role::Operator => "operator",
-            Role::Admin => "admin",
-        }
-    }
-}
 
 /// The Unix user and groups of a process. A job never runs as 0.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -109,34 +87,6 @@ pub struct SshKey {
     pub label: String,
     /// When it was added.
     pub created_at: Timestamp,
-}
-
-/// The scope of a token. A token never grants more than its user's own permissions.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum Scope {
-    /// Read what the user may see.
-    Read,
-    /// Submit, cancel and change jobs and their files.
-    Jobs,
-    /// Change the account: password, tokens, keys, projects that the user manages.
-    Account,
-    /// Act as operator or administrator, if the user is one.
-    Admin,
-}
-
-impl Scope {
-    /// All scopes.
-    pub const ALL: [Scope; 4] = [Scope::Read, Scope::Jobs, Scope::Account, Scope::Admin];
-
-    /// The name in the API.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Scope::Read => "read",
-            Scope::Jobs => "jobs",
-            Scope::Account => "account",
-            Scope::Admin => "admin",
-        }
-    }
 }
 
 /// A token's id: its public half.

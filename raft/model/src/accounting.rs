@@ -4,6 +4,7 @@ use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+pub use primitives::UsageBy;
 use serde::{Deserialize, Serialize};
 
 use crate::account::UserName;
@@ -126,26 +127,6 @@ pub enum AuditResult {
         /// How often since the last such event.
         times: u32,
     },
-}
-
-/// What a usage report groups by.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum UsageBy {
-    /// [`UsageRecord::owner`].
-    #[default]
-    User,
-    /// [`UsageRecord::project`].
-    Project,
-    /// [`UsageRecord::queue`].
-    Queue,
-    /// [`UsageRecord::image`].
-    Image,
-    /// The name of the node.
-    Node,
-    /// The outcome.
-    State,
-    /// The day (UTC) on which the attempt finished, counted from 1970-01-01.
-    Day,
 }
 
 /// A query for a usage report.

@@ -5,54 +5,44 @@ use alloc::string::String;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use core::str::FromStr;
 
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+
 /// IPv4 networks that are not reachable from the internet, after the IANA registry of
 /// special-purpose addresses.
-const SPECIAL_V4: [([u8; 4], u32); 14] = [
-    ([0, 0, 0, 0], 8),
-    ([10, 0, 0, 0], 8),
-    ([100, 64, 0, 0], 10),
-    ([127, 0, 0, 0], 8),
-    ([169, 254, 0, 0], 16),
-    ([172, 16, 0, 0], 12),
-    ([192, 0, 0, 0], 24),
-    ([192, 0, 2, 0], 24),
-    ([192, 88, 99, 0], 24),
-    ([192, 168, 0, 0], 16),
-    ([198, 18, 0, 0], 15),
-    ([198, 51, 100, 0], 24),
-    ([203, 0, 113, 0], 24),
-    ([224, 0, 0, 0], 3),
+const SPECIAL_V4: [Ipv4Net; 14] = [
+    Ipv4Net::new_assert(Ipv4Addr::new(0, 0, 0, 0), 8),
+    Ipv4Net::new_assert(Ipv4Addr::new(10, 0, 0, 0), 8),
+    Ipv4Net::new_assert(Ipv4Addr::new(100, 64, 0, 0), 10),
+    Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 8),
+    Ipv4Net::new_assert(Ipv4Addr::new(169, 254, 0, 0), 16),
+    Ipv4Net::new_assert(Ipv4Addr::new(172, 16, 0, 0), 12),
+    Ipv4Net::new_assert(Ipv4Addr::new(192, 0, 0, 0), 24),
+    Ipv4Net::new_assert(Ipv4Addr::new(192, 0, 2, 0), 24),
+    Ipv4Net::new_assert(Ipv4Addr::new(192, 88, 99, 0), 24),
+    Ipv4Net::new_assert(Ipv4Addr::new(192, 168, 0, 0), 16),
+    Ipv4Net::new_assert(Ipv4Addr::new(198, 18, 0, 0), 15),
+    Ipv4Net::new_assert(Ipv4Addr::new(198, 51, 100, 0), 24),
+    Ipv4Net::new_assert(Ipv4Addr::new(203, 0, 113, 0), 24),
+    Ipv4Net::new_assert(Ipv4Addr::new(224, 0, 0, 0), 3),
 ];
 /// Global unicast addresses. All other IPv6 addresses are special.
-const GLOBAL_V6: ([u16; 2], u32) = ([0x2000, 0], 3);
+const GLOBAL_V6: Ipv6Net = Ipv6Net::new_assert(Ipv6Addr::new(0x2000, 0, 0, 0, 0, 0, 0, 0), 3);
 /// Special networks among them. Teredo and 6to4 can lead to any IPv4 address.
-const SPECIAL_V6: [([u16; 2], u32); 4] = [
-    ([0x2001, 0], 23),
-    ([0x2001, 0xdb8], 32),
-    ([0x2002, 0], 16),
-    ([0x3fff, 0], 20),
+const SPECIAL_V6: [Ipv6Net; 4] = [
+    Ipv6Net::new_assert(Ipv6Addr::new(0x2001, 0, 0, 0, 0, 0, 0, 0), 23),
+    Ipv6Net::new_assert(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 0), 32),
+    Ipv6Net::new_assert(Ipv6Addr::new(0x2002, 0, 0, 0, 0, 0, 0, 0), 16),
+    Ipv6Net::new_assert(Ipv6Addr::new(0x3fff, 0, 0, 0, 0, 0, 0, 0), 20),
 ];
 
 /// An IPv4 or IPv6 network: `10.1.0.0/16`, or a single address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct IpNetwork {
-    address: IpAddr,
-    prefix: u32,
-}
+pub struct IpNetwork(IpNet);
 
 impl IpNetwork {
     /// True if the address is in the network. An IPv4-mapped IPv6 address counts as IPv4.
     pub fn contains(self, address: IpAddr) -> bool {
-        let common_bits = match (self.address, address.to_canonical()) {
-            (IpAddr::V4(own), IpAddr::V4(other)) => {
-                (own.to_bits() ^ other.to_bits()).leading_zeros()
-            }
-            (IpAddr::V6(own), IpAddr::V6(other)) => {
-                (own.to_bits() ^ other.to_bits()).leading_zeros()
-            }
-            (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => return false,
-        };
-        common_bits >= self.prefix
+        self.0.contains(&address.to_canonical())
     }
 }
 
@@ -60,6 +50,8 @@ impl FromStr for IpNetwork {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<IpNetwork, &'static str> {
+        // `IpNet` itself accepts other texts, such as `010.0.0.0/8`, and `apply` must decide as
+        // earlier releases did.
         let invalid = "must be an IP address, or a network such as 10.1.0.0/16";
         let (address, prefix) = match text.split_once('/') {
             Some((address, prefix)) if prefix.len() <= 3 => (address, Some(prefix)),
@@ -68,8 +60,8 @@ impl FromStr for IpNetwork {
         let address: IpAddr = address.parse().map_err(|_| invalid)?;
         let bits = if address.is_ipv4() { 32 } else { 128 };
         let prefix = prefix.map_or(Some(bits), |prefix| prefix.parse().ok());
-        let prefix = prefix.filter(|prefix| *prefix <= bits).ok_or(invalid)?;
-        Ok(IpNetwork { address, prefix })
+        let network = IpNet::new(address, prefix.ok_or(invalid)?);
+        network.map(IpNetwork).map_err(|_| invalid)
     }
 }
 
@@ -98,23 +90,12 @@ pub(crate) fn any_contains(networks: &[String], address: IpAddr) -> bool {
 
 /// True for an address of the internet: not loopback, link-local, private, multicast or reserved.
 fn is_public(address: IpAddr) -> bool {
-    let is_in = |network: IpAddr, prefix| {
-        let network = IpNetwork {
-            address: network,
-            prefix,
-        };
-        network.contains(address)
-    };
-    let is_in_v4 = |(octets, prefix): ([u8; 4], u32)| is_in(Ipv4Addr::from(octets).into(), prefix);
-    let is_in_v6 = |([first, second], prefix): ([u16; 2], u32)| {
-        is_in(
-            Ipv6Addr::new(first, second, 0, 0, 0, 0, 0, 0).into(),
-            prefix,
-        )
-    };
     match address.to_canonical() {
-        IpAddr::V4(_) => !SPECIAL_V4.into_iter().any(is_in_v4),
-        IpAddr::V6(_) => is_in_v6(GLOBAL_V6) && !SPECIAL_V6.into_iter().any(is_in_v6),
+        IpAddr::V4(address) => !SPECIAL_V4.iter().any(|special| special.contains(&address)),
+        IpAddr::V6(address) => {
+            GLOBAL_V6.contains(&address)
+                && !SPECIAL_V6.iter().any(|special| special.contains(&address))
+        }
     }
 }
 

@@ -41,7 +41,6 @@ pub mod index_set;
 pub mod ip_network;
 pub mod job;
 pub mod label;
-pub mod limits;
 pub mod mount;
 pub mod name;
 pub mod node;
@@ -71,7 +70,6 @@ pub mod task;
 pub mod template;
 pub mod terminal;
 pub mod text;
-pub mod unit;
 pub mod usage_series;
 
 pub use caller::{Caller, Credential};
@@ -80,6 +78,7 @@ pub use command::{Command, Rejection, Reply};
 pub use id::{
     AttemptId, ClusterId, EntryMeta, FencingToken, JobId, JobRef, LogIndex, NodeId, TaskId,
 };
+pub use primitives::{limits, unit};
 pub use resource::{ResourceTime, Resources};
 pub use state::State;
 pub use table::{RecordKey, Table};

@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+pub use primitives::{DesiredRaftRole, NodeRole, NodeStatus};
 use serde::{Deserialize, Serialize};
 
 use crate::account::{TokenId, UserName};
@@ -17,44 +18,6 @@ use crate::limits;
 use crate::resource::Resources;
 use crate::spec::JobSpec;
 use crate::unit::Timestamp;
-
-/// The role that a node's certificate grants. Every node may run jobs.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum NodeRole {
-    /// Replicates the log and may become leader. Also runs jobs unless configured otherwise.
-    Head,
-    /// Only runs jobs. Its certificate is not accepted for Raft.
-    Worker,
-}
-
-/// The Raft role that an administrator wants a head to have.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub enum DesiredRaftRole {
-    /// Not a member: workers, and heads that were removed.
-    #[default]
-    None,
-    /// Replicates the log without a vote.
-    Learner,
-    /// Has a vote.
-    Voter,
-}
-
-/// The status of a node, as the leader sees it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub enum NodeStatus {
-    /// Joined, but its agent has not connected yet.
-    #[default]
-    Initializing,
-    /// Connected.
-    Ready,
-    /// Missed heartbeats for longer than the suspect timeout. Nothing new is placed on it.
-    Suspect,
-    /// Missed heartbeats past its lease. Tasks that may be requeued have been.
-    Down,
-    /// Connected, but its runtime cannot start attempts. Nothing new is placed on it until its
-    /// agent reports that it can. The reason is in [`crate::State::node_condition`].
-    NotReady,
-}
 
 /// The runtime that a node runs attempts with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -9,6 +9,7 @@ mod policy;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
+pub use primitives::NotifyEvent;
 use serde::{Deserialize, Serialize};
 
 pub use outbox::{DeliveryFailure, Digest, Message, Outbox, OutboxKey, Recipient};
@@ -28,25 +29,6 @@ pub struct NotifySpec {
     pub mail_user: Option<String>,
     /// The name of a secret of the kind [`crate::secret::SecretKind::Webhook`].
     pub webhook: Option<String>,
-}
-
-/// An event that a job can request a notification for. An array counts as one job.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum NotifyEvent {
-    /// The first attempt has started.
-    Begin,
-    /// The job has finished, with any outcome.
-    End,
-    /// The job has finished without success, and its owner did not cancel it.
-    Fail,
-    /// An attempt has used 50 % of the time limit.
-    Time50,
-    /// An attempt has used 80 % of the time limit.
-    Time80,
-    /// An attempt has used 90 % of the time limit.
-    Time90,
-    /// An attempt has reached [`crate::idle::IdlePolicy::warning`].
-    Idle,
 }
 
 /// What happened to a job.
@@ -85,18 +67,6 @@ pub struct Notification {
     pub tasks: Vec<(Outcome, u64)>,
     /// Details of the outcome; may be empty.
     pub message: String,
-}
-
-impl NotifyEvent {
-    /// The share of the time limit, for the events that have one.
-    pub(crate) fn percent(self) -> Option<u8> {
-        match self {
-            NotifyEvent::Time50 => Some(50),
-            NotifyEvent::Time80 => Some(80),
-            NotifyEvent::Time90 => Some(90),
-            NotifyEvent::Begin | NotifyEvent::End | NotifyEvent::Fail | NotifyEvent::Idle => None,
-        }
-    }
 }
 
 impl NotificationKind {

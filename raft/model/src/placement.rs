@@ -2,6 +2,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+pub use primitives::Strategy;
 use serde::{Deserialize, Serialize};
 
 use crate::label::{LabelSelector, Labels};
@@ -21,16 +22,6 @@ pub struct PlacementSpec {
     /// Makes the job a gang: an array with the indices `0..nodes`, whose tasks start together on
     /// different nodes. They are also requeued together, and cancelled when one does not succeed.
     pub nodes: Option<u32>,
-}
-
-/// Which of several nodes with room gets a task.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-pub enum Strategy {
-    /// The fullest (best fit), which keeps other nodes free for large jobs.
-    #[default]
-    Pack,
-    /// The one with the smallest part of its CPUs allocated.
-    Spread,
 }
 
 impl PlacementSpec {

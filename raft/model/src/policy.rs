@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+pub use primitives::{Network, QuotaExceededAction, RootVolumes};
 use serde::{Deserialize, Serialize};
 
 use crate::account::User;
@@ -205,38 +206,6 @@ impl Default for JobPolicy {
             slurm_volumes: Vec::new(),
         }
     }
-}
-
-/// What to do with a pending job that would exceed a quota.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub enum QuotaExceededAction {
-    /// It stays pending.
-    #[default]
-    Wait,
-    /// It fails, as in the original GO-Docker.
-    Fail,
-}
-
-/// The network of a container.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-pub enum Network {
-    /// Loopback only.
-    #[default]
-    None,
-    /// The engine's default bridge.
-    Bridge,
-    /// The network of the node itself: its interfaces, ports and abstract sockets.
-    Host,
-}
-
-/// How volumes are mounted into jobs that run as root.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub enum RootVolumes {
-    /// Read-only. Root in the container can read every file, regardless of its permissions.
-    ReadOnly,
-    /// Not at all: jobs that request both are rejected.
-    #[default]
-    Denied,
 }
 
 /// A rule that allows or denies images.

@@ -17,6 +17,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+pub use primitives::{Compat, PullPolicy};
 use serde::{Deserialize, Serialize};
 
 use crate::array::ArraySpec;
@@ -144,18 +145,6 @@ impl Default for Program {
     }
 }
 
-/// When to pull an image.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub enum PullPolicy {
-    /// Only if the node does not have the image.
-    #[default]
-    Missing,
-    /// Before every attempt.
-    Always,
-    /// Never. The attempt fails if the node does not have the image.
-    Never,
-}
-
 /// Which tasks may run one after the other in the same container.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum ContainerReuse {
@@ -166,15 +155,6 @@ pub enum ContainerReuse {
     Fresh,
     /// The tasks of one array, and equal jobs of one user and project that also have this option.
     Warm,
-}
-
-/// Another scheduler whose environment a job gets in addition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Compat {
-    /// The variables of Slurm, and the commands that batch scripts call.
-    Slurm,
-    /// The variables of the original GO-Docker.
-    Legacy,
 }
 
 /// A named volume to mount.

@@ -67,7 +67,7 @@ async fn finished_jobs_are_paged_latest_first() {
         owner: Some(UserName::from("adm")),
         ..query
     };
-    assert_eq!(pages(&state_machine, &by_other), [vec![]; 1]);
+    assert_eq!(pages(&state_machine, &by_other), [[0_u64; 0]]);
 }
 
 #[tokio::test]

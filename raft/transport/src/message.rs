@@ -20,6 +20,7 @@ use model::disk_usage::DiskUsage;
 use model::idle::IdlePolicy;
 use model::node::NodeInfo;
 use model::{AttemptId, ClusterId, NodeId, Timestamp};
+pub use primitives::LogStream;
 use serde::{Deserialize, Serialize};
 
 pub use files::{
@@ -214,15 +215,6 @@ pub enum LogStart {
     Offset(u64),
     /// Bytes before the current end, or the beginning if the output is shorter.
     BeforeEnd(u64),
-}
-
-/// The output streams of a program.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum LogStream {
-    /// Standard output.
-    Stdout,
-    /// Standard error.
-    Stderr,
 }
 
 /// The first frame of the response to [`StreamRequest::Log`]. After `Found`, raw frames with the

@@ -195,7 +195,7 @@ fn join(cluster: &Cluster, token: &str) -> anyhow::Result<String> {
         .output()?;
     ensure!(output.status.success(), "{output:?}");
     let ca = CaCertificate::from_pem(&std::fs::read_to_string(data.join("tls/ca.crt"))?)?;
-    Ok(agent::identity::hex(&ca.fingerprint))
+    Ok(hex::encode(ca.fingerprint))
 }
 
 /// Checks that clients with the first CA still work, and that they replace it or are told to.

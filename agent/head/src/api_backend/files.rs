@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api::backend::BackendError;
 use api::backend::files::{
-    ArchiveKind, Content, FileBackend, FileEntry, FileError, FileKind, FileList, FileRef, OpenFile,
+    ArchiveKind, Content, FileBackend, FileEntry, FileError, FileList, FileRef, OpenFile,
 };
 use futures_util::StreamExt;
 use model::Timestamp;
@@ -92,11 +92,6 @@ impl FileBackend for WorkerFiles {
         kind: ArchiveKind,
     ) -> BoxFuture<'_, Result<Content, BackendError>> {
         Box::pin(async move {
-            let kind = match kind {
-                ArchiveKind::Tar => message::ArchiveKind::Tar,
-                ArchiveKind::TarGz => message::ArchiveKind::TarGz,
-                ArchiveKind::Zip => message::ArchiveKind::Zip,
-            };
             match self.request(file, FileOperation::Archive(kind)).await? {
                 (FilesResponse::Archive, stream) => Ok(content(stream, None)),
                 (other, _) => Err(unexpected_response(&other)),
@@ -208,12 +203,7 @@ fn file_error(code: message::FileError, message: String) -> BackendError {
 fn file_entry(entry: message::FileEntry) -> FileEntry {
     FileEntry {
         name: entry.name,
-        kind: match entry.kind {
-            message::FileKind::File => FileKind::File,
-            message::FileKind::Directory => FileKind::Directory,
-            message::FileKind::Link => FileKind::Link,
-            message::FileKind::Other => FileKind::Other,
-        },
+        kind: entry.kind,
         size: entry.size,
         modified: Timestamp(entry.modified_ms),
         mode: entry.mode,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use agent_core::activity;
 use api::backend::files::FileError;
-use api::backend::{BackendError, LogRequest, LogResponse, LogStart, LogStream};
+use api::backend::{BackendError, LogRequest, LogResponse, LogStart};
 use model::NodeId;
 use model::text::truncated;
 use tokio::time::timeout;
@@ -66,10 +66,7 @@ pub(super) async fn open_log(
     let log = message::LogRequest {
         requester: request.requester,
         attempt: request.attempt,
-        stream: match request.stream {
-            LogStream::Stdout => message::LogStream::Stdout,
-            LogStream::Stderr => message::LogStream::Stderr,
-        },
+        stream: request.stream,
         start: match request.position {
             LogStart::Offset(offset) => message::LogStart::Offset(offset),
             LogStart::BeforeEnd(count) => message::LogStart::BeforeEnd(count),

@@ -144,8 +144,7 @@ impl PulledImages {
 
     fn path(&self, reference: &str) -> PathBuf {
         let digest = Sha256::digest(reference.as_bytes());
-        let name: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-        self.dir.join(name)
+        self.dir.join(hex::encode(digest))
     }
 
     fn error(&self, source: io::Error) -> RuntimeError {

@@ -8,7 +8,6 @@ use model::{LogIndex, NodeId, Resources, State};
 use super::request::cpu;
 use super::{convert_enum, time};
 use crate::backend::{self, RaftRole};
-use crate::credentials::hex;
 
 /// Converts a node, with the resources allocated to its jobs.
 pub(crate) fn node(state: &State, node: &Node, leader: Option<NodeId>) -> api::Node {
@@ -149,6 +148,6 @@ pub(crate) fn state_hash(node: NodeId, index: LogIndex, hash: [u8; 32]) -> State
     StateHash {
         node: node.0,
         index: index.0,
-        sha256: hex(&hash),
+        sha256: hex::encode(hash),
     }
 }

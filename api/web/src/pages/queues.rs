@@ -1,5 +1,6 @@
 //! Queues: their limits and their load.
 
+use api_types::limits::PAGE_MAX;
 use api_types::project::{Queue, QueueList, QueueRequest};
 use api_types::query::JobQuery;
 use api_types::top::{Top, TopQuery, TopQueue};
@@ -20,9 +21,6 @@ use crate::settings::quota::limit;
 use crate::settings::{access, group, set, setting};
 use crate::ui::pager::{PageNumber, paginate};
 use crate::ui::{self, Tone, resources};
-
-/// Queues that a cluster can have.
-const QUEUES_MAX: u32 = 1_000;
 
 static EDITOR: Editor = Editor {
     noun: "queue",
@@ -96,7 +94,7 @@ async fn list(session: Session, Query(query): Query<PageNumber>) -> Result<Page>
     // No name of a node begins like this, so no node is asked for the usage of its tasks.
     let only_totals = TopQuery {
         node: Some("/".into()),
-        limit: Some(QUEUES_MAX),
+        limit: Some(PAGE_MAX),
         ..TopQuery::default()
     };
     let top: Top = session.api.get(&["top"]).query(&only_totals).json().await?;

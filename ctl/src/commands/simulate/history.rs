@@ -1,6 +1,7 @@
 //! Reads the cluster and its finished jobs for `simulate --from-cluster`.
 
 use api_types::job::{Job, JobPage};
+use api_types::limits::PAGE_MAX;
 use api_types::node::NodeList;
 use api_types::policy::Policy;
 use api_types::project::{ProjectList, QueueList};
@@ -17,8 +18,6 @@ use crate::session::Session;
 
 /// Jobs that are read at the same time.
 const CONCURRENT_READS_MAX: usize = 4;
-/// The largest page that the server allows.
-const PAGE_ROWS_MAX: u32 = 1_000;
 
 pub(super) async fn cluster(session: &Session) -> Result<Cluster, CliError> {
     let client = session.client()?;
@@ -99,7 +98,7 @@ async fn list(
         all_users: Some(all_users),
         include_finished: Some(true),
         since: since.clone(),
-        limit: Some(PAGE_ROWS_MAX),
+        limit: Some(PAGE_MAX),
         ..JobQuery::default()
     };
     let mut ids = Vec::new();

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::options::invalid;
 use crate::error::CliError;
+use api_types::limits::NAME_BYTES_MAX;
 
 /// The cluster sets these, or they describe another job. They cannot be exported.
 const RESERVED_PREFIXES: [&str; 2] = ["GO_", "GODOCKER_"];
@@ -38,8 +39,6 @@ const OMITTED: [&str; 13] = [
 const DIRECTORIES: [&str; 4] = ["HOME", "TEMP", "TMP", "TMPDIR"];
 /// `ALL` omits these if the user has chosen the image, which then has its own software.
 const SEARCH_PATHS: [&str; 4] = ["LD_LIBRARY_PATH", "PATH", "PYTHONHOME", "PYTHONPATH"];
-/// Limits of the API.
-const NAME_BYTES_MAX: usize = 128;
 const VARIABLE_BYTES_MAX: usize = (128 << 10) - "=\0".len();
 
 /// What decides about some variables.

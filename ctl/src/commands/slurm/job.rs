@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use api_types::job::JobRef;
 use api_types::job_request::{Compat, JobRequest, SubmitResponse};
+use api_types::limits::NAME_BYTES_MAX;
 use api_types::project::Queue;
 use jiff::SignedDuration;
 use notation::job::options::events;
@@ -20,8 +21,6 @@ use crate::client::{Request, new_idempotency_key, percent_encode};
 use crate::commands::{pending, why};
 use crate::error::{CliError, ErrorKind};
 
-/// Longest name and tag that the API accepts.
-const NAME_BYTES_MAX: usize = 128;
 /// Slurm's default for `--nice` without a value.
 const NICE_DEFAULT: i64 = 100;
 /// Slurm's default for `--signal` without `@SECONDS`.

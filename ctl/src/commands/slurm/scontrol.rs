@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use api_types::job::{JobRef, JobState};
 use api_types::job_request::JobRequest;
+use api_types::limits::ARRAY_TASKS_MAX;
 
 use super::columns::{Field, find};
 use super::context::Context;
@@ -38,9 +39,6 @@ pub(super) const SYNTAX: Syntax = Syntax {
     )]],
     runs_program: false,
 };
-
-/// The `MaxArraySize` that is shown: the number of tasks that an array may have.
-const ARRAY_TASKS_MAX: u32 = 100_000_000;
 
 pub(super) async fn run(session: &Session, options: &Options) -> Result<u8, CliError> {
     let words: Vec<String> = options.args.iter().map(|it| it.to_lowercase()).collect();

@@ -3,6 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
+pub use primitives::CancelResult;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{JobId, NodeId, TaskId};
@@ -38,19 +39,6 @@ pub enum Reply {
     Rejected(Rejection),
     /// The result for each job to update, in the order of the request.
     Updated(Vec<(JobId, UpdateResult)>),
-}
-
-/// The result of cancelling one job.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum CancelResult {
-    /// The job was pending and is now cancelled.
-    Cancelled,
-    /// The job is on a node and will be stopped.
-    Stopping,
-    /// The job had already finished.
-    AlreadyFinished,
-    /// The job does not exist, or the user may not cancel it.
-    NotFound,
 }
 
 /// The result of updating one job.

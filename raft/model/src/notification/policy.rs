@@ -4,6 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::IpAddr;
+pub use primitives::SmtpSecurity;
 use serde::{Deserialize, Serialize};
 
 use crate::ip_network::{IpNetwork, any_contains, is_allowed};
@@ -49,17 +50,6 @@ pub struct Smtp {
     pub login: String,
     /// The password, encrypted by a head for [`Smtp::aad`]; empty without a login.
     pub ciphertext: Vec<u8>,
-}
-
-/// The encryption of a connection to a mail server.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum SmtpSecurity {
-    /// STARTTLS; nothing is sent to a server that does not offer it.
-    Starttls,
-    /// TLS from the start.
-    Tls,
-    /// None.
-    None,
 }
 
 impl Default for NotificationPolicy {

@@ -9,6 +9,7 @@
 use model::AttemptId;
 use model::account::UserName;
 use model::disk_usage::RemainingQuota;
+pub use primitives::{ArchiveKind, FileKind};
 use serde::{Deserialize, Serialize};
 
 /// Request for one path in the job directory of an attempt.
@@ -49,17 +50,6 @@ pub enum FileOperation {
     },
     /// Remove a file, or a directory and its contents.
     Remove,
-}
-
-/// Archive formats.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum ArchiveKind {
-    /// Tar, uncompressed.
-    Tar,
-    /// Tar, compressed with gzip.
-    TarGz,
-    /// Zip.
-    Zip,
 }
 
 /// Response to a [`FilesRequest`].
@@ -127,19 +117,6 @@ pub struct FileEntry {
     pub mode: u32,
     /// Target of a symbolic link.
     pub target: Option<String>,
-}
-
-/// File types.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum FileKind {
-    /// A regular file.
-    File,
-    /// A directory.
-    Directory,
-    /// A symbolic link; it is never followed.
-    Link,
-    /// A pipe, a socket or a device.
-    Other,
 }
 
 /// Error codes of file operations, one per decision the caller can take.

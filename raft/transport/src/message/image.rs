@@ -58,18 +58,14 @@ pub struct Digest(pub [u8; 32]);
 impl Digest {
     /// Parses `sha256:` and 64 hexadecimal digits.
     pub fn parse(text: &str) -> Option<Digest> {
-        let hex = text.strip_prefix(ALGORITHM).filter(|hex| hex.len() == 64)?;
-        let mut digits = hex.chars().map(|digit| digit.to_digit(16));
         let mut bytes = [0; 32];
-        for byte in &mut bytes {
-            *byte = u8::try_from(digits.next()?? * 16 + digits.next()??).ok()?;
-        }
+        hex::decode_to_slice(text.strip_prefix(ALGORITHM)?, &mut bytes).ok()?;
         Some(Digest(bytes))
     }
 
     /// The 64 hexadecimal digits.
     pub fn hex(&self) -> String {
-        self.0.iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(self.0)
     }
 }
 

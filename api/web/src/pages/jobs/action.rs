@@ -4,6 +4,7 @@ use api_types::header::IDEMPOTENCY_KEY;
 use api_types::job::{Job, JobState};
 use api_types::job_request::{BatchCancelRequest, CancelResponse, CancelResult, SubmitResponse};
 use api_types::job_update::{ControlRequest, UpdateRequest, UpdateResponse, UpdatedJob};
+use api_types::limits::EDIT_BATCH_MAX;
 use notation::outcome::why_unchanged;
 use notation::rerun::{self, Refusal, Selection};
 use serde::Deserialize;
@@ -16,8 +17,6 @@ use crate::ui;
 const JOBS_MAX: usize = 10_000;
 /// Jobs that run again in one action. Each takes two requests.
 const RERUNS_MAX: usize = 200;
-/// Jobs per request that changes their priority, for which the heads write them again.
-const EDIT_BATCH_MAX: usize = 200;
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]

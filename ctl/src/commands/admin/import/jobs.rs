@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use api_types::import::{
-    DESCRIPTION, GIB, IMAGE, IMPORT_BATCH_MAX, IMPORTED_ID_MAX, ImportRequest, ImportResponse,
+    DESCRIPTION, GIB, IMAGE, IMPORT_BATCH_MAX, IMPORTED_JOB_ID_MAX, ImportRequest, ImportResponse,
     ImportResult, ImportedJob,
 };
 use api_types::job::JobState;
 use api_types::job_request::{Compat, JobRequest, VolumeMount};
+use api_types::limits::NAME_BYTES_MAX;
+use api_types::limits::TEXT_BYTES_MAX;
 use reqwest::Method;
 use serde_json::Value;
 
@@ -25,10 +27,6 @@ const ACTIVE: &str = "jobs";
 const BATCH_BYTES: usize = 2 << 20;
 /// Maximum size of the JSON of one job.
 const JOB_BYTES_MAX: usize = 2 << 20;
-/// Names and tags are truncated to this length, in bytes.
-const NAME_BYTES_MAX: usize = 128;
-/// Descriptions and messages are truncated to this length, in bytes.
-const TEXT_BYTES_MAX: usize = 4 << 10;
 
 /// Jobs that are not sent yet.
 #[derive(Default)]
@@ -104,8 +102,8 @@ impl Importer<'_> {
 }
 
 fn id(job: &Value) -> Result<u64, String> {
-    let id = integer(job, "/id").filter(|id| (1..=IMPORTED_ID_MAX).contains(id));
-    id.ok_or_else(|| format!("id: must be 1 to {IMPORTED_ID_MAX}"))
+    let id = integer(job, "/id").filter(|id| (1..=IMPORTED_JOB_ID_MAX).contains(id));
+    id.ok_or_else(|| format!("id: must be 1 to {IMPORTED_JOB_ID_MAX}"))
 }
 
 /// Converts a job and measures its JSON; `None` for the parent of an array, which did not run.

@@ -35,11 +35,13 @@ impl Timestamp {
     pub const MAX: Timestamp = Timestamp(u64::MAX);
 
     /// The time elapsed since `earlier`, or zero if `earlier` is later.
+    #[inline]
     pub fn since(self, earlier: Timestamp) -> Millis {
         Millis(self.0.saturating_sub(earlier.0))
     }
 
     /// The time `length` after this one.
+    #[inline]
     pub fn plus(self, length: Millis) -> Timestamp {
         Timestamp(self.0.saturating_add(length.0))
     }
@@ -47,16 +49,19 @@ impl Timestamp {
 
 impl Millis {
     /// Creates a duration from whole seconds.
+    #[inline]
     pub const fn seconds(seconds: u64) -> Millis {
         Millis(seconds.saturating_mul(1000))
     }
 
     /// The sum of both durations.
+    #[inline]
     pub fn plus(self, other: Millis) -> Millis {
         Millis(self.0.saturating_add(other.0))
     }
 
     /// This duration less `other`, saturating at zero.
+    #[inline]
     pub fn minus(self, other: Millis) -> Millis {
         Millis(self.0.saturating_sub(other.0))
     }
@@ -64,6 +69,7 @@ impl Millis {
 
 impl Bytes {
     /// Creates a size from mebibytes.
+    #[inline]
     pub const fn mebi(count: u64) -> Bytes {
         Bytes(count.saturating_mul(1 << 20))
     }

@@ -1,4 +1,4 @@
-//! All limits of the replicated state.
+//! The limits of the replicated state, and those of the REST API that its clients must know.
 //!
 //! Other packages may reject a request earlier; `apply` and `validate` enforce these limits in any
 //! case.
@@ -8,7 +8,7 @@ use crate::unit::{Bytes, MilliCpus, Millis};
 /// Unfinished jobs in the cluster. One user may have at most half of what others leave
 /// ([`per_user_limit`]).
 pub const ACTIVE_JOBS_MAX: usize = 2_000_000;
-/// Memory for the specs of all unfinished jobs ([`crate::spec::JobSpec::reserved_bytes`]), which
+/// Memory for the specs of all unfinished jobs (`JobSpec::reserved_bytes`), which
 /// every head holds. Enough for [`ACTIVE_JOBS_MAX`] small jobs.
 /// One user may have at most half of what
 /// others leave.
@@ -61,7 +61,7 @@ pub const RETRY_BYTES: usize = 1 << 10;
 pub const DRAIN_USERS_MIN: usize = 2;
 /// Users whose failed attempts are counted for one node.
 pub const NODE_FAILURE_USERS_MAX: usize = 64;
-/// Idempotency keys of all users; see [`crate::state::State::surplus_idempotency_key`].
+/// Idempotency keys of all users; see `State::surplus_idempotency_key`.
 pub const IDEMPOTENCY_KEYS_MAX: usize = 2_000_000;
 /// Surplus idempotency keys that one submission removes. More than it adds, so that a user with too
 /// many returns below the limit.
@@ -205,9 +205,9 @@ pub const GRACE_PERIOD_MAX: Millis = Millis::seconds(3600);
 /// A queue with a maximum time limit allows a tenth of it as grace period, but at least this.
 pub const QUEUE_GRACE_PERIOD_MIN: Millis = Millis::seconds(30);
 
-/// Default of [`crate::policy::JobPolicy::max_suspend_time`].
+/// Default of `JobPolicy::max_suspend_time`.
 pub const SUSPEND_TIME_DEFAULT: Millis = Millis::seconds(24 * 3600);
-/// Default of [`crate::idle::IdlePolicy::warning`].
+/// Default of `IdlePolicy::warning`.
 pub const IDLE_WARNING_DEFAULT: Millis = Millis::seconds(3600);
 /// Reports of an attempt's idleness after which it gets no further warning: three idle periods.
 pub const IDLE_REPORTS_MAX: u8 = 6;
@@ -250,9 +250,9 @@ pub const RESERVATIONS_MAX: usize = 256;
 pub const PREEMPTED_ATTEMPTS_MAX: u32 = 50;
 /// Maximum grace period of an attempt that is preempted or requeued.
 pub const STOP_GRACE_PERIOD_MAX: Millis = Millis::seconds(120);
-/// Maximum of [`crate::scheduler_policy::SchedulerPolicy::backfill_depth`].
+/// Maximum of `SchedulerPolicy::backfill_depth`.
 pub const BACKFILL_DEPTH_MAX: u32 = 1_000;
-/// Range of [`crate::scheduler_policy::SchedulerPolicy::plugin_timeout`].
+/// Range of `SchedulerPolicy::plugin_timeout`.
 pub const PLUGIN_TIMEOUTS: core::ops::RangeInclusive<Millis> = Millis(10)..=Millis::seconds(60);
 /// Runtimes that are retained of a user in a project.
 pub const RUNTIME_SAMPLES_MAX: usize = 8;
@@ -307,7 +307,15 @@ pub const TEMPLATES_MAX: usize = 10_000;
 pub const TEMPLATES_PER_USER_MAX: usize = 50;
 /// Bytes of the job request in a template.
 pub const TEMPLATE_BYTES_MAX: usize = 64 << 10;
-/// Actions in one [`crate::Command::RecordActions`].
+/// Shortest password, in bytes.
+pub const PASSWORD_BYTES_MIN: usize = 8;
+/// Longest password, in bytes.
+pub const PASSWORD_BYTES_MAX: usize = 1_024;
+/// Items in one page of a list.
+pub const PAGE_MAX: u32 = 1_000;
+/// Jobs whose descriptions a client changes in one request. The heads write each of them again.
+pub const EDIT_BATCH_MAX: usize = 200;
+/// Actions in one `Command::RecordActions`.
 pub const AUDITED_ACTIONS_MAX: usize = 1_000;
 /// Bytes of each text of an audit event; longer ones are truncated.
 pub const AUDIT_TEXT_BYTES_MAX: usize = 256;
@@ -340,7 +348,7 @@ pub const WEBHOOK_INTERVAL: Millis = Millis::seconds(1);
 pub const MAIL_INTERVAL_MIN: Millis = Millis::seconds(1);
 /// Maximum interval between the mails of one user to one address.
 pub const MAIL_INTERVAL_MAX: Millis = Millis::seconds(24 * 3600);
-/// Outboxes, and tasks, in one [`crate::Command::UpdateNotifications`].
+/// Outboxes, and tasks, in one `Command::UpdateNotifications`.
 pub const NOTIFICATION_UPDATES_MAX: usize = 1_000;
 /// Domains or networks in one list of the policy for notifications.
 pub const NOTIFICATION_LIST_MAX: usize = 100;

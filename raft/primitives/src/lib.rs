@@ -1,0 +1,8 @@
+//! Units, limits and plain enums, which the stored state, the REST API and its clients share.
+#![cfg_attr(not(feature = "schema"), no_std)]
+
+mod enums;
+pub mod limits;
+pub mod unit;
+
+pub use enums::*;
