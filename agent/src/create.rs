@@ -13,8 +13,8 @@ use agent::systemd;
 use agent_core::clock;
 use anyhow::ensure;
 use clap::Args;
-use model::node::NodeRole;
-use model::policy::Timeouts;
+use model::cluster::policy::Timeouts;
+use model::nodes::NodeRole;
 use model::unit::Millis;
 
 /// Validity of the join tokens that `init` prints.

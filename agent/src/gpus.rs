@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use agent_core::runtime_error::first_line;
-use model::gpu::{self, Gpu};
 use model::limits::GPUS_MAX;
-use model::node::NodeInfo;
+use model::nodes::NodeInfo;
+use model::nodes::gpu::{self, Gpu};
 
 /// Interval at which a failed discovery is repeated.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(10);

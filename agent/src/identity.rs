@@ -9,9 +9,8 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use model::ClusterId;
-use model::NodeId;
-use model::node::NodeRole;
+use model::nodes::NodeRole;
+use model::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 use transport::message::HeadAddr;
 

@@ -8,12 +8,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use api_types::snapshot::{Manifest, parse_passphrase};
+use api_types::cluster::snapshot::{Manifest, parse_passphrase};
 use clap::Args;
 use futures_util::future::join_all;
 use head::backup::{Keys, load_ca};
-use model::node::NodeRole;
-use model::recovery::{RECOVERY_USER, Recover};
+use model::cluster::recovery::{RECOVERY_USER, Recover};
+use model::nodes::NodeRole;
 use model::{EntryMeta, JobId, NodeId, Reply, State};
 use raft::Recovery;
 use transport::message::HeadAddr;

@@ -14,15 +14,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_types::health::NodeDiagnostics;
+use api_types::cluster::health::NodeDiagnostics;
 use bytes::Bytes;
 use futures_util::Stream;
-use model::account::{TokenId, UserName};
-use model::attempt::{Outcome, Usage};
-use model::certificate::CaRotation;
+use model::cluster::certificate::CaRotation;
 use model::histogram::Histogram;
-use model::node::NodeRole;
+use model::jobs::attempt::{Outcome, Usage};
+use model::nodes::NodeRole;
 use model::store::{BoxFuture, ReplicatedStore, StoreError};
+use model::users::{TokenId, UserName};
 use model::{AttemptId, LogIndex, NodeId, Timestamp};
 pub use primitives::LogStream;
 

@@ -13,7 +13,7 @@ use argon2::password_hash::{PasswordHasher, PasswordVerifier};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::Timestamp;
-use model::account::{Scope, Token, TokenId, UserName};
+use model::users::{Scope, Token, TokenId, UserName};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 

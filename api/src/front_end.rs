@@ -8,7 +8,7 @@ pub(crate) mod extract;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::routing::MethodRouter;
-use model::account::{Role, Scope};
+use model::users::{Role, Scope};
 
 use crate::app::AppState;
 use crate::service::caller::Caller;

@@ -10,7 +10,7 @@ mod files;
 mod request;
 mod tasks;
 
-use api_types::job::split_task_number;
+use api_types::jobs::split_task_number;
 use api_types::problem::code;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode};
@@ -18,7 +18,7 @@ use axum::middleware::{from_fn, map_request, map_response};
 use axum::response::Response;
 use axum::routing::{MethodRouter, delete, get, post, put};
 use axum::{Json, Router};
-use model::account::{Role, Scope};
+use model::users::{Role, Scope};
 use model::{JobId, JobRef};
 use serde_json::{Value, json};
 

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_types::ssh::{IDENTIFICATION, TARGET_PREFIX, identification};
+use api_types::sessions::ssh::{IDENTIFICATION, TARGET_PREFIX, identification};
 use model::JobRef;
 use russh::keys::{Algorithm, PrivateKey};
 use russh::server::{Config, Handle, start_stream};

@@ -19,7 +19,7 @@ use axum::middleware::{Next, from_fn, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use model::account::{Role, Scope};
+use model::users::{Role, Scope};
 
 use self::state::Dialect;
 use crate::app::AppState;

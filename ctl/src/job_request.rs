@@ -4,7 +4,7 @@
 use std::io::Read;
 use std::path::Path;
 
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
 use clap::Args;
 use notation::job::file::FileFormat;
 use notation::job::{Client, Program, directive, name_of_script, option_of, unix_lines};

@@ -5,7 +5,7 @@ mod arrays;
 use std::collections::HashSet;
 use std::io::Read;
 
-use api_types::job::{Job, JobPage, JobRef, JobState};
+use api_types::jobs::{Job, JobPage, JobRef, JobState};
 use api_types::problem::code;
 use api_types::query::JobQuery;
 use futures_util::{StreamExt, stream};

@@ -4,8 +4,8 @@ pub mod detach_keys;
 
 use std::io::{self, Read};
 
-use api_types::session::{Channel, ClientMessage, DATA_BYTES_MAX, SessionEnd, WindowSize};
-use api_types::terminal::{DEFAULT_COLUMNS, DEFAULT_ROWS};
+use api_types::sessions::terminal::{DEFAULT_COLUMNS, DEFAULT_ROWS};
+use api_types::sessions::{Channel, ClientMessage, DATA_BYTES_MAX, SessionEnd, WindowSize};
 use ratatui::crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;

@@ -89,7 +89,7 @@ pub enum RaftError {
         "the cluster was recovered without this head, on node {}; {RECOVERY_HINT}",
         .0.head
     )]
-    Fenced(model::recovery::Fence),
+    Fenced(model::cluster::recovery::Fence),
     /// Only the leader can do this.
     #[error("not the leader (leader: {leader:?})")]
     NotLeader {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use futures_util::{StreamExt, stream};
-use model::recovery::Recover;
+use model::cluster::recovery::Recover;
 use model::{Command, EntryMeta, LogIndex, NodeId, Reply, State, Timestamp};
 use openraft::entry::RaftEntry;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
@@ -19,12 +19,11 @@ use tokio::sync::watch;
 
 use crate::config::Config;
 use crate::database::storage;
-use crate::disk;
 use crate::error::RaftError;
 use crate::log_store::LogStore;
-use crate::node;
 use crate::state_machine::{StateMachine, load};
 use crate::types::{Entry, LogId, Proposal, Vote};
+use crate::{disk, node};
 
 /// More entries than any log gains in a millisecond, on average. Indexes stay below 2^53, which
 /// JSON represents exactly.

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use api_types::PREFIX;
-use api_types::event::Event;
+use api_types::cluster::raft::{RaftStatus, StateHash};
 use api_types::header::{IDEMPOTENCY_KEY, STALE};
-use api_types::job::{Job, JobPage};
-use api_types::job_request::{
+use api_types::jobs::request::{
     CancelRequest, CancelResponse, CancelResult, JobRequest, SubmitResponse,
 };
-use api_types::raft::{RaftStatus, StateHash};
+use api_types::jobs::{Job, JobPage};
+use api_types::notifications::event::Event;
 use reqwest::{Method, RequestBuilder};
 use serde::de::DeserializeOwned;
 use serde_json::Value;

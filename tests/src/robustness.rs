@@ -16,7 +16,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::Context;
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
 use tokio::runtime::Runtime;
 
 /// Returns the number in an environment variable, or the default.

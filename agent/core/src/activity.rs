@@ -3,7 +3,7 @@
 //! Heads and workers use the same fields: `job`, `attempt`, `user`, `node` and `request_id`. The
 //! lines contain nothing that a user has written, such as commands, paths or variables.
 
-use model::assignment::{Assignment, AttemptEvent};
+use model::jobs::assignment::{Assignment, AttemptEvent};
 use model::{AttemptId, NodeId};
 use tracing::field::display;
 use transport::message::{SamplesRequest, StreamRequest};

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use model::assignment::AttemptRef;
+use model::jobs::assignment::AttemptRef;
 use model::{AttemptId, FencingToken};
 
 /// Identifies an attempt and the directory of its files on this node.

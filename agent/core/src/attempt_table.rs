@@ -8,15 +8,15 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use model::AttemptId;
-use model::account::UserName;
-use model::assignment::{
+use model::jobs::assignment::{
     Assignment, AttemptEvent, AttemptRef, StatusUpdate, StopCause, StopRequest,
 };
-use model::attempt::Usage;
-use model::control::{ControlEvent, DesiredState};
-use model::signal::Signal;
-use model::spec::JobSpec;
+use model::jobs::attempt::Usage;
+use model::jobs::control::{ControlEvent, DesiredState};
+use model::jobs::signal::Signal;
+use model::jobs::spec::JobSpec;
 use model::unit::Millis;
+use model::users::UserName;
 use tokio::sync::watch;
 
 use crate::progress::{AttemptProgress, PersistedAttempt, StopCondition};

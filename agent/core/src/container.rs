@@ -1,9 +1,9 @@
 //! The state of an attempt's container, as its runtime reports it, and the signals to stop it.
 
-use model::attempt::{ExitStatus, StartInfo};
+use model::jobs::attempt::{ExitStatus, StartInfo};
 use model::{AttemptId, FencingToken, Timestamp};
 
-pub use model::signal::Signal;
+pub use model::jobs::signal::Signal;
 
 /// The status of an attempt, as its runtime reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]

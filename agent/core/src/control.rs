@@ -4,11 +4,11 @@
 //! No I/O and no clock: `now` is the time since boot. The caller persists [`Running`] whenever it
 //! has changed, before it executes a step or reports an event.
 
-use model::control::{ControlEvent, DesiredState};
-use model::idle::IdlePolicy;
+use model::jobs::control::{ControlEvent, DesiredState};
+use model::jobs::idle::IdlePolicy;
+use model::jobs::signal::Signal;
+use model::jobs::spec::JobSpec;
 use model::limits::SUSPENDED_GRACE_PERIOD_MAX;
-use model::signal::Signal;
-use model::spec::JobSpec;
 use model::unit::Millis;
 
 use crate::progress::{Running, StopCondition};
@@ -209,8 +209,8 @@ impl Running {
 
 #[cfg(test)]
 mod tests {
-    use model::assignment::StopCause;
-    use model::attempt::StartInfo;
+    use model::jobs::assignment::StopCause;
+    use model::jobs::attempt::StartInfo;
 
     use super::*;
 

@@ -6,7 +6,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use model::node::NodeRole;
+use model::nodes::NodeRole;
 use serde::{Deserialize, Serialize};
 
 const PREFIX: &str = "GOJ";

@@ -4,8 +4,8 @@
 //! No I/O and no clock. Whatever happened while `goagent` was down, the same inputs lead to the
 //! same action.
 
-use model::assignment::StopCause;
-use model::attempt::StartInfo;
+use model::jobs::assignment::StopCause;
+use model::jobs::attempt::StartInfo;
 
 use crate::container::ContainerState;
 use crate::outcome::{AttemptOutcome, container_missing, exited, never_started, not_started};
@@ -131,7 +131,7 @@ pub fn fail_if_retries_exhausted(action: Action, tries: &StartRetries) -> Action
 
 #[cfg(test)]
 mod tests {
-    use model::attempt::{ExitStatus, Outcome};
+    use model::jobs::attempt::{ExitStatus, Outcome};
 
     use super::*;
     use crate::outcome::output_limit_exceeded;

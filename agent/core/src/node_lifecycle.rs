@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::command::{RegisterNode, ReportNodeCondition};
-use model::node::{Node, NodeInfo, NodeStatus};
+use model::nodes::{Node, NodeInfo, NodeStatus};
 use model::{Command, NodeId, State};
 
 /// Nodes that are about to be marked as down, whose leases must be suspended first.

@@ -1,7 +1,7 @@
 //! Outcomes of attempts: from exits, stop requests and errors to the report for the leader.
 
-use model::assignment::{ExitReport, StopCause};
-use model::attempt::{ExitStatus, Outcome, StartInfo, Usage};
+use model::jobs::assignment::{ExitReport, StopCause};
+use model::jobs::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use model::{Bytes, Timestamp};
 
 use crate::container::{ShimExit, ShimStop, Signal};

@@ -1,9 +1,9 @@
 //! Persisted progress of an attempt and its stop request: all that a restarted worker knows of it.
 
-use model::assignment::{ExitReport, StopCause};
-use model::attempt::StartInfo;
-use model::control::DesiredState;
-use model::signal::Signal;
+use model::jobs::assignment::{ExitReport, StopCause};
+use model::jobs::attempt::StartInfo;
+use model::jobs::control::DesiredState;
+use model::jobs::signal::Signal;
 use model::unit::Millis;
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
-use model::assignment::StatusUpdate;
+use model::jobs::assignment::StatusUpdate;
 use model::unit::Millis;
 
 use crate::attempt_table::AttemptTable;

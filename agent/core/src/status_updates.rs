@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::assignment::{AttemptEvent, AttemptRef, StatusUpdate};
+use model::jobs::assignment::{AttemptEvent, AttemptRef, StatusUpdate};
 use model::{NodeId, State};
 
 use crate::worker_view::Acks;

@@ -3,8 +3,8 @@
 //! A runtime knows one container of an attempt at a time. The persisted [`StepPhase`] says which
 //! step that container belongs to, so that a restarted worker neither repeats nor skips one.
 
-use model::attempt::{Outcome, Usage};
-use model::execution::{Step, StepResult};
+use model::jobs::attempt::{Outcome, Usage};
+use model::jobs::execution::{Step, StepResult};
 use serde::{Deserialize, Serialize};
 
 use crate::outcome::AttemptOutcome;
@@ -62,8 +62,8 @@ pub fn total_usage(previous: Usage, current: Usage) -> Usage {
 
 #[cfg(test)]
 mod tests {
-    use model::assignment::StopCause;
-    use model::attempt::{ExitStatus, StartInfo};
+    use model::jobs::assignment::StopCause;
+    use model::jobs::attempt::{ExitStatus, StartInfo};
 
     use super::*;
     use crate::container::ContainerState;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use model::assignment::{AttemptEvent, AttemptRef, StatusUpdate};
-use model::control::ControlEvent;
+use model::jobs::assignment::{AttemptEvent, AttemptRef, StatusUpdate};
+use model::jobs::control::ControlEvent;
 
 /// Maximum number of attempts with pending updates per node.
 const UPDATES_MAX: usize = 16 * 1_024;
@@ -87,8 +87,8 @@ pub fn text_bytes(event: &AttemptEvent) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use model::assignment::ExitReport;
-    use model::attempt::{ExitStatus, Outcome, StartInfo, Usage};
+    use model::jobs::assignment::ExitReport;
+    use model::jobs::attempt::{ExitStatus, Outcome, StartInfo, Usage};
     use model::{FencingToken, JobId, Timestamp};
 
     use super::*;

@@ -3,10 +3,10 @@
 //! No I/O and no clock. The counters are totals since the start, so a gap in the readings, such as
 //! a restart of `goagent`, loses detail but no usage.
 
-use model::attempt::Usage;
-use model::idle::IdlePolicy;
+use model::jobs::attempt::Usage;
+use model::jobs::idle::IdlePolicy;
+use model::jobs::usage_series::{GpuUsage, Traffic, UsagePoint, UsageSeries};
 use model::unit::{Bytes, MilliCpus, Millis};
-use model::usage_series::{GpuUsage, Traffic, UsagePoint, UsageSeries};
 use serde::{Deserialize, Serialize};
 
 /// The kernel counts CPU time in ticks, so shorter intervals would show false peaks.

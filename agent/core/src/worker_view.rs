@@ -7,10 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::assignment::{
+use model::jobs::assignment::{
     Assignment, AttemptEvent, AttemptRef, ExitReport, StatusUpdate, StopRequest,
 };
-use model::attempt::{ExitStatus, Outcome, Usage};
+use model::jobs::attempt::{ExitStatus, Outcome, Usage};
 use model::unit::Millis;
 use model::{NodeId, State};
 use transport::message::WorkerCommand;
@@ -176,9 +176,9 @@ fn to_messages(assignments: Vec<Assignment>) -> Vec<WorkerCommand> {
 mod tests {
     use std::sync::Arc;
 
-    use model::array::ArrayTask;
-    use model::gang::GangNode;
-    use model::spec::{JobSpec, Program, VolumeMount};
+    use model::jobs::array::ArrayTask;
+    use model::jobs::gang::GangNode;
+    use model::jobs::spec::{JobSpec, Program, VolumeMount};
     use model::{FencingToken, JobId, limits};
 
     use super::*;
@@ -297,7 +297,7 @@ mod tests {
         spec.env[0].1.push_str(&text(1_000));
         assert!(!spec.validate().is_empty());
         let path = || text(limits::PATH_BYTES_MAX);
-        let mount = |_| model::assignment::Mount {
+        let mount = |_| model::jobs::assignment::Mount {
             host_path: path(),
             sub_path: path(),
             mount_path: path(),

@@ -21,12 +21,12 @@ use api::backend::{
     Backend, BackendError, ClusterCa, Counters, LogRequest, LogResponse, RaftMember, RaftRole,
     RaftStatus,
 };
-use api_types::health::NodeDiagnostics;
-use model::account::{TokenId, UserName};
-use model::attempt::Usage;
-use model::certificate::{CA_KEY_AAD, CaRotation};
-use model::node::NodeRole;
+use api_types::cluster::health::NodeDiagnostics;
+use model::cluster::certificate::{CA_KEY_AAD, CaRotation};
+use model::jobs::attempt::Usage;
+use model::nodes::NodeRole;
 use model::store::{BoxFuture, ReplicatedStore, StoreError};
+use model::users::{TokenId, UserName};
 use model::{AttemptId, LogIndex, NodeId, Timestamp};
 use raft::RaftError;
 use tokio::sync::watch;

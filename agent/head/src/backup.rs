@@ -1,6 +1,6 @@
 //! Backups of the cluster: the state, the history and the cluster's keys in one encrypted file.
 //!
-//! [`api_types::snapshot`] has the format. The first block has the keys, the others are those of
+//! [`api_types::cluster::snapshot`] has the format. The first block has the keys, the others are those of
 //! [`raft::Export`].
 
 mod schedule;
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use api::backend::{BackendError, SnapshotStream};
-use api_types::snapshot::{Manifest, Reader, Writer};
+use api_types::cluster::snapshot::{Manifest, Reader, Writer};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use model::store::{ReplicatedStore, StoreError};

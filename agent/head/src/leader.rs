@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use model::NodeId;
-use model::certificate::CertificateProfile;
+use model::cluster::certificate::CertificateProfile;
 use model::store::ReplicatedStore;
 use model::unit::Millis;
 use tokio::task::JoinSet;
@@ -184,7 +184,7 @@ impl LeaderStatus for LeaderLoop {
         self.raft.now()
     }
 
-    fn idle_policy(&self) -> model::idle::IdlePolicy {
+    fn idle_policy(&self) -> model::jobs::idle::IdlePolicy {
         self.raft.read().policy().jobs.idle
     }
 

@@ -15,17 +15,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use agent_core::activity;
-use agent_core::clock;
 use agent_core::session_state::{INCOMPATIBLE_RELEASE, SESSION_REPLACED};
 use agent_core::update_inbox::UpdateInbox;
 use agent_core::worker_view::{Acks, WorkerView};
-use model::assignment::StatusUpdate;
-use model::certificate::{CertificateProfile, NodeCertificate};
-use model::disk_usage::DiskUsage;
-use model::node::{NodeInfo, NodeRole};
+use agent_core::{activity, clock};
+use model::cluster::certificate::{CertificateProfile, NodeCertificate};
+use model::files::disk_usage::DiskUsage;
+use model::jobs::assignment::StatusUpdate;
+use model::nodes::{NodeInfo, NodeRole};
 use model::text::truncated;
-use model::{NodeId, State, Timestamp, unit::Millis};
+use model::unit::Millis;
+use model::{NodeId, State, Timestamp};
 use tokio::sync::{mpsc, watch};
 use transport::message::{
     HeadAddr, HeartbeatAck, LeaderLease, NodeWarnings, SecretRequest, SecretResponse, ToHead,
@@ -56,7 +56,7 @@ pub trait LeaderStatus: Send + Sync {
     /// Heartbeat interval for workers.
     fn heartbeat(&self) -> Millis;
     /// When workers report idle attempts.
-    fn idle_policy(&self) -> model::idle::IdlePolicy;
+    fn idle_policy(&self) -> model::jobs::idle::IdlePolicy;
     /// The certificate that nodes should have.
     fn certificate(&self) -> CertificateProfile;
     /// The cluster version; `None` until this head has received the state.

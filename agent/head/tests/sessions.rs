@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use head::{LeaderStatus, Sessions};
-use model::assignment::{AttemptEvent, ExitReport, StatusUpdate};
-use model::attempt::{ExitStatus, Outcome, Usage};
-use model::certificate::LIFETIME_DEFAULT;
+use model::cluster::certificate::LIFETIME_DEFAULT;
+use model::jobs::assignment::{AttemptEvent, ExitReport, StatusUpdate};
+use model::jobs::attempt::{ExitStatus, Outcome, Usage};
 use model::limits::TEXT_BYTES_MAX;
-use model::node::{NodeInfo, NodeRole};
+use model::nodes::{NodeInfo, NodeRole};
 use model::unit::Millis;
 use model::{ClusterId, FencingToken, JobId, NodeId, Timestamp};
 use transport::message::{
@@ -32,11 +32,11 @@ impl LeaderStatus for FixedLeader {
         Some(LeaderLease { term, lease_ms })
     }
 
-    fn idle_policy(&self) -> model::idle::IdlePolicy {
+    fn idle_policy(&self) -> model::jobs::idle::IdlePolicy {
         Default::default()
     }
 
-    fn certificate(&self) -> model::certificate::CertificateProfile {
+    fn certificate(&self) -> model::cluster::certificate::CertificateProfile {
         Default::default()
     }
 
@@ -229,7 +229,7 @@ async fn subscriber_gets_all_sessions_and_then_only_those_that_change() {
     for report in [
         ToHead::Attempts { term: 1, attempts },
         ToHead::Condition(Some("no engine".into())),
-        ToHead::DiskUsage(model::disk_usage::DiskUsage::default()),
+        ToHead::DiskUsage(model::files::disk_usage::DiskUsage::default()),
     ] {
         send(&mut busy, report).await;
         assert_eq!(take(), [one.clone(), BTreeSet::new()]);

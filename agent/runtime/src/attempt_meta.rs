@@ -8,8 +8,8 @@ use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use model::account::{UnixIds, UserName};
-use model::assignment::Assignment;
+use model::jobs::assignment::Assignment;
+use model::users::{UnixIds, UserName};
 use nix::unistd::{getegid, geteuid};
 use safepath::{Credentials, PathError};
 use serde::{Deserialize, Serialize};

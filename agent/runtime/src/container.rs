@@ -1,9 +1,9 @@
 //! What the container of a job is like with every engine: its user and capabilities.
 
 use model::ClusterId;
-use model::account::UnixIds;
-use model::assignment::Assignment;
-use model::spec::ContainerReuse;
+use model::jobs::assignment::Assignment;
+use model::jobs::spec::ContainerReuse;
+use model::users::UnixIds;
 
 /// The job directory inside the container, which is also the working directory.
 pub(crate) const JOB_DIR: &str = "/mnt/go-docker";

@@ -1,7 +1,7 @@
 //! Source of registry credentials, which a container engine needs to pull private images.
 
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::AttemptRef;
+use model::jobs::assignment::AttemptRef;
 use model::store::BoxFuture;
 use transport::message::RegistryCredentials;
 

@@ -3,9 +3,9 @@
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerStatus, Signal};
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::Assignment;
-use model::attempt::{ExitStatus, StartInfo, Usage};
-use model::node::RuntimeKind;
+use model::jobs::assignment::Assignment;
+use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
+use model::nodes::RuntimeKind;
 use model::store::BoxFuture;
 
 use crate::Runtime;

@@ -49,10 +49,10 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerStatus, Signal};
 use agent_core::runtime_error::RuntimeError;
 use model::JobId;
-use model::assignment::{Assignment, AttemptRef};
-use model::attempt::{ExitStatus, StartInfo, Usage};
-use model::node::RuntimeKind;
-use model::port::PortBinding;
+use model::jobs::assignment::{Assignment, AttemptRef};
+use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
+use model::nodes::RuntimeKind;
+use model::sessions::PortBinding;
 use model::store::BoxFuture;
 
 use crate::shim::{ShimStatus, Shims};

@@ -5,9 +5,9 @@ mod compat;
 use std::collections::BTreeMap;
 
 use model::AttemptId;
-use model::array::ArrayTask;
-use model::assignment::Assignment;
-use model::results;
+use model::files::results;
+use model::jobs::array::ArrayTask;
+use model::jobs::assignment::Assignment;
 
 use crate::gang;
 
@@ -123,9 +123,9 @@ fn array_variables(index: u32, array: &ArrayTask) -> Vec<(String, String)> {
 mod tests {
     use std::sync::Arc;
 
-    use model::assignment::Mount;
-    use model::gang::GangNode;
-    use model::spec::JobSpec;
+    use model::jobs::assignment::Mount;
+    use model::jobs::gang::GangNode;
+    use model::jobs::spec::JobSpec;
     use model::{FencingToken, JobId, MilliCpus, Resources, limits};
 
     use super::*;
@@ -223,7 +223,7 @@ mod tests {
     #[test]
     fn slurm_gives_each_task_an_id_but_a_gang_only_one() {
         let slurm = |mut assignment: Assignment, names: [&str; 4]| {
-            Arc::make_mut(&mut assignment.spec).compat = Some(model::spec::Compat::Slurm);
+            Arc::make_mut(&mut assignment.spec).compat = Some(model::jobs::spec::Compat::Slurm);
             let vars = variables(&assignment, "/w", &[]);
             names.map(|name| {
                 vars.get(&format!("SLURM_{name}"))

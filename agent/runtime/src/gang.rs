@@ -1,8 +1,8 @@
 //! What a task of a gang learns about the others: environment variables and the host file.
 
 use model::MilliCpus;
-use model::assignment::Assignment;
-use model::gang::GangNode;
+use model::jobs::assignment::Assignment;
+use model::jobs::gang::GangNode;
 
 /// The host file in the job directory: `$GO_HOSTFILE`.
 pub(crate) const HOST_FILE: &str = ".go-hostfile";

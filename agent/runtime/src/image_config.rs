@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use agent_core::runtime_error::RuntimeError;
-use model::execution::{Entrypoint, IMAGE_PLACEHOLDER};
-use model::spec::{JobSpec, Program};
+use model::jobs::execution::{Entrypoint, IMAGE_PLACEHOLDER};
+use model::jobs::spec::{JobSpec, Program};
 use nix::sys::signal::Signal;
 use shim::launch::Launch;
 

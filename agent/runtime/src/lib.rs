@@ -35,10 +35,10 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerState, ContainerStatus, Signal};
 use agent_core::runtime_error::RuntimeError;
 use model::Bytes;
-use model::assignment::Assignment;
-use model::attempt::{ExitStatus, StartInfo, Usage};
-use model::node::RuntimeKind;
-use model::port::PortBinding;
+use model::jobs::assignment::Assignment;
+use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
+use model::nodes::RuntimeKind;
+use model::sessions::PortBinding;
 use model::store::BoxFuture;
 
 use usage::CgroupPaths;

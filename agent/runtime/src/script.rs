@@ -10,8 +10,8 @@ use std::path::Path;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::Assignment;
-use model::spec::Program;
+use model::jobs::assignment::Assignment;
+use model::jobs::spec::Program;
 
 use crate::blocking::blocking;
 use crate::gang;

@@ -20,7 +20,7 @@ use std::time::Duration;
 use agent_core::attempt_dir::{self, AttemptDir};
 use agent_core::container::Signal;
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::AttemptRef;
+use model::jobs::assignment::AttemptRef;
 use model::{FencingToken, Millis};
 use shim::deadline::{self, Deadlines};
 use shim::request::Request;

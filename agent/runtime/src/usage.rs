@@ -17,7 +17,7 @@ use std::sync::LazyLock;
 use cgroups_rs::fs::cgroup::get_cgroups_relative_paths_by_pid;
 use cgroups_rs::fs::hierarchies;
 use model::Bytes;
-use model::attempt::Usage;
+use model::jobs::attempt::Usage;
 
 pub use files::UsageError;
 pub(crate) use samples::UsageSamples;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use agent_core::session_state::{DUPLICATE_NODE, SESSION_EXISTS};
 use futures_util::future::join_all;
-use model::node::NodeInfo;
+use model::nodes::NodeInfo;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 use transport::message::{HeadAddr, Hello, StreamRequest};

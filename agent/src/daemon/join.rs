@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use head::head_addresses;
-use model::account::TokenId;
 use model::command::RedeemJoinToken;
-use model::node::NodeRole;
+use model::nodes::NodeRole;
 use model::store::ReplicatedStore;
+use model::users::TokenId;
 use model::{Command, NodeId, Rejection, Reply};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -193,17 +193,17 @@ mod tests {
     use std::collections::BTreeMap;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use model::accounting::{UsageQuery, UsageTotals};
+    use model::cluster::policy::Timeouts;
     use model::command::{CreateJoinToken, InitCluster};
     use model::history::PurgedJob;
-    use model::job::FinishedJob;
-    use model::node::NodeInfo;
-    use model::policy::Timeouts;
+    use model::history::accounting::{UsageQuery, UsageTotals};
+    use model::jobs::FinishedJob;
+    use model::jobs::task::FinishedTask;
+    use model::nodes::NodeInfo;
     use model::store::{
         AuditPage, AuditQuery, BoxFuture, CommitResult, FinishedJobPage, FinishedJobQuery,
         StoreError,
     };
-    use model::task::FinishedTask;
     use model::{ClusterId, EntryMeta, EventBatch, JobId, LogIndex, State, TaskId, Timestamp};
     use transport::tls::NodeKey;
 

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use model::State;
-use model::node::NodeRole;
+use model::nodes::NodeRole;
 use model::store::ReplicatedStore;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -57,10 +57,10 @@ fn issue(state: &State, ca: &Ca, request: &RenewRequest) -> Result<RenewResponse
 
 #[cfg(test)]
 mod tests {
+    use model::cluster::policy::Timeouts;
+    use model::cluster::recovery::Recover;
     use model::command::InitCluster;
-    use model::node::NodeInfo;
-    use model::policy::Timeouts;
-    use model::recovery::Recover;
+    use model::nodes::NodeInfo;
     use model::{ClusterId, Command, EntryMeta, JobId, LogIndex, NodeId, Reply, Timestamp};
     use transport::tls::NodeKey;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::progress::PersistedAttempt;
-use model::assignment::Assignment;
-use model::node::RuntimeKind;
+use model::jobs::assignment::Assignment;
+use model::nodes::RuntimeKind;
 use model::{ClusterId, NodeId};
 use runtime::docker::{DockerConfig, DockerRuntime, ImageGc};
 use runtime::plugin::{LaunchedAttempts, PluginConfig, PluginRuntime};
@@ -285,7 +285,7 @@ mod tests {
     use std::sync::Arc;
 
     use agent_core::progress::AttemptProgress;
-    use model::spec::JobSpec;
+    use model::jobs::spec::JobSpec;
     use model::{FencingToken, JobId};
 
     use super::*;

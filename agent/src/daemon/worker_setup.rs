@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use model::node::{NodeInfo, NodeRole, RuntimeKind};
+use model::nodes::{NodeInfo, NodeRole, RuntimeKind};
 use model::{Bytes, MilliCpus, Resources};
 use runtime::disabled::DisabledRuntime;
 use tokio::sync::mpsc;
@@ -16,11 +16,10 @@ use worker::{
 use super::duplicate;
 use super::retention::Retention;
 use super::runtime_detection::{self, RegistryAccess, for_existing_attempts};
-use crate::bootstrap;
 use crate::config::{Config, RuntimeConfig};
 use crate::error::AgentError;
-use crate::gpus;
 use crate::identity::{DataDir, NodeRecord};
+use crate::{bootstrap, gpus};
 
 /// Restores the persisted attempts and creates the client for the heads.
 pub(super) async fn start(

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::process::Command;
 
-use model::account::UnixIds;
+use model::users::UnixIds;
 use nix::sys::resource::{Resource, getrlimit};
 
 use crate::fixture::{Fixture, script, wait_for_text};

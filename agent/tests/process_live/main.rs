@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 use agent_core::container::{ContainerState, Signal};
 use agent_core::runtime_error::RuntimeError;
 use fixture::{Fixture, argv, script, wait_for_text, with_spec};
-use model::account::UnixIds;
-use model::assignment::Mount;
-use model::attempt::ExitStatus;
+use model::jobs::assignment::Mount;
+use model::jobs::attempt::ExitStatus;
 use model::unit::{Bytes, MilliCpus};
+use model::users::UnixIds;
 use runtime::Runtime;
 
 fn code(code: i32) -> ExitStatus {
@@ -398,7 +398,9 @@ async fn slurm_job_finds_srun() {
         190,
         "srun --overcommit -n 2 sh -c 'echo $SLURM_PROCID' | sort",
     );
-    let job = with_spec(job, |spec| spec.compat = Some(model::spec::Compat::Slurm));
+    let job = with_spec(job, |spec| {
+        spec.compat = Some(model::jobs::spec::Compat::Slurm)
+    });
     let (status, stdout, stderr) = Fixture::new().run(&job).await;
     assert_eq!((status, &*stdout, &*stderr), (code(0), "0\n1\n", ""));
 }

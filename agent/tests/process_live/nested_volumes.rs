@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::Mount;
+use model::jobs::assignment::Mount;
 use runtime::Runtime;
 
 use crate::fixture::{Fixture, script};

@@ -2,7 +2,7 @@
 
 use agent_core::container::ContainerState;
 use agent_core::runtime_error::RuntimeError;
-use model::attempt::ExitStatus;
+use model::jobs::attempt::ExitStatus;
 use runtime::Runtime;
 
 use crate::code;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use agent_core::runtime_error::RuntimeError;
 use model::NodeId;
-use model::assignment::AttemptRef;
+use model::jobs::assignment::AttemptRef;
 use model::store::BoxFuture;
 use runtime::CredentialProvider;
 use tokio::sync::watch;

@@ -18,7 +18,7 @@ use std::sync::mpsc;
 use agent_core::lease_deadline::PersistedLease;
 use agent_core::progress::{AttemptProgress, PersistedAttempt};
 use model::AttemptId;
-use model::assignment::Assignment;
+use model::jobs::assignment::Assignment;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
@@ -239,7 +239,7 @@ mod golden;
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use agent_core::progress::StopCondition;
-    use model::assignment::StopCause;
+    use model::jobs::assignment::StopCause;
     use model::unit::Millis;
     use model::{FencingToken, JobId};
 

@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::usage_recorder::{IdleRule, Reading, UsageRecorder};
-use model::assignment::AttemptRef;
-use model::attempt::Usage;
-use model::idle::IdlePolicy;
-use model::usage_series::UsagePoint;
+use model::jobs::assignment::AttemptRef;
+use model::jobs::attempt::Usage;
+use model::jobs::idle::IdlePolicy;
+use model::jobs::usage_series::UsagePoint;
 use model::{AttemptId, FencingToken, Millis};
 use runtime::usage::gpus::GpuSampler;
 use tokio::sync::watch;

@@ -1,6 +1,6 @@
 //! Numbers of jobs.
 
-use api_types::overview::JobCounts;
+use api_types::jobs::overview::JobCounts;
 
 /// Says what the counts leave out.
 pub fn notes(counts: &JobCounts) -> Vec<String> {

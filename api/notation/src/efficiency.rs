@@ -1,6 +1,6 @@
 //! Compares requested and used resources of a finished job, and suggests requests.
 
-use api_types::job::{Job, JobState};
+use api_types::jobs::{Job, JobState};
 use jiff::Timestamp;
 use serde::Serialize;
 

@@ -1,8 +1,8 @@
 //! Formats single values: durations, sizes, CPUs, times.
 
-use api_types::node::NodeRole;
+use api_types::nodes::NodeRole;
 use api_types::text::is_layout_control;
-use api_types::user::Role;
+use api_types::users::Role;
 use jiff::Timestamp;
 
 /// Makes untrusted text safe for a terminal: replaces what [`is_layout_control`] with spaces.
@@ -186,7 +186,7 @@ pub fn node_role(role: NodeRole) -> &'static str {
 }
 
 /// The default memory of a queue: `2G per CPU`, `4G`, or both.
-pub fn default_memory(memory: api_types::project::DefaultMemory) -> Option<String> {
+pub fn default_memory(memory: api_types::projects::DefaultMemory) -> Option<String> {
     match (
         memory.per_cpu_bytes.map(size),
         memory.per_job_bytes.map(size),

@@ -12,7 +12,7 @@ pub mod write;
 use std::path::Path;
 
 use api_types::header::IDEMPOTENCY_KEY;
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
 use api_types::limits::NAME_BYTES_MAX;
 use clap::CommandFactory;
 use jiff::tz::TimeZone;

@@ -1,8 +1,8 @@
 //! Describes in words how far a job is, and how it has finished.
 
-use api_types::job::{Job, JobState, TaskGroup};
-use api_types::job_update::{UpdateResult, UpdatedJob};
-use api_types::results::Progress;
+use api_types::files::results::Progress;
+use api_types::jobs::update::{UpdateResult, UpdatedJob};
+use api_types::jobs::{Job, JobState, TaskGroup};
 use jiff::Timestamp;
 
 use crate::format;

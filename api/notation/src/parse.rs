@@ -9,8 +9,8 @@ pub mod selector;
 pub mod staging;
 pub mod update;
 
-use api_types::job::JobState;
-use api_types::job_request::{SecretRef, VolumeMount};
+use api_types::jobs::JobState;
+use api_types::jobs::request::{SecretRef, VolumeMount};
 use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};

@@ -1,7 +1,7 @@
 //! The request that runs a job, or some of its tasks, again as a new job.
 
-use api_types::job::{Job, JobRef, JobState};
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
+use api_types::jobs::{Job, JobRef, JobState};
 
 use crate::outcome::has_failed;
 use crate::parse::indices::task_indices;

@@ -1,6 +1,6 @@
 //! The resources in a usage series, and their formats.
 
-use api_types::usage_series::UsagePoint;
+use api_types::jobs::usage_series::UsagePoint;
 
 use crate::format;
 

@@ -1,6 +1,6 @@
 //! Words for the explanation of a pending job.
 
-use api_types::why::Suggestion;
+use api_types::scheduling::why::Suggestion;
 
 use crate::format::{self, span};
 

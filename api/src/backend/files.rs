@@ -4,9 +4,9 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use futures_util::Stream;
-use model::account::UserName;
-use model::disk_usage::RemainingQuota;
+use model::files::disk_usage::RemainingQuota;
 use model::store::BoxFuture;
+use model::users::UserName;
 use model::{AttemptId, NodeId};
 pub use primitives::{ArchiveKind, FileKind};
 

@@ -1,10 +1,10 @@
 //! Access to the usage samples that nodes take of their attempts.
 
 use futures_util::stream::BoxStream;
-use model::account::UserName;
-use model::assignment::AttemptRef;
+use model::jobs::assignment::AttemptRef;
+use model::jobs::usage_series::UsagePoint;
 use model::store::BoxFuture;
-use model::usage_series::UsagePoint;
+use model::users::UserName;
 use model::{AttemptId, NodeId};
 
 use super::BackendError;

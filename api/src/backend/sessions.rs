@@ -4,11 +4,11 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use futures_util::Stream;
-use model::account::UserName;
+use model::users::UserName;
 use model::{AttemptId, NodeId};
 use tokio::sync::mpsc;
 
-pub use api_types::session::{
+pub use api_types::sessions::{
     ClientMessage, EndReason, ProcessExit, Program, SessionEnd, SessionInfo, SessionRequest,
     WindowSize,
 };

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use api_types::import::OriginalQuota;
-use api_types::policy::Policy;
-use api_types::project::{Project, ProjectRequest};
+use api_types::cluster::policy::Policy;
+use api_types::files::volume::Volume;
+use api_types::history::import::OriginalQuota;
+use api_types::history::usage::{UsageBy, UsageQuery};
+use api_types::projects::{Project, ProjectRequest};
 use api_types::query::PageQuery;
-use api_types::usage::{UsageBy, UsageQuery};
-use api_types::user::{Role, User};
-use api_types::volume::Volume;
+use api_types::users::{Role, User};
 use model::RecordKey;
 use model::limits::PRIORITY_DEFAULT;
 use serde::Deserialize;

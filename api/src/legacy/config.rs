@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api_types::query::JobQuery;
 use axum::extract::State;
-use model::image;
+use model::jobs::image;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

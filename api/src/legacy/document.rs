@@ -1,12 +1,13 @@
 //! Converts jobs to task documents.
 
-use api_types::import::{DESCRIPTION, GIB, IMAGE};
-use api_types::job::{Job, JobState, task_number};
-use api_types::volume::Volume;
-use model::notification::NotifySpec;
-use model::policy::Network;
-use model::spec::{JobSpec, Program};
-use model::{Timestamp, image};
+use api_types::files::volume::Volume;
+use api_types::history::import::{DESCRIPTION, GIB, IMAGE};
+use api_types::jobs::{Job, JobState, task_number};
+use model::Timestamp;
+use model::cluster::policy::Network;
+use model::jobs::image;
+use model::jobs::spec::{JobSpec, Program};
+use model::notifications::NotifySpec;
 use serde_json::{Value, json};
 
 use super::LIST_MAX;

@@ -1,7 +1,7 @@
 //! The files of jobs. The original has one directory for the logs and the files of a job; here the
 //! logs are beside `work`.
 
-use api_types::file::{File, FileKind, FileListQuery, FileQuery};
+use api_types::files::{File, FileKind, FileListQuery, FileQuery};
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};

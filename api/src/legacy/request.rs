@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use api_types::import::{DESCRIPTION, GIB, IMAGE};
-use api_types::job::split_task_number;
-use api_types::job_request::{Compat, JobRequest, Network, VolumeMount};
-use api_types::notification::NotifyEvent;
-use api_types::staging::Input;
-use api_types::step::WorkMount;
+use api_types::files::staging::Input;
+use api_types::history::import::{DESCRIPTION, GIB, IMAGE};
+use api_types::jobs::request::{Compat, JobRequest, Network, VolumeMount};
+use api_types::jobs::split_task_number;
+use api_types::jobs::step::WorkMount;
+use api_types::notifications::NotifyEvent;
 use model::limits::ANNOTATION_BYTES_MAX;
 use serde::Deserialize;
 use serde::de::IgnoredAny;

@@ -1,8 +1,8 @@
 //! Submits, shows, lists and changes jobs.
 
-use api_types::job::JobState;
-use api_types::job_request::{BatchCancelRequest, CancelRequest, CancelResult};
-use api_types::job_update::{ControlRequest, UpdateRequest, UpdateResponse, UpdateResult};
+use api_types::jobs::JobState;
+use api_types::jobs::request::{BatchCancelRequest, CancelRequest, CancelResult};
+use api_types::jobs::update::{ControlRequest, UpdateRequest, UpdateResponse, UpdateResult};
 use api_types::query::JobQuery;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
@@ -63,7 +63,7 @@ pub(super) async fn submit(
 }
 
 /// A job runs with the Unix IDs of its owner's account.
-fn check_ids(user: &TaskUser, owner: &model::account::User) -> Result<(), Error> {
+fn check_ids(user: &TaskUser, owner: &model::users::User) -> Result<(), Error> {
     let ids = owner.ids.as_ref();
     for (field, requested, own) in [
         ("user.uid", user.uid, ids.map(|ids| ids.uid)),

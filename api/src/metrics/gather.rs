@@ -4,9 +4,9 @@ mod monitoring;
 
 use std::collections::BTreeMap;
 
-use model::attempt::Outcome;
-use model::node::NodeStatus;
-use model::quota_usage::QuotaUsage;
+use model::jobs::attempt::Outcome;
+use model::nodes::NodeStatus;
+use model::projects::quota_usage::QuotaUsage;
 use model::{Resources, State};
 use prometheus_client::registry::Unit;
 
@@ -338,9 +338,9 @@ fn certificates(service: &Service, state: &State) -> Family {
 
 fn alarms(state: &State) -> Family {
     let mut values = BTreeMap::from([
-        (model::alarm::BACKUP, 0.0),
-        (model::alarm::CERTIFICATE_RENEWAL, 0.0),
-        (model::alarm::SCHEDULER_PLUGIN, 0.0),
+        (model::cluster::alarm::BACKUP, 0.0),
+        (model::cluster::alarm::CERTIFICATE_RENEWAL, 0.0),
+        (model::cluster::alarm::SCHEDULER_PLUGIN, 0.0),
     ]);
     values.extend(state.alarms().map(|alarm| (alarm.name.as_str(), 1.0)));
     let values = values.into_iter();

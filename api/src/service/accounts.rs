@@ -6,8 +6,8 @@
 
 use identity::{Account, IdentityError};
 use model::State;
-use model::account::{UnixIds, User, UserName};
 use model::command::{Command, SyncUser};
+use model::users::{UnixIds, User, UserName};
 
 use super::Service;
 use super::error::Error;

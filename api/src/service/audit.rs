@@ -5,12 +5,12 @@
 
 use std::mem;
 
-use api_types::audit::{AuditEvent, AuditPage};
+use api_types::history::audit::{AuditEvent, AuditPage};
 use model::LogIndex;
-use model::account::{Role, Scope};
-use model::accounting::{self, AuditResult};
 use model::command::Command;
+use model::history::accounting::{self, AuditResult};
 use model::store::AuditQuery;
+use model::users::{Role, Scope};
 use tokio::time::{Instant, sleep};
 
 use super::audit_buffer::{Kind, to_action};
@@ -50,7 +50,7 @@ impl Caller {
     /// Lists the events of the audit log, newest first. For administrators.
     pub(crate) async fn read_audit(
         &self,
-        query: api_types::audit::AuditQuery,
+        query: api_types::history::audit::AuditQuery,
     ) -> Result<AuditPage, Error> {
         self.require(Scope::Admin, Role::Admin)?;
         let audit_query = AuditQuery {

@@ -8,8 +8,8 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
-use model::accounting::{Actor, AuditResult};
 use model::command::AuditedAction;
+use model::history::accounting::{Actor, AuditResult};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

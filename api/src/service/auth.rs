@@ -6,7 +6,7 @@
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Instant;
 
-use model::account::{Token, User};
+use model::users::{Token, User};
 use model::{Credential, State, Timestamp};
 use tokio::sync::OwnedSemaphorePermit;
 

@@ -1,8 +1,8 @@
 //! The certificate authority (CA): its status, its rotation, and the lifetime of certificates.
 
-use api_types::ca::{CaRequest, CaRotation, CaStatus, NodeCertificate};
-use model::account::{Role, Scope};
-use model::certificate::CaChange;
+use api_types::cluster::ca::{CaRequest, CaRotation, CaStatus, NodeCertificate};
+use model::cluster::certificate::CaChange;
+use model::users::{Role, Scope};
 use model::{Command, Millis, State};
 
 use super::caller::Caller;

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use model::account::{Role, Scope, User, UserName};
 use model::command::{AuditedCommand, Command, Precondition, Reply};
-use model::job::FinishedJob;
-use model::project::AccessList;
+use model::jobs::FinishedJob;
+use model::projects::AccessList;
 use model::store::CommitResult;
+use model::users::{Role, Scope, User, UserName};
 use model::{Credential, JobId, NodeId, RecordKey, State, Timestamp};
 use tokio::time::Instant;
 

@@ -12,7 +12,7 @@ impl Service {
     pub(crate) fn show_cluster(&self) -> ClusterInfo {
         let (store, ca) = (self.store(), self.backend().cluster_ca());
         let (state, leader) = (store.read(), store.leader());
-        let has_api = |node: &&model::node::Node| !node.info.api_addr.is_empty();
+        let has_api = |node: &&model::nodes::Node| !node.info.api_addr.is_empty();
         let heads = state.raft_members().filter(has_api).map(|node| Head {
             id: node.id.0,
             name: node.name.clone(),

@@ -11,8 +11,8 @@
 
 use model::State;
 use model::command::{CancelResult, Command, Reply};
-use model::index_set::IndexSet;
-use model::spec::JobSpec;
+use model::jobs::index_set::IndexSet;
+use model::jobs::spec::JobSpec;
 use tokio::time::Instant;
 
 use super::error::Error;
@@ -189,7 +189,7 @@ impl CommandRate {
 #[cfg(test)]
 mod tests {
     use model::command::{CancelJobs, InitCluster, SubmitJobs, UpdateJobs};
-    use model::spec::Program;
+    use model::jobs::spec::Program;
     use model::{Bytes, ClusterId, EntryMeta, JobId, LogIndex, MilliCpus, Timestamp};
 
     use super::*;

@@ -8,11 +8,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use api_types::event::{Event as ApiEvent, EventQuery, kind};
+use api_types::notifications::event::{Event as ApiEvent, EventQuery, kind};
 use futures_util::Stream;
-use model::account::{Role, Scope, UserName};
 use model::change::{Event, EventBatch};
 use model::limits::EVENTS_READ_MAX;
+use model::users::{Role, Scope, UserName};
 use model::{JobId, LogIndex, State, Timestamp};
 use tokio::time::{Instant, sleep_until, timeout};
 

@@ -6,12 +6,12 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use api_types::file::{FileQuery, FileWriteResponse};
+use api_types::files::{FileQuery, FileWriteResponse};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use model::JobRef;
-use model::disk_usage::RemainingQuota;
-use model::quota::QuotaSubject;
+use model::files::disk_usage::RemainingQuota;
+use model::projects::quota::QuotaSubject;
 use tokio::time::{Instant, timeout};
 
 use super::caller::Caller;

@@ -1,10 +1,10 @@
 //! Job files, on the node that ran the attempt. Everyone who may see a job can read its files; only
 //! the owner can change them.
 
-use api_types::file::{ArchiveQuery, File, FileKind, FileListQuery, FilePage, FileQuery};
-use model::account::{Role, Scope};
-use model::disk_usage::RemainingQuota;
+use api_types::files::{ArchiveQuery, File, FileKind, FileListQuery, FilePage, FileQuery};
+use model::files::disk_usage::RemainingQuota;
 use model::store::StoreError;
+use model::users::{Role, Scope};
 use model::{AttemptId, JobId, JobRef, State};
 
 use super::caller::Caller;

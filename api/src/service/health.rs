@@ -4,9 +4,9 @@ pub(crate) mod checks;
 
 use std::cmp::Reverse;
 
-use api_types::health::{Finding, Health, NodeDiagnostics, Severity};
-use model::account::{Role, Scope};
-use model::node::NodeStatus;
+use api_types::cluster::health::{Finding, Health, NodeDiagnostics, Severity};
+use model::nodes::NodeStatus;
+use model::users::{Role, Scope};
 
 use self::checks::{CHECKS, Observed};
 use super::audit::Outcome;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use identity::{Account, Cached, IdentityError, IdentityProvider, ProviderConfig, Secret};
-use model::{Millis, account};
+use model::{Millis, users};
 
 use super::error::Error;
 use crate::backend::Backend;
@@ -19,13 +19,13 @@ const RETRY_SECONDS: u64 = 5;
 pub(super) struct IdentityClients(Mutex<HashMap<String, ConfiguredClient>>);
 
 /// An open client and its configuration.
-type ConfiguredClient = (account::IdentityProvider, Arc<dyn IdentityProvider>);
+type ConfiguredClient = (users::IdentityProvider, Arc<dyn IdentityProvider>);
 
 impl IdentityClients {
     pub(super) fn open(
         &self,
         backend: &dyn Backend,
-        record: &account::IdentityProvider,
+        record: &users::IdentityProvider,
     ) -> Result<Arc<dyn IdentityProvider>, Error> {
         let mut open = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((config, provider)) = open.get(&record.name)
@@ -46,7 +46,7 @@ impl IdentityClients {
     pub(super) async fn lookup(
         &self,
         backend: &dyn Backend,
-        record: &account::IdentityProvider,
+        record: &users::IdentityProvider,
         login: &str,
     ) -> Result<Option<Account>, Error> {
         let result = self.open(backend, record)?.lookup(login).await;
@@ -57,7 +57,7 @@ impl IdentityClients {
 /// Parses the configuration of a provider and decrypts its secret.
 fn load_config(
     backend: &dyn Backend,
-    record: &account::IdentityProvider,
+    record: &users::IdentityProvider,
 ) -> Result<(ProviderConfig, Option<Secret>), Error> {
     let secret = decrypt_secret(backend, &record.ciphertext)?;
     let config = parse(&record.settings, backend.identity_programs())
@@ -102,7 +102,7 @@ fn decrypt_secret(backend: &dyn Backend, ciphertext: &[u8]) -> Result<Option<Sec
 /// Looks up an account at the provider, without the cache.
 pub(super) async fn lookup_now(
     backend: &dyn Backend,
-    record: &account::IdentityProvider,
+    record: &users::IdentityProvider,
     login: &str,
 ) -> Result<Option<Account>, Error> {
     let (config, secret) = load_config(backend, record)?;

@@ -1,13 +1,13 @@
 //! Identity providers: list, configure, test and remove them. For administrators.
 
-use api_types::identity_provider::{
+use api_types::users::identity_provider::{
     IdentityProvider, IdentityProviderList, IdentityProviderRequest, IdentityProviderTestRequest,
     IdentityProviderTestResponse,
 };
 use identity::IdentityError;
-use model::account::{Role, Scope};
+use model::RecordKey;
 use model::command::{Command, Precondition};
-use model::{RecordKey, account};
+use model::users::{self, Role, Scope};
 
 use super::caller::Caller;
 use super::error::Error;
@@ -64,7 +64,7 @@ impl Caller {
         if let Err(error @ IdentityError::Misconfigured { .. }) = identity::open(settings, secret) {
             return Err(invalid_settings(error.to_string()));
         }
-        let provider = account::IdentityProvider {
+        let provider = users::IdentityProvider {
             name: name.clone(),
             settings: text,
             ciphertext,
@@ -113,7 +113,7 @@ impl Caller {
     }
 }
 
-fn provider_to_api(provider: &account::IdentityProvider) -> IdentityProvider {
+fn provider_to_api(provider: &users::IdentityProvider) -> IdentityProvider {
     IdentityProvider {
         name: provider.name.clone(),
         // The settings were validated before they were stored.

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use api_types::import::{self as api, ImportItem, ImportRequest, ImportResponse, ImportResult};
-use model::account::{Role, Scope, UserName};
+use api_types::history::import::{
+    self as api, ImportItem, ImportRequest, ImportResponse, ImportResult,
+};
 use model::command::Command;
-use model::import::{ImportJobs, ImportedJob};
+use model::history::import::{ImportJobs, ImportedJob};
 use model::limits::{IMPORT_BATCH_MAX, IMPORTED_JOB_ID_MAX};
+use model::users::{Role, Scope, UserName};
 use model::{JobId, State, Timestamp};
 
 use super::caller::Caller;

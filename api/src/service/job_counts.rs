@@ -6,14 +6,14 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use api_types::job::JobState;
-use api_types::overview::{CountBy, JobCount, JobCounts, StateCount};
+use api_types::jobs::JobState;
+use api_types::jobs::overview::{CountBy, JobCount, JobCounts, StateCount};
 use api_types::query::JobQuery;
 use model::State;
-use model::account::{Role, Scope, UserName};
-use model::query::JobFilter;
-use model::spec::JobSpec;
+use model::jobs::query::JobFilter;
+use model::jobs::spec::JobSpec;
 use model::store::FinishedJobQuery;
+use model::users::{Role, Scope, UserName};
 
 use super::caller::Caller;
 use super::convert::job::{View, active_state, from_finished, job_state};

@@ -1,14 +1,14 @@
 //! Lists of jobs, filtered and paginated.
 
-use api_types::job::{JobPage, JobState};
+use api_types::files::results::ResultFilter;
+use api_types::jobs::{JobPage, JobState};
 use api_types::query::{IDS_MAX, JobQuery};
-use api_types::results::ResultFilter;
 use model::JobRef;
-use model::account::{Role, Scope, UserName};
-use model::image;
+use model::jobs::image;
+use model::jobs::query::JobFilter;
 use model::name::is_valid_name;
-use model::query::JobFilter;
 use model::store::{FinishedJobQuery, StoreError};
+use model::users::{Role, Scope, UserName};
 
 use super::caller::Caller;
 use super::convert::job::View;

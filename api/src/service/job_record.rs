@@ -1,12 +1,12 @@
 //! Finds a job or one of its tasks, active or finished.
 
-use api_types::job as api;
-use model::account::UserName;
-use model::array::Array;
-use model::attempt::Attempt;
-use model::job::{FinishedJob, Job};
-use model::spec::{Compat, JobSpec};
-use model::task::FinishedTask;
+use api_types::jobs as api;
+use model::jobs::array::Array;
+use model::jobs::attempt::Attempt;
+use model::jobs::spec::{Compat, JobSpec};
+use model::jobs::task::FinishedTask;
+use model::jobs::{FinishedJob, Job};
+use model::users::UserName;
 use model::{AttemptId, JobId, JobRef, NodeId, State, TaskId, Timestamp};
 
 use super::caller::Caller;

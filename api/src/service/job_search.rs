@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use api_types::job as api;
+use api_types::jobs as api;
 use api_types::query::JobQuery;
-use model::account::{Role, Scope};
-use model::spec::JobSpec;
+use model::jobs::spec::JobSpec;
+use model::users::{Role, Scope};
 use model::{JobId, JobRef};
 
 use super::caller::Caller;

@@ -1,10 +1,10 @@
 //! Jobs with their stored specs, for front ends that read annotations. The specs are not copied.
 
-use api_types::job::Job;
+use api_types::jobs::Job;
 use api_types::query::JobQuery;
 use model::JobRef;
-use model::account::{Role, Scope};
-use model::spec::JobSpec;
+use model::jobs::spec::JobSpec;
+use model::users::{Role, Scope};
 
 use super::caller::Caller;
 use super::convert::job::{View, from_active, from_finished};

@@ -1,6 +1,6 @@
 //! Hold, change, suspend, resume and requeue jobs.
 
-use api_types::job_update::{
+use api_types::jobs::update::{
     ControlRequest, UpdateRequest, UpdateResponse, UpdateResult, UpdatedJob,
 };
 use model::command::{self, Command, ControlAction, ControlJobs, Reply, UpdateJobs};

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api_types::job::{Job, LiveUsage};
-use api_types::job_request::{
+use api_types::jobs::request::{
     BatchCancelRequest, CancelRequest, CancelResponse, CancelResult, CancelledJob,
 };
+use api_types::jobs::{Job, LiveUsage};
 use api_types::query::{ReadQuery, WaitQuery};
-use model::account::{Role, Scope};
 use model::command::{self, CancelJobs, Command, MarkJobLost, Reply};
-use model::index_set::IndexSet;
+use model::jobs::index_set::IndexSet;
 use model::limits::{GRACE_PERIOD_MAX, SELECTED_JOBS_MAX};
+use model::users::{Role, Scope};
 use model::{JobId, JobRef, Millis};
 use tokio::time::Instant;
 

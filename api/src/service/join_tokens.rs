@@ -1,9 +1,9 @@
 //! Join tokens, each of which admits one node. For administrators.
 
-use api_types::join_token::{JoinTokenList, JoinTokenRequest, JoinTokenResponse};
+use api_types::nodes::join_token::{JoinTokenList, JoinTokenRequest, JoinTokenResponse};
 use model::Millis;
-use model::account::{Role, Scope, TokenId};
 use model::command::{Command, CreateJoinToken};
+use model::users::{Role, Scope, TokenId};
 
 use super::caller::Caller;
 use super::convert;

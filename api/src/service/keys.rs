@@ -1,9 +1,9 @@
 //! SSH public keys of users.
 
-use api_types::key::{SshKey, SshKeyList, SshKeyRequest};
-use model::account::{self, Role, Scope};
+use api_types::users::key::{SshKey, SshKeyList, SshKeyRequest};
 use model::command::{Command, RemoveSshKey};
 use model::name::is_printable_name;
+use model::users::{self, Role, Scope};
 use ssh_key::{HashAlg, PublicKey};
 
 use super::caller::Caller;
@@ -66,12 +66,12 @@ impl Caller {
             .to_openssh()
             .map_err(|error| Error::internal(error.to_string()))?;
         let fingerprint = parsed.fingerprint(HashAlg::Sha256).to_string();
-        let command = Command::PutSshKey(account::SshKey {
+        let command = Command::PutSshKey(users::SshKey {
             user: self.name().clone(),
             fingerprint: fingerprint.clone(),
             key: key.trim().to_owned(),
             label,
-            ..account::SshKey::default()
+            ..users::SshKey::default()
         });
         let state = self.apply_and_read(command).await?;
         let stored = state
@@ -89,7 +89,7 @@ impl Caller {
     }
 }
 
-fn key_to_api(key: &account::SshKey) -> SshKey {
+fn key_to_api(key: &users::SshKey) -> SshKey {
     SshKey {
         fingerprint: key.fingerprint.clone(),
         key: key.key.clone(),

@@ -1,10 +1,10 @@
 //! Login, logout, and the current user.
 
-use api_types::login::{LoginRequest, LoginResponse, WhoAmI};
+use api_types::users::login::{LoginRequest, LoginResponse, WhoAmI};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use model::account::{Token, TokenId, UserName};
 use model::command::{Command, Rejection, Reply, RevokeToken, SetPassword};
+use model::users::{Token, TokenId, UserName};
 use model::{Millis, State as ClusterState};
 
 use super::caller::{Caller, RequestInfo};

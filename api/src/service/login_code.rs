@@ -3,11 +3,11 @@
 //! A code is the encrypted IDs of two tokens: that of the caller, and a short-lived *marker* whose
 //! secret is discarded. Using the code revokes the marker, which succeeds once in the cluster.
 
-use api_types::login::{LoginCode, LoginResponse};
+use api_types::users::login::{LoginCode, LoginResponse};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::Millis;
-use model::account::{Scope, Token, TokenId};
+use model::users::{Scope, Token, TokenId};
 
 use super::caller::{Caller, RequestInfo};
 use super::error::{Code, Error};

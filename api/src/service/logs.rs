@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api_types::query::LogQuery;
-use model::account::{Role, Scope, UserName};
+use model::users::{Role, Scope, UserName};
 use model::{AttemptId, JobRef, NodeId};
 use tokio::time::{Instant, timeout};
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use api_types::node::{DrainRequest, LabelRequest, Node, NodeList};
-use model::account::{Role, Scope};
+use api_types::nodes::{DrainRequest, LabelRequest, Node, NodeList};
 use model::command::{Command, DrainNode, LabelNode, RemoveNode};
-use model::label::is_valid_label;
 use model::limits::{LABELS_MAX, NAME_BYTES_MAX};
-use model::node::DesiredRaftRole;
-use model::{NodeId, State, Timestamp, node};
+use model::nodes::label::is_valid_label;
+use model::nodes::{self, DesiredRaftRole};
+use model::users::{Role, Scope};
+use model::{NodeId, State, Timestamp};
 
 use super::caller::Caller;
 use super::error::Error;
@@ -153,7 +153,7 @@ fn label_changes(request: LabelRequest) -> Result<BTreeMap<String, Option<String
 }
 
 /// Finds a node by name or ID.
-pub(super) fn find_node<'a>(state: &'a State, text: &str) -> Result<&'a node::Node, Error> {
+pub(super) fn find_node<'a>(state: &'a State, text: &str) -> Result<&'a nodes::Node, Error> {
     let by_id = || text.parse().ok().and_then(|id| state.node(NodeId(id)));
     let node = state.node_named(text).or_else(by_id);
     node.ok_or_else(|| Error::unknown("node", text))

@@ -6,11 +6,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use api_types::overview::{Overview, WaitingJobs};
-use api_types::top::TopSort;
-use api_types::usage::{self, UsageRow};
-use model::accounting::{UsageBy, UsageQuery, UsageTotals};
-use model::query::JobFilter;
+use api_types::history::usage::{self, UsageRow};
+use api_types::jobs::overview::{Overview, WaitingJobs};
+use api_types::jobs::top::TopSort;
+use model::history::accounting::{UsageBy, UsageQuery, UsageTotals};
+use model::jobs::query::JobFilter;
 use model::store::{ReplicatedStore, StoreError};
 use model::{LogIndex, Millis, State, Timestamp};
 

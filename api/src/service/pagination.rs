@@ -8,8 +8,8 @@
 use api_types::query::JobQuery;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use model::job::{FinishedJob, Job};
-use model::query::JobFilter;
+use model::jobs::query::JobFilter;
+use model::jobs::{FinishedJob, Job};
 use model::store::{FinishedJobQuery, ReplicatedStore};
 use model::{JobId, State, Timestamp};
 use sha2::{Digest, Sha256};

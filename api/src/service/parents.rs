@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::command::{Command, Rejection, Reply, SubmitJobs};
-use model::dependency::{After, FinishedParent};
-use model::index_set::IndexSet;
+use model::jobs::dependency::{After, FinishedParent};
+use model::jobs::index_set::IndexSet;
+use model::jobs::spec::JobSpec;
 use model::limits::{CONDITIONS_MAX, PURGED_RANGES_MAX};
-use model::spec::JobSpec;
 use model::store::{CommitResult, StoreError};
 use model::{JobId, State};
 

@@ -1,13 +1,13 @@
 //! The cluster-wide policy.
 
-use api_types::license::{License, LicenseList};
-use api_types::notification::NotificationPolicy;
-use api_types::policy::{Policy, Timeouts};
-use api_types::project::AccessList;
+use api_types::cluster::policy::{Policy, Timeouts};
+use api_types::notifications::NotificationPolicy;
+use api_types::projects::AccessList;
+use api_types::scheduling::license::{License, LicenseList};
 use model::State;
-use model::account::Role;
 use model::command::Command;
-use model::scheduler_policy::PolicyKind;
+use model::scheduling::policy::PolicyKind;
+use model::users::Role;
 
 use super::caller::Caller;
 use super::error::Error;

@@ -9,7 +9,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use model::account::UserName;
+use model::users::UserName;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::error::Error;

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::priority::{
+use api_types::scheduling::priority::{
     FairShareQuery, FairShareReport, FairShareResources, FairShareRow, Priority, PriorityFactor,
 };
-use model::account::{Role, Scope, UserName};
-use model::job::Job;
-use model::project::Project;
-use model::scheduler_policy::PolicyKind;
+use model::jobs::Job;
+use model::projects::Project;
+use model::scheduling::policy::PolicyKind;
+use model::users::{Role, Scope, UserName};
 use model::{JobRef, State, Timestamp};
 use scheduler::fair_share::FairShare;
 use scheduler::policy::multifactor::{Factor, Multifactor};

@@ -1,10 +1,10 @@
 //! Projects, their members, and their quota usage.
 
-use api_types::project::{MemberRequest, Project, ProjectList, ProjectRequest, QuotaStatus};
-use model::account::UserName;
+use api_types::projects::{MemberRequest, Project, ProjectList, ProjectRequest, QuotaStatus};
 use model::command::{Command, Precondition, ProjectRole, PutMember};
-use model::quota::QuotaSubject;
-use model::{RecordKey, State as ClusterState, project};
+use model::projects::quota::QuotaSubject;
+use model::users::UserName;
+use model::{RecordKey, State as ClusterState, projects};
 
 use super::caller::Caller;
 use super::error::Error;
@@ -15,7 +15,7 @@ impl Caller {
     pub(crate) fn list_projects(&self) -> Result<ProjectList, Error> {
         let state = self.read()?;
         let visible =
-            |project: &&project::Project| self.can_view_all() || project.can_submit(self.name());
+            |project: &&projects::Project| self.can_view_all() || project.can_submit(self.name());
         let projects = state.projects().filter(visible);
         Ok(ProjectList {
             items: projects.map(convert::project::project).collect(),
@@ -117,9 +117,9 @@ fn find<'a>(
     state: &'a ClusterState,
     caller: &Caller,
     name: &str,
-) -> Result<&'a project::Project, Error> {
+) -> Result<&'a projects::Project, Error> {
     let is_visible =
-        |project: &&project::Project| caller.can_view_all() || project.can_submit(caller.name());
+        |project: &&projects::Project| caller.can_view_all() || project.can_submit(caller.name());
     let project = state.project(name).filter(is_visible);
     project.ok_or_else(|| Error::unknown("project", name))
 }

@@ -1,8 +1,8 @@
 //! Jobs and tasks whose records the retention policy has removed from the history.
 
-use model::array::Array;
-use model::attempt::Outcome;
 use model::history::PurgedJob;
+use model::jobs::array::Array;
+use model::jobs::attempt::Outcome;
 use model::{JobId, State, TaskId};
 
 use super::caller::Caller;

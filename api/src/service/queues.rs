@@ -1,9 +1,8 @@
 //! Queues: list, show, configure and remove them.
 
-use api_types::project::{Queue, QueueList, QueueRequest};
-use model::command::Command;
-use model::command::Precondition;
-use model::{RecordKey, State, project};
+use api_types::projects::{Queue, QueueList, QueueRequest};
+use model::command::{Command, Precondition};
+use model::{RecordKey, State, projects};
 
 use super::caller::Caller;
 use super::error::Error;
@@ -13,7 +12,7 @@ impl Caller {
     /// Lists the queues that the caller may submit jobs to. Operators see all queues.
     pub(crate) fn list_queues(&self) -> Result<QueueList, Error> {
         let state = self.read()?;
-        let visible = |queue: &&project::Queue| is_visible(&state, self, queue);
+        let visible = |queue: &&projects::Queue| is_visible(&state, self, queue);
         let queues = state.queues().filter(visible);
         Ok(QueueList {
             items: queues
@@ -25,7 +24,7 @@ impl Caller {
     /// Returns a queue.
     pub(crate) fn show_queue(&self, name: &str) -> Result<Queue, Error> {
         let state = self.read()?;
-        let visible = |queue: &&project::Queue| is_visible(&state, self, queue);
+        let visible = |queue: &&projects::Queue| is_visible(&state, self, queue);
         let queue = state.queue(name).filter(visible);
         let queue = queue.ok_or_else(|| Error::unknown("queue", name))?;
         let show_access = self.can_view_all();
@@ -71,6 +70,6 @@ impl Caller {
 }
 
 /// True if the caller may submit jobs to a queue. Operators see all queues.
-pub(super) fn is_visible(state: &State, caller: &Caller, queue: &project::Queue) -> bool {
+pub(super) fn is_visible(state: &State, caller: &Caller, queue: &projects::Queue) -> bool {
     caller.can_view_all() || caller.is_listed(state, &queue.access)
 }

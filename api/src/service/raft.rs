@@ -1,9 +1,9 @@
 //! The Raft group: status, membership and leadership.
 
-use api_types::node::{Node, RaftMemberRequest};
-use api_types::raft::{RaftStatus, StateHash, TransferRequest};
-use model::account::{Role, Scope};
+use api_types::cluster::raft::{RaftStatus, StateHash, TransferRequest};
+use api_types::nodes::{Node, RaftMemberRequest};
 use model::command::{Command, SetRaftRole};
+use model::users::{Role, Scope};
 use tokio::time::timeout;
 
 use super::caller::Caller;

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use api_types::reservation::{self as api, ReservationList, ReservationRequest};
+use api_types::scheduling::reservation::{self as api, ReservationList, ReservationRequest};
 use model::command::Command;
-use model::label::LabelSelector;
 use model::limits::SELECTORS_MAX;
-use model::node::Node;
-use model::project::AccessList;
-use model::reservation::Reservation;
+use model::nodes::Node;
+use model::nodes::label::LabelSelector;
+use model::projects::AccessList;
+use model::scheduling::reservation::Reservation;
 use model::{Millis, NodeId, State, Timestamp};
 
 use super::caller::Caller;

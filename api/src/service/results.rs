@@ -1,11 +1,11 @@
 //! Progress and summary of a job. Both are read from its node on request, so that a job can change
 //! them as often as it likes.
 
-use api_types::results::{Progress, Summary};
+use api_types::files::results::{Progress, Summary};
 use futures_util::StreamExt;
 use model::JobRef;
+use model::files::results::{PROGRESS_FILE, SUMMARY_FILE};
 use model::limits::RESULT_FILE_BYTES_MAX;
-use model::results::{PROGRESS_FILE, SUMMARY_FILE};
 use tokio::time::timeout;
 
 use super::caller::Caller;

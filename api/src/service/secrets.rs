@@ -1,14 +1,14 @@
 //! Secrets of users and projects. Values are encrypted before they are proposed, and never
 //! returned.
 
-use api_types::secret::{Secret, SecretList, SecretRequest};
+use api_types::users::secret::{Secret, SecretList, SecretRequest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use model::Timestamp;
 use model::command::{Command, RemoveSecret};
 use model::limits::{SECRET_BYTES_MAX, WEBHOOK_KEY_BYTES};
-use model::quota::QuotaSubject;
-use model::secret::{self, SecretKind};
+use model::projects::quota::QuotaSubject;
+use model::users::secret::{self, SecretKind};
 
 use super::caller::Caller;
 use super::error::Error;

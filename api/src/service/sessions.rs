@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use api_types::session::{
+use api_types::sessions::{
     ClientMessage, EndReason, ExecRequest, Program, SessionEnd, SessionInfo, SessionRequest,
     TEXT_BYTES_MAX,
 };
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use model::account::{Role, Scope};
+use model::users::{Role, Scope};
 use model::{AttemptId, JobRef, NodeId};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};

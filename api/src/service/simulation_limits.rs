@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use model::account::UserName;
+use model::users::UserName;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 

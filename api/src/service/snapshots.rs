@@ -1,8 +1,8 @@
 //! Backups of the cluster.
 
-use api_types::snapshot::{SnapshotRequest, parse_passphrase};
-use model::account::{Role, Scope};
+use api_types::cluster::snapshot::{SnapshotRequest, parse_passphrase};
 use model::command::Command;
+use model::users::{Role, Scope};
 
 use super::caller::Caller;
 use super::error::Error;

@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, HashMap};
 
 use api_types::header::IDEMPOTENCY_KEY;
-use api_types::job_request::{
+use api_types::jobs::request::{
     BatchSubmitRequest, BatchSubmitResponse, DEFAULT_CPU, DEFAULT_MEMORY_BYTES, JobRequest,
     SubmitResponse,
 };
 use api_types::problem::FieldError;
-use model::account::{Role, Scope, User, UserName};
 use model::command::{Command, IdempotencyKey, ObjectKind, Rejection, Reply, SubmitJobs};
+use model::jobs::spec::JobSpec;
 use model::limits::{NAME_BYTES_MAX, SUBMIT_BATCH_MAX, SUBMIT_CONDITIONS_MAX};
-use model::project::{DEFAULT, Queue};
-use model::spec::JobSpec;
+use model::projects::{DEFAULT, Queue};
+use model::users::{Role, Scope, User, UserName};
 use model::{Millis, State, Timestamp};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -120,7 +120,8 @@ impl Caller {
     }
 
     fn encrypt_env(&self, owner: &UserName, spec: &mut JobSpec) -> Result<(), Error> {
-        let is_copied = spec.compat == Some(model::spec::Compat::Slurm) && !spec.env.is_empty();
+        let is_copied =
+            spec.compat == Some(model::jobs::spec::Compat::Slurm) && !spec.env.is_empty();
         if is_copied && self.service.state().meta().version >= 2 {
             let encoded = model::format::encode(&std::mem::take(&mut spec.env));
             let encrypted = self

@@ -1,10 +1,11 @@
 //! Templates: job requests that users save to submit them later.
 
-use api_types::job_request::JobRequest;
-use api_types::template::{Template, TemplateList};
+use api_types::jobs::request::JobRequest;
+use api_types::jobs::template::{Template, TemplateList};
 use model::command::{Command, RemoveTemplate};
+use model::jobs::template;
 use model::limits::TEMPLATE_BYTES_MAX;
-use model::{State, Timestamp, template};
+use model::{State, Timestamp};
 
 use super::caller::Caller;
 use super::error::Error;

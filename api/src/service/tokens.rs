@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use api_types::token::{self, RotateRequest, TokenList, TokenRequest, TokenResponse};
-use model::account::{Role, Scope, Token, TokenId, UserName};
+use api_types::users::token::{self, RotateRequest, TokenList, TokenRequest, TokenResponse};
 use model::command::{Command, RevokeToken, RotateToken};
 use model::name::is_printable_name;
+use model::users::{Role, Scope, Token, TokenId, UserName};
 use model::{Millis, State as ClusterState, Timestamp};
 
 use super::caller::Caller;

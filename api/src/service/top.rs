@@ -6,16 +6,16 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use api_types::top::{ClusterTotals, Top, TopNode, TopQuery, TopQueue, TopSort, TopTask};
+use api_types::jobs::top::{ClusterTotals, Top, TopNode, TopQuery, TopQueue, TopSort, TopTask};
 use futures_util::future::join_all;
-use model::account::{Role, Scope};
-use model::assignment::AttemptRef;
-use model::job::Job;
+use model::jobs::Job;
+use model::jobs::assignment::AttemptRef;
+use model::jobs::task::Task;
+use model::jobs::usage_series::UsagePoint;
 use model::limits::LATEST_USAGE_MAX;
-use model::node::Node;
-use model::quota_usage::QuotaUsage;
-use model::task::Task;
-use model::usage_series::UsagePoint;
+use model::nodes::Node;
+use model::projects::quota_usage::QuotaUsage;
+use model::users::{Role, Scope};
 use model::{MilliCpus, NodeId, Resources, State};
 use tokio::time::timeout;
 

@@ -1,9 +1,9 @@
 //! The progress of an upgrade: the release of each node, and which nodes may restart now.
 
-use api_types::node::NodeStatus;
-use api_types::upgrade::{NodeVersion, UpgradeStatus};
-use model::account::{Role, Scope};
-use model::node::{Node, NodeRole};
+use api_types::cluster::upgrade::{NodeVersion, UpgradeStatus};
+use api_types::nodes::NodeStatus;
+use model::nodes::{Node, NodeRole};
+use model::users::{Role, Scope};
 use model::{NodeId, State};
 
 use super::caller::Caller;
@@ -153,7 +153,7 @@ mod tests {
         let next = |status, outdated| {
             let node = NodeVersion {
                 name: "n1".into(),
-                role: api_types::node::NodeRole::Worker,
+                role: api_types::nodes::NodeRole::Worker,
                 leader: false,
                 status,
                 version: String::new(),

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use api_types::usage as api;
-use api_types::usage::{UsageReport, UsageRow};
-use model::account::{Role, Scope};
-use model::accounting::{UsageBy, UsageQuery, UsageTotals};
+use api_types::history::usage::{self as api, UsageReport, UsageRow};
+use model::history::accounting::{UsageBy, UsageQuery, UsageTotals};
+use model::jobs::image;
 use model::name::is_valid_name;
-use model::{Millis, Timestamp, image};
+use model::users::{Role, Scope};
+use model::{Millis, Timestamp};
 
 use super::caller::Caller;
 use super::convert::{self, convert_enum};

@@ -1,10 +1,10 @@
 //! The resource usage of an attempt over time, from its node.
 
-use api_types::usage_series::{self as api, SeriesQuery};
+use api_types::jobs::usage_series::{self as api, SeriesQuery};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use model::account::{Role, Scope};
-use model::usage_series::UsagePoint;
+use model::jobs::usage_series::UsagePoint;
+use model::users::{Role, Scope};
 use model::{JobRef, Millis};
 use tokio::time::timeout;
 

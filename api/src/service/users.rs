@@ -1,12 +1,12 @@
 //! User accounts, passwords and quotas.
 
-use api_types::project::{Quota, QuotaStatus};
+use api_types::projects::{Quota, QuotaStatus};
 use api_types::query::PageQuery;
-use api_types::user::{PasswordRequest, User, UserList, UserRequest};
+use api_types::users::{PasswordRequest, User, UserList, UserRequest};
 use model::State as ClusterState;
-use model::account::{Role, Scope, UnixIds, UserName};
 use model::command::{Command, PutUser, SetPassword, SetQuota};
-use model::quota::{self, QuotaSubject};
+use model::projects::quota::{self, QuotaSubject};
+use model::users::{Role, Scope, UnixIds, UserName};
 
 use super::caller::Caller;
 use super::error::Error;
@@ -189,7 +189,7 @@ pub(super) fn find_visible<'a>(
     state: &'a ClusterState,
     caller: &Caller,
     name: &str,
-) -> Result<&'a model::account::User, Error> {
+) -> Result<&'a model::users::User, Error> {
     let is_visible = caller.has_role(Role::Admin) || caller.name().0 == name;
     let user = state.user(name).filter(|_| is_visible);
     user.ok_or_else(|| Error::unknown("user", name))

@@ -1,10 +1,10 @@
 //! Volumes: directories on the nodes that jobs can mount by name.
 
-use api_types::volume::{Volume, VolumeList, VolumeRequest};
-use model::account::Role;
+use api_types::files::volume::{Volume, VolumeList, VolumeRequest};
+use model::cluster::policy;
 use model::command::Command;
-use model::policy;
-use model::project::AccessList;
+use model::projects::AccessList;
+use model::users::Role;
 
 use super::caller::Caller;
 use super::error::Error;

@@ -2,12 +2,12 @@
 //!
 //! An explanation simulates the scheduler, which takes up to about a second of CPU time.
 
-use api_types::job::JobState;
-use api_types::job_request::JobRequest;
-use api_types::why::Explanation;
-use model::account::{Role, Scope};
+use api_types::jobs::JobState;
+use api_types::jobs::request::JobRequest;
+use api_types::scheduling::why::Explanation;
 use model::command::Command;
-use model::job::Job;
+use model::jobs::Job;
+use model::users::{Role, Scope};
 use model::{EntryMeta, JobId, JobRef, LogIndex, State, Timestamp};
 
 use super::Snapshot;

@@ -7,7 +7,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use api_types::session::{ExecRequest, ProcessExit, SessionEnd, SessionRequest};
+use api_types::sessions::{ExecRequest, ProcessExit, SessionEnd, SessionRequest};
 use russh::server::{ChannelOpenHandle, Handle, Msg};
 use russh::{ChannelOpenFailure, ChannelWriteHalf, Sig};
 use tokio::time::sleep;

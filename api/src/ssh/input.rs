@@ -12,7 +12,7 @@ use std::pin::pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-use api_types::session::{ClientMessage, Signal, WindowSize};
+use api_types::sessions::{ClientMessage, Signal, WindowSize};
 use bytes::Bytes;
 use russh::{ChannelMsg, ChannelReadHalf, Sig};
 use tokio_util::sync::CancellationToken;

@@ -1,7 +1,7 @@
 //! What a job stores of its task. Users can also set these annotations with the REST API, so
 //! readers accept any value.
 
-use model::spec::JobSpec;
+use model::jobs::spec::JobSpec;
 
 /// The tag of all tasks. Unlike annotations, tags have an index.
 pub(super) const JOB_TAG: &str = "tes";

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use api_types::staging::Input;
-use api_types::step::WorkMount;
+use api_types::files::staging::Input;
+use api_types::jobs::step::WorkMount;
+use model::files::mount::{invalid_work_target, overlaps, reserved_mount_path};
 use model::limits::{JOB_MOUNTS_MAX, PATH_BYTES_MAX};
-use model::mount::{invalid_work_target, overlaps, reserved_mount_path};
 
 use crate::service::error::Error;
 

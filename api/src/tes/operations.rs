@@ -1,6 +1,6 @@
 //! The operations of TES.
 
-use api_types::job_request::CancelRequest;
+use api_types::jobs::request::CancelRequest;
 use axum::Extension;
 use axum::extract::State;
 use axum::http::uri::Authority;

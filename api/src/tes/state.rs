@@ -1,6 +1,6 @@
 //! The state of a task, derived from that of its job.
 
-use api_types::job::{Attempt, JobState};
+use api_types::jobs::{Attempt, JobState};
 
 use super::annotations::{HIDES_QUEUED, IGNORES_ERROR};
 use super::layout::ROOT;

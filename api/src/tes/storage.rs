@@ -1,8 +1,8 @@
 //! Converts the inputs and outputs of a task to those of a job.
 
-use api_types::job_request::{JobRequest, VolumeMount};
-use api_types::staging;
-use api_types::volume::Volume;
+use api_types::files::staging;
+use api_types::files::volume::Volume;
+use api_types::jobs::request::{JobRequest, VolumeMount};
 use model::limits::{JOB_INPUTS_MAX, JOB_OUTPUTS_MAX};
 use percent_encoding::percent_decode_str;
 

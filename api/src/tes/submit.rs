@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use api_types::job_request::JobRequest;
-use api_types::step::{INIT_STEPS_MAX, Step};
-use model::execution::IMAGE_PLACEHOLDER;
+use api_types::jobs::request::JobRequest;
+use api_types::jobs::step::{INIT_STEPS_MAX, Step};
+use model::jobs::execution::IMAGE_PLACEHOLDER;
 use model::limits::{MEMORY_MIN, NAME_BYTES_MAX, SELECTOR_VALUES_MAX};
 use model::name::is_valid_name;
-use model::project::DEFAULT;
+use model::projects::DEFAULT;
 
 use super::annotations;
 use super::layout::escape;

@@ -6,12 +6,12 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use api_types::file::FileQuery;
-use api_types::job::Attempt;
+use api_types::files::FileQuery;
+use api_types::jobs::Attempt;
 use api_types::query::LogQuery;
 use futures_util::StreamExt;
+use model::files::staging::{COPIED_FILES_NAME, CopiedFile, CopiedFiles};
 use model::limits::COPIED_FILES_BYTES_MAX;
-use model::staging::{COPIED_FILES_NAME, CopiedFile, CopiedFiles};
 use model::{JobId, JobRef};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tokio::time::{Instant, timeout_at};

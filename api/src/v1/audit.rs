@@ -1,6 +1,6 @@
 //! The audit log, and checks of permissions.
 
-use api_types::audit::{AuditPage, CanIQuery, CanIResponse};
+use api_types::history::audit::{AuditPage, CanIQuery, CanIResponse};
 
 use super::authz::{self, Ownership};
 use crate::front_end::extract::Query;
@@ -9,12 +9,12 @@ use crate::service::error::Error;
 
 /// List the events of the audit log, newest first. For administrators.
 #[utoipa::path(
-    get, path = "/audit", tag = "audit", params(api_types::audit::AuditQuery),
+    get, path = "/audit", tag = "audit", params(api_types::history::audit::AuditQuery),
     responses((status = 200, body = AuditPage)),
 )]
 pub(crate) async fn read_audit(
     caller: Caller,
-    Query(query): Query<api_types::audit::AuditQuery>,
+    Query(query): Query<api_types::history::audit::AuditQuery>,
 ) -> Result<axum::Json<AuditPage>, Error> {
     Ok(axum::Json(caller.read_audit(query).await?))
 }

@@ -13,7 +13,7 @@ use axum::extract::{MatchedPath, Request};
 use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use model::account::{Role, Scope};
+use model::users::{Role, Scope};
 
 use crate::service::caller::Caller;
 use crate::service::error::Error;

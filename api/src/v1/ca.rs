@@ -1,6 +1,6 @@
 //! The certificate authority (CA): its status, its rotation, and the lifetime of certificates.
 
-use api_types::ca::{CaRequest, CaStatus};
+use api_types::cluster::ca::{CaRequest, CaStatus};
 
 use crate::front_end::extract::Json;
 use crate::service::caller::Caller;

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use api_types::event::{Event, EventQuery};
+use api_types::notifications::event::{Event, EventQuery};
 use axum::http::HeaderMap;
 use axum::response::IntoResponse;
 use axum::response::sse::{self, KeepAlive, Sse};

@@ -3,7 +3,7 @@
 pub(crate) mod download;
 mod range;
 
-use api_types::file::{FileListQuery, FilePage, FileQuery, FileWriteResponse};
+use api_types::files::{FileListQuery, FilePage, FileQuery, FileWriteResponse};
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};

@@ -1,6 +1,6 @@
 //! The health of the cluster, and the diagnostics of nodes.
 
-use api_types::health::{Health, NodeDiagnostics};
+use api_types::cluster::health::{Health, NodeDiagnostics};
 
 use crate::front_end::extract::PathName;
 use crate::service::caller::Caller;

@@ -1,6 +1,6 @@
 //! Identity providers: list, configure, test and remove them. For administrators.
 
-use api_types::identity_provider::{
+use api_types::users::identity_provider::{
     IdentityProvider, IdentityProviderList, IdentityProviderRequest, IdentityProviderTestRequest,
     IdentityProviderTestResponse,
 };

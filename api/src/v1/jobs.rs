@@ -1,13 +1,13 @@
 //! Jobs: list, submit, show, cancel and wait for them.
 
 use api_types::header::IDEMPOTENCY_KEY;
-use api_types::import::{ImportRequest, ImportResponse};
-use api_types::job::{Job, JobPage, LiveUsage};
-use api_types::job_request::{
+use api_types::history::import::{ImportRequest, ImportResponse};
+use api_types::jobs::request::{
     BatchCancelRequest, BatchSubmitRequest, BatchSubmitResponse, CancelRequest, CancelResponse,
     JobRequest, SubmitResponse,
 };
-use api_types::job_update::{ControlRequest, UpdateRequest, UpdateResponse};
+use api_types::jobs::update::{ControlRequest, UpdateRequest, UpdateResponse};
+use api_types::jobs::{Job, JobPage, LiveUsage};
 use api_types::query::{JobQuery, ReadQuery, WaitQuery};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};

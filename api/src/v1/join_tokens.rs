@@ -1,6 +1,6 @@
 //! Join tokens, each of which admits one node. For administrators.
 
-use api_types::join_token::{JoinTokenList, JoinTokenRequest, JoinTokenResponse};
+use api_types::nodes::join_token::{JoinTokenList, JoinTokenRequest, JoinTokenResponse};
 use axum::http::StatusCode;
 
 use crate::front_end::extract::{Json, PathName};

@@ -1,6 +1,6 @@
 //! SSH public keys of users.
 
-use api_types::key::{SshKey, SshKeyList, SshKeyRequest};
+use api_types::users::key::{SshKey, SshKeyList, SshKeyRequest};
 use axum::http::StatusCode;
 
 use crate::front_end::extract::{Json, PathName};

@@ -1,7 +1,7 @@
 //! Login, logout, and the current user.
 
-use api_types::login::{LoginCode, LoginRequest, LoginResponse, WhoAmI};
 use api_types::problem::{MEDIA_TYPE, Problem};
+use api_types::users::login::{LoginCode, LoginRequest, LoginResponse, WhoAmI};
 use axum::extract::State;
 use axum::http::StatusCode;
 

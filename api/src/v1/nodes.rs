@@ -1,6 +1,6 @@
 //! Nodes: list, show, label, drain, resume and remove them.
 
-use api_types::node::{DrainRequest, LabelRequest, Node, NodeList};
+use api_types::nodes::{DrainRequest, LabelRequest, Node, NodeList};
 use axum::http::StatusCode;
 
 use crate::front_end::extract::{Json, OptionalJson, PathName};

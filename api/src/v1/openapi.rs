@@ -2,7 +2,7 @@
 //! security requirements and error responses.
 
 use api_types::problem::{MEDIA_TYPE, Problem};
-use api_types::session::{ClientMessage, SessionRequest};
+use api_types::sessions::{ClientMessage, SessionRequest};
 use axum::http::StatusCode;
 use utoipa::openapi::content::ContentBuilder;
 use utoipa::openapi::path::{Operation, ParameterIn};

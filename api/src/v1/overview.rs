@@ -1,6 +1,6 @@
 //! Numbers of jobs, and the summary of the cluster.
 
-use api_types::overview::{CountBy, JobCounts, Overview};
+use api_types::jobs::overview::{CountBy, JobCounts, Overview};
 use api_types::query::JobQuery;
 use axum::Json;
 

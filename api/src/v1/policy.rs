@@ -1,7 +1,7 @@
 //! The cluster-wide policy.
 
-use api_types::license::LicenseList;
-use api_types::policy::Policy;
+use api_types::cluster::policy::Policy;
+use api_types::scheduling::license::LicenseList;
 
 use crate::front_end::extract::Json;
 use crate::service::caller::Caller;

@@ -1,6 +1,6 @@
 //! Projects, their members, and their quota usage.
 
-use api_types::project::{MemberRequest, Project, ProjectList, ProjectRequest, QuotaStatus};
+use api_types::projects::{MemberRequest, Project, ProjectList, ProjectRequest, QuotaStatus};
 use axum::http::StatusCode;
 
 use crate::front_end::extract::{Json, OptionalJson, PathName, PathNames};

@@ -1,6 +1,6 @@
 //! Queues: list, show, configure and remove them.
 
-use api_types::project::{Queue, QueueList, QueueRequest};
+use api_types::projects::{Queue, QueueList, QueueRequest};
 use axum::http::StatusCode;
 
 use crate::front_end::extract::{Json, PathName};

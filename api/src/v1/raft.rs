@@ -1,7 +1,7 @@
 //! The Raft group: status, membership and leadership.
 
-use api_types::node::{Node, RaftMemberRequest};
-use api_types::raft::{RaftStatus, StateHash, TransferRequest};
+use api_types::cluster::raft::{RaftStatus, StateHash, TransferRequest};
+use api_types::nodes::{Node, RaftMemberRequest};
 
 use crate::front_end::extract::{Json, OptionalJson, PathName};
 use crate::service::caller::Caller;

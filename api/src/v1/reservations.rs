@@ -1,6 +1,6 @@
 //! Reservations and maintenance windows: list, show, create, change and remove them.
 
-use api_types::reservation::{Reservation, ReservationList, ReservationRequest};
+use api_types::scheduling::reservation::{Reservation, ReservationList, ReservationRequest};
 use axum::http::StatusCode;
 
 use crate::front_end::extract::{Json, PathName};

@@ -1,6 +1,6 @@
 //! Progress and summary of jobs.
 
-use api_types::results::{Progress, Summary};
+use api_types::files::results::{Progress, Summary};
 
 use crate::front_end::extract::JobIdPath;
 use crate::service::caller::Caller;

@@ -1,7 +1,7 @@
 //! Secrets of users and projects. Values are encrypted before they are proposed, and never
 //! returned.
 
-use api_types::secret::{Secret, SecretList, SecretRequest};
+use api_types::users::secret::{Secret, SecretList, SecretRequest};
 use axum::http::StatusCode;
 
 use crate::front_end::extract::{Json, PathName, PathNames};

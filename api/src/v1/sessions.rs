@@ -1,9 +1,9 @@
-//! Sessions in running jobs, over WebSocket. [`api_types::session`] describes the protocol.
+//! Sessions in running jobs, over WebSocket. [`api_types::sessions`] describes the protocol.
 //!
 //! `Origin` is not checked: the only credential is the `Authorization` header, which a browser
 //! never adds on its own, so a page of another site cannot open a session.
 
-use api_types::session::{
+use api_types::sessions::{
     Channel, DATA_BYTES_MAX, EndReason, PING_INTERVAL, SILENCE_TIMEOUT, ServerMessage, SessionEnd,
     SessionQuery, TEXT_BYTES_MAX,
 };

@@ -1,6 +1,6 @@
 //! Backups of the cluster.
 
-use api_types::snapshot::SnapshotRequest;
+use api_types::cluster::snapshot::SnapshotRequest;
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};

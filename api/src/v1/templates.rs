@@ -1,7 +1,7 @@
 //! Templates: job requests that users save to submit them later.
 
-use api_types::job_request::JobRequest;
-use api_types::template::{Template, TemplateList};
+use api_types::jobs::request::JobRequest;
+use api_types::jobs::template::{Template, TemplateList};
 use axum::http::StatusCode;
 
 use crate::front_end::extract::{Json, PathName};

@@ -1,6 +1,6 @@
 //! Bearer tokens: list, create, rotate and revoke them.
 
-use api_types::token::{RotateRequest, TokenList, TokenRequest, TokenResponse};
+use api_types::users::token::{RotateRequest, TokenList, TokenRequest, TokenResponse};
 use axum::http::StatusCode;
 
 use crate::front_end::extract::{OptionalJson, PathName};

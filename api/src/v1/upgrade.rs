@@ -1,6 +1,6 @@
 //! The progress of an upgrade.
 
-use api_types::upgrade::UpgradeStatus;
+use api_types::cluster::upgrade::UpgradeStatus;
 
 use crate::service::caller::Caller;
 use crate::service::error::Error;

@@ -1,7 +1,6 @@
 //! Accounting reports.
 
-use api_types::usage as api;
-use api_types::usage::UsageReport;
+use api_types::history::usage::{self as api, UsageReport};
 
 use crate::front_end::extract::Query;
 use crate::service::caller::Caller;

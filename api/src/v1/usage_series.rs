@@ -1,7 +1,7 @@
 //! Resource usage of running tasks, and of an attempt over time.
 
-use api_types::top::{Top, TopQuery};
-use api_types::usage_series::{SeriesQuery, UsagePoint, UsageSeries};
+use api_types::jobs::top::{Top, TopQuery};
+use api_types::jobs::usage_series::{SeriesQuery, UsagePoint, UsageSeries};
 use axum::Json;
 use axum::body::Body;
 use axum::http::header;

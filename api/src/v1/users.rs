@@ -1,8 +1,8 @@
 //! User accounts, passwords and quotas.
 
-use api_types::project::{Quota, QuotaStatus};
+use api_types::projects::{Quota, QuotaStatus};
 use api_types::query::PageQuery;
-use api_types::user::{PasswordRequest, User, UserList, UserRequest};
+use api_types::users::{PasswordRequest, User, UserList, UserRequest};
 use axum::http::StatusCode;
 
 use crate::front_end::extract::{Json, PathName, Query};

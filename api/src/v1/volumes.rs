@@ -1,6 +1,6 @@
 //! Volumes: directories on the nodes that jobs can mount by name.
 
-use api_types::volume::{Volume, VolumeList, VolumeRequest};
+use api_types::files::volume::{Volume, VolumeList, VolumeRequest};
 use axum::http::StatusCode;
 
 use crate::front_end::extract::{Json, PathName};

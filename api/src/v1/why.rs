@@ -1,8 +1,8 @@
 //! Explanations of the scheduler: why a job is pending, its priority, and fair share.
 
-use api_types::job_request::JobRequest;
-use api_types::priority::{FairShareQuery, FairShareReport, Priority};
-use api_types::why::Explanation;
+use api_types::jobs::request::JobRequest;
+use api_types::scheduling::priority::{FairShareQuery, FairShareReport, Priority};
+use api_types::scheduling::why::Explanation;
 
 use crate::front_end::extract::{JobIdPath, Json, Query};
 use crate::service::Snapshot;

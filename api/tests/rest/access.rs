@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use axum::http::StatusCode;
-use model::node::NodeRole;
+use model::nodes::NodeRole;
 
 use crate::openapi::{document, operations};
 use crate::support::{TestHead, request};

@@ -4,9 +4,9 @@
 use axum::body::Body;
 use axum::http::Request;
 use bytes::Bytes;
-use model::account::{Scope, Token};
 use model::command::Command;
 use model::store::ReplicatedStore;
+use model::users::{Scope, Token};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 

@@ -1,12 +1,11 @@
 //! Tests of the event stream: complete, in order, resumable and bounded.
 
 use api::limits::{EVENT_BATCH, LONG_RUNNING_PER_USER_MAX};
-use model::JobId;
-use model::account::TokenId;
 use model::command::{CancelJobs, Command, RevokeToken, SubmitJobs};
-use model::spec::{JobSpec, Program};
+use model::jobs::spec::{JobSpec, Program};
 use model::store::ReplicatedStore;
-use model::{Bytes, MilliCpus, Resources};
+use model::users::TokenId;
+use model::{Bytes, JobId, MilliCpus, Resources};
 
 use crate::support::TestHead;
 use crate::support::stream::{Message, ResponseStream};

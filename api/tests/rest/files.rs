@@ -5,9 +5,9 @@ use std::time::Duration;
 use api::backend::BackendError;
 use api::backend::files::FileError;
 use model::Bytes;
+use model::cluster::policy::JobPolicy;
 use model::command::{Command, SetQuota};
-use model::policy::JobPolicy;
-use model::quota::Quota;
+use model::projects::quota::Quota;
 
 use crate::support::{TestHead, TestResponse, request};
 

@@ -3,13 +3,14 @@
 //! `head_unavailable` needs several heads: see `tests/tests/e2e/monitoring.rs`.
 
 use api::backend::Counters;
-use model::assignment::{AttemptEvent, ExitReport};
-use model::attempt::{ExitStatus, Outcome, Usage};
+use model::cluster::alarm;
 use model::command::{Command, DrainNode, RegisterNode, ReportNodeCondition, SetAlarm};
 use model::id::FIRST_HEAD_ID;
-use model::node::{NodeInfo, NodeRole};
+use model::jobs::assignment::{AttemptEvent, ExitReport};
+use model::jobs::attempt::{ExitStatus, Outcome, Usage};
+use model::nodes::{NodeInfo, NodeRole};
 use model::store::{ReplicatedStore, StoreError};
-use model::{NodeId, Timestamp, alarm};
+use model::{NodeId, Timestamp};
 
 use crate::metrics::metrics;
 use crate::support::backend::CA_EXPIRES_AT;
@@ -52,7 +53,7 @@ fn set_counters(head: &TestHead, change: impl FnOnce(&mut Counters)) {
 /// Compares the findings with lines `SEVERITY CHECK: MESSAGE`, and the metrics with the findings.
 async fn assert_findings(head: &TestHead, expected: &[&str]) {
     let health = head.request("op", "GET", "/health", "").await.expect(200);
-    let health: api_types::health::Health = serde_json::from_value(health).unwrap();
+    let health: api_types::cluster::health::Health = serde_json::from_value(health).unwrap();
     let lines = (health.findings.iter())
         .map(|it| format!("{} {}: {}", it.severity.as_str(), it.check, it.message));
     assert_eq!(lines.collect::<Vec<_>>(), expected);

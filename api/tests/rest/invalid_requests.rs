@@ -7,11 +7,11 @@
 
 use axum::body::Body;
 use axum::http::Request;
-use model::account::Role;
+use model::cluster::policy::Volume;
 use model::command::{Command, PutUser, RevokeToken};
-use model::policy::Volume;
-use model::project::AccessList;
+use model::projects::AccessList;
 use model::store::ReplicatedStore;
+use model::users::Role;
 
 use crate::support::{NOW, TestHead, request};
 
@@ -147,7 +147,7 @@ async fn bad_tokens(head: &TestHead) -> Vec<(&'static str, String)> {
     let expired = head.token_until("alice", NOW).await;
     let revoked = head.token("alice").await;
     let id = revoked["god_".len()..].split('_').next().unwrap();
-    let (id, user) = (model::account::TokenId(id.into()), None);
+    let (id, user) = (model::users::TokenId(id.into()), None);
     head.apply(Command::RevokeToken(RevokeToken { id, user }))
         .await;
     let disabled = head.token("eve").await;

@@ -2,11 +2,10 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use model::JobId;
 use model::command::{Command, SubmitJobs};
-use model::node::NodeRole;
-use model::spec::{JobSpec, Program};
-use model::{Bytes, MilliCpus, Resources};
+use model::jobs::spec::{JobSpec, Program};
+use model::nodes::NodeRole;
+use model::{Bytes, JobId, MilliCpus, Resources};
 use serde_json::{Value, json};
 
 use crate::support::TestHead;

@@ -2,10 +2,10 @@
 
 use axum::body::Body;
 use model::Bytes;
-use model::attempt::Usage;
+use model::cluster::policy::{JobPolicy, QuotaExceededAction};
 use model::command::{Command, CommitPlan};
-use model::policy::{JobPolicy, QuotaExceededAction};
-use model::quota::Quota;
+use model::jobs::attempt::Usage;
+use model::projects::quota::Quota;
 use model::store::ReplicatedStore;
 use serde_json::{Value, json};
 

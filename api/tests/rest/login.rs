@@ -9,10 +9,10 @@ use axum::body::Body;
 use axum::http::Request;
 use futures_util::future::join_all;
 use model::Timestamp;
-use model::account::{Role, TokenId};
 use model::command::{Command, PutUser};
 use model::limits::TOKENS_PER_USER_MAX;
 use model::store::{ReplicatedStore, StoreError};
+use model::users::{Role, TokenId};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

@@ -3,10 +3,10 @@
 use api::backend::{BackendError, LogStart, LogStream};
 use bytes::Bytes;
 use model::JobId;
-use model::account::TokenId;
 use model::command::{Command, RevokeToken};
-use model::node::NodeRole;
+use model::nodes::NodeRole;
 use model::store::ReplicatedStore;
+use model::users::TokenId;
 use tokio::sync::mpsc;
 
 use crate::support::TestHead;

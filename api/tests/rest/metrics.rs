@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use api::backend::Counters;
 use model::Timestamp;
-use model::attempt::Outcome;
 use model::histogram::Histogram;
+use model::jobs::attempt::Outcome;
 
 use crate::support::{TestHead, request};
 

@@ -1,10 +1,10 @@
 //! The policy for notifications, the keys of webhooks, and the recipients of jobs.
 
 use model::JobId;
-use model::account::UserName;
 use model::command::Command;
-use model::notification::{DeliveryFailure, UpdateNotifications};
+use model::notifications::{DeliveryFailure, UpdateNotifications};
 use model::store::ReplicatedStore;
+use model::users::UserName;
 use serde_json::{Value, json};
 
 use crate::support::{TestHead, TestResponse};

@@ -95,16 +95,14 @@ async fn documented_operations_are_exactly_the_served_ones() {
 /// Creates the token again after the tested logout has revoked it.
 async fn restore_token(head: &TestHead, text: &str) {
     let (id, secret) = text.strip_prefix("god_").unwrap().split_once('_').unwrap();
-    head.apply(model::command::Command::CreateToken(
-        model::account::Token {
-            id: model::account::TokenId(id.into()),
-            hash: api::credentials::digest(secret),
-            user: "admin".into(),
-            expires_at: model::Timestamp(u64::MAX),
-            scopes: model::account::Scope::ALL.into(),
-            ..model::account::Token::default()
-        },
-    ))
+    head.apply(model::command::Command::CreateToken(model::users::Token {
+        id: model::users::TokenId(id.into()),
+        hash: api::credentials::digest(secret),
+        user: "admin".into(),
+        expires_at: model::Timestamp(u64::MAX),
+        scopes: model::users::Scope::ALL.into(),
+        ..model::users::Token::default()
+    }))
     .await;
 }
 

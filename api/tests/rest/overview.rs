@@ -1,8 +1,8 @@
 //! Numbers of jobs, and the summary of the cluster.
 
 use api::limits::COUNT_SCAN_MAX;
-use api_types::job::{JobPage, ReasonCode};
-use api_types::overview::{JobCounts, Overview};
+use api_types::jobs::overview::{JobCounts, Overview};
+use api_types::jobs::{JobPage, ReasonCode};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 
 use api::authz::{PERMISSIONS, Permission};
 use axum::http::StatusCode;
-use model::account::{Role, Scope, Token, TokenId};
 use model::command::{Command, RevokeToken};
 use model::store::ReplicatedStore;
+use model::users::{Role, Scope, Token, TokenId};
 
 use crate::openapi::{document, operations};
 use crate::support::{NOW, TestHead, TestResponse, request};

@@ -1,8 +1,8 @@
 //! Progress, summaries and results of jobs, and their inputs and outputs in requests.
 
-use model::assignment::{AttemptEvent, ExitReport};
-use model::attempt::{ExitStatus, Outcome, Usage};
-use model::results::Results;
+use model::files::results::Results;
+use model::jobs::assignment::{AttemptEvent, ExitReport};
+use model::jobs::attempt::{ExitStatus, Outcome, Usage};
 use serde_json::{Value, json};
 
 use crate::support::{NOW, TestHead};

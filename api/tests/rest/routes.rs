@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use model::JobId;
-use model::node::NodeRole;
+use model::nodes::NodeRole;
 use model::store::ReplicatedStore;
 use serde_json::{Value, json};
 

@@ -1,8 +1,8 @@
 //! Tests of the scheduler policy, alarms, labels, drain deadlines, reservations and licenses.
 
 use model::command::{Command, SetAlarm};
-use model::node::NodeRole;
-use model::scheduler_policy::{PolicyKind, SchedulerPolicy};
+use model::nodes::NodeRole;
+use model::scheduling::policy::{PolicyKind, SchedulerPolicy};
 use model::store::ReplicatedStore;
 use model::{JobId, Millis};
 use serde_json::{Value, json};

@@ -13,16 +13,16 @@ use api_types::problem::{MEDIA_TYPE, Problem};
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Method, Request, StatusCode};
-use model::account::Role;
-use model::assignment::{AttemptEvent, ExitReport, StatusUpdate};
-use model::attempt::{ExitStatus, Outcome, StartInfo, Usage};
+use model::cluster::policy::Timeouts;
 use model::command::{
     Command, CommitPlan, InitCluster, Placement, PutUser, RedeemJoinToken, RegisterNode, Reply,
     SetPassword, UpdateAttempts, UpdateNodeStatus,
 };
-use model::node::{NodeInfo, NodeRole, NodeStatus, RuntimeKind};
-use model::policy::Timeouts;
+use model::jobs::assignment::{AttemptEvent, ExitReport, StatusUpdate};
+use model::jobs::attempt::{ExitStatus, Outcome, StartInfo, Usage};
+use model::nodes::{NodeInfo, NodeRole, NodeStatus, RuntimeKind};
 use model::store::ReplicatedStore;
+use model::users::Role;
 use model::{Bytes, ClusterId, JobId, MilliCpus, NodeId, Resources, Timestamp};
 use serde_json::Value;
 use tower::ServiceExt;
@@ -182,10 +182,7 @@ impl TestHead {
     /// Joins a node and registers it with 4 CPUs and 8 GiB.
     pub async fn join(&self, name: &str, role: NodeRole) -> NodeId {
         let (id, secret) = api::credentials::join_secret();
-        let (id, hash) = (
-            model::account::TokenId(id),
-            api::credentials::digest(&secret),
-        );
+        let (id, hash) = (model::users::TokenId(id), api::credentials::digest(&secret));
         let node_info = NodeInfo {
             capacity: Some(Resources {
                 cpu: MilliCpus(4000),

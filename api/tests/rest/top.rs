@@ -1,8 +1,8 @@
 //! The overview for `goctl top`, and the usage series of an attempt.
 
 use api::limits::TOP_NODES_MAX;
-use api_types::top::Top;
-use model::node::NodeRole;
+use api_types::jobs::top::Top;
+use model::nodes::NodeRole;
 use serde_json::json;
 
 use crate::support::TestHead;

@@ -1,10 +1,10 @@
 //! Tests of placement options, preemption, and the explanations of pending jobs.
 
 use model::JobId;
-use model::assignment::{AttemptEvent, ExitReport};
-use model::attempt::Outcome;
 use model::command::{Command, CommitPlan};
-use model::node::NodeRole;
+use model::jobs::assignment::{AttemptEvent, ExitReport};
+use model::jobs::attempt::Outcome;
+use model::nodes::NodeRole;
 use model::store::ReplicatedStore;
 use serde_json::{Value, json};
 

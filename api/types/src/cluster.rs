@@ -1,5 +1,12 @@
 //! Public information about the cluster, which clients need before they log in.
 
+pub mod ca;
+pub mod health;
+pub mod policy;
+pub mod raft;
+pub mod snapshot;
+pub mod upgrade;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -5,7 +5,7 @@
 use std::convert::Infallible;
 use std::pin::Pin;
 
-use api_types::event::EventQuery;
+use api_types::notifications::event::EventQuery;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::{Stream, StreamExt, stream};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use api_types::login::WhoAmI;
 use api_types::problem::code;
-use api_types::user::Role;
+use api_types::users::Role;
+use api_types::users::login::WhoAmI;
 use axum::Extension;
 use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;

@@ -8,7 +8,7 @@ pub(crate) mod resources;
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use api_types::job::JobState;
+use api_types::jobs::JobState;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use maud::{Markup, Render, html};

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use model::account::{TokenId, UserName};
+use model::cluster::policy::Timeouts;
 use model::command::{
     CreateJoinToken, InitCluster, LabelNode, PutUser, RedeemJoinToken, RegisterNode,
 };
-use model::label::Labels;
-use model::node::{NodeInfo, NodeRole, RuntimeKind};
-use model::policy::Timeouts;
-use model::project::{Project, Queue};
-use model::scheduler_policy::SchedulerPolicy;
+use model::nodes::label::Labels;
+use model::nodes::{NodeInfo, NodeRole, RuntimeKind};
+use model::projects::{Project, Queue};
+use model::scheduling::policy::SchedulerPolicy;
+use model::users::{TokenId, UserName};
 use model::{Bytes, ClusterId, Command, MilliCpus, Reply, Resources, State, Timestamp};
 use scheduler::simulation::Simulation;
 

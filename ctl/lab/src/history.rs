@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use api_types::job::Job;
-use api_types::job_request::JobRequest;
-use api_types::{node, project, scheduler_policy};
-use model::array::ArraySpec;
-use model::gpu::Gpu;
-use model::index_set::IndexSet;
-use model::node::{NodeInfo, RuntimeKind};
-use model::placement::PlacementSpec;
-use model::project::{Project, Queue};
-use model::scheduler_policy::{SchedulerPolicy, Weights};
+use api_types::jobs::Job;
+use api_types::jobs::request::JobRequest;
+use api_types::scheduling::policy;
+use api_types::{nodes, projects};
+use model::jobs::array::ArraySpec;
+use model::jobs::index_set::IndexSet;
+use model::nodes::gpu::Gpu;
+use model::nodes::{NodeInfo, RuntimeKind};
+use model::projects::{Project, Queue};
+use model::scheduling::placement::PlacementSpec;
+use model::scheduling::policy::{SchedulerPolicy, Weights};
 use model::{Bytes, MilliCpus, Millis, Resources, Timestamp};
 
 use crate::cluster::Cluster;
@@ -169,10 +170,10 @@ impl Cluster {
     /// A copy of a real cluster, in which all nodes are ready, all projects and queues are open,
     /// and there are no quotas.
     pub fn from_api(
-        nodes: &[node::Node],
-        projects: &[project::Project],
-        queues: &[project::Queue],
-        policy: &scheduler_policy::SchedulerPolicy,
+        nodes: &[nodes::Node],
+        projects: &[projects::Project],
+        queues: &[projects::Queue],
+        policy: &policy::SchedulerPolicy,
     ) -> Cluster {
         let nodes = nodes.iter().filter_map(|node| {
             let amount = node.capacity.as_ref()?;
@@ -211,7 +212,7 @@ impl Cluster {
     }
 }
 
-fn settings(policy: &scheduler_policy::SchedulerPolicy) -> SchedulerPolicy {
+fn settings(policy: &policy::SchedulerPolicy) -> SchedulerPolicy {
     let (default, weights) = (SchedulerPolicy::default(), &policy.weights);
     let time = |seconds: Option<u64>, default| seconds.map_or(default, Millis::seconds);
     let priorities = policy.user_priorities.iter();

@@ -2,8 +2,8 @@
 
 use model::Millis;
 use model::limits::{PLUGIN_TIMEOUTS, TIME_LIMIT_MAX};
-use model::placement::Strategy;
-use model::scheduler_policy::{PolicyKind, SchedulerPolicy};
+use model::scheduling::placement::Strategy;
+use model::scheduling::policy::{PolicyKind, SchedulerPolicy};
 
 use crate::cluster::Cluster;
 

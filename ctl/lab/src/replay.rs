@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use model::command::SubmitJobs;
-use model::dependency::{After, Condition, Dependency, Parent};
-use model::spec::JobSpec;
+use model::jobs::dependency::{After, Condition, Dependency, Parent};
+use model::jobs::spec::JobSpec;
 use model::{Command, JobId, Millis, Reply, Timestamp};
 use plugin::{Planner, Programs};
 use scheduler::estimate::{self, StartEstimate};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::Millis;
-use model::account::UserName;
+use model::users::UserName;
 
 use crate::accuracy::Prediction;
 use crate::statistics::{mean, seconds};

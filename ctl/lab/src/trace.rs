@@ -9,10 +9,10 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use fastrand::Rng;
-use model::account::UserName;
+use model::jobs::spec::{JobSpec, Program};
 use model::limits::{MEMORY_MIN, TIME_LIMIT_MAX};
-use model::placement::PlacementSpec;
-use model::spec::{JobSpec, Program};
+use model::scheduling::placement::PlacementSpec;
+use model::users::UserName;
 use model::{Bytes, MilliCpus, Millis, Resources};
 
 use crate::cluster::Shape;

@@ -162,7 +162,7 @@ fn same_seed_gives_the_same_schedule_with_and_without_estimates() {
     assert!(first == plots(1, 3) && first != plots(2, 0));
 }
 
-fn finished(id: u64, [submitted, start, end]: [u32; 3], more: &Value) -> api_types::job::Job {
+fn finished(id: u64, [submitted, start, end]: [u32; 3], more: &Value) -> api_types::jobs::Job {
     let time = |second| format!("2026-01-01T00:00:{second:02}Z");
     let mut job = json!({
         "id": id, "name": "x", "tags": [], "owner": "ada", "project": "lab", "queue": "short",

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use api_types::token::Scope;
+use api_types::users::token::Scope;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 
@@ -234,7 +234,7 @@ pub enum Config {
 pub struct Open {
     /// Show this job instead of the overview
     #[arg(value_parser = crate::parse::selector::parse_reference)]
-    pub job: Option<api_types::job::JobRef>,
+    pub job: Option<api_types::jobs::JobRef>,
     /// Only print the link; it works once, within two minutes
     #[arg(long)]
     pub no_browser: bool,

@@ -12,9 +12,9 @@ pub mod snapshot;
 
 use std::path::PathBuf;
 
-use api_types::job::JobRef;
-use api_types::node::NodeRole;
-use api_types::user::Role;
+use api_types::jobs::JobRef;
+use api_types::nodes::NodeRole;
+use api_types::users::Role;
 use clap::{Args, Subcommand};
 
 use crate::parse;

@@ -1,7 +1,7 @@
 //! Arguments of commands that list, show, follow and cancel jobs, and of `nodes` and `events`.
 
-use api_types::overview::CountBy;
-use api_types::usage::UsageBy;
+use api_types::history::usage::UsageBy;
+use api_types::jobs::overview::CountBy;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
@@ -53,7 +53,7 @@ pub struct Ps {
     pub all_users: bool,
     /// Filter by state: pending, running, failed …
     #[arg(short, long, value_name = "STATE", value_delimiter = ',', value_parser = parse::state)]
-    pub state: Vec<api_types::job::JobState>,
+    pub state: Vec<api_types::jobs::JobState>,
     /// Filter by user
     #[arg(short, long)]
     pub user: Option<String>,

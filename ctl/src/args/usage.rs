@@ -1,6 +1,6 @@
 //! Arguments of `usage` and `top`.
 
-use api_types::top::TopSort;
+use api_types::jobs::top::TopSort;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::jobs::Report;

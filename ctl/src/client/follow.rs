@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use api_types::event::{Event, EventQuery};
+use api_types::notifications::event::{Event, EventQuery};
 use api_types::problem::Problem;
 use reqwest::Response;
 

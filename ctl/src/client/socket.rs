@@ -1,9 +1,9 @@
-//! The WebSocket of a session in a running job, see [`api_types::session`].
+//! The WebSocket of a session in a running job, see [`api_types::sessions`].
 //!
 //! A task of its own reads, writes and pings, so that neither direction waits for the other.
 
-use api_types::job::JobRef;
-use api_types::session::{
+use api_types::jobs::JobRef;
+use api_types::sessions::{
     Channel, ClientMessage, DATA_BYTES_MAX, PING_INTERVAL, SILENCE_TIMEOUT, ServerMessage,
     SessionEnd, SessionInfo, SessionQuery, SessionRequest, TEXT_BYTES_MAX,
 };

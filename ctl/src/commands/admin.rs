@@ -1,30 +1,9 @@
 //! `admin`: commands for administrators, one file per noun.
 
-mod announce;
-pub mod audit;
-pub mod ca;
-mod debug;
-mod health;
-pub mod identity_provider;
-mod import;
-pub mod join_token;
-pub mod node;
-pub mod notifications;
-pub mod policy;
-pub mod project;
-pub mod quota;
-pub mod raft;
-pub mod reservation;
-mod scheduler;
-pub mod snapshot;
-pub mod upgrade;
-pub mod user;
-pub mod volume;
-
-use api_types::job::{Job, JobRef};
+use api_types::jobs::{Job, JobRef};
 use reqwest::Method;
 
-use super::outcome;
+use super::jobs::outcome;
 use crate::args::admin::ca::Upgrade;
 use crate::args::admin::{Admin, Job as JobArgs};
 use crate::client::Request;
@@ -39,34 +18,34 @@ use crate::session::Session;
 /// Returns the error of the server.
 pub async fn run(session: &Session, args: Admin) -> Result<u8, CliError> {
     let result = match args {
-        Admin::Health => return health::run(session).await,
-        Admin::Debug(args) => Box::pin(debug::run(session, args)).await,
-        Admin::Import(args) => return Box::pin(import::run(session, args)).await,
-        Admin::Raft(args) => raft::run(session, args).await,
-        Admin::Head(args) => node::head(session, args).await,
-        Admin::Snapshot(args) => snapshot::run(session, args).await,
-        Admin::Node(args) => node::node(session, args).await,
-        Admin::Reservation(args) => reservation::run(session, args).await,
-        Admin::JoinToken(args) => join_token::run(session, args).await,
-        Admin::Ca(args) => ca::run(session, args).await,
-        Admin::Upgrade(Upgrade::Status) => upgrade::status(session).await,
-        Admin::User(args) => user::run(session, args).await,
-        Admin::Volume(args) => volume::run(session, args).await,
+        Admin::Health => return super::cluster::health::run(session).await,
+        Admin::Debug(args) => Box::pin(super::cluster::debug::run(session, args)).await,
+        Admin::Import(args) => return Box::pin(super::history::import::run(session, args)).await,
+        Admin::Raft(args) => super::cluster::raft::run(session, args).await,
+        Admin::Head(args) => super::nodes::admin::head(session, args).await,
+        Admin::Snapshot(args) => super::cluster::snapshot::run(session, args).await,
+        Admin::Node(args) => super::nodes::admin::node(session, args).await,
+        Admin::Reservation(args) => super::scheduling::reservation_admin::run(session, args).await,
+        Admin::JoinToken(args) => super::nodes::join_token::run(session, args).await,
+        Admin::Ca(args) => super::cluster::ca::run(session, args).await,
+        Admin::Upgrade(Upgrade::Status) => super::cluster::upgrade::status(session).await,
+        Admin::User(args) => super::users::admin::run(session, args).await,
+        Admin::Volume(args) => super::files::volume_admin::run(session, args).await,
         Admin::Job(JobArgs::MarkLost { job, yes }) => mark_lost(session, job, yes).await,
-        Admin::Project(args) => project::run(session, args).await,
-        Admin::Queue(args) => project::run_queue(session, args).await,
-        Admin::Quota(args) => quota::run(session, args).await,
-        Admin::Policy(args) => policy::run(session, args.action).await,
-        Admin::Notifications(args) => notifications::run(session, args).await,
-        Admin::Announce(args) => announce::announce(session, args).await,
-        Admin::Audit(args) => audit::audit(session, args).await,
-        Admin::IdentityProvider(args) => identity_provider::run(session, args).await,
+        Admin::Project(args) => super::projects::admin::run(session, args).await,
+        Admin::Queue(args) => super::projects::admin::run_queue(session, args).await,
+        Admin::Quota(args) => super::projects::quota_admin::run(session, args).await,
+        Admin::Policy(args) => super::cluster::policy::run(session, args.action).await,
+        Admin::Notifications(args) => super::notifications::run(session, args).await,
+        Admin::Announce(args) => super::cluster::announce::announce(session, args).await,
+        Admin::Audit(args) => super::history::audit::audit(session, args).await,
+        Admin::IdentityProvider(args) => super::users::identity_provider::run(session, args).await,
     };
     result.map(|()| 0)
 }
 
 /// Prints a status: for people as a summary and a table, as CSV only the rows of the table.
-fn print_with_table<T>(
+pub(super) fn print_with_table<T>(
     session: &Session,
     status: &impl serde::Serialize,
     summary: &str,

@@ -1,15 +1,19 @@
 //! `files`: list, download, upload and remove files in job directories.
 
 mod fetch;
+pub mod logs;
+pub mod results;
 mod target;
+pub mod volume_admin;
+pub mod volumes;
 
-use api_types::file::{
+use api_types::files::{
     ArchiveQuery, File, FileKind, FileListQuery, FilePage, FileQuery, FileWriteResponse,
 };
 use api_types::problem::code;
 use reqwest::Method;
 
-use super::wait::or_interrupt;
+use super::jobs::wait::or_interrupt;
 use crate::args::files::{Archive, Files, Get, Ls, Put, Rm};
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};

@@ -1,6 +1,9 @@
 //! `nodes`: list the nodes of the cluster, or show the details of one.
 
-use api_types::node::{Alarm, Amount, DesiredRaftRole, Node, NodeList, NodeRole, NodeStatus};
+pub mod admin;
+pub mod join_token;
+
+use api_types::nodes::{Alarm, Amount, DesiredRaftRole, Node, NodeList, NodeRole, NodeStatus};
 
 use crate::args::jobs::Nodes;
 use crate::client::{Request, percent_encode};

@@ -1,6 +1,6 @@
 //! Formats single values: as [`notation`] does, and those that depend on the terminal.
 
-use api_types::job::JobState;
+use api_types::jobs::JobState;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use api_types::job::{Job, JobRef, JobState};
+use api_types::jobs::{Job, JobRef, JobState};
 
 use super::{ResolvedJob, Scope, Selection, job, jobs, read, too_many};
 use crate::client::Client;

@@ -4,58 +4,35 @@
 //! client, node or stale leader is answered with a [`Rejection`] or ignored; a failed `assert!` is
 //! a bug.
 
-mod account;
-mod admission;
-mod attempts;
-mod audit;
-mod authorize;
-mod auto_drain;
-mod cancel;
-mod certificate;
-mod control;
-mod dependencies;
-mod disk_usage;
-mod edit;
-mod extend;
-mod finish;
+mod cluster;
+mod files;
 mod history;
-mod idle;
-mod import;
-mod join;
-mod node;
+mod jobs;
+mod nodes;
 mod notifications;
-mod outcome;
-mod plan;
-mod policy;
-mod preempt;
-mod project;
-mod recovery;
-mod retry;
+mod projects;
 mod scheduling;
-mod secret;
-mod submit;
-mod template;
-mod update;
+mod users;
 
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 
-use crate::account::{Role, User, UserName};
-use crate::array::Array;
-use crate::caller::Caller;
 use crate::change::{ChangeSet, Event};
 use crate::command::{Command, ObjectKind, Rejection, Reply};
-use crate::dependency::Trigger;
 use crate::id::{EntryMeta, JobId, NodeId};
-use crate::job::Job;
+use crate::jobs::Job;
+use crate::jobs::array::Array;
+use crate::jobs::dependency::Trigger;
+use crate::jobs::task::Task;
 use crate::limits;
 use crate::name::is_valid_name;
-use crate::node::{Node, NodeStatus};
+use crate::nodes::{Node, NodeStatus};
 use crate::state::State;
 use crate::table::RecordKey;
-use crate::task::Task;
 use crate::unit::Timestamp;
+use crate::users::caller::Caller;
+use crate::users::{Role, User, UserName};
 
 impl State {
     /// Applies one log entry and returns its reply and changes.

@@ -7,15 +7,15 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-use crate::account::UserName;
-use crate::accounting::{AuditEvent, UsageRecord};
-use crate::attempt::Outcome;
+use crate::history::accounting::{AuditEvent, UsageRecord};
 use crate::id::{AttemptId, JobId, LogIndex, NodeId};
-use crate::job::FinishedJob;
-use crate::node::NodeStatus;
+use crate::jobs::FinishedJob;
+use crate::jobs::attempt::Outcome;
+use crate::jobs::task::FinishedTask;
+use crate::nodes::NodeStatus;
 use crate::table::RecordKey;
-use crate::task::FinishedTask;
 use crate::unit::Timestamp;
+use crate::users::UserName;
 
 /// Everything that one command changed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -19,23 +19,23 @@ pub use jobs::{
 };
 pub use reply::{CancelResult, ObjectKind, PlacementError, Rejection, Reply, UpdateResult};
 
-use crate::account::{IdentityProvider, Role, SshKey, Token, TokenId, UnixIds, User, UserName};
-use crate::certificate::{CaChange, ReportCertificate};
-use crate::disk_usage::DiskUsage;
+use crate::cluster::certificate::{CaChange, ReportCertificate};
+use crate::cluster::policy::{Announcement, JobPolicy, PreviousLeases, Timeouts, Volume};
+use crate::cluster::recovery::Recover;
+use crate::files::disk_usage::DiskUsage;
+use crate::history::import::ImportJobs;
 use crate::history::{PurgePoints, Retention};
 use crate::id::{ClusterId, NodeId};
-use crate::import::ImportJobs;
-use crate::node::{DesiredRaftRole, NodeInfo, NodeRole, NodeStatus};
-use crate::notification::{NotificationPolicy, UpdateNotifications};
-use crate::policy::{Announcement, JobPolicy, PreviousLeases, Timeouts, Volume};
-use crate::project::{Project, Queue};
-use crate::quota::{Quota, QuotaSubject};
-use crate::recovery::Recover;
-use crate::reservation::Reservation;
-use crate::scheduler_policy::SchedulerPolicy;
-use crate::secret::Secret;
-use crate::template::Template;
+use crate::jobs::template::Template;
+use crate::nodes::{DesiredRaftRole, NodeInfo, NodeRole, NodeStatus};
+use crate::notifications::{NotificationPolicy, UpdateNotifications};
+use crate::projects::quota::{Quota, QuotaSubject};
+use crate::projects::{Project, Queue};
+use crate::scheduling::policy::SchedulerPolicy;
+use crate::scheduling::reservation::Reservation;
 use crate::unit::Timestamp;
+use crate::users::secret::Secret;
+use crate::users::{IdentityProvider, Role, SshKey, Token, TokenId, UnixIds, User, UserName};
 
 /// A command, the payload of one log entry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -237,7 +237,7 @@ pub struct DrainNode {
     pub node: NodeId,
     /// The drain reason; `None` resumes the node.
     pub reason: Option<String>,
-    /// See [`crate::node::Node::drain_deadline`].
+    /// See [`crate::nodes::Node::drain_deadline`].
     pub deadline: Option<Timestamp>,
 }
 

@@ -3,20 +3,23 @@
 //! The history is stored in segments beside the state (`docs/adr/0025-history.md`). The state knows
 //! only the policy, and up to where the history has been purged.
 
+pub mod accounting;
+pub mod import;
+
 use alloc::string::String;
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
-use crate::account::UserName;
-use crate::array::ArraySpec;
-use crate::attempt::Outcome;
-use crate::dependency::FinishedParent;
 use crate::id::{JobId, LogIndex};
-use crate::index_set::IndexSet;
-use crate::job::FinishedJob;
+use crate::jobs::FinishedJob;
+use crate::jobs::array::ArraySpec;
+use crate::jobs::attempt::Outcome;
+use crate::jobs::dependency::FinishedParent;
+use crate::jobs::index_set::IndexSet;
+use crate::jobs::spec::JobSpec;
 use crate::limits;
-use crate::spec::JobSpec;
 use crate::unit::{Bytes, Millis, Timestamp};
+use crate::users::UserName;
 
 /// How much history the heads keep. The oldest segments are purged first. Sizes are those of the
 /// encoded records, before compression and without indexes, so that all heads agree on them.

@@ -30,30 +30,30 @@ use alloc::sync::Arc;
 use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
 use serde::{Deserialize, Serialize};
 
-use crate::account::{IdentityProvider, SshKey, Token, TokenId, User, UserName};
-use crate::alarm::Alarm;
-use crate::allocation::NodeAllocation;
-use crate::association::Association;
-use crate::certificate::Authority;
-use crate::class::JobClass;
-use crate::dependency::{FinishedParent, Trigger};
-use crate::disk_usage::DiskUsage;
+use crate::cluster::alarm::Alarm;
+use crate::cluster::certificate::Authority;
+use crate::cluster::policy::{Policy, Volume};
+use crate::files::disk_usage::DiskUsage;
 use crate::history::PurgePoints;
 use crate::id::{ClusterId, JobId, NodeId, TaskId};
-use crate::job::Job;
+use crate::jobs::Job;
+use crate::jobs::dependency::{FinishedParent, Trigger};
+use crate::jobs::spec::JobSpec;
+use crate::jobs::template::Template;
 use crate::limits;
-use crate::node::{JoinToken, Node};
-use crate::notification::{Outbox, OutboxKey};
-use crate::policy::{Policy, Volume};
-use crate::project::{DEFAULT, Project, Queue};
-use crate::quota::{QuotaSubject, UsageHistory};
-use crate::quota_usage::QuotaUsage;
-use crate::reservation::Reservation;
+use crate::nodes::allocation::NodeAllocation;
+use crate::nodes::{JoinToken, Node};
+use crate::notifications::{Outbox, OutboxKey};
+use crate::projects::quota::{QuotaSubject, UsageHistory};
+use crate::projects::quota_usage::QuotaUsage;
+use crate::projects::{DEFAULT, Project, Queue};
 use crate::resource::Resources;
-use crate::secret::Secret;
-use crate::spec::JobSpec;
-use crate::template::Template;
+use crate::scheduling::association::Association;
+use crate::scheduling::class::JobClass;
+use crate::scheduling::reservation::Reservation;
 use crate::unit::{Bytes, Timestamp};
+use crate::users::secret::Secret;
+use crate::users::{IdentityProvider, SshKey, Token, TokenId, User, UserName};
 
 pub use dependencies::DependencyStatus;
 pub(crate) use indexes::entry;
@@ -107,7 +107,7 @@ pub struct State {
     pub(crate) requeued_tasks: Set<TaskId>,
     /// Waiting jobs by parent. No set is empty.
     pub(crate) dependents: Map<(JobId, Trigger), JobIdBitmap>,
-    /// Waiting jobs by [`crate::job::Wait::until`].
+    /// Waiting jobs by [`crate::jobs::Wait::until`].
     pub(crate) wait_timers: Set<(Timestamp, JobId)>,
     /// Waiting jobs whose parents may have changed since their last evaluation. Loading marks all
     /// waiting jobs. Heads may therefore differ in it, and only the scheduler may read it.
@@ -160,9 +160,9 @@ pub struct Meta {
     /// When the newest complete backup was taken, on a schedule or for an administrator.
     pub last_backup: Option<Timestamp>,
     /// All recoveries of the cluster, oldest first.
-    pub recoveries: Arc<alloc::vec::Vec<crate::recovery::Recovery>>,
+    pub recoveries: Arc<alloc::vec::Vec<crate::cluster::recovery::Recovery>>,
     /// The ids of jobs that are imported from another scheduler.
-    pub imports: crate::import::Imports,
+    pub imports: crate::history::import::Imports,
 }
 
 /// The jobs that were created with an idempotency key.

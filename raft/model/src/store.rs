@@ -11,17 +11,17 @@ use core::fmt;
 use core::future::Future;
 use core::pin::Pin;
 
-use crate::account::UserName;
-use crate::accounting::{AuditEvent, UsageQuery, UsageTotals};
-use crate::attempt::Outcome;
 use crate::change::EventBatch;
 use crate::command::{Command, Reply};
 use crate::history::PurgedJob;
+use crate::history::accounting::{AuditEvent, UsageQuery, UsageTotals};
 use crate::id::{JobId, LogIndex, NodeId, TaskId};
-use crate::job::FinishedJob;
+use crate::jobs::FinishedJob;
+use crate::jobs::attempt::Outcome;
+use crate::jobs::task::FinishedTask;
 use crate::state::State;
-use crate::task::FinishedTask;
 use crate::unit::Timestamp;
+use crate::users::UserName;
 
 /// A boxed future, so that the trait is object safe.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

@@ -4,9 +4,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-use crate::account::{TokenId, UserName};
 use crate::id::{JobId, NodeId, TaskId};
-use crate::quota::QuotaSubject;
+use crate::projects::quota::QuotaSubject;
+use crate::users::{TokenId, UserName};
 
 /// Separates the parts of a key. Only the last part may contain it.
 const SEPARATOR: u8 = 0;

@@ -15,7 +15,7 @@ mod supervisor;
 use std::collections::BTreeSet;
 
 use model::command::CommitPlan;
-use model::scheduler_policy::PolicyKind;
+use model::scheduling::policy::PolicyKind;
 use model::{State, TaskId, Timestamp};
 use scheduler::Scheduler;
 

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::allocation::Allocation;
-use model::class::JobClass;
-use model::job::Job;
-use model::node::Node;
+use model::jobs::Job;
+use model::nodes::Node;
+use model::nodes::allocation::Allocation;
+use model::scheduling::class::JobClass;
 use model::state::JobIdBitmap;
 use model::{NodeId, Resources, State, TaskId, Timestamp};
 use scheduler::fair_share::FairShare;

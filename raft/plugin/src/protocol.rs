@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use model::label::Labels;
-use model::node::RuntimeKind;
+use model::nodes::RuntimeKind;
+use model::nodes::label::Labels;
 use serde::{Deserialize, Serialize};
 
 /// Changes only if a field is removed or gets another meaning.

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use model::class::JobClass;
 use model::command::CommitPlan;
+use model::scheduling::class::JobClass;
 use model::text::truncated_to;
 use model::{Millis, NodeId, Resources, State, Timestamp};
 use scheduler::Scheduler;

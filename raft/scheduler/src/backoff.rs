@@ -6,7 +6,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
-use model::task::TaskState;
+use model::jobs::task::TaskState;
 use model::unit::Millis;
 use model::{State, TaskId, Timestamp};
 

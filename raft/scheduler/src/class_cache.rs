@@ -8,10 +8,10 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 
-use model::account::UserName;
-use model::class::JobClass;
-use model::job::Job;
-use model::spec::JobSpec;
+use model::jobs::Job;
+use model::jobs::spec::JobSpec;
+use model::scheduling::class::JobClass;
+use model::users::UserName;
 use model::{JobId, Millis, Resources, State, Timestamp};
 
 /// A schedulable job, as a policy sees it.
@@ -44,7 +44,7 @@ pub struct JobSummary {
     pub resources: Resources,
     /// See [`JobSpec::width`].
     pub width: u32,
-    /// See [`model::placement::PlacementSpec::exclusive`].
+    /// See [`model::scheduling::placement::PlacementSpec::exclusive`].
     pub is_exclusive: bool,
     /// See [`JobSpec::max_runtime`].
     pub max_runtime: Option<Millis>,

@@ -18,7 +18,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::mem;
 
-use model::node::Node;
+use model::nodes::Node;
 use model::{Millis, NodeId, Resources, State, Timestamp};
 
 use crate::quota_tracker::QuotaTracker;

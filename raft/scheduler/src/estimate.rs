@@ -6,15 +6,14 @@ mod runtime;
 
 use alloc::vec::Vec;
 
-use model::node::NodeStatus;
+use model::nodes::NodeStatus;
 use model::{Millis, State, TaskId, Timestamp};
 
-use crate::Scheduler;
 use crate::class_cache::ClassCache;
 use crate::fair_share::FairShare;
 use crate::pending_queue::Ranking;
 use crate::simulation::Simulation;
-use crate::{policy, position};
+use crate::{Scheduler, policy, position};
 use runtime::{OUTCOMES, Predictor, Scenario};
 
 /// The work of one simulation, in about microseconds. Beyond it, the start is extrapolated.

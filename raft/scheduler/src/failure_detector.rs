@@ -7,9 +7,9 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use model::cluster::policy::{Policy, PreviousLeases, Timeouts};
 use model::command::ClearPreviousLeases;
-use model::node::NodeStatus;
-use model::policy::{Policy, PreviousLeases, Timeouts};
+use model::nodes::NodeStatus;
 use model::unit::Millis;
 use model::{NodeId, State};
 

@@ -15,9 +15,9 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use core::f64::consts::LN_2;
 use core::iter;
 
-use model::account::UserName;
-use model::association::Association;
-use model::decay::FRACTION_BITS;
+use model::scheduling::association::Association;
+use model::scheduling::decay::FRACTION_BITS;
+use model::users::UserName;
 use model::{Millis, Resources, State, Timestamp};
 
 /// A pass counts each of its placements as if it had run this long. Users therefore take turns when

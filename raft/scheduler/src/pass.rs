@@ -1,7 +1,7 @@
 //! One pass over the pending classes.
 //!
 //! During a pass, free resources only shrink and usage only grows. What blocks one task therefore
-//! blocks the rest of its class ([`model::class::JobClass`]), which is skipped, and the length of
+//! blocks the rest of its class ([`model::scheduling::class::JobClass`]), which is skipped, and the length of
 //! the queue needs no limit.
 
 use alloc::boxed::Box;
@@ -10,12 +10,12 @@ use alloc::vec::Vec;
 use core::mem;
 use core::ops::ControlFlow;
 
-use model::account::UserName;
-use model::association::Association;
-use model::blocked::BlockedReason;
+use model::cluster::policy::QuotaExceededAction;
 use model::command::{CommitPlan, Placement, Preemption};
 use model::limits::PLAN_MAX;
-use model::policy::QuotaExceededAction;
+use model::scheduling::association::Association;
+use model::scheduling::blocked::BlockedReason;
+use model::users::UserName;
 use model::{JobId, State, TaskId, Timestamp};
 
 use crate::Scheduler;

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use core::cmp::{Ordering, Reverse};
 use core::iter::Peekable;
 
-use model::job::Job;
+use model::jobs::Job;
 use model::state::JobIdBitmap;
 use model::{JobId, Resources, State, TaskId};
 

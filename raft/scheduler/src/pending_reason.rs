@@ -5,16 +5,16 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 
-use model::account::UserName;
-use model::attempt::Outcome;
-use model::blocked::BlockedReason;
-use model::dependency::{After, Condition, Parent};
-use model::job::Job;
+use model::jobs::Job;
+use model::jobs::attempt::Outcome;
+use model::jobs::dependency::{After, Condition, Parent};
+use model::jobs::task::{Task, TaskState};
 use model::limits::REQUEUED_TASKS_MAX;
-use model::node::{Mismatch, Node};
+use model::nodes::{Mismatch, Node};
+use model::scheduling::blocked::BlockedReason;
 use model::state::DependencyStatus;
-use model::task::{Task, TaskState};
 use model::unit::{Millis, Timestamp};
+use model::users::UserName;
 use model::{Resources, State};
 
 use crate::quota_tracker::QuotaTracker;

@@ -11,10 +11,10 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use model::class::JobClass;
+use model::cluster::policy::QuotaExceededAction;
 use model::command::{CommitPlan, Preemption};
 use model::limits::PLAN_MAX;
-use model::policy::QuotaExceededAction;
+use model::scheduling::class::JobClass;
 use model::{NodeId, State, TaskId, Timestamp};
 
 use crate::class_cache::ClassCache;

@@ -8,9 +8,9 @@ pub mod original;
 
 use alloc::boxed::Box;
 
-use model::account::UserName;
-use model::job::Job;
-use model::scheduler_policy::PolicyKind;
+use model::jobs::Job;
+use model::scheduling::policy::PolicyKind;
+use model::users::UserName;
 use model::{Resources, State, Timestamp};
 
 use crate::class_cache::ClassCache;
@@ -23,7 +23,7 @@ pub use crate::class_cache::{JobSummary, PendingJob};
 /// A scheduling policy, for one pass.
 ///
 /// The priority of a job is the sum of both parts; higher goes first, then the lower job id. A pass
-/// asks only for the next job of each [`model::class::JobClass`], whose jobs start in the order of
+/// asks only for the next job of each [`model::scheduling::class::JobClass`], whose jobs start in the order of
 /// their submission.
 pub trait PriorityPolicy {
     /// The part of the priority that does not change during the pass.

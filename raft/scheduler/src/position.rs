@@ -1,6 +1,6 @@
 //! The position of a pending job in the queue, counted by classes.
 
-use model::job::Job;
+use model::jobs::Job;
 use model::state::JobIdBitmap;
 use model::{JobId, State};
 

@@ -3,11 +3,11 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use model::account::UserName;
-use model::blocked::BlockedReason;
-use model::job::Job;
-use model::quota::QuotaSubject;
-use model::quota_usage::{QuotaUsage, UsageScopes};
+use model::jobs::Job;
+use model::projects::quota::QuotaSubject;
+use model::projects::quota_usage::{QuotaUsage, UsageScopes};
+use model::scheduling::blocked::BlockedReason;
+use model::users::UserName;
 use model::{Resources, State, Timestamp};
 
 /// Owner, project and queue of a job.

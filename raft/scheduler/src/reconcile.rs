@@ -5,11 +5,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use model::assignment::{Assignment, AttemptRef, Mount, StopCause, StopRequest};
-use model::control::DesiredState;
-use model::job::Job;
-use model::signal::Signal;
-use model::spec::JobSpec;
+use model::jobs::Job;
+use model::jobs::assignment::{Assignment, AttemptRef, Mount, StopCause, StopRequest};
+use model::jobs::control::DesiredState;
+use model::jobs::signal::Signal;
+use model::jobs::spec::JobSpec;
 use model::unit::Millis;
 use model::{NodeId, State};
 

@@ -1,7 +1,7 @@
 //! What one task, or one gang, needs in order to start.
 
-use model::job::Job;
-use model::task::Task;
+use model::jobs::Job;
+use model::jobs::task::Task;
 use model::{NodeId, Resources, TaskId, Timestamp};
 
 /// A pending task. For a gang it is the first one, and stands for all.

@@ -5,10 +5,10 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use model::assignment::{AttemptEvent, ExitReport, StatusUpdate};
-use model::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use model::command::{CommitPlan, UpdateAttempts};
-use model::job::Job;
+use model::jobs::Job;
+use model::jobs::assignment::{AttemptEvent, ExitReport, StatusUpdate};
+use model::jobs::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use model::limits::STATUS_UPDATES_MAX;
 use model::{
     AttemptId, ChangeSet, Command, EntryMeta, Event, LogIndex, Millis, NodeId, Reply, State,

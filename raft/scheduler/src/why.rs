@@ -7,7 +7,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use model::job::Job;
+use model::jobs::Job;
 use model::{State, TaskId, Timestamp};
 
 use crate::pass::Pass;

@@ -1,7 +1,7 @@
 //! Messages of the raft protocol. Each stream begins with one [`Request`].
 
 use model::Reply;
-use model::recovery::Fence;
+use model::cluster::recovery::Fence;
 use serde::{Deserialize, Serialize};
 use transport::Protocol;
 use transport::authz::{Authorize, PeerRole};

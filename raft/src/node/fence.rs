@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use model::node::DesiredRaftRole;
-use model::recovery::Fence;
+use model::cluster::recovery::Fence;
+use model::nodes::DesiredRaftRole;
 use model::{LogIndex, NodeId, State, Timestamp};
 use tokio::time::{sleep, timeout};
 use transport::{Connection, Endpoint, Protocol, TransportError};
@@ -123,10 +123,10 @@ async fn request(
 
 #[cfg(test)]
 mod tests {
+    use model::cluster::policy::Timeouts;
+    use model::cluster::recovery::Recover;
     use model::command::InitCluster;
-    use model::node::NodeInfo;
-    use model::policy::Timeouts;
-    use model::recovery::Recover;
+    use model::nodes::NodeInfo;
     use model::{ClusterId, Command, EntryMeta, JobId, Millis, Reply};
 
     use super::*;

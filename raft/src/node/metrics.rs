@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::attempt::Outcome;
 use model::histogram::Histogram;
+use model::jobs::attempt::Outcome;
 use model::{LogIndex, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant, ServerState};

@@ -9,16 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::accounting::{UsageQuery, UsageRecord, UsageTotals};
 use model::history::PurgedJob;
-use model::job::FinishedJob;
+use model::history::accounting::{UsageQuery, UsageRecord, UsageTotals};
+use model::jobs::FinishedJob;
+use model::jobs::task::FinishedTask;
 use model::store::{
     AuditPage, AuditQuery, BoxFuture, CommitResult, FinishedJobPage, FinishedJobQuery,
     ReplicatedStore, StoreError,
 };
-use model::task::FinishedTask;
 use model::{Command, EventBatch, JobId, LogIndex, NodeId, Rejection, Reply, State, TaskId};
-use openraft::{ReadPolicy, async_runtime::WatchReceiver};
+use openraft::ReadPolicy;
+use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 
 use super::check_quorum::quorum_lost;
@@ -26,9 +27,9 @@ use super::{RaftMetrics, RaftNode};
 use crate::limits;
 use crate::network::message::{ProposeResponse, ReadIndexResponse, Request};
 use crate::network::peers::{Priority, RpcError};
-use crate::state_machine::history::UsageCursor;
+use crate::state_machine::history::{self, UsageCursor};
 use crate::state_machine::segment::MissingSegment;
-use crate::state_machine::{StateView, finished_jobs, history};
+use crate::state_machine::{StateView, finished_jobs};
 use crate::types::{Blob, Proposal};
 
 /// Timeout for connecting to the leader.

@@ -13,11 +13,11 @@
 use std::cmp::Reverse;
 use std::io;
 
-use model::attempt::Outcome;
 use model::history::PurgedJob;
-use model::job::FinishedJob;
+use model::jobs::FinishedJob;
+use model::jobs::attempt::Outcome;
+use model::jobs::task::FinishedTask;
 use model::store::{FinishedJobPage, FinishedJobQuery};
-use model::task::FinishedTask;
 use model::{JobId, TaskId, Timestamp};
 
 use super::keys::{self, IndexedField, SortKey};

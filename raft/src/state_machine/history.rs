@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
 
-use model::accounting::{UsageQuery, UsageRecord, UsageTotals};
+use model::history::accounting::{UsageQuery, UsageRecord, UsageTotals};
 use model::store::{AuditPage, AuditQuery};
 use model::{EventBatch, LogIndex, Timestamp};
 

@@ -1,6 +1,6 @@
 //! Stores finished jobs with their secondary indexes, and deletes them.
 
-use model::job::FinishedJob;
+use model::jobs::FinishedJob;
 
 use super::keys::{self, IndexedField};
 use crate::database::WriteBatch;

@@ -1,7 +1,7 @@
 //! Keys of the databases of the state machine and of the history. The first byte is the record
 //! type; numbers are big-endian, and inverted where the newest record comes first.
 
-use model::account::UserName;
+use model::users::UserName;
 use model::{JobId, RecordKey, Table, TaskId, Timestamp};
 
 /// The last applied entry and the membership.
@@ -18,7 +18,7 @@ pub(crate) enum IndexedField {
     Queue,
     /// The image as requested.
     Image,
-    /// The outcome, as in [`model::attempt::Outcome::as_str`].
+    /// The outcome, as in [`model::jobs::attempt::Outcome::as_str`].
     State,
     /// One of the tags.
     Tag,

@@ -2,10 +2,10 @@
 
 use std::io;
 
-use model::accounting::{AuditEvent, UsageRecord, UsageSum};
 use model::history::PurgedJob;
-use model::job::FinishedJob;
-use model::task::FinishedTask;
+use model::history::accounting::{AuditEvent, UsageRecord, UsageSum};
+use model::jobs::FinishedJob;
+use model::jobs::task::FinishedTask;
 use model::{LogIndex, Timestamp};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use model::accounting::UsageSum;
 use model::history::PurgedJob;
-use model::task::FinishedTask;
+use model::history::accounting::UsageSum;
+use model::jobs::task::FinishedTask;
 use model::{JobId, TaskId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -3,9 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use model::attempt::Outcome;
-use model::job::FinishedJob;
-use model::spec::JobSpec;
+use model::jobs::FinishedJob;
+use model::jobs::attempt::Outcome;
+use model::jobs::spec::JobSpec;
 use model::store::{FinishedJobPage, FinishedJobQuery};
 use model::{JobId, Timestamp};
 

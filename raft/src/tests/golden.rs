@@ -13,8 +13,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use model::account::UserName;
-use model::accounting::{Actor, AuditEvent, AuditResult};
+use model::history::accounting::{Actor, AuditEvent, AuditResult};
+use model::users::UserName;
 use model::{JobId, LogIndex, Table, Timestamp};
 use openraft::{BasicNode, EntryPayload, Membership};
 

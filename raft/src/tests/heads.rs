@@ -20,8 +20,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use model::certificate::LIFETIME_DEFAULT;
-use model::node::NodeRole;
+use model::cluster::certificate::LIFETIME_DEFAULT;
+use model::nodes::NodeRole;
 use model::store::{CommitResult, ReplicatedStore, StoreError};
 use model::{ClusterId, Command, NodeId};
 use tempfile::TempDir;

@@ -1,9 +1,9 @@
 //! Pagination and filters of finished jobs, and event retention.
 
-use model::account::UserName;
-use model::attempt::Outcome;
+use model::jobs::attempt::Outcome;
 use model::limits::EVENTS_READ_MAX;
 use model::store::{FinishedJobPage, FinishedJobQuery};
+use model::users::UserName;
 use model::{Command, JobId, LogIndex, Timestamp};
 use openraft::EntryPayload;
 use openraft::storage::RaftStateMachine;

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use model::accounting::{Actor, AuditResult, UsageQuery};
-use model::array::ArraySpec;
-use model::assignment::{AttemptEvent, ExitReport, StatusUpdate};
-use model::attempt::Outcome;
 use model::command::{AuditedAction, CommitPlan, Placement, RegisterNode, UpdateAttempts};
+use model::history::accounting::{Actor, AuditResult, UsageQuery};
 use model::history::{PurgedJob, Retention};
 use model::id::FIRST_HEAD_ID;
-use model::node::{NodeInfo, RuntimeKind};
+use model::jobs::array::ArraySpec;
+use model::jobs::assignment::{AttemptEvent, ExitReport, StatusUpdate};
+use model::jobs::attempt::Outcome;
+use model::nodes::{NodeInfo, RuntimeKind};
 use model::store::{AuditQuery, FinishedJobQuery};
 use model::{
     Bytes, ChangeSet, Command, EntryMeta, FencingToken, JobId, LogIndex, Millis, Reply, State,

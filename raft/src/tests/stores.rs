@@ -3,17 +3,16 @@
 //! A crash is a copy of the directory of a running store ([`crash_image`]). The log buffers
 //! unsynced writes in its process, so the copy contains exactly what was durable.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+use std::{fs, io};
 
 use bytes::Bytes;
 use futures_util::stream;
-use model::account::Role;
 use model::command::{CancelJobs, IdempotencyKey, InitCluster, PutUser, SubmitJobs};
-use model::spec::{JobSpec, Program};
+use model::jobs::spec::{JobSpec, Program};
 use model::unit::Millis;
+use model::users::Role;
 use model::{ClusterId, Command, JobId, MilliCpus, Resources, Timestamp};
 use openraft::RaftLogReader;
 use openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};
@@ -69,10 +68,10 @@ pub(super) fn init() -> Command {
         name: "test".into(),
         head_name: "head-1".into(),
         head_key: [1; 32],
-        head_info: model::node::NodeInfo::default(),
+        head_info: model::nodes::NodeInfo::default(),
         admin: "admin".into(),
         admin_password: String::new(),
-        timeouts: model::policy::Timeouts::default(),
+        timeouts: model::cluster::policy::Timeouts::default(),
     })
 }
 

@@ -3,8 +3,8 @@
 
 use std::time::Instant;
 
-use model::accounting::{OTHERS, USAGE_ROWS_MAX, UsageBy, UsageQuery, UsageRecord};
-use model::attempt::{AttemptResult, ExitStatus, Outcome, StartInfo, Usage};
+use model::history::accounting::{OTHERS, USAGE_ROWS_MAX, UsageBy, UsageQuery, UsageRecord};
+use model::jobs::attempt::{AttemptResult, ExitStatus, Outcome, StartInfo, Usage};
 use model::resource::ResourceTime;
 use model::unit::Millis;
 use model::{
@@ -15,9 +15,9 @@ use model::{
 use super::stores::{close, init, open_state_machine, segment_size};
 use crate::database::WriteBatch;
 use crate::state_machine::catalog::Catalog;
-use crate::state_machine::history::UsageCursor;
+use crate::state_machine::history::{self, UsageCursor};
 use crate::state_machine::segment::Record;
-use crate::state_machine::{StateMachine, StateView, history};
+use crate::state_machine::{StateMachine, StateView};
 
 /// Number of records in [`usage_totals_include_every_record`], unless `GODOCKER_USAGE_RECORDS` is
 /// set.

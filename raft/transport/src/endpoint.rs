@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use model::NodeId;
-use model::certificate::NodeCertificate;
+use model::cluster::certificate::NodeCertificate;
 use tokio::sync::{Notify, mpsc, watch};
 
 pub use connection::{Connection, FrameReceiver, FrameSender, Stream};

@@ -19,7 +19,7 @@ pub(crate) use config::{VerifiedClientConfig, client_config, join_config, server
 pub use passphrase::PassphraseCipher;
 pub(crate) use verify::{ExpectedPeer, peer_from_certificate};
 
-use model::node::NodeRole;
+use model::nodes::NodeRole;
 use model::{ClusterId, NodeId};
 
 use crate::error::TransportError;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
 use nix::time::clock_getcpuclockid;
 use nix::unistd::Pid;
 use tests::cluster::Cluster;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
 use serde_json::{Value, json};
 use tests::cluster::{Cluster, Layout};
 use tokio::task::JoinSet;

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use model::account::{TokenId, UserName};
 use model::command::{
     CommitPlan, CreateJoinToken, InitCluster, LabelNode, PutUser, RedeemJoinToken, RegisterNode,
     SubmitJobs,
 };
-use model::node::{NodeInfo, NodeRole};
-use model::placement::PlacementSpec;
-use model::project::Project;
-use model::spec::{JobSpec, Program};
+use model::jobs::spec::{JobSpec, Program};
+use model::nodes::{NodeInfo, NodeRole};
+use model::projects::Project;
+use model::scheduling::placement::PlacementSpec;
+use model::users::{TokenId, UserName};
 use model::{Bytes, ClusterId, Command, MilliCpus, Millis, Reply, Resources, State, Timestamp};
 use scheduler::Scheduler;
 use scheduler::simulation::Simulation;

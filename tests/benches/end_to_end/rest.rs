@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use api_types::PREFIX;
 use api_types::header::IDEMPOTENCY_KEY;
-use api_types::job_request::{
+use api_types::jobs::request::{
     BatchSubmitRequest, BatchSubmitResponse, CancelRequest, JobRequest, SubmitResponse,
 };
-use api_types::login::LoginResponse;
+use api_types::users::login::LoginResponse;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tests::cluster::Cluster;

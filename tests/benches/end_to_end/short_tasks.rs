@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
 use serde_json::Value;
 use tests::cluster::{Cluster, Layout};
 

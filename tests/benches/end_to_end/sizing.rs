@@ -5,9 +5,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use api_types::job_request::{BatchSubmitRequest, BatchSubmitResponse, JobRequest};
-use api_types::raft::RaftStatus;
-use model::policy::Timeouts;
+use api_types::cluster::raft::RaftStatus;
+use api_types::jobs::request::{BatchSubmitRequest, BatchSubmitResponse, JobRequest};
+use model::cluster::policy::Timeouts;
 use nix::time::clock_getcpuclockid;
 use nix::unistd::Pid;
 use tests::cluster::{Cluster, Layout};

@@ -15,10 +15,10 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use api_types::node::{NodeList, NodeRole, NodeStatus};
-use api_types::raft::RaftStatus;
+use api_types::cluster::raft::RaftStatus;
+use api_types::nodes::{NodeList, NodeRole, NodeStatus};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use model::policy::Timeouts;
+use model::cluster::policy::Timeouts;
 use model::{JobId, NodeId};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::time::clock_getcpuclockid;

@@ -9,14 +9,14 @@ mod scheduling;
 
 use std::collections::BTreeSet;
 
-use model::assignment::{AttemptEvent, ExitReport, StatusUpdate};
-use model::attempt::{Attempt, ExitStatus, Outcome, StartInfo, Usage};
 use model::command::{
     CancelJobs, CommitPlan, IdempotencyKey, MarkJobLost, Placement, SubmitJobs, UpdateAttempts,
 };
-use model::dependency::Parent;
-use model::port::PortBinding;
-use model::spec::{JobSpec, Program, SecretRef, VolumeMount};
+use model::jobs::assignment::{AttemptEvent, ExitReport, StatusUpdate};
+use model::jobs::attempt::{Attempt, ExitStatus, Outcome, StartInfo, Usage};
+use model::jobs::dependency::Parent;
+use model::jobs::spec::{JobSpec, Program, SecretRef, VolumeMount};
+use model::sessions::PortBinding;
 use model::{
     AttemptId, Bytes, Command, EntryMeta, FencingToken, JobId, LogIndex, MilliCpus, Millis, NodeId,
     Resources, State, TaskId, Timestamp,
@@ -395,7 +395,7 @@ impl CommandGenerator {
             by: self.user(),
             reason: String::new(),
             grace,
-            signal: self.rng.choose(model::signal::Signal::ALL),
+            signal: self.rng.choose(model::jobs::signal::Signal::ALL),
             tasks: self.rng.choose(["", "", "", "0-1", "3-9"]).parse().ok(),
         }
     }

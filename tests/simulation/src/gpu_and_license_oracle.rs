@@ -4,8 +4,8 @@
 //! tasks use no more licenses than the policy has. `State::check` finds shared GPUs.
 
 use anyhow::{Context, Result, ensure};
-use model::gpu::Gpu;
-use model::spec::JobSpec;
+use model::jobs::spec::JobSpec;
+use model::nodes::gpu::Gpu;
 use model::{ChangeSet, Event, State};
 
 use crate::rng::Rng;

@@ -8,10 +8,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail, ensure};
-use model::accounting::UsageRecord;
 use model::command::SubmitJobs;
 use model::format::{FIRST_CLUSTER_VERSION, decode, encode};
-use model::job::FinishedJob;
+use model::history::accounting::UsageRecord;
+use model::jobs::FinishedJob;
 use model::table::Table;
 use model::{ChangeSet, Command, EntryMeta, RecordKey, Reply, State, limits};
 use sha2::{Digest, Sha256};

@@ -11,9 +11,9 @@ mod control;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, bail, ensure};
-use model::assignment::AttemptEvent;
-use model::attempt::Outcome;
-use model::node::NodeStatus;
+use model::jobs::assignment::AttemptEvent;
+use model::jobs::attempt::Outcome;
+use model::nodes::NodeStatus;
 use model::{
     AttemptId, Bytes, ChangeSet, Command, EntryMeta, Event, FencingToken, JobId, NodeId, Reply,
     Resources, State,

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
-use model::attempt::Outcome;
-use model::control::StopReason;
-use model::job::Job;
-use model::placement::PlacementSpec;
-use model::reservation::Reservation;
-use model::spec::JobSpec;
+use model::jobs::Job;
+use model::jobs::attempt::Outcome;
+use model::jobs::control::StopReason;
+use model::jobs::spec::JobSpec;
+use model::scheduling::placement::PlacementSpec;
+use model::scheduling::reservation::Reservation;
 use model::{AttemptId, ChangeSet, Command, Event, JobId, NodeId, Reply, State, Timestamp};
 
 use crate::rng::Rng;

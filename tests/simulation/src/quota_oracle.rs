@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
-use model::account::UserName;
-use model::accounting::UsageRecord;
 use model::command::Command;
-use model::job::Job;
-use model::quota::{Quota, QuotaSubject};
-use model::spec::JobSpec;
+use model::history::accounting::UsageRecord;
+use model::jobs::Job;
+use model::jobs::spec::JobSpec;
+use model::projects::quota::{Quota, QuotaSubject};
+use model::users::UserName;
 use model::{AttemptId, ChangeSet, Event, Millis, NodeId, State, Timestamp};
 
 /// Milliseconds in a day.

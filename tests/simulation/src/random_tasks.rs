@@ -3,9 +3,9 @@
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use model::array::ArraySpec;
-use model::dependency::{After, Condition, Dependency, Parent};
-use model::spec::JobSpec;
+use model::jobs::array::ArraySpec;
+use model::jobs::dependency::{After, Condition, Dependency, Parent};
+use model::jobs::spec::JobSpec;
 
 use crate::rng::Rng;
 

@@ -9,11 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
-use model::account::UserName;
-use model::accounting::UsageRecord;
-use model::attempt::{AttemptResult, Outcome};
-use model::retry::{Cause, MemoryGrowth, Retry};
-use model::spec::JobSpec;
+use model::history::accounting::UsageRecord;
+use model::jobs::attempt::{AttemptResult, Outcome};
+use model::jobs::retry::{Cause, MemoryGrowth, Retry};
+use model::jobs::spec::JobSpec;
+use model::users::UserName;
 use model::{Bytes, ChangeSet, Command, Event, JobId, Millis, NodeId, State, TaskId, limits};
 
 use crate::rng::Rng;

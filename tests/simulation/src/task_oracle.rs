@@ -7,12 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
-use model::account::UserName;
-use model::attempt::Outcome;
 use model::command::{SubmitJobs, UpdateResult};
-use model::dependency::{After, Condition, Parent};
-use model::index_set::IndexSet;
-use model::spec::JobSpec;
+use model::jobs::attempt::Outcome;
+use model::jobs::dependency::{After, Condition, Parent};
+use model::jobs::index_set::IndexSet;
+use model::jobs::spec::JobSpec;
+use model::users::UserName;
 use model::{ChangeSet, Command, Event, JobId, Reply, TaskId, Timestamp};
 
 /// The model: all jobs that were ever submitted.

@@ -7,10 +7,10 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use anyhow::{Context, Result, ensure};
-use model::assignment::StatusUpdate;
-use model::association::Association;
 use model::format::{decode, encode};
+use model::jobs::assignment::StatusUpdate;
 use model::limits::RUNTIME_SAMPLES_MAX;
+use model::scheduling::association::Association;
 use model::{ChangeSet, Command, EntryMeta, LogIndex, NodeId, Reply, State, Table};
 use simulation::generator::CommandGenerator;
 use simulation::invariants::{Disk, Replica, ensure_equal, reload};
@@ -235,13 +235,13 @@ fn unordered_disk(replica: &Replica) -> Result<Disk> {
     Ok(disk)
 }
 
-fn finished_jobs(replica: &Replica) -> Vec<model::job::FinishedJob> {
+fn finished_jobs(replica: &Replica) -> Vec<model::jobs::FinishedJob> {
     let mut finished = replica.finished_jobs.clone();
     finished.sort_by_key(|job| job.id);
     finished
 }
 
-fn usage_records(replica: &Replica) -> Vec<model::accounting::UsageRecord> {
+fn usage_records(replica: &Replica) -> Vec<model::history::accounting::UsageRecord> {
     let mut records = replica.usage_records.clone();
     records.sort_by_key(|record| record.attempt);
     records

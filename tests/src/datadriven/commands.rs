@@ -7,17 +7,17 @@ mod scheduling;
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, bail};
-use model::account::{Role, Scope, Token, TokenId, UnixIds, UserName};
+use model::cluster::policy::{Timeouts, Volume};
 use model::command::{
     CreateJoinToken, DrainNode, PutUser, RedeemJoinToken, RegisterNode, RemoveNode,
     ReportDiskUsage, ReportNodeCondition, RevokeToken, RotateToken, SetPassword, SetRaftRole,
     UpdateNodeStatus,
 };
-use model::disk_usage::DiskUsage;
-use model::node::{DesiredRaftRole, NodeInfo, NodeStatus, RuntimeKind};
-use model::policy::{Timeouts, Volume};
-use model::project::AccessList;
-use model::quota::QuotaSubject;
+use model::files::disk_usage::DiskUsage;
+use model::nodes::{DesiredRaftRole, NodeInfo, NodeStatus, RuntimeKind};
+use model::projects::AccessList;
+use model::projects::quota::QuotaSubject;
+use model::users::{Role, Scope, Token, TokenId, UnixIds, UserName};
 use model::{Command, Millis, Timestamp};
 
 pub(super) use jobs::spec;
@@ -192,7 +192,7 @@ fn account(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>
 pub(super) fn node_info(args: &mut Args) -> Result<NodeInfo> {
     let gpus = args.pairs("devices")?.into_iter();
     let gpus: Vec<_> = gpus
-        .map(|(id, model)| model::gpu::Gpu { id, model })
+        .map(|(id, model)| model::nodes::gpu::Gpu { id, model })
         .collect();
     let capacity = if args.flag("no-jobs") {
         None

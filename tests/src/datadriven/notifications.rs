@@ -3,11 +3,11 @@
 use std::fmt::Write;
 
 use anyhow::{Result, bail};
-use model::notification::{
+use model::notifications::{
     DeliveryFailure, Digest, NotificationPolicy, NotifyEvent, NotifySpec, Smtp, SmtpSecurity,
     UpdateNotifications,
 };
-use model::project::AccessList;
+use model::projects::AccessList;
 use model::{Command, State};
 
 use super::args::Args;

@@ -2,12 +2,12 @@
 
 use std::fmt::{Result, Write};
 
-use model::accounting::UsageRecord;
-use model::array::Array;
-use model::attempt::{Attempt, AttemptResult};
 use model::command::{CancelResult, PlacementError, Rejection};
-use model::job::{FinishedJob, Job};
-use model::node::{DesiredRaftRole, NodeStatus};
+use model::history::accounting::UsageRecord;
+use model::jobs::array::Array;
+use model::jobs::attempt::{Attempt, AttemptResult};
+use model::jobs::{FinishedJob, Job};
+use model::nodes::{DesiredRaftRole, NodeStatus};
 use model::{ChangeSet, Event, Millis, RecordKey, Reply, State, Timestamp};
 
 /// Start of the scripts' clock.
@@ -249,7 +249,7 @@ fn usage_record(line: &UsageRecord) -> String {
     let (attempt, owner, requested) = (line.attempt, &line.owner, line.requested);
     let mut text = format!(
         "{attempt} {owner} {requested}, {}: {}",
-        model::image::familiar(&line.image),
+        model::jobs::image::familiar(&line.image),
         end(&line.result)
     );
     if line.eligible_at != line.submitted_at {
@@ -262,7 +262,7 @@ fn usage_record(line: &UsageRecord) -> String {
 }
 
 /// Who has cancelled a job.
-pub(super) fn canceller(cancel: &model::task::Cancel) -> &str {
+pub(super) fn canceller(cancel: &model::jobs::task::Cancel) -> &str {
     cancel.by.as_ref().map_or("the scheduler", |user| &user.0)
 }
 

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use anyhow::{Context, Result};
 use model::command::{CommitPlan, Placement, Preemption};
-use model::job::Job;
+use model::jobs::Job;
 use model::{JobId, State};
 use scheduler::fair_share::FairShare;
 use scheduler::policy::multifactor::Multifactor;
@@ -200,7 +200,7 @@ fn images(state: &State) -> Result<String> {
     let mut out = String::new();
     for node in state.nodes().filter(|node| !node.images.is_empty()) {
         let images = node.images.iter();
-        let images = images.map(|image| model::image::familiar(image).to_string());
+        let images = images.map(|image| model::jobs::image::familiar(image).to_string());
         writeln!(out, "{}: {}", node.name, print::list(images))?;
     }
     Ok(out)

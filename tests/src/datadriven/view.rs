@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use anyhow::{Context, Result, bail};
-use model::account::UnixIds;
-use model::assignment::{Assignment, AttemptRef, StopCause};
-use model::job::Job;
-use model::node::{Node, NodeRole};
-use model::query::JobFilter;
-use model::task::TaskState;
+use model::jobs::Job;
+use model::jobs::assignment::{Assignment, AttemptRef, StopCause};
+use model::jobs::query::JobFilter;
+use model::jobs::task::TaskState;
+use model::nodes::{Node, NodeRole};
+use model::users::UnixIds;
 use model::{AttemptId, Command, FencingToken};
 
 use super::args::Args;

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use anyhow::{Context, Result, ensure};
-use model::account::TokenId;
+use model::cluster::policy::Timeouts;
 use model::command::{AuditedCommand, CommitPlan, InitCluster, PutUser, RedeemJoinToken};
-use model::node::{NodeInfo, NodeRole};
-use model::policy::Timeouts;
+use model::nodes::{NodeInfo, NodeRole};
+use model::users::TokenId;
 use model::{
     Caller, ChangeSet, ClusterId, Command, Credential, EntryMeta, LogIndex, Millis, NodeId, Reply,
     TaskId, Timestamp,
@@ -210,9 +210,9 @@ impl World {
     fn cluster(&mut self) -> Result<String> {
         self.apply(&first_entry(Timeouts::default()))?;
         for (name, role) in [
-            ("ops", model::account::Role::Operator),
-            ("ada", model::account::Role::User),
-            ("bob", model::account::Role::User),
+            ("ops", model::users::Role::Operator),
+            ("ada", model::users::Role::User),
+            ("bob", model::users::Role::User),
         ] {
             let name = name.into();
             let put = PutUser {
@@ -238,7 +238,7 @@ impl World {
         let create = commands::parse(self, "join-token", &mut line)?.context("unknown command")?;
         self.apply(&create)?;
         let redeem = RedeemJoinToken {
-            id: model::account::TokenId(token),
+            id: model::users::TokenId(token),
             hash: commands::digest("secret"),
             key_hash: commands::digest(&name),
             name: name.clone(),

@@ -14,8 +14,8 @@
 
 use std::time::Instant;
 
-use api_types::job::{Job, JobState};
-use api_types::job_request::CancelResult;
+use api_types::jobs::request::CancelResult;
+use api_types::jobs::{Job, JobState};
 
 /// An operation of a client on a job, and what it observed.
 #[derive(Clone, PartialEq, Debug)]

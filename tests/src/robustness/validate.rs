@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
-use api_types::job::{Job, JobState};
+use api_types::jobs::{Job, JobState};
 use tokio::runtime::Runtime;
 
 use crate::client::Client;

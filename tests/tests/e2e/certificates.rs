@@ -5,10 +5,10 @@ use std::process::Command;
 use std::time::SystemTime;
 
 use anyhow::{Context, ensure};
-use api_types::ca::CaStatus;
-use api_types::node::NodeStatus;
-use model::certificate::LIFETIME_DEFAULT;
-use model::node::NodeInfo;
+use api_types::cluster::ca::CaStatus;
+use api_types::nodes::NodeStatus;
+use model::cluster::certificate::LIFETIME_DEFAULT;
+use model::nodes::NodeInfo;
 use tests::cluster::{Cluster, binary, eventually};
 use tests::live_cluster::{LiveCluster, Program, TestJob};
 use transport::message::{Hello, RenewRequest, RenewResponse, StreamRequest};

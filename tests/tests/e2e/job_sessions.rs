@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use api_types::session::{EndReason, ProcessExit, ServerMessage};
+use api_types::sessions::{EndReason, ProcessExit, ServerMessage};
 use nix::sys::signal::Signal;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;

@@ -154,7 +154,7 @@ fn join_without_a_head_names_the_remedy() -> anyhow::Result<()> {
 /// Returns a well-formed join token of a cluster that does not exist.
 fn some_token() -> String {
     agent_core::join_token::JoinToken {
-        role: model::node::NodeRole::Worker,
+        role: model::nodes::NodeRole::Worker,
         ca: [7; 32],
         id: "abc".into(),
         secret: "secret".into(),

@@ -4,7 +4,7 @@
 use std::net::UdpSocket;
 
 use anyhow::{Context, ensure};
-use model::node::NodeRole;
+use model::nodes::NodeRole;
 use model::{ClusterId, NodeId};
 use tests::cluster::{Cluster, Layout, NodeProcess};
 use transport::{Endpoint, Identity, Protocol, TransportError};

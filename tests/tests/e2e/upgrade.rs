@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, ensure};
-use api_types::upgrade::UpgradeStatus;
+use api_types::cluster::upgrade::UpgradeStatus;
 use model::format::{CLUSTER_VERSION, ClusterVersions};
-use model::node::NodeInfo;
+use model::nodes::NodeInfo;
 use nix::sys::signal::Signal;
 use tests::cluster::{Cluster, Layout, eventually};
 use transport::Endpoint;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use api_types::raft::RaftStatus;
+use api_types::cluster::raft::RaftStatus;
 use nix::sys::signal::Signal;
 use tests::client::Client;
 use tests::robustness::env;

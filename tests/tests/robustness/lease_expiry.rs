@@ -2,8 +2,8 @@
 //! `--requeue` job by itself before the leader starts the next attempt on another worker.
 
 use anyhow::{Context, bail, ensure};
-use api_types::job::{Job, JobState};
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
+use api_types::jobs::{Job, JobState};
 use tests::client::{CallResult, Client};
 use tests::cluster::{Permanent, eventually};
 use tests::execution_log::ExecutionLog;

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, ensure};
-use api_types::join_token::JoinTokenResponse;
-use api_types::login::LoginResponse;
-use api_types::node::{Node, NodeList, NodeStatus};
+use api_types::nodes::join_token::JoinTokenResponse;
+use api_types::nodes::{Node, NodeList, NodeStatus};
+use api_types::users::login::LoginResponse;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};

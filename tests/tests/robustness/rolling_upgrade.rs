@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use api_types::upgrade::UpgradeStatus;
+use api_types::cluster::upgrade::UpgradeStatus;
 use nix::sys::signal::Signal;
 use tests::cluster::{binary, eventually};
 use tests::netns::Partition;

@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use api_types::event::Event;
-use api_types::job_request::SubmitResponse;
+use api_types::jobs::request::SubmitResponse;
+use api_types::notifications::event::Event;
 use reqwest::Response;
 use tests::client::{CallResult, Client};
 use tests::cluster::eventually;

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use api_types::event::{Event, kind};
+use api_types::notifications::event::{Event, kind};
 use tests::cluster::eventually;
 use tests::robustness::env_or;
 use tests::robustness::validate::Tolerance;

@@ -9,7 +9,7 @@ use api::backend::files::{
 };
 use futures_util::StreamExt;
 use model::Timestamp;
-use model::disk_usage::RemainingQuota;
+use model::files::disk_usage::RemainingQuota;
 use model::store::BoxFuture;
 use tokio::time::timeout;
 use transport::Stream;

@@ -7,12 +7,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_types::snapshot::parse_passphrase;
+use api_types::cluster::snapshot::parse_passphrase;
 use futures_util::StreamExt;
-use model::accounting::{Actor, AuditResult};
+use model::cluster::alarm;
 use model::command::{AuditedAction, SetAlarm};
+use model::history::accounting::{Actor, AuditResult};
 use model::store::ReplicatedStore;
-use model::{Command, Timestamp, alarm};
+use model::{Command, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::fs::{self, File};
 use tokio::io::AsyncWriteExt;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use model::image::normalize_domain;
+use model::jobs::image::normalize_domain;
 use serde::{Deserialize, Serialize};
 
 /// Prefix of a registry without TLS.

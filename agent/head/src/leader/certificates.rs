@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use model::alarm::CERTIFICATE_RENEWAL;
-use model::certificate::CaChange;
+use model::cluster::alarm::CERTIFICATE_RENEWAL;
+use model::cluster::certificate::CaChange;
 use model::command::SetAlarm;
-use model::node::{Node, NodeStatus};
+use model::nodes::{Node, NodeStatus};
 use model::store::ReplicatedStore;
 use model::{Command, Millis, State, Timestamp};
 
@@ -68,7 +68,7 @@ fn alarm(state: &State, now: Timestamp) -> Option<Command> {
 
 #[cfg(test)]
 mod tests {
-    use model::certificate::CaRotation;
+    use model::cluster::certificate::CaRotation;
     use model::command::{InitCluster, RegisterNode};
     use model::{ClusterId, EntryMeta, LogIndex, Reply};
 
@@ -96,15 +96,15 @@ mod tests {
             name: "lab".into(),
             head_name: "head1".into(),
             head_key: [1; 32],
-            head_info: model::node::NodeInfo::default(),
+            head_info: model::nodes::NodeInfo::default(),
             admin: "admin".into(),
             admin_password: String::new(),
-            timeouts: model::policy::Timeouts::default(),
+            timeouts: model::cluster::policy::Timeouts::default(),
         };
         apply(&mut state, Some(Command::InitCluster(init)));
         let register = RegisterNode {
             node: model::id::FIRST_HEAD_ID,
-            info: model::node::NodeInfo::default(),
+            info: model::nodes::NodeInfo::default(),
         };
         apply(&mut state, Some(Command::RegisterNode(register)));
         let start = CaChange::StartRotation(CaRotation {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::node::DesiredRaftRole;
+use model::nodes::DesiredRaftRole;
 use model::{NodeId, State};
 use transport::message::HeadAddr;
 

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use model::alarm::{NODE_CLOCK, NODE_DEGRADED, NODE_DUPLICATE};
+use model::cluster::alarm::{NODE_CLOCK, NODE_DEGRADED, NODE_DUPLICATE};
 use model::command::SetAlarm;
-use model::node::{Node, NodeStatus};
+use model::nodes::{Node, NodeStatus};
 use model::store::ReplicatedStore;
 use model::{Command, State};
 

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use agent_core::backoff::Backoff;
 use model::limits::{NOTIFICATION_TEXT_BYTES_MAX, NOTIFICATION_UPDATES_MAX};
-use model::notification::{DeliveryFailure, NotificationPolicy, UpdateNotifications};
+use model::notifications::{DeliveryFailure, NotificationPolicy, UpdateNotifications};
 use model::store::ReplicatedStore;
 use model::text::truncated_to;
 use model::{Command, Millis, State, Timestamp};

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use agent_core::clock;
-use model::alarm::SCHEDULER_PLUGIN;
+use model::cluster::alarm::SCHEDULER_PLUGIN;
 use model::command::{CommitPlan, SetAlarm};
 use model::store::ReplicatedStore;
 use model::{Command, Reply, State};

@@ -1,10 +1,10 @@
 //! Secret requests of workers: returns the secrets of an attempt's job, if the attempt is assigned
 //! to that node and has not ended.
 
-use model::account::UserName;
-use model::job::Job;
-use model::secret::{Secret, SecretKind};
-use model::spec::{JobSpec, SecretRef};
+use model::jobs::Job;
+use model::jobs::spec::{JobSpec, SecretRef};
+use model::users::UserName;
+use model::users::secret::{Secret, SecretKind};
 use model::{NodeId, State};
 use transport::message::{
     RegistryCredentials, SecretBytes, SecretFile, SecretRequest, SecretRequestKind, SecretResponse,

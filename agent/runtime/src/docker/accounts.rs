@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use agent_core::runtime_error::RuntimeError;
-use model::account::UnixIds;
+use model::users::UnixIds;
 use tokio::sync::OnceCell;
 
 use super::read_only_mount::ReadOnlyMount;

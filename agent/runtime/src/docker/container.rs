@@ -11,17 +11,16 @@ use bollard::models::{
     ContainerCreateBody, DeviceRequest, HealthConfig, HostConfig, HostConfigCgroupnsModeEnum,
     HostConfigLogConfig, Mount, MountType, RestartPolicy, RestartPolicyNameEnum,
 };
-use model::account::UnixIds;
-use model::assignment::Assignment;
-use model::policy::Network;
+use model::cluster::policy::Network;
+use model::jobs::assignment::Assignment;
+use model::users::UnixIds;
 use model::{AttemptId, ClusterId, FencingToken, MilliCpus};
 
 use super::config::DockerConfig;
 use super::ports;
 use super::read_only_mount::ReadOnlyMount;
 use super::responses::Image;
-use crate::container::{JOB_DIR, LABEL_DIRECTORY, ROOT_CAPABILITIES};
-use crate::container::{cluster_prefix, runs_as};
+use crate::container::{JOB_DIR, LABEL_DIRECTORY, ROOT_CAPABILITIES, cluster_prefix, runs_as};
 use crate::environment;
 use crate::shim::container::entrypoint;
 

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
 use bollard::models::ContainerCreateBody;
-use model::assignment::Assignment;
-use model::attempt::{ContainerUse, StartInfo};
+use model::jobs::assignment::Assignment;
+use model::jobs::attempt::{ContainerUse, StartInfo};
 
 use super::engine::ApiError;
 use super::read_only_mount::ReadOnlyMount;

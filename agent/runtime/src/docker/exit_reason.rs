@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use agent_core::runtime_error::RuntimeError;
 use model::Timestamp;
-use model::attempt::ExitStatus;
+use model::jobs::attempt::ExitStatus;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 

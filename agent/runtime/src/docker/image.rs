@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use agent_core::runtime_error::RuntimeError;
 use model::JobId;
-use model::assignment::{Assignment, AttemptRef};
-use model::image::{Reference, normalize};
-use model::spec::PullPolicy;
+use model::jobs::assignment::{Assignment, AttemptRef};
+use model::jobs::image::{Reference, normalize};
+use model::jobs::spec::PullPolicy;
 
 use super::DockerRuntime;
 use super::private_images::{AccessCheck, repository};

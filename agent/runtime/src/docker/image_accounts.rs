@@ -2,7 +2,7 @@
 
 use agent_core::runtime_error::RuntimeError;
 use model::AttemptId;
-use model::account::UnixIds;
+use model::users::UnixIds;
 use safepath::Kind;
 
 use super::DockerRuntime;

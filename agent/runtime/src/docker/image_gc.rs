@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use agent_core::runtime_error::RuntimeError;
-use model::image::normalize;
+use model::jobs::image::normalize;
 use nix::sys::statvfs::statvfs;
 use sha2::{Digest, Sha256};
 

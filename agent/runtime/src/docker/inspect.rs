@@ -8,8 +8,8 @@ use agent_core::runtime_error::RuntimeError;
 use bollard::models::{
     ContainerInspectResponse, ContainerState as EngineState, ContainerStateStatusEnum,
 };
-use model::attempt::ExitStatus;
-use model::port::PortBinding;
+use model::jobs::attempt::ExitStatus;
+use model::sessions::PortBinding;
 use model::{FencingToken, Timestamp};
 
 use super::{DockerRuntime, container, exit_reason, ports, writable_layer};

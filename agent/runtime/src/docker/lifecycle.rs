@@ -9,14 +9,13 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::clock;
 use agent_core::container::{ContainerState, Signal};
 use agent_core::runtime_error::RuntimeError;
-use model::attempt::{ExitStatus, StartInfo};
+use model::jobs::attempt::{ExitStatus, StartInfo};
 use tokio::time::{Instant, sleep};
 
 use super::engine::ApiError;
 use super::inspect::ContainerPhase;
 use super::start_limit::Call;
-use super::status;
-use super::{DockerRuntime, exit_reason};
+use super::{DockerRuntime, exit_reason, status};
 use crate::shim::container::{LaunchListener, MOUNT_POINT, is_shim_covered};
 use crate::shim::{Connection, Shim};
 use crate::{Runtime, force};

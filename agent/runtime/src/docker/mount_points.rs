@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 use agent_core::runtime_error::RuntimeError;
 use bollard::models::ContainerCreateBody;
 use model::AttemptId;
-use model::assignment::Assignment;
+use model::jobs::assignment::Assignment;
 use safepath::Kind;
 use safepath::limits::COMPONENT_BYTES_MAX;
 

@@ -1,7 +1,7 @@
 //! Published ports in the format of the Docker API.
 
 use bollard::models::{PortBinding as HostBinding, PortMap};
-use model::port::PortBinding;
+use model::sessions::PortBinding;
 
 /// The API's name of a container port.
 fn port_name(port: u16) -> String {

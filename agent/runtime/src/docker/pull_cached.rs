@@ -8,8 +8,8 @@ use std::io;
 use std::sync::Arc;
 
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::AttemptRef;
-use model::image::Reference;
+use model::jobs::assignment::AttemptRef;
+use model::jobs::image::Reference;
 use sha2::{Digest as _, Sha256};
 use tokio::time::timeout;
 use transport::message::{Digest, ImageError, ImageObject, ImageRequest, RegistryCredentials};

@@ -18,7 +18,7 @@ use std::time::Duration;
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
 use model::AttemptId;
-use model::attempt::Usage;
+use model::jobs::attempt::Usage;
 use tokio::time::sleep;
 
 use super::groups::Groups;

@@ -11,8 +11,8 @@ use agent_core::clock;
 use agent_core::container::{ContainerState, ContainerStatus};
 use agent_core::runtime_error::RuntimeError;
 use model::Timestamp;
-use model::assignment::AttemptRef;
-use model::attempt::{ExitStatus, StartInfo};
+use model::jobs::assignment::AttemptRef;
+use model::jobs::attempt::{ExitStatus, StartInfo};
 use tokio::time::{Instant, sleep};
 
 use super::exit_reason::{self, ContainerExit};

@@ -22,9 +22,9 @@ use std::time::{Duration, Instant};
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::{Assignment, AttemptRef};
-use model::attempt::{ContainerUse, StartInfo};
-use model::spec::{ContainerReuse, JobSpec};
+use model::jobs::assignment::{Assignment, AttemptRef};
+use model::jobs::attempt::{ContainerUse, StartInfo};
+use model::jobs::spec::{ContainerReuse, JobSpec};
 use tokio::sync::Notify;
 
 use super::DockerRuntime;

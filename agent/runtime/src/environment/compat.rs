@@ -1,14 +1,14 @@
 //! The variables of other schedulers, for jobs that were written for them.
 
-use model::assignment::Assignment;
-use model::spec::Compat;
+use model::jobs::assignment::Assignment;
+use model::jobs::spec::Compat;
 
 use crate::gang;
 
 /// Where the original GO-Docker mounts the personal storage of a user.
 const LEGACY_DATA_DIR: &str = "/mnt/god-data";
 
-/// The variables that [`model::spec::JobSpec::compat`] adds.
+/// The variables that [`model::jobs::spec::JobSpec::compat`] adds.
 pub(super) fn variables(assignment: &Assignment) -> impl Iterator<Item = (String, String)> {
     let vars = match assignment.spec.compat {
         Some(Compat::Slurm) => slurm(assignment),

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use agent_core::container::{ContainerState, ContainerStatus, Signal};
-use model::assignment::Assignment;
-use model::attempt::{ExitStatus, StartInfo};
-use model::spec::Program;
+use model::jobs::assignment::Assignment;
+use model::jobs::attempt::{ExitStatus, StartInfo};
+use model::jobs::spec::Program;
 use model::unit::{Millis, Timestamp};
 use model::{AttemptId, FencingToken};
 use serde::{Deserialize, Serialize};

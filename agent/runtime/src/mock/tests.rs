@@ -8,9 +8,9 @@ use std::sync::Arc;
 use agent_core::attempt_dir::{self, AttemptDir};
 use agent_core::container::{ContainerState, Signal};
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::Assignment;
-use model::attempt::ExitStatus;
-use model::spec::{JobSpec, Program};
+use model::jobs::assignment::Assignment;
+use model::jobs::attempt::ExitStatus;
+use model::jobs::spec::{JobSpec, Program};
 use model::{FencingToken, JobId};
 use tempfile::TempDir;
 

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::clock;
 use agent_core::runtime_error::RuntimeError;
-use model::port::PortBinding;
+use model::sessions::PortBinding;
 use model::{FencingToken, JobId};
 
 use super::protocol::{Container, Limits, List, Mount, Remove, User};

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::Assignment;
-use model::attempt::{ContainerUse, StartInfo};
-use model::image::Reference;
-use model::mount::ENGINE_MOUNT_PATHS;
-use model::policy::Network;
-use model::spec::{JobSpec, PullPolicy};
+use model::cluster::policy::Network;
+use model::files::mount::ENGINE_MOUNT_PATHS;
+use model::jobs::assignment::Assignment;
+use model::jobs::attempt::{ContainerUse, StartInfo};
+use model::jobs::image::Reference;
+use model::jobs::spec::{JobSpec, PullPolicy};
 
 use super::PluginRuntime;
 use super::protocol::{Container, Image, InspectImage, Limits, Mount, User};

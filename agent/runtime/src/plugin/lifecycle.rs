@@ -6,8 +6,8 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::clock;
 use agent_core::container::{ContainerState, ContainerStatus};
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::AttemptRef;
-use model::attempt::{ExitStatus, StartInfo};
+use model::jobs::assignment::AttemptRef;
+use model::jobs::attempt::{ExitStatus, StartInfo};
 
 use super::create::CreatedAttempt;
 use super::{ContainerInfo, PluginRuntime};

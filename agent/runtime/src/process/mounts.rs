@@ -6,8 +6,8 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use model::assignment::Assignment;
-use model::spec::Compat;
+use model::jobs::assignment::Assignment;
+use model::jobs::spec::Compat;
 use shim::sandbox::{Mount, NODEV, NOEXEC, NOSUID, READ_ONLY};
 
 use super::config::ProcessConfig;

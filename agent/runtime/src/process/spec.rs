@@ -4,11 +4,11 @@ use std::path::{Component, Path};
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
-use model::account::UnixIds;
-use model::assignment::{Assignment, Mount};
-use model::attempt::StartInfo;
-use model::policy::Network;
-use model::spec::Program;
+use model::cluster::policy::Network;
+use model::jobs::assignment::{Assignment, Mount};
+use model::jobs::attempt::StartInfo;
+use model::jobs::spec::Program;
+use model::users::UnixIds;
 use nix::sys::resource::{Resource, getrlimit};
 use shim::sandbox::{Namespaces, Rlimit, Sandbox};
 

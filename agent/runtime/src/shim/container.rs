@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::Assignment;
+use model::jobs::assignment::Assignment;
 use tokio::net::UnixListener;
 use tokio::time::timeout;
 

@@ -15,9 +15,9 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::clock;
 use agent_core::runtime_error::RuntimeError;
 use model::Millis;
-use model::assignment::Assignment;
-use model::execution::IMAGE_PLACEHOLDER;
-use model::spec::{Compat, JobSpec};
+use model::jobs::assignment::Assignment;
+use model::jobs::execution::IMAGE_PLACEHOLDER;
+use model::jobs::spec::{Compat, JobSpec};
 use nix::fcntl::OFlag;
 use shim::deadline::Deadlines;
 use shim::launch::{Launch, LaunchFiles, ProcessPaths, SlurmJob, Terminal};
@@ -27,8 +27,10 @@ use tokio::time::{sleep, timeout};
 
 use super::container::MOUNT_POINT;
 use super::state::BOOT_ID;
-use super::{Connection, POLL_INTERVAL, STATUS, Shim, ShimState, ShimStatus};
-use super::{StopTime, ignore_missing, io_error};
+use super::{
+    Connection, POLL_INTERVAL, STATUS, Shim, ShimState, ShimStatus, StopTime, ignore_missing,
+    io_error,
+};
 use crate::{blocking, output_bytes};
 
 /// How long a shim may take to execute the program. Then the attempt counts as running, so that

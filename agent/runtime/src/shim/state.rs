@@ -8,7 +8,7 @@ use agent_core::clock;
 use agent_core::container::{ContainerState, ShimExit, ShimStop};
 use agent_core::runtime_error::{RuntimeError, first_line};
 use model::Timestamp;
-use model::attempt::{ExitStatus, StartInfo};
+use model::jobs::attempt::{ExitStatus, StartInfo};
 use shim::status::{self, Exit, Record, StopReason};
 use versioned::DecodeError;
 

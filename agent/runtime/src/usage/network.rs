@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use model::usage_series::Traffic;
+use model::jobs::usage_series::Traffic;
 
 use super::CgroupPaths;
 

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
-use model::attempt::Usage;
+use model::jobs::attempt::Usage;
 use model::{AttemptId, Bytes};
 use serde::{Deserialize, Serialize};
 

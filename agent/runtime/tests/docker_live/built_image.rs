@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Command;
 
 use agent_core::attempt_dir::AttemptDir;
-use model::attempt::{ExitStatus, StartInfo};
-use model::spec::JobSpec;
+use model::jobs::attempt::{ExitStatus, StartInfo};
+use model::jobs::spec::JobSpec;
 use runtime::Runtime;
 use tempfile::TempDir;
 use tokio::time::timeout;

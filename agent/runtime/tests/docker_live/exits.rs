@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use agent_core::container::{ContainerState, Signal};
-use model::attempt::ExitStatus;
+use model::jobs::attempt::ExitStatus;
 use runtime::Runtime;
 use tokio::time::timeout;
 

@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
 
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::Mount;
-use model::spec::JobSpec;
+use model::jobs::assignment::Mount;
+use model::jobs::spec::JobSpec;
 use runtime::Runtime;
 use runtime::docker::ImageGc;
 use sha2::{Digest, Sha256};

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 
 use agent_core::runtime_error::RuntimeError;
-use model::spec::{JobSpec, PullPolicy};
+use model::jobs::spec::{JobSpec, PullPolicy};
 use runtime::Runtime;
 
 use crate::fixture::{Fixture, assignment, docker, run, script, socket};

@@ -7,8 +7,8 @@ use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
 
 use agent_core::runtime_error::RuntimeError;
-use model::account::UnixIds;
-use model::assignment::Mount;
+use model::jobs::assignment::Mount;
+use model::users::UnixIds;
 use runtime::Runtime;
 
 use crate::fixture::{Fixture, TEST_TIMEOUT, assignment, docker, read_text, run, script, socket};
@@ -254,7 +254,7 @@ async fn jobs_cannot_reach_each_other_over_the_network() {
     let fixture = Fixture::new().await;
     let with_network = |text: &str| {
         let mut spec = script(text);
-        spec.network = Some(model::policy::Network::Bridge);
+        spec.network = Some(model::cluster::policy::Network::Bridge);
         spec
     };
     let server = fixture.attempt_dir(1, 10);
@@ -312,7 +312,7 @@ fn chown_to(path: &std::path::Path, uid: u32, gid: u32) {
 async fn run_to_exit(
     fixture: &Fixture,
     attempt_dir: &agent_core::attempt_dir::AttemptDir,
-    assignment: &model::assignment::Assignment,
+    assignment: &model::jobs::assignment::Assignment,
 ) {
     fixture
         .runtime
@@ -330,7 +330,7 @@ async fn run_to_exit(
 async fn run_and_parse(
     fixture: &Fixture,
     attempt_dir: &agent_core::attempt_dir::AttemptDir,
-    assignment: &model::assignment::Assignment,
+    assignment: &model::jobs::assignment::Assignment,
 ) -> HashMap<String, String> {
     run_to_exit(fixture, attempt_dir, assignment).await;
     let report = read_text(&attempt_dir.stdout());

@@ -1,7 +1,7 @@
 //! Tests of what a container executes: scripts, argument vectors and environment variables.
 
 use agent_core::runtime_error::RuntimeError;
-use model::spec::Program;
+use model::jobs::spec::Program;
 use runtime::Runtime;
 
 use crate::fixture::{Fixture, argv, assignment, docker, program, read_text, run, script, socket};

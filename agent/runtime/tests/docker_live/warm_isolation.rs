@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::Signal;
-use model::attempt::ContainerUse;
-use model::spec::{ContainerReuse, JobSpec};
+use model::jobs::attempt::ContainerUse;
+use model::jobs::spec::{ContainerReuse, JobSpec};
 use runtime::Runtime;
 
 use crate::built_image::{BuiltImage, ImageBuilder, rows};

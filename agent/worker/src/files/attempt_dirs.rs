@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use agent_core::attempt_dir::{AttemptDir, name};
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::Assignment;
+use model::jobs::assignment::Assignment;
 use model::{AttemptId, ClusterId, FencingToken, JobId};
 use nix::sys::statvfs::statvfs;
 use runtime::attempt_meta::{AttemptMeta, meta_path};

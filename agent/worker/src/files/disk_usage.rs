@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
-use model::disk_usage::{DiskUsage, RemainingQuota};
-use model::quota::QuotaSubject;
+use model::files::disk_usage::{DiskUsage, RemainingQuota};
+use model::projects::quota::QuotaSubject;
 use model::{AttemptId, Bytes, FencingToken};
 use runtime::attempt_meta::AttemptMeta;
 use tokio::sync::watch;

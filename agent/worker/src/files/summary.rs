@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use agent_core::attempt_dir::AttemptDir;
-use model::assignment::{Assignment, ExitReport};
-use model::spec::{Compat, Program};
+use model::jobs::assignment::{Assignment, ExitReport};
+use model::jobs::spec::{Compat, Program};
 use nix::fcntl::OFlag;
 use runtime::attempt_meta::AttemptMeta;
 use serde::Serialize;
@@ -109,7 +109,7 @@ fn text(assignment: &Assignment, report: &ExitReport) -> io::Result<Vec<u8>> {
         tags: &spec.tags,
         project: &spec.project,
         queue: &spec.queue,
-        image: &model::image::familiar(&spec.image),
+        image: &model::jobs::image::familiar(&spec.image),
         image_digest: started
             .map(|started| &*started.image_digest)
             .filter(|digest| !digest.is_empty()),

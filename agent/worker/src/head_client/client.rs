@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use agent_core::session_state::{TermOrder, compare_term};
-use model::node::{NodeInfo, RuntimeKind};
-use model::{NodeId, unit::Millis};
+use model::NodeId;
+use model::nodes::{NodeInfo, RuntimeKind};
+use model::unit::Millis;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use transport::message::{Diagnostics, HeadAddr};
 

@@ -18,7 +18,7 @@ use std::time::UNIX_EPOCH;
 
 use agent_core::attempt_dir::AttemptDir;
 use model::FencingToken;
-use model::assignment::AttemptRef;
+use model::jobs::assignment::AttemptRef;
 use safepath::{Entry, InvalidPath, Kind, PathError, escape};
 use transport::message::{
     FileEntry, FileError, FileKind, FileOperation, FilesRequest, FilesResponse,

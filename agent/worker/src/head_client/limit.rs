@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use model::account::UserName;
+use model::users::UserName;
 
 /// Concurrency limit with a limit per user. Clones share the count.
 #[derive(Clone, Debug)]

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_core::activity;
-use model::account::UserName;
-use model::assignment::AttemptRef;
+use model::jobs::assignment::AttemptRef;
 use model::text::truncated;
+use model::users::UserName;
 use model::{AttemptId, FencingToken};
 use tokio::fs::{File, OpenOptions};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};

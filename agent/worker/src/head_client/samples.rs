@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::assignment::AttemptRef;
+use model::jobs::assignment::AttemptRef;
 use model::{AttemptId, FencingToken};
 use transport::message::{SamplesRequest, SamplesResponse};
 use transport::{FrameSender, TransportError};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use agent_core::clock;
 use agent_core::session_state::SessionState;
 use agent_core::trusted_time::CLOCK_TOLERANCE;
-use model::assignment::Assignment;
+use model::jobs::assignment::Assignment;
 use model::unit::Millis;
 use model::{NodeId, Timestamp};
 use tokio::task::JoinSet;

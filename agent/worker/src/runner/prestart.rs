@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::{Assignment, AttemptRef};
+use model::jobs::assignment::{Assignment, AttemptRef};
 use runtime::blocking;
 
 use super::shared::{RunnerOptions, Shared};

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use agent_core::attempt_table::AttemptTable;
-use model::assignment::{AttemptEvent, AttemptRef};
+use model::jobs::assignment::{AttemptEvent, AttemptRef};
 use model::unit::{Millis, Timestamp};
 use runtime::Runtime;
 use tokio::sync::{mpsc, watch};

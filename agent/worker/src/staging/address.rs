@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
+use model::files::staging::StagingAccess;
 use model::ip_network::is_allowed;
-use model::staging::StagingAccess;
 use reqwest::Url;
 use tokio::net::lookup_host;
 use transport::is_local_address;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use agent_core::backoff::Backoff;
 use futures_util::stream;
-use model::staging::StagingAccess;
+use model::files::staging::StagingAccess;
 use reqwest::header::{CONTENT_LENGTH, HeaderMap, LOCATION, RANGE};
 use reqwest::redirect::Policy;
 use reqwest::{Body, Client, Method, Response, StatusCode, Url};

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use glob::{MatchOptions, Pattern};
-use model::staging::Output;
+use model::files::staging::Output;
 use safepath::limits::PAGE_MAX;
 use safepath::{Entry, Kind, PathError, Root};
 

@@ -4,8 +4,8 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use model::files::staging::{COPIED_FILES_NAME, CopiedFile, CopiedFiles, Location, Output};
 use model::limits::COPIED_FILES_BYTES_MAX;
-use model::staging::{COPIED_FILES_NAME, CopiedFile, CopiedFiles, Location, Output};
 use safepath::{CopyOptions, Kind, PathError, Root};
 use transport::message::SecretFile;
 

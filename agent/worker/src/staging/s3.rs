@@ -5,7 +5,7 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::staging::S3Object;
+use model::files::staging::S3Object;
 use reqwest::header::ETAG;
 use reqwest::{Method, Url};
 use rusty_s3::actions::ListObjectsV2;

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use agent_core::progress::{AttemptProgress, PersistedAttempt};
-use model::assignment::Assignment;
-use model::spec::JobSpec;
+use model::jobs::assignment::Assignment;
+use model::jobs::spec::JobSpec;
 use model::{FencingToken, JobId};
 
 use super::{RestoredState, StateDb, StateDbError};

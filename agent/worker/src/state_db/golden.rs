@@ -13,7 +13,7 @@ use agent_core::join_token::JoinToken;
 use agent_core::lease_deadline::PersistedLease;
 use agent_core::progress::{AttemptProgress, PersistedAttempt, Running, StopCondition};
 use harness::{Codec, Samples, variants};
-use model::assignment::StopCause;
+use model::jobs::assignment::StopCause;
 use model::unit::Millis;
 use redb::TableHandle;
 use serde::Serialize;
@@ -61,7 +61,7 @@ fn records_match_the_golden_file() {
         stop: Some(StopCondition {
             cause: StopCause::LeaseExpired,
             grace: Millis(500),
-            signal: model::signal::Signal::Int,
+            signal: model::jobs::signal::Signal::Int,
         }),
     };
     samples.put("attempt", &persisted, &record_codec());
@@ -86,7 +86,7 @@ fn records_match_the_golden_file() {
 #[test]
 fn join_token_matches_the_golden_file() {
     let token = JoinToken {
-        role: model::node::NodeRole::Worker,
+        role: model::nodes::NodeRole::Worker,
         ca: [7; 32],
         id: "id".into(),
         secret: "secret".into(),

@@ -7,7 +7,7 @@ use std::time::Instant;
 use agent_core::lease_deadline::PersistedLease;
 use agent_core::progress::PersistedAttempt;
 use model::AttemptId;
-use model::assignment::Assignment;
+use model::jobs::assignment::Assignment;
 use redb::Database;
 use tokio::sync::oneshot;
 

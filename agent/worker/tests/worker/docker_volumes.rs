@@ -11,8 +11,8 @@ use std::path::Path;
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
 use fixture::{Fixture, assignment, read_text, script};
-use model::account::UnixIds;
-use model::assignment::{Assignment, Mount};
+use model::jobs::assignment::{Assignment, Mount};
+use model::users::UnixIds;
 use runtime::Runtime;
 use worker::Volumes;
 

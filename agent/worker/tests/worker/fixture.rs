@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use model::assignment::Assignment;
-use model::spec::{JobSpec, Program};
+use model::jobs::assignment::Assignment;
+use model::jobs::spec::{JobSpec, Program};
 use model::{AttemptId, Bytes, FencingToken, MilliCpus, Resources};
 
 /// An assignment of alice's job that runs a script.

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::assignment::{Assignment, AttemptRef};
-use model::attempt::Usage;
-use model::certificate::LIFETIME_DEFAULT;
-use model::node::{NodeInfo, NodeRole, RuntimeKind};
+use model::cluster::certificate::LIFETIME_DEFAULT;
+use model::jobs::assignment::{Assignment, AttemptRef};
+use model::jobs::attempt::Usage;
+use model::nodes::{NodeInfo, NodeRole, RuntimeKind};
 use model::{ClusterId, FencingToken, JobId, NodeId};
 use runtime::attempt_meta::meta_path;
 use runtime::mock::MockRuntime;

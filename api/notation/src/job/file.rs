@@ -6,7 +6,7 @@ mod node;
 
 use std::path::Path;
 
-use api_types::job_request::{BatchSubmitRequest, JobRequest};
+use api_types::jobs::request::{BatchSubmitRequest, JobRequest};
 use serde::de::DeserializeOwned;
 
 use self::node::Node;

@@ -11,8 +11,8 @@ mod retry;
 
 use std::path::PathBuf;
 
-use api_types::job_request::{JobRequest, Network, PullPolicy, SecretRef, VolumeMount};
-use api_types::staging::{Input, Output};
+use api_types::files::staging::{Input, Output};
+use api_types::jobs::request::{JobRequest, Network, PullPolicy, SecretRef, VolumeMount};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, CommandFactory, FromArgMatches, Parser};
 use jiff::Timestamp;

@@ -1,7 +1,7 @@
 //! Job requests built from arguments, scripts and job files.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
-use api_types::job_request::{ContainerReuse, PullPolicy, SecretRef, VolumeMount};
+use api_types::jobs::request::{ContainerReuse, PullPolicy, SecretRef, VolumeMount};
 
 use super::*;
 use crate::parse::update::Update;

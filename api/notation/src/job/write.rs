@@ -1,7 +1,7 @@
 //! Writes a job request as options and as a script: the inverse of [`build_request`].
 
-use api_types::job_request::{ContainerReuse, JobRequest, SecretRef, VolumeMount};
-use api_types::staging::Input;
+use api_types::files::staging::Input;
+use api_types::jobs::request::{ContainerReuse, JobRequest, SecretRef, VolumeMount};
 use jiff::tz::TimeZone;
 use serde::Serialize;
 

@@ -1,13 +1,13 @@
 //! Parsers for options whose value is an enum of the API.
 
-use api_types::job_request::{Network, Placement, PullPolicy};
-use api_types::node::NodeRole;
-use api_types::notification::SmtpSecurity;
-use api_types::overview::CountBy;
-use api_types::policy::{QuotaExceededAction, RootVolumes};
-use api_types::token::Scope;
-use api_types::usage::UsageBy;
-use api_types::user::Role;
+use api_types::cluster::policy::{QuotaExceededAction, RootVolumes};
+use api_types::history::usage::UsageBy;
+use api_types::jobs::overview::CountBy;
+use api_types::jobs::request::{Network, Placement, PullPolicy};
+use api_types::nodes::NodeRole;
+use api_types::notifications::SmtpSecurity;
+use api_types::users::Role;
+use api_types::users::token::Scope;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde::de::DeserializeOwned;
 

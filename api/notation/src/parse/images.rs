@@ -2,7 +2,7 @@
 //!
 //! Blank lines and comments (`#`) are ignored.
 
-use api_types::policy::ImageRule;
+use api_types::cluster::policy::ImageRule;
 
 /// Parses image rules.
 ///

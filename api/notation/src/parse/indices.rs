@@ -3,7 +3,7 @@
 //! `model` has a parser of the same syntax, but this package must not import it. The end-to-end
 //! tests check that both agree.
 
-use api_types::job::{Job, JobState};
+use api_types::jobs::{Job, JobState};
 
 /// The indices from `first` to at most `last`.
 #[derive(Clone, Copy, Debug)]

@@ -3,7 +3,7 @@
 
 use std::str::FromStr;
 
-use api_types::job::JobRef;
+use api_types::jobs::JobRef;
 
 use super::indices;
 

@@ -1,6 +1,6 @@
 //! Parsers for `--input` and `--output`. The server checks the parts.
 
-use api_types::staging::{Input, Output};
+use api_types::files::staging::{Input, Output};
 
 /// Parameters that end signed links and download links, and whose values have no colon.
 const PARAMETERS_WITHOUT_COLON: [&str; 8] = [

@@ -1,6 +1,6 @@
 //! Metrics of the health checks, of single nodes, and of the daemon.
 
-use model::node::Node;
+use model::nodes::Node;
 use model::{Resources, State};
 use prometheus_client::registry::Unit;
 

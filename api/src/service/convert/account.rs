@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use api_types::{join_token, token, user as api};
-use model::account::{Role, Scope, Token, User};
-use model::node::JoinToken;
+use api_types::nodes::join_token;
+use api_types::users::{self as api, token};
+use model::nodes::JoinToken;
+use model::users::{Role, Scope, Token, User};
 
 use super::node::role as node_role;
 use super::{convert_enum, time};

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
-use api_types::job::{JobState, TaskGroup};
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
+use api_types::jobs::{JobState, TaskGroup};
 use api_types::problem::FieldError;
-use model::array::ArraySpec;
-use model::index_set::IndexSet;
+use model::jobs::array::ArraySpec;
+use model::jobs::index_set::IndexSet;
 
 /// Hint for invalid task indices.
 pub(crate) const INDICES_HINT: &str = "use for example 0-99, 1-10:2 or 1,4,7";

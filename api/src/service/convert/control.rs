@@ -1,8 +1,8 @@
 //! Converts what was changed about an attempt while it ran.
 
-use api_types::job::{Job, JobState};
-use model::attempt::{Attempt, AttemptResult, Outcome};
-use model::spec::JobSpec;
+use api_types::jobs::{Job, JobState};
+use model::jobs::attempt::{Attempt, AttemptResult, Outcome};
+use model::jobs::spec::JobSpec;
 use model::{Millis, Timestamp};
 
 /// An attempt that ends at most this long before its warning signal is due may have received it.

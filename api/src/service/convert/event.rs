@@ -1,8 +1,8 @@
 //! Converts events to their REST form.
 
-use api_types::event::{Event as ApiEvent, kind};
-use model::account::UserName;
+use api_types::notifications::event::{Event as ApiEvent, kind};
 use model::change::{Event, EventBatch};
+use model::users::UserName;
 use model::{AttemptId, NodeId, State};
 
 use super::job::job_state;

@@ -3,10 +3,11 @@
 use std::mem;
 use std::sync::Arc;
 
-use api_types::job_request::JobRequest;
-use api_types::step as api;
-use model::execution::{Execution, ProcessPaths, Step, StepResult, WorkMount};
-use model::{image, limits};
+use api_types::jobs::request::JobRequest;
+use api_types::jobs::step as api;
+use model::jobs::execution::{Execution, ProcessPaths, Step, StepResult, WorkMount};
+use model::jobs::image;
+use model::limits;
 
 use super::time;
 

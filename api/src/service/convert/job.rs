@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api_types::job as api;
-use api_types::job::JobState;
-use model::array::{Array, ArraySpec};
-use model::attempt::{Attempt, AttemptResult, ContainerUse, Outcome, Usage};
-use model::index_set::IndexSet;
-use model::job::{FinishedJob, Job};
-use model::port::PortBinding;
-use model::query::ActiveState;
-use model::spec::JobSpec;
-use model::task::{Cancel, FinishedTask};
-use model::{JobRef, State, TaskId, Timestamp, image};
+use api_types::jobs::{self as api, JobState};
+use model::jobs::array::{Array, ArraySpec};
+use model::jobs::attempt::{Attempt, AttemptResult, ContainerUse, Outcome, Usage};
+use model::jobs::index_set::IndexSet;
+use model::jobs::query::ActiveState;
+use model::jobs::spec::JobSpec;
+use model::jobs::task::{Cancel, FinishedTask};
+use model::jobs::{FinishedJob, Job, image};
+use model::sessions::PortBinding;
+use model::{JobRef, State, TaskId, Timestamp};
 
 use super::control::{suspended_seconds, with_control, with_last_attempt};
 use super::execution::step_results;

@@ -1,8 +1,8 @@
 //! Converts nodes, alarms and the status of the Raft group.
 
-use api_types::node as api;
-use api_types::raft::{Member, RaftStatus, StateHash};
-use model::node::{DesiredRaftRole, Node, NodeRole, NodeStatus, RuntimeKind};
+use api_types::cluster::raft::{Member, RaftStatus, StateHash};
+use api_types::nodes as api;
+use model::nodes::{DesiredRaftRole, Node, NodeRole, NodeStatus, RuntimeKind};
 use model::{LogIndex, NodeId, Resources, State};
 
 use super::request::cpu;

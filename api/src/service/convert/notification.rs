@@ -1,12 +1,12 @@
 //! Converts the notifications of a job, and the policy for notifications.
 
-use api_types::job_request::JobRequest;
-use api_types::notification as api;
-use model::account::UserName;
+use api_types::jobs::request::JobRequest;
+use api_types::notifications as api;
 use model::limits::SMTP_PASSWORD_BYTES_MAX;
-use model::notification::{
+use model::notifications::{
     NotificationPolicy, NotifyEvent, NotifySpec, Recipient, Smtp, SmtpSecurity,
 };
+use model::users::UserName;
 use model::{Millis, State};
 
 use super::policy::{access_list, access_list_from_api};

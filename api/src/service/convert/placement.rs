@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use api_types::job_request::{JobRequest, Placement};
+use api_types::jobs::request::{JobRequest, Placement};
 use api_types::problem::FieldError;
-use model::label::LabelSelector;
 use model::limits::SELECTORS_MAX;
-use model::placement::{PlacementSpec, Strategy};
+use model::nodes::label::LabelSelector;
+use model::scheduling::placement::{PlacementSpec, Strategy};
 
 use super::convert_enum;
 

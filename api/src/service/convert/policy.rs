@@ -1,12 +1,14 @@
 //! Converts the cluster policy, volumes and access lists.
 
-use api_types::policy as api;
-use api_types::project as api_project;
-use api_types::volume as api_volume;
-use model::account::UserName;
+use api_types::cluster::policy as api;
+use api_types::files::volume as api_volume;
+use api_types::projects as api_project;
+use model::cluster::policy::{
+    self, ImageRule, JobPolicy, Policy, QuotaExceededAction, RootVolumes,
+};
 use model::history::Retention;
-use model::policy::{self, ImageRule, JobPolicy, Policy, QuotaExceededAction, RootVolumes};
-use model::project::AccessList;
+use model::projects::AccessList;
+use model::users::UserName;
 use model::{Bytes, Millis};
 
 use super::convert_enum;
@@ -135,7 +137,7 @@ pub(crate) fn job_policy_from_api(request: api::JobPolicy) -> Result<JobPolicy, 
         max_suspend_time: (request.max_suspend_seconds)
             .map_or(defaults.max_suspend_time, Millis::seconds),
         max_extension: Millis::seconds(request.max_extension_seconds),
-        idle: model::idle::IdlePolicy {
+        idle: model::jobs::idle::IdlePolicy {
             warning: (request.idle_warning_seconds).map_or(defaults.idle.warning, Millis::seconds),
             timeout: Millis::seconds(request.idle_timeout_seconds),
         },

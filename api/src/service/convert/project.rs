@@ -1,9 +1,9 @@
 //! Converts projects and queues.
 
-use api_types::project as api;
-use model::account::UserName;
+use api_types::projects as api;
 use model::limits::PRIORITY_DEFAULT;
-use model::project::{AccessList, Project, Queue};
+use model::projects::{AccessList, Project, Queue};
+use model::users::UserName;
 use model::{Bytes, Millis, State};
 
 use super::policy::{access_list, access_list_from_api};

@@ -1,8 +1,8 @@
 //! Converts quotas, and the usage that counts against them.
 
-use api_types::project as api;
-use model::quota::{Quota, QuotaSubject};
-use model::quota_usage::QuotaUsage;
+use api_types::projects as api;
+use model::projects::quota::{Quota, QuotaSubject};
+use model::projects::quota_usage::QuotaUsage;
 use model::{Bytes, ResourceTime, State};
 
 use super::request::{cpu, milli_cpus};

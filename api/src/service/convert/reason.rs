@@ -1,8 +1,8 @@
 //! Reason codes of pending jobs.
 
-use api_types::job::ReasonCode;
-use model::blocked::BlockedReason;
-use model::job::Job;
+use api_types::jobs::ReasonCode;
+use model::jobs::Job;
+use model::scheduling::blocked::BlockedReason;
 use model::{Resources, State};
 use scheduler::pending_reason::PendingReason;
 

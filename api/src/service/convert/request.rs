@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
-use api_types::job_request as api;
-use api_types::job_request::{
-    DEFAULT_CPU, DEFAULT_GRACE_SECONDS, DEFAULT_MEMORY_BYTES, JobRequest,
+use api_types::jobs::request::{
+    self as api, DEFAULT_CPU, DEFAULT_GRACE_SECONDS, DEFAULT_MEMORY_BYTES, JobRequest,
 };
 use api_types::problem::FieldError;
+use model::cluster::policy::Network;
+use model::jobs::image;
+use model::jobs::spec::{
+    Compat, ContainerReuse, JobSpec, Program, PullPolicy, SecretRef, VolumeMount,
+};
 use model::limits::{self, NAME_BYTES_MAX};
-use model::policy::Network;
-use model::project::DEFAULT;
-use model::spec::{Compat, ContainerReuse, JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
-use model::{Bytes, MilliCpus, Millis, Resources, image};
+use model::projects::DEFAULT;
+use model::{Bytes, MilliCpus, Millis, Resources};
 
 use super::{
     array, convert_enum, execution, notification, parse_time, placement, retry, staging, terminal,

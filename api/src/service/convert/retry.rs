@@ -1,9 +1,9 @@
 //! Converts the retry options of a job request, and back.
 
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
 use api_types::problem::FieldError;
-use model::retry::{Cause, MemoryGrowth, Retry};
-use model::spec::JobSpec;
+use model::jobs::retry::{Cause, MemoryGrowth, Retry};
+use model::jobs::spec::JobSpec;
 use model::{Bytes, Millis};
 
 /// Sets `retry` and `requeue` of a spec. [`JobSpec::validate`] checks their limits.

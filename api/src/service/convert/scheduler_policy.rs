@@ -1,9 +1,9 @@
 //! Converts the settings of the scheduler.
 
-use api_types::scheduler_policy as api;
+use api_types::scheduling::policy as api;
 use model::Millis;
-use model::account::UserName;
-use model::scheduler_policy::{SchedulerPolicy, Weights};
+use model::scheduling::policy::{SchedulerPolicy, Weights};
+use model::users::UserName;
 
 use super::placement::{strategy, strategy_from_api};
 use crate::service::error::Error;

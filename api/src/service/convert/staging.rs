@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::mem;
 use std::sync::Arc;
 
-use api_types::job_request::JobRequest;
-use api_types::staging as api;
-use model::spec::JobSpec;
-use model::staging::{Input, Location, Output, Staging};
+use api_types::files::staging as api;
+use api_types::jobs::request::JobRequest;
+use model::files::staging::{Input, Location, Output, Staging};
+use model::jobs::spec::JobSpec;
 use percent_encoding::percent_decode_str;
 
 /// Takes the inputs and outputs out of a request. Secrets are resolved when the job is submitted.

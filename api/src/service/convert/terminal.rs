@@ -1,10 +1,10 @@
 //! Converts the terminal of an interactive job.
 
-use api_types::terminal::{
+use api_types::sessions::terminal::{
     DEFAULT_COLUMNS, DEFAULT_DETACH_TIMEOUT_SECONDS, DEFAULT_ROWS, JobTerminal,
 };
 use model::Millis;
-use model::terminal::TerminalSpec;
+use model::sessions::TerminalSpec;
 
 /// Fills in the defaults.
 pub(super) fn spec(terminal: JobTerminal) -> TerminalSpec {

@@ -1,9 +1,9 @@
 //! Converts the explanation of a pending task.
 
-use api_types::job::{JobState, ReasonCode};
-use api_types::why as api;
-use model::job::Job;
-use model::scheduler_policy::PolicyKind;
+use api_types::jobs::{JobState, ReasonCode};
+use api_types::scheduling::why as api;
+use model::jobs::Job;
+use model::scheduling::policy::PolicyKind;
 use model::{State, Timestamp};
 use scheduler::estimate::StartEstimate;
 use scheduler::why::{Change, Explanation, Suggestion};

@@ -3,10 +3,12 @@
 
 use std::sync::Arc;
 
-use api_types::health::Severity::{self, Critical, Warning};
+use api_types::cluster::health::Severity;
+use api_types::cluster::health::Severity::{Critical, Warning};
+use model::cluster::alarm;
 use model::limits::DRAIN_USERS_MIN;
-use model::node::{Node, NodeStatus};
-use model::{Millis, NodeId, State, Timestamp, alarm};
+use model::nodes::{Node, NodeStatus};
+use model::{Millis, NodeId, State, Timestamp};
 
 use crate::backend::{Backend, Counters, RaftStatus};
 use crate::service::convert::time;

@@ -3,7 +3,7 @@
 //! Files are untrusted content: responses always ask the browser to save them, under a sanitized
 //! name, and never have a content type that a browser would render.
 
-use api_types::file::{ArchiveQuery, FileQuery};
+use api_types::files::{ArchiveQuery, FileQuery};
 use api_types::header::FILE_ATTEMPT;
 use api_types::problem::code;
 use axum::body::Body;

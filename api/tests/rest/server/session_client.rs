@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 
-use api_types::session::{Channel, DATA_BYTES_MAX, ServerMessage, SessionEnd, SessionInfo};
+use api_types::sessions::{Channel, DATA_BYTES_MAX, ServerMessage, SessionEnd, SessionInfo};
 use serde_json::Value;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, Message, WebSocket};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::backend::sessions::{Input, Output};
 use api::limits::WRITE_TIMEOUT;
-use api_types::session::{ClientMessage, EndReason, PING_INTERVAL, SILENCE_TIMEOUT};
+use api_types::sessions::{ClientMessage, EndReason, PING_INTERVAL, SILENCE_TIMEOUT};
 use bytes::Bytes;
 use model::JobId;
 use model::store::{AuditQuery, ReplicatedStore};

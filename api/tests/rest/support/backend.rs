@@ -11,16 +11,16 @@ use api::backend::{
     BackendError, ClusterCa, Counters, LogRequest, LogResponse, LogStart, RaftMember, RaftRole,
     RaftStatus,
 };
-use api_types::health::NodeDiagnostics;
+use api_types::cluster::health::NodeDiagnostics;
 use bytes::Bytes;
 use futures_util::stream;
-use model::account::{TokenId, UserName};
-use model::assignment::AttemptRef;
-use model::attempt::Usage;
 use model::id::FIRST_HEAD_ID;
-use model::node::NodeRole;
+use model::jobs::assignment::AttemptRef;
+use model::jobs::attempt::Usage;
+use model::jobs::usage_series::UsagePoint;
+use model::nodes::NodeRole;
 use model::store::{BoxFuture, ReplicatedStore};
-use model::usage_series::UsagePoint;
+use model::users::{TokenId, UserName};
 use model::{AttemptId, LogIndex, NodeId, Timestamp};
 use tokio::sync::mpsc;
 
@@ -274,8 +274,8 @@ impl Backend for MockBackend {
         Vec::new()
     }
 
-    fn create_ca(&self) -> Result<model::certificate::CaRotation, BackendError> {
-        Ok(model::certificate::CaRotation {
+    fn create_ca(&self) -> Result<model::cluster::certificate::CaRotation, BackendError> {
+        Ok(model::cluster::certificate::CaRotation {
             generation: 2,
             ..Default::default()
         })

@@ -9,7 +9,7 @@ use api::backend::files::{
 };
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use model::disk_usage::RemainingQuota;
+use model::files::disk_usage::RemainingQuota;
 use model::store::BoxFuture;
 
 use super::NOW;

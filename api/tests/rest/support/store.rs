@@ -4,16 +4,16 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use model::accounting::{AuditEvent, UsageQuery, UsageRecord, UsageTotals};
 use model::change::EventBatch;
 use model::command::Command;
+use model::history::accounting::{AuditEvent, UsageQuery, UsageRecord, UsageTotals};
 use model::history::{PurgePoint, PurgePoints, PurgedJob};
-use model::job::FinishedJob;
+use model::jobs::FinishedJob;
+use model::jobs::task::FinishedTask;
 use model::store::{
     AuditPage, AuditQuery, BoxFuture, CommitResult, FinishedJobPage, FinishedJobQuery,
     ReplicatedStore, StoreError,
 };
-use model::task::FinishedTask;
 use model::{EntryMeta, JobId, LogIndex, Millis, NodeId, State, TaskId, Timestamp};
 use tokio::sync::watch;
 

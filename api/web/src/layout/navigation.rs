@@ -1,6 +1,7 @@
 //! The sidebar, which is a menu on narrow screens.
 
-use api_types::user::Role::{self, Admin, Operator, User};
+use api_types::users::Role;
+use api_types::users::Role::{Admin, Operator, User};
 use axum::http::Uri;
 use maud::{Markup, html};
 

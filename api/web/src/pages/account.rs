@@ -1,6 +1,6 @@
 //! The user's own account and password.
 
-use api_types::user::{PasswordRequest, User};
+use api_types::users::{PasswordRequest, User};
 use axum::Router;
 use axum::routing::{get, post};
 use maud::{Markup, html};

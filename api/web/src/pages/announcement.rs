@@ -1,7 +1,7 @@
 //! The message to all users, for administrators.
 
-use api_types::policy::{Announcement, Policy};
-use api_types::user::Role;
+use api_types::cluster::policy::{Announcement, Policy};
+use api_types::users::Role;
 use axum::Router;
 use axum::routing::get;
 use jiff::Timestamp;

@@ -1,6 +1,6 @@
 //! The audit log, for administrators.
 
-use api_types::audit::{AuditEvent, AuditPage, AuditQuery};
+use api_types::history::audit::{AuditEvent, AuditPage, AuditQuery};
 use axum::Router;
 use axum::routing::get;
 use maud::{Markup, html};

@@ -1,6 +1,8 @@
 //! The fair share tree: what projects and their users are entitled to, and what they have used.
 
-use api_types::priority::{FairShareQuery, FairShareReport, FairShareResources, FairShareRow};
+use api_types::scheduling::priority::{
+    FairShareQuery, FairShareReport, FairShareResources, FairShareRow,
+};
 use axum::Router;
 use axum::routing::get;
 use maud::{Markup, html};

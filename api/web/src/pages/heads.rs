@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api_types::cluster::ClusterInfo;
-use api_types::event::EventQuery;
-use api_types::node::{DesiredRaftRole, Node, NodeList, NodeRole, NodeStatus, RaftMemberRequest};
+use api_types::cluster::raft::{Member, RaftStatus, TransferRequest};
+use api_types::nodes::{DesiredRaftRole, Node, NodeList, NodeRole, NodeStatus, RaftMemberRequest};
+use api_types::notifications::event::EventQuery;
 use api_types::problem::code;
-use api_types::raft::{Member, RaftStatus, TransferRequest};
-use api_types::user::Role;
+use api_types::users::Role;
 use axum::Router;
 use axum::extract::Path;
 use axum::http::HeaderMap;

@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use api_types::identity_provider::{
+use api_types::users::identity_provider::{
     IdentityProvider, IdentityProviderList, IdentityProviderRequest, IdentityProviderTestRequest,
     IdentityProviderTestResponse,
 };

@@ -17,8 +17,8 @@ mod usage;
 
 use std::time::Duration;
 
-use api_types::job::{Job, JobRef, JobState};
-use api_types::results::Progress;
+use api_types::files::results::Progress;
+use api_types::jobs::{Job, JobRef, JobState};
 use axum::Router;
 use axum::routing::get;
 use jiff::{SignedDuration, Timestamp};

@@ -9,7 +9,7 @@ pub(super) mod filter;
 
 use std::time::Duration;
 
-use api_types::job::{Job, JobPage};
+use api_types::jobs::{Job, JobPage};
 use api_types::query::JobQuery;
 use axum::Router;
 use axum::extract::RawQuery;

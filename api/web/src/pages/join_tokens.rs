@@ -1,7 +1,7 @@
 //! Join tokens, for administrators.
 
-use api_types::join_token::{JoinTokenList, JoinTokenRequest, JoinTokenResponse};
-use api_types::node::NodeRole;
+use api_types::nodes::NodeRole;
+use api_types::nodes::join_token::{JoinTokenList, JoinTokenRequest, JoinTokenResponse};
 use axum::Router;
 use axum::extract::Path;
 use axum::routing::{get, post};

@@ -1,6 +1,6 @@
 //! The user's SSH keys.
 
-use api_types::key::{SshKey, SshKeyList, SshKeyRequest};
+use api_types::users::key::{SshKey, SshKeyList, SshKeyRequest};
 use axum::Router;
 use axum::extract::Path;
 use axum::routing::{get, post};

@@ -1,7 +1,7 @@
 //! Login, logout, and the choice of the theme.
 
-use api_types::login::{LoginCode, LoginRequest, LoginResponse};
 use api_types::problem::code;
+use api_types::users::login::{LoginCode, LoginRequest, LoginResponse};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};

@@ -4,8 +4,8 @@ mod map;
 mod node;
 mod reservations;
 
-use api_types::license::LicenseList;
-use api_types::node::{Alarm, Node, NodeList, NodeRole, NodeStatus};
+use api_types::nodes::{Alarm, Node, NodeList, NodeRole, NodeStatus};
+use api_types::scheduling::license::LicenseList;
 use axum::Router;
 use axum::routing::get;
 use maud::{Markup, html};

@@ -1,11 +1,11 @@
 //! The first page: the user's jobs and quotas, and what the cluster does.
 
-use api_types::job::{Job, JobPage};
-use api_types::overview::{Overview, WaitingJobs};
-use api_types::project::{Project, ProjectList, Quota, QuotaStatus};
+use api_types::history::usage::UsageRow;
+use api_types::jobs::overview::{Overview, WaitingJobs};
+use api_types::jobs::{Job, JobPage};
+use api_types::projects::{Project, ProjectList, Quota, QuotaStatus};
 use api_types::query::JobQuery;
-use api_types::usage::UsageRow;
-use api_types::user::Role;
+use api_types::users::Role;
 use axum::Router;
 use axum::routing::get;
 use jiff::Timestamp;

@@ -2,8 +2,8 @@
 
 mod sections;
 
-use api_types::user::Role;
-use api_types::volume::VolumeList;
+use api_types::files::volume::VolumeList;
+use api_types::users::Role;
 use axum::Router;
 use axum::extract::Path;
 use axum::routing::get;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use api_types::problem::code;
-use api_types::project::{MemberRequest, Project, ProjectList, QuotaStatus};
-use api_types::user::Role;
+use api_types::projects::{MemberRequest, Project, ProjectList, QuotaStatus};
+use api_types::users::Role;
 use axum::Router;
 use axum::extract::Path;
 use axum::routing::{get, post};

@@ -1,10 +1,10 @@
 //! Queues: their limits and their load.
 
+use api_types::jobs::top::{Top, TopQuery, TopQueue};
 use api_types::limits::PAGE_MAX;
-use api_types::project::{Queue, QueueList, QueueRequest};
+use api_types::projects::{Queue, QueueList, QueueRequest};
 use api_types::query::JobQuery;
-use api_types::top::{Top, TopQuery, TopQueue};
-use api_types::user::Role;
+use api_types::users::Role;
 use axum::Router;
 use axum::routing::get;
 use maud::{Markup, html};

@@ -1,6 +1,6 @@
 //! The secrets of the user and of their projects.
 
-use api_types::secret::{Secret, SecretList, SecretRequest};
+use api_types::users::secret::{Secret, SecretList, SecretRequest};
 use axum::Router;
 use axum::routing::{get, post};
 use maud::{Markup, html};

@@ -9,9 +9,9 @@ mod preview;
 mod view;
 
 use api_types::header::IDEMPOTENCY_KEY;
-use api_types::job::Job;
-use api_types::job_request::{DEFAULT_GRACE_SECONDS, JobRequest, PullPolicy, SubmitResponse};
-use api_types::template::Template;
+use api_types::jobs::Job;
+use api_types::jobs::request::{DEFAULT_GRACE_SECONDS, JobRequest, PullPolicy, SubmitResponse};
+use api_types::jobs::template::Template;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::response::{IntoResponse, Response};

@@ -1,6 +1,6 @@
 //! The user's API tokens and logins.
 
-use api_types::token::{Scope, Token, TokenList, TokenRequest, TokenResponse};
+use api_types::users::token::{Scope, Token, TokenList, TokenRequest, TokenResponse};
 use axum::Router;
 use axum::extract::Path;
 use axum::routing::{get, post};

@@ -3,7 +3,7 @@
 mod charts;
 mod period;
 
-use api_types::usage::{UsageBy, UsageQuery, UsageReport, UsageRow};
+use api_types::history::usage::{UsageBy, UsageQuery, UsageReport, UsageRow};
 use axum::Router;
 use axum::http::header;
 use axum::response::IntoResponse;

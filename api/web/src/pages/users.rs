@@ -3,8 +3,8 @@
 mod quota;
 
 use api_types::query::PageQuery;
-use api_types::token::TokenList;
-use api_types::user::{PasswordRequest, Role, User, UserList, UserRequest};
+use api_types::users::token::TokenList;
+use api_types::users::{PasswordRequest, Role, User, UserList, UserRequest};
 use axum::Router;
 use axum::extract::Path;
 use axum::routing::{get, post};

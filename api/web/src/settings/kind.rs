@@ -1,10 +1,10 @@
 //! The kinds of settings, and their conversion between JSON and the text of a field.
 
-use api_types::policy::ImageRule;
+use api_types::cluster::policy::ImageRule;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use notation::parse::{images, update};
-use notation::{format, parse};
+use notation::format;
+use notation::parse::{self, images, update};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

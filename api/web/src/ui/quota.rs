@@ -1,6 +1,6 @@
 //! A quota and its usage, as bars.
 
-use api_types::project::QuotaStatus;
+use api_types::projects::QuotaStatus;
 use maud::{Markup, html};
 use notation::format;
 

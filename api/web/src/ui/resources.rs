@@ -1,6 +1,6 @@
 //! Allocated resources, and who may use them.
 
-use api_types::project::AccessList;
+use api_types::projects::AccessList;
 use maud::{Markup, html};
 use notation::format;
 

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fastrand::Rng;
-use model::array::ArraySpec;
-use model::index_set::IndexSet;
+use model::jobs::array::ArraySpec;
+use model::jobs::index_set::IndexSet;
 use model::{Bytes, MilliCpus, Resources};
 
 use super::{Line, ReadOptions, Trace, TraceJob, draw_time_limit, draw_user, from_seconds};

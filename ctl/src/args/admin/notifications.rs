@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use api_types::notification::SmtpSecurity;
+use api_types::notifications::SmtpSecurity;
 use clap::{Args, Subcommand};
 
 use crate::parse;

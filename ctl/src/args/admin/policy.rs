@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use api_types::job_request::Network;
-use api_types::policy::{QuotaExceededAction, RootVolumes};
+use api_types::cluster::policy::{QuotaExceededAction, RootVolumes};
+use api_types::jobs::request::Network;
 use clap::{Args, Subcommand};
 
 use super::project::{AccessArgs, QuotaLimits};

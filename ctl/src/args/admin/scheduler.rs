@@ -1,6 +1,6 @@
 //! The options of `goctl admin policy set` for the scheduler.
 
-use api_types::job_request::Placement;
+use api_types::jobs::request::Placement;
 use clap::Args;
 
 use crate::parse;

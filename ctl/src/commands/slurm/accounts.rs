@@ -1,6 +1,6 @@
 //! `sacctmgr` and `sshare`, as far as tools ask them for the accounts (projects) of the user.
 
-use api_types::project::ProjectList;
+use api_types::projects::ProjectList;
 
 use super::columns::{Field, Layout, sized};
 use super::context::Context;

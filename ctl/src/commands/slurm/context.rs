@@ -1,6 +1,6 @@
 //! What all of Slurm's commands know: the cluster, the user and the time.
 
-use api_types::login::WhoAmI;
+use api_types::users::login::WhoAmI;
 use jiff::{Timestamp, ZonedDateTime};
 use serde::de::DeserializeOwned;
 

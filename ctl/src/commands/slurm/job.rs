@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use api_types::job::JobRef;
-use api_types::job_request::{Compat, JobRequest, SubmitResponse};
+use api_types::jobs::JobRef;
+use api_types::jobs::request::{Compat, JobRequest, SubmitResponse};
 use api_types::limits::NAME_BYTES_MAX;
-use api_types::project::Queue;
+use api_types::projects::Queue;
 use jiff::SignedDuration;
 use notation::job::options::events;
 use reqwest::Method;
@@ -18,7 +18,7 @@ use super::sinfo::DEFAULT_QUEUE;
 use super::site::{Site, absolute};
 use super::{export, values};
 use crate::client::{Request, new_idempotency_key, percent_encode};
-use crate::commands::{pending, why};
+use crate::commands::scheduling::{pending, why};
 use crate::error::{CliError, ErrorKind};
 
 /// Slurm's default for `--nice` without a value.

@@ -1,6 +1,6 @@
 //! Turns Slurm's tasks, CPUs, GPUs and memory into the resources of one container for each node.
 
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
 
 use super::options::{Options, items, refused};
 use super::values::{count, size};

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use api_types::job::{Job, JobState, task_number};
+use api_types::jobs::{Job, JobState, task_number};
 use jiff::{SignedDuration, Timestamp};
 use notation::outcome;
 

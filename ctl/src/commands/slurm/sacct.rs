@@ -1,6 +1,6 @@
 //! `sacct`: active and finished jobs.
 
-use api_types::job::{JobState, Usage};
+use api_types::jobs::{JobState, Usage};
 
 use super::columns::{Field, Layout, sized};
 use super::context::Context;

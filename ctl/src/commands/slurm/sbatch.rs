@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use api_types::job::JobState;
+use api_types::jobs::JobState;
 
 use super::context::Context;
 use super::job::{self, Draft};
 use super::job_options;
 use super::options::{Options, refused};
-use crate::commands::{outcome, wait};
+use crate::commands::jobs::{outcome, wait};
 use crate::error::CliError;
 use crate::limits::SCRIPT_BYTES_MAX;
 use crate::output::{print_stderr, write_stdout};

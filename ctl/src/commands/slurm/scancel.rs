@@ -1,8 +1,8 @@
 //! `scancel`: cancel jobs, or send them a signal.
 
-use api_types::job::{JobRef, JobState};
-use api_types::job_request::{BatchCancelRequest, CancelRequest, CancelResponse, CancelResult};
-use api_types::session::{ExecRequest, Program, SessionRequest};
+use api_types::jobs::request::{BatchCancelRequest, CancelRequest, CancelResponse, CancelResult};
+use api_types::jobs::{JobRef, JobState};
+use api_types::sessions::{ExecRequest, Program, SessionRequest};
 use reqwest::Method;
 
 use super::context::Context;

@@ -4,8 +4,8 @@ mod change;
 
 use std::rc::Rc;
 
-use api_types::job::{JobRef, JobState};
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
+use api_types::jobs::{JobRef, JobState};
 use api_types::limits::ARRAY_TASKS_MAX;
 
 use super::columns::{Field, find};

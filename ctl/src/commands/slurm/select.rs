@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use api_types::job::{Job, JobPage, JobRef, JobState, TaskGroup};
+use api_types::jobs::{Job, JobPage, JobRef, JobState, TaskGroup};
 use api_types::query::{IDS_MAX, JobQuery};
-use api_types::user::Role;
+use api_types::users::Role;
 use jiff::{SignedDuration, Timestamp};
 
 use super::context::Context;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use api_types::node::{Amount, Node, NodeList, NodeStatus};
-use api_types::project::{Queue, QueueList};
+use api_types::nodes::{Amount, Node, NodeList, NodeStatus};
+use api_types::projects::{Queue, QueueList};
 
 use super::columns::{Field, Layout, field};
 use super::context::Context;

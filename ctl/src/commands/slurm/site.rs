@@ -2,9 +2,9 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use api_types::job_request::{JobRequest, Network, VolumeMount};
-use api_types::policy::Policy;
-use api_types::volume::{Volume, VolumeList};
+use api_types::cluster::policy::Policy;
+use api_types::files::volume::{Volume, VolumeList};
+use api_types::jobs::request::{JobRequest, Network, VolumeMount};
 
 use super::context::Context;
 use super::options::{Options, items, refused};

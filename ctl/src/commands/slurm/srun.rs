@@ -2,14 +2,17 @@
 
 use std::os::unix::fs::FileTypeExt;
 
-use api_types::job::JobRef;
+use api_types::jobs::JobRef;
 use futures_util::future::try_join_all;
 
 use super::context::Context;
 use super::job::{self, Draft};
 use super::job_options;
 use super::options::{Options, refused};
-use crate::commands::{logs, outcome, pending, shell, submit, wait};
+use crate::commands::files::logs;
+use crate::commands::jobs::{outcome, submit, wait};
+use crate::commands::scheduling::pending;
+use crate::commands::sessions::shell;
 use crate::error::CliError;
 use crate::output::print_stderr;
 use crate::session::Session;

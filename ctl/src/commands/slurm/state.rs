@@ -1,6 +1,6 @@
 //! The states and reasons of jobs, by their names in Slurm.
 
-use api_types::job::{JobState, ReasonCode};
+use api_types::jobs::{JobState, ReasonCode};
 
 use super::options::{Options, invalid};
 use crate::error::CliError;

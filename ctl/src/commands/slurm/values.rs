@@ -2,7 +2,7 @@
 //!
 //! The error of a parser is an example of valid input.
 
-use api_types::job::split_task_number;
+use api_types::jobs::split_task_number;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::{Span, Timestamp, ZonedDateTime};
 
@@ -156,7 +156,7 @@ pub(super) fn target(text: &str) -> Parsed<Target> {
 
 #[cfg(test)]
 mod tests {
-    use api_types::job::task_number;
+    use api_types::jobs::task_number;
 
     use super::*;
 

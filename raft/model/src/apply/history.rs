@@ -1,5 +1,8 @@
 //! Sets the retention of the history, and records how far it is purged.
 
+pub(super) mod audit;
+pub(super) mod import;
+
 use alloc::format;
 use alloc::sync::Arc;
 

@@ -6,21 +6,21 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{ApplyContext, invalid, limit_exceeded};
-use crate::account::UserName;
-use crate::attempt::{ExitStatus, Outcome};
 use crate::command::{Rejection, Reply};
 use crate::id::{JobId, NodeId, TaskId};
-use crate::idle::time_text;
-use crate::job::{FinishedJob, Job};
+use crate::jobs::attempt::{ExitStatus, Outcome};
+use crate::jobs::idle::time_text;
+use crate::jobs::spec::JobSpec;
+use crate::jobs::{FinishedJob, Job};
 use crate::limits::{NOTIFICATION_TEXT_BYTES_MAX, NOTIFICATION_UPDATES_MAX, OUTBOXES_PER_USER_MAX};
-use crate::notification::{
+use crate::notifications::{
     DeliveryFailure, Notification, NotificationKind, NotificationPolicy, NotifyEvent, Outbox,
     OutboxKey, Recipient, UpdateNotifications,
 };
-use crate::spec::JobSpec;
 use crate::table::RecordKey;
 use crate::text::truncated_to;
 use crate::unit::Timestamp;
+use crate::users::UserName;
 
 impl ApplyContext<'_> {
     pub(super) fn set_notification_policy(

@@ -1,26 +1,29 @@
 //! Changes the scheduler's policy, reservations, associations and alarms.
 
+pub(super) mod plan;
+pub(super) mod preempt;
+
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
-use crate::account::UserName;
-use crate::alarm::Alarm;
-use crate::association::Association;
-use crate::class::JobClass;
+use crate::cluster::alarm::Alarm;
 use crate::command::{ObjectKind, Rejection, Reply, SetAlarm};
 use crate::id::JobId;
-use crate::job::Job;
+use crate::jobs::Job;
 use crate::limits;
-use crate::quota::QuotaSubject;
-use crate::reservation::Reservation;
+use crate::projects::quota::QuotaSubject;
 use crate::resource::Resources;
-use crate::scheduler_policy::SchedulerPolicy;
+use crate::scheduling::association::Association;
+use crate::scheduling::class::JobClass;
+use crate::scheduling::policy::SchedulerPolicy;
+use crate::scheduling::reservation::Reservation;
 use crate::state::entry;
 use crate::table::RecordKey;
 use crate::text::truncated;
+use crate::users::UserName;
 
 /// A user and a project.
 pub(super) type AssociationKey = (UserName, String);

@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::Command;
-use crate::accounting::{Actor, AuditResult};
-use crate::caller::Caller;
+use crate::history::accounting::{Actor, AuditResult};
 use crate::table::RecordKey;
+use crate::users::caller::Caller;
 
 /// See [`Command::Audited`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

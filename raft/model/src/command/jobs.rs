@@ -5,15 +5,15 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-use crate::account::UserName;
-use crate::assignment::StatusUpdate;
-use crate::dependency::FinishedParent;
 use crate::id::{AttemptId, JobId, JobRef, NodeId, TaskId};
-use crate::index_set::IndexSet;
+use crate::jobs::assignment::StatusUpdate;
+use crate::jobs::dependency::FinishedParent;
+use crate::jobs::index_set::IndexSet;
+use crate::jobs::signal::Signal;
+use crate::jobs::spec::{FieldError, JobSpec};
 use crate::limits::{GANG_NODES_MAX, PLAN_MAX};
-use crate::signal::Signal;
-use crate::spec::{FieldError, JobSpec};
 use crate::unit::{Millis, Timestamp};
+use crate::users::UserName;
 
 /// See [`super::Command::SubmitJobs`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -62,7 +62,7 @@ pub struct CommitPlan {
     /// consecutive and ordered by index.
     pub placements: Vec<Placement>,
     /// Pending jobs to fail because starting them would exceed a quota; see
-    /// [`crate::policy::QuotaExceededAction::Fail`].
+    /// [`crate::cluster::policy::QuotaExceededAction::Fail`].
     pub over_quota: Vec<JobId>,
     /// Waiting jobs whose dependency and begin time are evaluated again.
     pub evaluate: Vec<JobId>,
@@ -71,7 +71,7 @@ pub struct CommitPlan {
     /// Attempts to stop.
     pub preemptions: Vec<Preemption>,
     /// Jobs that are placed ahead of their turn, because they have waited for
-    /// [`crate::scheduler_policy::SchedulerPolicy::max_wait`].
+    /// [`crate::scheduling::policy::SchedulerPolicy::max_wait`].
     pub promoted: Vec<JobId>,
     /// Jobs that are promoted from now on, and must still wait for resources.
     #[serde(default, with = "versioned::Since::<2>")]
@@ -142,7 +142,7 @@ pub struct UpdateJobs {
     pub by: UserName,
     /// True holds the jobs, false releases them.
     pub hold: Option<bool>,
-    /// The new [`crate::array::Array::max_running`]; 0 removes the limit.
+    /// The new [`crate::jobs::array::Array::max_running`]; 0 removes the limit.
     pub max_running: Option<u32>,
     /// The new time limit, also of attempts that have started.
     pub time_limit: Option<Millis>,

@@ -6,12 +6,12 @@ use alloc::format;
 use alloc::string::String;
 
 use super::State;
-use crate::account::{User, UserName};
+use crate::cluster::policy::{JobPolicy, Network, RootVolumes};
 use crate::command::{ObjectKind, Rejection};
-use crate::image;
-use crate::policy::{JobPolicy, Network, RootVolumes};
-use crate::project::Project;
-use crate::spec::JobSpec;
+use crate::jobs::image;
+use crate::jobs::spec::JobSpec;
+use crate::projects::Project;
+use crate::users::{User, UserName};
 
 impl State {
     /// Returns why a pending job of this owner and project may not start, regardless of its spec:

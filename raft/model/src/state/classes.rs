@@ -4,9 +4,9 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 
 use super::{JobIdBitmap, Journal, State, entry};
-use crate::class::JobClass;
 use crate::id::JobId;
-use crate::job::Job;
+use crate::jobs::Job;
+use crate::scheduling::class::JobClass;
 
 impl State {
     /// Equivalence classes of schedulable jobs, with their jobs.

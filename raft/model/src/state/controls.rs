@@ -1,4 +1,4 @@
-//! The index of attempts that have a [`Control`](crate::control::Control): the CPUs that they have
+//! The index of attempts that have a [`Control`](crate::jobs::control::Control): the CPUs that they have
 //! released, and what they reserve of quotas.
 
 use alloc::boxed::Box;
@@ -7,13 +7,13 @@ use alloc::string::String;
 
 use super::indexes::entry;
 use super::{Map, State};
-use crate::control::ControlTotals;
 use crate::id::{NodeId, TaskId};
-use crate::job::Job;
-use crate::quota::{Quota, QuotaSubject};
-use crate::quota_usage::{QuotaUsage, cost_of, max_cost};
+use crate::jobs::Job;
+use crate::jobs::control::ControlTotals;
+use crate::jobs::task::Task;
+use crate::projects::quota::{Quota, QuotaSubject};
+use crate::projects::quota_usage::{QuotaUsage, cost_of, max_cost};
 use crate::resource::{ResourceTime, Resources};
-use crate::task::Task;
 use crate::unit::{MilliCpus, Millis, Timestamp};
 
 /// The index. Derived.

@@ -5,14 +5,14 @@
 
 use super::State;
 use super::job_id_bitmap::{WORD_BITS, bit};
-use crate::account::UserName;
-use crate::dependency::{After, Condition, Parent};
 use crate::id::JobId;
-use crate::index_set::IndexSet;
-use crate::job::Job;
-use crate::spec::JobSpec;
+use crate::jobs::Job;
+use crate::jobs::dependency::{After, Condition, Parent};
+use crate::jobs::index_set::IndexSet;
+use crate::jobs::spec::JobSpec;
 use crate::table::RecordKey;
 use crate::unit::{Millis, Timestamp};
+use crate::users::UserName;
 
 /// The result of a condition or a whole dependency. The order is such that "and" is the maximum and
 /// "or" the minimum.

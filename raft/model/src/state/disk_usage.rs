@@ -3,12 +3,12 @@
 use alloc::vec::Vec;
 
 use super::State;
-use crate::account::UserName;
-use crate::disk_usage::{DiskUsage, RemainingQuota};
+use crate::files::disk_usage::{DiskUsage, RemainingQuota};
 use crate::id::NodeId;
 use crate::limits;
-use crate::quota::QuotaSubject;
+use crate::projects::quota::QuotaSubject;
 use crate::unit::Bytes;
+use crate::users::UserName;
 
 impl State {
     /// The disk usage on a node.

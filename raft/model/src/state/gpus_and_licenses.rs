@@ -7,11 +7,11 @@ use alloc::vec::Vec;
 
 use super::State;
 use super::indexes::entry;
-use crate::blocked::BlockedReason;
-use crate::gpu::{self, Gpu};
-use crate::node::Node;
-use crate::spec::JobSpec;
-use crate::task::Task;
+use crate::jobs::spec::JobSpec;
+use crate::jobs::task::Task;
+use crate::nodes::Node;
+use crate::nodes::gpu::{self, Gpu};
+use crate::scheduling::blocked::BlockedReason;
 
 impl State {
     /// The approved GPUs of a node that no attempt has. None are free while an attempt has a GPU

@@ -3,9 +3,9 @@
 use alloc::string::String;
 
 use super::{IdempotencyRecord, State};
-use crate::account::{Token, TokenId, UserName};
 use crate::id::NodeId;
-use crate::node::{DesiredRaftRole, JoinToken, Node};
+use crate::nodes::{DesiredRaftRole, JoinToken, Node};
+use crate::users::{Token, TokenId, UserName};
 use rpds::RedBlackTreeMapSync as Map;
 
 /// Write access, used by `apply` and the loader only.

@@ -8,12 +8,12 @@ use alloc::format;
 use alloc::string::String;
 
 use super::{JobIdBitmap, State};
-use crate::account::{Role, TokenId, User, UserName};
 use crate::id::JobId;
-use crate::job::Job;
-use crate::node::{DesiredRaftRole, Node, NodeRole, NodeStatus};
-use crate::quota::QuotaSubject;
+use crate::jobs::Job;
+use crate::nodes::{DesiredRaftRole, Node, NodeRole, NodeStatus};
+use crate::projects::quota::QuotaSubject;
 use crate::unit::{Bytes, Timestamp};
+use crate::users::{Role, TokenId, User, UserName};
 
 /// Debug builds check the state after every entry as long as it has at most this many unfinished
 /// jobs, placed tasks and idempotency keys, and at most this many nodes.

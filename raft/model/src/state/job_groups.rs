@@ -7,11 +7,11 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::{JobIdBitmap, State};
-use crate::account::UserName;
 use crate::id::JobId;
-use crate::job::Job;
-use crate::node::NodeStatus;
-use crate::query::{ActiveState, JobFilter};
+use crate::jobs::Job;
+use crate::jobs::query::{ActiveState, JobFilter};
+use crate::nodes::NodeStatus;
+use crate::users::UserName;
 
 /// What the jobs of one user in a group have in common.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

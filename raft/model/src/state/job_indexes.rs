@@ -4,14 +4,14 @@ use alloc::string::String;
 
 use super::indexes::entry;
 use super::{GroupStatus, JobGroup, JobIdBitmap, Map, State};
-use crate::allocation::Allocation;
-use crate::class::JobClass;
 use crate::id::{JobId, TaskId};
-use crate::job::{Job, Wait};
-use crate::quota_usage::QuotaUsage;
+use crate::jobs::spec::JobSpec;
+use crate::jobs::task::Task;
+use crate::jobs::{Job, Wait};
+use crate::nodes::allocation::Allocation;
+use crate::projects::quota_usage::QuotaUsage;
 use crate::resource::Resources;
-use crate::spec::JobSpec;
-use crate::task::Task;
+use crate::scheduling::class::JobClass;
 use crate::unit::Timestamp;
 
 /// What the indexes contain of the parts of a job that change. The default is for no job.

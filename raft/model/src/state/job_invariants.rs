@@ -6,16 +6,16 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::State;
-use crate::account::UserName;
-use crate::allocation::Allocation;
-use crate::attempt::Outcome;
-use crate::dependency::Trigger;
 use crate::id::{JobId, NodeId, TaskId};
-use crate::job::Job;
-use crate::node::NodeStatus;
-use crate::quota_usage::QuotaUsage;
+use crate::jobs::Job;
+use crate::jobs::attempt::Outcome;
+use crate::jobs::dependency::Trigger;
+use crate::jobs::task::Task;
+use crate::nodes::NodeStatus;
+use crate::nodes::allocation::Allocation;
+use crate::projects::quota_usage::QuotaUsage;
 use crate::resource::Resources;
-use crate::task::Task;
+use crate::users::UserName;
 
 impl State {
     /// Job ids are below the counter, and the indexes match the jobs.

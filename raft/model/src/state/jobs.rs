@@ -3,11 +3,11 @@
 use core::ops::RangeInclusive;
 
 use super::State;
-use crate::account::UserName;
 use crate::id::{JobId, NodeId, TaskId};
-use crate::job::Job;
-use crate::quota_usage::QuotaUsage;
-use crate::task::Task;
+use crate::jobs::Job;
+use crate::jobs::task::Task;
+use crate::projects::quota_usage::QuotaUsage;
+use crate::users::UserName;
 
 impl State {
     /// Returns an unfinished job.
@@ -42,7 +42,7 @@ impl State {
             .map_or(0, |index| index.jobs.len())
     }
 
-    /// Total [`crate::spec::JobSpec::reserved_bytes`] of one user's unfinished jobs.
+    /// Total [`crate::jobs::spec::JobSpec::reserved_bytes`] of one user's unfinished jobs.
     pub fn spec_bytes_of(&self, owner: &UserName) -> usize {
         self.user_indexes
             .get(owner)

@@ -6,17 +6,17 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::State;
-use crate::account::UserName;
 use crate::command::Rejection;
 use crate::id::TaskId;
-use crate::job::Job;
+use crate::jobs::Job;
+use crate::jobs::spec::JobSpec;
+use crate::jobs::task::Task;
 use crate::limits::NOTIFICATION_UPDATES_MAX;
-use crate::notification::{NotifySpec, Outbox, OutboxKey, Recipient};
-use crate::quota::QuotaSubject;
-use crate::secret::SecretKind;
-use crate::spec::JobSpec;
-use crate::task::Task;
+use crate::notifications::{NotifySpec, Outbox, OutboxKey, Recipient};
+use crate::projects::quota::QuotaSubject;
 use crate::unit::{Millis, Timestamp};
+use crate::users::UserName;
+use crate::users::secret::SecretKind;
 
 impl State {
     /// All outboxes, by user.
@@ -31,7 +31,7 @@ impl State {
         own.map(|(_, outbox)| outbox)
     }
 
-    /// Tasks for [`crate::notification::UpdateNotifications::time_checks`], one of each job. Reads
+    /// Tasks for [`crate::notifications::UpdateNotifications::time_checks`], one of each job. Reads
     /// every task that is on a node.
     pub fn due_time_checks(&self, now: Timestamp) -> Vec<TaskId> {
         let placed = self.nodes_with_tasks().flat_map(|node| self.tasks_on(node));

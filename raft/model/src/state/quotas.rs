@@ -4,15 +4,15 @@
 use alloc::vec::Vec;
 
 use super::State;
-use crate::account::UserName;
-use crate::blocked::{BlockedReason, QuotaResource};
-use crate::job::Job;
-use crate::project::Project;
-use crate::quota::{Quota, QuotaSubject};
-use crate::quota_usage::{QuotaUsage, UsageScopes};
+use crate::jobs::Job;
+use crate::jobs::spec::JobSpec;
+use crate::projects::Project;
+use crate::projects::quota::{Quota, QuotaSubject};
+use crate::projects::quota_usage::{QuotaUsage, UsageScopes};
 use crate::resource::{ResourceTime, Resources};
-use crate::spec::JobSpec;
+use crate::scheduling::blocked::{BlockedReason, QuotaResource};
 use crate::unit::Timestamp;
+use crate::users::UserName;
 
 impl State {
     /// Returns everything that blocks a task with these resources from starting at the given usage,

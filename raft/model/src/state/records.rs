@@ -6,10 +6,10 @@ use alloc::vec::Vec;
 use core::iter;
 
 use super::{Map, State, entry};
-use crate::certificate::Authority;
+use crate::cluster::certificate::Authority;
 use crate::format::{FormatError, decode, encode};
-use crate::job::Job;
-use crate::spec::JobSpec;
+use crate::jobs::Job;
+use crate::jobs::spec::JobSpec;
 use crate::table::{RecordKey, Table};
 
 type Keys<'a> = Box<dyn Iterator<Item = RecordKey> + 'a>;

@@ -4,18 +4,18 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 
 use super::{Journal, State};
-use crate::account::UserName;
-use crate::alarm::Alarm;
-use crate::allocation::Allocation;
-use crate::association::Association;
-use crate::attempt::Attempt;
+use crate::cluster::alarm::Alarm;
 use crate::id::{NodeId, TaskId};
-use crate::job::Job;
-use crate::quota::{QuotaSubject, UsageHistory};
-use crate::reservation::Reservation;
+use crate::jobs::Job;
+use crate::jobs::attempt::Attempt;
+use crate::jobs::task::Task;
+use crate::nodes::allocation::Allocation;
+use crate::projects::quota::{QuotaSubject, UsageHistory};
 use crate::resource::Resources;
-use crate::task::Task;
+use crate::scheduling::association::Association;
+use crate::scheduling::reservation::Reservation;
 use crate::unit::{Millis, Timestamp};
+use crate::users::UserName;
 
 impl State {
     /// The journal of the nodes whose record or allocations have changed.

@@ -5,14 +5,14 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::State;
-use crate::account::UserName;
-use crate::assignment::AttemptRef;
 use crate::id::NodeId;
-use crate::image::Reference;
-use crate::job::Job;
-use crate::quota::QuotaSubject;
-use crate::secret::{Secret, SecretKind};
-use crate::spec::SecretRef;
+use crate::jobs::Job;
+use crate::jobs::assignment::AttemptRef;
+use crate::jobs::image::Reference;
+use crate::jobs::spec::SecretRef;
+use crate::projects::quota::QuotaSubject;
+use crate::users::UserName;
+use crate::users::secret::{Secret, SecretKind};
 
 impl State {
     /// Returns a secret.

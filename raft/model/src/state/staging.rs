@@ -6,13 +6,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::State;
-use crate::account::UserName;
+use crate::cluster::policy::{Network, RootVolumes};
 use crate::command::{ObjectKind, Rejection};
+use crate::files::staging::{StagingAccess, VolumeAccess};
 use crate::id::NodeId;
-use crate::job::Job;
-use crate::policy::{Network, RootVolumes};
-use crate::spec::JobSpec;
-use crate::staging::{StagingAccess, VolumeAccess};
+use crate::jobs::Job;
+use crate::jobs::spec::JobSpec;
+use crate::users::UserName;
 
 impl State {
     /// What the inputs and outputs of a job may access on a node; `None` if it has none. Omits

@@ -3,8 +3,8 @@
 use alloc::string::String;
 
 use super::State;
-use crate::account::UserName;
-use crate::template::Template;
+use crate::jobs::template::Template;
+use crate::users::UserName;
 
 impl State {
     /// Returns a template.

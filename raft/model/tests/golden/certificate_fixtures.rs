@@ -1,6 +1,6 @@
 //! Samples of the settings of the CA, and of the certificates of nodes.
 
-use model::certificate::{
+use model::cluster::certificate::{
     Authority, CaChange, CaRotation, CertificateProfile, NodeCertificate, ReportCertificate,
 };
 use model::{Command, Millis, NodeId, Timestamp};

@@ -1,8 +1,6 @@
 //! Samples of all commands and replies.
 
-use model::account::Role;
-use model::accounting::AuditResult;
-use model::assignment::AttemptEvent;
+use model::cluster::policy::PreviousLeases;
 use model::command::{
     AuditedAction, AuditedCommand, CancelJobs, CancelResult, ClearPreviousLeases, Command,
     CommitPlan, ControlAction, ControlJobs, CreateJoinToken, DrainNode, IdempotencyKey,
@@ -12,10 +10,12 @@ use model::command::{
     RevokeToken, RotateToken, SetPassword, SetQuota, SetRaftRole, SubmitJobs, SyncUser,
     UpdateAttempts, UpdateJobs, UpdateNodeStatus, UpdateResult,
 };
-use model::node::{DesiredRaftRole, NodeRole, NodeStatus};
-use model::policy::PreviousLeases;
-use model::quota::QuotaSubject;
+use model::history::accounting::AuditResult;
+use model::jobs::assignment::AttemptEvent;
+use model::nodes::{DesiredRaftRole, NodeRole, NodeStatus};
+use model::projects::quota::QuotaSubject;
 use model::unit::{Millis, Timestamp};
+use model::users::Role;
 use model::{Caller, ClusterId, Credential, JobId, NodeId, RecordKey};
 
 use crate::fixtures::{
@@ -67,7 +67,7 @@ fn backups() -> Vec<Command> {
     vec![
         Command::AuthorizeBackup,
         Command::RecordBackup(model::Timestamp(1_700_000_000_000)),
-        Command::Recover(Box::new(model::recovery::Recover {
+        Command::Recover(Box::new(model::cluster::recovery::Recover {
             head: model::NodeId(17),
             name: "h2".into(),
             info: crate::fixtures::node_info(),
@@ -75,17 +75,17 @@ fn backups() -> Vec<Command> {
             next_job: model::JobId(1_000_301),
             request: "goagent recover on h2".into(),
         })),
-        Command::ImportJobs(model::import::ImportJobs {
+        Command::ImportJobs(model::history::import::ImportJobs {
             last_source_id: 900,
             imported_before: 3,
-            jobs: vec![model::import::ImportedJob {
+            jobs: vec![model::history::import::ImportedJob {
                 source_id: 72,
                 owner: "alice".into(),
                 spec: crate::fixtures::spec(),
                 submitted_at: model::Timestamp(1_500_000_000_000),
                 started_at: Some(model::Timestamp(1_500_000_001_000)),
                 finished_at: model::Timestamp(1_500_000_002_000),
-                outcome: model::attempt::Outcome::Failed,
+                outcome: model::jobs::attempt::Outcome::Failed,
                 exit_code: Some(127),
                 node_name: "old1".into(),
                 message: "imported".into(),
@@ -95,7 +95,7 @@ fn backups() -> Vec<Command> {
 }
 
 fn projects_and_identities() -> Vec<Command> {
-    let alice = || model::account::UserName::from("alice");
+    let alice = || model::users::UserName::from("alice");
     vec![
         Command::PutProject(project()),
         Command::RemoveProject("lab".into()),
@@ -131,9 +131,9 @@ fn projects_and_identities() -> Vec<Command> {
             fingerprint: "SHA256:ab".into(),
         }),
         Command::RotateToken(RotateToken {
-            old: model::account::TokenId("tk".into()),
+            old: model::users::TokenId("tk".into()),
             user: alice(),
-            id: model::account::TokenId("tl".into()),
+            id: model::users::TokenId("tl".into()),
             hash: [6; 32],
             expires_at: Timestamp(1_700_000_900_000),
         }),
@@ -142,12 +142,12 @@ fn projects_and_identities() -> Vec<Command> {
 
 /// Commands of API clients, and records for the audit log.
 fn requests() -> Vec<Command> {
-    let alice = || model::account::UserName::from("alice");
+    let alice = || model::users::UserName::from("alice");
     vec![
         Command::Audited(AuditedCommand {
             caller: Caller {
                 user: alice(),
-                credential: Credential::Token(model::account::TokenId("tk".into())),
+                credential: Credential::Token(model::users::TokenId("tk".into())),
             },
             source_ip: "10.0.0.7".into(),
             request: "DELETE /queues/night".into(),
@@ -221,7 +221,7 @@ fn jobs() -> Vec<Command> {
             by: "alice".into(),
             reason: "a mistake".into(),
             grace: Some(Millis(500)),
-            signal: model::signal::Signal::Int,
+            signal: model::jobs::signal::Signal::Int,
             tasks: Some(7.into()),
         }),
         Command::UpdateJobs(UpdateJobs {
@@ -309,20 +309,20 @@ fn nodes() -> Vec<Command> {
         }),
         Command::RemoveNode(RemoveNode { node: NodeId(17) }),
         Command::CreateJoinToken(CreateJoinToken {
-            id: model::account::TokenId("jt".into()),
+            id: model::users::TokenId("jt".into()),
             hash: [4; 32],
             role: NodeRole::Worker,
             by: "admin".into(),
             expires_at: Timestamp(1_700_000_000_000),
         }),
         Command::RedeemJoinToken(RedeemJoinToken {
-            id: model::account::TokenId("jt".into()),
+            id: model::users::TokenId("jt".into()),
             hash: [4; 32],
             key_hash: [5; 32],
             name: "node7".into(),
             info: node_info(),
         }),
-        Command::RevokeJoinToken(model::account::TokenId("jt".into())),
+        Command::RevokeJoinToken(model::users::TokenId("jt".into())),
         Command::SetTimeouts(timeouts()),
         Command::PutVolume(volume()),
         Command::RemoveVolume("genomes".into()),
@@ -356,7 +356,7 @@ fn accounts() -> Vec<Command> {
         }),
         Command::CreateToken(token()),
         Command::RevokeToken(RevokeToken {
-            id: model::account::TokenId("tk".into()),
+            id: model::users::TokenId("tk".into()),
             user: Some("alice".into()),
         }),
     ]

@@ -1,19 +1,18 @@
 //! Samples of all enums in records and messages, and of what agents and heads send about attempts.
 
-use model::account::{Role, Scope};
-use model::accounting::AuditResult;
-use model::assignment::{AttemptEvent, StopCause};
-use model::attempt::{ContainerUse, Outcome};
-use model::command::ControlAction;
-use model::command::ProjectRole;
-use model::control::{ControlEvent, JobRole};
-use model::idle::IdleLevel;
-use model::node::{DesiredRaftRole, NodeRole, NodeStatus, RuntimeKind};
-use model::policy::{Network, QuotaExceededAction, RootVolumes};
-use model::quota::QuotaSubject;
-use model::secret::SecretKind;
-use model::signal::Signal;
-use model::spec::{ContainerReuse, Program, PullPolicy};
+use model::cluster::policy::{Network, QuotaExceededAction, RootVolumes};
+use model::command::{ControlAction, ProjectRole};
+use model::history::accounting::AuditResult;
+use model::jobs::assignment::{AttemptEvent, StopCause};
+use model::jobs::attempt::{ContainerUse, Outcome};
+use model::jobs::control::{ControlEvent, JobRole};
+use model::jobs::idle::IdleLevel;
+use model::jobs::signal::Signal;
+use model::jobs::spec::{ContainerReuse, Program, PullPolicy};
+use model::nodes::{DesiredRaftRole, NodeRole, NodeStatus, RuntimeKind};
+use model::projects::quota::QuotaSubject;
+use model::users::secret::SecretKind;
+use model::users::{Role, Scope};
 
 use crate::fixtures::{
     assignment, attempt_ref, exit_report, ports, start_info, status_update, stop,

@@ -3,33 +3,33 @@
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use model::account::UnixIds;
-use model::array::{Array, ArraySpec};
-use model::assignment::{
+use model::cluster::policy::{Network, Timeouts};
+use model::files::disk_usage::DiskUsage;
+use model::files::results::Results;
+use model::files::staging::{Input, Output, Staging, StagingAccess, VolumeAccess};
+use model::jobs::array::{Array, ArraySpec};
+use model::jobs::assignment::{
     Assignment, AttemptEvent, AttemptRef, ExitReport, Mount, StatusUpdate, StopCause, StopRequest,
 };
-use model::attempt::{
+use model::jobs::attempt::{
     Attempt, AttemptResult, ContainerUse, ExitStatus, Outcome, Phase, StartInfo, Usage,
 };
-use model::control::{Control, DesiredState, JobRole, Stop, StopReason, Suspension};
-use model::dependency::FinishedParent;
-use model::disk_usage::DiskUsage;
-use model::execution::{Execution, ProcessPaths, Step, StepResult, WorkMount};
-use model::node::{NodeInfo, RuntimeKind};
-use model::notification::{NotifyEvent, NotifySpec};
-use model::placement::{PlacementSpec, Strategy};
-use model::policy::{Network, Timeouts};
-use model::port::PortBinding;
-use model::quota::QuotaSubject;
-use model::results::Results;
-use model::retry::{MemoryGrowth, Retry};
-use model::secret::{Secret, SecretKind};
-use model::signal::Signal;
-use model::spec::{ContainerReuse, JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
-use model::staging::{Input, Output, Staging, StagingAccess, VolumeAccess};
-use model::task::Cancel;
-use model::template::Template;
+use model::jobs::control::{Control, DesiredState, JobRole, Stop, StopReason, Suspension};
+use model::jobs::dependency::FinishedParent;
+use model::jobs::execution::{Execution, ProcessPaths, Step, StepResult, WorkMount};
+use model::jobs::retry::{MemoryGrowth, Retry};
+use model::jobs::signal::Signal;
+use model::jobs::spec::{ContainerReuse, JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
+use model::jobs::task::Cancel;
+use model::jobs::template::Template;
+use model::nodes::{NodeInfo, RuntimeKind};
+use model::notifications::{NotifyEvent, NotifySpec};
+use model::projects::quota::QuotaSubject;
+use model::scheduling::placement::{PlacementSpec, Strategy};
+use model::sessions::PortBinding;
 use model::unit::{Bytes, MilliCpus, Millis, Timestamp};
+use model::users::UnixIds;
+use model::users::secret::{Secret, SecretKind};
 use model::{AttemptId, FencingToken, JobId, NodeId, Resources};
 
 /// Has every kind of condition and parent.
@@ -57,7 +57,7 @@ pub(crate) fn array() -> Array {
         started_at: Some(Timestamp(1_700_000_000_800)),
         message: "stopped".into(),
         suspended_by: Some(JobRole::Manager),
-        hosts: Arc::new(vec![model::gang::GangNode {
+        hosts: Arc::new(vec![model::jobs::gang::GangNode {
             name: "node17".into(),
             address: "10.0.0.17".into(),
             cpu: MilliCpus(1_500),
@@ -103,7 +103,7 @@ pub(crate) fn node_info() -> NodeInfo {
             oldest: 2,
             newest: 3,
         },
-        gpus: vec![model::gpu::Gpu {
+        gpus: vec![model::nodes::gpu::Gpu {
             id: "GPU-1f".into(),
             model: "a100".into(),
         }],
@@ -166,11 +166,11 @@ pub(crate) fn spec() -> JobSpec {
         hold: true,
         container_reuse: ContainerReuse::Warm,
         annotations: [("tes/name".into(), "align".into())].into(),
-        compat: Some(model::spec::Compat::Slurm),
+        compat: Some(model::jobs::spec::Compat::Slurm),
         execution: Some(Arc::new(execution())),
         encrypted_env: None,
         warning_signal: "USR1@60".parse().ok(),
-        terminal: Some(model::terminal::TerminalSpec {
+        terminal: Some(model::sessions::TerminalSpec {
             rows: 40,
             columns: 120,
             detach_timeout: Millis(90_000),
@@ -224,7 +224,7 @@ fn staging_access() -> StagingAccess {
         volumes: [("results".into(), volume)].into(),
         public_addresses: true,
         networks: vec!["10.1.0.0/16".into()],
-        disk_quotas: vec![model::disk_usage::RemainingQuota {
+        disk_quotas: vec![model::files::disk_usage::RemainingQuota {
             subject: QuotaSubject::Project("lab".into()),
             bytes: Bytes(70_005),
             reported: Bytes(70_006),
@@ -410,8 +410,8 @@ fn control() -> Control {
         extension: Millis(1_000),
         extension_requested: Millis(2_000),
         extension_requests: 3,
-        idle: model::idle::IdleStatus {
-            level: model::idle::IdleLevel::Warned,
+        idle: model::jobs::idle::IdleStatus {
+            level: model::jobs::idle::IdleLevel::Warned,
             since: Some(Timestamp(1_700_000_001_500)),
             reports: 3,
         },

@@ -1,11 +1,11 @@
 //! Sample values of notifications, for records and commands.
 
-use model::attempt::{ExitStatus, Outcome};
-use model::notification::{
+use model::jobs::attempt::{ExitStatus, Outcome};
+use model::notifications::{
     DeliveryFailure, Digest, Message, Notification, NotificationKind, NotificationPolicy,
     NotifyEvent, Outbox, Recipient, Smtp, SmtpSecurity, UpdateNotifications,
 };
-use model::quota::QuotaSubject;
+use model::projects::quota::QuotaSubject;
 use model::{Command, JobId, Millis, Timestamp};
 
 use crate::form;

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::account::{Role, Scope, Token, TokenId, UserName};
 use model::command::{AuditedCommand, InitCluster, PutUser, Rejection, Reply};
-use model::permission::Subject;
+use model::users::permission::Subject;
+use model::users::{Role, Scope, Token, TokenId, UserName};
 use model::{Caller, ClusterId, Command, Credential, EntryMeta, LogIndex, State, Timestamp};
 
 use crate::commands;

@@ -1,12 +1,14 @@
 //! Sample values of policy, projects, queues and credentials, for records and commands.
 
-use model::account::{IdentityProvider, Scope, SshKey, Token, TokenId};
-use model::accounting::Actor;
+use model::cluster::policy::{
+    ImageRule, JobPolicy, Network, QuotaExceededAction, RootVolumes, Volume,
+};
+use model::history::accounting::Actor;
 use model::history::{PurgePoint, PurgePoints, Retention};
-use model::policy::{ImageRule, JobPolicy, Network, QuotaExceededAction, RootVolumes, Volume};
-use model::project::{AccessList, Project, Queue};
-use model::quota::Quota;
+use model::projects::quota::Quota;
+use model::projects::{AccessList, Project, Queue};
 use model::unit::{Bytes, MilliCpus, Millis, Timestamp};
+use model::users::{IdentityProvider, Scope, SshKey, Token, TokenId};
 
 pub(crate) fn token() -> Token {
     Token {
@@ -64,7 +66,7 @@ pub(crate) fn job_policy() -> JobPolicy {
         suspend_keeps_cpu: true,
         max_suspend_time: model::Millis(70_005),
         max_extension: model::Millis(70_006),
-        idle: model::idle::IdlePolicy {
+        idle: model::jobs::idle::IdlePolicy {
             warning: model::Millis(70_007),
             timeout: model::Millis(70_008),
         },

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use model::account::{ExternalIdentity, Role, TokenId, User};
-use model::accounting::{AuditEvent, AuditResult, UsageRecord};
-use model::attempt::{Outcome, Phase};
 use model::change::{Event, EventBatch};
+use model::cluster::policy::{Policy, PreviousLeases};
 use model::history::PurgedJob;
-use model::job::{FinishedJob, Job, Wait};
-use model::node::{DesiredRaftRole, JoinToken, Node, NodeRole, NodeStatus};
-use model::policy::{Policy, PreviousLeases};
-use model::quota::{DailyUsage, QuotaSubject, UsageHistory};
+use model::history::accounting::{AuditEvent, AuditResult, UsageRecord};
+use model::jobs::attempt::{Outcome, Phase};
+use model::jobs::task::{FinishedTask, Task, TaskState};
+use model::jobs::{FinishedJob, Job, Wait};
+use model::nodes::{DesiredRaftRole, JoinToken, Node, NodeRole, NodeStatus};
+use model::projects::quota::{DailyUsage, QuotaSubject, UsageHistory};
 use model::state::{IdempotencyRecord, Meta};
-use model::task::{FinishedTask, Task, TaskState};
 use model::unit::{Millis, Timestamp};
+use model::users::{ExternalIdentity, Role, TokenId, User};
 use model::{ClusterId, JobId, LogIndex, NodeId, RecordKey, ResourceTime, Table};
 
 use crate::certificate_fixtures::{authority, certificate};
@@ -49,7 +49,7 @@ fn job() -> Job {
 }
 
 fn node() -> Node {
-    let failures = model::node::FailureCount {
+    let failures = model::nodes::FailureCount {
         count: 2,
         at: model::LogIndex(411),
     };
@@ -78,18 +78,18 @@ pub(crate) fn records(samples: &mut Samples) {
     for table in Table::ALL {
         record(samples, table);
     }
-    let with_memory = model::project::Queue {
+    let with_memory = model::projects::Queue {
         default_memory_per_cpu: Some(model::Bytes(2 << 30)),
         default_memory_per_job: Some(model::Bytes(4 << 30)),
         ..queue()
     };
     samples.put("queue.default_memory", &with_memory, &form());
-    let encrypted = model::spec::JobSpec {
+    let encrypted = model::jobs::spec::JobSpec {
         encrypted_env: Some([1, 2, 3].into()),
         ..Default::default()
     };
     samples.put("spec.encrypted_env", &encrypted, &form());
-    let promoted = model::association::Association {
+    let promoted = model::scheduling::association::Association {
         promoted_job: Some(JobId(300)),
         ..crate::scheduling_fixtures::association()
     };
@@ -132,7 +132,8 @@ pub(crate) fn records(samples: &mut Samples) {
         result: attempt_result(),
     };
     samples.put("usage_record", &record, &form());
-    let sums = model::accounting::UsageSum::of([(record.submitted_at, &record)].into_iter());
+    let sums =
+        model::history::accounting::UsageSum::of([(record.submitted_at, &record)].into_iter());
     samples.put("usage_sums", &sums, &form());
     let record = AuditEvent {
         time: Timestamp(1_700_000_000_000),
@@ -201,17 +202,17 @@ fn meta() -> Meta {
         name: "lab".into(),
         next_job: 301,
         last_backup: Some(Timestamp(1_699_000_000_000)),
-        recoveries: std::sync::Arc::new(vec![model::recovery::Recovery {
+        recoveries: std::sync::Arc::new(vec![model::cluster::recovery::Recovery {
             at: Timestamp(1_698_000_000_000),
-            fence: model::recovery::Fence {
+            fence: model::cluster::recovery::Fence {
                 index: model::LogIndex(200),
                 head: model::NodeId(17),
             },
             former_heads: vec!["h1:8443".into()],
             skipped_jobs: 100..200,
         }]),
-        imports: model::import::Imports {
-            ranges: std::sync::Arc::new(vec![model::import::ImportRange {
+        imports: model::history::import::Imports {
+            ranges: std::sync::Arc::new(vec![model::history::import::ImportRange {
                 source: 1..5,
                 first: model::JobId(20),
             }]),
@@ -247,7 +248,7 @@ fn policy(samples: &mut Samples, name: &str) {
         scheduler: crate::scheduling_fixtures::policy(),
         notifications: crate::notification_fixtures::policy(),
         retention: retention(),
-        announcement: Some(model::policy::Announcement {
+        announcement: Some(model::cluster::policy::Announcement {
             text: "maintenance on Friday".into(),
             expires_at: Some(Timestamp(1_700_000_075_000)),
         }),

@@ -1,13 +1,13 @@
 //! Sample values of the scheduler's policy, reservations, associations and alarms.
 
-use model::alarm::Alarm;
-use model::association::{Association, RuntimeSample};
+use model::cluster::alarm::Alarm;
 use model::command::{LabelNode, SetAlarm};
-use model::control::StopReason;
-use model::decay::DecayedUsage;
-use model::placement::Strategy;
-use model::reservation::Reservation;
-use model::scheduler_policy::{PolicyKind, SchedulerPolicy, Weights};
+use model::jobs::control::StopReason;
+use model::scheduling::association::{Association, RuntimeSample};
+use model::scheduling::decay::DecayedUsage;
+use model::scheduling::placement::Strategy;
+use model::scheduling::policy::{PolicyKind, SchedulerPolicy, Weights};
+use model::scheduling::reservation::Reservation;
 use model::{Command, Millis, NodeId, Timestamp};
 
 use crate::fixtures::resources;

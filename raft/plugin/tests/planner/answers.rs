@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use model::placement::PlacementSpec;
-use model::spec::JobSpec;
+use model::jobs::spec::JobSpec;
+use model::scheduling::placement::PlacementSpec;
 use model::{Millis, NodeId};
 
 use crate::fixture::{ANSWERING, Fixture, spec};

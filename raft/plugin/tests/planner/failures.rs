@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use model::scheduler_policy::PolicyKind;
+use model::scheduling::policy::PolicyKind;
 use model::{Millis, NodeId};
 
 use crate::answers::placements;

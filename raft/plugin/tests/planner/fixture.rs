@@ -5,14 +5,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use model::account::TokenId;
+use model::cluster::policy::Timeouts;
 use model::command::{
     CommitPlan, CreateJoinToken, InitCluster, RedeemJoinToken, RegisterNode, SubmitJobs,
 };
-use model::node::{NodeInfo, NodeRole, RuntimeKind};
-use model::policy::Timeouts;
-use model::scheduler_policy::{PolicyKind, SchedulerPolicy};
-use model::spec::{JobSpec, Program};
+use model::jobs::spec::{JobSpec, Program};
+use model::nodes::{NodeInfo, NodeRole, RuntimeKind};
+use model::scheduling::policy::{PolicyKind, SchedulerPolicy};
+use model::users::TokenId;
 use model::{
     Bytes, ClusterId, Command, MilliCpus, Millis, NodeId, Reply, Resources, State, Timestamp,
 };

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use model::scheduler_policy::PolicyKind;
+use model::scheduling::policy::PolicyKind;
 use plugin::{Planner, Programs};
 
 use crate::fixture::{ANSWERING, Fixture, wait_until};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::command::{DrainNode, LabelNode, RemoveNode, UpdateNodeStatus};
-use model::node::NodeStatus;
+use model::nodes::NodeStatus;
 use model::{Command, Millis};
 use plugin::{Planner, Programs};
 use serde_json::{Value, json};

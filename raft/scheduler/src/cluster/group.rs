@@ -7,9 +7,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use model::label::Labels;
-use model::node::Node;
-use model::reservation::Reservation;
+use model::nodes::Node;
+use model::nodes::label::Labels;
+use model::scheduling::reservation::Reservation;
 use model::{NodeId, Resources, State, Timestamp};
 
 use super::free_index::FreeIndex;

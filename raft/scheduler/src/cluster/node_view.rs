@@ -5,9 +5,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use model::allocation::Allocation;
-use model::gpu::{self, Gpu};
-use model::node::Node;
+use model::nodes::Node;
+use model::nodes::allocation::Allocation;
+use model::nodes::gpu::{self, Gpu};
 use model::{AttemptId, Millis, NodeId, Resources, State, Timestamp};
 
 use super::obstacle::Obstacle;

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use model::node::Mismatch;
+use model::nodes::Mismatch;
 
 /// The first thing that keeps a task from a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

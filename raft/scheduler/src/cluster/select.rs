@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use model::placement::Strategy;
+use model::scheduling::placement::Strategy;
 use model::{NodeId, Resources, Timestamp};
 
 use super::group::NodeGroup;

@@ -6,7 +6,7 @@
 
 use alloc::vec::Vec;
 
-use model::job::Job;
+use model::jobs::Job;
 use model::{Millis, State};
 
 /// The number of predicted values. It is prime, so that any stride visits all of them.

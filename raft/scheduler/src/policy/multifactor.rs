@@ -1,9 +1,9 @@
 //! The default policy: a weighted sum of factors between 0 and 1, as in Slurm's multifactor plugin.
 
-use model::account::UserName;
-use model::job::Job;
+use model::jobs::Job;
 use model::limits::PRIORITY_MAX;
-use model::scheduler_policy::Weights;
+use model::scheduling::policy::Weights;
+use model::users::UserName;
 use model::{Resources, State, Timestamp};
 
 use super::{PendingJob, PriorityPolicy};

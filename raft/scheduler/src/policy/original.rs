@@ -6,10 +6,10 @@
 
 use alloc::collections::BTreeMap;
 
-use model::account::UserName;
 use model::limits::{PRIORITY_DEFAULT, PRIORITY_MAX};
-use model::project::DEFAULT;
-use model::quota::QuotaSubject;
+use model::projects::DEFAULT;
+use model::projects::quota::QuotaSubject;
+use model::users::UserName;
 use model::{State, Timestamp};
 
 use super::{PendingJob, PriorityPolicy};

@@ -4,9 +4,9 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use model::job::Job;
-use model::placement::{PlacementSpec, Strategy};
-use model::spec::JobSpec;
+use model::jobs::Job;
+use model::jobs::spec::JobSpec;
+use model::scheduling::placement::{PlacementSpec, Strategy};
 use model::{Bytes, MilliCpus, Millis, Timestamp, limits};
 
 use crate::pass::Pass;

@@ -15,7 +15,7 @@ use crate::network::rpc::{self, AppendError, AppendResponse as Appended, Transfe
 use crate::snapshot::transfer::{Chunk, FileInfo};
 use crate::types::{Blob, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 
-const FENCE: model::recovery::Fence = model::recovery::Fence {
+const FENCE: model::cluster::recovery::Fence = model::cluster::recovery::Fence {
     index: model::LogIndex(300),
     head: model::NodeId(17),
 };

@@ -5,7 +5,7 @@ use std::fs;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
-use model::attempt::Outcome;
+use model::jobs::attempt::Outcome;
 use model::{EventBatch, JobId, LogIndex, Timestamp};
 use openraft::RaftSnapshotBuilder;
 use tempfile::TempDir;

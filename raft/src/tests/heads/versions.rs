@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::project::Queue;
+use model::projects::Queue;
 use model::store::ReplicatedStore;
 use model::{Command, Rejection, Reply};
 

@@ -1,8 +1,8 @@
 //! What remains of a segment after a purge by size, and how heads recognize a wrong segment.
 
-use model::accounting::{Actor, AuditResult};
 use model::command::AuditedAction;
 use model::history::Retention;
+use model::history::accounting::{Actor, AuditResult};
 use model::limits::AUDIT_TEXT_BYTES_MAX;
 use model::{Bytes, ChangeSet, Command};
 use openraft::RaftSnapshotBuilder;

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use model::certificate::LIFETIME_DEFAULT;
-use model::node::NodeRole;
+use model::cluster::certificate::LIFETIME_DEFAULT;
+use model::nodes::NodeRole;
 use model::{ClusterId, NodeId, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 use transport::Identity;

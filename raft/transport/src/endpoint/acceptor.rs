@@ -7,16 +7,16 @@ use std::collections::{HashSet, VecDeque};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use model::node::NodeRole;
+use model::nodes::NodeRole;
 use model::{ClusterId, NodeId};
 use tokio::sync::mpsc;
 
 use super::connection::{self, Connection, FORBIDDEN, WeakConnection};
 use super::handshakes::{self, Handshakes};
 use crate::error::TransportError;
+use crate::limits;
 use crate::protocol::Protocol;
-use crate::tls::Peer;
-use crate::{limits, tls};
+use crate::tls::{self, Peer};
 
 const NODE_REMOVED: &str = "this node was removed from the cluster";
 const CA_REPLACED: &str = "the CA of the cluster was replaced";

@@ -6,12 +6,12 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-use model::assignment::{AttemptRef, StatusUpdate};
-use model::disk_usage::DiskUsage;
+use model::files::disk_usage::DiskUsage;
+use model::jobs::assignment::{AttemptRef, StatusUpdate};
+use model::jobs::usage_series::UsagePoint;
 use model::limits::{DISK_USAGE_SUBJECTS_MAX, LATEST_USAGE_MAX, USAGE_POINTS_MAX};
-use model::quota::QuotaSubject;
+use model::projects::quota::QuotaSubject;
 use model::unit::Bytes;
-use model::usage_series::UsagePoint;
 use serde::de::{self, Deserialize, Deserializer, SeqAccess, Visitor};
 
 use crate::limits;
@@ -89,9 +89,10 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for BoundedList<T> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
 
+    use model::FencingToken;
     use model::JobId;
-    use model::attempt::StartInfo;
-    use model::{FencingToken, assignment::AttemptEvent};
+    use model::jobs::assignment::AttemptEvent;
+    use model::jobs::attempt::StartInfo;
 
     use crate::codec;
     use crate::message::ToHead;

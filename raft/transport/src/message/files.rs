@@ -7,8 +7,8 @@
 //! reader would stop the others. File names are text as the crate `safepath` formats them.
 
 use model::AttemptId;
-use model::account::UserName;
-use model::disk_usage::RemainingQuota;
+use model::files::disk_usage::RemainingQuota;
+use model::users::UserName;
 pub use primitives::{ArchiveKind, FileKind};
 use serde::{Deserialize, Serialize};
 

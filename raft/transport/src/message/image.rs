@@ -7,7 +7,7 @@
 use std::fmt;
 
 use model::Bytes;
-use model::assignment::AttemptRef;
+use model::jobs::assignment::AttemptRef;
 use serde::{Deserialize, Serialize};
 
 /// Prefix of a digest as text.
@@ -18,7 +18,7 @@ const ALGORITHM: &str = "sha256:";
 pub struct ImageRequest {
     /// The attempt and its fencing token.
     pub attempt: AttemptRef,
-    /// The index of the step whose image it is, see [`model::spec::JobSpec::image_of_step`].
+    /// The index of the step whose image it is, see [`model::jobs::spec::JobSpec::image_of_step`].
     pub step: usize,
     /// The id of the job's registry credentials as the worker knows them. The head uses no others,
     /// so the worker knows whether the image is private.

@@ -8,7 +8,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use model::AttemptId;
-use model::account::UserName;
+use model::users::UserName;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::LogStart;

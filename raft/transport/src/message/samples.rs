@@ -1,9 +1,9 @@
 //! Requests of heads for the usage samples that a worker has taken.
 
 use model::AttemptId;
-use model::account::UserName;
-use model::assignment::AttemptRef;
-use model::usage_series::UsagePoint;
+use model::jobs::assignment::AttemptRef;
+use model::jobs::usage_series::UsagePoint;
+use model::users::UserName;
 use serde::{Deserialize, Serialize};
 
 use super::bounded;

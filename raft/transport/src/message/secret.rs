@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use model::assignment::AttemptRef;
+use model::jobs::assignment::AttemptRef;
 use serde::{Deserialize, Serialize};
 
 /// Request for the secrets of one attempt.

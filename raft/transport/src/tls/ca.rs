@@ -11,8 +11,8 @@
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
-use model::certificate::FIRST_GENERATION;
-use model::node::NodeRole;
+use model::cluster::certificate::FIRST_GENERATION;
+use model::nodes::NodeRole;
 use model::{ClusterId, Millis, NodeId};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,

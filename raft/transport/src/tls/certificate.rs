@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use model::certificate::{CertificateProfile, FIRST_GENERATION, NodeCertificate};
+use model::cluster::certificate::{CertificateProfile, FIRST_GENERATION, NodeCertificate};
 use model::{ClusterId, Millis, Timestamp};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use model::node::NodeRole;
+use model::nodes::NodeRole;
 use model::{ClusterId, NodeId};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;

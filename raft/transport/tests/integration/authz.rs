@@ -3,19 +3,18 @@
 use std::collections::{BTreeSet, HashSet};
 use std::time::{Duration, SystemTime};
 
-use model::assignment::AttemptRef;
-use model::disk_usage::DiskUsage;
-use model::node::{NodeInfo, RuntimeKind};
+use model::files::disk_usage::DiskUsage;
+use model::jobs::assignment::AttemptRef;
+use model::nodes::{NodeInfo, RuntimeKind};
 use model::{FencingToken, JobId, NodeId};
 use serde::{Deserialize, Serialize};
 use transport::authz::{Authorize, PeerRole};
-use transport::codec;
 use transport::message::{
     FileOperation, FilesRequest, HeartbeatAck, Hello, ImageObject, ImageRequest, JobSessionKind,
     JobSessionRequest, JoinRequest, LogRequest, LogStart, LogStream, RenewRequest, SamplesRequest,
     SecretRequest, SecretRequestKind, StreamRequest, ToHead, ToWorker, WorkerCommand,
 };
-use transport::{Endpoint, FrameReceiver, Identity, Protocol, TransportError};
+use transport::{Endpoint, FrameReceiver, Identity, Protocol, TransportError, codec};
 
 use crate::fixture::{Cluster, connect_raw, listen, timeout};
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use model::NodeId;
-use model::certificate::LIFETIME_DEFAULT;
-use model::node::NodeRole;
+use model::cluster::certificate::LIFETIME_DEFAULT;
+use model::nodes::NodeRole;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use transport::tls::{Ca, HttpsCertificate, NodeKey, request_key_hash};

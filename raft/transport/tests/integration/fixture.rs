@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use model::certificate::LIFETIME_DEFAULT;
-use model::node::NodeRole;
+use model::cluster::certificate::LIFETIME_DEFAULT;
+use model::nodes::NodeRole;
 use model::{ClusterId, NodeId};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

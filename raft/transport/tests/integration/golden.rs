@@ -16,9 +16,9 @@ use std::path::PathBuf;
 
 use frame::framed;
 use harness::{Samples, variants};
-use model::assignment::AttemptEvent;
-use model::quota::QuotaSubject;
-use model::usage_series::{GpuUsage, Traffic, UsagePoint};
+use model::jobs::assignment::AttemptEvent;
+use model::jobs::usage_series::{GpuUsage, Traffic, UsagePoint};
+use model::projects::quota::QuotaSubject;
 use model::{ClusterId, NodeId};
 use transport::message::{
     ArchiveKind, ByteRange, FileEntry, FileError, FileKind, FileOperation, FilesRequest,
@@ -219,7 +219,7 @@ fn files(samples: &mut Samples) {
         FileOperation::Archive(ArchiveKind::Zip),
         FileOperation::Write {
             limit: 70_000,
-            quotas: vec![model::disk_usage::RemainingQuota {
+            quotas: vec![model::files::disk_usage::RemainingQuota {
                 subject: QuotaSubject::User("ada".into()),
                 bytes: model::Bytes(80_000),
                 reported: model::Bytes(300),

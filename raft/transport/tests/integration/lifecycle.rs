@@ -76,7 +76,7 @@ async fn silent_peer_times_out_and_idle_peer_does_not() {
 /// Keep-alive packets between the heartbeats would double the traffic of an idle cluster.
 #[test]
 fn default_heartbeats_make_keep_alive_packets_unnecessary() {
-    let heartbeat = Duration::from_millis(model::policy::Timeouts::default().heartbeat.0);
+    let heartbeat = Duration::from_millis(model::cluster::policy::Timeouts::default().heartbeat.0);
     assert!(heartbeat < transport::limits::KEEP_ALIVE_INTERVAL);
     assert!(2 * transport::limits::KEEP_ALIVE_INTERVAL < transport::limits::IDLE_TIMEOUT);
 }

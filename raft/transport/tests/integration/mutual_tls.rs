@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
 use model::NodeId;
-use model::node::NodeRole;
+use model::nodes::NodeRole;
 use transport::{Endpoint, Identity, Peer, Protocol, TransportError};
 
 use crate::fixture::{Cluster, connect_raw, is_pending, listen, pair, timeout};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use agent_core::join_token::JoinToken;
 use anyhow::bail;
-use api_types::join_token::{JoinTokenRequest, JoinTokenResponse};
-use model::node::{NodeInfo, NodeRole, RuntimeKind};
+use api_types::nodes::join_token::{JoinTokenRequest, JoinTokenResponse};
+use model::nodes::{NodeInfo, NodeRole, RuntimeKind};
 use model::resource::Resources;
 use model::unit::{Bytes, MilliCpus};
 use transport::message::{HeadAddr, JoinRequest, JoinResponse};
@@ -38,7 +38,7 @@ impl Worker {
         number: u32,
     ) -> anyhow::Result<Worker> {
         let request = JoinTokenRequest {
-            role: api_types::node::NodeRole::Worker,
+            role: api_types::nodes::NodeRole::Worker,
             ttl_seconds: None,
         };
         let created: JoinTokenResponse = client.post("/join-tokens", &request).await?;

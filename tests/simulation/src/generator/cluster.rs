@@ -1,15 +1,15 @@
 //! Commands about bootstrap, nodes, accounts and policy.
 
-use model::account::{Role, Token, TokenId, UserName};
+use model::cluster::policy::{PreviousLeases, Timeouts, Volume};
 use model::command::{
     ClearPreviousLeases, CreateJoinToken, DrainNode, InitCluster, PutUser, RedeemJoinToken,
     RegisterNode, RemoveNode, ReportDiskUsage, ReportNodeCondition, RevokeToken, SetPassword,
     SetRaftRole, UpdateNodeStatus,
 };
-use model::disk_usage::DiskUsage;
-use model::node::{DesiredRaftRole, NodeInfo, NodeRole, NodeStatus, RuntimeKind};
-use model::policy::{PreviousLeases, Timeouts, Volume};
-use model::project::AccessList;
+use model::files::disk_usage::DiskUsage;
+use model::nodes::{DesiredRaftRole, NodeInfo, NodeRole, NodeStatus, RuntimeKind};
+use model::projects::AccessList;
+use model::users::{Role, Token, TokenId, UserName};
 use model::{Bytes, ClusterId, Command, MilliCpus, Millis, NodeId, Resources, State, Timestamp};
 
 use super::CommandGenerator;

@@ -1,9 +1,9 @@
 //! Random commands that change, suspend, resume, requeue and preempt jobs, and reports about them.
 
-use model::assignment::{AttemptEvent, StatusUpdate};
-use model::attempt::StartInfo;
 use model::command::{ControlAction, ControlJobs, UpdateAttempts, UpdateJobs};
-use model::control::ControlEvent;
+use model::jobs::assignment::{AttemptEvent, StatusUpdate};
+use model::jobs::attempt::StartInfo;
+use model::jobs::control::ControlEvent;
 use model::{Command, Millis, State};
 
 use super::CommandGenerator;

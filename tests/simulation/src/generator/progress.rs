@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use model::account::TokenId;
 use model::command::{
     CreateJoinToken, InitCluster, PutUser, RedeemJoinToken, RegisterNode, SubmitJobs,
 };
-use model::node::{NodeInfo, NodeRole, NodeStatus, RuntimeKind};
+use model::nodes::{NodeInfo, NodeRole, NodeStatus, RuntimeKind};
+use model::users::TokenId;
 use model::{Bytes, ClusterId, Command, MilliCpus, Millis, Resources, State, Timestamp};
 
 use super::CommandGenerator;

@@ -1,11 +1,11 @@
 //! Commands about projects, queues, quotas, policies and secrets. Some limits are low enough to
 //! block jobs, and are raised again later.
 
+use model::cluster::policy::{JobPolicy, QuotaExceededAction};
 use model::command::{AuditedCommand, Command, ProjectRole, PutMember, RemoveSecret, SetQuota};
-use model::policy::{JobPolicy, QuotaExceededAction};
-use model::project::{AccessList, Project, Queue};
-use model::quota::{Quota, QuotaSubject};
-use model::secret::{Secret, SecretKind};
+use model::projects::quota::{Quota, QuotaSubject};
+use model::projects::{AccessList, Project, Queue};
+use model::users::secret::{Secret, SecretKind};
 use model::{Bytes, Caller, Credential, MilliCpus, Millis, Timestamp};
 
 use super::CommandGenerator;

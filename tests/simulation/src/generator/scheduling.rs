@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use model::command::{CommitPlan, DrainNode, LabelNode, Preemption, SetAlarm};
-use model::placement::{PlacementSpec, Strategy};
-use model::project::{AccessList, Queue};
-use model::reservation::Reservation;
-use model::scheduler_policy::{PolicyKind, SchedulerPolicy};
-use model::spec::JobSpec;
+use model::jobs::spec::JobSpec;
+use model::projects::{AccessList, Queue};
+use model::scheduling::placement::{PlacementSpec, Strategy};
+use model::scheduling::policy::{PolicyKind, SchedulerPolicy};
+use model::scheduling::reservation::Reservation;
 use model::{AttemptId, Command, Millis, NodeId, State};
 
 use super::CommandGenerator;

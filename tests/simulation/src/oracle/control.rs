@@ -2,9 +2,9 @@
 //! after the node's report, and are free when the attempt is resumed.
 
 use anyhow::{Context, Result, ensure};
-use model::assignment::AttemptEvent;
 use model::command::{ControlAction, UpdateResult};
-use model::control::ControlEvent;
+use model::jobs::assignment::AttemptEvent;
+use model::jobs::control::ControlEvent;
 use model::{AttemptId, Command, Event, MilliCpus, NodeId, Reply, Resources, State};
 
 use super::{Oracle, reported};

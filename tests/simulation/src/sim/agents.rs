@@ -9,8 +9,8 @@ use agent_core::next_action::StartRetries;
 use agent_core::probe_state::ProbeState;
 use agent_core::progress::{AttemptProgress, PersistedAttempt};
 use agent_core::session_state::{TermOrder, compare_term};
-use model::assignment::Assignment;
-use model::node::NodeInfo;
+use model::jobs::assignment::Assignment;
+use model::nodes::NodeInfo;
 use model::{AttemptId, Millis, NodeId};
 use transport::message::{HeartbeatAck, ToHead, ToWorker, WorkerCommand};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use agent_core::container::{ContainerState, Signal};
 use agent_core::runtime_error::RuntimeError;
-use model::attempt::{ExitStatus, StartInfo};
+use model::jobs::attempt::{ExitStatus, StartInfo};
 use model::{AttemptId, FencingToken};
 
 /// A program that exits with this code has run out of memory.

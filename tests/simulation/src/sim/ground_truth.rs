@@ -15,9 +15,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use model::accounting::UsageRecord;
-use model::attempt::Outcome;
-use model::control::StopReason;
+use model::history::accounting::UsageRecord;
+use model::jobs::attempt::Outcome;
+use model::jobs::control::StopReason;
 use model::{AttemptId, ChangeSet, Command, EntryMeta, Event, FencingToken, JobId, NodeId, TaskId};
 use transport::message::WorkerCommand;
 

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use agent_core::node_lifecycle;
 use agent_core::update_inbox::UpdateInbox;
 use anyhow::{Context, Result, bail, ensure};
-use model::assignment::StatusUpdate;
-use model::node::NodeStatus;
+use model::jobs::assignment::StatusUpdate;
+use model::nodes::NodeStatus;
 use model::{ChangeSet, Command, EntryMeta, LogIndex, NodeId, Reply, State};
 use scheduler::Scheduler;
 use scheduler::backoff::BackoffTracker;
@@ -19,8 +19,7 @@ use scheduler::failure_detector::FailureDetector;
 
 use super::leader_tasks::LeaderTask;
 use super::{Clock, Event, World};
-use crate::invariants::Replica;
-use crate::invariants::reload;
+use crate::invariants::{Replica, reload};
 
 /// Longest time that a deposed leader acts as leader: openraft's `is_leading` turns false after an
 /// election timeout without a quorum.

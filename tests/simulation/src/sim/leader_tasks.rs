@@ -1,8 +1,8 @@
 //! The tasks of a leader: production decisions, run one at a time.
 
 use agent_core::{node_lifecycle, status_updates};
-use model::assignment::StatusUpdate;
 use model::command::{UpdateAttempts, UpdateNodeStatus};
+use model::jobs::assignment::StatusUpdate;
 use model::{Command, NodeId, Reply, limits};
 
 use super::heads::Waiter;

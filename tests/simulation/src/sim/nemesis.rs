@@ -1,10 +1,10 @@
 //! Fault injection (the nemesis), and the recovery at the end of a run.
 
 use anyhow::Result;
-use model::account::UserName;
+use model::cluster::policy::Timeouts;
 use model::command::{DrainNode, MarkJobLost};
-use model::node::NodeStatus;
-use model::policy::Timeouts;
+use model::nodes::NodeStatus;
+use model::users::UserName;
 use model::{Command, JobRef, Millis};
 
 use super::agents::Agent;

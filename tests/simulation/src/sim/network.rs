@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use model::node::NodeInfo;
+use model::nodes::NodeInfo;
 use model::{Millis, NodeId};
 use transport::message::{HeartbeatAck, LeaderLease, ToHead, ToWorker, WorkerCommand};
 

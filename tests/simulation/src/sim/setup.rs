@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
-use model::account::{Role, TokenId, UserName};
 use model::command::{CreateJoinToken, InitCluster, PutUser, RedeemJoinToken};
-use model::node::{NodeInfo, NodeRole, RuntimeKind};
-use model::project::Queue;
+use model::nodes::{NodeInfo, NodeRole, RuntimeKind};
+use model::projects::Queue;
+use model::users::{Role, TokenId, UserName};
 use model::{
     Bytes, ClusterId, Command, EntryMeta, MilliCpus, Millis, NodeId, Reply, Resources, Timestamp,
 };

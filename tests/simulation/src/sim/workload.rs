@@ -2,12 +2,12 @@
 //! sometimes after that), and cancel, suspend, requeue and change some of their jobs.
 
 use anyhow::{Result, bail, ensure};
-use model::account::UserName;
 use model::command::{
     CancelJobs, ControlAction, ControlJobs, IdempotencyKey, SubmitJobs, UpdateJobs,
 };
-use model::dependency::Parent;
-use model::spec::{JobSpec, Program};
+use model::jobs::dependency::Parent;
+use model::jobs::spec::{JobSpec, Program};
+use model::users::UserName;
 use model::{Bytes, Command, JobId, MilliCpus, Millis, Rejection, Reply, Resources};
 
 use super::heads::Waiter;

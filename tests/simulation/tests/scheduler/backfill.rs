@@ -5,8 +5,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use model::scheduler_policy::PolicyKind;
-use model::spec::JobSpec;
+use model::jobs::spec::JobSpec;
+use model::scheduling::policy::PolicyKind;
 use model::{JobId, Millis};
 use simulation::rng::Rng;
 

@@ -3,23 +3,23 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::account::{TokenId, UserName};
-use model::array::ArraySpec;
-use model::assignment::{AttemptEvent, ExitReport, StatusUpdate};
-use model::attempt::Outcome;
+use model::cluster::policy::JobPolicy;
 use model::command::{
     CancelJobs, CommitPlan, CreateJoinToken, InitCluster, LabelNode, Placement, PutUser,
     RedeemJoinToken, RegisterNode, SubmitJobs, UpdateAttempts,
 };
 use model::format::encode;
-use model::gpu::Gpu;
-use model::job::Job;
-use model::node::{NodeInfo, NodeRole, RuntimeKind};
-use model::placement::PlacementSpec;
-use model::policy::JobPolicy;
-use model::project::{Project, Queue};
-use model::scheduler_policy::{PolicyKind, SchedulerPolicy};
-use model::spec::{JobSpec, Program};
+use model::jobs::Job;
+use model::jobs::array::ArraySpec;
+use model::jobs::assignment::{AttemptEvent, ExitReport, StatusUpdate};
+use model::jobs::attempt::Outcome;
+use model::jobs::spec::{JobSpec, Program};
+use model::nodes::gpu::Gpu;
+use model::nodes::{NodeInfo, NodeRole, RuntimeKind};
+use model::projects::{Project, Queue};
+use model::scheduling::placement::PlacementSpec;
+use model::scheduling::policy::{PolicyKind, SchedulerPolicy};
+use model::users::{TokenId, UserName};
 use model::{
     AttemptId, Bytes, ClusterId, Command, JobId, MilliCpus, Millis, NodeId, RecordKey, Reply,
     Resources, State, TaskId, Timestamp,

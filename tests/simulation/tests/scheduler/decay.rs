@@ -1,7 +1,7 @@
 //! The fixed-point decay of usage, against sums in floating point.
 
-use model::decay::{DecayedUsage, FRACTION_BITS};
 use model::limits::TIME_LIMIT_MAX;
+use model::scheduling::decay::{DecayedUsage, FRACTION_BITS};
 use model::{Bytes, MilliCpus, Millis, Resources, Timestamp};
 use simulation::rng::Rng;
 

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use model::format::encode;
-use model::quota::{DailyUsage, QuotaSubject, UsageHistory};
-use model::scheduler_policy::PolicyKind;
+use model::projects::quota::{DailyUsage, QuotaSubject, UsageHistory};
+use model::scheduling::policy::PolicyKind;
 use model::{Bytes, JobId, MilliCpus, Millis, RecordKey, State, Timestamp};
 use scheduler::policy::original::OriginalFairShare;
 use serde::Deserialize;

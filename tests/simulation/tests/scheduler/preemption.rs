@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use model::job::Job;
-use model::policy::QuotaExceededAction;
+use model::cluster::policy::QuotaExceededAction;
+use model::jobs::Job;
 use model::{JobId, Millis, Resources, TaskId};
 use simulation::rng::Rng;
 

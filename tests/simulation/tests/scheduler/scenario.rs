@@ -1,14 +1,14 @@
 //! Random clusters, jobs and changes.
 
-use model::attempt::Outcome;
+use model::cluster::policy::QuotaExceededAction;
 use model::command::{DrainNode, RegisterNode, SetQuota, UpdateJobs, UpdateNodeStatus};
-use model::node::NodeStatus;
-use model::placement::Strategy;
-use model::policy::QuotaExceededAction;
-use model::project::AccessList;
-use model::quota::Quota;
-use model::reservation::Reservation;
-use model::spec::JobSpec;
+use model::jobs::attempt::Outcome;
+use model::jobs::spec::JobSpec;
+use model::nodes::NodeStatus;
+use model::projects::AccessList;
+use model::projects::quota::Quota;
+use model::scheduling::placement::Strategy;
+use model::scheduling::reservation::Reservation;
 use model::{Command, JobId, MilliCpus, Millis};
 use simulation::rng::Rng;
 

@@ -1,7 +1,7 @@
 //! A large job starts under any stream of small ones, and without backfill it does not.
 
-use model::quota::Quota;
-use model::spec::JobSpec;
+use model::jobs::spec::JobSpec;
+use model::projects::quota::Quota;
 use model::{Bytes, JobId, MilliCpus, Millis};
 use simulation::rng::Rng;
 

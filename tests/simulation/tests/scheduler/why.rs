@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use model::attempt::Outcome;
-use model::blocked::{BlockedReason, QuotaResource};
 use model::command::{CommitPlan, DrainNode, SetQuota, UpdateJobs};
-use model::dependency::{After, Condition, Dependency, Parent};
-use model::quota::{Quota, QuotaSubject};
-use model::reservation::Reservation;
-use model::spec::JobSpec;
+use model::jobs::attempt::Outcome;
+use model::jobs::dependency::{After, Condition, Dependency, Parent};
+use model::jobs::spec::JobSpec;
+use model::projects::quota::{Quota, QuotaSubject};
+use model::scheduling::blocked::{BlockedReason, QuotaResource};
+use model::scheduling::reservation::Reservation;
 use model::{Bytes, Command, JobId, MilliCpus, NodeId};
 use scheduler::pending_reason::PendingReason;
 use scheduler::why::{Explanation, explain};

@@ -4,18 +4,18 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
-use model::array::ArraySpec;
-use model::assignment::{AttemptEvent, ExitReport, StatusUpdate};
-use model::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use model::command::{
     CancelJobs, CommitPlan, ControlAction, ControlJobs, IdempotencyKey, MarkJobLost, Placement,
     SubmitJobs, UpdateAttempts, UpdateJobs,
 };
-use model::control::ControlEvent;
-use model::port::PortBinding;
-use model::retry::{MemoryGrowth, Retry};
-use model::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
-use model::staging::{Input, Output, Staging};
+use model::files::staging::{Input, Output, Staging};
+use model::jobs::array::ArraySpec;
+use model::jobs::assignment::{AttemptEvent, ExitReport, StatusUpdate};
+use model::jobs::attempt::{ExitStatus, Outcome, StartInfo, Usage};
+use model::jobs::control::ControlEvent;
+use model::jobs::retry::{MemoryGrowth, Retry};
+use model::jobs::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
+use model::sessions::PortBinding;
 use model::{Bytes, Command, FencingToken, JobId, NodeId, TaskId, Timestamp};
 
 use super::{World, digest, user};

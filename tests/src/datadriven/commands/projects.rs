@@ -1,12 +1,12 @@
 //! Commands about projects, queues, quotas, policy and secrets. Omitted values are unlimited.
 
 use anyhow::{Result, bail};
-use model::account::UserName;
+use model::cluster::policy::{ImageRule, JobPolicy, QuotaExceededAction};
 use model::command::{ProjectRole, PutMember, RemoveSecret, SetQuota};
-use model::policy::{ImageRule, JobPolicy, QuotaExceededAction};
-use model::project::{AccessList, Project, Queue};
-use model::quota::{Quota, QuotaSubject};
-use model::secret::{Secret, SecretKind};
+use model::projects::quota::{Quota, QuotaSubject};
+use model::projects::{AccessList, Project, Queue};
+use model::users::UserName;
+use model::users::secret::{Secret, SecretKind};
 use model::{Command, Timestamp};
 
 use super::super::args::Args;
@@ -66,7 +66,7 @@ pub(super) fn parse(name: &str, args: &mut Args) -> Result<Option<Command>> {
             max_suspend_time: (args.length("max_suspend")?)
                 .unwrap_or(model::limits::SUSPEND_TIME_DEFAULT),
             max_extension: args.length("max_extension")?.unwrap_or_default(),
-            idle: model::idle::IdlePolicy {
+            idle: model::jobs::idle::IdlePolicy {
                 timeout: args.length("idle_timeout")?.unwrap_or_default(),
                 ..Default::default()
             },

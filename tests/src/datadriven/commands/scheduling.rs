@@ -3,10 +3,10 @@
 use anyhow::{Result, bail};
 use model::Command;
 use model::command::{CommitPlan, LabelNode, Preemption, SetAlarm};
-use model::label::LabelSelector;
-use model::placement::{PlacementSpec, Strategy};
-use model::reservation::Reservation;
-use model::scheduler_policy::{SchedulerPolicy, Weights};
+use model::nodes::label::LabelSelector;
+use model::scheduling::placement::{PlacementSpec, Strategy};
+use model::scheduling::policy::{SchedulerPolicy, Weights};
+use model::scheduling::reservation::Reservation;
 
 use super::World;
 use super::projects::{access_list, names};

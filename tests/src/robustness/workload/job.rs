@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
 
 use super::Shared;
 use crate::client::CallResult;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use api_types::event::{Event, kind};
-use model::index_set::IndexSet;
+use api_types::notifications::event::{Event, kind};
+use model::jobs::index_set::IndexSet;
 use notation::parse::indices;
 use tests::cluster::eventually;
 use tests::live_cluster::{LiveCluster, Program, TestJob};
@@ -19,7 +19,7 @@ pub(super) fn submit(live: &LiveCluster, args: &[&str], script: &str) -> anyhow:
 
 /// The tasks of an array by state: `succeeded 1-6; failed 7`.
 pub(super) fn states(live: &LiveCluster, id: u64) -> anyhow::Result<String> {
-    let job: api_types::job::Job = serde_json::from_value(live.show(id)?)?;
+    let job: api_types::jobs::Job = serde_json::from_value(live.show(id)?)?;
     let groups = job.array.context("the job is no array")?.states.into_iter();
     let groups = groups.map(|group| {
         format!(

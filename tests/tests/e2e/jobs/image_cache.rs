@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, ensure};
-use model::assignment::AttemptRef;
+use model::jobs::assignment::AttemptRef;
 use model::{FencingToken, JobId, NodeId};
 use nix::sys::signal::Signal;
 use sha2::{Digest as _, Sha256};

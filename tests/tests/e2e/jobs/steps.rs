@@ -6,7 +6,7 @@ mod mounts;
 use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
-use api_types::job::{Attempt, Job};
+use api_types::jobs::{Attempt, Job};
 use serde_json::{Value, json};
 use tests::live_cluster::{IMAGE, LiveCluster};
 

@@ -8,8 +8,8 @@ use std::sync::mpsc;
 use std::time::Instant;
 
 use anyhow::{Context, ensure};
-use api_types::top::Top;
-use api_types::usage_series::UsagePoint;
+use api_types::jobs::top::Top;
+use api_types::jobs::usage_series::UsagePoint;
 use nix::pty::{Winsize, openpty};
 use nix::sys::termios::{LocalFlags, tcgetattr};
 use tests::cluster::eventually;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use agent_core::join_token::JoinToken;
 use anyhow::bail;
-use model::node::NodeInfo;
+use model::nodes::NodeInfo;
 use tests::client::CallResult;
 use transport::Identity;
 use transport::message::{JoinRequest, JoinResponse};

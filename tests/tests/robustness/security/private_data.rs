@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use api_types::job::{Job, JobState};
-use api_types::job_request::{JobRequest, SecretRef, SubmitResponse};
-use api_types::login::LoginResponse;
-use api_types::project::QuotaStatus;
-use api_types::token::TokenResponse;
-use api_types::usage::UsageReport;
+use api_types::history::usage::UsageReport;
+use api_types::jobs::request::{JobRequest, SecretRef, SubmitResponse};
+use api_types::jobs::{Job, JobState};
+use api_types::projects::QuotaStatus;
+use api_types::users::login::LoginResponse;
+use api_types::users::token::TokenResponse;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tests::client::Client;

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use agent_core::join_token::JoinToken;
 use anyhow::ensure;
-use api_types::job::JobPage;
-use api_types::join_token::JoinTokenResponse;
+use api_types::jobs::JobPage;
+use api_types::nodes::join_token::JoinTokenResponse;
 use model::NodeId;
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
-use api_types::job::{Job, JobPage, JobState};
-use api_types::job_request::{CancelResponse, CancelResult, JobRequest, SubmitResponse};
-use api_types::login::LoginResponse;
+use api_types::jobs::request::{CancelResponse, CancelResult, JobRequest, SubmitResponse};
+use api_types::jobs::{Job, JobPage, JobState};
+use api_types::users::login::LoginResponse;
 use reqwest::{Method, RequestBuilder};
 use serde::de::DeserializeOwned;
 use serde_json::json;

@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use api_types::raft::RaftStatus;
+use api_types::cluster::raft::RaftStatus;
 use raft::Failpoint;
 use serde_json::{Value, json};
 use simulation::rng::Rng;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use model::accounting::UsageRecord;
-use model::query::ActiveState;
+use model::history::accounting::UsageRecord;
+use model::jobs::query::ActiveState;
 use model::{MilliCpus, Millis, Resources, State, Timestamp};
 
 use super::line::Line;
@@ -34,7 +34,7 @@ pub(super) fn usage_point(cluster: &str, record: &UsageRecord) -> String {
         .tag("user", &record.owner.0)
         .tag("project", &record.project)
         .tag("queue", &record.queue)
-        .tag("image", &model::image::familiar(&record.image))
+        .tag("image", &model::jobs::image::familiar(&record.image))
         .tag("node", &end.node_name)
         .tag("state", end.outcome.as_str())
         .number("cpu", cores(record.requested.cpu))
@@ -123,7 +123,7 @@ fn seconds(duration: Millis) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use model::attempt::{AttemptResult, ExitStatus, Outcome, StartInfo, Usage};
+    use model::jobs::attempt::{AttemptResult, ExitStatus, Outcome, StartInfo, Usage};
     use model::resource::ResourceTime;
     use model::{Bytes, FencingToken, JobId, NodeId};
 

@@ -1,9 +1,9 @@
 //! One delivery of a message: its address, read from the current state, and why it can fail.
 
 use model::State;
-use model::account::UserName;
-use model::notification::{Message, Recipient};
-use model::secret::{Secret, SecretKind};
+use model::notifications::{Message, Recipient};
+use model::users::UserName;
+use model::users::secret::{Secret, SecretKind};
 use transport::message::SecretBytes;
 use transport::tls::SecretCipher;
 

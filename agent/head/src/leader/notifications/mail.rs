@@ -10,7 +10,7 @@ use lettre::transport::smtp::extension::ClientId;
 use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
 use mail_builder::MessageBuilder;
 use mail_builder::headers::raw::Raw;
-use model::notification::{NotificationPolicy, Smtp, SmtpSecurity};
+use model::notifications::{NotificationPolicy, Smtp, SmtpSecurity};
 use transport::tls::SecretCipher;
 
 use super::delivery::{Delivery, DeliveryError};

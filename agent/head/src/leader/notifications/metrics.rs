@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use model::notification::Recipient;
+use model::notifications::Recipient;
 
 /// The server has accepted the message.
 pub(super) const SENT: &str = "sent";

@@ -1,9 +1,9 @@
 //! The text of a message: what happened, why, and the commands to type next.
 
 use model::Millis;
-use model::account::UserName;
-use model::attempt::Outcome;
-use model::notification::{Digest, Notification, NotificationKind};
+use model::jobs::attempt::Outcome;
+use model::notifications::{Digest, Notification, NotificationKind};
+use model::users::UserName;
 
 /// One line about a message.
 pub(super) fn subject(cluster: &str, digest: &Digest) -> String {

@@ -16,7 +16,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use model::Timestamp;
-use model::notification::{Notification, NotificationKind, NotificationPolicy};
+use model::notifications::{Notification, NotificationKind, NotificationPolicy};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, StatusCode, Url};

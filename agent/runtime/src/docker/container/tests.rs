@@ -4,8 +4,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use model::assignment::Mount;
-use model::spec::{JobSpec, Program};
+use model::jobs::assignment::Mount;
+use model::jobs::spec::{JobSpec, Program};
 use model::{Bytes, JobId, MilliCpus, NodeId, Resources};
 
 use super::*;

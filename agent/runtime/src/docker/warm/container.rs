@@ -11,8 +11,8 @@ use agent_core::attempt_dir::AttemptDir;
 use agent_core::clock;
 use agent_core::runtime_error::RuntimeError;
 use bollard::models::ContainerCreateBody;
-use model::assignment::Assignment;
-use model::policy::Network;
+use model::cluster::policy::Network;
+use model::jobs::assignment::Assignment;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 

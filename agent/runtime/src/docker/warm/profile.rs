@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use model::Bytes;
-use model::assignment::Assignment;
+use model::jobs::assignment::Assignment;
 use shim::sandbox::{
     Mount, MountSource, NODEV, NOEXEC, NOSUID, Namespaces, READ_ONLY, Rlimit, Sandbox,
 };

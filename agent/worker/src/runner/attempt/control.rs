@@ -8,7 +8,7 @@ use agent_core::clock;
 use agent_core::control::{AttemptReconciler, Step};
 use agent_core::progress::{AttemptProgress, ControlProgress, PersistedAttempt};
 use agent_core::runtime_error::RuntimeError;
-use model::control::DesiredState;
+use model::jobs::control::DesiredState;
 use model::unit::Millis;
 use tokio::sync::{Mutex, watch};
 use tokio::time::sleep;

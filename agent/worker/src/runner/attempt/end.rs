@@ -8,9 +8,9 @@ use agent_core::clock;
 use agent_core::outcome::{AttemptOutcome, exit_report, output_limit_exceeded};
 use agent_core::progress::AttemptProgress;
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::AttemptEvent;
-use model::attempt::Outcome;
-use model::results::Results;
+use model::files::results::Results;
+use model::jobs::assignment::AttemptEvent;
+use model::jobs::attempt::Outcome;
 use runtime::attempt_meta::AttemptMeta;
 use runtime::blocking;
 

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use agent_core::clock;
 use agent_core::progress::{AttemptProgress, StopCondition};
-use model::assignment::StopCause;
-use model::attempt::Outcome;
-use model::signal::Signal;
-use model::spec::JobSpec;
+use model::jobs::assignment::StopCause;
+use model::jobs::attempt::Outcome;
+use model::jobs::signal::Signal;
+use model::jobs::spec::JobSpec;
 use model::unit::Millis;
 use tokio::time::Instant;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use agent_core::container::Signal;
 use agent_core::progress::AttemptProgress;
 use agent_core::runtime_error::RuntimeError;
-use model::assignment::{AttemptEvent, StopCause};
-use model::port::PortBinding;
+use model::jobs::assignment::{AttemptEvent, StopCause};
+use model::sessions::PortBinding;
 use model::unit::Millis;
 use tokio::time::{Instant, sleep, sleep_until};
 

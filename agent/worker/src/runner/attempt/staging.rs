@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use agent_core::outcome::{AttemptOutcome, input_failed, not_started};
 use agent_core::runtime_error::RuntimeError;
-use model::attempt::Outcome;
+use model::files::staging::Staging;
+use model::jobs::attempt::Outcome;
 use model::limits::OUTPUT_TIMEOUT_MIN;
-use model::staging::Staging;
 use model::unit::Millis;
 use runtime::attempt_meta::AttemptMeta;
 use tokio::time::Instant;

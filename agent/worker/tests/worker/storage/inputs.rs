@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use model::attempt::Outcome;
-use model::staging::{Input, Staging, StagingAccess, VolumeAccess};
+use model::files::staging::{Input, Staging, StagingAccess, VolumeAccess};
+use model::jobs::attempt::Outcome;
 
 use super::{Fixture, assignment, wait_exit};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
 use serde_json::Value;
 
 use super::node::Node;

@@ -1,6 +1,6 @@
 //! Job options for sharing containers between tasks.
 
-use api_types::job_request::ContainerReuse;
+use api_types::jobs::request::ContainerReuse;
 use clap::Args;
 
 /// Whether a task may run in a container that has run other tasks. The last option applies.

@@ -1,6 +1,6 @@
 //! Job options for GPUs and licenses.
 
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
 use clap::Args;
 
 use crate::parse::update::{Update, clearable};

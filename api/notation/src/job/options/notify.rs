@@ -1,7 +1,7 @@
 //! Job options that request notifications.
 
-use api_types::job_request::JobRequest;
-use api_types::notification::NotifyEvent;
+use api_types::jobs::request::JobRequest;
+use api_types::notifications::NotifyEvent;
 use clap::Args;
 
 use crate::parse::update::{Update, text_or_none};

@@ -1,6 +1,6 @@
 //! Job options for the directory and the streams of the program.
 
-use api_types::job_request::JobRequest;
+use api_types::jobs::request::JobRequest;
 use clap::Args;
 
 use crate::parse::update::{Update, text_or_none};

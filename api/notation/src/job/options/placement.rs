@@ -1,6 +1,6 @@
 //! Job options that choose nodes.
 
-use api_types::job_request::{JobRequest, Placement};
+use api_types::jobs::request::{JobRequest, Placement};
 use clap::Args;
 
 use crate::parse::enums::placement;

@@ -1,17 +1,17 @@
 //! What can be done to a job or task. Each action leads back to its overview.
 
 use api_types::header::IDEMPOTENCY_KEY;
-use api_types::job::JobRef;
-use api_types::job_request::{CancelRequest, CancelResponse, CancelResult, SubmitResponse};
-use api_types::job_update::{ControlRequest, UpdateRequest, UpdateResponse};
+use api_types::jobs::JobRef;
+use api_types::jobs::request::{CancelRequest, CancelResponse, CancelResult, SubmitResponse};
+use api_types::jobs::update::{ControlRequest, UpdateRequest, UpdateResponse};
 use api_types::problem::code;
 use axum::Router;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::routing::post;
-use notation::parse::{self, update::count};
+use notation::parse::update::count;
 use notation::rerun::{self, Refusal, Selection};
-use notation::{format, outcome};
+use notation::{format, outcome, parse};
 use serde::Deserialize;
 
 use super::load;

@@ -1,6 +1,6 @@
 //! The choice of a task and an attempt, for the tabs that show what one attempt has on its node.
 
-use api_types::job::{Attempt, Job};
+use api_types::jobs::{Attempt, Job};
 use maud::{Markup, html};
 
 use crate::error::{Error, Result};

@@ -1,8 +1,8 @@
 //! The buttons and dialogs of the [actions](super::actions) that fit the state of a job.
 
-use api_types::job::{Job, JobState, ReasonCode};
-use api_types::project::{Project, QueueList};
-use api_types::user::Role;
+use api_types::jobs::{Job, JobState, ReasonCode};
+use api_types::projects::{Project, QueueList};
+use api_types::users::Role;
 use maud::{Markup, html};
 use notation::format;
 use notation::outcome::{count_tasks, has_failed};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use api_types::event::EventQuery;
-use api_types::job::{Job, JobRef, JobState, ReasonCode};
+use api_types::files::results::Progress;
+use api_types::jobs::{Job, JobRef, JobState, ReasonCode};
+use api_types::notifications::event::EventQuery;
 use api_types::query::ReadQuery;
-use api_types::results::Progress;
 use axum::extract::Path;
 use axum::response::Response;
 use axum::response::sse::Event;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use api_types::job::{Job, JobPage};
+use api_types::jobs::{Job, JobPage};
 use api_types::problem::code;
 use api_types::query::JobQuery;
 use axum::extract::Path;

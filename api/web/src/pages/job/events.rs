@@ -5,10 +5,10 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use api_types::event::{Event, EventQuery, kind};
-use api_types::job::{Job, JobRef, JobState};
+use api_types::jobs::{Job, JobRef, JobState};
+use api_types::notifications::event::{Event, EventQuery, kind};
 use api_types::problem::Problem;
-use api_types::user::Role;
+use api_types::users::Role;
 use axum::extract::Path;
 use futures_util::StreamExt;
 use jiff::Timestamp;

@@ -3,8 +3,8 @@
 mod preview;
 mod transfer;
 
-use api_types::file::{ArchiveQuery, File, FileKind, FileListQuery, FilePage};
-use api_types::job::Job;
+use api_types::files::{ArchiveQuery, File, FileKind, FileListQuery, FilePage};
+use api_types::jobs::Job;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Path};
 use axum::response::{IntoResponse, Response};

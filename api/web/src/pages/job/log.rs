@@ -6,7 +6,7 @@ mod render;
 mod search;
 mod window;
 
-use api_types::job::{Attempt, Job};
+use api_types::jobs::{Attempt, Job};
 use axum::Router;
 use axum::extract::Path;
 use axum::http::HeaderMap;

@@ -3,8 +3,8 @@
 mod explanation;
 
 use api_types::cluster::ClusterInfo;
-use api_types::job::{Attempt, Job, JobState};
-use api_types::results::Summary;
+use api_types::files::results::Summary;
+use api_types::jobs::{Attempt, Job, JobState};
 use axum::extract::Path;
 use maud::{Markup, html};
 use notation::efficiency::efficiency_of;

@@ -1,7 +1,7 @@
 //! The tab *Specification*: the request as submitted, with its defaults filled in.
 
-use api_types::job::Job;
-use api_types::job_request::JobRequest;
+use api_types::jobs::Job;
+use api_types::jobs::request::JobRequest;
 use axum::extract::Path;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_types::job::{ArrayStatus, Job, JobState};
+use api_types::jobs::{ArrayStatus, Job, JobState};
 use axum::extract::Path;
 use maud::{Markup, html};
 use notation::parse::indices::{self, IndexRange};
@@ -209,7 +209,7 @@ impl Grid {
 
 #[cfg(test)]
 mod tests {
-    use api_types::job::TaskGroup;
+    use api_types::jobs::TaskGroup;
 
     use super::*;
 

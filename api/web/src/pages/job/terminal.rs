@@ -1,6 +1,6 @@
 //! The tab with a terminal in a running job. `assets/js/terminal.js` is the client of its session.
 
-use api_types::job::{Job, JobState};
+use api_types::jobs::{Job, JobState};
 use axum::Router;
 use axum::extract::Path;
 use axum::http::{HeaderMap, header};

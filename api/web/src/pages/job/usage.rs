@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api_types::job::{Job, JobState};
-use api_types::usage_series::{SeriesQuery, UsagePoint, UsageSeries};
+use api_types::jobs::usage_series::{SeriesQuery, UsagePoint, UsageSeries};
+use api_types::jobs::{Job, JobState};
 use axum::extract::Path;
 use axum::response::sse::Event;
 use axum::response::{IntoResponse, Response};
@@ -23,9 +23,8 @@ use super::{Tab, attempt_choice, frame, load};
 use crate::api::with_query;
 use crate::error::Result;
 use crate::form::Query;
-use crate::live;
 use crate::session::Session;
-use crate::ui;
+use crate::{live, ui};
 
 /// Time between two checks whether an attempt has started.
 const START_INTERVAL: Duration = Duration::from_secs(2);

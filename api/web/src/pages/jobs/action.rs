@@ -1,9 +1,9 @@
 //! What can be done with many jobs at once, and how it went for each of them.
 
 use api_types::header::IDEMPOTENCY_KEY;
-use api_types::job::{Job, JobState};
-use api_types::job_request::{BatchCancelRequest, CancelResponse, CancelResult, SubmitResponse};
-use api_types::job_update::{ControlRequest, UpdateRequest, UpdateResponse, UpdatedJob};
+use api_types::jobs::request::{BatchCancelRequest, CancelResponse, CancelResult, SubmitResponse};
+use api_types::jobs::update::{ControlRequest, UpdateRequest, UpdateResponse, UpdatedJob};
+use api_types::jobs::{Job, JobState};
 use api_types::limits::EDIT_BATCH_MAX;
 use notation::outcome::why_unchanged;
 use notation::rerun::{self, Refusal, Selection};

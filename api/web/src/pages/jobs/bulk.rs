@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use api_types::job::{Job, JobState};
+use api_types::jobs::{Job, JobState};
 use api_types::query::JobQuery;
 use jiff::Timestamp;
 use maud::{Markup, html};

@@ -1,6 +1,6 @@
 //! The columns of the job list.
 
-use api_types::job::{Job, JobState};
+use api_types::jobs::{Job, JobState};
 use jiff::Timestamp;
 use maud::{Markup, html};
 use notation::{format, outcome};

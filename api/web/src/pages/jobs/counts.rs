@@ -1,7 +1,7 @@
 //! Numbers of jobs: by state above the list, and by group in place of it.
 
-use api_types::job::JobState;
-use api_types::overview::{CountBy, JobCount, JobCounts};
+use api_types::jobs::JobState;
+use api_types::jobs::overview::{CountBy, JobCount, JobCounts};
 use api_types::query::JobQuery;
 use maud::{Markup, html};
 use notation::format::grouped;

@@ -1,6 +1,6 @@
 //! All jobs that match the filters, as CSV. They are read page by page while the browser downloads.
 
-use api_types::job::{Job, JobPage};
+use api_types::jobs::{Job, JobPage};
 use api_types::query::JobQuery;
 use axum::body::Body;
 use axum::http::header;

@@ -1,9 +1,9 @@
 //! The address of the job list: its filters, its columns, and the form that changes them.
 
-use api_types::job::JobState;
-use api_types::overview::CountBy;
+use api_types::jobs::JobState;
+use api_types::jobs::overview::CountBy;
 use api_types::query::JobQuery;
-use api_types::user::Role;
+use api_types::users::Role;
 use jiff::Timestamp;
 use maud::{Markup, html};
 use notation::{outcome, parse};

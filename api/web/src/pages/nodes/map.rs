@@ -1,6 +1,6 @@
 //! The map: a tile for each node, or for each page of the table if there are many.
 
-use api_types::node::{Amount, Node};
+use api_types::nodes::{Amount, Node};
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 

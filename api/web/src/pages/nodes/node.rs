@@ -1,9 +1,9 @@
 //! The page of a node, and what operators do with it.
 
-use api_types::job::JobPage;
-use api_types::node::{DrainRequest, LabelRequest, Node};
+use api_types::jobs::JobPage;
+use api_types::nodes::{DrainRequest, LabelRequest, Node};
 use api_types::query::JobQuery;
-use api_types::user::Role;
+use api_types::users::Role;
 use axum::Router;
 use axum::extract::Path;
 use axum::routing::{get, post};

@@ -1,7 +1,7 @@
 //! Reservations of nodes, and maintenance windows.
 
-use api_types::reservation::{Reservation, ReservationList};
-use api_types::user::Role;
+use api_types::scheduling::reservation::{Reservation, ReservationList};
+use api_types::users::Role;
 use maud::{Markup, html};
 use serde_json::json;
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use api_types::job::JobPage;
-use api_types::policy::{ImageRule, Policy};
-use api_types::project::{AccessList, Project, ProjectList, Queue, QueueList};
-use api_types::secret::{Secret, SecretList};
-use api_types::volume::{Volume, VolumeList};
+use api_types::cluster::policy::{ImageRule, Policy};
+use api_types::files::volume::{Volume, VolumeList};
+use api_types::jobs::JobPage;
+use api_types::projects::{AccessList, Project, ProjectList, Queue, QueueList};
+use api_types::users::secret::{Secret, SecretList};
 use serde::de::DeserializeOwned;
 
 use crate::api::Call;

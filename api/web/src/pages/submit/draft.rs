@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use api_types::job_request::JobRequest;
-use api_types::terminal::JobTerminal;
+use api_types::jobs::request::JobRequest;
+use api_types::sessions::terminal::JobTerminal;
 use jiff::tz::TimeZone;
 use notation::job::file::{self, FileFormat};
 use notation::job::options::{JobOptions, LineParser};

@@ -1,7 +1,7 @@
 //! The part of the page in which the job is described.
 
-use api_types::project::Queue;
-use api_types::volume::Volume;
+use api_types::files::volume::Volume;
+use api_types::projects::Queue;
 use maud::{Markup, Render, html};
 use notation::format;
 

@@ -1,9 +1,9 @@
 //! What is shown beside the form: when the job would start, and the same job for `goctl`.
 
-use api_types::job::JobState;
-use api_types::job_request::JobRequest;
-use api_types::project::QuotaStatus;
-use api_types::why::Explanation;
+use api_types::jobs::JobState;
+use api_types::jobs::request::JobRequest;
+use api_types::projects::QuotaStatus;
+use api_types::scheduling::why::Explanation;
 use jiff::Timestamp;
 use maud::{Markup, html};
 use notation::format;

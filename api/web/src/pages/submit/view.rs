@@ -1,6 +1,6 @@
 //! The page. It is one form, so that every button sends, and gets back, all that has been typed.
 
-use api_types::template::{Template, TemplateList};
+use api_types::jobs::template::{Template, TemplateList};
 use maud::{Markup, html};
 
 use super::choices::or_empty;

@@ -1,6 +1,6 @@
 //! The charts of a report, over time.
 
-use api_types::usage::UsageRow;
+use api_types::history::usage::UsageRow;
 use jiff::ToSpan;
 use maud::{Markup, html};
 use notation::format;

@@ -1,7 +1,7 @@
 //! The quota on the page of a user.
 
-use api_types::project::QuotaStatus;
-use api_types::user::Role;
+use api_types::projects::QuotaStatus;
+use api_types::users::Role;
 use axum::Router;
 use axum::extract::Path;
 use axum::routing::post;

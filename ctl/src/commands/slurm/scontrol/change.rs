@@ -1,6 +1,6 @@
 //! The commands of `scontrol` that change jobs.
 
-use api_types::job_update::{ControlRequest, UpdateRequest, UpdateResponse};
+use api_types::jobs::update::{ControlRequest, UpdateRequest, UpdateResponse};
 use notation::outcome::why_unchanged;
 use reqwest::Method;
 use serde::Serialize;

@@ -12,8 +12,8 @@ use agent_core::outcome::{AttemptOutcome, exit_report, terminal_error};
 use agent_core::progress::{AttemptProgress, Running, StopCondition};
 use agent_core::runtime_error::RuntimeError;
 use model::AttemptId;
-use model::assignment::{AttemptEvent, AttemptRef};
-use model::attempt::{StartInfo, Usage};
+use model::jobs::assignment::{AttemptEvent, AttemptRef};
+use model::jobs::attempt::{StartInfo, Usage};
 
 use super::super::World;
 use super::super::engine::{CallFault, Execution};

@@ -5,7 +5,7 @@ use agent_core::container::Signal;
 use agent_core::control::Step;
 use agent_core::progress::{AttemptProgress, StopCondition};
 use anyhow::{Result, ensure};
-use model::assignment::{AttemptRef, StopCause};
+use model::jobs::assignment::{AttemptRef, StopCause};
 use model::{AttemptId, Millis};
 
 use super::super::World;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::bail;
 use bytes::Bytes;
-use model::assignment::{Assignment, AttemptEvent, AttemptRef, ExitReport, StatusUpdate};
-use model::attempt::{ExitStatus, Outcome, StartInfo, Usage};
-use model::disk_usage::DiskUsage;
-use model::node::{NodeInfo, RuntimeKind};
-use model::quota::QuotaSubject;
+use model::files::disk_usage::DiskUsage;
+use model::jobs::assignment::{Assignment, AttemptEvent, AttemptRef, ExitReport, StatusUpdate};
+use model::jobs::attempt::{ExitStatus, Outcome, StartInfo, Usage};
+use model::nodes::{NodeInfo, RuntimeKind};
+use model::projects::quota::QuotaSubject;
 use model::unit::{Bytes as Size, MilliCpus, Timestamp};
 use model::{AttemptId, FencingToken, JobId, Resources};
 use tokio::time::{Instant, timeout_at};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use model::certificate::LIFETIME_DEFAULT;
-use model::node::{NodeInfo, NodeRole};
+use model::cluster::certificate::LIFETIME_DEFAULT;
+use model::nodes::{NodeInfo, NodeRole};
 use model::{ClusterId, NodeId};
 use transport::message::{JoinRequest, JoinResponse};
 use transport::tls::{Ca, NodeKey};

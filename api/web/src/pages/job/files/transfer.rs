@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use api_types::file::{ArchiveQuery, FileQuery, FileWriteResponse};
+use api_types::files::{ArchiveQuery, FileQuery, FileWriteResponse};
 use axum::body::Body;
 use axum::extract::{FromRequest, Path, Request};
 use axum::http::{HeaderMap, header};
@@ -112,7 +112,7 @@ async fn next_file(form: &mut Multipart) -> Result<Option<Field>> {
     })
 }
 
-/// Converts a file name from the encoding of browsers to that of [`api_types::file`].
+/// Converts a file name from the encoding of browsers to that of [`api_types::files`].
 fn encode_name(name: &str) -> Result<String> {
     if matches!(name, "" | "." | "..") || name.contains('/') {
         return Err(Error::invalid("file", "needs a name without a slash").hint("choose a file"));

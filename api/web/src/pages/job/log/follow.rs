@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use api_types::job::Job;
+use api_types::jobs::Job;
 use axum::body::BodyDataStream;
 use axum::response::sse::Event;
 use futures_util::{Stream, StreamExt, stream};

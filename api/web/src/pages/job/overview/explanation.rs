@@ -1,7 +1,7 @@
 //! Says why a job waits, or how it has ended and what to do about it.
 
-use api_types::job::{Job, JobState};
-use api_types::why::{Explanation, StartEstimate};
+use api_types::jobs::{Job, JobState};
+use api_types::scheduling::why::{Explanation, StartEstimate};
 use maud::{Markup, html};
 use notation::efficiency::efficiency_of;
 use notation::outcome::{self, count_tasks, has_failed};

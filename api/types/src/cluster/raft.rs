@@ -1,0 +1,90 @@
+//! Status of the Raft group, as one head sees it.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::nodes::{Alarm, DesiredRaftRole};
+
+/// Response of `GET /raft`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct RaftStatus {
+    /// ID of the responding head.
+    pub node: u64,
+    /// Name of the responding head.
+    pub name: String,
+    /// Current term.
+    pub term: u64,
+    /// ID of the leader, if this head knows one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<u64>,
+    /// `leader`, `follower`, `candidate`, `learner` or `shutdown`.
+    pub role: String,
+    /// Index of the last entry in the log of this head.
+    pub last_log: u64,
+    /// Index of the last committed entry that this head knows.
+    pub committed: u64,
+    /// Index of the last entry applied on this head.
+    pub applied: u64,
+    /// Index of the last entry in the newest snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<u64>,
+    /// Time since a quorum last acknowledged this leader, in milliseconds. Only set on the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quorum_ack_age_ms: Option<u64>,
+    /// Size of the retained history, as `history.max_bytes` of the policy counts it.
+    #[serde(default)]
+    pub history_bytes: u64,
+    /// Number of segments of the history that this head has yet to fetch from other heads.
+    #[serde(default)]
+    pub missing_segments: u64,
+    /// When the newest complete backup was taken, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup_at: Option<String>,
+    /// Members of the Raft group, ordered by ID.
+    pub members: Vec<Member>,
+    /// Active alarms of the cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alarms: Vec<Alarm>,
+}
+
+/// A member of the Raft group.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct Member {
+    /// Node ID.
+    pub node: u64,
+    /// Node name.
+    pub name: String,
+    /// Address for connections from other nodes.
+    pub addr: String,
+    /// True if the member votes.
+    pub voter: bool,
+    /// Raft role that an administrator has set for the member.
+    pub desired_role: DesiredRaftRole,
+    /// Index of the last entry known to be replicated to the member. Only set on the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub matched: Option<u64>,
+    /// Number of entries that the member lags behind. Only set on the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag: Option<u64>,
+}
+
+/// Response of `GET /raft/hash`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct StateHash {
+    /// ID of the responding head.
+    pub node: u64,
+    /// Index of the last entry in the hashed state.
+    pub index: u64,
+    /// SHA-256 over all records of the replicated state, 64 hexadecimal digits. Heads with the same
+    /// `index` must have the same hash.
+    pub sha256: String,
+}
+
+/// Request body of `POST /raft/transfer`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TransferRequest {
+    /// Name or ID of the new leader. Default: the most up-to-date head.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<String>,
+}

@@ -1,0 +1,351 @@
+//! Jobs, their attempts and their resource usage.
+
+pub mod overview;
+pub mod request;
+mod state;
+pub mod step;
+pub mod template;
+pub mod top;
+pub mod update;
+pub mod usage_series;
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use self::request::JobRequest;
+use self::step::StepResult;
+use crate::notifications::DeliveryFailure;
+
+pub use self::state::{JobState, ReasonCode};
+
+/// A job, or one task of an array.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Job {
+    /// Job ID. IDs are never reused.
+    pub id: u64,
+    /// Index of the task. Only set for a task of an array.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task: Option<u32>,
+    /// Value of `GO_ENTRY` in the task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entry: Option<String>,
+    /// The tasks by state. Only set for a whole array.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub array: Option<ArrayStatus>,
+    /// The jobs in the dependency, at most the first 100.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parents: Vec<u64>,
+    /// Job name.
+    pub name: String,
+    /// Tags, for filtering.
+    #[serde(default)]
+    pub tags: Vec<String>,
+    /// User who submitted the job.
+    pub owner: String,
+    /// Project that the job is charged to.
+    #[serde(default)]
+    pub project: String,
+    /// Queue of the job.
+    #[serde(default)]
+    pub queue: String,
+    /// State of the job.
+    pub state: JobState,
+    /// Container image. Empty if the job runs without a container.
+    #[serde(default)]
+    pub image: String,
+    /// Directory in which the program starts. Absent if it is the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workdir: Option<String>,
+    /// Requested CPU cores. While an exclusive task is on a node: all of that node.
+    pub cpu: f64,
+    /// Requested memory in bytes. For a task that is retried, it may have grown. An exclusive task
+    /// gets all memory of its node.
+    pub memory_bytes: u64,
+    /// Requested GPUs. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpus: Option<u32>,
+    /// Time limit in seconds, including the extension that the last attempt was granted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_limit_seconds: Option<u64>,
+    /// Time of submission.
+    pub submitted_at: String,
+    /// Start time of the current or last attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<String>,
+    /// Seconds for which the current or last attempt has been suspended, if it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub suspended_seconds: Option<u64>,
+    /// Since when the current attempt has not used its GPUs, or its CPUs if it has no GPUs. Only
+    /// set after the warning time of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idle_since: Option<String>,
+    /// Time at which the job finished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finished_at: Option<String>,
+    /// Node of the current or last attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+    /// Path of the directory of that attempt, once it has started on a node with shared storage.
+    /// Absent in lists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub directory: Option<String>,
+    /// ID of the current or last attempt, for example `12_0#1`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<String>,
+    /// Exit code of the last attempt. For an array: the highest of its failed tasks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exit_code: Option<i32>,
+    /// Signal that terminated the last attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signal: Option<u8>,
+    /// True if the kernel's OOM killer killed a process of the last attempt.
+    #[serde(default)]
+    pub oom_killed: bool,
+    /// Why the job is pending, suspended or stopping, or why its state is unknown, as text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// Why the job is pending, as a code for programs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<ReasonCode>,
+    /// Details of how the job finished, beyond the exit code. While it runs: why it could not be
+    /// suspended or extended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+    /// Cancellation request. Absent if there was none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cancel: Option<Cancel>,
+    /// Resources that the last attempt used. Absent until it has finished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage: Option<Usage>,
+    /// The JSON object that the last attempt has written to the file `$GO_RESULT`. Absent until the
+    /// job has finished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub result: Option<serde_json::Value>,
+    /// True if the job has finished and has written to the file `$GO_SUMMARY`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_summary: bool,
+    /// The job's recipients to which the owner's last message was not delivered. Absent in lists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub delivery_failures: Vec<DeliveryFailure>,
+    /// All attempts, oldest first.
+    #[serde(default)]
+    pub attempts: Vec<Attempt>,
+    /// The submitted request with defaults filled in. It can be submitted again. Absent in lists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spec: Option<JobRequest>,
+}
+
+/// A task number is the job ID followed by the index in ten digits. Job IDs are smaller.
+const TASK_NUMBERS_PER_JOB: u64 = 10_000_000_000;
+
+/// One integer for a task of an array, for clients of schedulers that give each task a job ID.
+pub fn task_number(job: u64, index: u32) -> u64 {
+    let first = job.saturating_mul(TASK_NUMBERS_PER_JOB);
+    first.saturating_add(index.into())
+}
+
+/// The job ID and the index of a [`task_number`]; `None` for other numbers, such as job IDs.
+pub fn split_task_number(number: u64) -> Option<(u64, u32)> {
+    let job = Some(number / TASK_NUMBERS_PER_JOB).filter(|job| *job > 0);
+    job.zip(u32::try_from(number % TASK_NUMBERS_PER_JOB).ok())
+}
+
+impl Job {
+    /// The ID of the job or task.
+    pub fn reference(&self) -> JobRef {
+        JobRef {
+            job: self.id,
+            task: self.task,
+        }
+    }
+}
+
+/// A job (`42`) or one of its tasks (`42_7`), as in `/jobs/{id}`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct JobRef {
+    /// Job ID.
+    pub job: u64,
+    /// Index of the task; `None` for the whole job.
+    pub task: Option<u32>,
+}
+
+impl From<u64> for JobRef {
+    fn from(job: u64) -> JobRef {
+        JobRef { job, task: None }
+    }
+}
+
+impl fmt::Display for JobRef {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.task {
+            Some(index) => write!(f, "{}_{index}", self.job),
+            None => write!(f, "{}", self.job),
+        }
+    }
+}
+
+/// The tasks of an array.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ArrayStatus {
+    /// Number of tasks.
+    pub count: u64,
+    /// Maximum number of tasks that run at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_running: Option<u32>,
+    /// One entry for each state that has tasks. In lists, all unfinished tasks count as `pending`,
+    /// `running` or `suspended`.
+    pub states: Vec<TaskGroup>,
+    /// The nodes on which a gang last started, by index of the task. Absent in lists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<String>,
+}
+
+/// The tasks of an array that are in one state.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TaskGroup {
+    /// The state.
+    pub state: JobState,
+    /// Number of tasks.
+    pub count: u64,
+    /// Their indices, for example `7,47,90-99`. Absent in lists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub indices: Option<String>,
+}
+
+/// A cancellation request. It cannot be withdrawn.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Cancel {
+    /// User who requested the cancellation. Absent for a limit of an array or an idle timeout.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
+    /// Time of the request.
+    pub time: String,
+    /// Reason given by the user, or the limit that was reached. May be empty.
+    #[serde(default)]
+    pub reason: String,
+}
+
+/// One attempt to run a job on one node.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Attempt {
+    /// Attempt ID, for example `12_0#1`.
+    pub id: String,
+    /// Attempt number, from 1.
+    pub number: u32,
+    /// Node of the attempt.
+    pub node: String,
+    /// `starting`, `running`, `suspended`, `stopping`, `unknown`, or a final state.
+    pub state: JobState,
+    /// Time at which the attempt was assigned to the node.
+    pub assigned_at: String,
+    /// Start time, by the node's clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<String>,
+    /// End time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finished_at: Option<String>,
+    /// Container ID.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container: Option<String>,
+    /// Digest that the image reference resolved to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_digest: Option<String>,
+    /// True if its container runs several tasks, one after the other.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub warm: bool,
+    /// Why it has a container of its own although the job allows sharing one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fresh_reason: Option<String>,
+    /// Published ports. Only set while the attempt runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<PublishedPort>,
+    /// IDs of its GPUs on the node. Only set until the attempt has finished.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gpus: Vec<String>,
+    /// Its init steps that have ended, in their order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<StepResult>,
+    /// Exit code.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exit_code: Option<i32>,
+    /// Signal that terminated the attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signal: Option<u8>,
+    /// True if the kernel's OOM killer killed one of its processes.
+    #[serde(default)]
+    pub oom_killed: bool,
+    /// Memory that the attempt was given, in bytes.
+    #[serde(default)]
+    pub memory_bytes: u64,
+    /// Resources that the attempt used. Absent until it has finished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage: Option<Usage>,
+    /// Details of how the attempt finished, beyond the exit code.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+}
+
+/// A published port of a container.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct PublishedPort {
+    /// TCP port in the container.
+    pub container: u16,
+    /// TCP port on the node that forwards to it.
+    pub host: u16,
+}
+
+/// Resources that an attempt used, read from its control group.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct Usage {
+    /// CPU time in seconds, user and system.
+    pub cpu_seconds: f64,
+    /// Memory in use when the values were read.
+    pub memory_bytes: u64,
+    /// Peak memory.
+    pub memory_peak_bytes: u64,
+    /// Number of processes when the values were read.
+    pub processes: u64,
+    /// Peak number of processes.
+    pub processes_peak: u64,
+    /// Bytes read from block devices.
+    pub io_read_bytes: u64,
+    /// Bytes written to block devices.
+    pub io_written_bytes: u64,
+}
+
+/// Response of `GET /jobs/{id}/usage`.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
+pub struct LiveUsage {
+    /// Job ID.
+    pub job: u64,
+    /// Current or last attempt. Absent if the job was never scheduled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<String>,
+    /// Node of the attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+    /// Time of the response, by the head's clock.
+    pub time: String,
+    /// True if the values were just read on the node, false if they date from the attempt's end.
+    pub live: bool,
+    /// Resource usage. Absent if there are no values yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage: Option<Usage>,
+}
+
+/// A page of jobs.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct JobPage {
+    /// Active jobs, newest first; then finished jobs, the last to end first.
+    pub items: Vec<Job>,
+    /// Pass this value as `cursor` to get the next page. Absent on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_cursor: Option<String>,
+    /// Number of matching jobs. Only set if the request selects active jobs only, and no filter but
+    /// the owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub active_total: Option<u64>,
+}

@@ -1,0 +1,423 @@
+//! Requests to submit and cancel jobs, and their responses.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::marker::PhantomData;
+
+pub use primitives::{CancelResult, Compat, Network, PullPolicy, Strategy as Placement};
+use serde::de::{Error, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::ToSchema;
+
+use super::step::{INIT_STEPS_MAX, Step, WorkMount};
+use crate::files::staging::{Input, Output};
+use crate::notifications::NotifyEvent;
+use crate::sessions::terminal::JobTerminal;
+
+/// A job description: the request body of `POST /jobs`, the job file of `goctl submit -f`, and the
+/// output of `goctl show --spec`. `script` and `argv` exclude each other.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct JobRequest {
+    /// Job name. Default: derived from the program.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Tags, for filtering.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
+    /// Data of the client, which the cluster stores and does not interpret: at most 64 entries and
+    /// 256 KiB. Keys that begin with `tes/`, `godocker/` and `slurm/` are used by those front ends.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
+    /// Another scheduler whose environment the job gets in addition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compat: Option<Compat>,
+    /// Container image. Required, except on nodes with the `process` runtime.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
+    /// When to pull the image. Default: `missing`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pull: Option<PullPolicy>,
+    /// Script text. Run by the interpreter in its `#!` line, or by `/bin/sh` if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub script: Option<String>,
+    /// Arguments of the script.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub args: Vec<String>,
+    /// Program and arguments, executed without a shell. If it is empty and there is no script, the
+    /// image's default command runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub argv: Vec<String>,
+    /// Environment variables.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub env: BTreeMap<String, String>,
+    /// Directory in which the program starts: a path in the container. Default: the working
+    /// directory of the job. Here and in the streams, `{job}`, `{task}`, `{node}` and `{number}`
+    /// (the task number in an array, else the job ID) are replaced, and `{{` by `{`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workdir: Option<String>,
+    /// File to read the standard input from: a path in the container, or relative to `workdir`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stdin: Option<String>,
+    /// File that gets the standard output, in addition to the logs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stdout: Option<String>,
+    /// File that gets the standard error, in addition to the logs. If it equals `stdout`, both
+    /// streams are one, also in the logs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stderr: Option<String>,
+    /// Append to the files `stdout` and `stderr`, also those of steps, instead of truncating them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub append_output: bool,
+    /// Directories and files of the working directory that also appear at other paths.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mounts: Vec<WorkMount>,
+    /// Containers that run one after the other before the program, at most 32.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "deserialize_steps")]
+    pub init_steps: Vec<Step>,
+    /// CPU cores, in steps of 0.001. Default: 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu: Option<f64>,
+    /// Memory in bytes. Default: that of the queue, else 1 GiB.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
+    /// Number of GPUs. Default: 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpus: Option<u32>,
+    /// Model of the GPUs: whole words of its name, such as `a100`. Default: any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpu_model: Option<String>,
+    /// Number of licenses of each name that a task uses.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub licenses: BTreeMap<String, u32>,
+    /// Labels that a node must match, all of them: `ssd`, `!ssd`, `arch=arm64|amd64`, `rack!=r1`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub constraints: Vec<String>,
+    /// Labels in the same form. Of the nodes with room, one that matches the most is used.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub preferences: Vec<String>,
+    /// Give each task a whole node, and charge for it. `cpu` and `memory_bytes` are then the
+    /// minimum size of the node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exclusive: bool,
+    /// Which of several nodes with room gets a task. Default: set by the cluster policy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement: Option<Placement>,
+    /// Run a gang: one task on each of this many nodes, all started together. The job becomes an
+    /// array with indices from 0, and the requested resources are those of each task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nodes: Option<u32>,
+    /// Time limit in seconds, after which the job is stopped. Default: the queue's, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_limit_seconds: Option<u64>,
+    /// Seconds between SIGTERM and SIGKILL when the job is stopped. Default: 30.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grace_period_seconds: Option<u64>,
+    /// Signal that announces the time limit, for example `USR1@60`: SIGUSR1, 60 seconds before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signal: Option<String>,
+    /// Requeue the job if it is preempted, or if its node goes down and has certainly stopped it.
+    /// Default: `false`, unless the queue is preemptible or `retry` has the cause `node`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requeue: Option<bool>,
+    /// How often each task is retried, and optionally after which failures: `3` or
+    /// `3:node,image,oom,timeout,exit,exit=75`. Default causes: `node,image,oom,exit`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry: Option<String>,
+    /// Seconds before the first retry. The time doubles with each further one. Default: 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_delay_seconds: Option<u64>,
+    /// Multiplies the memory of a task by this factor when it is retried with the cause `oom`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_memory_factor: Option<f64>,
+    /// Bytes beyond which the memory does not grow. Default: what queue, quotas and nodes allow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_memory_max_bytes: Option<u64>,
+    /// Volumes to mount.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<VolumeMount>,
+    /// Project that the job is charged to. Default: `default`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
+    /// Queue to submit to. Default: `default`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queue: Option<String>,
+    /// Replaces the entrypoint of the image, which by default precedes only `argv`. `[""]` removes
+    /// it. With `["{image}"]`, it also precedes a script, the shell and the commands of sessions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entrypoint: Option<Vec<String>>,
+    /// Container network. Default: set by the cluster policy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<Network>,
+    /// Run as root inside the container. Requires permission from the cluster policy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub run_as_root: bool,
+    /// Which tasks may share a container. Default: the tasks of one array.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container_reuse: Option<ContainerReuse>,
+    /// Maximum number of bytes that the job may write to stdout and stderr. It is stopped if it
+    /// exceeds the limit. Default: set by the cluster policy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub output_limit_bytes: Option<u64>,
+    /// Secrets to mount as files below `/run/secrets`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<SecretRef>,
+    /// TCP ports of the container to publish. The attempt lists the port on the node for each of
+    /// them. Such a job uses the `bridge` network.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<u16>,
+    /// Maximum size of the job directory in bytes. The job is stopped if it exceeds the limit.
+    /// Default: set by the cluster policy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_limit_bytes: Option<u64>,
+    /// Files to put into the working directory before the start. In their fields, `{task}` stands
+    /// for the index of the task and `{job}` for the ID of the job.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inputs: Vec<Input>,
+    /// Files to copy to volumes or servers when the job ends, with the same placeholders.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outputs: Vec<Output>,
+    /// Points to subtract from the priority of the job, from 0 to 10000, so that other jobs start
+    /// first. Default: 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nice: Option<i64>,
+    /// Events to send notifications for. Default: `end` with `mail_user` or `webhook`, else none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub notify: Option<Vec<NotifyEvent>>,
+    /// Address to send mail to. Default: that of the account, unless `webhook` is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mail_user: Option<String>,
+    /// Name of a secret with the webhook to send notifications to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub webhook: Option<String>,
+    /// Run one task for each of these indices: `0-99`, `1-10:2` (step 2), `1,4,7`, or
+    /// `start:stop:step`. `%10` at the end sets `max_running`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub array: Option<String>,
+    /// One text for each task, which finds it in `GO_ENTRY`. The first belongs to task 0. Without
+    /// `array`, there is one task for each entry.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "deserialize_entries")]
+    pub entries: Vec<String>,
+    /// Run only these tasks of the array. They see the same `GO_TASK_COUNT` as if all ran.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub only_tasks: Option<String>,
+    /// Maximum number of tasks of the array that run at once. Default: 0, no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_running: Option<u32>,
+    /// Cancel the rest of the array once this many tasks have failed. Default: no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_failures: Option<u32>,
+    /// Jobs to wait for, in the syntax of Slurm: `afterok:12:13,singleton`. In a batch, `@0` is its
+    /// first job; a job can only refer to jobs before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dependency: Option<String>,
+    /// Do not start before this time (RFC 3339).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub begin_at: Option<String>,
+    /// Sets `begin_at` to this many seconds after the submission, at most ten years.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub begin_delay_seconds: Option<u64>,
+    /// Submit the job in the state `held`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hold: bool,
+    /// Run the program on a terminal, to which clients attach. Without `script`, `argv` and
+    /// `entrypoint`, the program is the shell of the image. Not for arrays.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub terminal: Option<JobTerminal>,
+}
+
+/// Rejects an empty list, which would run one task instead of none.
+fn deserialize_entries<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<String>, D::Error> {
+    let entries = Vec::deserialize(json)?;
+    if entries.is_empty() {
+        return Err(D::Error::invalid_length(0, &"at least one entry"));
+    }
+    Ok(entries)
+}
+
+/// Default CPU cores of a job.
+pub const DEFAULT_CPU: f64 = 1.0;
+/// Default memory of a job in bytes.
+pub const DEFAULT_MEMORY_BYTES: u64 = 1 << 30;
+/// Default number of seconds between SIGTERM and SIGKILL.
+pub const DEFAULT_GRACE_SECONDS: u64 = 30;
+
+/// Which tasks may run one after the other in the same container.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ContainerReuse {
+    /// None: each attempt gets a new container.
+    Fresh,
+    /// The tasks of one array, and equal jobs of one user and project that also have this option.
+    Warm,
+}
+
+/// A volume to mount into a job.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct VolumeMount {
+    /// Volume name.
+    pub name: String,
+    /// Mount the volume read-only, even if it is writable.
+    #[serde(default)]
+    pub read_only: bool,
+    /// Relative path of a directory in the volume to mount. Default: the whole volume.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub sub_path: String,
+}
+
+/// A secret to mount into a job.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SecretRef {
+    /// Secret name. The owner's secrets take precedence over those of the project.
+    pub name: String,
+    /// File name below `/run/secrets`. Default: the name of the secret.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub file: String,
+}
+
+/// Request body of `POST /jobs:batch`. Submits all jobs or none.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BatchSubmitRequest {
+    /// Jobs to submit, from 1 to 10,000.
+    #[serde(deserialize_with = "deserialize_jobs")]
+    pub jobs: Vec<JobRequest>,
+}
+
+/// Maximum number of jobs in a batch.
+pub const BATCH_MAX: usize = primitives::limits::SUBMIT_BATCH_MAX;
+
+fn deserialize_jobs<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<JobRequest>, D::Error> {
+    json.deserialize_seq(BoundedList(BATCH_MAX, "jobs", PhantomData))
+}
+
+fn deserialize_steps<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<Step>, D::Error> {
+    json.deserialize_seq(BoundedList(INIT_STEPS_MAX, "steps", PhantomData))
+}
+
+/// Stops after this many of these items: a short body can hold a huge number of empty ones.
+struct BoundedList<T>(usize, &'static str, PhantomData<T>);
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for BoundedList<T> {
+    type Value = Vec<T>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a list of at most {} {}", self.0, self.1)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
+        let mut items = Vec::new();
+        while let Some(item) = seq.next_element()? {
+            if items.len() == self.0 {
+                return Err(A::Error::invalid_length(self.0 + 1, &self));
+            }
+            items.push(item);
+        }
+        Ok(items)
+    }
+}
+
+/// Response of `POST /jobs`. The job is stored durably on a quorum of the heads.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SubmitResponse {
+    /// Job ID.
+    pub id: u64,
+    /// Job name, as given or derived.
+    pub name: String,
+    /// True if the idempotency key was used before. The response then names the job of that
+    /// request.
+    pub replayed: bool,
+}
+
+/// Response of `POST /jobs:batch`. The jobs have the IDs `first`, `first + 1`, and so on.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct BatchSubmitResponse {
+    /// ID of the first job.
+    pub first: u64,
+    /// Number of jobs.
+    pub count: u32,
+    /// True if the idempotency key was used before. The response then names the jobs of that
+    /// request.
+    pub replayed: bool,
+}
+
+/// Request body of `POST /jobs/{id}/cancel`. Optional.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CancelRequest {
+    /// Cancel only these tasks of an array, for example `1-5,9`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tasks: Option<String>,
+    /// Reason, shown with the job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// Seconds between SIGTERM and SIGKILL. Default: the job's own `grace_period_seconds`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grace_period_seconds: Option<u64>,
+    /// Signal to send in place of SIGTERM: `HUP`, `INT`, `QUIT`, `KILL`, `USR1` or `USR2`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signal: Option<String>,
+}
+
+/// Request body of `POST /jobs:cancel`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BatchCancelRequest {
+    /// IDs of the jobs to cancel, from 1 to 10,000.
+    pub ids: Vec<u64>,
+    /// Reason, shown with the jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// Seconds between SIGTERM and SIGKILL. Default: each job's own `grace_period_seconds`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grace_period_seconds: Option<u64>,
+    /// Signal to send in place of SIGTERM: `HUP`, `INT`, `QUIT`, `KILL`, `USR1` or `USR2`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signal: Option<String>,
+}
+
+/// Response of cancellation requests.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct CancelResponse {
+    /// Results, in the order of the requested job IDs.
+    pub items: Vec<CancelledJob>,
+}
+
+/// Result of the cancellation of one job.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+pub struct CancelledJob {
+    /// Job ID.
+    pub id: u64,
+    /// The requested tasks. Absent for the whole job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tasks: Option<String>,
+    /// Result of the cancellation.
+    pub result: CancelResult,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_fields_are_rejected() {
+        let result = serde_json::from_str::<JobRequest>(r#"{"argv":["true"],"memroy_bytes":1}"#);
+        assert!(result.unwrap_err().to_string().contains("memroy_bytes"));
+    }
+
+    #[test]
+    fn absent_fields_are_not_serialized() {
+        let request = JobRequest {
+            argv: vec!["true".into()],
+            ..JobRequest::default()
+        };
+        assert_eq!(
+            serde_json::to_string(&request).unwrap(),
+            r#"{"argv":["true"]}"#
+        );
+    }
+}

@@ -1,0 +1,25 @@
+//! Templates: job descriptions that users save to submit them later.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::request::JobRequest;
+
+/// A template. Only its owner can see it.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct Template {
+    /// Template name.
+    pub name: String,
+    /// Time at which it was last saved.
+    pub changed_at: String,
+    /// The job request, which may be incomplete. Absent in lists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spec: Option<JobRequest>,
+}
+
+/// Response of `GET /templates`.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct TemplateList {
+    /// The caller's templates, ordered by name.
+    pub items: Vec<Template>,
+}

@@ -1,0 +1,155 @@
+//! `admin snapshot`: save, inspect, verify and restore backups of the cluster.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, Write};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use api_types::cluster::snapshot::{Manifest, Reader, SnapshotRequest, parse_passphrase};
+use reqwest::Method;
+
+use crate::args::admin::snapshot::Snapshot;
+use crate::client::{Request, response_interrupted};
+use crate::config::read_text;
+use crate::error::CliError;
+use crate::limits::CONFIG_BYTES_MAX;
+use crate::output::fields::format_fields;
+use crate::output::{format, print_stderr};
+use crate::session::Session;
+
+/// `goctl admin snapshot …`.
+///
+/// # Errors
+/// Returns the error of the server, or what is wrong with the file.
+pub async fn run(session: &Session, args: Snapshot) -> Result<(), CliError> {
+    match args {
+        Snapshot::Save {
+            file,
+            passphrase_file,
+        } => {
+            let save = save(session, &file, &passphrase_file);
+            let manifest = session.client()?.with_timeout(save).await?;
+            report(session, &manifest, &file, "saved")
+        }
+        Snapshot::Inspect { file } => {
+            let reader = open(&file).map_err(failed(&file))?;
+            inspect(session, &reader.manifest)
+        }
+        Snapshot::Verify { file } => report(session, &verify(&file)?, &file, "is intact"),
+        Snapshot::Restore {
+            file,
+            passphrase_file,
+            yes,
+        } => restore(session, &file, &passphrase_file, yes),
+    }
+}
+
+/// Removes a download that was not renamed.
+struct Unfinished(PathBuf);
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        // It is gone after a success.
+        let _ = fs::remove_file(&self.0);
+    }
+}
+
+/// Replaces the file only by a backup that is complete and on disk.
+async fn save(session: &Session, to: &Path, passphrase_file: &Path) -> Result<Manifest, CliError> {
+    let text = read_text(passphrase_file, CONFIG_BYTES_MAX)?;
+    let passphrase = parse_passphrase(&text).map_err(|reason| {
+        let error = CliError::usage(reason).field("--passphrase-file");
+        error.hint("generate one: openssl rand -base64 32")
+    })?;
+    let passphrase = passphrase.to_owned();
+    let request = Request::new(Method::POST, "/snapshots").body(&SnapshotRequest { passphrase })?;
+    if to.exists() && !to.is_file() {
+        let message = format!("{}: not a regular file", to.display());
+        return Err(CliError::usage(message).hint("name the file to write"));
+    }
+    let part = to.with_added_extension(format!("{}.part", std::process::id()));
+    let mut options = File::options();
+    options.write(true).create_new(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let mut file = options.open(&part).map_err(failed(to))?;
+    let part = Unfinished(part);
+    let mut response = session.client()?.send(&request.idempotent().slow()).await?;
+    let interrupted = |error| response_interrupted(&error);
+    while let Some(chunk) = response.chunk().await.map_err(interrupted)? {
+        file.write_all(&chunk).map_err(failed(to))?;
+    }
+    file.sync_all().map_err(failed(to))?;
+    let manifest = open(&part.0).and_then(Reader::verify);
+    let manifest = manifest.map_err(failed(to))?;
+    fs::rename(&part.0, to).map_err(failed(to))?;
+    Ok(manifest)
+}
+
+fn open(path: &Path) -> io::Result<Reader<BufReader<File>>> {
+    Reader::new(BufReader::new(File::open(path)?))
+}
+
+fn verify(path: &Path) -> Result<Manifest, CliError> {
+    open(path).and_then(Reader::verify).map_err(failed(path))
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> CliError {
+    move |error| CliError::failed(format!("{}: {error}", path.display()))
+}
+
+fn report(session: &Session, manifest: &Manifest, file: &Path, what: &str) -> Result<(), CliError> {
+    if manifest.missing_segments > 0 {
+        let count = manifest.missing_segments;
+        print_stderr(&format!(
+            "warning: the backup lacks {count} segments of the history; another head may have them"
+        ));
+    }
+    let (file, index) = (file.display(), manifest.index);
+    let cluster = format::sanitize(&manifest.cluster_name);
+    session.output.print_one(manifest, |_| {
+        format!("{file} {what}: cluster {cluster} at log entry {index}\n")
+    })
+}
+
+fn inspect(session: &Session, manifest: &Manifest) -> Result<(), CliError> {
+    let missing = match manifest.missing_segments {
+        0 => String::new(),
+        count => format!(", {count} segments are missing"),
+    };
+    let (name, id) = (&manifest.cluster_name, &manifest.cluster);
+    let (head, version) = (&manifest.head, &manifest.version);
+    let (active, next) = (manifest.active_jobs, manifest.next_job);
+    let fields = [
+        ("cluster", format!("{name} ({id})")),
+        ("taken", manifest.taken_at.clone()),
+        ("head", format!("{head}, goagent {version}")),
+        ("entry", manifest.index.to_string()),
+        ("nodes", manifest.nodes.to_string()),
+        ("jobs", format!("{active} unfinished, next ID {next}")),
+        ("history", format::size(manifest.history_bytes) + &missing),
+    ];
+    let fields = fields.map(|(label, text)| (label, Some(format::sanitize(&text))));
+    (session.output).print_one(manifest, |_| format_fields(&fields))
+}
+
+/// Only `goagent` can write a data directory.
+fn restore(session: &Session, file: &Path, passphrase: &Path, yes: bool) -> Result<(), CliError> {
+    let manifest = open(file).map_err(failed(file))?.manifest;
+    let prompt = format::sanitize(&format!(
+        "Return cluster {} to {}, with this machine as its only head?",
+        manifest.cluster_name, manifest.taken_at
+    ));
+    session.confirm(&prompt, yes)?;
+    let mut goagent = Command::new("goagent");
+    goagent.args(["restore", "--yes", "--passphrase-file"]);
+    let status = goagent.arg(passphrase).arg("--").arg(file).status();
+    let status = status.map_err(|error| {
+        let hint = "run this as root on the machine that becomes the head";
+        CliError::failed(format!("cannot run goagent: {error}")).hint(hint)
+    })?;
+    match status.success() {
+        true => Ok(()),
+        false => Err(CliError::failed("the backup was not restored")),
+    }
+}

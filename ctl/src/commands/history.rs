@@ -1,0 +1,5 @@
+//! Commands for accounting, the audit log and imports.
+
+pub mod audit;
+pub mod import;
+pub mod usage;

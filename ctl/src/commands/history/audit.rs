@@ -1,0 +1,78 @@
+//! `admin audit`: print the audit log.
+
+use api_types::history::audit::{AuditEvent, AuditPage, AuditQuery};
+
+use crate::args::admin::policy::Audit;
+use crate::client::Request;
+use crate::error::CliError;
+use crate::output::format;
+use crate::output::table::{Column, ColumnPriority};
+use crate::session::Session;
+
+/// `goctl admin audit`.
+///
+/// # Errors
+/// Returns the error of the server.
+pub async fn audit(session: &Session, args: Audit) -> Result<(), CliError> {
+    let user = args.user.clone();
+    let query = AuditQuery {
+        user: args.user,
+        cursor: args.cursor.map(|entry| entry.to_string()),
+        limit: args.limit,
+    };
+    let request = Request::get("/audit").query(&query)?;
+    let page: AuditPage = session.client()?.request_json(&request).await?;
+    session.output.list(&page.items, &columns())?;
+    if let Some(next) = page.next_cursor.filter(|_| !session.output.is_document()) {
+        let user = user.map_or_else(String::new, |user| format!(" --user {user}"));
+        session.output.status(&format!(
+            "older entries: goctl admin audit{user} --cursor {}",
+            format::sanitize(&next)
+        ));
+    }
+    Ok(())
+}
+
+fn columns() -> [Column<AuditEvent>; 9] {
+    [
+        Column::right("index", ColumnPriority::Always, |line, _| {
+            line.index.to_string()
+        }),
+        Column::left("time", ColumnPriority::Normal, |line, view| {
+            format::format_time(&line.time, view)
+        }),
+        Column::left("user", ColumnPriority::Always, |line, _| {
+            or_dash(&line.user)
+        }),
+        Column::left("token", ColumnPriority::Wide, |line, _| {
+            or_dash(&line.token)
+        }),
+        Column::left("source", ColumnPriority::Normal, |line, _| {
+            or_dash(&line.source_ip)
+        }),
+        Column::left("result", ColumnPriority::Always, |line, _| {
+            format::sanitize(&line.result)
+        }),
+        Column::right("count", ColumnPriority::Low, |line: &AuditEvent, _| {
+            line.count
+                .map_or_else(|| "-".into(), |count| count.to_string())
+        })
+        .csv("count", |line, _| line.count.unwrap_or(1).to_string()),
+        Column::left("request", ColumnPriority::Always, |line, _| {
+            format::sanitize(&line.request)
+        }),
+        Column::left("reason", ColumnPriority::Normal, |line, _| {
+            line.reason
+                .as_deref()
+                .map_or_else(String::new, format::sanitize)
+        }),
+    ]
+}
+
+fn or_dash(text: &str) -> String {
+    if text.is_empty() {
+        "-".into()
+    } else {
+        format::sanitize(text)
+    }
+}

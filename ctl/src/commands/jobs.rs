@@ -1,0 +1,15 @@
+//! Commands that submit, list, follow and change jobs.
+
+pub mod cancel;
+pub mod eff;
+pub mod outcome;
+pub mod overview;
+pub mod ps;
+pub mod rerun;
+pub mod show;
+pub mod submit;
+pub mod template;
+pub mod top;
+pub mod update;
+pub mod wait;
+pub mod watch;

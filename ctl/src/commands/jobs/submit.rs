@@ -1,0 +1,271 @@
+//! `submit` and `run`: submit a job and optionally follow it.
+//!
+//! All retries of a submission use the same idempotency key, on all heads, so that a broken
+//! connection never creates a second job.
+
+mod batch;
+
+use api_types::jobs::JobRef;
+use api_types::jobs::request::{JobRequest, SubmitResponse};
+use reqwest::Method;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{outcome, wait};
+use crate::args::job::{JobArgs, Run, Submit};
+use crate::client::{Client, Request, new_idempotency_key};
+use crate::commands::files::logs;
+use crate::commands::scheduling::{pending, why};
+use crate::error::{CliError, ErrorKind};
+use crate::job_request;
+use crate::limits::SECOND_INTERRUPT_WINDOW;
+use crate::output::{Format, format};
+use crate::session::Session;
+
+/// `goctl submit`.
+///
+/// # Errors
+/// Returns an error if the arguments are invalid or the job is rejected.
+pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
+    if let Some(path) = &args.batch {
+        return batch::submit(session, path, &args).await.map(|()| 0);
+    }
+    let request = build_request(session, &args.job)?;
+    if args.dry_run {
+        return session.output.print_document(&request).map(|()| 0);
+    }
+    if args.check {
+        let check = Request::new(Method::POST, "/jobs:check").body(&request)?;
+        let checked = session.client()?.request_json(&check.idempotent()).await;
+        return why::print_check(session, &with_option_names(&args.job, checked)?).map(|()| 0);
+    }
+    Box::pin(submit_request(session, &args.job, &request, args.wait)).await
+}
+
+/// Submits a job. If `waits`, waits for it and returns its exit code.
+///
+/// # Errors
+/// Returns an error if the job is rejected.
+pub async fn submit_request(
+    session: &Session,
+    job: &JobArgs,
+    request: &JobRequest,
+    waits: bool,
+) -> Result<u8, CliError> {
+    let client = session.client()?;
+    let submitted = send(client, job, request, waits).await?;
+    let hint = match is_array(request) {
+        true => "to see its tasks: goctl show",
+        false => "to follow the output: goctl logs -f",
+    };
+    print_submitted(session, &submitted, (!waits).then_some(hint))?;
+    let id = JobRef::from(submitted.id);
+    if !waits {
+        pending::report_submitted(session, client, id).await;
+        return Ok(0);
+    }
+    let wait = async {
+        tokio::select! {
+            finished = wait::until_finished(client, id) => finished,
+            error = pending::explain(session, client, id) => Err(error),
+        }
+    };
+    let finished = Box::pin(wait::or_interrupt(wait, || wait::detached(id))).await;
+    let finished = finished.map_err(|error| wait::timed_out_following(error, id))?;
+    session.output.status(&outcome::describe(&finished));
+    let cli_error = session.environment.cli_error_code();
+    Ok(outcome::exit_code(&finished, cli_error))
+}
+
+/// `goctl run`.
+///
+/// # Errors
+/// Returns an error if the arguments are invalid, the job is rejected, or following it fails.
+pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
+    let request = build_request(session, &args.job)?;
+    if is_array(&request) {
+        let hint = "use goctl submit --wait, then goctl logs 'JOB_*'";
+        let what = request.nodes.map_or("an array", |_| "a job with --nodes");
+        return Err(CliError::usage(format!("goctl run cannot follow {what}")).hint(hint));
+    }
+    let client = session.client()?;
+    let submitted = send(client, &args.job, &request, true).await?;
+    let (id, name) = (
+        JobRef::from(submitted.id),
+        format::sanitize(&submitted.name),
+    );
+    session
+        .output
+        .status(&format!("job {id} \"{name}\" submitted"));
+    if has_unread_input() {
+        let remedy = "use --input and --stdin, or goctl exec in a running job";
+        crate::output::print_stderr(&format!(
+            "warning: the job gets no standard input: {remedy}"
+        ));
+    }
+    let follow = client.with_timeout(async {
+        logs::follow_both(client, id).await?;
+        wait::until_finished(client, id).await
+    });
+    let finished = tokio::select! {
+        finished = follow => finished.map_err(|error| wait::timed_out_following(error, id))?,
+        interrupted = interrupts(client, id) => return Err(interrupted),
+        error = pending::explain(session, client, id) => return Err(error),
+    };
+    let exit_code = outcome::exit_code(&finished, session.environment.cli_error_code());
+    if exit_code != 0 || finished.oom_killed {
+        session.output.status(&outcome::describe(&finished));
+    }
+    Ok(exit_code)
+}
+
+/// Waits for Ctrl-C, which detaches from the job; a second one within
+/// [`SECOND_INTERRUPT_WINDOW`] cancels it.
+async fn interrupts(client: &Client, id: JobRef) -> CliError {
+    if let Err(error) = tokio::signal::ctrl_c().await {
+        return error.into();
+    }
+    crate::output::print_stderr("\npress Ctrl-C again within two seconds to cancel the job");
+    if tokio::time::timeout(SECOND_INTERRUPT_WINDOW, tokio::signal::ctrl_c())
+        .await
+        .is_err()
+    {
+        return wait::detached(id);
+    }
+    cancel(client, id).await
+}
+
+/// Cancels a job after an interrupt, and returns the error that ends the command.
+pub(crate) async fn cancel(client: &Client, id: JobRef) -> CliError {
+    let cancel = Request::new(Method::POST, format!("/jobs/{id}/cancel")).idempotent();
+    match client.execute(&cancel).await {
+        Ok(()) => CliError::new(ErrorKind::Interrupted, format!("job {id} is stopping")),
+        Err(cli_error) => cli_error,
+    }
+}
+
+/// True if data waits in a pipe or a file. Reads nothing: a loop in a shell may share the input.
+fn has_unread_input() -> bool {
+    let stdin = std::io::stdin();
+    !std::io::IsTerminal::is_terminal(&stdin)
+        && rustix::io::ioctl_fionread(stdin).is_ok_and(|bytes| bytes > 0)
+}
+
+fn is_array(request: &JobRequest) -> bool {
+    request.array.is_some() || !request.entries.is_empty() || request.nodes.is_some()
+}
+
+/// Loads the program and applies the options.
+pub(in crate::commands) fn build_request(
+    session: &Session,
+    job: &JobArgs,
+) -> Result<JobRequest, CliError> {
+    let from_stdin = job.argv.first().is_some_and(|word| word == "-") && !job.is_command;
+    if from_stdin && session.environment.stdin_tty {
+        session.output.status("enter the script, then press Ctrl-D");
+    }
+    let mut warnings = Vec::new();
+    let program = job_request::load_program(
+        job,
+        &session.environment,
+        &mut std::io::stdin().lock(),
+        &mut warnings,
+    )?;
+    for warning in warnings {
+        crate::output::print_stderr(&format!("warning: {warning}"));
+    }
+    let (options, directives) = (job.options.clone(), !job.no_directives);
+    let request = notation::job::build_request(program, options, directives, &session.environment);
+    Ok(request.inspect(warn_of_shared_stream)?)
+}
+
+fn warn_of_shared_stream(request: &JobRequest) {
+    let workdir = std::path::Path::new(request.workdir.as_deref().unwrap_or_default());
+    for file in request.stdout.iter().chain(&request.stderr) {
+        let path = workdir.join(file).display().to_string();
+        let is_own = ["{task}", "{number}"]
+            .iter()
+            .any(|name| path.contains(name));
+        let is_shared = path.starts_with('/') && !path.starts_with("/dev/") && !is_own;
+        if is_shared && is_array(request) && !request.append_output {
+            let remedy = "put {task} into its name, or use --append-output";
+            crate::output::warn_once(&format!("each task empties {path}: {remedy}"));
+        }
+    }
+}
+
+/// Submits one job.
+pub(in crate::commands) async fn send(
+    client: &Client,
+    job: &JobArgs,
+    request: &JobRequest,
+    follows: bool,
+) -> Result<SubmitResponse, CliError> {
+    let mut submit = Request::new(Method::POST, "/jobs");
+    if follows {
+        submit = submit.header(api_types::header::FOLLOW, "true");
+    }
+    with_option_names(job, post(client, submit, job, request).await)
+}
+
+/// Makes an error name options instead of fields, unless the job is from a job file.
+fn with_option_names<T>(job: &JobArgs, result: Result<T, CliError>) -> Result<T, CliError> {
+    let from_file = job_request::job_file(job)?.is_some();
+    result.map_err(|error| match from_file {
+        true => error,
+        false => job_request::name_options(error),
+    })
+}
+
+/// Sends a submission, with retries under the same idempotency key.
+async fn post<T: DeserializeOwned>(
+    client: &Client,
+    submit: Request,
+    job: &JobArgs,
+    request: &impl Serialize,
+) -> Result<T, CliError> {
+    let key = job
+        .idempotency_key
+        .clone()
+        .map_or_else(new_idempotency_key, Ok)?;
+    let submit = submit.body(request)?.idempotency_key(&key);
+    client
+        .request_json(&submit)
+        .await
+        .map_err(|error| match error.kind {
+            ErrorKind::Unreachable | ErrorKind::TimedOut => error.hint(format!(
+                "the job may have been submitted: --idempotency-key {key} returns the same job"
+            )),
+            ErrorKind::Failed
+            | ErrorKind::Usage
+            | ErrorKind::NotFound
+            | ErrorKind::Unauthenticated
+            | ErrorKind::Forbidden
+            | ErrorKind::Conflict
+            | ErrorKind::Interrupted
+            | ErrorKind::BrokenPipe => error,
+        })
+}
+
+/// Prints the submitted job: only its ID with `--quiet` or `-o name`.
+fn print_submitted(
+    session: &Session,
+    submitted: &SubmitResponse,
+    hint: Option<&str>,
+) -> Result<(), CliError> {
+    let (output, id) = (&session.output, submitted.id);
+    if (output.quiet || output.format == Format::Name) && !output.is_document() {
+        return output.stdout(&format!("{id}\n"));
+    }
+    let name = format::sanitize(&submitted.name);
+    let what = if submitted.replayed {
+        "was already submitted with this key"
+    } else {
+        "submitted"
+    };
+    output.print_one(submitted, |_| format!("job {id} \"{name}\" {what}\n"))?;
+    if let Some(hint) = hint.filter(|_| !output.is_document()) {
+        output.status(&format!("  {hint} {id}"));
+    }
+    Ok(())
+}

@@ -1,0 +1,120 @@
+//! `submit --batch`: submit the jobs of a file, all or none.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use api_types::jobs::request::{BatchSubmitRequest, BatchSubmitResponse, JobRequest};
+use notation::job::file::FileFormat;
+use notation::job::options::JobOptions;
+use notation::job::{Program, build_request};
+use serde_json::{Value, json};
+
+use crate::args::job::Submit;
+use crate::client::Request;
+use crate::error::CliError;
+use crate::job_request;
+use crate::output::{Format, print_stderr};
+use crate::session::Session;
+
+/// Submits the jobs and prints their IDs.
+pub(super) async fn submit(session: &Session, path: &Path, args: &Submit) -> Result<(), CliError> {
+    let batch = read(session, path, args)?;
+    if args.dry_run {
+        return session.output.print_document(&batch);
+    }
+    let request = Request::new(reqwest::Method::POST, "/jobs:batch");
+    let submitted = super::post(session.client()?, request, &args.job, &batch).await?;
+    print_submitted(session, &submitted)
+}
+
+/// Reads the file and its scripts. Job options take precedence over the fields of a job, and those
+/// over its `#GO` lines.
+fn read(session: &Session, path: &Path, args: &Submit) -> Result<BatchSubmitRequest, CliError> {
+    let parse = |format: FileFormat, text: &str| format.parse_batch(text, &session.environment);
+    let batch = job_request::read_job_file(path, &mut std::io::stdin().lock(), parse)
+        .map_err(|error| error.field("--batch"))?;
+    let (directives, environment) = (!args.job.no_directives, &session.environment);
+    let (mut jobs, mut warnings) = (Vec::new(), Vec::new());
+    for (index, mut job) in batch.jobs.into_iter().enumerate() {
+        if let Some(script) = job.script.take() {
+            let field = format!("jobs[{index}].script");
+            let program = load_script(script, field, path, directives, &mut warnings)?;
+            let options = JobOptions::default();
+            let script = build_request(program, options, directives, environment)?;
+            job = with_fields(script, &job)?;
+        }
+        let (program, options) = (Program::Description(job.into()), args.job.options.clone());
+        let request = build_request(program, options, false, environment);
+        jobs.push(request.map_err(|mut error| {
+            error.message = format!("jobs[{index}]: {}", error.message);
+            error
+        })?);
+    }
+    for warning in BTreeSet::from_iter(warnings) {
+        print_stderr(&format!("warning: {warning}"));
+    }
+    Ok(BatchSubmitRequest { jobs })
+}
+
+/// Loads the `script` of a job. One word names a file, relative to the directory of the batch.
+fn load_script(
+    script: String,
+    field: String,
+    batch: &Path,
+    directives: bool,
+    warnings: &mut Vec<String>,
+) -> Result<Program, CliError> {
+    if script.is_empty() || script.contains(char::is_whitespace) {
+        return Ok(Program::Script {
+            origin: field,
+            name: None,
+            text: script,
+            args: Vec::new(),
+        });
+    }
+    let path = batch.with_file_name(script);
+    let (path, stdin) = (path.to_string_lossy(), &mut std::io::empty());
+    job_request::load_script(&path, &[], directives, stdin, warnings).map_err(|error| {
+        let hint = "a script of one word is a file beside the batch; for a program use argv";
+        error.field(&field).hint(hint)
+    })
+}
+
+/// Sets the fields that `job` has in `request`. Variables and licenses are merged by name.
+fn with_fields(mut request: JobRequest, job: &JobRequest) -> Result<JobRequest, CliError> {
+    if job.begin_at.is_some() || job.begin_delay_seconds.is_some() {
+        (request.begin_at, request.begin_delay_seconds) = (None, None);
+    }
+    let mut merged = json!(request);
+    merge(&mut merged, json!(job));
+    serde_json::from_value(merged).map_err(|error| CliError::usage(error.to_string()))
+}
+
+/// JSON Merge Patch (RFC 7386), without removals.
+fn merge(target: &mut Value, patch: Value) {
+    match (target, patch) {
+        (Value::Object(target), Value::Object(patch)) => {
+            for (name, value) in patch {
+                merge(target.entry(name).or_insert(Value::Null), value);
+            }
+        }
+        (target, patch) => *target = patch,
+    }
+}
+
+/// Prints the range of the IDs, or one ID on each line with `--quiet` or `-o name`.
+fn print_submitted(session: &Session, submitted: &BatchSubmitResponse) -> Result<(), CliError> {
+    let (output, first) = (&session.output, submitted.first);
+    let last = first.saturating_add(submitted.count.saturating_sub(1).into());
+    if (output.quiet || output.format == Format::Name) && !output.is_document() {
+        return (first..=last).try_for_each(|id| output.stdout(&format!("{id}\n")));
+    }
+    let (jobs, was) = match first == last {
+        true => (format!("job {first}"), "was"),
+        false => (format!("jobs {first}-{last}"), "were"),
+    };
+    output.print_one(submitted, |_| match submitted.replayed {
+        true => format!("{jobs} {was} already submitted with this key\n"),
+        false => format!("{jobs} submitted\n"),
+    })
+}

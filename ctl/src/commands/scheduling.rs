@@ -1,0 +1,10 @@
+//! Commands about the order of jobs, why they wait, reservations and licenses.
+
+pub mod fairshare;
+pub mod licenses;
+pub mod pending;
+pub mod reservation_admin;
+pub mod reservations;
+pub mod scheduler;
+pub mod simulate;
+pub mod why;

@@ -1,0 +1,113 @@
+//! Explains why a job has not started yet.
+
+use api_types::jobs::{Job, JobRef, JobState, ReasonCode};
+use reqwest::Method;
+
+use crate::client::{Client, Request};
+use crate::commands::jobs::outcome;
+use crate::error::CliError;
+use crate::limits::{PENDING_CHECK_DELAY, PENDING_CHECK_MAX, WARNING_TIMEOUT};
+use crate::output::{format, print_stderr};
+use crate::resolve;
+use crate::session::Session;
+
+/// Prints why a job is pending, and again when the reason changes. If the job can never start,
+/// cancels it and returns the reason; otherwise never returns.
+pub async fn explain(session: &Session, client: &Client, id: JobRef) -> CliError {
+    let mut pause = PENDING_CHECK_DELAY;
+    let mut reported = String::new();
+    loop {
+        tokio::time::sleep(pause).await;
+        // The caller also polls the job and reports unreachable heads.
+        let Ok(job) = resolve::job(client, id).await else {
+            continue;
+        };
+        if let Some(error) = unsatisfiable(&job) {
+            return cancel(client, id, error).await;
+        }
+        let cause = match job.state {
+            // A job of lower priority is briefly pending on every cluster.
+            JobState::Pending | JobState::Starting if pause == PENDING_CHECK_DELAY => {
+                let reason = job
+                    .reason
+                    .filter(|_| job.reason_code != Some(ReasonCode::Priority));
+                reason.map(|reason| pending(id, &reason))
+            }
+            JobState::Pending | JobState::Held => job.reason.map(|reason| pending(id, &reason)),
+            JobState::Starting => {
+                Some("is starting; fetching its image or inputs may take a while".into())
+            }
+            _ => std::future::pending().await,
+        };
+        if let Some(cause) = cause.filter(|cause| *cause != reported) {
+            session
+                .output
+                .status(&format::sanitize(&format!("job {id} {cause}")));
+            reported = cause;
+        }
+        pause = (pause * 2).min(PENDING_CHECK_MAX);
+    }
+}
+
+fn pending(id: JobRef, reason: &str) -> String {
+    format!("is pending: {reason} (see goctl why {id})")
+}
+
+/// Prints the size of a new array, and warns if a new job can never start. Skipped with `--quiet`,
+/// which saves a request per job in loops.
+pub async fn report_submitted(session: &Session, client: &Client, id: JobRef) {
+    if session.output.quiet {
+        return;
+    }
+    // The job is already stored, so the warning must not delay the command for long.
+    let lookup = tokio::time::timeout(WARNING_TIMEOUT, resolve::job(client, id));
+    let Ok(Ok(job)) = lookup.await else { return };
+    if let Some(array) = job.array.as_ref().filter(|_| !session.output.is_document()) {
+        session.output.status(&format!("  tasks: {}", array.count));
+    }
+    if job.state == JobState::DependencyFailed {
+        print_stderr(&format!("warning: {}", outcome::describe(&job)));
+    } else if let Some(error) = unsatisfiable(&job) {
+        print_stderr(&format!("warning: {}", error.message));
+    }
+}
+
+/// Cancels a new job if it can never start, and returns the reason.
+pub(crate) async fn cancel_if_unsatisfiable(client: &Client, id: JobRef) -> Option<CliError> {
+    let lookup = tokio::time::timeout(WARNING_TIMEOUT, resolve::job(client, id));
+    let error = unsatisfiable(&lookup.await.ok()?.ok()?)?;
+    Some(cancel(client, id, error).await)
+}
+
+/// Returns an error with the reason if a job can never start.
+fn unsatisfiable(job: &Job) -> Option<CliError> {
+    if job.reason_code != Some(ReasonCode::Unsatisfiable) || job.started_at.is_some() {
+        return None;
+    }
+    let reason = job
+        .reason
+        .as_deref()
+        .unwrap_or("it requests more resources than the cluster has");
+    let message = format!(
+        "job {} can never start: {}",
+        job.id,
+        format::sanitize(reason)
+    );
+    let hint = if reason.contains("has no image") {
+        "name one with --image, for example --image debian:12"
+    } else {
+        "available resources: goctl nodes, goctl quota"
+    };
+    Some(CliError::failed(message).hint(hint))
+}
+
+/// Cancels a job that can never start, and adds the result to the error.
+async fn cancel(client: &Client, id: JobRef, mut error: CliError) -> CliError {
+    let cancel = Request::new(Method::POST, format!("/jobs/{id}/cancel")).idempotent();
+    let more = match client.execute(&cancel).await {
+        Ok(()) => "it was cancelled".to_owned(),
+        Err(cause) => format!("it could not be cancelled: {}", cause.message),
+    };
+    error.message = format!("{}; {more}", error.message);
+    error
+}

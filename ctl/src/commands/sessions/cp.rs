@@ -1,0 +1,147 @@
+//! `cp`: copy files between this machine and a running job, with SFTP over a session.
+
+mod download;
+mod upload;
+
+use std::cell::Cell;
+use std::fmt::Display;
+use std::io;
+
+use api_types::sessions::{DATA_BYTES_MAX, ExecRequest, Program, SessionRequest};
+use russh_sftp::client::error::Error;
+use russh_sftp::client::{Config, RawSftpSession, SftpSession};
+use tokio::io::DuplexStream;
+
+use super::enter;
+use crate::args::interactive::{Cp, Location};
+use crate::client::socket::ended;
+use crate::error::CliError;
+use crate::output::{format, print_stderr};
+use crate::parse::selector::Selector;
+use crate::resolve;
+use crate::session::Session;
+
+/// Bytes of a file that are read or written at once.
+const BUFFER_BYTES: u32 = 128 << 10;
+/// Timeout of an SFTP request. It can be long, because pings detect a lost session.
+const REQUEST_TIMEOUT_SECONDS: u64 = 3_600;
+/// The bits of a mode that are copied: not setuid, setgid and sticky.
+const PERMISSION_BITS: u32 = 0o777;
+/// The permissions that the owner of a new directory needs to fill it.
+const OWNER_BITS: u32 = 0o700;
+
+/// A copy in progress, with the SFTP client `S`.
+struct Transfer<S> {
+    sftp: S,
+    /// The number of directory entries that were not copied.
+    skipped: Cell<u64>,
+}
+
+/// `goctl cp`.
+///
+/// # Errors
+/// Returns an error if the job is not running, or if any file was not copied.
+pub async fn cp(session: &Session, args: &Cp) -> Result<(), CliError> {
+    match (&args.source, &args.destination) {
+        (Location::Job(job, from), Location::Local(to)) => {
+            let open = async |stream, config| {
+                let sftp = RawSftpSession::new_with_config(stream, config);
+                sftp.init().await.map(|_| sftp)
+            };
+            run(session, job, open, async |it| it.download(from, to).await).await
+        }
+        (Location::Local(from), Location::Job(job, to)) => {
+            let open = SftpSession::new_with_config;
+            run(session, job, open, async |it| it.upload(from, to).await).await
+        }
+        (Location::Local(_), Location::Local(_)) | (Location::Job(..), Location::Job(..)) => {
+            let error = CliError::usage("exactly one of the two paths must be in a job");
+            Err(error.hint("write it as JOB:PATH, for example 42:out.txt"))
+        }
+    }
+}
+
+async fn run<S>(
+    session: &Session,
+    job: &Selector,
+    open: impl AsyncFnOnce(DuplexStream, Config) -> Result<S, Error>,
+    copy: impl AsyncFnOnce(&Transfer<S>) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    let client = session.client()?;
+    let id = resolve::one(client, job).await?;
+    let request = SessionRequest::Exec(ExecRequest {
+        program: Program::Sftp,
+        env: [].into(),
+        terminal: None,
+    });
+    enter::check(client, id).await?;
+    let socket = client.open_session(id, None, &request).await?;
+    // The pipe outlives the session, so that its end is reported once and not for every file.
+    let (near, mut far) = tokio::io::duplex(DATA_BYTES_MAX);
+    let transfer = Box::pin(async {
+        let config = Config {
+            max_write_packet_len: 2 * BUFFER_BYTES,
+            request_timeout_secs: REQUEST_TIMEOUT_SECONDS,
+            ..Config::default()
+        };
+        let sftp = open(near, config).await;
+        let transfer = Transfer {
+            sftp: sftp.map_err(|error| remote_error("SFTP", error))?,
+            skipped: Cell::new(0),
+        };
+        copy(&transfer).await?;
+        match transfer.skipped.get() {
+            0 => Ok(()),
+            count => Err(CliError::failed(format!("files not copied: {count}"))),
+        }
+    });
+    tokio::select! {
+        result = client.with_timeout(transfer) => result,
+        end = socket.copy_bidirectional(&mut far) => {
+            Err(end.map_or_else(|lost| lost, |end| ended(&end)).hint("the copy is incomplete"))
+        }
+    }
+}
+
+impl<S> Transfer<S> {
+    /// Reports a failure to copy an entry of a directory. The copy continues.
+    fn report(&self, result: Result<(), CliError>) {
+        if let Err(error) = result {
+            print_stderr(&format!("warning: {}", error.message));
+            self.skipped.set(self.skipped.get() + 1);
+        }
+    }
+}
+
+/// The last component of a source path; `None` if only its contents are copied, as for `dir/.`.
+fn base_name(path: &str) -> Option<&str> {
+    let name = path.trim_end_matches('/').rsplit('/').next()?;
+    is_file_name(name).then_some(name)
+}
+
+fn join(directory: &str, name: &str) -> String {
+    format!("{}/{name}", directory.trim_end_matches('/'))
+}
+
+/// True if the name, joined to a directory, is an entry of that directory.
+fn is_file_name(name: &str) -> bool {
+    !matches!(name, "" | "." | "..") && !name.contains(['/', '\0'])
+}
+
+/// The job chooses the paths and texts in errors, so they may have control characters.
+fn file_error(path: impl Display, reason: impl Display) -> CliError {
+    CliError::failed(format::sanitize(&format!("{path}: {reason}")))
+}
+
+fn local_error(path: &std::path::Path) -> impl Fn(io::Error) -> CliError {
+    move |error| file_error(path.display(), error)
+}
+
+fn remote_error(path: &str, error: Error) -> CliError {
+    match error {
+        Error::Status(status) => {
+            file_error(format_args!("{path} in the job"), status.error_message)
+        }
+        error => file_error(format_args!("{path} in the job"), error),
+    }
+}

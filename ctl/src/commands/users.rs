@@ -1,0 +1,12 @@
+//! Commands for logins, accounts and credentials.
+
+pub mod access_list;
+pub mod account;
+pub mod admin;
+pub mod can_i;
+pub mod identity_provider;
+pub mod key;
+pub mod login;
+pub mod open;
+pub mod secret;
+pub mod token;

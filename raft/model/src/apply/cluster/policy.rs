@@ -1,0 +1,308 @@
+//! Updates the job policy, named volumes and identity providers, and syncs users from them.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+
+use crate::apply::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
+use crate::cluster::policy::{Announcement, JobPolicy, Network, Policy, Volume};
+use crate::command::{ObjectKind, Rejection, Reply, SyncUser};
+use crate::files::mount;
+use crate::ip_network::IpNetwork;
+use crate::jobs::image::Reference;
+use crate::limits;
+use crate::name::is_valid_name;
+use crate::table::RecordKey;
+use crate::users::{ExternalIdentity, IdentityProvider, User};
+
+impl ApplyContext<'_> {
+    pub(in crate::apply) fn set_job_policy(
+        &mut self,
+        policy: JobPolicy,
+    ) -> Result<Reply, Rejection> {
+        if policy.usage_window_days == 0 || policy.usage_window_days > limits::WINDOW_DAYS_MAX {
+            let message = format!("1 to {}", limits::WINDOW_DAYS_MAX);
+            return Err(invalid("jobs.usage_window_days", message));
+        }
+        if policy.image_rules.len() > limits::IMAGE_RULES_MAX {
+            return Err(limit_exceeded("image rules", limits::IMAGE_RULES_MAX));
+        }
+        if policy.licenses.len() > limits::LICENSES_MAX {
+            return Err(limit_exceeded("names of licenses", limits::LICENSES_MAX));
+        }
+        if !policy.licenses.keys().all(|name| is_valid_name(name)) {
+            let message = "names consist of letters, digits, `.`, `_` and `-`";
+            return Err(invalid("jobs.licenses", message));
+        }
+        let is_invalid_length =
+            |text: &str| text.is_empty() || text.len() > limits::IMAGE_BYTES_MAX;
+        if let Some(index) =
+            (policy.image_rules.iter()).position(|rule| is_invalid_length(&rule.pattern))
+        {
+            let message = format!("1 to {} bytes", limits::IMAGE_BYTES_MAX);
+            return Err(invalid(
+                &format!("jobs.image_rules[{index}].pattern"),
+                message,
+            ));
+        }
+        let rules = policy.image_rules.iter().enumerate();
+        if let Some((index, reason)) = rules
+            .filter_map(|(index, rule)| Some((index, rule.pattern_error()?)))
+            .next()
+        {
+            return Err(invalid(
+                &format!("jobs.image_rules[{index}].pattern"),
+                reason,
+            ));
+        }
+        check_times(&policy)?;
+        if policy.default_network == Network::Host {
+            let message = "must be `none` or `bridge`: each job must request `host` itself";
+            return Err(invalid("jobs.default_network", message));
+        }
+        self.check_access_list(&policy.bridge_access)?;
+        self.check_access_list(&policy.host_network_access)?;
+        self.check_access_list(&policy.root_access)?;
+        self.check_access_list(&policy.publish_access)?;
+        check_input_networks(&policy.input_networks)?;
+        check_slurm_defaults(&policy)?;
+        if policy
+            .disk_limit
+            .is_some_and(|max| max < limits::DISK_LIMIT_MIN)
+        {
+            let message = format!("at least {}", limits::DISK_LIMIT_MIN);
+            return Err(invalid("jobs.disk_limit_bytes", message));
+        }
+        self.state.policy = Arc::new(Policy {
+            jobs: policy,
+            ..(*self.state.policy).clone()
+        });
+        self.mark_dirty(RecordKey::Policy);
+        Ok(Reply::Done)
+    }
+
+    pub(in crate::apply) fn set_announcement(
+        &mut self,
+        announcement: Option<Announcement>,
+    ) -> Result<Reply, Rejection> {
+        if let Some(Announcement { text, expires_at }) = &announcement {
+            let max = limits::ANNOUNCEMENT_BYTES_MAX;
+            if text.len() > max || text.contains(char::is_control) {
+                let message = format!("one line of at most {max} bytes");
+                return Err(invalid("announcement.text", message));
+            }
+            if expires_at.is_some_and(|at| at <= self.now()) {
+                return Err(invalid("announcement.expires_at", "in the future"));
+            }
+        }
+        Arc::make_mut(&mut self.state.policy).announcement = announcement;
+        self.mark_dirty(RecordKey::Policy);
+        Ok(Reply::Done)
+    }
+
+    /// Does not take over local accounts or those of another identity provider.
+    pub(in crate::apply) fn sync_user(&mut self, sync: SyncUser) -> Result<Reply, Rejection> {
+        if !self.state.identity_providers.contains_key(&sync.provider) {
+            return Err(not_found(ObjectKind::IdentityProvider, &sync.provider));
+        }
+        check_name(&sync.name.0)?;
+        check_unix_account(&sync.ids, &sync.home, &sync.mail)?;
+        let now = self.now();
+        let previous = match self.state.users.get(&sync.name) {
+            None if self.state.users.size() >= limits::USERS_MAX => {
+                return Err(limit_exceeded("users", limits::USERS_MAX));
+            }
+            None => User {
+                name: sync.name.clone(),
+                created_at: now,
+                ..User::default()
+            },
+            Some(user) => match &user.external {
+                Some(identity) if identity.provider == sync.provider => user.clone(),
+                Some(_) | None => {
+                    let what = format!(
+                        "account {} is not managed by this identity provider",
+                        sync.name
+                    );
+                    return Err(Rejection::Conflict { what });
+                }
+            },
+        };
+        let user = User {
+            ids: Some(sync.ids),
+            home: sync.home,
+            mail: sync.mail,
+            external: Some(ExternalIdentity {
+                provider: sync.provider,
+                synced_at: now,
+            }),
+            ..previous
+        };
+        self.state.users.insert_mut(sync.name.clone(), user);
+        self.mark_dirty(RecordKey::User(sync.name));
+        Ok(Reply::Done)
+    }
+
+    pub(in crate::apply) fn put_identity_provider(
+        &mut self,
+        provider: IdentityProvider,
+    ) -> Result<Reply, Rejection> {
+        check_name(&provider.name)?;
+        let bytes = provider.settings.len() + provider.ciphertext.len();
+        if bytes > limits::IDENTITY_PROVIDER_BYTES_MAX {
+            return Err(limit_exceeded(
+                "bytes of identity provider settings",
+                limits::IDENTITY_PROVIDER_BYTES_MAX,
+            ));
+        }
+        if provider.cache_ttl.0 == 0 || provider.cache_ttl > limits::IDENTITY_CACHE_TTL_MAX {
+            let seconds = limits::IDENTITY_CACHE_TTL_MAX.0 / 1000;
+            return Err(invalid(
+                "settings.cache_ttl_ms",
+                format!("more than 0, at most {seconds} seconds"),
+            ));
+        }
+        let exists = self.state.identity_providers.contains_key(&provider.name);
+        if !exists && self.state.identity_providers.size() >= limits::IDENTITY_PROVIDERS_MAX {
+            return Err(limit_exceeded(
+                "identity providers",
+                limits::IDENTITY_PROVIDERS_MAX,
+            ));
+        }
+        self.mark_dirty(RecordKey::IdentityProvider(provider.name.clone()));
+        self.state
+            .identity_providers
+            .insert_mut(provider.name.clone(), provider);
+        Ok(Reply::Done)
+    }
+
+    pub(in crate::apply) fn remove_identity_provider(
+        &mut self,
+        name: &str,
+    ) -> Result<Reply, Rejection> {
+        if !self.state.identity_providers.remove_mut(name) {
+            return Err(not_found(ObjectKind::IdentityProvider, name));
+        }
+        self.mark_dirty(RecordKey::IdentityProvider(name.into()));
+        Ok(Reply::Done)
+    }
+
+    pub(in crate::apply) fn put_volume(&mut self, volume: Volume) -> Result<Reply, Rejection> {
+        check_name(&volume.name)?;
+        if let Some(error) = mount::denied_host_path(&volume.host_path) {
+            return Err(invalid("host_path", error));
+        }
+        if let Some(unknown) = volume.unknown_variable() {
+            return Err(invalid(
+                "host_path",
+                format!("`{unknown}` is not $USER, $UID or $PROJECT"),
+            ));
+        }
+        if let Some(error) = mount::reserved_mount_path(&volume.mount_path) {
+            return Err(invalid("mount_path", error));
+        }
+        self.check_access_list(&volume.access)?;
+        let is_new = !self.state.volumes.contains_key(&volume.name);
+        if is_new && self.state.volumes.size() >= limits::VOLUMES_MAX {
+            return Err(limit_exceeded("volumes", limits::VOLUMES_MAX));
+        }
+        self.mark_dirty(RecordKey::Volume(volume.name.clone()));
+        self.state.volumes.insert_mut(volume.name.clone(), volume);
+        Ok(Reply::Done)
+    }
+
+    pub(in crate::apply) fn remove_volume(&mut self, name: &str) -> Result<Reply, Rejection> {
+        if !self.state.volumes.contains_key(name) {
+            return Err(not_found(ObjectKind::Volume, name));
+        }
+        // Otherwise the job would silently run without the volume.
+        let jobs = self.state.volume_jobs.get(name);
+        if let Some(id) = jobs.and_then(|jobs| jobs.iter().next()) {
+            let what = format!("job {id} uses volume {name}: wait until it finishes, or cancel it");
+            return Err(Rejection::Conflict { what });
+        }
+        self.state.volumes.remove_mut(name);
+        self.mark_dirty(RecordKey::Volume(name.into()));
+        Ok(Reply::Done)
+    }
+}
+
+/// Checks the attributes of an account: not root, an absolute home directory, and bounded lengths.
+pub(in crate::apply) fn check_unix_account(
+    ids: &crate::users::UnixIds,
+    home: &str,
+    mail: &str,
+) -> Result<(), Rejection> {
+    if ids.uid == 0 || ids.gid == 0 || ids.groups.contains(&0) {
+        return Err(invalid(
+            "uid, gid, groups",
+            "must not be 0: jobs never run as root on the node",
+        ));
+    }
+    if ids.groups.len() > limits::GROUPS_MAX {
+        return Err(invalid("groups", "at most 1024"));
+    }
+    let is_printable =
+        |text: &str| text.len() <= limits::PATH_BYTES_MAX && !text.chars().any(char::is_control);
+    let is_absolute = home.is_empty() || home.starts_with('/');
+    if !is_absolute || !is_printable(home) {
+        return Err(invalid(
+            "home",
+            "must be an absolute path of at most 4096 bytes",
+        ));
+    }
+    if !is_printable(mail) {
+        return Err(invalid("mail", "must be printable, at most 4096 bytes"));
+    }
+    Ok(())
+}
+
+fn check_times(policy: &JobPolicy) -> Result<(), Rejection> {
+    let (warning, timeout) = (policy.idle.warning, policy.idle.timeout);
+    for (field, time) in [
+        ("jobs.max_suspend_seconds", policy.max_suspend_time),
+        ("jobs.max_extension_seconds", policy.max_extension),
+        ("jobs.idle_warning_seconds", warning),
+        ("jobs.idle_timeout_seconds", timeout),
+    ] {
+        if time > limits::TIME_LIMIT_MAX {
+            let max = limits::TIME_LIMIT_MAX.0 / 1000;
+            return Err(invalid(field, format!("at most {max}")));
+        }
+    }
+    if timeout.0 > 0 && timeout <= warning {
+        let seconds = warning.0 / 1000;
+        let message =
+            format!("0, or more than the {seconds} s of the idle warning: lower that too");
+        return Err(invalid("jobs.idle_timeout_seconds", message));
+    }
+    Ok(())
+}
+
+fn check_slurm_defaults(policy: &JobPolicy) -> Result<(), Rejection> {
+    if let Some(Err(reason)) = policy.slurm_image.as_deref().map(Reference::parse) {
+        let message = format!("is not an image reference: {reason}");
+        return Err(invalid("jobs.slurm_image", message));
+    }
+    let (volumes, max) = (&policy.slurm_volumes, limits::JOB_VOLUMES_MAX);
+    if volumes.len() > max || !volumes.iter().all(|name| is_valid_name(name)) {
+        let message = format!("at most {max} names of volumes");
+        return Err(invalid("jobs.slurm_volumes", message));
+    }
+    Ok(())
+}
+
+fn check_input_networks(networks: &[String]) -> Result<(), Rejection> {
+    if networks.len() > limits::INPUT_NETWORKS_MAX {
+        return Err(limit_exceeded("input networks", limits::INPUT_NETWORKS_MAX));
+    }
+    for (index, network) in networks.iter().enumerate() {
+        if let Err(reason) = network.parse::<IpNetwork>() {
+            return Err(invalid(
+                &format!("jobs.input_networks[{index}]"),
+                String::from(reason),
+            ));
+        }
+    }
+    Ok(())
+}

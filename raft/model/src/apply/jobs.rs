@@ -1,0 +1,16 @@
+//! The commands that submit, change and finish jobs.
+
+pub(super) mod admission;
+pub(super) mod attempts;
+pub(super) mod cancel;
+pub(super) mod control;
+pub(super) mod dependencies;
+pub(super) mod edit;
+pub(super) mod extend;
+pub(super) mod finish;
+pub(super) mod idle;
+pub(super) mod outcome;
+pub(super) mod retry;
+pub(super) mod submit;
+pub(super) mod template;
+pub(super) mod update;

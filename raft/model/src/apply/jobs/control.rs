@@ -1,0 +1,425 @@
+//! Suspends, resumes and requeues attempts.
+//!
+//! The CPUs of an attempt are released only after its node has reported it frozen, and are
+//! allocated again before the node is requested to thaw it.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::apply::{ApplyContext, invalid, limit_exceeded};
+use crate::change::Event;
+use crate::command::{ControlAction, ControlJobs, Rejection, Reply, UpdateResult};
+use crate::id::{JobId, TaskId};
+use crate::jobs::Job;
+use crate::jobs::attempt::{Attempt, Outcome};
+use crate::jobs::control::{Control, ControlEvent, JobRole, StopReason, Suspension};
+use crate::jobs::task::{Task, TaskState};
+use crate::limits;
+use crate::resource::ResourceTime;
+use crate::text::truncated_to;
+use crate::unit::Millis;
+use crate::users::{Role, UserName};
+
+/// The attempts of one job that a command applies to.
+struct Selection<'a> {
+    job: &'a Job,
+    attempts: Vec<(TaskId, &'a Attempt)>,
+    command: &'a ControlJobs,
+    role: JobRole,
+}
+
+impl ApplyContext<'_> {
+    pub(in crate::apply) fn control_jobs(
+        &mut self,
+        command: &ControlJobs,
+    ) -> Result<Reply, Rejection> {
+        if command.jobs.len() > limits::SELECTED_JOBS_MAX {
+            return Err(limit_exceeded(
+                "jobs in one update",
+                limits::SELECTED_JOBS_MAX,
+            ));
+        }
+        if command.tasks.is_some() && command.jobs.len() != 1 {
+            return Err(invalid("tasks", "requires exactly one job"));
+        }
+        let is_operator = self.has_role(self.user(&command.by)?, Role::Operator);
+        let results = command.jobs.iter();
+        let results = results.map(|id| (*id, self.control_job(*id, command, is_operator)));
+        Ok(Reply::Updated(results.collect()))
+    }
+
+    fn control_job(&mut self, id: JobId, command: &ControlJobs, is_operator: bool) -> UpdateResult {
+        let Some(job) = self.controlled_job(id, &command.by, is_operator).cloned() else {
+            return UpdateResult::NotFound;
+        };
+        let is_selected = |task: &&Task| {
+            let tasks = command.tasks.as_ref();
+            tasks.is_none_or(|tasks| tasks.contains(task.id.index)) && !job.is_stopping(task)
+        };
+        let tasks = job.tasks.values().filter(is_selected);
+        let selection = Selection {
+            attempts: tasks
+                .filter_map(|task| Some((task.id, task.attempt()?)))
+                .collect(),
+            role: self.job_role(&job, &command.by, is_operator),
+            job: &job,
+            command,
+        };
+        let result = match command.action {
+            ControlAction::Suspend if selection.is_whole_array() => self.suspend_array(&selection),
+            ControlAction::Resume if selection.is_whole_array() => self.resume_array(&selection),
+            _ if selection.attempts.is_empty() => return UpdateResult::NotRunning,
+            ControlAction::Suspend => self.suspend(&selection),
+            ControlAction::Resume => self.resume(&selection),
+            ControlAction::Requeue => self.requeue(&selection),
+        };
+        if let Err(reason) = result {
+            return UpdateResult::Denied(reason);
+        }
+        let verb = match command.action {
+            ControlAction::Suspend => "suspend",
+            ControlAction::Resume => "resume",
+            ControlAction::Requeue => "requeue",
+        };
+        let change = match &command.tasks {
+            Some(tasks) => format!("request to {verb} tasks {tasks}"),
+            None => format!("request to {verb}"),
+        };
+        self.emit_update(&job, &command.by, change);
+        UpdateResult::Updated
+    }
+
+    /// The highest role of a user who may change the job.
+    pub(in crate::apply) fn job_role(
+        &self,
+        job: &Job,
+        user: &UserName,
+        is_operator: bool,
+    ) -> JobRole {
+        if is_operator {
+            JobRole::Operator
+        } else if self.state.manages(user, &job.spec.project) {
+            JobRole::Manager
+        } else {
+            JobRole::Owner
+        }
+    }
+
+    fn suspend_array(&mut self, selection: &Selection<'_>) -> Result<(), String> {
+        self.suspend(selection)?;
+        let job = selection.job;
+        let role = selection.role.to_undo(job, &selection.command.by);
+        let role = job.suspended_by().max(Some(role));
+        self.forfeit_promotion(job);
+        self.update_array(job.id, |array| array.suspended_by = role);
+        Ok(())
+    }
+
+    fn resume_array(&mut self, selection: &Selection<'_>) -> Result<(), String> {
+        let job = selection.job;
+        if let Some(role) = job.suspended_by().filter(|role| *role > selection.role) {
+            return Err(format!("{role} has suspended it; ask them to resume it"));
+        }
+        self.resume(selection)?;
+        if job.suspended_by().is_some() {
+            let now = self.now();
+            self.update_job(job.id, |job| job.eligible_at = now);
+        }
+        self.update_array(job.id, |array| array.suspended_by = None);
+        self.forfeit_blocked_promotion(job.id);
+        Ok(())
+    }
+
+    fn suspend(&mut self, selection: &Selection<'_>) -> Result<(), String> {
+        let Selection { job, command, .. } = selection;
+        let role = selection.role.to_undo(job, &command.by);
+        let mut suspensions = Vec::new();
+        for (id, attempt) in &selection.attempts {
+            let mut suspension = match attempt.suspension() {
+                Some(current) if current.role > role => continue,
+                Some(current) => current.clone(),
+                None if selection.role == JobRole::Operator => Suspension::default(),
+                None => self.limited_suspension(selection, *id, attempt)?,
+            };
+            if selection.role == JobRole::Operator {
+                suspension.max_length = None;
+            }
+            let count = selection.attempts.len();
+            if let Some(reserved) = self.renewed_reservation(job, *id, &suspension, count) {
+                (suspension.reserved, suspension.resuming) = (reserved, false);
+            }
+            (suspension.by, suspension.role) = (command.by.clone(), role);
+            suspensions.push((*id, suspension));
+        }
+        for (id, suspension) in suspensions {
+            self.update_control(id, |control| {
+                let current = control.suspension.as_ref();
+                let id = current.map_or(control.revision, |current| current.id);
+                control.suspension = Some(Suspension { id, ..suspension });
+                control.message.clear();
+            });
+        }
+        Ok(())
+    }
+
+    /// A suspension for as long as policy, queue and node allow, with its first reservation.
+    fn limited_suspension(
+        &self,
+        selection: &Selection<'_>,
+        id: TaskId,
+        attempt: &Attempt,
+    ) -> Result<Suspension, String> {
+        let spec = &selection.job.spec;
+        let of_policy = self.state.policy.jobs.max_suspend_time;
+        let of_queue = self
+            .state
+            .queue(&spec.queue)
+            .and_then(|it| it.max_time_limit);
+        // GPUs and licenses stay taken, so a suspension may at most double the time that they are.
+        let is_exclusive = spec.resources.gpus > 0 || !spec.licenses.is_empty();
+        let of_job = spec.time_limit.filter(|_| is_exclusive);
+        let max = of_queue
+            .into_iter()
+            .chain(of_job)
+            .fold(of_policy, Millis::min);
+        let left = max.minus(attempt.suspended_for(self.now()));
+        let left = match self.state.time_until_node_is_needed(selection.job, attempt) {
+            Some(Millis(0)) => {
+                return Err("another job or a reservation needs its node next".into());
+            }
+            spare => spare.map_or(left, |time| time.min(left)),
+        };
+        let of_quotas = self.quota_time(selection.job, id, selection.attempts.len());
+        match (left, of_quotas) {
+            (Millis(0), _) => Err(format!(
+                "only an operator may suspend a task for more than {} s in total",
+                max.0 / 1000
+            )),
+            (_, Millis(0)) => Err("its memory would exceed a quota; see goctl quota".into()),
+            (left, of_quotas) => Ok(Suspension {
+                max_length: Some(left),
+                reserved: left.min(of_quotas).min(limits::SUSPEND_RESERVATION),
+                ..Suspension::default()
+            }),
+        }
+    }
+
+    /// The reservation with which a suspension can continue; `None` if it must end. Reserving its
+    /// whole length at once would keep other jobs of the project from starting.
+    fn renewed_reservation(
+        &self,
+        job: &Job,
+        id: TaskId,
+        suspension: &Suspension,
+        count: usize,
+    ) -> Option<Millis> {
+        if !suspension.is_expired(self.now()) {
+            return Some(suspension.reserved);
+        }
+        let length = self.now().since(suspension.frozen_at?);
+        let of_quotas = suspension.reserved.plus(self.quota_time(job, id, count));
+        let wanted = length.plus(limits::SUSPEND_RESERVATION);
+        Some(wanted.min(of_quotas).min(suspension.max_length?)).filter(|time| *time > length)
+    }
+
+    /// For how long the quotas have room for the memory of `count` tasks like this one.
+    fn quota_time(&self, job: &Job, id: TaskId, count: usize) -> Millis {
+        let resources = job.resources_of(job.tasks.get(&id.index));
+        let second = ResourceTime::of(&resources, Millis::seconds(1)).memory;
+        let second = second.saturating_mul(count as u64).max(1);
+        Millis::seconds(self.state.unreserved_quota(job).memory / second)
+    }
+
+    fn resume(&mut self, selection: &Selection<'_>) -> Result<(), String> {
+        selection.check_suspensions()?;
+        for (id, attempt) in &selection.attempts {
+            if attempt.suspension().is_some() {
+                self.resume_when_free(*id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Resumes those tasks of a plan that are still due, unless their suspension can be renewed.
+    pub(in crate::apply) fn resume_due_tasks(&mut self, tasks: &[TaskId]) {
+        for id in tasks.iter().take(limits::PLAN_MAX) {
+            if !self.state.is_due_to_resume(*id, self.now()) {
+                continue;
+            }
+            let renewed = self.state.task(*id).and_then(|(job, task)| {
+                let suspension = task.attempt()?.suspension().filter(|it| !it.resuming)?;
+                self.renewed_reservation(job, *id, suspension, 1)
+            });
+            match renewed {
+                Some(reserved) => self.update_control(*id, |control| {
+                    if let Some(suspension) = &mut control.suspension {
+                        suspension.reserved = reserved;
+                    }
+                }),
+                None => self.resume_when_free(*id),
+            }
+        }
+    }
+
+    fn resume_when_free(&mut self, id: TaskId) {
+        if self.state.has_cpus_to_resume(id) {
+            return self.end_suspension(id, String::new());
+        }
+        self.update_control(id, |control| {
+            if let Some(suspension) = &mut control.suspension {
+                suspension.resuming = true;
+            }
+        });
+    }
+
+    fn end_suspension(&mut self, id: TaskId, message: String) {
+        let Some((job, task)) = self.state.task(id) else {
+            return;
+        };
+        let Some(attempt) = task.attempt() else {
+            return;
+        };
+        let suspended_for = attempt.suspended_for(self.now());
+        if attempt.frozen_at().is_some() {
+            self.emit(Event::AttemptResumed {
+                attempt: id.attempt(attempt.number),
+                owner: job.owner.clone(),
+                node: attempt.node,
+            });
+        }
+        self.update_control(id, |control| {
+            control.suspension = None;
+            control.suspended_for = suspended_for;
+            control.message = message;
+        });
+    }
+
+    fn requeue(&mut self, selection: &Selection<'_>) -> Result<(), String> {
+        let (job, by) = (selection.job, &selection.command.by);
+        selection.check_suspensions()?;
+        if job.is_incomplete_gang() {
+            return Err("a task of the gang has finished; use goctl rerun".into());
+        }
+        if !job.spec.requeue && *by != job.owner {
+            return Err(
+                "only its owner may requeue a job that was submitted without --requeue".into(),
+            );
+        }
+        for task in selection
+            .attempts
+            .iter()
+            .filter_map(|(id, _)| job.tasks.get(&id.index))
+        {
+            let (id, earlier) = (task.id, task.finished_attempts.iter());
+            let count = earlier.filter(|it| it.outcome == Outcome::Requeued).count();
+            // The owner cannot use up the requeues of others.
+            let max = match *by == job.owner {
+                true => limits::OWNER_REQUEUES_MAX,
+                false => limits::REQUEUES_MAX,
+            };
+            if count >= max {
+                return Err(format!(
+                    "task {id} was requeued {count} times; use goctl rerun"
+                ));
+            }
+        }
+        for (id, _) in &selection.attempts {
+            self.stop_attempt(*id, StopReason::Requeue(by.clone()));
+        }
+        Ok(())
+    }
+
+    /// Applies an event for which [`Attempt::is_new_event`] is true.
+    pub(in crate::apply) fn record_control_event(&mut self, id: TaskId, event: ControlEvent) {
+        match event {
+            ControlEvent::Frozen(_) => self.record_frozen(id),
+            ControlEvent::NotFrozen(_, reason) => {
+                let reason = truncated_to(reason, limits::TASK_REASON_BYTES_MAX);
+                self.end_suspension(id, format!("not suspended: {reason}"));
+            }
+            ControlEvent::ExtensionRequested(time) => self.extend(id, time),
+            ControlEvent::Idle(time) => self.record_idle(id, time),
+            ControlEvent::StepsEnded(steps) => self.update_control(id, |it| it.steps = steps),
+        }
+    }
+
+    fn record_frozen(&mut self, id: TaskId) {
+        let Some((job, task)) = self.state.task(id) else {
+            return;
+        };
+        let Some(attempt) = task.attempt() else {
+            return;
+        };
+        let is_limited = attempt
+            .suspension()
+            .is_some_and(|it| it.max_length.is_some());
+        // Waiting for its CPUs could make the suspension outlast the time that the node can spare.
+        let must_end = is_limited && self.state.time_until_node_is_needed(job, attempt).is_some();
+        let (now, keeps_cpu) = (
+            self.now(),
+            must_end || self.state.policy.jobs.suspend_keeps_cpu,
+        );
+        self.emit(Event::AttemptSuspended {
+            attempt: id.attempt(attempt.number),
+            owner: job.owner.clone(),
+            node: attempt.node,
+        });
+        self.update_control(id, |control| {
+            control.postpone_if(is_limited);
+            if let Some(suspension) = &mut control.suspension {
+                suspension.frozen_at = Some(now);
+                suspension.cpu_released = !keeps_cpu;
+            }
+        });
+    }
+
+    /// Changes the control of a task's attempt, if it has an attempt.
+    pub(in crate::apply) fn update_control(
+        &mut self,
+        id: TaskId,
+        change: impl FnOnce(&mut Control),
+    ) {
+        let Some((job, task)) = self.state.task(id) else {
+            return;
+        };
+        let mut task = task.clone();
+        if let TaskState::Placed(attempt) = &mut task.state {
+            let control = attempt
+                .control
+                .get_or_insert_with(|| Control::new(&job.spec));
+            control.revision += 1;
+            change(control);
+            self.put_task(task);
+        }
+    }
+}
+
+impl JobRole {
+    /// The lowest role that may undo a change by this user. Owners never lock themselves out.
+    pub(in crate::apply) fn to_undo(self, job: &Job, by: &UserName) -> JobRole {
+        match *by == job.owner {
+            true => JobRole::Owner,
+            false => self,
+        }
+    }
+}
+
+impl Selection<'_> {
+    fn is_whole_array(&self) -> bool {
+        self.job.array.is_some() && self.command.tasks.is_none()
+    }
+
+    /// Fails if a higher role has suspended one of the attempts.
+    fn check_suspensions(&self) -> Result<(), String> {
+        for (id, attempt) in &self.attempts {
+            if let Some(suspension) = attempt.suspension().filter(|it| it.role > self.role) {
+                let by = &suspension.by;
+                return Err(format!(
+                    "{by} has suspended task {id}; ask them to resume it"
+                ));
+            }
+        }
+        Ok(())
+    }
+}

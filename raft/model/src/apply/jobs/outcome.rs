@@ -1,0 +1,73 @@
+//! Corrects the outcome that a node reports with what only the leader knows.
+
+use alloc::format;
+use alloc::string::ToString;
+
+use crate::jobs::Job;
+use crate::jobs::assignment::ExitReport;
+use crate::jobs::attempt::{Attempt, Outcome};
+use crate::jobs::control::{Stop, StopReason};
+use crate::jobs::idle::IdleLevel;
+use crate::jobs::task::Task;
+use crate::nodes::NodeStatus;
+use crate::state::State;
+
+impl State {
+    /// A node knows only that it was requested to stop an attempt, not why. If the program has
+    /// ended by itself before, that result counts, except in a gang.
+    pub(in crate::apply) fn correct_outcome(
+        &self,
+        job: &Job,
+        task: &Task,
+        report: &mut ExitReport,
+    ) {
+        let is_cancelled = job.cancel_of(task).is_some();
+        let stop = task.attempt().and_then(Attempt::stop);
+        let is_stopped = matches!(
+            report.outcome,
+            Outcome::Cancelled | Outcome::Requeued | Outcome::Preempted
+        );
+        if is_stopped {
+            match stop.filter(|_| !is_cancelled) {
+                Some(stop) => set_stopped(report, stop),
+                None => report.outcome = Outcome::Cancelled,
+            }
+            let level = task.attempt().map(|attempt| attempt.idle().level);
+            let cancel = job.cancel_of(task).filter(|cancel| cancel.by.is_none());
+            if let (Some(IdleLevel::TimedOut), Some(cancel)) = (level, cancel) {
+                report.message.clone_from(&cancel.reason);
+            }
+        } else if report.outcome == Outcome::Failed && job.is_gang() && !is_cancelled {
+            self.blame_peers(job, stop, report);
+        } else if let Some(stop) = stop.filter(|stop| stop.reason.outcome() == Outcome::Requeued)
+            && job.is_gang()
+            && !is_cancelled
+            && self.meta().version >= 2
+        {
+            // A gang with a finished task could not start again.
+            set_stopped(report, stop);
+        }
+    }
+
+    /// The tasks of a gang fail when one of them is stopped or its node fails, and may report that
+    /// first.
+    fn blame_peers(&self, job: &Job, stop: Option<&Stop>, report: &mut ExitReport) {
+        let attempts = || job.tasks.values().filter_map(Task::attempt);
+        if let Some(stop) = stop.or_else(|| attempts().find_map(Attempt::stop)) {
+            return set_stopped(report, stop);
+        }
+        let mut nodes = attempts().filter_map(|attempt| self.node(attempt.node));
+        let silent = nodes.find(|node| node.status == NodeStatus::Suspect);
+        if let Some(node) = silent.filter(|_| job.spec.requeue) {
+            report.outcome = Outcome::NodeFailed;
+            report.message = format!("failed while node {} did not respond", node.name);
+        }
+    }
+}
+
+fn set_stopped(report: &mut ExitReport, stop: &Stop) {
+    report.outcome = stop.reason.outcome();
+    if !matches!(stop.reason, StopReason::Requeue(_)) {
+        report.message = stop.reason.to_string();
+    }
+}

@@ -1,0 +1,49 @@
+//! Creates, updates and removes templates.
+
+use alloc::format;
+
+use crate::apply::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
+use crate::command::{ObjectKind, Rejection, RemoveTemplate, Reply};
+use crate::jobs::template::Template;
+use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATES_MAX, TEMPLATES_PER_USER_MAX};
+use crate::table::RecordKey;
+
+impl ApplyContext<'_> {
+    pub(in crate::apply) fn put_template(
+        &mut self,
+        mut template: Template,
+    ) -> Result<Reply, Rejection> {
+        let (user, name) = (template.user.clone(), template.name.clone());
+        self.user(&user)?;
+        check_name(&name)?;
+        if template.request.len() > TEMPLATE_BYTES_MAX {
+            let message = format!("at most {TEMPLATE_BYTES_MAX} bytes");
+            return Err(invalid("template", message));
+        }
+        if self.state.template(&user, &name).is_none() {
+            if self.state.templates_of(&user).count() >= TEMPLATES_PER_USER_MAX {
+                let name = format!("templates of {user}");
+                return Err(limit_exceeded(&name, TEMPLATES_PER_USER_MAX));
+            }
+            if self.state.templates.size() >= TEMPLATES_MAX {
+                return Err(limit_exceeded("templates", TEMPLATES_MAX));
+            }
+        }
+        template.changed_at = self.now();
+        self.mark_dirty(RecordKey::Template(user.clone(), name.clone()));
+        self.state.templates.insert_mut((user, name), template);
+        Ok(Reply::Done)
+    }
+
+    pub(in crate::apply) fn remove_template(
+        &mut self,
+        remove: RemoveTemplate,
+    ) -> Result<Reply, Rejection> {
+        let key = (remove.user, remove.name);
+        if !self.state.templates.remove_mut(&key) {
+            return Err(not_found(ObjectKind::Template, key.1));
+        }
+        self.mark_dirty(RecordKey::Template(key.0, key.1));
+        Ok(Reply::Done)
+    }
+}

@@ -1,0 +1,121 @@
+//! Authorization of API clients by role and scope, when the command is committed. The API makes the
+//! same checks before it proposes the command, but the token may have been revoked or the account
+//! disabled since.
+
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+
+use crate::apply::{ApplyContext, forbidden};
+use crate::command::{Command, Precondition, Rejection};
+use crate::state::State;
+use crate::users::caller::{Caller, Credential};
+use crate::users::permission::Subject;
+use crate::users::{Role, Scope, User};
+
+impl State {
+    /// The scopes of a caller's credential; `None` if it is expired, revoked or another user's.
+    pub fn scopes_of(&self, caller: &Caller) -> Option<BTreeSet<Scope>> {
+        match &caller.credential {
+            Credential::Password => Some(Scope::ALL.into()),
+            Credential::SshKey(fingerprint) => {
+                let key = self.ssh_key(&caller.user, fingerprint);
+                key.map(|_| [Scope::Read, Scope::Jobs].into())
+            }
+            Credential::Token(id) => {
+                let token = self.token(id)?;
+                let valid = token.user == caller.user && token.expires_at > self.now();
+                valid.then(|| token.scopes.clone())
+            }
+        }
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Checks that a caller may send a command.
+    pub(in crate::apply) fn authorize(
+        &self,
+        caller: &Caller,
+        command: &Command,
+    ) -> Result<(), Rejection> {
+        let is_enabled = |user: &&User| !user.disabled;
+        let account = self.state.users.get(&caller.user).filter(is_enabled);
+        let account = account.ok_or(Rejection::InvalidToken)?;
+        let scopes = self
+            .state
+            .scopes_of(caller)
+            .ok_or(Rejection::InvalidToken)?;
+        if revokes_own_token(caller, command) {
+            return Ok(());
+        }
+        let permission = command
+            .permission()
+            .ok_or_else(|| forbidden("clients may not send this command".into()))?;
+        if !scopes.contains(&permission.scope) {
+            let scope = permission.scope.as_str();
+            return Err(forbidden(format!("the token lacks the scope `{scope}`")));
+        }
+        if account.role < permission.role {
+            let (name, role) = (&caller.user, permission.role.as_str());
+            return Err(forbidden(format!("{name} lacks the role `{role}`")));
+        }
+        let is_admin = account.role >= Role::Admin && scopes.contains(&Scope::Admin);
+        if let Command::RemoveSshKey(remove) = command
+            && remove.user != caller.user
+            && is_admin
+            && self.state.meta().version < 2
+        {
+            return Err(forbidden(
+                "removing the key of another user needs cluster version 2".into(),
+            ));
+        }
+        match permission.subject {
+            Subject::Any => Ok(()),
+            Subject::Caller(user) | Subject::Managed(user) if *user == caller.user => Ok(()),
+            Subject::Managed(_) if is_admin => Ok(()),
+            Subject::Caller(user) | Subject::Managed(user) => {
+                let name = &caller.user;
+                Err(forbidden(format!("{name} may not act for {user}")))
+            }
+        }
+    }
+
+    /// True if an account may act with a role: it has the role, and the caller's credential has the
+    /// scope for it.
+    pub(in crate::apply) fn has_role(&self, user: &User, role: Role) -> bool {
+        user.role >= role && (role == Role::User || self.has_scope(Scope::Admin))
+    }
+
+    fn has_scope(&self, scope: Scope) -> bool {
+        let Some(caller) = &self.caller else {
+            return true;
+        };
+        let scopes = self.state.scopes_of(caller);
+        scopes.is_some_and(|scopes| scopes.contains(&scope))
+    }
+
+    /// Checks that a record is unchanged since the client read it.
+    pub(in crate::apply) fn check_precondition(
+        &self,
+        precondition: Option<&Precondition>,
+    ) -> Result<(), Rejection> {
+        match precondition {
+            Some(precondition) if self.state.record(&precondition.key) != precondition.record => {
+                let (table, name) = (precondition.key.table().name(), precondition.key.bytes());
+                let what = format!("{table} {}", String::from_utf8_lossy(&name));
+                let what = format!("{} was modified concurrently", what.trim_end());
+                Err(Rejection::Changed { what })
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+/// True if the command revokes the token that it is sent with. A logout requires no scope.
+fn revokes_own_token(caller: &Caller, command: &Command) -> bool {
+    let (Credential::Token(own), Command::RevokeToken(revoke)) = (&caller.credential, command)
+    else {
+        return false;
+    };
+    *own == revoke.id
+}

@@ -1,0 +1,6 @@
+//! What concerns the whole cluster: policy, alarms, certificates and recoveries.
+
+pub mod alarm;
+pub mod certificate;
+pub mod policy;
+pub mod recovery;

@@ -1,0 +1,6 @@
+//! The files of jobs: inputs and outputs, mounts, results, and the space that they use.
+
+pub mod disk_usage;
+pub mod mount;
+pub mod results;
+pub mod staging;

@@ -1,0 +1,59 @@
+//! Result files: files in the working directory through which a job describes its own work.
+//!
+//! Progress and summary stay on the node and are read on request. Only [`Results`] is replicated,
+//! once, with the exit.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+use crate::jobs::execution::StepResult;
+use crate::limits::{INIT_STEPS_MAX, RESULT_BYTES_MAX, RESULT_DEPTH_MAX};
+
+/// The file `$GO_PROGRESS`: lines with a fraction and a text.
+pub const PROGRESS_FILE: &str = ".go-progress";
+/// The file `$GO_SUMMARY`: Markdown.
+pub const SUMMARY_FILE: &str = ".go-summary.md";
+/// The file `$GO_RESULT`: a JSON object.
+pub const RESULT_FILE: &str = ".go-result.json";
+/// The file `$GO_ERROR`: one line that says why the job failed.
+pub const ERROR_FILE: &str = ".go-error";
+
+/// What a finished attempt has left in its result files, and the results of its init steps.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Results {
+    /// A JSON object, or empty. It comes from a node, so it may be invalid.
+    pub json: String,
+    /// True if the attempt has written a summary.
+    pub has_summary: bool,
+    /// Its init steps that have ended.
+    pub steps: Vec<StepResult>,
+}
+
+impl Results {
+    /// Removes what exceeds the limits.
+    pub fn truncate(&mut self) {
+        self.steps.truncate(INIT_STEPS_MAX);
+        if !is_within_limits(&self.json) {
+            self.json = String::new();
+        }
+    }
+}
+
+/// True if JSON has at most [`RESULT_BYTES_MAX`] bytes and [`RESULT_DEPTH_MAX`] levels. Deeper JSON
+/// would keep clients from parsing any list that contains the job.
+pub fn is_within_limits(json: &str) -> bool {
+    let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
+    json.len() <= RESULT_BYTES_MAX
+        && json.bytes().all(|byte| {
+            match byte {
+                _any if escaped => escaped = false,
+                b'\\' => escaped = true,
+                b'"' => in_string = !in_string,
+                b'[' | b'{' if !in_string => depth += 1,
+                b']' | b'}' if !in_string => depth = depth.saturating_sub(1),
+                _other => {}
+            }
+            depth <= RESULT_DEPTH_MAX
+        })
+}

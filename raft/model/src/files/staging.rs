@@ -1,0 +1,282 @@
+//! File staging: inputs that a node fetches before an attempt starts, and outputs that it copies to
+//! volumes or servers afterwards.
+
+mod location;
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+use super::disk_usage::RemainingQuota;
+use crate::id::TaskId;
+use crate::jobs::spec::SecretRef;
+
+pub use self::location::{Location, S3Object, VolumePath};
+
+/// Replaced by the index of the task in sources, paths and destinations.
+pub(crate) const TASK_PLACEHOLDER: &str = "{task}";
+/// Replaced by the id of the job.
+const JOB_PLACEHOLDER: &str = "{job}";
+/// Replaced by `{`, so that a path can contain the text of a placeholder.
+const ESCAPED_BRACE: &str = "{{";
+/// The file in the directory of an attempt that contains its [`CopiedFiles`] as JSON.
+pub const COPIED_FILES_NAME: &str = "outputs.json";
+
+/// The inputs and outputs of a job.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct Staging {
+    /// Fetched in this order.
+    pub inputs: Vec<Input>,
+    /// Copied in this order.
+    pub outputs: Vec<Output>,
+    /// The secrets that the URLs name; set when the job is submitted. They are not mounted.
+    pub secrets: Vec<SecretRef>,
+    /// One position among the inputs and outputs for each volume, secret and direction. Every
+    /// comparison of job classes reads these, and must not parse thousands of inputs.
+    #[serde(skip)]
+    distinct: Vec<usize>,
+}
+
+impl Serialize for Staging {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Staging::serialize(self, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Staging {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Staging, D::Error> {
+        let stored = Staging::deserialize(deserializer)?;
+        Ok(Staging::new(stored.inputs, stored.outputs, stored.secrets))
+    }
+}
+
+/// A file or directory to put into the working directory.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Input {
+    /// Where it comes from, in the syntax of [`Location`]. Empty if the node creates it.
+    pub source: String,
+    /// Its path in the working directory; empty: the last component of the source.
+    pub path: String,
+    /// The text of the file.
+    pub content: Option<String>,
+    /// True if it is an empty directory.
+    pub empty_directory: bool,
+}
+
+/// A file or directory to copy from the working directory to a volume or a server.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Output {
+    /// Its path in the working directory.
+    pub path: String,
+    /// A [`Location`] or `VOLUME`; see also [`Output::appended_name`].
+    pub destination: String,
+    /// Unless it is empty, only what matches these wildcards below `path` is copied.
+    pub pattern: String,
+    /// True if it may be missing.
+    pub optional: bool,
+}
+
+/// The files that the outputs of an attempt have copied. The list stays on the node.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct CopiedFiles {
+    /// The first files.
+    pub files: Vec<CopiedFile>,
+    /// True if further files were copied.
+    pub truncated: bool,
+}
+
+/// A file that was copied.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct CopiedFile {
+    /// The index of its output.
+    pub output: usize,
+    /// Its path below that of the output; empty if the output is this file.
+    pub path: String,
+    /// Its size.
+    pub size_bytes: u64,
+}
+
+/// What the inputs and outputs of an attempt may access, according to the leader.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct StagingAccess {
+    /// The volumes by name.
+    pub volumes: BTreeMap<String, VolumeAccess>,
+    /// True if URLs may lead to public addresses.
+    pub public_addresses: bool,
+    /// Further networks that they may lead to ([`crate::ip_network::IpNetwork`]).
+    pub networks: Vec<String>,
+    /// The disk quotas that limit the inputs. Empty if the job has reserved a disk limit instead.
+    pub disk_quotas: Vec<RemainingQuota>,
+}
+
+/// A volume of inputs or outputs.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct VolumeAccess {
+    /// Its directory on the node.
+    pub host_path: String,
+    /// True if outputs may be copied to it.
+    pub writable: bool,
+}
+
+impl Staging {
+    /// The inputs and outputs must not be changed afterwards.
+    pub fn new(inputs: Vec<Input>, outputs: Vec<Output>, secrets: Vec<SecretRef>) -> Staging {
+        let positions = 0..inputs.len() + outputs.len();
+        let mut staging = Staging {
+            inputs,
+            outputs,
+            secrets,
+            distinct: Vec::new(),
+        };
+        let mut seen = BTreeSet::new();
+        let distinct = positions.filter(|position| {
+            let location = staging.location(*position);
+            location
+                .is_some_and(|(at, is_written)| seen.insert((at.volume(), at.secret(), is_written)))
+        });
+        staging.distinct = distinct.collect();
+        staging
+    }
+
+    /// The location at a position if it is valid, with true if an output is copied to it.
+    fn location(&self, position: usize) -> Option<(Location<'_>, bool)> {
+        match self.inputs.get(position) {
+            Some(input) => Some((Location::parse(&input.source).ok()?, false)),
+            None => Some((
+                self.outputs
+                    .get(position - self.inputs.len())?
+                    .location()
+                    .ok()?,
+                true,
+            )),
+        }
+    }
+
+    fn locations(&self) -> impl Iterator<Item = (Location<'_>, bool)> {
+        self.distinct
+            .iter()
+            .filter_map(|position| self.location(*position))
+    }
+
+    /// True if an input or an output needs the network.
+    pub fn has_urls(&self) -> bool {
+        self.locations().any(|(at, _)| at.volume().is_none())
+    }
+
+    /// The names of the volumes, each with true if an output is copied to it.
+    pub fn volumes(&self) -> BTreeMap<&str, bool> {
+        let mut volumes = BTreeMap::new();
+        for (location, is_written) in self.locations() {
+            volumes.extend(location.volume().map(|name| (name, is_written)));
+        }
+        volumes
+    }
+
+    /// The names of the secrets that the URLs need.
+    pub fn secret_names(&self) -> BTreeSet<&str> {
+        self.locations().filter_map(|(at, _)| at.secret()).collect()
+    }
+
+    /// True if an output needs a secret.
+    pub fn outputs_need_secrets(&self) -> bool {
+        self.locations()
+            .any(|(at, is_written)| is_written && at.secret().is_some())
+    }
+
+    /// The contents of the inputs that have one.
+    pub fn contents(&self) -> impl Iterator<Item = &String> {
+        self.inputs.iter().flat_map(|input| &input.content)
+    }
+
+    /// Bytes of all sources, paths, destinations and patterns.
+    pub(crate) fn path_bytes(&self) -> usize {
+        let content: usize = self.contents().map(String::len).sum();
+        self.texts().map(String::len).sum::<usize>() - content
+    }
+
+    /// All texts that the user supplied.
+    pub fn texts(&self) -> impl Iterator<Item = &String> {
+        let inputs = self.inputs.iter();
+        let inputs = inputs.flat_map(|input| [&input.source, &input.path]);
+        let outputs = self.outputs.iter();
+        let outputs = outputs.flat_map(|it| [&it.path, &it.destination, &it.pattern]);
+        inputs.chain(outputs).chain(self.contents())
+    }
+}
+
+impl Input {
+    /// The path in the working directory; empty if there is none.
+    pub fn target(&self) -> &str {
+        match self.path.as_str() {
+            "" => Location::parse(&self.source).map_or("", Location::file_name),
+            path => path,
+        }
+    }
+
+    /// The input of one task, without placeholders.
+    pub fn for_task(&self, task: TaskId) -> Input {
+        Input {
+            source: expand(&self.source, task, &[]),
+            path: expand(self.target(), task, &[]),
+            content: self.content.clone(),
+            empty_directory: self.empty_directory,
+        }
+    }
+}
+
+impl Output {
+    /// Parses the destination.
+    ///
+    /// # Errors
+    /// As [`Location::parse`] for a URL.
+    pub fn location(&self) -> Result<Location<'_>, &'static str> {
+        match self.destination.contains("://") {
+            true => Location::parse(&self.destination),
+            false => Ok(Location::Volume(VolumePath::split(&self.destination))),
+        }
+    }
+
+    /// What follows the destination: the last component of `path` if the destination is a directory
+    /// and there is no pattern, otherwise nothing.
+    pub fn appended_name(&self) -> &str {
+        match self.pattern.is_empty() && self.location().is_ok_and(Location::is_directory) {
+            true => last_component(&self.path),
+            false => "",
+        }
+    }
+
+    /// True if each task copies it to another place.
+    pub(crate) fn differs_by_task(&self) -> bool {
+        let path = self.location().map_or("", Location::path);
+        let texts = [path, self.appended_name(), &self.pattern];
+        let mut parts = texts.iter().flat_map(|text| text.split(ESCAPED_BRACE));
+        parts.any(|part| part.contains(TASK_PLACEHOLDER))
+    }
+
+    /// The output of one task, without placeholders.
+    pub fn for_task(&self, task: TaskId) -> Output {
+        Output {
+            path: expand(&self.path, task, &[]),
+            destination: expand(&self.destination, task, &[]),
+            pattern: expand(&self.pattern, task, &[]),
+            optional: self.optional,
+        }
+    }
+}
+
+/// Replaces the placeholders for the task, and `further` ones by their values.
+pub(crate) fn expand(text: &str, task: TaskId, further: &[(&str, &str)]) -> String {
+    let (index, job) = (task.index.to_string(), task.job.to_string());
+    let values = [(TASK_PLACEHOLDER, &*index), (JOB_PLACEHOLDER, &*job)];
+    let parts = text.split(ESCAPED_BRACE).map(|part| {
+        let replace = |text: String, (name, value): &(&str, &str)| text.replace(name, value);
+        values.iter().chain(further).fold(part.into(), replace)
+    });
+    parts.collect::<Vec<_>>().join("{")
+}
+
+fn last_component(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}

@@ -1,0 +1,325 @@
+//! Changes to a placed attempt: suspension, another time limit, and the request to stop it.
+//!
+//! The leader sends the node a [`DesiredState`]. The node repeats a [`ControlEvent`] until the
+//! desired state reflects it. Both may be lost, repeated and reordered.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use serde::{Deserialize, Serialize};
+
+use super::attempt::{Attempt, AttemptResult, Outcome};
+use super::execution::StepResult;
+use super::idle::{IdlePolicy, IdleStatus};
+use super::spec::JobSpec;
+use crate::resource::ResourceTime;
+use crate::unit::{Millis, Timestamp};
+use crate::users::UserName;
+
+/// What was changed about an attempt since its placement.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Control {
+    /// Number of changes.
+    pub revision: u64,
+    /// Set from the request to suspend the attempt until it may run again.
+    pub suspension: Option<Suspension>,
+    /// Total length of its previous suspensions.
+    pub suspended_for: Millis,
+    /// Time granted in addition to the time limit of the job.
+    pub extension: Millis,
+    /// The largest extension that the job has requested.
+    pub extension_requested: Millis,
+    /// Number of these requests.
+    pub extension_requests: u32,
+    /// The longest time limit that it has had; `None` if it had none at some time. It stays
+    /// reserved, because the node may not have received a shorter one.
+    pub longest_time_limit: Option<Millis>,
+    /// How often users other than operators have moved its end: by a longer time limit, an
+    /// extension or a suspension.
+    pub postponements: u32,
+    /// The request to stop the attempt without cancelling its task.
+    pub stop: Option<Stop>,
+    /// Whether it is idle.
+    pub idle: IdleStatus,
+    /// Its init steps that have ended.
+    pub steps: Vec<StepResult>,
+    /// Why the last suspension failed or the last extension was not granted in full; may be empty.
+    pub message: String,
+}
+
+/// See [`Control::stop`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Stop {
+    /// Why it is stopped.
+    pub reason: StopReason,
+    /// When the request was committed.
+    pub at: Timestamp,
+}
+
+/// See [`Stop::reason`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum StopReason {
+    /// This user has requeued the task.
+    Requeue(UserName),
+    /// Another task of its gang was requeued.
+    GangRestart,
+    /// A job of a queue with a higher priority needs its resources.
+    Preemption,
+    /// Its node is drained, and the deadline has passed.
+    DrainDeadline,
+}
+
+/// See [`Control::suspension`].
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Suspension {
+    /// The [`Control::revision`] at which it was requested.
+    pub id: u64,
+    /// The user who requested it.
+    pub by: UserName,
+    /// The lowest role that may end it.
+    pub role: JobRole,
+    /// The attempt is resumed after this time. `None` for suspensions by operators.
+    pub max_length: Option<Millis>,
+    /// The length for which its memory is reserved in quotas. The attempt is resumed after this
+    /// time unless the reservation can be renewed. Ignored without `max_length`.
+    pub reserved: Millis,
+    /// When the report that its processes are frozen was committed.
+    pub frozen_at: Option<Timestamp>,
+    /// True if other attempts may use its CPUs.
+    pub cpu_released: bool,
+    /// True if it only waits for free CPUs.
+    pub resuming: bool,
+}
+
+/// In which role a user changes a job. Nobody can undo the change of a higher role.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+pub enum JobRole {
+    /// The owner of the job.
+    #[default]
+    Owner,
+    /// A manager of its project.
+    Manager,
+    /// An operator or administrator.
+    Operator,
+}
+
+/// The role that has last set each field of a job.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct SetBy {
+    /// [`JobSpec::time_limit`].
+    pub time_limit: JobRole,
+    /// [`JobSpec::nice`].
+    pub nice: JobRole,
+    /// [`JobSpec::queue`].
+    pub queue: JobRole,
+    /// [`JobSpec::tags`].
+    pub tags: JobRole,
+    /// [`crate::jobs::array::Array::max_running`].
+    pub max_running: JobRole,
+}
+
+/// Sums over the [`Control`]s of a job's attempts. Derived.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ControlTotals {
+    /// Attempts with frozen processes.
+    pub frozen: u32,
+    /// What they reserve of quotas beyond the time limit of the job.
+    pub reserved: ResourceTime,
+}
+
+/// What the leader wants of an attempt that has a [`Control`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct DesiredState {
+    /// [`Control::revision`]. A node ignores older ones.
+    pub revision: u64,
+    /// [`Suspension::id`], if the processes must be frozen.
+    pub suspension: Option<u64>,
+    /// True if [`ControlEvent::Frozen`] is committed for it.
+    pub is_frozen: bool,
+    /// The time limit, including the extension.
+    pub time_limit: Option<Millis>,
+    /// [`Control::extension`].
+    pub extension: Millis,
+    /// [`Control::extension_requested`].
+    pub extension_requested: Millis,
+    /// [`Control::idle`].
+    pub idle: IdleStatus,
+    /// The length of [`Control::steps`].
+    pub steps_ended: u8,
+}
+
+/// What a node reports about a running attempt.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum ControlEvent {
+    /// Its processes are frozen for the suspension with this id.
+    Frozen(u64),
+    /// Its processes run despite the suspension with this id, for this reason.
+    NotFrozen(u64, String),
+    /// The job requests this much time in addition to its time limit.
+    ExtensionRequested(Millis),
+    /// It has been idle for at least this long; 0 if it is active again.
+    Idle(Millis),
+    /// These init steps have ended, from the first one on.
+    StepsEnded(Vec<StepResult>),
+}
+
+impl fmt::Display for JobRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            JobRole::Owner => "its owner",
+            JobRole::Manager => "a manager of its project",
+            JobRole::Operator => "an operator",
+        })
+    }
+}
+
+impl StopReason {
+    /// The outcome of an attempt that was stopped for this reason.
+    pub(crate) fn outcome(&self) -> Outcome {
+        match self {
+            StopReason::Requeue(_) | StopReason::GangRestart => Outcome::Requeued,
+            StopReason::Preemption | StopReason::DrainDeadline => Outcome::Preempted,
+        }
+    }
+}
+
+impl fmt::Display for StopReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            StopReason::Requeue(user) => write!(f, "requeued by {user}"),
+            StopReason::GangRestart => f.write_str("requeued with another task of its gang"),
+            StopReason::Preemption => f.write_str("preempted by a queue with a higher priority"),
+            StopReason::DrainDeadline => f.write_str("preempted because its node is drained"),
+        }
+    }
+}
+
+impl Control {
+    /// Counts one of [`Control::postponements`].
+    pub(crate) fn postpone_if(&mut self, is_later: bool) {
+        self.postponements = self.postponements.saturating_add(is_later.into());
+    }
+
+    /// The control of an attempt that is changed for the first time.
+    pub fn new(spec: &JobSpec) -> Box<Control> {
+        Box::new(Control {
+            longest_time_limit: spec.time_limit,
+            ..Control::default()
+        })
+    }
+}
+
+impl Suspension {
+    /// True if it is limited, and has lasted for [`Suspension::reserved`].
+    pub fn is_expired(&self, now: Timestamp) -> bool {
+        let limited_since = self.max_length.and(self.frozen_at);
+        limited_since.is_some_and(|at| now.since(at) >= self.reserved)
+    }
+}
+
+impl Attempt {
+    /// How long it has run, without suspensions.
+    pub fn elapsed(&self, now: Timestamp) -> Millis {
+        let since_start = self.started().map(|started| now.since(started.at));
+        since_start
+            .unwrap_or_default()
+            .minus(self.suspended_for(now))
+    }
+
+    /// Its time limit: that of its job, plus the extension that it was granted.
+    pub fn time_limit(&self, spec: &JobSpec) -> Option<Millis> {
+        let extension = self.control.as_ref().map(|control| control.extension);
+        Some(spec.time_limit?.plus(extension.unwrap_or_default()))
+    }
+
+    /// Total length of its suspensions.
+    pub fn suspended_for(&self, now: Timestamp) -> Millis {
+        let previous = self.control.as_ref().map(|control| control.suspended_for);
+        let current = self.frozen_at().map(|at| now.since(at));
+        previous
+            .unwrap_or_default()
+            .plus(current.unwrap_or_default())
+    }
+
+    /// Its suspension, which the node may not have confirmed yet.
+    pub fn suspension(&self) -> Option<&Suspension> {
+        self.control.as_ref()?.suspension.as_ref()
+    }
+
+    /// Since when its processes are frozen, if they are.
+    pub fn frozen_at(&self) -> Option<Timestamp> {
+        self.suspension()?.frozen_at
+    }
+
+    /// See [`Control::idle`].
+    pub fn idle(&self) -> IdleStatus {
+        self.control.as_ref().map(|it| it.idle).unwrap_or_default()
+    }
+
+    /// See [`Control::steps`].
+    pub fn steps(&self) -> &[StepResult] {
+        self.control.as_ref().map_or(&[], |it| &it.steps)
+    }
+
+    /// See [`Control::stop`].
+    pub fn stop(&self) -> Option<&Stop> {
+        self.control.as_ref()?.stop.as_ref()
+    }
+
+    /// See [`Control::longest_time_limit`].
+    pub fn longest_time_limit(&self, spec: &JobSpec) -> Option<Millis> {
+        let control = self.control.as_ref();
+        control.map_or(spec.time_limit, |control| control.longest_time_limit)
+    }
+
+    /// The time limit that counts against quotas: the longest that it has had, or else the current.
+    pub(crate) fn reserved_time_limit(&self, spec: &JobSpec) -> Option<Millis> {
+        self.longest_time_limit(spec).or(self.time_limit(spec))
+    }
+
+    /// Its desired state; `None` if nothing has changed since its assignment.
+    pub fn desired_state(&self, spec: &JobSpec) -> Option<DesiredState> {
+        let control = self.control.as_ref()?;
+        Some(DesiredState {
+            revision: control.revision,
+            suspension: self.suspension().map(|suspension| suspension.id),
+            is_frozen: self.frozen_at().is_some(),
+            time_limit: self.time_limit(spec),
+            extension: control.extension,
+            extension_requested: control.extension_requested,
+            idle: control.idle,
+            steps_ended: u8::try_from(control.steps.len()).unwrap_or(u8::MAX),
+        })
+    }
+
+    /// True if its desired state does not reflect the event yet.
+    pub(crate) fn is_new_event(
+        &self,
+        event: &ControlEvent,
+        spec: &JobSpec,
+        idle: &IdlePolicy,
+    ) -> bool {
+        let is_current = |id: &u64| self.suspension().is_some_and(|current| current.id == *id);
+        let requested = self.control.as_ref().map(|it| it.extension_requested);
+        self.started().is_some()
+            && match event {
+                ControlEvent::Frozen(id) => is_current(id) && self.frozen_at().is_none(),
+                ControlEvent::NotFrozen(id, _) => is_current(id),
+                ControlEvent::ExtensionRequested(time) => *time > requested.unwrap_or_default(),
+                ControlEvent::Idle(time) => idle.is_new_report(self.idle(), *time),
+                ControlEvent::StepsEnded(steps) => {
+                    (self.steps().len() + 1..=spec.main_step()).contains(&steps.len())
+                }
+            }
+    }
+}
+
+impl AttemptResult {
+    /// How long it ran, without suspensions.
+    pub fn elapsed(&self) -> Millis {
+        let started = self.started.as_ref();
+        let since_start = started.map(|started| self.finished_at.since(started.at));
+        since_start.unwrap_or_default().minus(self.suspended_for)
+    }
+}

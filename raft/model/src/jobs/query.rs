@@ -1,0 +1,193 @@
+//! Queries for unfinished jobs.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::Job;
+use super::task::Task;
+use crate::id::{JobId, NodeId};
+use crate::nodes::NodeStatus;
+use crate::state::State;
+use crate::unit::Timestamp;
+use crate::users::UserName;
+
+/// The state of an unfinished job, as users see it. Derived from the job and its node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum ActiveState {
+    /// Waits to be placed on a node.
+    Pending,
+    /// Not placed until it is released.
+    Held,
+    /// Placed on a node, not reported as running yet.
+    Starting,
+    /// Running.
+    Running,
+    /// Its processes are frozen.
+    Suspended,
+    /// Placed on a node, and cancelled or to be requeued.
+    Stopping,
+    /// Its node is down. Whether it still runs is unknown.
+    Unknown,
+}
+
+impl ActiveState {
+    /// All states.
+    pub const ALL: [ActiveState; 7] = [
+        ActiveState::Pending,
+        ActiveState::Held,
+        ActiveState::Starting,
+        ActiveState::Running,
+        ActiveState::Suspended,
+        ActiveState::Stopping,
+        ActiveState::Unknown,
+    ];
+
+    /// The name in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            ActiveState::Pending => "pending",
+            ActiveState::Held => "held",
+            ActiveState::Starting => "starting",
+            ActiveState::Running => "running",
+            ActiveState::Suspended => "suspended",
+            ActiveState::Stopping => "stopping",
+            ActiveState::Unknown => "unknown",
+        }
+    }
+}
+
+/// A filter for unfinished jobs.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct JobFilter {
+    /// Only jobs of this user.
+    pub owner: Option<UserName>,
+    /// Only jobs of this project.
+    pub project: Option<String>,
+    /// Only jobs of this queue.
+    pub queue: Option<String>,
+    /// Only jobs with this normalized image.
+    pub image: Option<String>,
+    /// Only jobs in one of these states; empty: any.
+    pub states: Vec<ActiveState>,
+    /// Only jobs on this node.
+    pub node: Option<NodeId>,
+    /// Only jobs with this tag.
+    pub tag: Option<String>,
+    /// Only jobs whose name contains this text.
+    pub name: Option<String>,
+    /// Only jobs submitted at or after this time.
+    pub since: Option<Timestamp>,
+    /// Only jobs submitted before this time.
+    pub until: Option<Timestamp>,
+}
+
+fn pending_state(job: &Job) -> ActiveState {
+    match job.held_by {
+        Some(_) => ActiveState::Held,
+        None => ActiveState::Pending,
+    }
+}
+
+impl Job {
+    /// The state as users see it, unless its nodes are down; see [`State::active_state`].
+    pub fn state(&self) -> ActiveState {
+        match (&self.array, self.placed_count, &self.cancel) {
+            (None, ..) => self.task_state(0),
+            (Some(_), 0, _) => pending_state(self),
+            (Some(_), placed, None) if placed == self.control_totals().frozen => {
+                ActiveState::Suspended
+            }
+            (Some(_), _, None) => ActiveState::Running,
+            (Some(_), _, Some(_)) => ActiveState::Stopping,
+        }
+    }
+
+    fn task_state(&self, index: u32) -> ActiveState {
+        let task = self.tasks.get(&index);
+        let Some((task, attempt)) = task.zip(task.and_then(Task::attempt)) else {
+            return pending_state(self);
+        };
+        if self.is_stopping(task) {
+            ActiveState::Stopping
+        } else if attempt.frozen_at().is_some() {
+            ActiveState::Suspended
+        } else if attempt.started().is_some() {
+            ActiveState::Running
+        } else {
+            ActiveState::Starting
+        }
+    }
+}
+
+impl State {
+    /// The state of an unfinished job, as users see it.
+    pub fn active_state(&self, job: &Job) -> ActiveState {
+        let mut attempts = job.tasks.values().filter_map(Task::attempt);
+        match job.placed_count > 0 && attempts.all(|attempt| self.is_down(attempt.node)) {
+            true => ActiveState::Unknown,
+            false => job.state(),
+        }
+    }
+
+    /// The state of an unfinished task, as users see it.
+    pub fn task_state(&self, job: &Job, index: u32) -> ActiveState {
+        let attempt = job.tasks.get(&index).and_then(Task::attempt);
+        match attempt.is_some_and(|attempt| self.is_down(attempt.node)) {
+            true => ActiveState::Unknown,
+            false => job.task_state(index),
+        }
+    }
+
+    /// Number of unfinished tasks by state. Held tasks count as pending.
+    pub fn task_counts(&self) -> BTreeMap<ActiveState, u64> {
+        let mut counts: BTreeMap<_, u64> = ActiveState::ALL.map(|state| (state, 0)).into();
+        counts.remove(&ActiveState::Held);
+        for (job, task) in self.nodes().flat_map(|node| self.tasks_on(node.id)) {
+            *counts
+                .entry(self.task_state(job, task.id.index))
+                .or_default() += 1;
+        }
+        counts.insert(ActiveState::Pending, self.pending_count());
+        counts
+    }
+
+    pub(crate) fn is_down(&self, node: NodeId) -> bool {
+        self.node(node)
+            .is_some_and(|node| node.status == NodeStatus::Down)
+    }
+
+    /// Unfinished jobs that match, newest first, with ids below `before` if given.
+    pub fn active_jobs_page<'a>(
+        &'a self,
+        filter: &'a JobFilter,
+        before: Option<JobId>,
+    ) -> impl Iterator<Item = &'a Job> {
+        let jobs = self.candidates(filter, before);
+        jobs.filter(move |job| self.matches(filter, job))
+    }
+
+    /// True if an unfinished job matches the filter.
+    pub fn matches(&self, filter: &JobFilter, job: &Job) -> bool {
+        let is_on = |node: NodeId| self.has_task_on(job.id, node);
+        filter
+            .owner
+            .as_ref()
+            .is_none_or(|owner| *owner == job.owner)
+            && (filter.project.as_ref()).is_none_or(|project| *project == job.spec.project)
+            && (filter.queue.as_ref()).is_none_or(|queue| *queue == job.spec.queue)
+            && (filter.image.as_ref()).is_none_or(|image| *image == job.spec.image)
+            && (filter.states.is_empty() || filter.states.contains(&self.active_state(job)))
+            && filter.node.is_none_or(is_on)
+            && filter
+                .tag
+                .as_ref()
+                .is_none_or(|tag| job.spec.tags.contains(tag))
+            && filter
+                .name
+                .as_ref()
+                .is_none_or(|substring| job.spec.name.contains(substring.as_str()))
+            && filter.since.is_none_or(|since| job.submitted_at >= since)
+            && filter.until.is_none_or(|until| job.submitted_at < until)
+    }
+}

@@ -1,0 +1,409 @@
+//! The job spec, as submitted by the user.
+
+mod validate;
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+pub use primitives::{Compat, PullPolicy};
+use serde::{Deserialize, Serialize};
+
+use super::array::ArraySpec;
+use super::attempt::{AttemptResult, Outcome};
+use super::dependency::{After, Dependency};
+use super::execution::{Entrypoint, Execution, Step, StepResult};
+use super::gang::GangNode;
+use super::retry::{self, Retry};
+use super::signal::WarningSignal;
+use crate::cluster::policy::Network;
+use crate::files::staging::Staging;
+use crate::id::JobId;
+use crate::limits;
+use crate::notifications::NotifySpec;
+use crate::projects::quota::QuotaSubject;
+use crate::resource::Resources;
+use crate::scheduling::placement::PlacementSpec;
+use crate::sessions::TerminalSpec;
+use crate::unit::{Bytes, Millis, Timestamp};
+
+/// The specification of a job. Only [`crate::Command::UpdateJobs`] changes it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct JobSpec {
+    /// The display name; need not be unique.
+    pub name: String,
+    /// Tags to filter jobs by.
+    pub tags: Vec<String>,
+    /// The container image reference. Empty only for the `process` runtime.
+    pub image: String,
+    /// When to pull the image.
+    pub pull: PullPolicy,
+    /// The program to run.
+    pub program: Program,
+    /// Environment variables in the order given. The last one of a name wins.
+    pub env: Vec<(String, String)>,
+    /// The resources to request from the node, which are also the job's limits.
+    pub resources: Resources,
+    /// The model of its GPUs, see [`crate::nodes::gpu::is_model`]; empty: any.
+    pub gpu_model: String,
+    /// How many licenses of each name a task uses while it is placed.
+    pub licenses: BTreeMap<String, u32>,
+    /// Labels, exclusive nodes, strategy and gang; `None`: the defaults.
+    pub placement: Option<Arc<PlacementSpec>>,
+    /// The job is stopped after running this long. `None`: no limit.
+    pub time_limit: Option<Millis>,
+    /// Time between SIGTERM and SIGKILL when the job is stopped.
+    pub grace_period: Millis,
+    /// Sent to the program some time before the time limit.
+    pub warning_signal: Option<WarningSignal>,
+    /// True if the task is requeued when its node goes down, once the lease of the old attempt has
+    /// expired. An agent without a connection stops such attempts before that. Otherwise the task
+    /// runs at most once: it stays on the node in state `unknown` until the node returns or an
+    /// operator marks the job as lost. A task is also requeued after a preemption only with this.
+    pub requeue: bool,
+    /// Which failed attempts are retried.
+    pub retry: Option<Box<Retry>>,
+    /// Named volumes to mount.
+    pub volumes: Vec<VolumeMount>,
+    /// The project that the job is charged to.
+    pub project: String,
+    /// The queue that the job is submitted to.
+    pub queue: String,
+    /// Overrides the image's entry point. `None`: use the image's.
+    pub entrypoint: Option<Vec<String>>,
+    /// The container network. `None`: the default of the job policy.
+    pub network: Option<Network>,
+    /// Run as root inside the container.
+    pub run_as_root: bool,
+    /// The attempt is stopped when stdout and stderr together exceed this size.
+    pub output_limit: Option<Bytes>,
+    /// Secrets to mount as files.
+    pub secrets: Vec<SecretRef>,
+    /// TCP ports of the container to publish on the node.
+    pub ports: Vec<u16>,
+    /// The attempt is stopped when its job directory exceeds this size.
+    pub disk_limit: Option<Bytes>,
+    /// Inputs and outputs; `None` if there are none.
+    pub staging: Option<Arc<Staging>>,
+    /// Subtracted from the priority of the job.
+    pub nice: u16,
+    /// The notifications to send.
+    pub notify: Option<Box<NotifySpec>>,
+    /// The tasks of an array; `None` for a plain job.
+    pub array: Option<Arc<ArraySpec>>,
+    /// The jobs to wait for.
+    pub dependency: Option<Arc<Dependency>>,
+    /// No task is placed before this time.
+    pub begin_at: Option<Timestamp>,
+    /// The job is submitted in the held state.
+    pub hold: bool,
+    /// Runs the program on a terminal, to which clients attach.
+    pub terminal: Option<TerminalSpec>,
+    /// Whether its tasks may run in containers that have run other tasks.
+    pub container_reuse: ContainerReuse,
+    /// Data of the client, which the cluster stores and does not interpret.
+    pub annotations: BTreeMap<String, String>,
+    /// The scheduler whose environment the job expects.
+    pub compat: Option<Compat>,
+    /// Directory, streams, mounts and init steps; `None`: the defaults.
+    pub execution: Option<Arc<Execution>>,
+    /// In place of `env`, which `sbatch` fills with all variables of its user: that list, encoded,
+    /// and encrypted for [`JobSpec::env_aad`].
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub encrypted_env: Option<Arc<[u8]>>,
+}
+
+/// The program of a job: a script or an argument vector.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Program {
+    /// A script that is written to the job directory and executed with these arguments. Without a
+    /// `#!` line it is run by `/bin/sh`.
+    Script {
+        /// The text of the script.
+        text: String,
+        /// The arguments of the script.
+        args: Vec<String>,
+    },
+    /// The argument vector, executed without a shell. Empty: the image's default command.
+    Exec(Vec<String>),
+}
+
+impl Default for Program {
+    fn default() -> Self {
+        Program::Exec(Vec::new())
+    }
+}
+
+/// Which tasks may run one after the other in the same container.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum ContainerReuse {
+    /// The tasks of one array. A single job gets a container of its own.
+    #[default]
+    Default,
+    /// None: each attempt gets a new container.
+    Fresh,
+    /// The tasks of one array, and equal jobs of one user and project that also have this option.
+    Warm,
+}
+
+/// A named volume to mount.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct VolumeMount {
+    /// The name of the volume.
+    pub name: String,
+    /// Mounts the volume read-only even if it is writable.
+    pub read_only: bool,
+    /// A relative path inside the volume; empty: the whole volume.
+    pub sub_path: String,
+}
+
+/// A secret to mount as a file.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct SecretRef {
+    /// The name of the secret.
+    pub name: String,
+    /// The file name; empty: the name of the secret.
+    pub file: String,
+    /// The owner of the secret; set when the job is submitted.
+    pub owner: Option<QuotaSubject>,
+}
+
+impl SecretRef {
+    /// The name of the mounted file.
+    pub fn file_name(&self) -> &str {
+        match self.file.as_str() {
+            "" => &self.name,
+            file => file,
+        }
+    }
+}
+
+/// A validation error of one field.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FieldError {
+    /// The path of the field in the spec: `resources.memory`, `env[3]`.
+    pub field: String,
+    /// What is wrong, including the limit.
+    pub message: String,
+    /// How to correct it.
+    pub hint: String,
+}
+
+fn field_error(field: &str, message: String, hint: &str) -> FieldError {
+    FieldError {
+        field: field.into(),
+        message,
+        hint: hint.into(),
+    }
+}
+
+impl JobSpec {
+    /// All fields that decide whether and when a job can start. A new start condition must add its
+    /// field here, or different jobs would share a [`crate::scheduling::class::JobClass`]. Numbers come first:
+    /// they differ more often than names and are cheaper to compare.
+    pub fn scheduling_key(&self) -> impl Ord + '_ {
+        let resources = (self.resources.cpu, self.resources.memory, self.disk_limit);
+        let times = (self.time_limit, self.grace_period, self.max_teardown_time());
+        let subjects = (&self.project, &self.queue);
+        let images = (&self.image, self.step_images().collect::<Vec<_>>());
+        let permissions = (images, self.network, self.run_as_root, &self.ports);
+        let volumes = self.volumes.iter().map(|volume| &volume.name);
+        let staging = self.staging.as_deref();
+        let staging = staging.map(|staging| (staging.volumes(), staging.has_urls()));
+        (
+            resources,
+            (self.resources.gpus, &self.gpu_model, &self.licenses),
+            times,
+            self.nice,
+            subjects,
+            permissions,
+            volumes.collect::<Vec<_>>(),
+            staging,
+            self.placement(),
+        )
+    }
+
+    /// True if the job has a terminal and names no program. It runs the shell of its image, without
+    /// the image's default command.
+    pub fn runs_shell(&self) -> bool {
+        let has_no_command = matches!(&self.program, Program::Exec(argv) if argv.is_empty());
+        let has_no_program = !matches!(self.entrypoint(), Entrypoint::Custom(_));
+        self.terminal.is_some() && has_no_command && has_no_program
+    }
+
+    /// Its placement options.
+    pub fn placement(&self) -> &PlacementSpec {
+        self.placement.as_deref().unwrap_or(PlacementSpec::DEFAULT)
+    }
+
+    /// How many tasks must start together: those of a gang, otherwise one.
+    pub fn width(&self) -> u32 {
+        self.placement().nodes.unwrap_or(1)
+    }
+
+    /// How long an attempt can keep its resources; `None` without a time limit.
+    pub fn max_runtime(&self) -> Option<Millis> {
+        Some(self.time_limit?.plus(self.max_teardown_time()))
+    }
+
+    /// When an attempt that starts at `start` has ended; [`Timestamp::MAX`] without a time limit.
+    pub fn latest_end(&self, start: Timestamp) -> Timestamp {
+        let runtime = self.max_runtime();
+        runtime.map_or(Timestamp::MAX, |runtime| start.plus(runtime))
+    }
+
+    /// How long an attempt can keep its resources after its time limit: for its grace period, and
+    /// to copy its outputs.
+    pub fn max_teardown_time(&self) -> Millis {
+        match self
+            .staging
+            .as_ref()
+            .is_some_and(|it| !it.outputs.is_empty())
+        {
+            true => self.grace_period.plus(limits::OUTPUT_TIMEOUT_MIN),
+            false => self.grace_period,
+        }
+    }
+
+    /// The grace period after a [`crate::jobs::control::Stop`]. A requeue has the same limit as a
+    /// preemption, which it could otherwise delay.
+    pub fn stop_grace_period(&self) -> Millis {
+        self.grace_period.min(limits::STOP_GRACE_PERIOD_MAX)
+    }
+
+    /// How long an attempt can keep its resources after a [`crate::jobs::control::Stop`].
+    pub fn max_stop_time(&self) -> Millis {
+        let for_outputs = self.max_teardown_time().minus(self.grace_period);
+        self.stop_grace_period().plus(for_outputs)
+    }
+
+    /// The names of the volumes that are mounted or have inputs or outputs.
+    pub fn volume_names(&self) -> BTreeSet<String> {
+        let mounted = self.volumes.iter().map(|volume| volume.name.as_str());
+        let staging = self.staging.iter();
+        let staged = staging.flat_map(|staging| staging.volumes().into_keys());
+        mounted.chain(staged).map(String::from).collect()
+    }
+
+    /// The associated data of [`JobSpec::encrypted_env`].
+    pub fn env_aad(owner: &crate::users::UserName) -> String {
+        alloc::format!("environment of {owner}")
+    }
+
+    /// Bytes of arguments and environment, which the kernel limits at exec.
+    pub fn exec_bytes(&self) -> usize {
+        let args = match &self.program {
+            Program::Script { args, .. } => args,
+            Program::Exec(argv) => argv,
+        };
+        let argv = args.iter().chain(self.entrypoint.iter().flatten());
+        let env = self
+            .env
+            .iter()
+            .map(|(name, value)| name.len() + value.len());
+        argv.map(String::len).sum::<usize>() + env.sum::<usize>()
+    }
+
+    /// Estimated memory of the spec: all user-supplied text, an overhead for each string, and the
+    /// most that its array, dependency and retries can take. Never much less than the encoded size.
+    pub fn heap_bytes(&self) -> usize {
+        let (script, args) = match &self.program {
+            Program::Script { text, args } => (Some(text), args),
+            Program::Exec(argv) => (None, argv),
+        };
+        let names = [&self.name, &self.image, &self.project, &self.queue];
+        let env = self.env.iter().flat_map(|(name, value)| [name, value]);
+        let volumes = self.volumes.iter();
+        let volumes = volumes.flat_map(|volume| [&volume.name, &volume.sub_path]);
+        let secrets = self.secrets.iter();
+        let secrets = secrets.flat_map(|secret| [&secret.name, &secret.file]);
+        let strings = names
+            .into_iter()
+            .chain(&self.tags)
+            .chain(script)
+            .chain(args);
+        let strings = strings.chain(self.entrypoint.iter().flatten());
+        let strings = strings.chain(self.licenses.keys().chain(self.annotation_texts()));
+        let strings = strings.chain(self.placement().texts());
+        let strings = strings.chain(self.execution().texts());
+        let strings = strings.chain(Some(&self.gpu_model).filter(|model| !model.is_empty()));
+        let strings = strings.chain(env).chain(volumes).chain(secrets);
+        let strings = strings.chain(self.array.iter().flat_map(|array| &array.entries));
+        let recipients = self
+            .notify
+            .iter()
+            .flat_map(|it| [&it.mail_user, &it.webhook]);
+        let strings = strings.chain(recipients.flatten());
+        let strings = strings.chain(self.staging.iter().flat_map(|staging| staging.texts()));
+        let text: usize = strings
+            .map(|text| text.len() + limits::STRING_OVERHEAD_BYTES)
+            .sum();
+        // The ranges of an `aftercorr` parent stay in the state after its end.
+        let arrays = 1 + self
+            .dependency
+            .as_deref()
+            .map_or(0, Dependency::corresponding_count);
+        let ranges = self.array.as_deref().map_or(0, ArraySpec::range_bytes_max);
+        let steps = self.main_step() * size_of::<Step>();
+        let text = text + self.encrypted_env.as_deref().map_or(0, <[u8]>::len);
+        text + steps + arrays * ranges + self.condition_count() * limits::CONDITION_BYTES
+    }
+
+    /// What an unfinished job counts against [`limits::ACTIVE_SPEC_BYTES_MAX`].
+    pub fn reserved_bytes(&self) -> usize {
+        let host = size_of::<GangNode>() + limits::NAME_BYTES_MAX + limits::ADDR_BYTES_MAX;
+        let hosts = self.placement().nodes.unwrap_or_default() as usize * host;
+        self.heap_bytes() + self.retry_bytes() + hosts
+    }
+
+    /// Memory for the failed attempts of requeued tasks.
+    fn retry_bytes(&self) -> usize {
+        let Some(retry) = &self.retry else { return 0 };
+        let tasks = usize::try_from(self.task_count()).unwrap_or(usize::MAX);
+        let retries = retry.count.min(limits::RETRIES_MAX) as usize;
+        let attempt = limits::RETRY_BYTES + self.main_step() * size_of::<StepResult>();
+        tasks.min(limits::REQUEUED_TASKS_MAX) * retries * attempt
+    }
+
+    /// How long a task waits after the attempt `last`; `None` if it is not retried.
+    pub fn backoff(&self, earlier: &[AttemptResult], last: &AttemptResult) -> Option<Millis> {
+        if last.outcome == Outcome::Preempted {
+            let is_requeued = self.requeue && last.number < limits::PREEMPTED_ATTEMPTS_MAX;
+            return is_requeued.then_some(Millis(0));
+        }
+        retry::backoff(self.requeue, self.retry.as_deref(), earlier, last)
+    }
+
+    /// Number of tasks.
+    pub fn task_count(&self) -> u64 {
+        self.array.as_ref().map_or(1, |array| array.tasks().len())
+    }
+
+    /// Number of conditions in the dependency.
+    pub fn condition_count(&self) -> usize {
+        self.dependency
+            .as_ref()
+            .map_or(0, |dependency| dependency.conditions.len())
+    }
+
+    /// The parents in the dependency, with their conditions.
+    pub fn parents(&self) -> impl Iterator<Item = (JobId, After)> {
+        self.dependency
+            .iter()
+            .flat_map(|dependency| dependency.parents())
+    }
+
+    /// The spec without what only heads need, which may be large.
+    pub fn for_task(self: &Arc<JobSpec>) -> Arc<JobSpec> {
+        if self.array.is_none() && self.dependency.is_none() && self.annotations.is_empty() {
+            return self.clone();
+        }
+        Arc::new(JobSpec {
+            array: None,
+            dependency: None,
+            annotations: BTreeMap::new(),
+            ..JobSpec::clone(self)
+        })
+    }
+}

@@ -1,0 +1,20 @@
+//! Templates: job descriptions that users save to submit them later.
+
+use alloc::string::String;
+use serde::{Deserialize, Serialize};
+
+use crate::unit::Timestamp;
+use crate::users::UserName;
+
+/// A saved job description. It may be incomplete, and is validated only when it is submitted.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Template {
+    /// The owner. Nobody else can see it.
+    pub user: UserName,
+    /// The name, unique among the templates of the owner.
+    pub name: String,
+    /// The job request of the REST API in JSON. The state machine does not interpret it.
+    pub request: String,
+    /// When it was last saved. `apply` sets it.
+    pub changed_at: Timestamp,
+}

@@ -1,0 +1,117 @@
+//! User accounts, identity providers, SSH keys and bearer tokens.
+//!
+//! Plaintext secrets never enter the state. The head that receives a secret hashes it first:
+//! passwords with Argon2, token secrets with SHA-256.
+
+pub mod caller;
+pub mod permission;
+pub mod secret;
+
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec::Vec;
+pub use primitives::{Role, Scope};
+use serde::{Deserialize, Serialize};
+
+use crate::projects::quota::Quota;
+use crate::unit::{Millis, Timestamp};
+
+pub use crate::name::UserName;
+
+/// The Unix user and groups of a process. A job never runs as 0.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct UnixIds {
+    /// User id.
+    pub uid: u32,
+    /// Primary group id.
+    pub gid: u32,
+    /// Secondary group ids.
+    pub groups: Vec<u32>,
+}
+
+/// A user account.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct User {
+    /// The user name.
+    pub name: UserName,
+    /// The role.
+    pub role: Role,
+    /// The Argon2 hash of the password; empty if the user cannot log in with a password.
+    pub password: String,
+    /// True for a one-time password, which must be changed at the first login.
+    pub must_change_password: bool,
+    /// The Unix ids that the user's jobs run as. `None`: the agent's unprivileged default.
+    pub ids: Option<UnixIds>,
+    /// True if the user may neither log in nor use a token.
+    pub disabled: bool,
+    /// When the account was created.
+    pub created_at: Timestamp,
+    /// The home directory on the nodes, absolute; may be empty.
+    pub home: String,
+    /// The e-mail address; may be empty.
+    pub mail: String,
+    /// The identity at an identity provider; `None` for a local account.
+    pub external: Option<ExternalIdentity>,
+    /// The user's quota; `None`: the default for all users.
+    pub quota: Option<Quota>,
+}
+
+/// The identity provider that manages an account.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ExternalIdentity {
+    /// The name of the identity provider.
+    pub provider: String,
+    /// When the account was last confirmed by a login or updated by the provider.
+    pub synced_at: Timestamp,
+}
+
+/// An identity provider such as LDAP or PAM. Only the heads interpret its settings.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct IdentityProvider {
+    /// The unique name.
+    pub name: String,
+    /// Kind and connection settings: a JSON document without secrets.
+    pub settings: String,
+    /// The bind password, encrypted by a head; empty if none is needed.
+    pub ciphertext: Vec<u8>,
+    /// How long its answers are cached.
+    pub cache_ttl: Millis,
+}
+
+/// An SSH public key for a user's interactive sessions.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct SshKey {
+    /// The user.
+    pub user: UserName,
+    /// `SHA256:` and the digest, as `ssh-keygen -l` prints it.
+    pub fingerprint: String,
+    /// Key type and key as in `authorized_keys`, without the comment.
+    pub key: String,
+    /// The label that the user gave it.
+    pub label: String,
+    /// When it was added.
+    pub created_at: Timestamp,
+}
+
+/// A token's id: its public half.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct TokenId(pub String);
+
+/// A bearer token, without its secret.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Token {
+    /// The id (public half).
+    pub id: TokenId,
+    /// SHA-256 of the secret half.
+    pub hash: [u8; 32],
+    /// The user whom it authenticates.
+    pub user: UserName,
+    /// The label that the user gave it.
+    pub label: String,
+    /// When it was created.
+    pub created_at: Timestamp,
+    /// When it expires.
+    pub expires_at: Timestamp,
+    /// The scopes that it grants.
+    pub scopes: BTreeSet<Scope>,
+}
