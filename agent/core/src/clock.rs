@@ -3,9 +3,9 @@ use std::sync::OnceLock;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use model::unit::{Millis, Timestamp};
+use nix::time::{ClockId, clock_gettime};
 
 use crate::trusted_time::Clocks;
-use nix::time::{ClockId, clock_gettime};
 
 /// Wall-clock time.
 pub fn now() -> Timestamp {

@@ -34,7 +34,9 @@ impl DockerRuntime {
         let container = self.create_image_container(image, attempt).await?;
         let passwd = self.engine.file(&container.name, "/etc/passwd").await;
         let group = self.engine.file(&container.name, "/etc/group").await;
-        let kind = self.engine.kind(&container.name, MOUNT_POINT).await;
+        let kind = self
+            .kind_in_image(&container.name, &image.volumes, MOUNT_POINT)
+            .await;
         container.remove().await?;
         if kind? == Some(Kind::Link) {
             let reason = format!("{MOUNT_POINT} is a link in the image: use an image without it");

@@ -72,6 +72,28 @@ impl DockerRuntime {
         checked
     }
 
+    /// The kind of a path in a container of an image that declares these volumes.
+    pub(super) async fn kind_in_image(
+        &self,
+        container: &str,
+        volumes: &[String],
+        path: &str,
+    ) -> Result<Option<Kind>, RuntimeError> {
+        let kind = self.engine.kind(container, path).await;
+        // Newer engines first mount the image's volumes, and fail without a reason.
+        if let Some(volume) = volumes.first()
+            && let Err(RuntimeError::Unavailable { reason, .. }) = &kind
+            && reason.is_empty()
+        {
+            let reason = format!(
+                "{volume} or another volume that the image declares cannot be mounted by the \
+                 engine: check whether a part of its path is a link"
+            );
+            return Err(RuntimeError::InvalidRequest { reason });
+        }
+        kind
+    }
+
     /// Rejects links, and paths that cannot exist. A path must follow its parents, as in a sorted
     /// set.
     async fn check_in_container(
@@ -97,17 +119,10 @@ impl DockerRuntime {
             if missing.is_some_and(|missing| path.starts_with(missing)) {
                 continue;
             }
-            let kind = self.engine.kind(container, &path.to_string_lossy()).await;
-            // Newer engines first mount the image's volumes, and fail without a reason.
-            if let Some(volume) = volumes.first()
-                && let Err(RuntimeError::Unavailable { reason, .. }) = &kind
-                && reason.is_empty()
+            match self
+                .kind_in_image(container, volumes, &path.to_string_lossy())
+                .await?
             {
-                let problem = "or another volume that the image declares cannot be mounted by the \
-                    engine: check whether a part of its path is a link";
-                return invalid(Path::new(volume), problem);
-            }
-            match kind? {
                 Some(Kind::Link) => {
                     let problem = "is a link in the image, and files are mounted there: use an \
                         image without this link, another target for a mount, or mount the job's \

@@ -173,13 +173,32 @@ async fn each_warm_task_has_its_own_host_name() {
     let fixture = Fixture::new().await;
     let script = "echo $(hostname) $HOSTNAME $(cat /etc/hostname) \
         $(grep -w $HOSTNAME /etc/hosts | wc -l)";
+    // Newer engines leave `/etc/hostname` empty in a container without a network.
+    let fresh = task(&image, ContainerReuse::Fresh, "cat /etc/hostname");
+    let has_file = !fixture.run_task(3, fresh).await.stdout.is_empty();
     let mut containers = Vec::new();
     for job in [1, 2] {
         let warm = fixture
             .run_task(job, task(&image, ContainerReuse::Warm, script))
             .await;
-        assert_eq!(warm.stdout, format!("{job}-0-1 {job}-0-1 {job}-0-1 1\n"));
+        let names = format!("{job}-0-1 ").repeat(if has_file { 3 } else { 2 });
+        assert_eq!(warm.stdout, format!("{names}1\n"));
         containers.push(warm.started.container);
     }
     assert_eq!(containers[0], containers[1]);
+}
+
+/// Older engines give `/dev` the permissions that it has in the image.
+#[tokio::test]
+async fn task_that_can_write_to_dev_gets_its_own_container() {
+    let image = ImageBuilder::new().build("open-dev", "shell; mkdir -m 777 dev", &[]);
+    let fixture = Fixture::new().await;
+    let spec = task(
+        &image,
+        ContainerReuse::Warm,
+        "touch /dev/left && echo written",
+    );
+    let finished = fixture.run_task(1, spec).await;
+    let is_warm = finished.started.reuse == Some(ContainerUse::Warm);
+    assert_eq!(finished.stdout, if is_warm { "" } else { "written\n" });
 }
