@@ -11,6 +11,8 @@ pub(crate) mod oom;
 pub mod processes;
 mod samples;
 
+use std::error::Error;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
@@ -243,6 +245,14 @@ impl Hierarchies {
 
 fn below(root: &Path, group: &str) -> PathBuf {
     root.join(group.trim_start_matches('/'))
+}
+
+/// Converts an error of cgroups-rs, and keeps the kind of its cause.
+pub(crate) fn cgroup_error(error: cgroups_rs::fs::error::Error) -> io::Error {
+    let cause = error
+        .source()
+        .and_then(|cause| cause.downcast_ref::<io::Error>());
+    io::Error::new(cause.map_or(io::ErrorKind::Other, io::Error::kind), error)
 }
 
 #[cfg(test)]

@@ -1,26 +1,28 @@
 //! The cgroup of a sandboxed attempt, for cgroup v1 and v2. Its shim is never in it, so neither the
 //! OOM killer nor [`Cgroup::kill`] hits the process that records the exit.
 //!
-//! cgroups-rs finds the hierarchies, once. Its other functions read the mount table at each call,
-//! which takes longer than a short task.
+//! cgroups-rs finds the hierarchies and sets the limits; ADR 43 says what it does not do.
 
-use std::fs::{self, File, Permissions};
-use std::io::{self, ErrorKind, Write};
+use std::fs::{self, Permissions};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use cgroups_rs::fs::hierarchies;
+use cgroups_rs::fs::cpu::CpuController;
+use cgroups_rs::fs::memory::MemController;
+use cgroups_rs::fs::pid::PidController;
+use cgroups_rs::fs::{Controller, MaxValue, hierarchies};
 use model::resource::Resources;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
 use crate::shim::ignore_missing;
-use crate::usage::{CgroupPaths, UsageError};
+use crate::usage::{CgroupPaths, UsageError, cgroup_error};
 
-/// CPU quota period in microseconds.
+/// The kernel's default period of the CPU quota, in microseconds.
 const PERIOD_MICROS: u64 = 100_000;
 /// Pause between attempts to kill or delete.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -57,20 +59,33 @@ impl Cgroup {
         for dir in self.dirs() {
             create_readable_dir(&dir).map_err(|error| with_path(&dir, &error))?;
         }
-        let quota = limits.cpu.0.saturating_mul(PERIOD_MICROS / 1_000);
-        let memory = limits.memory.0.to_string();
-        // The files for swap do not exist if the kernel does not account for it.
         if is_unified() {
             self.enable_controllers();
-            self.write("cpu.max", &format!("{quota} {PERIOD_MICROS}"))?;
-            self.write("memory.max", &memory)?;
-            ignore_missing(self.write("memory.swap.max", "0"))?;
-        } else {
-            self.write("cpu.cfs_quota_us", &quota.to_string())?;
-            self.write("memory.limit_in_bytes", &memory)?;
-            ignore_missing(self.write("memory.memsw.limit_in_bytes", &memory))?;
         }
-        self.write("pids.max", &processes.to_string())
+        let signed = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
+        let quota = signed(limits.cpu.0.saturating_mul(PERIOD_MICROS / 1_000));
+        let cpu = self.controller("cpu", CpuController::new)?;
+        cpu.set_cfs_quota(quota).map_err(cgroup_error)?;
+
+        let bytes = signed(limits.memory.0);
+        let memory = self.controller("memory", MemController::new)?;
+        memory.set_limit(bytes).map_err(cgroup_error)?;
+        // v2 limits swap alone, and v1 the sum of memory and swap.
+        let (swap_file, swap_limit) = if is_unified() {
+            ("memory.swap.max", 0)
+        } else {
+            ("memory.memsw.limit_in_bytes", bytes)
+        };
+        // The file does not exist if the kernel does not account for swap.
+        if let Err(error) = memory.set_memswap_limit(swap_limit)
+            && memory.path().join(swap_file).exists()
+        {
+            return Err(cgroup_error(error));
+        }
+
+        let pids = self.controller("pids", PidController::new)?;
+        pids.set_pid_max(MaxValue::Value(processes.into()))
+            .map_err(cgroup_error)
     }
 
     /// Its directories, one for each hierarchy in which attempts have their own cgroup.
@@ -100,10 +115,13 @@ impl Cgroup {
 
     /// The file with its number of OOM kills.
     pub(crate) fn oom_counter(&self) -> Option<PathBuf> {
-        self.file(match is_unified() {
-            true => "memory.events",
-            false => "memory.oom_control",
-        })
+        let name = if is_unified() {
+            "memory.events"
+        } else {
+            "memory.oom_control"
+        };
+        let memory = self.controller("memory", MemController::new).ok()?;
+        Some(memory.path().join(name))
     }
 
     /// The paths of its statistics.
@@ -119,7 +137,9 @@ impl Cgroup {
         }
         let supervisor = self.child(SUPERVISOR);
         supervisor.dirs().try_for_each(fs::create_dir_all)?;
-        supervisor.write("cgroup.procs", &pid.to_string())
+        let pids = supervisor.controller("pids", PidController::new)?;
+        pids.add_task_by_tgid(&u64::from(pid).into())
+            .map_err(cgroup_error)
     }
 
     /// Kills every process in the cgroup and waits until it is empty. Blocking.
@@ -163,30 +183,24 @@ impl Cgroup {
         let parents: Vec<&Path> = dir.ancestors().skip(1).take(depth).collect();
         for controller in CONTROLLERS_V2.into_iter().filter(is_missing) {
             for parent in parents.iter().rev() {
-                let _ = write(
-                    &parent.join("cgroup.subtree_control"),
-                    &format!("+{controller}"),
+                let _ = fs::write(
+                    parent.join("cgroup.subtree_control"),
+                    format!("+{controller}"),
                 );
             }
         }
     }
 
-    /// The path of a file whose name begins with that of its controller.
-    fn file(&self, name: &str) -> Option<PathBuf> {
-        let controller = name.split('.').next().unwrap_or_default();
-        let hierarchy = HIERARCHIES.iter().find(|hierarchy| {
-            let controllers = &hierarchy.controllers;
-            controllers.is_empty() || controllers.iter().any(|it| it == controller)
-        });
-        hierarchy.map(|hierarchy| hierarchy.root.join(&self.0).join(name))
-    }
-
-    fn write(&self, name: &str, value: &str) -> io::Result<()> {
-        let path = self.file(name).ok_or_else(|| {
-            let reason = format!("the kernel has no cgroup controller for `{name}`");
+    /// Opens a controller without reading the mount table, which `Cgroup::load` would do.
+    fn controller<C>(&self, name: &str, new: fn(PathBuf, PathBuf, bool) -> C) -> io::Result<C> {
+        let has_controller = |hierarchy: &&Hierarchy| {
+            is_unified() || hierarchy.controllers.iter().any(|own| own == name)
+        };
+        let Hierarchy { root, .. } = HIERARCHIES.iter().find(has_controller).ok_or_else(|| {
+            let reason = format!("the kernel has no cgroup controller `{name}`");
             io::Error::new(ErrorKind::NotFound, reason)
         })?;
-        write(&path, value).map_err(|error| with_path(&path, &error))
+        Ok(new(root.join(&self.0), root.clone(), is_unified()))
     }
 }
 
@@ -235,11 +249,6 @@ fn create_readable_dir(dir: &Path) -> io::Result<()> {
         }
         (Err(error), _) => Err(error),
     }
-}
-
-fn write(path: &Path, value: &str) -> io::Result<()> {
-    let mut file = File::options().write(true).open(path)?;
-    file.write_all(value.as_bytes())
 }
 
 fn retry(mut attempt: impl FnMut() -> io::Result<()>) -> io::Result<()> {

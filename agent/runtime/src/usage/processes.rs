@@ -10,7 +10,10 @@ use std::time::{Duration, Instant};
 
 use safepath::Process;
 
-use super::{CgroupPaths, files};
+use cgroups_rs::FreezerState;
+use cgroups_rs::fs::freezer::FreezerController;
+
+use super::{CgroupPaths, cgroup_error, files};
 
 /// Depth of the cgroups below a job's that are searched. Engines create at most one level.
 const DEPTH_MAX: usize = 8;
@@ -121,26 +124,35 @@ impl CgroupPaths {
         Ok(killed)
     }
 
-    fn write_freezer(&self, frozen: bool) -> io::Result<()> {
+    fn freezer(&self) -> io::Result<FreezerController> {
         let dir = self.freezer.as_ref().ok_or(ErrorKind::NotFound)?;
-        let (file, state) = match (self.unified, frozen) {
-            (true, true) => ("cgroup.freeze", "1"),
-            (true, false) => ("cgroup.freeze", "0"),
-            (false, true) => ("freezer.state", "FROZEN"),
-            (false, false) => ("freezer.state", "THAWED"),
+        Ok(FreezerController::new(
+            dir.clone(),
+            dir.clone(),
+            self.unified,
+        ))
+    }
+
+    fn write_freezer(&self, frozen: bool) -> io::Result<()> {
+        let freezer = self.freezer()?;
+        let written = if frozen {
+            freezer.freeze()
+        } else {
+            freezer.thaw()
         };
-        fs::write(dir.join(file), state)
+        written.map_err(cgroup_error)
     }
 
     fn is_frozen(&self) -> bool {
         let Some(dir) = &self.freezer else {
             return false;
         };
+        // With v2, cgroups-rs reads what was requested, not whether the processes have stopped.
         if self.unified {
             return files::read_value(&dir.join("cgroup.events"), "frozen").is_ok_and(|it| it == 1);
         }
-        let state = fs::read_to_string(dir.join("freezer.state"));
-        state.is_ok_and(|state| state.trim() == "FROZEN")
+        self.freezer()
+            .is_ok_and(|freezer| matches!(freezer.state(), Ok(FreezerState::Frozen)))
     }
 }
 
