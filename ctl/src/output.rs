@@ -222,7 +222,7 @@ impl Output {
     }
 
     fn yaml<T: Serialize + ?Sized>(&self, value: &T) -> Result<(), CliError> {
-        let text = serde_norway::to_string(value).map_err(serialize_error)?;
+        let text = yaml_serde::to_string(value).map_err(serialize_error)?;
         self.stdout(&text)
     }
 }

@@ -108,7 +108,7 @@ impl FileFormat {
         let converted = self.parse(text).or_else(|_| {
             let mut tree: Node = self.parse(text)?;
             if is_yaml {
-                let source = serde_norway::Deserializer::from_str(text);
+                let source = yaml_serde::Deserializer::from_str(text);
                 let with_texts = tree.with_texts(source);
                 tree = with_texts.map_err(|error| error.to_string())?.merged();
             }
@@ -122,7 +122,7 @@ impl FileFormat {
 
     fn parse<T: DeserializeOwned>(self, text: &str) -> Result<T, String> {
         match self {
-            FileFormat::Yaml => serde_norway::from_str(text).map_err(|error| error.to_string()),
+            FileFormat::Yaml => yaml_serde::from_str(text).map_err(|error| error.to_string()),
             FileFormat::Json => serde_json::from_str(text).map_err(|error| error.to_string()),
             FileFormat::Toml => toml::from_str(text).map_err(|error| {
                 let start = error.span().map_or(0, |span| span.start);
@@ -166,7 +166,7 @@ pub fn write(request: &JobRequest) -> (FileFormat, String) {
     let is_same =
         |text: &String| FileFormat::Yaml.parse_untrusted(text, &client).as_ref() == Ok(request);
     let is_plain = |text: &String| super::write::is_plain(text);
-    let yaml = serde_norway::to_string(request).ok();
+    let yaml = yaml_serde::to_string(request).ok();
     if let Some(text) = yaml.filter(is_plain).filter(is_same) {
         return (FileFormat::Yaml, text);
     }

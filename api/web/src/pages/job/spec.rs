@@ -54,7 +54,7 @@ fn request(job: &Job) -> Result<&JobRequest> {
 }
 
 fn yaml(spec: &JobRequest) -> Result<String> {
-    serde_norway::to_string(spec).map_err(Error::internal)
+    yaml_serde::to_string(spec).map_err(Error::internal)
 }
 
 fn text(text: &str) -> Markup {
