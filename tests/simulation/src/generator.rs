@@ -15,8 +15,9 @@ use model::command::{
 use model::jobs::assignment::{AttemptEvent, ExitReport, StatusUpdate};
 use model::jobs::attempt::{Attempt, ExitStatus, Outcome, StartInfo, Usage};
 use model::jobs::dependency::Parent;
-use model::jobs::spec::{JobSpec, Program, SecretRef, VolumeMount};
+use model::jobs::spec::{JobSpec, Program, VolumeMount};
 use model::sessions::PortBinding;
+use model::users::secret::SecretRef;
 use model::{
     AttemptId, Bytes, Command, EntryMeta, FencingToken, JobId, LogIndex, MilliCpus, Millis, NodeId,
     Resources, State, TaskId, Timestamp,

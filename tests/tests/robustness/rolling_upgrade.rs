@@ -1,6 +1,6 @@
 //! A rolling upgrade and downgrade of all nodes under load, and Raft between two releases.
 //!
-//! `FROM_BIN_DIR` is the directory of the older goagent. Without it, this is a rolling restart.
+//! `FROM_BIN_DIR` is the directory of the older goagent.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -21,12 +21,27 @@ use crate::steady_state::request_transfer;
 const OBSERVE_AFTER: Duration = Duration::from_millis(300);
 
 #[test]
+fn rolling_restart_loses_no_jobs() -> anyhow::Result<()> {
+    let program = binary("goagent")?;
+    replace_all_nodes(&program, &[&program])
+}
+
+#[test]
+#[ignore = "needs FROM_BIN_DIR"]
 fn rolling_upgrade_and_downgrade_lose_no_jobs() -> anyhow::Result<()> {
     let new = binary("goagent")?;
-    let old = std::env::var_os("FROM_BIN_DIR").map(|dir| PathBuf::from(dir).join("goagent"));
-    let old = old.unwrap_or_else(|| new.clone());
+    let old = PathBuf::from(std::env::var("FROM_BIN_DIR")?).join("goagent");
+    anyhow::ensure!(
+        std::fs::read(&old)? != std::fs::read(&new)?,
+        "FROM_BIN_DIR has the current goagent: name that of an older release"
+    );
+    replace_all_nodes(&old, &[&new, &old, &new])
+}
+
+/// Starts a cluster with the `first` program, and gives its nodes that of each round in turn.
+fn replace_all_nodes(first: &Path, rounds: &[&Path]) -> anyhow::Result<()> {
     let options = ClusterOptions {
-        program: Some(old.clone()),
+        program: Some(first.into()),
         ..ClusterOptions::default()
     };
     let mut env = options.open()?;
@@ -34,18 +49,13 @@ fn rolling_upgrade_and_downgrade_lose_no_jobs() -> anyhow::Result<()> {
     let version = cluster_version(&env)?;
     // The last worker holds back the cluster version, so the other nodes can be downgraded.
     let [workers @ .., last] = WORKERS;
-    let rounds = if old == new {
-        vec![&new]
-    } else {
-        vec![&new, &old, &new]
-    };
-    for program in &rounds {
+    for program in rounds {
         for host in workers.into_iter().chain(followers_first(&env)?) {
             gaps.push(replace(&mut env, host, program)?);
         }
         assert_eq!(cluster_version(&env)?, version);
     }
-    gaps.push(replace(&mut env, last, &new)?);
+    gaps.push(replace(&mut env, last, rounds[rounds.len() - 1])?);
     eventually("the cluster version is raised", || {
         Ok((cluster_version(&env)? == model::format::CLUSTER_VERSION).then_some(()))
     })?;

@@ -1,5 +1,7 @@
 //! `why` names exactly what blocks a job, and its suggestions work.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use std::sync::Arc;
 
 use model::command::{CommitPlan, DrainNode, SetQuota, UpdateJobs};
@@ -61,12 +63,19 @@ fn job_has_no_blockers_exactly_if_the_next_plan_places_it() {
 
 #[test]
 fn job_with_the_suggested_change_starts_at_once() {
-    for_each_case(40, try_suggestions);
+    let tried = AtomicU64::new(0);
+    for_each_case(40, |rng| try_suggestions(rng, &tried));
     // The smaller job falls behind one that holds the node.
-    try_suggestions(&mut Rng::new(735));
+    try_suggestions(&mut Rng::new(735), &tried);
+    let tried = tried.into_inner();
+    let is_replay = std::env::var("SEED").is_ok();
+    assert!(
+        tried >= 10 || is_replay,
+        "only {tried} suggestions were made"
+    );
 }
 
-fn try_suggestions(rng: &mut Rng) {
+fn try_suggestions(rng: &mut Rng, tried: &AtomicU64) {
     let mut cluster = scenario::cluster(rng);
     for _ in 0..30 {
         scenario::step(rng, &mut cluster);
@@ -79,6 +88,7 @@ fn try_suggestions(rng: &mut Rng) {
         let Some(suggestion) = why.suggestion.as_ref().filter(|it| it.starts_now) else {
             continue;
         };
+        tried.fetch_add(1, Ordering::Relaxed);
         let spec = suggestion.change.applied_to(&probe.job(job).spec);
         let mut changed = cluster.clone();
         let job = changed.submit(user, spec, ENDLESS);
