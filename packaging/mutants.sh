@@ -4,7 +4,7 @@
 #   packaging/mutants.sh [NAME…]      all of tests/mutants/*.patch, or only those named
 #
 # Each patch begins with a description of the bug, and then
-#   layer: PACKAGE TARGET [FILTER]   the tests that must fail (TARGET `lib`: unit tests)
+#   layer: PACKAGE TARGET [FILTER]   the tests that must fail (TARGET `lib` or `bins`: unit tests)
 #   caught by: REGEX                 the message with which they must fail
 # Tests the last commit, not the working tree, in a temporary worktree. The worktree always has the
 # same path, and the target directory is kept, so each mutant recompiles only what it changes. The
@@ -68,8 +68,8 @@ test_mutant() {
     log=$scratch/$name.log
     # --workspace selects the same crate features for all targets, so dependencies are built once.
     local kind=(--workspace --test "$target")
-    if [ "$target" = lib ]; then
-        kind=(--package "$package" --lib)
+    if [ "$target" = lib ] || [ "$target" = bins ]; then
+        kind=(--package "$package" "--$target")
         # Some bugs of the log store need more seeds than `make test` simulates.
         local -x SEEDS=50
     fi

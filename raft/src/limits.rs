@@ -142,3 +142,7 @@ pub(crate) const AUDIT_PAGE_MAX: usize = 1_000;
 pub(crate) const ACCOUNTING_PAGE_MAX: usize = 10_000;
 /// Audit events scanned for one page.
 pub(crate) const AUDIT_SCAN_MAX: usize = 20_000;
+
+/// More entries than any log gains in a millisecond, on average. Indexes stay below 2^53, which
+/// JSON represents exactly.
+pub(crate) const ENTRIES_PER_MILLISECOND_MAX: u64 = 100;

@@ -25,10 +25,6 @@ use crate::state_machine::{StateMachine, load};
 use crate::types::{Entry, LogId, Proposal, Vote};
 use crate::{disk, node};
 
-/// More entries than any log gains in a millisecond, on average. Indexes stay below 2^53, which
-/// JSON represents exactly.
-const ENTRIES_PER_MILLISECOND_MAX: u64 = 100;
-
 /// What this package keeps in the data directory of a head.
 pub const DATA_FILES: [&str; 5] = ["log", "acknowledged", "state", "history", "snapshots"];
 
@@ -107,7 +103,7 @@ impl Recovery {
     /// The index and the time of the entry that [`Recovery::commit`] writes.
     pub fn entry(&self) -> EntryMeta {
         EntryMeta {
-            index: index_at(self.time).max(LogIndex(self.applied().0 + 1)),
+            index: node::fence::index_at(self.time).max(LogIndex(self.applied().0 + 1)),
             time: self.time,
         }
     }
@@ -123,7 +119,7 @@ impl Recovery {
         let addr = recover.info.peer_addr.clone();
         let command = Command::Recover(Box::new(recover));
         let mut state = State::clone(&self.state());
-        let encoded = match model::format::encode_command(state.meta().version, &command) {
+        let encoded = match model::command::encode_command(state.meta().version, &command) {
             Ok(encoded) => encoded,
             Err(rejection) => return Ok(Reply::Rejected(rejection)),
         };
@@ -150,11 +146,6 @@ impl Recovery {
         close(Some(log), state_machine).await.map_err(failed)?;
         Ok(reply)
     }
-}
-
-/// The index at which a recovery at this time continues the log.
-pub(crate) fn index_at(time: Timestamp) -> LogIndex {
-    LogIndex(time.0.saturating_mul(ENTRIES_PER_MILLISECOND_MAX))
 }
 
 /// Copies the databases of a stopped head. They share their immutable files.

@@ -4,6 +4,7 @@
 //! The checks are in `tests/tidy.rs`. The table of allowed imports is read from ARCHITECTURE.md, so
 //! that the documented rules are the enforced ones.
 
+mod imports;
 mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use cargo_metadata::MetadataCommand;
 
+pub use imports::import_cycles;
 pub use source::{Function, SourceFile};
 
 /// Directories without source code of the workspace.

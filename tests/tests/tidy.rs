@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use tests::tidy::{SourceFile, Workspace};
+use tests::tidy::{SourceFile, Workspace, import_cycles};
 
 /// Most lines of a file. It guards against outliers: files are split by subject.
 const FILE_LINES_MAX: usize = 900;
@@ -60,7 +60,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 28] = [
     (&["clap"], &["ctl", "notation", "agent"]),
     (&["clap_complete", "clap_mangen"], &["ctl", "agent"]),
     (&["rpassword"], &["ctl"]),
-    (&["shlex", "serde_norway"], &["ctl", "notation", "web"]),
+    (&["shlex", "yaml_serde"], &["ctl", "notation", "web"]),
     // In `head` for InfluxDB and webhooks, in `worker` for the inputs of jobs.
     (&["reqwest"], &["head", "worker", "ctl", "tests"]),
     (&["lettre", "mail-builder"], &["head"]),
@@ -124,6 +124,33 @@ fn packages_import_only_what_the_table_allows() {
         violations.push(format!("ARCHITECTURE.md: no package is named {name}"));
     }
     assert_none(&violations);
+}
+
+#[test]
+fn modules_of_the_product_import_each_other_in_no_cycle() {
+    let workspace = Workspace::read().unwrap();
+    let dirs = workspace.packages.values().map(|package| &package.dir);
+    let cycles = dirs
+        .filter(|dir| !dir.starts_with("tests"))
+        .flat_map(|dir| import_cycles(&dir.join("src"), &workspace.files));
+    let remedy = "move what they share into a module that imports none of them";
+    assert_none(&Vec::from_iter(
+        cycles.map(|cycle| format!("{cycle}: {remedy}")),
+    ));
+}
+
+#[test]
+fn raft_imports_nothing_from_other_folders() {
+    let workspace = Workspace::read().unwrap();
+    let is_outside = |name: &&String| {
+        let package = workspace.packages.get(*name);
+        package.is_some_and(|package| !package.dir.starts_with("raft"))
+    };
+    for (name, package) in &workspace.packages {
+        if package.dir.starts_with("raft") {
+            assert_eq!(package.dependencies.iter().find(is_outside), None, "{name}");
+        }
+    }
 }
 
 #[test]

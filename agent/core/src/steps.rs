@@ -3,11 +3,9 @@
 //! A runtime knows one container of an attempt at a time. The persisted [`StepPhase`] says which
 //! step that container belongs to, so that a restarted worker neither repeats nor skips one.
 
-use model::jobs::attempt::{Outcome, Usage};
-use model::jobs::execution::{Step, StepResult};
+use model::jobs::attempt::Usage;
+use model::jobs::execution::StepResult;
 use serde::{Deserialize, Serialize};
-
-use crate::outcome::AttemptOutcome;
 
 /// The init steps of a running attempt.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -39,13 +37,6 @@ impl StepProgress {
     pub fn is_before_main(&self, main_step: usize) -> bool {
         self.ended.len() < main_step || self.phase != StepPhase::Started
     }
-}
-
-/// True if the attempt goes on after an init step with this result.
-pub fn continues_after(step: &Step, result: &AttemptOutcome) -> bool {
-    let has_failed = [Outcome::Failed, Outcome::OutOfMemory, Outcome::StartFailed];
-    let has_failed = has_failed.contains(&result.outcome) && result.exit.code.is_some();
-    result.outcome == Outcome::Succeeded || step.ignore_error && has_failed
 }
 
 /// The usage of the `previous` steps and the `current` one together.

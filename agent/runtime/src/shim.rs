@@ -33,6 +33,8 @@ pub use launch::LaunchSpec;
 pub use state::{ShimState, ShimStatus};
 pub use stop_time::{DEADLINE_MARGIN, StopTime};
 
+/// Where a container mounts its directory, read-only.
+pub(crate) const MOUNT_POINT: &str = "/.godocker";
 /// The static executable, for this host's CPU architecture.
 const EXECUTABLE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/goshim"));
 /// Extension of an attempt's status file.

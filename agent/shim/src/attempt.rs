@@ -115,14 +115,6 @@ pub(crate) fn run(
     Ok(code)
 }
 
-/// Kills all processes of the job.
-pub(crate) fn kill_job() {
-    // Only as PID 1 is this limited to the attempt's namespace.
-    if std::process::id() == 1 {
-        kernel::kill(-1, libc::SIGKILL);
-    }
-}
-
 impl Attempt {
     /// Returns the record of the failure if the program was not started.
     fn start(
@@ -219,7 +211,7 @@ impl Attempt {
             match action {
                 Action::Terminate => self.sessions.signal_job(libc::SIGTERM),
                 Action::HangUp => kernel::kill(-self.program.as_raw_pid(), libc::SIGHUP),
-                Action::Kill => kill_job(),
+                Action::Kill => kernel::kill_job(),
             }
         }
     }
@@ -257,7 +249,7 @@ impl Attempt {
         if self.container.is_some() && ready[1] {
             self.container = None;
             self.stopped.get_or_insert(StopReason::ContainerExited);
-            kill_job();
+            kernel::kill_job();
         }
         if ready[0] {
             let signal = self.signals.next()?;
@@ -299,7 +291,7 @@ impl Attempt {
     /// the shim at the start of the program.
     fn finish(mut self, setup_micros: u64) -> (Exit, Sessions) {
         let at = unix_millis();
-        kill_job();
+        kernel::kill_job();
         while self.reap(WaitOptions::empty()) {}
         let output_lost = self.output.finish();
         self.sessions.on_output();

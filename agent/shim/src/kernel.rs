@@ -270,3 +270,11 @@ pub(crate) fn read_seccomp_filter(pid: Pid, index: usize) -> io::Result<Option<V
         Err(error) => Err(error),
     }
 }
+
+/// Kills all processes of the job.
+pub(crate) fn kill_job() {
+    // Only as PID 1 is this limited to the attempt's namespace.
+    if std::process::id() == 1 {
+        kill(-1, libc::SIGKILL);
+    }
+}

@@ -13,7 +13,6 @@ use shim::launch::SlurmJob;
 use shim::message;
 use shim::request::{CONNECTIONS_MAX, CONNECTIONS_RESERVED, Exec, ProcessExit, Request, Response};
 
-use crate::attempt::kill_job;
 use crate::spawn::Spawner;
 use crate::{kernel, slurm};
 
@@ -176,7 +175,7 @@ impl Sessions {
         let limit = CONNECTIONS_MAX - CONNECTIONS_RESERVED;
         match request {
             Request::Signal(signal) => self.signal_job(signal),
-            Request::Kill => kill_job(),
+            Request::Kill => kernel::kill_job(),
             _ if self.connections.len() > limit => {
                 let reason = format!("the job has {limit} sessions already: close one");
                 return Err(io::Error::other(reason));

@@ -121,6 +121,12 @@ pub(crate) fn log_path(attempt_dir: &AttemptDir, stream: LogStream) -> PathBuf {
     }
 }
 
+/// Opens a log for reading.
+pub(crate) async fn open_log(path: &Path) -> io::Result<tokio::fs::File> {
+    let mut options = tokio::fs::OpenOptions::from(log_options());
+    options.read(true).open(path).await
+}
+
 #[cfg(test)]
 mod tests {
     use model::{FencingToken, JobId};

@@ -15,21 +15,11 @@ use model::{Bytes, ClusterId, Command, MilliCpus, Reply, Resources, State, Times
 use scheduler::simulation::Simulation;
 
 use crate::error::{Error, describe};
+use crate::shape::Shape;
 use crate::trace::Trace;
 
 /// The administrator of a simulated cluster.
 const ADMIN: &str = "simulation-admin";
-
-/// A cluster of equal nodes.
-#[derive(Clone, Copy, Debug)]
-pub struct Shape {
-    /// Number of nodes.
-    pub nodes: u32,
-    /// The CPUs of each, in thousandths.
-    pub millicpus: u64,
-    /// The memory of each.
-    pub memory_bytes: u64,
-}
 
 /// What a trace is replayed on.
 #[derive(Clone, Debug, Default)]

@@ -15,8 +15,8 @@ use model::scheduling::placement::PlacementSpec;
 use model::users::UserName;
 use model::{Bytes, MilliCpus, Millis, Resources};
 
-use crate::cluster::Shape;
 use crate::error::Error;
+use crate::shape::Shape;
 use crate::statistics::round;
 
 pub use synthetic::synthetic;

@@ -8,9 +8,11 @@ mod reply;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
+use versioned::NeedsVersion;
 
 pub use audit::{AuditedAction, AuditedCommand, Precondition};
 pub use jobs::{
@@ -23,6 +25,7 @@ use crate::cluster::certificate::{CaChange, ReportCertificate};
 use crate::cluster::policy::{Announcement, JobPolicy, PreviousLeases, Timeouts, Volume};
 use crate::cluster::recovery::Recover;
 use crate::files::disk_usage::DiskUsage;
+use crate::format::encode_for;
 use crate::history::import::ImportJobs;
 use crate::history::{PurgePoints, Retention};
 use crate::id::{ClusterId, NodeId};
@@ -461,4 +464,17 @@ pub struct RemoveTemplate {
     pub user: UserName,
     /// The name of the template.
     pub name: String,
+}
+
+/// Encodes a command for the log of a cluster with this version. Every command passes this gate.
+///
+/// # Errors
+/// If some nodes could not read the command, or the records that result from it.
+pub fn encode_command(cluster: u8, command: &Command) -> Result<Vec<u8>, Rejection> {
+    encode_for(cluster, command).map_err(|NeedsVersion(needed)| Rejection::FailedPrecondition {
+        what: format!(
+            "this needs cluster version {needed}, and the cluster has version {cluster}: finish \
+             the upgrade of all nodes"
+        ),
+    })
 }

@@ -9,11 +9,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use versioned::{DecodeError, NeedsVersion};
 
-use crate::command::{Command, Rejection};
 use crate::id::JobId;
 use crate::table::Table;
 
-/// The cluster version after [`Command::InitCluster`].
+/// The cluster version after [`crate::Command::InitCluster`].
 pub const FIRST_CLUSTER_VERSION: u8 = versioned::FIRST;
 
 /// The newest cluster version that this release supports. A change of how `apply` handles an entry
@@ -107,19 +106,6 @@ pub fn encode_for<T: Serialize>(cluster: u8, value: &T) -> Result<Vec<u8>, Needs
     let mut bytes = header();
     bytes[0] = versioned::encode_for(cluster, value, &mut bytes)?;
     Ok(bytes)
-}
-
-/// Encodes a command for the log of a cluster with this version. Every command passes this gate.
-///
-/// # Errors
-/// If some nodes could not read the command, or the records that result from it.
-pub fn encode_command(cluster: u8, command: &Command) -> Result<Vec<u8>, Rejection> {
-    encode_for(cluster, command).map_err(|NeedsVersion(needed)| Rejection::FailedPrecondition {
-        what: format!(
-            "this needs cluster version {needed}, and the cluster has version {cluster}: finish \
-             the upgrade of all nodes"
-        ),
-    })
 }
 
 /// A buffer with a place for the version.

@@ -30,7 +30,7 @@ use serde::{Deserialize, Serialize};
 
 use self::array::Array;
 use self::attempt::{AttemptResult, Outcome};
-use self::control::{ControlTotals, JobRole, SetBy};
+use self::control::{ControlTotals, SetBy};
 use self::dependency::FinishedParent;
 use self::index_set::IndexSet;
 use self::spec::JobSpec;
@@ -39,7 +39,7 @@ use crate::id::JobId;
 use crate::limits::REQUEUED_TASKS_MAX;
 use crate::resource::Resources;
 use crate::unit::{Millis, Timestamp};
-use crate::users::UserName;
+use crate::users::{JobRole, UserName};
 
 /// An unfinished job.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -5,6 +5,7 @@
 
 mod admission;
 mod classes;
+mod cluster;
 mod controls;
 mod dependencies;
 mod disk_usage;

@@ -10,6 +10,7 @@ pub mod secret;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::fmt;
 pub use primitives::{Role, Scope};
 use serde::{Deserialize, Serialize};
 
@@ -114,4 +115,26 @@ pub struct Token {
     pub expires_at: Timestamp,
     /// The scopes that it grants.
     pub scopes: BTreeSet<Scope>,
+}
+
+/// In which role a user changes a job. Nobody can undo the change of a higher role.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+pub enum JobRole {
+    /// The owner of the job.
+    #[default]
+    Owner,
+    /// A manager of its project.
+    Manager,
+    /// An operator or administrator.
+    Operator,
+}
+
+impl fmt::Display for JobRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            JobRole::Owner => "its owner",
+            JobRole::Manager => "a manager of its project",
+            JobRole::Operator => "an operator",
+        })
+    }
 }

@@ -18,7 +18,6 @@ use model::scheduling::blocked::BlockedReason;
 use model::users::UserName;
 use model::{JobId, State, TaskId, Timestamp};
 
-use crate::Scheduler;
 use crate::class_cache::ClassCache;
 use crate::cluster::{Cluster, Match, RESOURCES_MIN, Slot};
 use crate::pending_queue::{ClassCursor, PendingQueue, Ranking, request_indices};
@@ -57,14 +56,13 @@ enum Next {
 impl<'a> Pass<'a> {
     /// Begins a pass in the order of `policy`, or else of the cluster's policy.
     pub(crate) fn new(
-        scheduler: &'a mut Scheduler,
+        cluster: &'a mut Cluster,
+        classes: &'a ClassCache,
         state: &'a State,
         in_backoff: &'a BTreeSet<TaskId>,
         now: Timestamp,
         policy: Option<Box<dyn PriorityPolicy + 'a>>,
     ) -> Pass<'a> {
-        scheduler.update(state, now);
-        let Scheduler { cluster, classes } = scheduler;
         let configured = || policy::configured(state, classes, cluster.capacity(), now);
         let ranking = Ranking::new(state, policy.unwrap_or_else(configured));
         Pass {

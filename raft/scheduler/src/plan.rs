@@ -58,7 +58,7 @@ impl Scheduler {
         now: Timestamp,
     ) -> CommitPlan {
         let plan = match self.has_work(state, now) {
-            true => Pass::new(self, state, in_backoff, now, None).run(),
+            true => self.pass(state, in_backoff, now, None).run(),
             false => CommitPlan::default(),
         };
         with_timed_changes(plan, state, now)
@@ -72,7 +72,7 @@ impl Scheduler {
         now: Timestamp,
         policy: impl PriorityPolicy,
     ) -> CommitPlan {
-        let pass = Pass::new(self, state, in_backoff, now, Some(Box::new(policy)));
+        let pass = self.pass(state, in_backoff, now, Some(Box::new(policy)));
         with_timed_changes(pass.run(), state, now)
     }
 
@@ -85,7 +85,7 @@ impl Scheduler {
         now: Timestamp,
         choices: &[Choice],
     ) -> (CommitPlan, Vec<(usize, String)>) {
-        let mut pass = Pass::new(self, state, in_backoff, now, Some(Box::new(Fifo)));
+        let mut pass = self.pass(state, in_backoff, now, Some(Box::new(Fifo)));
         let (mut cursors, mut rejected) = (BTreeMap::new(), Vec::new());
         for (index, Choice { class, nodes }) in choices.iter().enumerate() {
             if pass.plan.placements.len() + nodes.len().min(PLAN_MAX) > PLAN_MAX {
@@ -129,6 +129,25 @@ impl Scheduler {
     pub(crate) fn update(&mut self, state: &State, now: Timestamp) {
         self.cluster.update(state, now);
         self.classes.update(state);
+    }
+
+    /// Updates the view, and begins a pass over it.
+    pub(crate) fn pass<'a>(
+        &'a mut self,
+        state: &'a State,
+        in_backoff: &'a BTreeSet<TaskId>,
+        now: Timestamp,
+        policy: Option<Box<dyn PriorityPolicy + 'a>>,
+    ) -> Pass<'a> {
+        self.update(state, now);
+        Pass::new(
+            &mut self.cluster,
+            &self.classes,
+            state,
+            in_backoff,
+            now,
+            policy,
+        )
     }
 }
 

@@ -64,7 +64,7 @@ pub fn explain(
     blockers.extend(pending_reason::quota_reasons(state, &request, now));
 
     let mut scheduler = Scheduler::default();
-    let mut pass = Pass::new(&mut scheduler, state, &in_backoff, now, None);
+    let mut pass = scheduler.pass(state, &in_backoff, now, None);
     let ahead = is_queued.then(|| position::ahead_of(state, &pass.ranking, job, index));
     let classes = pass.classes();
     let is_promoted = classes
@@ -94,10 +94,7 @@ pub fn explain(
         !it.starts_now
             || changed.spec.resources == job.spec.resources
                 && changed.spec.width() == job.spec.width()
-            || starts_at_own_turn(
-                Pass::new(&mut scheduler, state, &in_backoff, now, None),
-                &changed,
-            )
+            || starts_at_own_turn(scheduler.pass(state, &in_backoff, now, None), &changed)
     });
     Some(Explanation {
         task: job.id.task_at(index),

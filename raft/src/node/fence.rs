@@ -17,7 +17,6 @@ use transport::{Connection, Endpoint, Protocol, TransportError};
 use super::RaftNode;
 use crate::limits;
 use crate::network::message::Request;
-use crate::recovery::index_at;
 use crate::state_machine::StateMachine;
 
 impl RaftNode {
@@ -119,6 +118,11 @@ async fn request(
     stream.sender.send(&Request::Fence(fence)).await?;
     stream.sender.finish()?;
     stream.receiver.receive::<()>().await
+}
+
+/// The index at which a recovery at this time continues the log.
+pub(crate) fn index_at(time: Timestamp) -> LogIndex {
+    LogIndex(time.0.saturating_mul(limits::ENTRIES_PER_MILLISECOND_MAX))
 }
 
 #[cfg(test)]

@@ -289,7 +289,7 @@ impl RaftNode {
     /// Encodes a command that may enter the log. An entry larger than a frame could never be
     /// replicated, and would block all entries after it.
     fn encode(&self, command: &Command) -> Result<Bytes, Rejection> {
-        let encoded = model::format::encode_command(self.read().meta().version, command)?;
+        let encoded = model::command::encode_command(self.read().meta().version, command)?;
         if encoded.len() > limits::COMMAND_BYTES_MAX {
             return Err(Rejection::LimitExceeded {
                 name: "command bytes".into(),

@@ -14,7 +14,6 @@ use rpds::{RedBlackTreeMapSync, VectorSync};
 
 use super::keys;
 use super::segment::{self, Record, SegmentInfo, Stage};
-use super::segment_store::SegmentStore;
 use crate::database::{Database, WriteBatch};
 use crate::limits;
 
@@ -143,6 +142,9 @@ fn point_after<'a>(segments: impl Iterator<Item = &'a SegmentInfo>) -> PurgePoin
     })
 }
 
+/// Stores the records of a closed segment durably.
+type StoreSegment<'a> = dyn Fn(&SegmentInfo, &[&Record]) -> io::Result<()> + 'a;
+
 /// Writing. A closed segment is durable in the store before the batch removes its records from the
 /// database. If the batch is lost, the log yields the same segment again.
 impl Catalog {
@@ -152,7 +154,7 @@ impl Catalog {
         &mut self,
         (index, state): (LogIndex, &State),
         records: impl Iterator<Item = Record>,
-        store: &SegmentStore,
+        store: &StoreSegment<'_>,
         batch: &mut WriteBatch,
     ) -> io::Result<()> {
         let (policy, now) = (&state.policy().retention, state.now());
@@ -207,10 +209,10 @@ impl Catalog {
                 || span.is_some_and(|span| now.since(self.open.earliest).0 >= span))
     }
 
-    fn close(&mut self, store: &SegmentStore, batch: &mut WriteBatch) -> io::Result<()> {
+    fn close(&mut self, store: &StoreSegment<'_>, batch: &mut WriteBatch) -> io::Result<()> {
         let (closed, next) = (self.open, self.open.next());
         let records: Vec<_> = self.records.iter().collect();
-        store.put_records(closed.number, closed.checksums, &records)?;
+        store(&closed, &records)?;
         if self.saved > 0 {
             let first_key = |info: SegmentInfo| keys::open_records(info.number, 0);
             batch.delete_range(first_key(closed), first_key(next));

@@ -216,9 +216,13 @@ impl StateMachineWorker {
             .chain(imported.map(|it| Record::Usage(it.result.finished_at, Box::new(it))))
             .chain(audit.map(|event| Record::Audit(index, event)))
             .chain(jobs.map(|job| Record::Job(Box::new(job))));
-        let store = &self.shared.segments;
-        self.catalog
-            .apply((index, &self.state), records, store, batch)
+        let segments = &self.shared.segments;
+        self.catalog.apply(
+            (index, &self.state),
+            records,
+            &|closed, records| segments.put_records(closed.number, closed.checksums, records),
+            batch,
+        )
     }
 
     fn publish(&self) {

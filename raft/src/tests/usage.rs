@@ -97,7 +97,16 @@ fn view_with(state_machine: &StateMachine, records: u64) -> StateView {
         let records = std::iter::once(Record::Usage(time, Box::new(record)));
         let (entry, batch) = ((LogIndex(number), &state), &mut WriteBatch::default());
         catalog
-            .apply(entry, records, &empty.segments, batch)
+            .apply(
+                entry,
+                records,
+                &|closed, records| {
+                    empty
+                        .segments
+                        .put_records(closed.number, closed.checksums, records)
+                },
+                batch,
+            )
             .unwrap();
     }
     assert!(catalog.open().number >= 2);

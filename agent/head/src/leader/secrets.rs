@@ -2,9 +2,9 @@
 //! to that node and has not ended.
 
 use model::jobs::Job;
-use model::jobs::spec::{JobSpec, SecretRef};
+use model::jobs::spec::JobSpec;
 use model::users::UserName;
-use model::users::secret::{Secret, SecretKind};
+use model::users::secret::{Secret, SecretKind, SecretRef};
 use model::{NodeId, State};
 use transport::message::{
     RegistryCredentials, SecretBytes, SecretFile, SecretRequest, SecretRequestKind, SecretResponse,

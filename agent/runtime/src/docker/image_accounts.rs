@@ -8,7 +8,7 @@ use safepath::Kind;
 use super::DockerRuntime;
 use super::accounts::ImageAccounts;
 use super::responses::Image;
-use crate::shim::container::MOUNT_POINT;
+use crate::shim::MOUNT_POINT;
 
 impl DockerRuntime {
     /// The account files to mount in a job's container; `None` if the image's are sufficient.

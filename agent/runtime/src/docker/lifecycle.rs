@@ -16,8 +16,8 @@ use super::engine::ApiError;
 use super::inspect::ContainerPhase;
 use super::start_limit::Call;
 use super::{DockerRuntime, exit_reason, status};
-use crate::shim::container::{LaunchListener, MOUNT_POINT, is_shim_covered};
-use crate::shim::{Connection, Shim};
+use crate::shim::container::{LaunchListener, is_shim_covered};
+use crate::shim::{Connection, MOUNT_POINT, Shim};
 use crate::{Runtime, force};
 
 /// Pause before a failed request is retried.

@@ -6,8 +6,7 @@ use std::path::PathBuf;
 
 use agent_core::runtime_error::RuntimeError;
 
-use crate::shim::container::MOUNT_POINT;
-use crate::shim::io_error;
+use crate::shim::{MOUNT_POINT, io_error};
 
 /// A read-only bind mount of a file or directory that the agent provides.
 #[derive(Clone, PartialEq, Eq, Debug)]

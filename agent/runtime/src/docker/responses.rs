@@ -7,7 +7,7 @@ use bollard::models::ImageInspect;
 use model::{Bytes, MilliCpus};
 
 use crate::image_config::ImageConfig;
-use crate::shim::container::MOUNT_POINT;
+use crate::shim::MOUNT_POINT;
 
 /// Maximum size of an image's configuration, as JSON. The engine repeats the labels in every list
 /// of containers.

@@ -15,8 +15,8 @@ use super::protocol::{Container, Limits, List, Mount, Remove, User};
 use super::{ContainerInfo, PluginRuntime};
 use crate::container::{LABEL_DIRECTORY, PIDS_MAX, cluster_prefix};
 use crate::docker::stats::start_slice;
-use crate::shim::container::{LaunchListener, MOUNT_POINT, entrypoint};
-use crate::shim::{Connection, ignore_missing, io_error};
+use crate::shim::container::{LaunchListener, entrypoint};
+use crate::shim::{Connection, MOUNT_POINT, ignore_missing, io_error};
 use crate::{Runtime, blocking};
 
 /// The beginning of the names of all containers.

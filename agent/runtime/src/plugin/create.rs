@@ -18,8 +18,7 @@ use super::PluginRuntime;
 use super::protocol::{Container, Image, InspectImage, Limits, Mount, User};
 use crate::container::{self, JOB_DIR, PIDS_MAX, ROOT_CAPABILITIES};
 use crate::nesting::check_nesting;
-use crate::shim::container::MOUNT_POINT;
-use crate::shim::{LaunchSpec, older_attempts};
+use crate::shim::{LaunchSpec, MOUNT_POINT, older_attempts};
 use crate::{environment, script};
 
 /// Timeout of pulling one image.

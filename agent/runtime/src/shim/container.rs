@@ -27,10 +27,8 @@ use model::jobs::assignment::Assignment;
 use tokio::net::UnixListener;
 use tokio::time::timeout;
 
-use super::{Connection, LaunchSpec, Shim, Shims, ignore_missing, io_error};
+use super::{Connection, LaunchSpec, MOUNT_POINT, Shim, Shims, ignore_missing, io_error};
 
-/// Where a container mounts its directory, read-only.
-pub(crate) const MOUNT_POINT: &str = "/.godocker";
 /// Extension of an attempt's directory.
 const DIR: &str = "container";
 /// How long the shim of a running container may take to connect.

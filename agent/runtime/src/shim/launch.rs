@@ -25,11 +25,10 @@ use shim::request::WindowSize;
 use shim::status::{self, Record};
 use tokio::time::{sleep, timeout};
 
-use super::container::MOUNT_POINT;
 use super::state::BOOT_ID;
 use super::{
-    Connection, POLL_INTERVAL, STATUS, Shim, ShimState, ShimStatus, StopTime, ignore_missing,
-    io_error,
+    Connection, MOUNT_POINT, POLL_INTERVAL, STATUS, Shim, ShimState, ShimStatus, StopTime,
+    ignore_missing, io_error,
 };
 use crate::{blocking, output_bytes};
 

@@ -5,7 +5,7 @@ use transport::message::{JobSessionKind, JobSessionRequest, JobSessionResponse};
 use transport::{Stream, TransportError, duplex};
 
 use super::client::HeadClient;
-use super::requests::open_log;
+use crate::files::open_log;
 
 /// Serves one session until it ends.
 pub(super) async fn serve(

@@ -10,7 +10,7 @@ use model::jobs::assignment::AttemptRef;
 use model::text::truncated;
 use model::users::UserName;
 use model::{AttemptId, FencingToken};
-use tokio::fs::{File, OpenOptions};
+use tokio::fs::File;
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 use tokio::sync::OwnedSemaphorePermit;
 use transport::limits::FILE_FRAME_MAX;
@@ -19,7 +19,7 @@ use transport::{FrameSender, Stream, TransportError};
 
 use super::client::HeadClient;
 use super::credit_sender::CreditSender;
-use crate::files;
+use crate::files::{self, open_log};
 
 /// Interval at which a followed log file is polled.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
@@ -156,11 +156,6 @@ async fn send_log(
         CreditSender::new(stream),
     )
     .await
-}
-
-pub(super) async fn open_log(path: &Path) -> std::io::Result<File> {
-    let mut options = OpenOptions::from(files::log_options());
-    options.read(true).open(path).await
 }
 
 /// Waits until a running attempt creates the file; `None` if it exits or the reader leaves.

@@ -8,11 +8,10 @@ use api_types::jobs::request::{
 use api_types::problem::FieldError;
 use model::cluster::policy::Network;
 use model::jobs::image;
-use model::jobs::spec::{
-    Compat, ContainerReuse, JobSpec, Program, PullPolicy, SecretRef, VolumeMount,
-};
+use model::jobs::spec::{Compat, ContainerReuse, JobSpec, Program, PullPolicy, VolumeMount};
 use model::limits::{self, NAME_BYTES_MAX};
 use model::projects::DEFAULT;
+use model::users::secret::SecretRef;
 use model::{Bytes, MilliCpus, Millis, Resources};
 
 use super::{

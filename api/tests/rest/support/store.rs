@@ -194,7 +194,7 @@ impl ReplicatedStore for MemoryStore {
                 return Err(error.clone());
             }
             let version = inner.state.meta().version;
-            if let Err(rejection) = model::format::encode_command(version, &command) {
+            if let Err(rejection) = model::command::encode_command(version, &command) {
                 return Ok(CommitResult {
                     index: LogIndex(inner.index),
                     reply: model::Reply::Rejected(rejection),

@@ -6,8 +6,8 @@ use model::limits::TIME_LIMIT_MAX;
 use model::{Bytes, Millis, Resources};
 
 use super::{Line, ReadOptions, Trace, TraceJob, from_seconds};
-use crate::cluster::Shape;
 use crate::error::Error;
+use crate::shape::Shape;
 use crate::statistics::round;
 
 pub(super) fn parse<'a>(

@@ -9,7 +9,7 @@ use fastrand::Rng;
 use model::{Bytes, Millis, Resources};
 
 use super::{Trace, TraceJob, draw_time_limit, draw_user, from_seconds};
-use crate::cluster::Shape;
+use crate::shape::Shape;
 use crate::statistics::seconds;
 
 const USERS: usize = 24;

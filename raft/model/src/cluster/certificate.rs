@@ -8,8 +8,6 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::id::NodeId;
-use crate::nodes::{Node, NodeStatus};
-use crate::state::State;
 use crate::unit::{Millis, Timestamp};
 
 /// The generation of the CA that `goagent init` creates.
@@ -136,27 +134,5 @@ impl NodeCertificate {
     /// True if less than a quarter of its lifetime is left: its renewal has failed for long.
     pub fn is_overdue(&self, now: Timestamp) -> bool {
         self.expires_at.since(now).0 < self.profile.lifetime.0 / 4
-    }
-}
-
-impl State {
-    /// The replicated settings of the CA.
-    pub fn authority(&self) -> &Authority {
-        &self.authority
-    }
-
-    /// The nodes that the rotation in progress waits for. It waits for no node that is down: such a
-    /// node gets its certificate when it returns.
-    pub fn nodes_awaited_by_rotation(&self) -> impl Iterator<Item = &Node> {
-        let rotation = self.authority.rotation_in_progress();
-        let generation = rotation.map(|rotation| rotation.generation);
-        self.nodes().filter(move |node| {
-            let is_up = match node.status {
-                NodeStatus::Ready | NodeStatus::NotReady | NodeStatus::Suspect => true,
-                NodeStatus::Initializing | NodeStatus::Down => false,
-            };
-            let signed_by = node.certificate.map_or(0, |own| own.profile.signed_by);
-            is_up && generation.is_some_and(|generation| signed_by < generation)
-        })
     }
 }

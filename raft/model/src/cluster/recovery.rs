@@ -9,9 +9,8 @@ use core::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{FencingToken, JobId, LogIndex, NodeId};
+use crate::id::{JobId, LogIndex, NodeId};
 use crate::nodes::NodeInfo;
-use crate::state::State;
 use crate::unit::Timestamp;
 
 /// Holds the jobs that a recovery finds, and acts in its audit event. Not a valid user name, so
@@ -61,32 +60,5 @@ impl Fence {
     /// True if the node may no longer act as a head.
     pub fn excludes(self, node: NodeId) -> bool {
         node != self.head && node.0 < self.index.0
-    }
-}
-
-impl State {
-    /// The fence of the last recovery.
-    pub fn fence(&self) -> Option<Fence> {
-        self.meta.recoveries.last().map(|recovery| recovery.fence)
-    }
-
-    /// True if an attempt was placed before the last recovery. It may have ended in the lost log,
-    /// so it must not be assigned again.
-    pub fn predates_recovery(&self, token: FencingToken) -> bool {
-        self.fence().is_some_and(|fence| token.0 < fence.index.0)
-    }
-
-    /// Number of jobs submitted since the cluster was created, without lost and imported ones.
-    pub fn submitted_jobs(&self) -> u64 {
-        let skipped = self.meta.recoveries.iter().map(|it| &it.skipped_jobs);
-        let skipped: u64 = skipped.map(|ids| ids.end - ids.start).sum();
-        let imported = self.meta.imports.reserved();
-        self.meta.next_job.saturating_sub(1 + skipped + imported)
-    }
-
-    /// True if a recovery has skipped the job id.
-    pub(crate) fn is_skipped(&self, id: JobId) -> bool {
-        let mut recoveries = self.meta.recoveries.iter();
-        recoveries.any(|recovery| recovery.skipped_jobs.contains(&id.0))
     }
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::disk_usage::RemainingQuota;
 use crate::id::TaskId;
-use crate::jobs::spec::SecretRef;
+use crate::users::secret::SecretRef;
 
 pub use self::location::{Location, S3Object, VolumePath};
 

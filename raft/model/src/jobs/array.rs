@@ -11,11 +11,11 @@ use core::num::NonZeroU32;
 use serde::{Deserialize, Serialize};
 
 use super::attempt::Outcome;
-use super::control::JobRole;
 use super::gang::GangNode;
 use super::index_set::IndexSet;
 use crate::limits;
 use crate::unit::Timestamp;
+use crate::users::JobRole;
 
 /// The part of a job spec that makes the job an array.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

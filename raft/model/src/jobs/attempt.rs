@@ -1,19 +1,21 @@
 //! Attempts and their results.
 
+mod result;
+
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::mem;
 use serde::{Deserialize, Serialize};
 
-use super::control::Control;
-use crate::files::results::Results;
+pub use self::result::{AttemptResult, ContainerUse, ExitStatus, Outcome, StartInfo, Usage};
+use super::control::{Control, ControlEvent, DesiredState, Stop, Suspension};
+use super::execution::StepResult;
+use super::idle::{IdlePolicy, IdleStatus};
+use super::spec::JobSpec;
 use crate::id::{FencingToken, NodeId};
-use crate::limits;
 use crate::resource::Resources;
 use crate::sessions::PortBinding;
-use crate::text::truncated_to;
-use crate::unit::{Bytes, MilliCpus, Millis, Timestamp};
+use crate::unit::{Millis, Timestamp};
 
 /// The current attempt of a task.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -51,212 +53,6 @@ pub enum Phase {
     Running(StartInfo),
 }
 
-/// What a node reports when it has started an attempt.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct StartInfo {
-    /// The time by the node's clock.
-    pub at: Timestamp,
-    /// The container name; empty for runtimes without containers.
-    pub container: String,
-    /// The image digest that the engine resolved, if known.
-    pub image_digest: String,
-    /// Whether it shares its container; `None` if the job did not ask for that.
-    pub reuse: Option<ContainerUse>,
-}
-
-/// The kind of container of an attempt that was allowed to share one, see
-/// [`crate::jobs::spec::ContainerReuse`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum ContainerUse {
-    /// A container that runs tasks one after the other.
-    Warm,
-    /// A container of its own. The text says why, and completes "fresh, because".
-    Fresh(String),
-}
-
-impl StartInfo {
-    /// Truncates its texts to their limits.
-    pub fn truncate(&mut self) {
-        for (text, max) in [
-            (&mut self.container, limits::NAME_BYTES_MAX),
-            (&mut self.image_digest, limits::IMAGE_BYTES_MAX),
-        ] {
-            *text = truncated_to(mem::take(text), max);
-        }
-        if let Some(ContainerUse::Fresh(reason)) = &mut self.reuse {
-            *reason = truncated_to(mem::take(reason), limits::TASK_REASON_BYTES_MAX);
-        }
-    }
-
-    /// Why the attempt could not run in a warm container, if it was meant to.
-    pub fn fresh_reason(&self) -> Option<&str> {
-        match self.reuse.as_ref()? {
-            ContainerUse::Fresh(reason) => Some(reason),
-            ContainerUse::Warm => None,
-        }
-    }
-}
-
-/// The outcome of an attempt. A task has the outcome of its last attempt.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum Outcome {
-    /// Exited with code 0.
-    Succeeded,
-    /// Exited with another code, or was killed by a signal that did not come from this cluster.
-    Failed,
-    /// Cancelled by a user.
-    Cancelled,
-    /// Stopped at its time limit.
-    TimedOut,
-    /// Exited with a code other than 0 after the OOM killer killed one of its processes.
-    OutOfMemory,
-    /// The image could not be pulled.
-    ImagePullFailed,
-    /// The program could not be started: not found or not executable.
-    StartFailed,
-    /// The node or its engine failed, not the job.
-    SystemError,
-    /// The node failed and the job may not be requeued, or has no attempts left.
-    NodeFailed,
-    /// The node could not start the attempt and guarantees that it never will. Only attempts have
-    /// this outcome: the task is requeued, or fails with [`Outcome::SystemError`].
-    NotStarted,
-    /// Never ran, because starting it would have exceeded a quota and the job policy is to fail
-    /// such jobs.
-    QuotaExceeded,
-    /// Stopped because it exceeded its output limit.
-    OutputLimitExceeded,
-    /// Stopped because its job directory exceeded its disk limit.
-    DiskLimitExceeded,
-    /// Never ran, because its dependency can no longer be satisfied.
-    DependencyFailed,
-    /// Never ran, because an input could not be fetched.
-    InputFailed,
-    /// Exited with code 0, but an output could not be copied.
-    OutputFailed,
-    /// Stopped because a user requeued its task, or its gang starts again. Only attempts have this
-    /// outcome.
-    Requeued,
-    /// Stopped for a job of a queue with a higher priority, or at the deadline of a drain.
-    Preempted,
-}
-
-/// The exit status as the runtime reported it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct ExitStatus {
-    /// The exit code, 0 to 255. A Docker engine reports a signal as 128 plus its number.
-    pub code: Option<i32>,
-    /// The signal, if the runtime can tell it from an exit code.
-    pub signal: Option<u8>,
-    /// True if the OOM killer killed at least one process of the attempt. Possible with any exit
-    /// code.
-    pub oom_killed: bool,
-}
-
-/// Resource usage of an attempt, read from its cgroup.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Usage {
-    /// CPU time, user and system, in microseconds.
-    pub cpu_micros: u64,
-    /// Current memory.
-    pub memory: Bytes,
-    /// Peak memory.
-    pub memory_peak: Bytes,
-    /// Current number of processes.
-    pub processes: u64,
-    /// Peak number of processes.
-    pub processes_peak: u64,
-    /// Bytes read from block devices.
-    pub io_read: Bytes,
-    /// Bytes written to block devices.
-    pub io_written: Bytes,
-}
-
-impl Usage {
-    /// Limits what a node reports to what an attempt with these resources can use in this time, so
-    /// that one false report cannot dominate the totals of a user.
-    pub(crate) fn clamped(self, requested: Resources, elapsed: Millis) -> Usage {
-        let millis = elapsed.plus(limits::USAGE_TIME_MARGIN).0;
-        let with_margin = |value: u64| value.saturating_mul(limits::USAGE_FACTOR_MAX);
-        // A millicpu uses one microsecond per millisecond.
-        let cpu_micros = with_margin(requested.cpu.0).saturating_mul(millis);
-        let memory = Bytes(with_margin(requested.memory.0));
-        let io = Bytes(limits::IO_PER_SECOND_MAX.0.saturating_mul(millis / 1_000));
-        Usage {
-            cpu_micros: self.cpu_micros.min(cpu_micros),
-            memory: self.memory.min(memory),
-            memory_peak: self.memory_peak.min(memory),
-            processes: self.processes.min(limits::PROCESSES_MAX),
-            processes_peak: self.processes_peak.min(limits::PROCESSES_MAX),
-            io_read: self.io_read.min(io),
-            io_written: self.io_written.min(io),
-        }
-    }
-}
-
-/// A finished attempt.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct AttemptResult {
-    /// 1 for the first attempt.
-    pub number: u32,
-    /// The node that it was placed on.
-    pub node: NodeId,
-    /// The node's name at that time.
-    pub node_name: String,
-    /// The log index of the entry that placed it.
-    pub fencing_token: FencingToken,
-    /// When it was placed.
-    pub placed_at: Timestamp,
-    /// What the node reported at the start; `None` if it never started.
-    pub started: Option<StartInfo>,
-    /// When it finished, by the node's clock, or by the leader's if the node did not report it.
-    pub finished_at: Timestamp,
-    /// How long it was suspended between its start and its end.
-    pub suspended_for: Millis,
-    /// The time that it was granted in addition to the time limit of its job.
-    pub extension: Millis,
-    /// The outcome.
-    pub outcome: Outcome,
-    /// The exit status.
-    pub exit: ExitStatus,
-    /// The CPUs that it was given.
-    pub cpu_limit: MilliCpus,
-    /// The memory that it was given.
-    pub memory_limit: Bytes,
-    /// The resource usage.
-    pub usage: Usage,
-    /// A message for users; empty if the exit status is enough.
-    pub message: String,
-    /// What the job has left in its result files.
-    pub results: Option<Box<Results>>,
-}
-
-impl Outcome {
-    /// The name in the API.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Outcome::Succeeded => "succeeded",
-            Outcome::Failed => "failed",
-            Outcome::Cancelled => "cancelled",
-            Outcome::TimedOut => "timed_out",
-            Outcome::OutOfMemory => "out_of_memory",
-            Outcome::ImagePullFailed => "image_pull_failed",
-            Outcome::StartFailed => "start_failed",
-            Outcome::SystemError => "system_error",
-            Outcome::NodeFailed => "node_failed",
-            Outcome::NotStarted => "not_started",
-            Outcome::QuotaExceeded => "quota_exceeded",
-            Outcome::OutputLimitExceeded => "output_limit_exceeded",
-            Outcome::DiskLimitExceeded => "disk_limit_exceeded",
-            Outcome::DependencyFailed => "dependency_failed",
-            Outcome::InputFailed => "input_failed",
-            Outcome::OutputFailed => "output_failed",
-            Outcome::Requeued => "requeued",
-            Outcome::Preempted => "preempted",
-        }
-    }
-}
-
 impl Attempt {
     /// What the node reported at the start; `None` if it has not started.
     pub fn started(&self) -> Option<&StartInfo> {
@@ -264,5 +60,100 @@ impl Attempt {
             Phase::Assigned => None,
             Phase::Running(started) => Some(started),
         }
+    }
+
+    /// How long it has run, without suspensions.
+    pub fn elapsed(&self, now: Timestamp) -> Millis {
+        let since_start = self.started().map(|started| now.since(started.at));
+        since_start
+            .unwrap_or_default()
+            .minus(self.suspended_for(now))
+    }
+
+    /// Its time limit: that of its job, plus the extension that it was granted.
+    pub fn time_limit(&self, spec: &JobSpec) -> Option<Millis> {
+        let extension = self.control.as_ref().map(|control| control.extension);
+        Some(spec.time_limit?.plus(extension.unwrap_or_default()))
+    }
+
+    /// Total length of its suspensions.
+    pub fn suspended_for(&self, now: Timestamp) -> Millis {
+        let previous = self.control.as_ref().map(|control| control.suspended_for);
+        let current = self.frozen_at().map(|at| now.since(at));
+        previous
+            .unwrap_or_default()
+            .plus(current.unwrap_or_default())
+    }
+
+    /// Its suspension, which the node may not have confirmed yet.
+    pub fn suspension(&self) -> Option<&Suspension> {
+        self.control.as_ref()?.suspension.as_ref()
+    }
+
+    /// Since when its processes are frozen, if they are.
+    pub fn frozen_at(&self) -> Option<Timestamp> {
+        self.suspension()?.frozen_at
+    }
+
+    /// See [`Control::idle`].
+    pub fn idle(&self) -> IdleStatus {
+        self.control.as_ref().map(|it| it.idle).unwrap_or_default()
+    }
+
+    /// See [`Control::steps`].
+    pub fn steps(&self) -> &[StepResult] {
+        self.control.as_ref().map_or(&[], |it| &it.steps)
+    }
+
+    /// See [`Control::stop`].
+    pub fn stop(&self) -> Option<&Stop> {
+        self.control.as_ref()?.stop.as_ref()
+    }
+
+    /// See [`Control::longest_time_limit`].
+    pub fn longest_time_limit(&self, spec: &JobSpec) -> Option<Millis> {
+        let control = self.control.as_ref();
+        control.map_or(spec.time_limit, |control| control.longest_time_limit)
+    }
+
+    /// The time limit that counts against quotas: the longest that it has had, or else the current.
+    pub(crate) fn reserved_time_limit(&self, spec: &JobSpec) -> Option<Millis> {
+        self.longest_time_limit(spec).or(self.time_limit(spec))
+    }
+
+    /// Its desired state; `None` if nothing has changed since its assignment.
+    pub fn desired_state(&self, spec: &JobSpec) -> Option<DesiredState> {
+        let control = self.control.as_ref()?;
+        Some(DesiredState {
+            revision: control.revision,
+            suspension: self.suspension().map(|suspension| suspension.id),
+            is_frozen: self.frozen_at().is_some(),
+            time_limit: self.time_limit(spec),
+            extension: control.extension,
+            extension_requested: control.extension_requested,
+            idle: control.idle,
+            steps_ended: u8::try_from(control.steps.len()).unwrap_or(u8::MAX),
+        })
+    }
+
+    /// True if its desired state does not reflect the event yet.
+    pub(crate) fn is_new_event(
+        &self,
+        event: &ControlEvent,
+        spec: &JobSpec,
+        idle: &IdlePolicy,
+    ) -> bool {
+        let is_current = |id: &u64| self.suspension().is_some_and(|current| current.id == *id);
+        let requested = self.control.as_ref().map(|it| it.extension_requested);
+        self.started().is_some()
+            && match event {
+                ControlEvent::Frozen(id) => is_current(id) && self.frozen_at().is_none(),
+                ControlEvent::NotFrozen(id, _) => is_current(id),
+                ControlEvent::ExtensionRequested(time) => *time > requested.unwrap_or_default(),
+                ControlEvent::Idle(time) => idle.is_new_report(self.idle(), *time),
+                ControlEvent::StepsEnded(steps) => {
+                    (self.steps().len() + 1..=spec.main_step()).contains(&steps.len())
+                }
+            }
     }
 }

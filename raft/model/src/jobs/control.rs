@@ -9,13 +9,13 @@ use alloc::vec::Vec;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-use super::attempt::{Attempt, AttemptResult, Outcome};
+use super::attempt::Outcome;
 use super::execution::StepResult;
-use super::idle::{IdlePolicy, IdleStatus};
+use super::idle::IdleStatus;
 use super::spec::JobSpec;
 use crate::resource::ResourceTime;
 use crate::unit::{Millis, Timestamp};
-use crate::users::UserName;
+use crate::users::{JobRole, UserName};
 
 /// What was changed about an attempt since its placement.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -92,18 +92,6 @@ pub struct Suspension {
     pub resuming: bool,
 }
 
-/// In which role a user changes a job. Nobody can undo the change of a higher role.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-pub enum JobRole {
-    /// The owner of the job.
-    #[default]
-    Owner,
-    /// A manager of its project.
-    Manager,
-    /// An operator or administrator.
-    Operator,
-}
-
 /// The role that has last set each field of a job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct SetBy {
@@ -164,16 +152,6 @@ pub enum ControlEvent {
     StepsEnded(Vec<StepResult>),
 }
 
-impl fmt::Display for JobRole {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            JobRole::Owner => "its owner",
-            JobRole::Manager => "a manager of its project",
-            JobRole::Operator => "an operator",
-        })
-    }
-}
-
 impl StopReason {
     /// The outcome of an attempt that was stopped for this reason.
     pub(crate) fn outcome(&self) -> Outcome {
@@ -215,111 +193,5 @@ impl Suspension {
     pub fn is_expired(&self, now: Timestamp) -> bool {
         let limited_since = self.max_length.and(self.frozen_at);
         limited_since.is_some_and(|at| now.since(at) >= self.reserved)
-    }
-}
-
-impl Attempt {
-    /// How long it has run, without suspensions.
-    pub fn elapsed(&self, now: Timestamp) -> Millis {
-        let since_start = self.started().map(|started| now.since(started.at));
-        since_start
-            .unwrap_or_default()
-            .minus(self.suspended_for(now))
-    }
-
-    /// Its time limit: that of its job, plus the extension that it was granted.
-    pub fn time_limit(&self, spec: &JobSpec) -> Option<Millis> {
-        let extension = self.control.as_ref().map(|control| control.extension);
-        Some(spec.time_limit?.plus(extension.unwrap_or_default()))
-    }
-
-    /// Total length of its suspensions.
-    pub fn suspended_for(&self, now: Timestamp) -> Millis {
-        let previous = self.control.as_ref().map(|control| control.suspended_for);
-        let current = self.frozen_at().map(|at| now.since(at));
-        previous
-            .unwrap_or_default()
-            .plus(current.unwrap_or_default())
-    }
-
-    /// Its suspension, which the node may not have confirmed yet.
-    pub fn suspension(&self) -> Option<&Suspension> {
-        self.control.as_ref()?.suspension.as_ref()
-    }
-
-    /// Since when its processes are frozen, if they are.
-    pub fn frozen_at(&self) -> Option<Timestamp> {
-        self.suspension()?.frozen_at
-    }
-
-    /// See [`Control::idle`].
-    pub fn idle(&self) -> IdleStatus {
-        self.control.as_ref().map(|it| it.idle).unwrap_or_default()
-    }
-
-    /// See [`Control::steps`].
-    pub fn steps(&self) -> &[StepResult] {
-        self.control.as_ref().map_or(&[], |it| &it.steps)
-    }
-
-    /// See [`Control::stop`].
-    pub fn stop(&self) -> Option<&Stop> {
-        self.control.as_ref()?.stop.as_ref()
-    }
-
-    /// See [`Control::longest_time_limit`].
-    pub fn longest_time_limit(&self, spec: &JobSpec) -> Option<Millis> {
-        let control = self.control.as_ref();
-        control.map_or(spec.time_limit, |control| control.longest_time_limit)
-    }
-
-    /// The time limit that counts against quotas: the longest that it has had, or else the current.
-    pub(crate) fn reserved_time_limit(&self, spec: &JobSpec) -> Option<Millis> {
-        self.longest_time_limit(spec).or(self.time_limit(spec))
-    }
-
-    /// Its desired state; `None` if nothing has changed since its assignment.
-    pub fn desired_state(&self, spec: &JobSpec) -> Option<DesiredState> {
-        let control = self.control.as_ref()?;
-        Some(DesiredState {
-            revision: control.revision,
-            suspension: self.suspension().map(|suspension| suspension.id),
-            is_frozen: self.frozen_at().is_some(),
-            time_limit: self.time_limit(spec),
-            extension: control.extension,
-            extension_requested: control.extension_requested,
-            idle: control.idle,
-            steps_ended: u8::try_from(control.steps.len()).unwrap_or(u8::MAX),
-        })
-    }
-
-    /// True if its desired state does not reflect the event yet.
-    pub(crate) fn is_new_event(
-        &self,
-        event: &ControlEvent,
-        spec: &JobSpec,
-        idle: &IdlePolicy,
-    ) -> bool {
-        let is_current = |id: &u64| self.suspension().is_some_and(|current| current.id == *id);
-        let requested = self.control.as_ref().map(|it| it.extension_requested);
-        self.started().is_some()
-            && match event {
-                ControlEvent::Frozen(id) => is_current(id) && self.frozen_at().is_none(),
-                ControlEvent::NotFrozen(id, _) => is_current(id),
-                ControlEvent::ExtensionRequested(time) => *time > requested.unwrap_or_default(),
-                ControlEvent::Idle(time) => idle.is_new_report(self.idle(), *time),
-                ControlEvent::StepsEnded(steps) => {
-                    (self.steps().len() + 1..=spec.main_step()).contains(&steps.len())
-                }
-            }
-    }
-}
-
-impl AttemptResult {
-    /// How long it ran, without suspensions.
-    pub fn elapsed(&self) -> Millis {
-        let started = self.started.as_ref();
-        let since_start = started.map(|started| self.finished_at.since(started.at));
-        since_start.unwrap_or_default().minus(self.suspended_for)
     }
 }

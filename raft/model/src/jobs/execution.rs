@@ -2,12 +2,9 @@
 //! directory, and the steps that run before it.
 
 use alloc::string::{String, ToString};
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-use super::spec::{ContainerReuse, JobSpec, Program};
-use crate::files::mount;
 use crate::files::staging::{TASK_PLACEHOLDER, expand};
 use crate::id::TaskId;
 use crate::unit::{Bytes, Timestamp};
@@ -20,7 +17,7 @@ const NUMBER_PLACEHOLDER: &str = "{number}";
 /// As the entry point or the directory of a program: that of its image.
 pub const IMAGE_PLACEHOLDER: &str = "{image}";
 
-/// What [`JobSpec::entrypoint`] means.
+/// What [`super::spec::JobSpec::entrypoint`] means.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Entrypoint<'a> {
     /// That of the image precedes a command, but no script, shell or session.
@@ -182,73 +179,14 @@ impl Step {
     }
 }
 
-impl JobSpec {
-    /// How its program is executed.
-    pub fn execution(&self) -> &Execution {
-        self.execution.as_deref().unwrap_or(Execution::DEFAULT)
-    }
-
-    /// What precedes its program.
-    pub fn entrypoint(&self) -> Entrypoint<'_> {
-        match self.entrypoint.as_deref() {
-            None => Entrypoint::Default,
-            Some([word]) if word.is_empty() => Entrypoint::Disabled,
-            Some([word]) if word == IMAGE_PLACEHOLDER => Entrypoint::Image,
-            Some(words) => Entrypoint::Custom(words),
-        }
-    }
-
-    /// The index of its program among its steps: the number of its init steps.
-    pub fn main_step(&self) -> usize {
-        self.execution().init_steps.len()
-    }
-
-    /// The images that its init steps name.
-    pub fn step_images(&self) -> impl Iterator<Item = &String> {
-        self.execution().init_steps.iter().flat_map(|it| &it.image)
-    }
-
-    /// The image of the step with this index; after the init steps, that of the job.
-    pub fn image_of_step(&self, index: usize) -> &str {
-        let step = self.execution().init_steps.get(index);
-        let image = step.and_then(|step| step.image.as_deref());
-        image.unwrap_or(&self.image)
-    }
-
-    /// The target of a mount that overlaps with the mount path of a volume. Links in one of them
-    /// could lead the engine to mount the other somewhere else.
-    pub fn target_overlapping(&self, mount_path: &str) -> Option<&str> {
-        let mut targets = self.execution().mounts.iter().map(|it| it.target.as_str());
-        targets.find(|target| mount::overlaps(target, mount_path))
-    }
-
-    /// The same job if it ended with the step that has this index, which becomes its program.
-    pub fn up_to_step(&self, index: usize) -> JobSpec {
-        let mut execution = self.execution().clone();
-        let Some(step) = execution.init_steps.get(index).cloned() else {
-            return self.clone();
-        };
-        execution.init_steps.truncate(index);
-        execution.paths = step.paths;
-        JobSpec {
-            image: self.image_of_step(index).into(),
-            program: Program::Exec(step.argv),
-            entrypoint: step.entrypoint,
-            env: step.env,
-            encrypted_env: None,
-            container_reuse: ContainerReuse::Fresh,
-            execution: Some(Arc::new(execution)),
-            ..self.clone()
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use alloc::sync::Arc;
     use alloc::vec;
 
     use super::*;
     use crate::JobId;
+    use crate::jobs::spec::JobSpec;
 
     #[test]
     fn placeholders_name_the_task() {

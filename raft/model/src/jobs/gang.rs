@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 use crate::name::is_valid_name;
-use crate::nodes::Node;
 use crate::unit::MilliCpus;
 
 /// The node of one task of a gang.
@@ -22,11 +21,11 @@ pub struct GangNode {
 
 impl GangNode {
     /// The name of the node stands in for an address that is missing or not valid.
-    pub(crate) fn new(node: &Node, cpu: MilliCpus) -> GangNode {
-        let address = Some(&node.info.address).filter(|address| is_valid_address(address));
+    pub(crate) fn new(name: &str, address: &str, cpu: MilliCpus) -> GangNode {
+        let address = Some(address).filter(|address| is_valid_address(address));
         GangNode {
-            name: node.name.clone(),
-            address: address.unwrap_or(&node.name).clone(),
+            name: name.into(),
+            address: address.unwrap_or(name).into(),
             cpu,
         }
     }

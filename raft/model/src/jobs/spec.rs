@@ -7,26 +7,27 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use primitives::Network;
 pub use primitives::{Compat, PullPolicy};
 use serde::{Deserialize, Serialize};
 
 use super::array::ArraySpec;
 use super::attempt::{AttemptResult, Outcome};
 use super::dependency::{After, Dependency};
-use super::execution::{Entrypoint, Execution, Step, StepResult};
+use super::execution::{Entrypoint, Execution, IMAGE_PLACEHOLDER, Step, StepResult};
 use super::gang::GangNode;
 use super::retry::{self, Retry};
 use super::signal::WarningSignal;
-use crate::cluster::policy::Network;
+use crate::files::mount;
 use crate::files::staging::Staging;
 use crate::id::JobId;
 use crate::limits;
 use crate::notifications::NotifySpec;
-use crate::projects::quota::QuotaSubject;
 use crate::resource::Resources;
 use crate::scheduling::placement::PlacementSpec;
 use crate::sessions::TerminalSpec;
 use crate::unit::{Bytes, Millis, Timestamp};
+use crate::users::secret::SecretRef;
 
 /// The specification of a job. Only [`crate::Command::UpdateJobs`] changes it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -156,27 +157,6 @@ pub struct VolumeMount {
     pub read_only: bool,
     /// A relative path inside the volume; empty: the whole volume.
     pub sub_path: String,
-}
-
-/// A secret to mount as a file.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct SecretRef {
-    /// The name of the secret.
-    pub name: String,
-    /// The file name; empty: the name of the secret.
-    pub file: String,
-    /// The owner of the secret; set when the job is submitted.
-    pub owner: Option<QuotaSubject>,
-}
-
-impl SecretRef {
-    /// The name of the mounted file.
-    pub fn file_name(&self) -> &str {
-        match self.file.as_str() {
-            "" => &self.name,
-            file => file,
-        }
-    }
 }
 
 /// A validation error of one field.
@@ -405,5 +385,66 @@ impl JobSpec {
             annotations: BTreeMap::new(),
             ..JobSpec::clone(self)
         })
+    }
+}
+
+impl JobSpec {
+    /// How its program is executed.
+    pub fn execution(&self) -> &Execution {
+        self.execution.as_deref().unwrap_or(Execution::DEFAULT)
+    }
+
+    /// What precedes its program.
+    pub fn entrypoint(&self) -> Entrypoint<'_> {
+        match self.entrypoint.as_deref() {
+            None => Entrypoint::Default,
+            Some([word]) if word.is_empty() => Entrypoint::Disabled,
+            Some([word]) if word == IMAGE_PLACEHOLDER => Entrypoint::Image,
+            Some(words) => Entrypoint::Custom(words),
+        }
+    }
+
+    /// The index of its program among its steps: the number of its init steps.
+    pub fn main_step(&self) -> usize {
+        self.execution().init_steps.len()
+    }
+
+    /// The images that its init steps name.
+    pub fn step_images(&self) -> impl Iterator<Item = &String> {
+        self.execution().init_steps.iter().flat_map(|it| &it.image)
+    }
+
+    /// The image of the step with this index; after the init steps, that of the job.
+    pub fn image_of_step(&self, index: usize) -> &str {
+        let step = self.execution().init_steps.get(index);
+        let image = step.and_then(|step| step.image.as_deref());
+        image.unwrap_or(&self.image)
+    }
+
+    /// The target of a mount that overlaps with the mount path of a volume. Links in one of them
+    /// could lead the engine to mount the other somewhere else.
+    pub fn target_overlapping(&self, mount_path: &str) -> Option<&str> {
+        let mut targets = self.execution().mounts.iter().map(|it| it.target.as_str());
+        targets.find(|target| mount::overlaps(target, mount_path))
+    }
+
+    /// The same job if it ended with the step that has this index, which becomes its program.
+    pub fn up_to_step(&self, index: usize) -> JobSpec {
+        let mut execution = self.execution().clone();
+        let Some(step) = execution.init_steps.get(index).cloned() else {
+            return self.clone();
+        };
+        execution.init_steps.truncate(index);
+        execution.paths = step.paths;
+        JobSpec {
+            image: self.image_of_step(index).into(),
+            program: Program::Exec(step.argv),
+            entrypoint: step.entrypoint,
+            env: step.env,
+            encrypted_env: None,
+            container_reuse: ContainerReuse::Fresh,
+            execution: Some(Arc::new(execution)),
+            ..self.clone()
+        }
     }
 }

@@ -9,10 +9,9 @@ use crate::id::NodeId;
 use crate::jobs::Job;
 use crate::jobs::assignment::AttemptRef;
 use crate::jobs::image::Reference;
-use crate::jobs::spec::SecretRef;
 use crate::projects::quota::QuotaSubject;
 use crate::users::UserName;
-use crate::users::secret::{Secret, SecretKind};
+use crate::users::secret::{Secret, SecretKind, SecretRef};
 
 impl State {
     /// Returns a secret.

@@ -69,3 +69,24 @@ impl Secret {
         format!("{owner}/{name}")
     }
 }
+
+/// A secret to mount as a file.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct SecretRef {
+    /// The name of the secret.
+    pub name: String,
+    /// The file name; empty: the name of the secret.
+    pub file: String,
+    /// The owner of the secret; set when the job is submitted.
+    pub owner: Option<QuotaSubject>,
+}
+
+impl SecretRef {
+    /// The name of the mounted file.
+    pub fn file_name(&self) -> &str {
+        match self.file.as_str() {
+            "" => &self.name,
+            file => file,
+        }
+    }
+}

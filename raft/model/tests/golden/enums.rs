@@ -5,14 +5,14 @@ use model::command::{ControlAction, ProjectRole};
 use model::history::accounting::AuditResult;
 use model::jobs::assignment::{AttemptEvent, StopCause};
 use model::jobs::attempt::{ContainerUse, Outcome};
-use model::jobs::control::{ControlEvent, JobRole};
+use model::jobs::control::ControlEvent;
 use model::jobs::idle::IdleLevel;
 use model::jobs::signal::Signal;
 use model::jobs::spec::{ContainerReuse, Program, PullPolicy};
 use model::nodes::{DesiredRaftRole, NodeRole, NodeStatus, RuntimeKind};
 use model::projects::quota::QuotaSubject;
 use model::users::secret::SecretKind;
-use model::users::{Role, Scope};
+use model::users::{JobRole, Role, Scope};
 
 use crate::fixtures::{
     assignment, attempt_ref, exit_report, ports, start_info, status_update, stop,

@@ -14,12 +14,12 @@ use model::jobs::assignment::{
 use model::jobs::attempt::{
     Attempt, AttemptResult, ContainerUse, ExitStatus, Outcome, Phase, StartInfo, Usage,
 };
-use model::jobs::control::{Control, DesiredState, JobRole, Stop, StopReason, Suspension};
+use model::jobs::control::{Control, DesiredState, Stop, StopReason, Suspension};
 use model::jobs::dependency::FinishedParent;
 use model::jobs::execution::{Execution, ProcessPaths, Step, StepResult, WorkMount};
 use model::jobs::retry::{MemoryGrowth, Retry};
 use model::jobs::signal::Signal;
-use model::jobs::spec::{ContainerReuse, JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
+use model::jobs::spec::{ContainerReuse, JobSpec, Program, PullPolicy, VolumeMount};
 use model::jobs::task::Cancel;
 use model::jobs::template::Template;
 use model::nodes::{NodeInfo, RuntimeKind};
@@ -28,8 +28,8 @@ use model::projects::quota::QuotaSubject;
 use model::scheduling::placement::{PlacementSpec, Strategy};
 use model::sessions::PortBinding;
 use model::unit::{Bytes, MilliCpus, Millis, Timestamp};
-use model::users::UnixIds;
-use model::users::secret::{Secret, SecretKind};
+use model::users::secret::{Secret, SecretKind, SecretRef};
+use model::users::{JobRole, UnixIds};
 use model::{AttemptId, FencingToken, JobId, NodeId, Resources};
 
 /// Has every kind of condition and parent.

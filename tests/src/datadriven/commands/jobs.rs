@@ -14,8 +14,9 @@ use model::jobs::assignment::{AttemptEvent, ExitReport, StatusUpdate};
 use model::jobs::attempt::{ExitStatus, Outcome, StartInfo, Usage};
 use model::jobs::control::ControlEvent;
 use model::jobs::retry::{MemoryGrowth, Retry};
-use model::jobs::spec::{JobSpec, Program, PullPolicy, SecretRef, VolumeMount};
+use model::jobs::spec::{JobSpec, Program, PullPolicy, VolumeMount};
 use model::sessions::PortBinding;
+use model::users::secret::SecretRef;
 use model::{Bytes, Command, FencingToken, JobId, NodeId, TaskId, Timestamp};
 
 use super::{World, digest, user};

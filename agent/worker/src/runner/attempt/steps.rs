@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use agent_core::clock;
 use agent_core::control::Step as ControlStep;
-use agent_core::outcome::{AttemptOutcome, output_limit_exceeded};
+use agent_core::outcome::{AttemptOutcome, continues_after, output_limit_exceeded};
 use agent_core::progress::AttemptProgress;
 use agent_core::runtime_error::RuntimeError;
-use agent_core::steps::{StepPhase, StepProgress, continues_after};
+use agent_core::steps::{StepPhase, StepProgress};
 use model::jobs::assignment::{Assignment, StopCause};
 use model::jobs::attempt::{Outcome, StartInfo};
 use model::jobs::execution::{Step, StepResult};

@@ -10,13 +10,13 @@ use crate::apply::{ApplyContext, forbidden, invalid, limit_exceeded, not_found};
 use crate::command::{ObjectKind, Rejection};
 use crate::jobs::array::ArraySpec;
 use crate::jobs::image;
-use crate::jobs::spec::{JobSpec, SecretRef};
+use crate::jobs::spec::JobSpec;
 use crate::limits::{CLASSES_PER_USER_MAX, QUEUE_GRACE_PERIOD_MIN};
 use crate::projects::{DEFAULT, Queue};
 use crate::scheduling::class::JobClass;
 use crate::unit::{Bytes, Millis};
 use crate::users::UserName;
-use crate::users::secret::SecretKind;
+use crate::users::secret::{SecretKind, SecretRef};
 
 /// Number of tasks in one submission, in total and by project and queue.
 #[derive(Default)]

@@ -13,13 +13,13 @@ use crate::command::{ControlAction, ControlJobs, Rejection, Reply, UpdateResult}
 use crate::id::{JobId, TaskId};
 use crate::jobs::Job;
 use crate::jobs::attempt::{Attempt, Outcome};
-use crate::jobs::control::{Control, ControlEvent, JobRole, StopReason, Suspension};
+use crate::jobs::control::{Control, ControlEvent, StopReason, Suspension};
 use crate::jobs::task::{Task, TaskState};
 use crate::limits;
 use crate::resource::ResourceTime;
 use crate::text::truncated_to;
 use crate::unit::Millis;
-use crate::users::{Role, UserName};
+use crate::users::{JobRole, Role, UserName};
 
 /// The attempts of one job that a command applies to.
 struct Selection<'a> {

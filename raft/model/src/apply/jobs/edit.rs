@@ -9,13 +9,14 @@ use crate::apply::history::audit::rejection_message;
 use crate::apply::{ApplyContext, limit_exceeded};
 use crate::command::{Rejection, UpdateJobs};
 use crate::jobs::Job;
-use crate::jobs::control::{JobRole, SetBy};
+use crate::jobs::control::SetBy;
 use crate::jobs::spec::JobSpec;
 use crate::limits::UPDATE_SPEC_BYTES_MAX;
 use crate::projects::DEFAULT;
 use crate::resource::ResourceTime;
 use crate::table::RecordKey;
 use crate::unit::Millis;
+use crate::users::JobRole;
 
 /// Limits the bytes of the specs that one update writes.
 pub(in crate::apply) fn check_size<'a>(

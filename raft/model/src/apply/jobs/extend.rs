@@ -7,10 +7,10 @@ use crate::apply::ApplyContext;
 use crate::id::TaskId;
 use crate::jobs::Job;
 use crate::jobs::attempt::Attempt;
-use crate::jobs::control::JobRole;
 use crate::limits::{EXTENSION_REQUESTS_MAX, TIME_LIMIT_MAX};
 use crate::resource::{ResourceTime, Resources};
 use crate::unit::Millis;
+use crate::users::JobRole;
 
 impl ApplyContext<'_> {
     /// Grants as much of the requested extension as policy, queue, quotas and reservations allow.

@@ -82,7 +82,8 @@ impl ApplyContext<'_> {
             }
             let hosts = unit.iter().zip(&tasks).filter_map(|(placement, task)| {
                 let cpu = job.resources_of(Some(task)).cpu;
-                Some(GangNode::new(self.state.node(placement.node)?, cpu))
+                let node = self.state.node(placement.node)?;
+                Some(GangNode::new(&node.name, &node.info.address, cpu))
             });
             let (id, hosts) = (job.id, Arc::new(hosts.collect()));
             self.update_array(id, |array| array.hosts = hosts);
