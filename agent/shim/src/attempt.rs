@@ -105,7 +105,7 @@ pub(crate) fn run(
     let (exit, _sessions) = attempt.finish(setup_micros);
     let code = exit.program.code;
     if let Some((networks, uid)) = networks.zip(network_owner) {
-        // Fails if there are enough.
+        // The offer is refused while enough spare network namespaces are waiting.
         let _ = networks.offer(uid);
     }
     status::append(&status, &Record::Exited(exit))?;

@@ -36,7 +36,7 @@ impl SpareNetworks {
     /// Moves this process into a spare namespace of this user, or into a new one.
     pub(crate) fn enter(&self, uid: u32) -> io::Result<()> {
         let mut owner = [0; size_of::<u32>()];
-        // One of another user is closed.
+        // A namespace that another user has left is closed, not entered.
         if let Ok((_, namespaces)) = receive_with_files(self.receiver.as_fd(), &mut owner)
             && let Some(namespace) = namespaces.first().filter(|_| owner == uid.to_le_bytes())
         {

@@ -34,8 +34,9 @@ pub(crate) struct Pass<'a> {
     pub(crate) ranking: Ranking<'a>,
     pub(crate) plan: CommitPlan,
     classes: &'a ClassCache,
-    /// The number of planned starts, and the users who have one.
-    planned: (u32, BTreeSet<&'a UserName>),
+    planned_starts: u32,
+    /// The users who have a planned start.
+    planned_users: BTreeSet<&'a UserName>,
     in_backoff: &'a BTreeSet<TaskId>,
     /// Blocked classes whose start is planned only once a later job might be placed.
     blocked: Vec<ClassCursor<'a>>,
@@ -73,7 +74,8 @@ impl<'a> Pass<'a> {
             ranking,
             plan: CommitPlan::default(),
             classes,
-            planned: (0, BTreeSet::new()),
+            planned_starts: 0,
+            planned_users: BTreeSet::new(),
             in_backoff,
             blocked: Vec::new(),
             awaiting_quota: Vec::new(),
@@ -263,11 +265,12 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// True if a start may be planned for another job of this user. The depth of backfill limits
-    /// their number, but as many users get one each, so that no user can take all.
+    /// True if a start may be planned for another job of this user. Once `backfill_depth` starts
+    /// are planned, only users without one get one, until `backfill_depth` users have one.
     pub(crate) fn is_within_depth(&self, user: &UserName) -> bool {
-        let (depth, (count, users)) = (self.state.policy().scheduler.backfill_depth, &self.planned);
-        *count < depth || users.len() < depth as usize && !users.contains(user)
+        let depth = self.state.policy().scheduler.backfill_depth;
+        let users = &self.planned_users;
+        self.planned_starts < depth || users.len() < depth as usize && !users.contains(user)
     }
 
     /// Plans the starts of the blocked classes so far.
@@ -290,8 +293,8 @@ impl<'a> Pass<'a> {
         }
         let matches = self.matches(request);
         if !matches.is_empty() {
-            self.planned.0 += 1;
-            self.planned.1.insert(&request.job.owner);
+            self.planned_starts += 1;
+            self.planned_users.insert(&request.job.owner);
         }
         let start = match is_promoted {
             true => self.cluster.promoted_start(request, &matches),

@@ -86,8 +86,8 @@ impl<'a> QuotaTracker<'a> {
         self.add_up_to(Extent::Cluster, job, resources);
     }
 
-    /// Keeps room for a task that starts later. While its owner's or project's limits block it, it
-    /// keeps none in what it shares with others beyond these.
+    /// Keeps room for a task that starts later. A task that a limit of its owner or project blocks
+    /// takes no room in wider limits, such as those of the cluster.
     pub(crate) fn keep_room(&mut self, job: &'a Job, resources: Resources) {
         let blockers = self.blocked_by(job, resources);
         let extent = blockers.iter().map(Extent::of).min();

@@ -108,7 +108,7 @@ fn copy_pipe(
     Ok(())
 }
 
-/// Waits for that or for output.
+/// Blocks until the program has exited or has written more output.
 fn has_program_exited(source: &File, socket: &UnixStream) -> io::Result<bool> {
     loop {
         let mut sources = [source.as_fd(), socket.as_fd()]

@@ -64,7 +64,7 @@ impl NodeView {
                 unlimited.push((allocation.since, end, allocation.resources));
             }
             if allocation.is_stopping {
-                // Nobody waits for a container that does not die.
+                // No job waits for an attempt that should have stopped long ago.
                 if allocation
                     .ends_at
                     .is_some_and(|at| end <= at.plus(OVERRUN_TIME))

@@ -10,7 +10,7 @@ pub(super) struct Timeline {
     capacity: Resources,
     /// Each step lasts until the next. The first is the present and has the time 0.
     steps: Vec<(Timestamp, Resources)>,
-    /// Without any, usage never rises.
+    /// The only times at which the usage rises.
     planned_starts: Vec<Timestamp>,
 }
 
