@@ -1,7 +1,7 @@
 //! Backups of the cluster: the state, the history and the cluster's keys in one encrypted file.
 //!
-//! [`api_types::cluster::snapshot`] has the format. The first block has the keys, the others are those of
-//! [`raft::Export`].
+//! [`api_types::cluster::snapshot`] has the format. The first block has the keys, the others are
+//! those of [`raft::Export`].
 
 mod schedule;
 

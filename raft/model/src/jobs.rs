@@ -110,7 +110,8 @@ pub struct FinishedJob {
     pub cancel: Option<Cancel>,
     /// The outcome.
     pub outcome: Outcome,
-    /// All attempts of a plain job, oldest first. For arrays, see [`crate::jobs::task::FinishedTask`].
+    /// All attempts of a plain job, oldest first. For arrays, see
+    /// [`crate::jobs::task::FinishedTask`].
     pub attempts: Vec<AttemptResult>,
     /// Why the job finished, for users; empty if its last attempt or the cancellation says it.
     pub message: String,

@@ -1,8 +1,8 @@
 //! One pass over the pending classes.
 //!
 //! During a pass, free resources only shrink and usage only grows. What blocks one task therefore
-//! blocks the rest of its class ([`model::scheduling::class::JobClass`]), which is skipped, and the length of
-//! the queue needs no limit.
+//! blocks the rest of its class ([`model::scheduling::class::JobClass`]), which is skipped, and the
+//! length of the queue needs no limit.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};

@@ -23,8 +23,8 @@ pub use crate::class_cache::{JobSummary, PendingJob};
 /// A scheduling policy, for one pass.
 ///
 /// The priority of a job is the sum of both parts; higher goes first, then the lower job id. A pass
-/// asks only for the next job of each [`model::scheduling::class::JobClass`], whose jobs start in the order of
-/// their submission.
+/// asks only for the next job of each [`model::scheduling::class::JobClass`], whose jobs start in
+/// the order of their submission.
 pub trait PriorityPolicy {
     /// The part of the priority that does not change during the pass.
     fn job_priority(&self, job: PendingJob<'_>) -> f64;

@@ -33,8 +33,8 @@ pub struct Retry {
 /// A kind of failure.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Cause {
-    /// The node or its engine failed. Requires [`crate::jobs::spec::JobSpec::requeue`], which makes the
-    /// node stop the attempt when its lease expires.
+    /// The node or its engine failed. Requires [`crate::jobs::spec::JobSpec::requeue`], which makes
+    /// the node stop the attempt when its lease expires.
     Node,
     /// The image could not be pulled.
     Image,

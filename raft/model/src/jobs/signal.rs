@@ -36,8 +36,8 @@ pub struct WarningSignal {
     pub signal: Signal,
     /// How long before the time limit it is sent.
     pub before: Millis,
-    /// Slurm's prefix `B:`. Without it, the signal of a [`crate::jobs::spec::Compat::Slurm`] job goes to
-    /// the processes that `srun` has started. In all other cases it goes to the program.
+    /// Slurm's prefix `B:`. Without it, the signal of a [`crate::jobs::spec::Compat::Slurm`] job
+    /// goes to the processes that `srun` has started. In all other cases it goes to the program.
     pub to_batch_script: bool,
 }
 

@@ -180,8 +180,8 @@ fn field_error(field: &str, message: String, hint: &str) -> FieldError {
 
 impl JobSpec {
     /// All fields that decide whether and when a job can start. A new start condition must add its
-    /// field here, or different jobs would share a [`crate::scheduling::class::JobClass`]. Numbers come first:
-    /// they differ more often than names and are cheaper to compare.
+    /// field here, or different jobs would share a [`crate::scheduling::class::JobClass`]. Numbers
+    /// come first: they differ more often than names and are cheaper to compare.
     pub fn scheduling_key(&self) -> impl Ord + '_ {
         let resources = (self.resources.cpu, self.resources.memory, self.disk_limit);
         let times = (self.time_limit, self.grace_period, self.max_teardown_time());

@@ -27,7 +27,8 @@ pub struct Quota {
     pub running: Option<u32>,
     /// Number of pending tasks; further submissions are rejected.
     pub pending: Option<u32>,
-    /// Requested CPU time in the window of [`crate::cluster::policy::JobPolicy`], in core-milliseconds.
+    /// Requested CPU time in the window of [`crate::cluster::policy::JobPolicy`], in
+    /// core-milliseconds.
     pub cpu_time: Option<u64>,
     /// Requested memory multiplied by time in the window, in MiB-milliseconds.
     pub memory_time: Option<u64>,

@@ -1,5 +1,5 @@
-//! The index of attempts that have a [`Control`](crate::jobs::control::Control): the CPUs that they have
-//! released, and what they reserve of quotas.
+//! The index of attempts that have a [`Control`](crate::jobs::control::Control): the CPUs that they
+//! have released, and what they reserve of quotas.
 
 use alloc::boxed::Box;
 use alloc::format;
