@@ -6,14 +6,12 @@ use axum::extract::FromRef;
 
 use crate::denied_requests::UnauthenticatedRequests;
 use crate::metrics::requests::RequestMetrics;
-use crate::request_limits::RequestLimits;
 use crate::service::Service;
 
 /// The service, and the state of the HTTP server around it. Clones share it.
 #[derive(Clone, FromRef)]
 pub(crate) struct AppState {
     pub(crate) service: Service,
-    pub(crate) limits: Arc<RequestLimits>,
     pub(crate) metrics: Arc<RequestMetrics>,
     pub(crate) unauthenticated: Arc<UnauthenticatedRequests>,
 }
@@ -22,7 +20,6 @@ impl AppState {
     pub(crate) fn new(service: Service) -> AppState {
         AppState {
             service,
-            limits: Arc::default(),
             metrics: Arc::default(),
             unauthenticated: Arc::default(),
         }

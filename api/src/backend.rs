@@ -24,10 +24,11 @@ use model::nodes::NodeRole;
 use model::store::{BoxFuture, ReplicatedStore, StoreError};
 use model::users::{TokenId, UserName};
 use model::{AttemptId, LogIndex, NodeId, Timestamp};
-pub use primitives::LogStream;
 
 use self::sessions::{NodeSession, OpenSession, SessionError};
-pub use crate::request_log::request_id;
+
+pub use crate::request_id::request_id;
+pub use primitives::LogStream;
 
 /// A head, as used by its REST API.
 pub trait Backend: Send + Sync {

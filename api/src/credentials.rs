@@ -24,7 +24,8 @@ pub const TOKEN_PREFIX: &str = "god_";
 
 /// Creates a bearer token: its text for the user, and the record to store, without the secret.
 pub fn new_token(user: UserName, label: &str, expires_at: Timestamp) -> (String, Token) {
-    let (id, secret) = (TokenId(random_hex()), random_secret());
+    let id = TokenId(random_hex());
+    let secret = random_secret();
     let text = format!("{TOKEN_PREFIX}{}_{secret}", id.0);
     let token = Token {
         hash: digest(&secret),

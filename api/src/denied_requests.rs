@@ -13,10 +13,10 @@ use axum::response::Response;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use crate::admission::pool::Client;
 use crate::limits::{UNAUTHENTICATED_ADDRESSES_MAX, UNAUTHENTICATED_LOG_INTERVAL};
 use crate::peer;
 use crate::service::caller::Caller;
-use crate::service::pool::Client;
 
 /// Response extension: the request is already in the audit log.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +30,8 @@ pub(crate) async fn record_denied(
 ) -> Response {
     let info = peer::request_info(request.method(), request.uri(), request.extensions());
     let response = next.run(request).await;
-    let (status, extensions) = (response.status(), response.extensions());
+    let status = response.status();
+    let extensions = response.extensions();
     let is_denied = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
     if !is_denied || extensions.get::<AlreadyAudited>().is_some() {
         return response;

@@ -16,7 +16,7 @@ use axum::response::Response;
 use http_body::{Frame, SizeHint};
 use tokio::time::timeout;
 
-use crate::connections::Connection;
+use crate::admission::connections::Connection;
 use crate::limits::{DRAIN_BYTES_MAX, DRAIN_TIMEOUT};
 
 /// Middleware that delays error responses until the request body was received.

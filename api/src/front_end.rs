@@ -10,10 +10,10 @@ use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::routing::MethodRouter;
 use model::users::{Role, Scope};
 
+use crate::admission::{connections, requests};
 use crate::app::AppState;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
-use crate::{connections, request_limits};
 
 /// Adds authentication, a permission and the request limits to operations of `tes` and `legacy`.
 /// They also accept the token as the password of HTTP Basic authentication.
@@ -32,13 +32,13 @@ pub(crate) struct Guard<'a> {
 impl Guard<'_> {
     /// Guards an operation that responds immediately.
     pub(crate) fn short(self, operation: MethodRouter<AppState>) -> MethodRouter<AppState> {
-        let limit = from_fn_with_state(self.app.limits.clone(), request_limits::short);
+        let limit = from_fn(requests::short);
         self.authorize(operation.route_layer(limit))
     }
 
     /// Guards an operation that waits for a node. It must not read a request body.
     pub(crate) fn long_running(self, operation: MethodRouter<AppState>) -> MethodRouter<AppState> {
-        let limit = from_fn_with_state(self.app.limits.clone(), request_limits::long_running);
+        let limit = from_fn(requests::long_running);
         self.authorize(operation.route_layer(limit))
     }
 

@@ -22,10 +22,10 @@ use model::users::{Role, Scope};
 use model::{JobId, JobRef};
 use serde_json::{Value, json};
 
+use crate::admission::requests::read_first;
 use crate::app::AppState;
 use crate::front_end::Guard;
 use crate::front_end::error::ApiError;
-use crate::request_body;
 use crate::service::error::{Code, Error};
 
 /// Clients send the second prefix if the URL of the server ends in a slash.
@@ -42,7 +42,7 @@ type Operations = Vec<(&'static str, MethodRouter<AppState>)>;
 
 /// All routes, with their authentication and limits.
 pub(crate) fn routes(app: &AppState) -> Router<AppState> {
-    let login = post(config::authenticate).route_layer(from_fn(request_body::read_first));
+    let login = post(config::authenticate).route_layer(from_fn(read_first));
     let public = [("/authenticate", login), ("/config", get(config::show))];
     let private = task_operations(app).into_iter();
     let mut router = Router::new();

@@ -1,26 +1,38 @@
 //! What users can do with a cluster, and the REST API for it.
 //!
-//! `service` authorizes and validates requests, converts them to commands, and proposes these to
-//! the replicated log. `v1`, `tes`, `legacy` and `ssh` are front ends on it. It makes no scheduling
-//! decisions and has no durable state. [`Backend`] is its only interface to the head that runs it.
+//! Each subject, such as `jobs` or `nodes`, has a module with its handlers and conversions. They
+//! authorize and validate requests, convert them to commands, and propose these to the replicated
+//! log. `v1` routes to them; `tes`, `legacy` and `ssh` are further front ends, and `admission`
+//! limits all of them. The package makes no scheduling decisions and has no durable state.
+//! [`Backend`] is its only interface to the head that runs it.
 
 pub mod backend;
 pub mod credentials;
 pub mod error;
 pub mod limits;
 
-mod rate_limit;
+mod admission;
+mod convert;
+mod request_id;
 mod service;
 
+mod cluster;
+mod files;
+mod history;
+mod jobs;
+mod nodes;
+mod notifications;
+mod projects;
+mod scheduling;
+mod sessions;
+mod users;
+
 mod app;
-mod connections;
 mod denied_requests;
 mod drain_body;
 mod front_end;
 mod metrics;
 mod peer;
-mod request_body;
-mod request_limits;
 mod request_log;
 mod router;
 mod server;
@@ -31,10 +43,11 @@ mod ssh;
 mod tes;
 mod v1;
 
+pub use admission::pages::{PageMemory, PageMemoryFull, PagePermit};
+pub use admission::rate::RateLimit;
 pub use backend::{Backend, BackendError};
 pub use error::ServeError;
-pub use rate_limit::RateLimit;
+pub use nodes::status_name;
 pub use router::router;
 pub use server::serve;
-pub use service::convert::node::status_name;
 pub use v1::{authz, openapi_text};

@@ -9,16 +9,23 @@ pub(crate) mod requests;
 
 use std::fmt;
 
+use axum::extract::State;
+use axum::http::{HeaderName, header};
 use model::histogram::{BUCKETS_MICROS, Histogram};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, prometheus_text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::{Registry, Unit};
 
+use self::gather::gather;
+use crate::app::AppState;
+use crate::service::blocking;
+use crate::service::error::Error;
+
 /// Prefix of all metric names.
 const PREFIX: &str = "godocker";
 /// Content type of the response.
-pub(crate) const MEDIA_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+const MEDIA_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Label names and values.
 pub(crate) type Labels = Vec<(&'static str, String)>;
@@ -46,8 +53,27 @@ enum Values {
 #[derive(Debug)]
 struct Scrape(Vec<Family>);
 
+/// Export the metrics of this head in the Prometheus text format. For operators.
+///
+/// Also served at `/metrics`, the default path of Prometheus. Scrape every head: each has its own
+/// metrics.
+#[utoipa::path(
+    get, path = "/metrics", tag = "cluster",
+    responses((status = 200, body = String, content_type = "text/plain; version=0.0.4")),
+)]
+pub(crate) async fn read_metrics(
+    State(app): State<AppState>,
+) -> Result<([(HeaderName, &'static str); 1], String), Error> {
+    let has_quorum = app.service.check_quorum().await.is_ok();
+    // Gathering reads every assigned job, so it must not block the async threads.
+    let encode = move || text(gather(&app.service, &app.metrics, has_quorum));
+    let text = blocking::run_if(true, encode).await?;
+    let text = text.map_err(|_| Error::internal("encoding the metrics failed"))?;
+    Ok(([(header::CONTENT_TYPE, MEDIA_TYPE)], text))
+}
+
 /// Encodes metrics as text.
-pub(crate) fn text(families: Vec<Family>) -> Result<String, fmt::Error> {
+fn text(families: Vec<Family>) -> Result<String, fmt::Error> {
     let mut registry = Registry::with_prefix(PREFIX);
     registry.register_collector(Box::new(Scrape(families)));
     let mut text = String::new();
@@ -91,7 +117,8 @@ impl Family {
             }
             Values::Histogram(values) => {
                 for (labels, value) in values {
-                    let (sum, count) = (seconds(value.total_micros), value.count());
+                    let sum = seconds(value.total_micros);
+                    let count = value.count();
                     let mut metric = metric.encode_family(labels)?;
                     metric.encode_histogram::<Labels>(sum, count, &buckets(value), None)?;
                 }

@@ -7,14 +7,14 @@ use axum::extract::{ConnectInfo, FromRequestParts};
 use axum::http::request::Parts;
 use axum::http::{Extensions, Method, Uri};
 
+use crate::admission::pool::Client;
 use crate::limits::PATH_CHARS_MAX;
 use crate::service::caller::{Caller, RequestInfo};
-use crate::service::pool::Client;
 
 /// The client that a request counts against: its user, or without a token its address.
 pub(crate) fn client(extensions: &Extensions) -> Client {
     match extensions.get::<Caller>() {
-        Some(caller) => Client::User(caller.name().clone()),
+        Some(caller) => caller.client(),
         None => Client::at(address(extensions)),
     }
 }

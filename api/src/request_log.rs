@@ -13,32 +13,12 @@ use axum::response::{IntoResponse, Response};
 
 use crate::credentials::random_hex;
 use crate::limits::PATH_CHARS_MAX;
+use crate::request_id::{ACTIVITY, CURRENT, RequestId};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
 /// Maximum length of a request ID chosen by the client.
 const ID_BYTES_MAX: usize = 64;
-
-/// The log target of the lines by which a job or a request is followed from node to node.
-pub(crate) const ACTIVITY: &str = "activity";
-
-tokio::task_local! {
-    static CURRENT: Option<String>;
-}
-
-/// The ID of the HTTP request that the current task handles, if there is one.
-pub fn request_id() -> Option<String> {
-    CURRENT.try_with(Clone::clone).ok().flatten()
-}
-
-/// Gives the ID of the current request to work that continues in another task.
-pub(crate) fn with_current_id<F: Future>(work: F) -> impl Future<Output = F::Output> {
-    CURRENT.scope(request_id(), work)
-}
-
-/// The ID of a request, as in the log.
-#[derive(Clone, Debug)]
-pub(crate) struct RequestId(pub(crate) String);
 
 /// Middleware around the whole router.
 pub(crate) async fn log_request(mut request: Request, next: Next) -> Response {
@@ -49,7 +29,8 @@ pub(crate) async fn log_request(mut request: Request, next: Next) -> Response {
     request.extensions_mut().insert(id.clone());
     let mut response = CURRENT.scope(Some(id.0.clone()), next.run(request)).await;
     add_headers(response.headers_mut(), &id.0);
-    let (status, request_id) = (response.status().as_u16(), id.0.as_str());
+    let status = response.status().as_u16();
+    let request_id = id.0.as_str();
     let ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
     let user = response.extensions().get::<Caller>();
     let user = user.map(|caller| tracing::field::display(caller.name().clone()));

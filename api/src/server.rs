@@ -5,15 +5,15 @@ use std::net::{SocketAddr, TcpListener};
 use std::pin::pin;
 use std::sync::Arc;
 
-use axum::Router;
+use axum::{Extension, Router};
 use axum_server::Handle;
 use axum_server::accept::NoDelayAcceptor;
 use axum_server::tls_rustls::{RustlsAcceptor, RustlsConfig};
 use tokio_util::sync::CancellationToken;
 
+use crate::admission::connections::ConnectionLimit;
 use crate::app::AppState;
 use crate::backend::Backend;
-use crate::connections::ConnectionLimit;
 use crate::denied_requests::log_unauthenticated;
 use crate::error::ServeError;
 use crate::limits::{
@@ -27,7 +27,8 @@ use crate::{router, ssh};
 /// Serves the REST API, and the SSH gateway if it has a listener, until `shutdown` resolves.
 /// Streams then end at once, and requests in progress have [`SHUTDOWN_TIMEOUT`] to finish.
 ///
-/// `wrap` receives the routes of the API and returns those to serve. It adds the web UI.
+/// `wrap` receives the routes of the API and returns those to serve. It adds the web UI, which
+/// finds the [`PageMemory`](crate::PageMemory) among the extensions of each request.
 ///
 /// # Errors
 /// [`ServeError::Serve`] when the socket fails.
@@ -45,14 +46,17 @@ pub async fn serve(
     let gateway = ssh_listener.map(|listener| ssh::start(listener, &service, &stopping));
     let gateway = gateway.transpose()?;
     let app = AppState::new(service.clone());
-    let routes = wrap(router::build(&app)).into_make_service_with_connect_info::<SocketAddr>();
+    let admission = &service.admission;
+    let routes = wrap(router::build(&app))
+        .layer(Extension(admission.pages.clone()))
+        .into_make_service_with_connect_info::<SocketAddr>();
     let handle = Handle::new();
     // Without TCP_NODELAY, the response after the handshake waits for a delayed acknowledgement.
     let acceptor = RustlsAcceptor::new(RustlsConfig::from_config(Arc::new(tls)))
         .handshake_timeout(HANDSHAKE_TIMEOUT)
         .acceptor(NoDelayAcceptor::new());
     let mut server = axum_server::from_tcp(listener)?
-        .acceptor(ConnectionLimit::new(acceptor))
+        .acceptor(ConnectionLimit::new(acceptor, admission.https.clone()))
         .handle(handle.clone())
         .first_request_timeout(FIRST_REQUEST_TIMEOUT);
     let builder = server.http_builder();

@@ -1,100 +1,42 @@
-//! What a caller can do, whatever the protocol. Front ends such as [`crate::v1`] authenticate a
-//! [`Caller`](caller::Caller), call its methods, and convert the results to responses.
+//! The state that all front ends of a head share, and their access to the replicated log.
 //!
-//! Operations take and return types of the REST API, or fail with an [`Error`]. Reads check the
-//! scope and role of the caller; those of changes are checked when their command is applied.
+//! A front end authenticates a [`Caller`](caller::Caller) for each request. Reads check the scope
+//! and role of the caller; those of changes are checked when their command is applied.
 //!
 //! Changes return once a quorum has committed them and this head has applied them. Reads use the
 //! local state of this head unless the operation says otherwise.
 
 pub(crate) mod blocking;
-mod ca;
 pub(crate) mod caller;
-pub(crate) mod convert;
 pub(crate) mod error;
-pub(crate) mod pool;
 
-mod audit_buffer;
-mod command_rate;
-mod concurrency;
-mod identity_clients;
-mod simulation_limits;
-mod throttle;
-
-pub(crate) mod audit;
-pub(crate) mod events;
-pub(crate) mod files;
-pub(crate) mod health;
-pub(crate) mod logs;
-pub(crate) mod sessions;
-
-mod accounts;
-mod auth;
-mod choices;
-mod cluster;
-mod file_changes;
-mod identity_providers;
-mod import;
-mod job_counts;
-mod job_list;
-mod job_record;
-pub(crate) mod job_search;
-mod job_specs;
-pub(crate) mod job_stream;
-mod job_updates;
-mod jobs;
-mod join_tokens;
-pub(crate) mod key_login;
-mod keys;
-mod login;
-mod login_code;
-mod nodes;
-mod overview;
-mod pagination;
-mod parents;
-mod policy;
-mod priority;
-mod projects;
-mod purged;
-mod queues;
-mod raft;
-mod reservations;
-mod results;
-mod secrets;
-mod snapshots;
-mod submit;
-mod templates;
-mod tokens;
-mod top;
-mod upgrade;
-mod usage;
-mod usage_series;
-mod users;
-mod volumes;
-mod why;
-
+use std::collections::BTreeMap;
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use api_types::sessions::EndReason;
+use axum::Json;
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::response::{AppendHeaders, IntoResponse, Response};
 use model::command::{Command, Precondition, Reply};
 use model::store::{CommitResult, ReplicatedStore, StoreError};
 use model::{LogIndex, NodeId, RecordKey, State, Timestamp};
+use serde::Serialize;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
-use self::audit_buffer::AuditBuffer;
-use self::command_rate::CommandRate;
-use self::concurrency::ConcurrencyLimits;
 use self::error::Error;
-use self::identity_clients::IdentityClients;
-use self::sessions::JobSessions;
-use self::simulation_limits::SimulationLimits;
-use self::throttle::LoginThrottle;
+use crate::admission::Admission;
 use crate::backend::Backend;
+use crate::history::audit_buffer::AuditBuffer;
+use crate::history::hourly_usage::HourlyUsage;
 use crate::limits::{
     APPLY_TIMEOUT, BARRIER_TIMEOUT, PROPOSE_TIMEOUT, READY_CACHE_TTL, READY_TIMEOUT,
+    SHUTDOWN_TIMEOUT,
 };
+use crate::users::identity_clients::IdentityClients;
 
 /// The service of one head. Clones share its state.
 #[derive(Clone)]
@@ -102,17 +44,14 @@ pub(crate) struct Service(Arc<Inner>);
 
 pub(crate) struct Inner {
     backend: Arc<dyn Backend>,
-    concurrency: ConcurrencyLimits,
+    pub(crate) admission: Arc<Admission>,
     pub(crate) sessions: JobSessions,
-    simulations: SimulationLimits,
-    throttle: Mutex<LoginThrottle>,
-    command_rate: CommandRate,
-    audit_buffer: AuditBuffer,
-    identity_clients: IdentityClients,
-    ssh_host_key: OnceLock<Option<ssh_key::PrivateKey>>,
+    pub(crate) audit_buffer: AuditBuffer,
+    pub(crate) identity_clients: IdentityClients,
+    pub(crate) ssh_host_key: OnceLock<Option<ssh_key::PrivateKey>>,
     last_quorum_check: tokio::sync::Mutex<Option<QuorumCheck>>,
-    hourly_usage: tokio::sync::Mutex<overview::HourlyUsage>,
-    stopping: CancellationToken,
+    pub(crate) hourly_usage: tokio::sync::Mutex<HourlyUsage>,
+    pub(crate) stopping: CancellationToken,
 }
 
 #[derive(Clone)]
@@ -141,20 +80,12 @@ pub(crate) struct Stored<T> {
     pub(crate) is_new: bool,
 }
 
-impl Deref for Service {
-    type Target = Inner;
-
-    fn deref(&self) -> &Inner {
-        &self.0
-    }
-}
-
-impl<T> Snapshot<T> {
-    /// Data that was derived from this snapshot.
-    fn with<U>(&self, data: U) -> Snapshot<U> {
-        let (index, stale) = (self.index, self.stale);
-        Snapshot { data, index, stale }
-    }
+/// The job sessions of this head.
+#[derive(Debug, Default)]
+pub(crate) struct JobSessions {
+    /// The tasks of sessions, and of front ends that have yet to tell clients of their end.
+    pub(crate) tasks: TaskTracker,
+    ended: Mutex<BTreeMap<EndReason, u64>>,
 }
 
 impl Service {
@@ -162,11 +93,8 @@ impl Service {
     pub(crate) fn new(backend: Arc<dyn Backend>, stopping: CancellationToken) -> Service {
         Service(Arc::new(Inner {
             backend,
-            concurrency: ConcurrencyLimits::default(),
+            admission: Arc::default(),
             sessions: JobSessions::default(),
-            simulations: SimulationLimits::default(),
-            throttle: Mutex::default(),
-            command_rate: CommandRate::default(),
             audit_buffer: AuditBuffer::default(),
             identity_clients: IdentityClients::default(),
             ssh_host_key: OnceLock::new(),
@@ -182,24 +110,24 @@ impl Service {
 
     /// Number of open streams and long polls, including file transfers.
     pub(crate) fn open_streams(&self) -> usize {
-        self.concurrency.streams.in_use()
+        self.admission.streams.in_use()
     }
 
-    fn store(&self) -> Arc<dyn ReplicatedStore> {
+    pub(crate) fn store(&self) -> Arc<dyn ReplicatedStore> {
         self.backend.store()
     }
 
-    fn now(&self) -> Timestamp {
+    pub(crate) fn now(&self) -> Timestamp {
         self.backend.now()
     }
 
     /// The local state of this head, which may be stale.
-    fn state(&self) -> Arc<State> {
+    pub(crate) fn state(&self) -> Arc<State> {
         self.store().read()
     }
 
     /// The local state of this head, and its log index.
-    fn local_snapshot(&self) -> Snapshot {
+    pub(crate) fn local_snapshot(&self) -> Snapshot {
         let store = self.store();
         // Read the index first: the state may then include later entries, but never lacks one.
         let index = store.applied();
@@ -211,7 +139,7 @@ impl Service {
     }
 
     /// Linearizable read. Falls back to a stale local read if there is no quorum.
-    async fn linearizable_snapshot(&self) -> Result<Snapshot, Error> {
+    pub(crate) async fn linearizable_snapshot(&self) -> Result<Snapshot, Error> {
         let stale = match self.barrier(BARRIER_TIMEOUT).await {
             Ok(_) => false,
             Err(StoreError::NoLeader | StoreError::Overloaded | StoreError::OutcomeUnknown) => true,
@@ -231,7 +159,7 @@ impl Service {
     }
 
     /// Waits until this head has applied an entry after the snapshot, or until the deadline.
-    async fn next_snapshot(
+    pub(crate) async fn next_snapshot(
         &self,
         snapshot: &Snapshot,
         deadline: Instant,
@@ -247,7 +175,7 @@ impl Service {
         })
     }
 
-    async fn barrier(&self, within: Duration) -> Result<LogIndex, StoreError> {
+    pub(crate) async fn barrier(&self, within: Duration) -> Result<LogIndex, StoreError> {
         let store = self.store();
         timeout(within, store.barrier())
             .await
@@ -312,7 +240,7 @@ impl Service {
     }
 
     /// Proposes a command of this head, which has no caller.
-    async fn propose_internal(&self, command: Command) -> Result<CommitResult, Error> {
+    pub(crate) async fn propose_internal(&self, command: Command) -> Result<CommitResult, Error> {
         let store = self.store();
         let applied = timeout(PROPOSE_TIMEOUT, store.propose(command)).await;
         applied
@@ -321,7 +249,7 @@ impl Service {
     }
 
     /// The state that includes a committed command.
-    async fn read_applied(&self, committed: CommitResult) -> Result<Arc<State>, Error> {
+    pub(crate) async fn read_applied(&self, committed: CommitResult) -> Result<Arc<State>, Error> {
         if self.applied(committed).await? {
             Ok(self.state())
         } else {
@@ -330,7 +258,7 @@ impl Service {
     }
 
     /// Waits for a committed command. Returns true if this head has applied it.
-    async fn applied(&self, committed: CommitResult) -> Result<bool, Error> {
+    pub(crate) async fn applied(&self, committed: CommitResult) -> Result<bool, Error> {
         match committed.reply {
             Reply::Rejected(reason) => Err(reason.into()),
             Reply::Done
@@ -344,12 +272,68 @@ impl Service {
     }
 
     /// Waits for a limited time until this head has applied an entry. Returns false on timeout.
-    async fn wait_applied(&self, index: LogIndex) -> bool {
-        let (store, before) = (self.store(), LogIndex(index.0.saturating_sub(1)));
+    pub(crate) async fn wait_applied(&self, index: LogIndex) -> bool {
+        let store = self.store();
+        let before = LogIndex(index.0.saturating_sub(1));
         let reached = store.applied() >= index;
         reached
             || timeout(APPLY_TIMEOUT, store.wait_applied(before))
                 .await
                 .is_ok()
+    }
+}
+
+impl Deref for Service {
+    type Target = Inner;
+
+    fn deref(&self) -> &Inner {
+        &self.0
+    }
+}
+
+impl<T> Snapshot<T> {
+    /// Data that was derived from this snapshot.
+    pub(crate) fn with<U>(&self, data: U) -> Snapshot<U> {
+        let index = self.index;
+        let stale = self.stale;
+        Snapshot { data, index, stale }
+    }
+}
+
+impl<T: Serialize> IntoResponse for Snapshot<T> {
+    /// Adds headers with the log index of the data, and whether it is stale.
+    fn into_response(self) -> Response {
+        let index = HeaderName::from_static("godocker-index");
+        let mut headers = vec![(index, HeaderValue::from(self.index.0))];
+        if self.stale {
+            let stale = HeaderName::from_static("godocker-stale");
+            headers.push((stale, HeaderValue::from_static("true")));
+        }
+        (AppendHeaders(headers), Json(self.data)).into_response()
+    }
+}
+
+impl<T: Serialize> IntoResponse for Stored<T> {
+    /// 201 if the object was created, 200 if it was updated.
+    fn into_response(self) -> Response {
+        let status = if self.is_new {
+            StatusCode::CREATED
+        } else {
+            StatusCode::OK
+        };
+        (status, Json(self.object)).into_response()
+    }
+}
+
+impl JobSessions {
+    /// Number of sessions that have ended, by reason.
+    pub(crate) fn ended(&self) -> MutexGuard<'_, BTreeMap<EndReason, u64>> {
+        self.ended.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for a limited time until all sessions of a stopping head have ended.
+    pub(crate) async fn wait_ended(&self) {
+        self.tasks.close();
+        let _ = timeout(SHUTDOWN_TIMEOUT, self.tasks.wait()).await;
     }
 }

@@ -25,17 +25,15 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
-use self::handler::{Client, Handler, Pools};
-use crate::connections::{Connection, Connections};
+use self::handler::{Client, Handler};
+use crate::admission::connections::Connection;
 use crate::limits::ssh::{
-    CHANNELS_MAX, CHANNELS_PER_CONNECTION_MAX, CHANNELS_PER_USER_MAX, CONNECTIONS_MAX,
-    CONNECTIONS_PER_USER_MAX, DISCONNECT_TIMEOUT, FIRST_BYTE_TIMEOUT, KEEP_ALIVE_INTERVAL,
-    KEEP_ALIVES_MAX, LOGIN_ATTEMPTS_MAX, LOGIN_TIMEOUT, QUEUES_BYTES_MAX,
-    QUEUES_BYTES_PER_USER_MAX, REJECTION_DELAY, TARGET_LINE_BYTES_MAX, WINDOW_BYTES,
+    CHANNELS_PER_CONNECTION_MAX, DISCONNECT_TIMEOUT, FIRST_BYTE_TIMEOUT, KEEP_ALIVE_INTERVAL,
+    KEEP_ALIVES_MAX, LOGIN_ATTEMPTS_MAX, LOGIN_TIMEOUT, REJECTION_DELAY, TARGET_LINE_BYTES_MAX,
+    WINDOW_BYTES,
 };
 use crate::service::Service;
-use crate::service::key_login::{KeyLogin, LoginEnd};
-use crate::service::pool::{Pool, PoolSize};
+use crate::sessions::key_login::{KeyLogin, LoginEnd};
 use crate::write_timeout::WriteTimeout;
 
 /// Pause after a failure to accept a connection, which usually means that no descriptor is free.
@@ -46,7 +44,6 @@ const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 struct Gateway {
     service: Service,
     host_key: Arc<PrivateKey>,
-    pools: Pools,
     stopping: CancellationToken,
 }
 
@@ -58,24 +55,9 @@ pub(crate) fn start(
 ) -> io::Result<AbortOnDropHandle<()>> {
     let host_key = service.ssh_host_key().cloned();
     let host_key = host_key.ok_or_else(|| io::Error::other("cannot derive the SSH host key"))?;
-    let pools = Pools {
-        channels: Pool::new(PoolSize {
-            resource: "SSH channels",
-            total: CHANNELS_MAX,
-            per_client: CHANNELS_PER_USER_MAX,
-            active: 1,
-        }),
-        queue_bytes: Pool::new(PoolSize {
-            resource: "bytes in the queues of SSH connections",
-            total: QUEUES_BYTES_MAX,
-            per_client: QUEUES_BYTES_PER_USER_MAX,
-            active: 1,
-        }),
-    };
     let gateway = Gateway {
         service: service.clone(),
         host_key: Arc::new(host_key),
-        pools,
         stopping: stopping.clone(),
     };
     listener.set_nonblocking(true)?;
@@ -86,12 +68,7 @@ pub(crate) fn start(
 impl Gateway {
     /// Serves until the head stops and all clients are disconnected.
     async fn serve(self, listener: TcpListener) {
-        let connections = Arc::new(Connections::new(PoolSize {
-            resource: "SSH connections",
-            total: CONNECTIONS_MAX,
-            per_client: CONNECTIONS_PER_USER_MAX,
-            active: 1,
-        }));
+        let connections = &self.service.admission.ssh;
         let tasks = TaskTracker::new();
         while let Some(accepted) = self.stopping.run_until_cancelled(listener.accept()).await {
             let Ok((stream, peer)) = accepted else {
@@ -122,7 +99,8 @@ impl Gateway {
         stream.set_nodelay(true)?;
         let deadline = Instant::now() + LOGIN_TIMEOUT;
         let (logged_in, login) = oneshot::channel();
-        let (evicted, channels) = (connection.evicted(), TaskTracker::new());
+        let evicted = connection.evicted();
+        let channels = TaskTracker::new();
         let start = async {
             let target = evicted.run_until_cancelled(read_target(&mut stream)).await;
             let target = target.ok_or(russh::Error::Disconnect)??;
@@ -132,8 +110,8 @@ impl Gateway {
                 connection,
                 logged_in: Some(logged_in),
             };
-            let (service, pools) = (self.service.clone(), self.pools.clone());
-            let handler = Handler::new(service, pools, client, channels.clone());
+            let service = self.service.clone();
+            let handler = Handler::new(service, client, channels.clone());
             let stream = WriteTimeout::new(stream, evicted.clone(), Arc::new(true.into()));
             start_stream(Arc::new(self.config(target)), stream, handler).await
         };

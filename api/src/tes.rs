@@ -36,7 +36,8 @@ pub(crate) fn routes(app: &AppState) -> Router<AppState> {
         scope,
         role: Role::User,
     };
-    let (read, change) = (guard(Scope::Read), guard(Scope::Jobs));
+    let read = guard(Scope::Read);
+    let change = guard(Scope::Jobs);
     let tasks = read.short(get(operations::list_tasks));
     let tasks = tasks.merge(change.short(post(operations::create_task)));
     // A route of axum cannot have text after a parameter, so `{id}` includes `:cancel`.
@@ -64,16 +65,18 @@ pub(crate) fn routes(app: &AppState) -> Router<AppState> {
 /// Allows only `POST` for `/tasks/{id}:cancel`, and only reads for `/tasks/{id}`.
 async fn check_method(request: Request, next: Next) -> Response {
     let path = percent_encoding::percent_decode_str(request.uri().path()).decode_utf8_lossy();
-    let (is_allowed, allowed) = match path.ends_with(operations::CANCEL_SUFFIX) {
-        true => (request.method() == Method::POST, "POST"),
-        false => (
+    let (is_allowed, allowed) = if path.ends_with(operations::CANCEL_SUFFIX) {
+        (request.method() == Method::POST, "POST")
+    } else {
+        (
             matches!(*request.method(), Method::GET | Method::HEAD),
             "GET,HEAD",
-        ),
+        )
     };
-    match is_allowed {
-        true => next.run(request).await,
-        false => (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, allowed)]).into_response(),
+    if is_allowed {
+        next.run(request).await
+    } else {
+        (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, allowed)]).into_response()
     }
 }
 

@@ -1,46 +1,9 @@
-//! The REST API. Handlers extract the caller and the request, call the operation of the
-//! [`service`](crate::service), and convert its result to a response.
-//!
-//! This file has the routes, and the OpenAPI document generated from them.
+//! The table of the routes of the REST API, and the OpenAPI document generated from it. The
+//! handlers are in the modules of their subjects.
 
 pub mod authz;
-
 mod conditional;
 mod openapi;
-mod response;
-
-mod audit;
-mod ca;
-mod cluster;
-mod events;
-mod files;
-mod health;
-mod identity_providers;
-mod jobs;
-mod join_tokens;
-mod keys;
-mod login;
-mod logs;
-mod metrics;
-mod nodes;
-mod overview;
-mod policy;
-mod projects;
-mod queues;
-mod raft;
-mod reservations;
-mod results;
-mod secrets;
-mod sessions;
-mod snapshots;
-mod templates;
-mod tokens;
-mod upgrade;
-mod usage;
-mod usage_series;
-mod users;
-mod volumes;
-mod why;
 
 use std::sync::OnceLock;
 
@@ -51,9 +14,20 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::openapi::Access;
+use crate::admission::{connections, requests};
 use crate::app::AppState;
+use crate::cluster::{self, ca, health, policy, raft, snapshots, upgrade};
+use crate::files::{self, changes, download, logs, results, volumes};
 use crate::front_end::auth;
-use crate::{connections, request_body, request_limits};
+use crate::history::{audit, import, usage};
+use crate::jobs::{self, control, counts, list, overview, submit, templates, top};
+use crate::metrics;
+use crate::nodes::{self, join_tokens};
+use crate::notifications::events;
+use crate::projects::{self, queues, quota};
+use crate::scheduling::{priority, reservations, why};
+use crate::sessions::websocket;
+use crate::users::{self, identity_providers, keys, login, login_code, secrets, tokens};
 
 /// The OpenAPI 3.1 document of the API.
 pub fn openapi_text() -> String {
@@ -64,9 +38,9 @@ pub fn openapi_text() -> String {
 
 /// All routes, with their authentication and limits.
 pub(crate) fn routes(app: &AppState) -> Router<AppState> {
-    let short_limit = from_fn_with_state(app.limits.clone(), request_limits::short);
-    let long_running_limit = from_fn_with_state(app.limits.clone(), request_limits::long_running);
-    let login = login_routes().route_layer(from_fn(request_body::read_first));
+    let short_limit = from_fn(requests::short);
+    let long_running_limit = from_fn(requests::long_running);
+    let login = login_routes().route_layer(from_fn(requests::read_first));
     let short = short_routes().route_layer(short_limit.clone());
     let long_running = long_running_routes().route_layer(long_running_limit);
     let private = require_auth(app, short.merge(long_running));
@@ -115,7 +89,7 @@ async fn describe_api() -> ([(HeaderName, &'static str); 1], &'static str) {
 fn login_routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::default()
         .routes(routes!(login::log_in))
-        .routes(routes!(login::log_in_with_code))
+        .routes(routes!(login_code::log_in_with_code))
 }
 
 /// Routes that need no token and no concurrency permit.
@@ -140,23 +114,23 @@ fn short_routes() -> OpenApiRouter<AppState> {
 /// Jobs, nodes and volumes.
 fn job_routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::default()
-        .routes(routes!(jobs::list_jobs, jobs::submit_job))
-        .routes(routes!(overview::count_jobs))
+        .routes(routes!(list::list_jobs, submit::submit_job))
+        .routes(routes!(counts::count_jobs))
         .routes(routes!(overview::show_overview))
-        .routes(routes!(jobs::submit_batch))
-        .routes(routes!(jobs::import_jobs))
-        .routes(routes!(jobs::cancel_jobs))
-        .routes(routes!(jobs::update_jobs))
-        .routes(routes!(jobs::suspend_jobs))
-        .routes(routes!(jobs::resume_jobs))
-        .routes(routes!(jobs::requeue_jobs))
+        .routes(routes!(submit::submit_batch))
+        .routes(routes!(import::import_jobs))
+        .routes(routes!(control::cancel_jobs))
+        .routes(routes!(control::update_jobs))
+        .routes(routes!(control::suspend_jobs))
+        .routes(routes!(control::resume_jobs))
+        .routes(routes!(control::requeue_jobs))
         .routes(routes!(jobs::show_job))
-        .routes(routes!(jobs::cancel_job))
-        .routes(routes!(jobs::mark_job_lost))
+        .routes(routes!(control::cancel_job))
+        .routes(routes!(control::mark_job_lost))
         .routes(routes!(why::explain_job))
         .routes(routes!(why::check_job))
-        .routes(routes!(why::job_priority))
-        .routes(routes!(why::fair_share))
+        .routes(routes!(priority::job_priority))
+        .routes(routes!(priority::fair_share))
         .routes(routes!(nodes::list_nodes))
         .routes(routes!(nodes::show_node, nodes::remove_node))
         .routes(routes!(nodes::drain_node, nodes::resume_node))
@@ -173,16 +147,16 @@ fn job_routes() -> OpenApiRouter<AppState> {
 fn account_routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::default()
         .routes(routes!(login::log_out))
-        .routes(routes!(login::create_login_code))
+        .routes(routes!(login_code::create_login_code))
         .routes(routes!(login::who_am_i))
         .routes(routes!(users::list_users))
         .routes(routes!(users::show_user, users::put_user))
         .routes(routes!(
-            users::user_quota,
-            users::put_quota,
-            users::remove_quota
+            quota::user_quota,
+            quota::put_quota,
+            quota::remove_quota
         ))
-        .routes(routes!(users::reset_user_usage))
+        .routes(routes!(quota::reset_user_usage))
         .routes(routes!(users::set_password))
         .routes(routes!(tokens::list_tokens, tokens::create_token))
         .routes(routes!(tokens::rotate_token))
@@ -264,21 +238,21 @@ fn cluster_routes() -> OpenApiRouter<AppState> {
 fn long_running_routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::default()
         .routes(routes!(jobs::wait_job))
-        .routes(routes!(jobs::job_usage))
-        .routes(routes!(usage_series::usage_series))
-        .routes(routes!(usage_series::follow_usage))
-        .routes(routes!(usage_series::show_top))
+        .routes(routes!(jobs::usage::job_usage))
+        .routes(routes!(jobs::usage::usage_series))
+        .routes(routes!(jobs::usage::follow_usage))
+        .routes(routes!(top::show_top))
         .routes(routes!(results::job_progress))
         .routes(routes!(results::job_summary))
         .routes(routes!(logs::job_logs))
-        .routes(routes!(sessions::open_session))
+        .routes(routes!(websocket::open_session))
         .routes(routes!(files::list_files))
         .routes(routes!(
-            files::download::read_file,
-            files::put_file,
-            files::remove_file
+            download::read_file,
+            changes::put_file,
+            changes::remove_file
         ))
-        .routes(routes!(files::download::archive_files))
+        .routes(routes!(download::archive_files))
         .routes(routes!(events::follow_events))
         .routes(routes!(snapshots::save_snapshot))
         .routes(routes!(health::node_diagnostics))

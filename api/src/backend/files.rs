@@ -8,9 +8,10 @@ use model::files::disk_usage::RemainingQuota;
 use model::store::BoxFuture;
 use model::users::UserName;
 use model::{AttemptId, NodeId};
-pub use primitives::{ArchiveKind, FileKind};
 
 use super::BackendError;
+
+pub use primitives::{ArchiveKind, FileKind};
 
 /// Streamed content. An error means that it is incomplete. Dropping it stops the transfer.
 pub type Content = Pin<Box<dyn Stream<Item = Result<Bytes, BackendError>> + Send>>;

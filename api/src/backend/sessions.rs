@@ -8,12 +8,12 @@ use model::users::UserName;
 use model::{AttemptId, NodeId};
 use tokio::sync::mpsc;
 
+use super::BackendError;
+
 pub use api_types::sessions::{
     ClientMessage, EndReason, ProcessExit, Program, SessionEnd, SessionInfo, SessionRequest,
     WindowSize,
 };
-
-use super::BackendError;
 
 /// A request to open a session.
 #[derive(Debug)]

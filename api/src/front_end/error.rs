@@ -12,7 +12,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use crate::limits::{HEADERS_BYTES_MAX, PATH_CHARS_MAX, URI_BYTES_MAX};
-use crate::request_log::{ACTIVITY, RequestId};
+use crate::request_id::{ACTIVITY, RequestId};
 use crate::service::error::{Code, Error};
 
 /// An error response.
@@ -194,7 +194,9 @@ pub(crate) async fn write_problems(request: Request, next: Next) -> Response {
         }
         None => return response,
     };
-    let (code, detail, request_id) = (error.code, error.error.detail.as_str(), id.as_str());
+    let code = error.code;
+    let detail = error.error.detail.as_str();
+    let request_id = id.as_str();
     if error.status == StatusCode::INTERNAL_SERVER_ERROR {
         tracing::warn!(code, detail, request_id, "request failed");
     } else if error.status.is_server_error() {

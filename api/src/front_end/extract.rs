@@ -4,18 +4,20 @@ use api_types::problem::code;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query as AxumQuery, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
 use model::JobRef;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::error::Category;
 
 use super::error::ApiError;
+use crate::admission::requests::read_body;
 use crate::app::AppState;
 use crate::limits::{BODY_BYTES_MAX, ECHO_CHARS_MAX, LARGE_BODY_BYTES};
-use crate::request_body::read_body;
 use crate::service::blocking;
 use crate::service::error::Error;
 
-/// A JSON body of at most `MAX` bytes.
+/// The JSON body of a response, or of a request with at most `MAX` bytes.
 pub(crate) struct Json<T, const MAX: usize = BODY_BYTES_MAX>(pub(crate) T);
 
 /// An optional JSON body. The default value if it is absent.
@@ -41,7 +43,7 @@ impl<T: DeserializeOwned + Send + 'static, const MAX: usize> FromRequest<AppStat
     async fn from_request(request: Request, app: &AppState) -> Result<Self, ApiError> {
         check_media_type(request.headers())?;
         let (parts, body) = request.into_parts();
-        let bytes = read_body(&parts, body, MAX, Some(&app.limits)).await?;
+        let bytes = read_body(&parts, body, MAX, Some(&app.service.admission)).await?;
         let large = bytes.len() >= LARGE_BODY_BYTES;
         Ok(Json(blocking::run_if(large, move || parse(&bytes)).await??))
     }
@@ -53,12 +55,18 @@ impl<T: DeserializeOwned + Default> FromRequest<AppState> for OptionalJson<T> {
     async fn from_request(request: Request, app: &AppState) -> Result<Self, ApiError> {
         let media_type = check_media_type(request.headers());
         let (parts, body) = request.into_parts();
-        let bytes = read_body(&parts, body, BODY_BYTES_MAX, Some(&app.limits)).await?;
+        let bytes = read_body(&parts, body, BODY_BYTES_MAX, Some(&app.service.admission)).await?;
         if bytes.is_empty() {
             return Ok(OptionalJson(T::default()));
         }
         media_type?;
         Ok(OptionalJson(parse(&bytes)?))
+    }
+}
+
+impl<T: Serialize> IntoResponse for Json<T> {
+    fn into_response(self) -> Response {
+        axum::Json(self.0).into_response()
     }
 }
 

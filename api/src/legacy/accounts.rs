@@ -47,7 +47,8 @@ pub(super) struct ProjectDocument {
 }
 
 pub(super) async fn list_users(caller: Caller) -> Reply {
-    let (mut users, mut query) = (Vec::new(), PageQuery::default());
+    let mut users = Vec::new();
+    let mut query = PageQuery::default();
     let priorities = priorities(&caller)?;
     loop {
         let page = caller.list_users(query.clone())?;
@@ -79,9 +80,10 @@ fn user_document(
 ) -> Result<Value, Error> {
     let mut usage = json!(OriginalQuota::of(&caller.user_quota(&user.name)?.quota));
     usage["prio"] = json!(priorities.get(&user.name).unwrap_or(&PRIORITY_DEFAULT));
-    let keys = match caller.name().0 == user.name {
-        true => caller.list_keys()?.items,
-        false => Vec::new(),
+    let keys = if caller.name().0 == user.name {
+        caller.list_keys()?.items
+    } else {
+        Vec::new()
     };
     Ok(json!({
         "id": user.name,
@@ -140,7 +142,8 @@ pub(super) async fn list_projects(caller: Caller) -> Reply {
 }
 
 pub(super) async fn show_project(caller: Caller, PathName(id): PathName) -> Reply {
-    let (project, volumes) = (caller.show_project(&id)?, caller.list_volumes()?.items);
+    let project = caller.show_project(&id)?;
+    let volumes = caller.list_volumes()?.items;
     Ok(axum::Json(project_document(&project, &volumes)))
 }
 

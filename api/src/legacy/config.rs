@@ -1,6 +1,6 @@
 //! What clients request before they submit a job: a token, and the choices for its options.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::query::JobQuery;
 use axum::extract::State;
@@ -15,10 +15,38 @@ use crate::service::Service;
 use crate::service::caller::{Caller, RequestInfo};
 use crate::service::error::{Code, Error};
 
+/// Labels of nodes that one request reads. Anyone can send such requests.
+const LABELS_READ_MAX: usize = 10_000;
+
 #[derive(Deserialize)]
 pub(super) struct Credentials {
     user: String,
     apikey: String,
+}
+
+/// Names only: no paths, no nodes, and nothing that has an access list.
+pub(crate) struct Choices {
+    /// The volumes that everyone may mount, and whether they are writable.
+    pub(crate) volumes: Vec<(String, bool)>,
+    /// The values of each label.
+    pub(crate) labels: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Service {
+    /// Returns the names of volumes and labels. Needs no token.
+    fn public_choices(&self) -> Choices {
+        let state = self.state();
+        let volumes = state.volumes().filter(|volume| volume.access.everyone);
+        let all = state.nodes().flat_map(|node| &node.labels);
+        let mut labels: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for (key, value) in all.take(LABELS_READ_MAX).filter(|it| !it.1.is_empty()) {
+            labels.entry(key.clone()).or_default().insert(value.clone());
+        }
+        Choices {
+            volumes: volumes.map(|it| (it.name.clone(), it.writable)).collect(),
+            labels,
+        }
+    }
 }
 
 /// The API key is a token. It is returned unchanged, because Galaxy authenticates only once.

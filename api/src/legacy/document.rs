@@ -11,7 +11,7 @@ use model::notifications::NotifySpec;
 use serde_json::{Value, json};
 
 use super::LIST_MAX;
-use crate::service::convert::parse_time;
+use crate::convert::parse_time;
 
 /// The annotation with the submitted document.
 pub(super) const SUBMITTED: &str = "godocker/task";
@@ -114,9 +114,10 @@ pub(super) fn acl(writable: bool) -> &'static str {
 #[allow(clippy::cast_possible_truncation, reason = "the value is whole")]
 pub(super) fn number(value: f64) -> Value {
     let rounded = (value * 1_000.0).round() / 1_000.0;
-    match rounded.fract() == 0.0 {
-        true => json!(rounded as i64),
-        false => json!(rounded),
+    if rounded.fract() == 0.0 {
+        json!(rounded as i64)
+    } else {
+        json!(rounded)
     }
 }
 

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{LIST_MAX, Reply, job_ref, message};
 use crate::front_end::extract::{PathName, PathNames};
-use crate::service::audit::Outcome;
+use crate::history::audit_buffer::Outcome;
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 
@@ -117,7 +117,8 @@ fn file_query(path: &str) -> FileQuery {
 
 /// The first [`LIST_MAX`] entries of a directory.
 async fn entries(caller: &Caller, id: JobRef, path: &str) -> Result<Vec<File>, Error> {
-    let (mut files, mut cursor) = (Vec::new(), None);
+    let mut files = Vec::new();
+    let mut cursor = None;
     loop {
         let query = FileListQuery {
             path: Some(path.to_owned()),

@@ -162,7 +162,8 @@ pub(super) fn job_request(Document(fields): Document) -> Result<(JobRequest, Tas
         let message = format!("{:.200}", error.inner().to_string());
         Error::invalid(error.path().to_string(), message, "correct the field")
     })?;
-    let (user, meta) = (task.user.unwrap_or_default(), task.meta.unwrap_or_default());
+    let user = task.user.unwrap_or_default();
+    let meta = task.meta.unwrap_or_default();
     let container = task.container.unwrap_or_default();
     let mut annotations = BTreeMap::from([(SUBMITTED.to_owned(), stored(document))]);
     for (key, text) in [(DESCRIPTION, &meta.description), (IMAGE, &container.image)] {
@@ -224,7 +225,8 @@ fn script(command: Command) -> Result<String, Error> {
 )]
 fn from_requirements(needs: Requirements) -> Result<JobRequest, Error> {
     if needs.network.is_some_and(|network| network != "public") {
-        let (message, hint) = ("users and projects have no networks", "use `public`");
+        let message = "users and projects have no networks";
+        let hint = "use `public`";
         return Err(Error::invalid("requirements.network", message, hint));
     }
     if needs.godflow.is_some() {

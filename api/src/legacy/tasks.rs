@@ -156,7 +156,9 @@ async fn list(
     skip: usize,
     limit: usize,
 ) -> Result<Response, Error> {
-    let (mut body, mut count, end) = (String::from("["), 0, skip + limit);
+    let mut body = String::from("[");
+    let mut count = 0;
+    let end = skip + limit;
     for _ in 0..PAGES_MAX {
         query.limit = Some(u32::try_from(end - count).map_or(PAGE_MAX, |it| it.min(PAGE_MAX)));
         let visited = caller.visit_jobs(&query, |job, spec| {

@@ -13,10 +13,10 @@ use prometheus_client::registry::Unit;
 use super::requests::RequestMetrics;
 use super::{Family, Labels, Values};
 use crate::backend::{Counters, RaftRole, RaftStatus};
+use crate::convert::cpu;
 use crate::limits::QUEUE_METRICS_MAX;
+use crate::nodes::status_name;
 use crate::service::Service;
-use crate::service::convert::node::status_name;
-use crate::service::convert::request::cpu;
 
 /// Label of all queues without their own label.
 const OTHER_QUEUES: &str = "(others)";
@@ -29,7 +29,8 @@ pub(crate) fn gather(
 ) -> Vec<Family> {
     let backend = service.backend();
     let state = backend.store().read();
-    let (raft, counters) = (backend.raft_status(), backend.counters());
+    let raft = backend.raft_status();
+    let counters = backend.counters();
     let version = vec![("version", env!("CARGO_PKG_VERSION").to_owned())];
     let help = "1, with the version of this head as label.";
     let mut families = vec![labelled("build_info", help, None, vec![(version, 1.0)])];
@@ -64,7 +65,7 @@ fn sessions(service: &Service) -> [Family; 2] {
             "job_sessions",
             "Open sessions in jobs on this head: processes, attached clients and forwarded ports.",
             None,
-            service.sessions.open() as f64,
+            service.admission.sessions.in_use() as f64,
         ),
         counter(
             "job_sessions_ended",
@@ -133,7 +134,8 @@ fn jobs(state: &State, counters: &Counters) -> [Family; 4] {
 
 fn nodes(state: &State) -> [Family; 9] {
     let mut statuses: BTreeMap<&str, u64> = BTreeMap::new();
-    let (mut drained, mut schedulable) = (0_u64, 0_u64);
+    let mut drained = 0_u64;
+    let mut schedulable = 0_u64;
     let [mut total, mut available, mut allocated] = [Resources::default(); 3];
     for node in state.nodes() {
         *statuses.entry(status_name(node.status)).or_default() += 1;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use api_types::projects as api;
 use model::command::{AuditedCommand, Command, Precondition, Reply};
 use model::jobs::FinishedJob;
 use model::projects::AccessList;
@@ -12,17 +13,18 @@ use model::users::{Role, Scope, User, UserName};
 use model::{Credential, JobId, NodeId, RecordKey, State, Timestamp};
 use tokio::time::Instant;
 
-use super::command_rate::{Kind, rewrite_cost, size_cost};
+use super::Service;
 use super::error::{Code, Error};
-use super::pool::{Permit, Pool};
-use super::{Service, convert};
-use crate::request_log::{ACTIVITY, request_id};
+use crate::admission::Turn;
+use crate::admission::commands::{Kind, rewrite_cost, size_cost};
+use crate::admission::pool::{Client, Permit, Pool};
+use crate::request_id::{ACTIVITY, request_id};
 
-/// An authenticated user, and the request that they make. The operations of the service are methods
-/// of the caller, in the other files of this module.
+/// An authenticated user, and the request that they make. Operations that several handlers or
+/// front ends share are its methods, in the modules of their subjects.
 #[derive(Clone)]
 pub(crate) struct Caller {
-    pub(super) service: Service,
+    pub(crate) service: Service,
     pub(crate) user: User,
     /// The credential that was used.
     pub(crate) credential: Credential,
@@ -46,7 +48,7 @@ pub(crate) struct RequestInfo {
 
 impl Caller {
     /// A caller who sent their password with this request.
-    pub(super) fn with_password(service: Service, user: User, request: RequestInfo) -> Caller {
+    pub(crate) fn with_password(service: Service, user: User, request: RequestInfo) -> Caller {
         Caller {
             service,
             user,
@@ -63,7 +65,7 @@ impl Caller {
     }
 
     /// Public ID of the token, or fingerprint of the SSH key. Empty for a password.
-    pub(super) fn token_id(&self) -> &str {
+    pub(crate) fn token_id(&self) -> &str {
         match &self.credential {
             Credential::Token(id) => &id.0,
             Credential::SshKey(fingerprint) => fingerprint,
@@ -93,14 +95,14 @@ impl Caller {
     }
 
     /// The local state of this head, which may be stale. Requires the scope `read`.
-    pub(super) fn read(&self) -> Result<Arc<State>, Error> {
+    pub(crate) fn read(&self) -> Result<Arc<State>, Error> {
         self.require(Scope::Read, Role::User)?;
         Ok(self.service.state())
     }
 
     /// Proposes a command, whose permissions are checked when it is applied. A rejection by the
     /// state machine is returned as a reply, not as an error.
-    pub(super) async fn propose(&self, command: Command) -> Result<CommitResult, Error> {
+    pub(crate) async fn propose(&self, command: Command) -> Result<CommitResult, Error> {
         // Older heads would reject it with another text, which the audit log stores.
         let version = self.service.state().meta().version;
         if let Some(field) = (version < 2)
@@ -114,10 +116,11 @@ impl Caller {
                 hint,
             ));
         }
-        let limits = &self.service.concurrency;
+        let limits = &self.service.admission;
         let _permit = limits.bulk_command(self.name(), &command).await?;
-        let (user, kind) = (&self.name().0, Kind::of(&command));
-        let rate = &self.service.command_rate;
+        let user = &self.name().0;
+        let kind = Kind::of(&command);
+        let rate = &limits.command_rate;
         rate.check(user, kind, Instant::now())?;
         let rewritten = rewrite_cost(&command, &self.service.state());
         let size = size_cost(&command).saturating_add(rewritten);
@@ -129,17 +132,18 @@ impl Caller {
             Err(_) => None,
         };
         if let Some(Reply::Submitted { first, count, .. }) = reply {
-            let (job, request_id) = (first.0, request_id());
+            let job = first.0;
+            let request_id = request_id();
             tracing::info!(target: ACTIVITY, job, count, %user, request_id, "jobs submitted");
         }
         if let Some(reply) = reply.filter(|_| self.user.role < Role::Admin) {
-            rate.count(user.clone(), kind, (reply, size), Instant::now());
+            rate.count(user.clone(), kind, reply, size, Instant::now());
         }
         result
     }
 
     /// Adds the caller and the request to a command.
-    pub(super) fn audited(&self, command: Command) -> Command {
+    pub(crate) fn audited(&self, command: Command) -> Command {
         Command::Audited(AuditedCommand {
             caller: model::Caller {
                 user: self.name().clone(),
@@ -153,13 +157,13 @@ impl Caller {
     }
 
     /// Proposes a command. Waits for a limited time until this head has applied it.
-    pub(super) async fn apply(&self, command: Command) -> Result<(), Error> {
+    pub(crate) async fn apply(&self, command: Command) -> Result<(), Error> {
         let committed = self.propose(command).await?;
         self.service.applied(committed).await.map(drop)
     }
 
     /// Proposes a command and reads the state that includes it.
-    pub(super) async fn apply_and_read(&self, command: Command) -> Result<Arc<State>, Error> {
+    pub(crate) async fn apply_and_read(&self, command: Command) -> Result<Arc<State>, Error> {
         let committed = self.propose(command).await?;
         self.service.read_applied(committed).await
     }
@@ -170,25 +174,30 @@ impl Caller {
         Ok(())
     }
 
+    /// The client that the requests of the caller count against.
+    pub(crate) fn client(&self) -> Client {
+        Client::User(self.name().clone())
+    }
+
     /// Takes a permit from a pool. Administrators get one even if the pool is exhausted.
     pub(crate) fn permit(&self, pool: &Pool) -> Result<Permit, Error> {
-        pool.take(self.name(), self.has_role(Role::Admin))
+        pool.acquire_as(&self.client(), 1, self.has_role(Role::Admin))
     }
 
     /// Takes a permit for a stream or long poll.
-    pub(super) fn stream_permit(&self) -> Result<Permit, Error> {
-        self.permit(&self.service.concurrency.streams)
+    pub(crate) fn stream_permit(&self) -> Result<Permit, Error> {
+        self.permit(&self.service.admission.streams)
     }
 
     /// Takes a permit for a request to a node.
-    pub(super) fn node_permit(&self, node: NodeId) -> Result<Permit, Error> {
-        self.permit(&self.service.concurrency.node(node))
+    pub(crate) fn node_permit(&self, node: NodeId) -> Result<Permit, Error> {
+        self.permit(&self.service.admission.node(node))
     }
 
     /// Returns an error if the credential lacks the scope, or the user the role or a higher one.
     pub(crate) fn require(&self, scope: Scope, role: Role) -> Result<(), Error> {
         if !self.scopes.contains(&scope) {
-            let scope = convert::account::scope(scope).as_str();
+            let scope = scope.as_str();
             let detail = format!("the token lacks the scope `{scope}`");
             let hint = "use a token with that scope, or log in";
             return Err(Error::forbidden(detail, hint));
@@ -212,12 +221,12 @@ impl Caller {
     }
 
     /// True if the caller may see and cancel the jobs of all users.
-    pub(super) fn can_view_all(&self) -> bool {
+    pub(crate) fn can_view_all(&self) -> bool {
         self.has_role(Role::Operator)
     }
 
     /// True if the caller may see a job with this owner, project and submission time.
-    pub(super) fn can_view_job(
+    pub(crate) fn can_view_job(
         &self,
         state: &State,
         owner: &UserName,
@@ -230,25 +239,25 @@ impl Caller {
     }
 
     /// True if the caller may see a finished job.
-    pub(super) fn can_view_finished(&self, state: &State, job: &FinishedJob) -> bool {
+    pub(crate) fn can_view_finished(&self, state: &State, job: &FinishedJob) -> bool {
         self.can_view_job(state, &job.owner, &job.spec.project, job.submitted_at)
     }
 
     /// True if the caller may charge jobs to a project.
-    pub(super) fn can_submit(&self, state: &State, project: &str) -> bool {
+    pub(crate) fn can_submit(&self, state: &State, project: &str) -> bool {
         let project = state.project(project);
         project.is_some_and(|project| project.can_submit(self.name()))
     }
 
     /// True if an access list includes the caller, directly or through one of their projects.
-    pub(super) fn is_listed(&self, state: &State, access: &AccessList) -> bool {
+    pub(crate) fn is_listed(&self, state: &State, access: &AccessList) -> bool {
         let mut projects = access.projects.iter();
         access.allows(self.name(), "") || projects.any(|project| self.can_submit(state, project))
     }
 
     /// The error for a job that does not exist or is not visible. Operators get a hint if their
     /// token lacks the scope `admin`.
-    pub(super) fn job_not_found(&self, id: JobId) -> Error {
+    pub(crate) fn job_not_found(&self, id: JobId) -> Error {
         let error = Error::not_found(format!("job {id}"));
         if self.user.role >= Role::Operator && !self.can_view_all() {
             return error.with_hint("jobs of other users require a token with the scope `admin`");
@@ -258,7 +267,7 @@ impl Caller {
 
     /// True if the credential is still valid and the account unchanged. Streams check this
     /// regularly.
-    pub(super) fn is_valid(&self, state: &State, now: Timestamp) -> bool {
+    pub(crate) fn is_valid(&self, state: &State, now: Timestamp) -> bool {
         let has_credential = match &self.credential {
             Credential::Token(id) => state.token(id).is_some(),
             Credential::SshKey(fingerprint) => state.ssh_key(self.name(), fingerprint).is_some(),
@@ -268,5 +277,29 @@ impl Caller {
         has_credential
             && self.expires_at > now
             && user.is_some_and(|user| !user.disabled && user.role == self.user.role)
+    }
+
+    /// Makes later changes fail if this record differs from that in `state`, from which they copy
+    /// values. A precondition of the client takes precedence.
+    pub(crate) fn require_as_in(&mut self, state: &State, key: RecordKey) {
+        let record = state.record(&key);
+        self.precondition
+            .get_or_insert(Precondition { key, record });
+    }
+
+    /// Removes other users, and projects that are not the caller's, from an access list.
+    pub(crate) fn retain_own(&self, state: &State, access: &mut api::AccessList) {
+        access.users.retain(|user| *user == self.name().0);
+        (access.projects).retain(|project| self.can_submit(state, project));
+    }
+
+    /// Waits until the caller's earlier simulations have ended.
+    ///
+    /// # Errors
+    /// If too many wait, or the caller's have taken too much time.
+    pub(crate) async fn simulation_turn(&self) -> Result<Turn, Error> {
+        let admission = &self.service.admission;
+        let permit = self.permit(&admission.simulations)?;
+        admission.simulation_turn(self.name(), permit).await
     }
 }

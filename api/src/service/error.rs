@@ -132,7 +132,7 @@ impl Error {
         }))
     }
 
-    pub(super) fn with_code(mut self, code: Code) -> Error {
+    pub(crate) fn with_code(mut self, code: Code) -> Error {
         self.0.code = code;
         self
     }

@@ -14,11 +14,12 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::input::{Event, Input, SIGNALS};
+use crate::admission::pool::Permit;
+use crate::backend::sessions::Output;
 use crate::limits::ssh::LINGER_TIMEOUT;
 use crate::service::error::Error;
-use crate::service::key_login::KeyLogin;
-use crate::service::pool::Permit;
-use crate::service::sessions::{JobSession, Output};
+use crate::sessions::JobSession;
+use crate::sessions::key_login::KeyLogin;
 
 /// Type of extended data for standard error (RFC 4254).
 const STDERR: u32 = 1;
@@ -102,7 +103,8 @@ impl Channel {
 
     /// Copies in both directions until the session ends.
     async fn copy(&self, session: JobSession, sent_eof: &AtomicBool) -> Result<SessionEnd, String> {
-        let (input, mut output) = (session.input, session.output);
+        let input = session.input;
+        let mut output = session.output;
         let send_input = async {
             while let Some(event) = self.input.next().await {
                 match event {
@@ -141,7 +143,8 @@ impl Channel {
     async fn send_exit(&self, exit: ProcessExit, handle: &Handle) -> Result<(), russh::Error> {
         let mut signals = SIGNALS.into_iter();
         if let Some((name, _)) = signals.find(|(_, signal)| exit.signal == Some(*signal as u8)) {
-            let (id, signal) = (self.output.id(), Sig::Custom(name.into()));
+            let id = self.output.id();
+            let signal = Sig::Custom(name.into());
             let sent = handle.exit_signal_request(id, signal, false, String::new(), String::new());
             sent.await.map_err(|()| russh::Error::SendError)?;
         }

@@ -18,24 +18,17 @@ use tokio_util::task::TaskTracker;
 
 use super::channel::{Channel, describe, reject};
 use super::input::{CHANNEL_BYTES, Input, window_size};
-use crate::connections::Connection;
+use crate::admission::connections::Connection;
+use crate::admission::pool::Permit;
 use crate::limits::ssh::{
     CLOSED_CHANNELS_BYTES_MAX, LOGIN_ATTEMPTS_MAX, VARIABLES_BYTES_MAX, VARIABLES_MAX,
 };
 use crate::service::Service;
 use crate::service::caller::RequestInfo;
-use crate::service::key_login::KeyLogin;
-use crate::service::pool::{self, Permit, Pool};
+use crate::sessions::key_login::KeyLogin;
 
 /// The hosts to which connections are forwarded. They all mean the job.
 const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-
-/// The pools that all connections share.
-#[derive(Clone)]
-pub(super) struct Pools {
-    pub(super) channels: Pool,
-    pub(super) queue_bytes: Pool,
-}
 
 /// The other end of a connection.
 pub(super) struct Client {
@@ -49,7 +42,6 @@ pub(super) struct Client {
 /// The state of one connection.
 pub(super) struct Handler {
     service: Service,
-    pools: Pools,
     client: Client,
     offers: usize,
     login: Option<Arc<KeyLogin>>,
@@ -94,15 +86,9 @@ impl Setup {
 
 impl Handler {
     /// Creates the handler of a new connection. `tasks` tracks its channels.
-    pub(super) fn new(
-        service: Service,
-        pools: Pools,
-        client: Client,
-        tasks: TaskTracker,
-    ) -> Handler {
+    pub(super) fn new(service: Service, client: Client, tasks: TaskTracker) -> Handler {
         Handler {
             service,
-            pools,
             client,
             offers: 0,
             login: None,
@@ -127,16 +113,18 @@ impl Handler {
             return Err("this connection has had too many channels: open a new one".into());
         }
         let login = self.login.clone().ok_or("not logged in")?;
-        let permit = login.caller.permit(&self.pools.channels);
+        let permit = login.caller.permit(&self.service.admission.ssh_channels);
         let permit = permit.map_err(|error| describe(&error))?;
-        let user = pool::Client::User(login.caller.name().clone());
-        let memory = self.pools.queue_bytes.acquire(&user, CHANNEL_BYTES);
+        let user = login.caller.client();
+        let memory = self
+            .service
+            .admission
+            .ssh_queue_bytes
+            .acquire(&user, CHANNEL_BYTES);
         let memory = memory.map_err(|error| describe(&error))?;
         let (input, output) = channel.split();
-        let (input, closed) = (
-            Arc::new(Input::new(input, memory)),
-            CancellationToken::new(),
-        );
+        let input = Arc::new(Input::new(input, memory));
+        let closed = CancellationToken::new();
         let state = ChannelState {
             input: input.clone(),
             setup: None,
@@ -188,9 +176,10 @@ fn fingerprint(key: &PublicKey) -> String {
 }
 
 fn respond(session: &mut Session, id: ChannelId, is_accepted: bool) -> Result<(), Error> {
-    match is_accepted {
-        true => session.channel_success(id),
-        false => session.channel_failure(id),
+    if is_accepted {
+        session.channel_success(id)
+    } else {
+        session.channel_failure(id)
     }
 }
 
@@ -211,9 +200,10 @@ impl russh::server::Handler for Handler {
         let is_accepted = self.offers <= LOGIN_ATTEMPTS_MAX
             && *offer.algorithm != Algorithm::Rsa { hash: None }
             && (self.service).is_registered_key(&fingerprint(offer.public_key));
-        Ok(match is_accepted {
-            true => Auth::Accept,
-            false => Auth::reject(),
+        Ok(if is_accepted {
+            Auth::Accept
+        } else {
+            Auth::reject()
         })
     }
 

@@ -17,8 +17,8 @@ use bytes::Bytes;
 use russh::{ChannelMsg, ChannelReadHalf, Sig};
 use tokio_util::sync::CancellationToken;
 
+use crate::admission::pool::Permit;
 use crate::limits::ssh::{BACKLOG_BYTES_MAX, QUEUED_MESSAGES_BYTES_MAX};
-use crate::service::pool::Permit;
 
 /// Memory that `russh` retains for a channel, besides its queue.
 pub(super) const CHANNEL_BYTES: usize = 256;

@@ -91,9 +91,10 @@ impl Layout {
 
     /// Adds a file: its directory if possible, so that the task can replace it.
     pub(super) fn add_file(&mut self, path: ContainerPath) {
-        match self.may_hide(&path.parent()) {
-            true => self.directories.insert(path.parent()),
-            false => self.files.insert(path),
+        if self.may_hide(&path.parent()) {
+            self.directories.insert(path.parent())
+        } else {
+            self.files.insert(path)
         };
     }
 
@@ -154,9 +155,10 @@ impl Layout {
                 break;
             };
             targets = outermost(targets.into_iter().map(|path| {
-                match path.depth() == depth && can_move(&path) {
-                    true => path.parent(),
-                    false => path,
+                if path.depth() == depth && can_move(&path) {
+                    path.parent()
+                } else {
+                    path
                 }
             }));
         }

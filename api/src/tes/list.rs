@@ -12,9 +12,9 @@ use super::annotations;
 use super::state::{self, Dialect};
 use super::types::{TaskList, TaskState, View};
 use super::view::Viewer;
+use crate::jobs::list::{JobWithSpec, PageSize};
 use crate::service::caller::Caller;
 use crate::service::error::Error;
-use crate::service::job_search::{JobWithSpec, PageSize};
 
 const PAGE_SIZE_DEFAULT: usize = 256;
 const PAGE_SIZE_MAX: usize = 2_047;

@@ -9,6 +9,8 @@ use utoipa::openapi::content::ContentBuilder;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::{Ref, ResponseBuilder};
 
+use super::operations;
+
 /// The statuses of errors that an operation can have by design.
 const ERROR_STATUSES: [&str; 14] = [
     "400", "401", "403", "404", "405", "408", "409", "413", "414", "415", "429", "503", "504",
@@ -25,11 +27,11 @@ const ERROR_STATUSES: [&str; 14] = [
     servers((url = "/ga4gh/tes/v1")),
     security(("bearer" = []), ("basic" = [])),
     paths(
-        super::operations::service_info,
-        super::operations::list_tasks,
-        super::operations::create_task,
-        super::operations::get_task,
-        super::operations::cancel_task,
+        operations::service_info,
+        operations::list_tasks,
+        operations::create_task,
+        operations::get_task,
+        operations::cancel_task,
     ),
     components(schemas(Problem)),
 )]

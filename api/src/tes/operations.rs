@@ -22,9 +22,9 @@ use super::types::{
 use super::view::Viewer;
 use crate::app::AppState;
 use crate::front_end::extract::{Json, PathName, Query};
+use crate::jobs::list::JobWithSpec;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
-use crate::service::job_search::JobWithSpec;
 
 /// Follows the ID in the path of a cancellation.
 pub(super) const CANCEL_SUFFIX: &str = ":cancel";

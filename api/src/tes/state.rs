@@ -5,7 +5,7 @@ use api_types::jobs::{Attempt, JobState};
 use super::annotations::{HIDES_QUEUED, IGNORES_ERROR};
 use super::layout::ROOT;
 use super::types::TaskState;
-use crate::service::job_search::JobWithSpec;
+use crate::jobs::list::JobWithSpec;
 
 /// The states that the clients of a base path know.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,9 +37,10 @@ pub(super) fn of(task: &JobWithSpec, dialect: Dialect) -> TaskState {
                 .staging
                 .as_ref()
                 .is_some_and(|it| !it.outputs.is_empty());
-            match has_error || message.contains("outputs: ") || has_outputs && !has_run {
-                true => TaskState::SystemError,
-                false => TaskState::Complete,
+            if has_error || message.contains("outputs: ") || has_outputs && !has_run {
+                TaskState::SystemError
+            } else {
+                TaskState::Complete
             }
         }
         state => usual(state),

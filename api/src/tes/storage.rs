@@ -128,9 +128,10 @@ impl Storage {
             }
             None => converted.content.clone_from(&input.content),
         }
-        match is_directory {
-            true => layout.add_directory(path),
-            false => layout.add_file(path),
+        if is_directory {
+            layout.add_directory(path)
+        } else {
+            layout.add_file(path)
         }
         Ok(Some(converted))
     }
@@ -146,18 +147,20 @@ impl Storage {
             let is_directory = output.kind == Some(FileType::Directory);
             // After a `/`, a job would append the name of the directory.
             let (base, query) = split_query(&output.url);
-            let url = match is_directory {
-                true => [base.trim_end_matches('/'), query].concat(),
-                false => output.url.clone(),
+            let url = if is_directory {
+                [base.trim_end_matches('/'), query].concat()
+            } else {
+                output.url.clone()
             };
             let converted = staging::Output {
                 path: path.in_work(),
                 destination: self.location(field, &url, false)?,
                 ..staging::Output::default()
             };
-            match is_directory {
-                true => layout.add_directory(path),
-                false => layout.add_file(path),
+            if is_directory {
+                layout.add_directory(path)
+            } else {
+                layout.add_file(path)
             }
             return Ok(converted);
         };
@@ -177,9 +180,12 @@ impl Storage {
     /// Converts a URL to a source or a destination.
     fn location(&self, field: &str, url: &str, is_directory: bool) -> Result<String, Error> {
         let invalid = |message, hint| Error::invalid(format!("{field}.url"), message, hint);
-        let directory = |text: &str| match is_directory && !text.ends_with('/') {
-            true => format!("{text}/"),
-            false => text.to_owned(),
+        let directory = |text: &str| {
+            if is_directory && !text.ends_with('/') {
+                format!("{text}/")
+            } else {
+                text.to_owned()
+            }
         };
         let scheme = url.split_once("://").map(|(scheme, _)| scheme);
         Ok(escape(&match scheme.filter(|it| SCHEMES.contains(it)) {
@@ -288,7 +294,8 @@ fn split_pattern(
 
 /// Rewrites what the patterns of jobs lack: backslashes, `[^…]` and `**`.
 fn from_posix(pattern: &str) -> String {
-    let (mut result, mut letters) = (String::new(), pattern.chars());
+    let mut result = String::new();
+    let mut letters = pattern.chars();
     while let Some(letter) = letters.next() {
         match letter {
             '\\' => match letters.next().unwrap_or(letter) {

@@ -45,7 +45,8 @@ struct Parameters(BTreeMap<String, String>);
 /// Submits a task, and returns the ID of its job.
 pub(super) async fn submit(caller: &Caller, task: Task) -> Result<u64, Error> {
     let (job, input_indices) = to_job(caller, task)?;
-    let (key, mut tries) = (random_hex(), 1);
+    let key = random_hex();
+    let mut tries = 1;
     loop {
         match caller.submit_job(Some(key.clone()), job.clone()).await {
             Ok(submitted) => return Ok(submitted.id),
@@ -217,10 +218,8 @@ fn set_executors(executors: &[Executor], job: &mut JobRequest) -> Result<(), Err
     };
     let is_incomplete = |it: &Executor| it.image.is_empty() || it.command.is_empty();
     if let Some(index) = executors.iter().position(is_incomplete) {
-        let (field, message) = (
-            format!("executors[{index}]"),
-            "needs an image and a command",
-        );
+        let field = format!("executors[{index}]");
+        let message = "needs an image and a command";
         return Err(Error::invalid(field, message, "set both"));
     }
     let to_step = |executor: &Executor| {
@@ -238,7 +237,8 @@ fn set_executors(executors: &[Executor], job: &mut JobRequest) -> Result<(), Err
             ignore_error: executor.ignore_error == Some(true),
         }
     };
-    let (steps, main) = (others.iter().map(&to_step).collect(), to_step(last));
+    let steps = others.iter().map(&to_step).collect();
+    let main = to_step(last);
     job.init_steps = steps;
     (job.image, job.argv, job.env) = (main.image, main.argv, main.env);
     (job.workdir, job.stdin) = (main.workdir, main.stdin);

@@ -21,10 +21,10 @@ use super::layout::{ContainerPath, ROOT};
 use super::state::{self, Dialect, has_passed_steps};
 use super::storage::split_query;
 use super::types::{ExecutorLog, OutputFileLog, Task, TaskLog, TaskView, View};
+use crate::files::stream::JobStream;
+use crate::jobs::list::JobWithSpec;
 use crate::service::caller::Caller;
 use crate::service::error::Code;
-use crate::service::job_search::JobWithSpec;
-use crate::service::job_stream::JobStream;
 
 /// Bytes at the end of each stream of an executor that a response has.
 const TAIL_BYTES: u64 = 8 << 10;
@@ -165,9 +165,10 @@ impl<'a> Viewer<'a> {
     }
 
     fn count(&self, bytes: usize) -> Result<(), Reason> {
-        match self.node_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > NODE_BYTES_MAX {
-            true => Err("the response is too large: request fewer tasks".into()),
-            false => Ok(()),
+        if self.node_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > NODE_BYTES_MAX {
+            Err("the response is too large: request fewer tasks".into())
+        } else {
+            Ok(())
         }
     }
 
@@ -204,9 +205,10 @@ impl<'a> Viewer<'a> {
             self.count(file.url.len() + file.path.len() + size_of::<OutputFileLog>())?;
             outputs.push(file);
         }
-        match list.truncated {
-            true => Err("only the first files of the outputs are listed".into()),
-            false => Ok(()),
+        if list.truncated {
+            Err("only the first files of the outputs are listed".into())
+        } else {
+            Ok(())
         }
     }
 
@@ -249,7 +251,8 @@ impl<'a> Viewer<'a> {
 
 /// Reads at most `length` bytes.
 async fn read(mut content: JobStream, length: u64) -> Result<Vec<u8>, Reason> {
-    let (mut bytes, length) = (Vec::new(), usize::try_from(length).unwrap_or(usize::MAX));
+    let mut bytes = Vec::new();
+    let length = usize::try_from(length).unwrap_or(usize::MAX);
     while bytes.len() < length
         && let Some(chunk) = content.next().await
     {
@@ -261,7 +264,9 @@ async fn read(mut content: JobStream, length: u64) -> Result<Vec<u8>, Reason> {
 
 /// The executors of an attempt that have ended, without their output.
 fn executor_logs(found: &JobWithSpec, attempt: &Attempt) -> Vec<(ExecutorLog, Ranges)> {
-    let (mut logs, mut starts, mut time) = (Vec::new(), [0, 0], &attempt.started_at);
+    let mut logs = Vec::new();
+    let mut starts = [0, 0];
+    let mut time = &attempt.started_at;
     let last_end = attempt.steps.last().map(|step| step.finished_at.clone());
     for step in &attempt.steps {
         let log = ExecutorLog {

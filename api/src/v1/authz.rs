@@ -9,6 +9,9 @@
 use std::collections::HashMap;
 use std::sync::OnceLock;
 
+use Ownership::{Accessible, Any, Managed, Own, OwnJobs, VisibleJobs};
+use Role::{Admin, Operator, User};
+use Scope::{Account, Jobs, Read};
 use axum::extract::{MatchedPath, Request};
 use axum::http::{StatusCode, header};
 use axum::middleware::Next;
@@ -65,10 +68,6 @@ const fn row(
         ownership,
     }
 }
-
-use Ownership::{Accessible, Any, Managed, Own, OwnJobs, VisibleJobs};
-use Role::{Admin, Operator, User};
-use Scope::{Account, Jobs, Read};
 
 /// Permissions of all operations that need a token.
 pub const PERMISSIONS: &[Permission] = &[

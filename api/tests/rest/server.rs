@@ -46,7 +46,7 @@ impl TestServer {
         let (tls, host) = (server_config(), head.backend.clone());
         let serving = tokio::spawn(async move {
             let shutdown = async { stopped.await.unwrap_or(()) };
-            api::serve(listener, None, tls, host, |api| api, shutdown).await
+            api::serve(listener, None, tls, host, like_web_ui, shutdown).await
         });
         TestServer {
             head,
@@ -456,4 +456,12 @@ async fn file_writes_and_removals_are_audited() {
     actual.sort_by_key(order);
     expected.sort_by_key(order);
     assert_eq!(actual, expected);
+}
+
+/// Wraps the routes as the web UI does, which needs the limits of its memory in each request.
+fn like_web_ui(api: axum::Router) -> axum::Router {
+    let forward = |_: axum::Extension<api::PageMemory>, request: axum::extract::Request| {
+        tower::ServiceExt::oneshot(api, request)
+    };
+    axum::Router::new().fallback(forward)
 }

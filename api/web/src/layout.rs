@@ -53,10 +53,12 @@ struct Frame {
 
 /// Middleware of all pages.
 pub(crate) async fn render(cookies: CookieJar, request: Request, next: Next) -> Response {
-    let requester = match request.headers().contains_key("hx-request") {
-        false => Requester::Browser,
-        true if request.method() == Method::GET => Requester::Update,
-        true => Requester::Form,
+    let requester = if !request.headers().contains_key("hx-request") {
+        Requester::Browser
+    } else if request.method() == Method::GET {
+        Requester::Update
+    } else {
+        Requester::Form
     };
     let frame = Frame {
         requester,

@@ -23,7 +23,7 @@ mod ui;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::middleware::{from_fn, from_fn_with_state};
+use axum::middleware::from_fn;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tower::ServiceExt;
@@ -31,7 +31,6 @@ use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::{CompressionLayer, CompressionLevel};
 
 use crate::api::Api;
-use crate::budget::Budget;
 use crate::error::Error;
 
 /// Prefixes of the paths of the REST API, the original's API and GA4GH TES. Clients of the original
@@ -40,11 +39,12 @@ const API_PREFIXES: [&str; 4] = ["/api/", "//api/", "/ga4gh/", "/v1/"];
 /// Further paths of the API.
 const UNVERSIONED_API_PATHS: [&str; 3] = ["/metrics", "/readyz", "/livez"];
 
-/// Adds the web UI to the routes of the REST API.
+/// Adds the web UI to the routes of the REST API. Pass it to [`::api::serve`], which provides
+/// the limits of its memory.
 pub fn router(api: Router) -> Router {
     let private = pages::private_routes()
         .route("/live", get(live::follow))
-        .route_layer(from_fn(session::require));
+        .route_layer(from_fn(security::require_session));
     // Only pages are compressed. Downloads keep their length and their ranges.
     let compression = CompressionLayer::new()
         .quality(CompressionLevel::Precise(limits::GZIP_LEVEL))
@@ -54,7 +54,7 @@ pub fn router(api: Router) -> Router {
         .fallback(not_found)
         .layer(from_fn(layout::render))
         .layer(compression)
-        .layer(from_fn_with_state(Budget::default(), budget::limit))
+        .layer(from_fn(budget::limit))
         .layer(from_fn(session::identify))
         .route("/assets/{version}/{name}", get(assets::serve))
         .layer(from_fn(security::protect))

@@ -2,20 +2,6 @@
 
 use std::time::Duration;
 
-/// Bytes that each request in progress is charged, in addition to its form.
-pub(crate) const REQUEST_BYTES: usize = 512 << 10;
-/// Bytes that each unread response is charged, in addition to its body.
-pub(crate) const UNSENT_BYTES: usize = 320 << 10;
-/// Bytes that a user or address may use even if all together are at their limit.
-pub(crate) const RESERVED_BYTES: usize = 576 << 10;
-/// Bytes of the requests in progress and unread pages of one user.
-pub(crate) const USER_BYTES_MAX: usize = 32 << 20;
-/// The same for all users together, except administrators.
-pub(crate) const ALL_USERS_BYTES_MAX: usize = 256 << 20;
-/// The same for one address without a session.
-pub(crate) const ADDRESS_BYTES_MAX: usize = 16 << 20;
-/// The same for all addresses together.
-pub(crate) const ALL_ADDRESSES_BYTES_MAX: usize = 128 << 20;
 /// Size of a form, in bytes.
 pub(crate) const FORM_BYTES_MAX: usize = 1 << 20;
 /// Size of a form that is sent without a session, in bytes.

@@ -1,12 +1,19 @@
-//! Protection against cross-site request forgery (CSRF), and the content security policy.
+//! Protection against cross-site request forgery (CSRF), the content security policy, and the
+//! login that private pages require.
 //!
 //! Browsers name the origin of each request, and pages cannot forge that. So a change is accepted
 //! only from a page of this head, and forms need no token.
 
+use api_types::problem::code;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+
+use crate::api::with_query;
+use crate::error::{Error, Result};
+use crate::form::Redirect;
+use crate::session::Session;
 
 /// No inline scripts or styles, and nothing from other hosts.
 const POLICY: &str = "default-src 'self'; img-src 'self' data:; object-src 'none'; \
@@ -54,4 +61,23 @@ fn is_same_origin(request: &Request) -> bool {
 
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
+}
+
+/// Middleware of the routes that need a session. Without one, it redirects to the login page.
+pub(crate) async fn require_session(mut request: Request, next: Next) -> Result<Response> {
+    if let Some(error) = request.extensions_mut().remove::<Error>() {
+        return Err(error);
+    }
+    if request.extensions().get::<Session>().is_some() {
+        return Ok(next.run(request).await);
+    }
+    if request.method() != Method::GET {
+        // A redirect would lose what the user has typed.
+        let detail = "your session has ended";
+        let error = Error::new(StatusCode::UNAUTHORIZED, code::UNAUTHENTICATED, detail);
+        return Err(error.hint("log in again in another tab, then repeat this"));
+    }
+    let next = request.uri().path_and_query().map(|path| path.as_str());
+    let next = next.filter(|path| *path != "/");
+    Ok(Redirect::to(with_query("/login", &[("next", next)])).into_response())
 }

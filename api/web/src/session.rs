@@ -7,17 +7,16 @@ use api_types::users::Role;
 use api_types::users::login::WhoAmI;
 use axum::Extension;
 use axum::extract::{FromRequestParts, Request};
+use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum_extra::extract::CookieJar;
 use axum_extra::extract::cookie::{Cookie, SameSite};
 use jiff::tz::TimeZone;
 
-use crate::api::{Api, with_query};
+use crate::api::Api;
 use crate::error::{Error, Result};
-use crate::form::Redirect;
 
 /// Name of the session cookie. With this prefix, browsers let no other host set it.
 pub(crate) const COOKIE: &str = "__Host-session";
@@ -85,7 +84,8 @@ pub(crate) async fn identify(
             Ok(me) => {
                 let zone = cookies.get(ZONE_COOKIE);
                 let zone = zone.and_then(|zone| TimeZone::get(zone.value()).ok());
-                let (me, zone) = (Arc::new(me), zone.unwrap_or(TimeZone::UTC));
+                let zone = zone.unwrap_or(TimeZone::UTC);
+                let me = Arc::new(me);
                 request.extensions_mut().insert(Session { api, me, zone });
             }
             Err(error) if error.is(code::UNAUTHENTICATED) => {}
@@ -93,23 +93,4 @@ pub(crate) async fn identify(
         }
     }
     next.run(request).await
-}
-
-/// Middleware of the routes that need a session. Without one, it redirects to the login page.
-pub(crate) async fn require(mut request: Request, next: Next) -> Result<Response> {
-    if let Some(error) = request.extensions_mut().remove::<Error>() {
-        return Err(error);
-    }
-    if request.extensions().get::<Session>().is_some() {
-        return Ok(next.run(request).await);
-    }
-    if request.method() != Method::GET {
-        // A redirect would lose what the user has typed.
-        let detail = "your session has ended";
-        let error = Error::new(StatusCode::UNAUTHORIZED, code::UNAUTHENTICATED, detail);
-        return Err(error.hint("log in again in another tab, then repeat this"));
-    }
-    let next = request.uri().path_and_query().map(|path| path.as_str());
-    let next = next.filter(|path| *path != "/");
-    Ok(Redirect::to(with_query("/login", &[("next", next)])).into_response())
 }

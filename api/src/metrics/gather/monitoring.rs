@@ -6,11 +6,11 @@ use prometheus_client::registry::Unit;
 
 use super::{label, labelled};
 use crate::backend::{Backend, ProcessUsage};
+use crate::cluster::health::checks::{CHECKS, Observed};
+use crate::convert::cpu;
 use crate::limits::NODE_METRICS_MAX;
 use crate::metrics::{Family, Labels, Values};
-use crate::service::convert::node::status_name;
-use crate::service::convert::request::cpu;
-use crate::service::health::checks::{CHECKS, Observed};
+use crate::nodes::status_name;
 
 const ALLOCATED: &str = "The part that is allocated to jobs on the node.";
 
@@ -54,7 +54,8 @@ pub(super) fn each_node(state: &State) -> [Family; 11] {
         let count: f64 = state.nodes().map(|node| f64::from(of(node).gpus)).sum();
         labelled(name, help, None, vec![(Vec::new(), count)])
     };
-    let (cores, bytes) = (|| Some(Unit::Other("cores".into())), || Some(Unit::Bytes));
+    let cores = || Some(Unit::Other("cores".into()));
+    let bytes = || Some(Unit::Bytes);
     let used = |node: &Node| state.allocated(node.id);
     let info_help = "1, with the status and the version of the node as labels.";
     [
@@ -93,7 +94,8 @@ pub(super) fn process(usage: &ProcessUsage) -> [Family; 4] {
         let value = value.map(|bytes| (Vec::new(), bytes as f64));
         labelled(name, help, Some(Unit::Bytes), value.into_iter().collect())
     };
-    let (size, free) = (usage.disk_bytes, usage.disk_available_bytes);
+    let size = usage.disk_bytes;
+    let free = usage.disk_available_bytes;
     [
         Family {
             name: "process_cpu",

@@ -1,0 +1,94 @@
+//! The health of the cluster as this head sees it, and the diagnostics of nodes.
+
+pub(crate) mod checks;
+
+use std::cmp::Reverse;
+
+use api_types::cluster::health::{Finding, Health, NodeDiagnostics, Severity};
+use model::nodes::NodeStatus;
+use model::users::{Role, Scope};
+
+use self::checks::{CHECKS, Observed};
+use crate::front_end::extract::{Json, PathName};
+use crate::history::audit_buffer::Outcome;
+use crate::nodes::find_node;
+use crate::service::caller::Caller;
+use crate::service::error::Error;
+
+/// Say what is wrong with the cluster, and what to do. For operators.
+///
+/// The head responds also without a quorum, and the status is 200 whatever it finds. Ask every
+/// head: each checks its own disk, clock and history, and the leader checks the other heads.
+#[utoipa::path(
+    get, path = "/health", tag = "cluster", responses((status = 200, body = Health)),
+)]
+pub(crate) async fn show_health(caller: Caller) -> Result<Json<Health>, Error> {
+    caller.require(Scope::Read, Role::Operator)?;
+    let has_quorum = caller.service.check_quorum().await.is_ok();
+    let observed = Observed::by(caller.service.backend(), has_quorum);
+    let findings = CHECKS.iter().filter_map(|(name, check)| {
+        let problem = check(&observed)?;
+        Some(Finding {
+            check: (*name).into(),
+            severity: problem.severity,
+            message: problem.message,
+            remedy: problem.remedy.into(),
+            local: problem.is_local,
+        })
+    });
+    let mut findings: Vec<Finding> = findings.collect();
+    findings.sort_by_key(|finding| Reverse(finding.severity));
+    Ok(Json(Health {
+        status: findings.first().map_or(Severity::Ok, |it| it.severity),
+        head: observed.name_of(observed.raft.node),
+        leader: observed.is_leader(),
+        summary: summary(&observed),
+        findings,
+    }))
+}
+
+/// Show the effective configuration and the latest log of a node. For administrators.
+///
+/// The node must be connected to the responding head, which needs no quorum. The request is
+/// recorded in the audit log.
+#[utoipa::path(
+    get, path = "/nodes/{node}/diagnostics", tag = "nodes",
+    params(("node" = String, Path, description = "Node name or ID")),
+    responses((status = 200, body = NodeDiagnostics)),
+)]
+pub(crate) async fn node_diagnostics(
+    caller: Caller,
+    PathName(name): PathName,
+) -> Result<Json<NodeDiagnostics>, Error> {
+    caller.require(Scope::Admin, Role::Admin)?;
+    let state = caller.service.state();
+    let node = find_node(&state, &name)?;
+    let _permit = caller.node_permit(node.id)?;
+    // The nodes of one bundle are aggregated.
+    let event = caller.start_event_of("GET /nodes/{node}/diagnostics".into(), &node.name);
+    let diagnostics = caller.service.backend().diagnostics(node.id).await?;
+    event.finish(Outcome::Done);
+    Ok(Json(diagnostics))
+}
+
+fn summary(observed: &Observed) -> String {
+    let state = &observed.state;
+    let ready = state.nodes().filter(|it| it.status == NodeStatus::Ready);
+    let drained = state.nodes().filter(|it| it.drain_reason.is_some());
+    let drained = match drained.count() {
+        0 => String::new(),
+        count => format!(" ({count} drained)"),
+    };
+    let leader = observed.raft.leader;
+    let backup = state.meta().last_backup.map_or_else(
+        || "no backup yet".to_owned(),
+        |at| format!("last backup {} h ago", observed.now.since(at).0 / 3_600_000),
+    );
+    format!(
+        "leader {}, {} of {} nodes ready{drained}, {} jobs, {backup}",
+        leader.map_or_else(|| "none".into(), |id| observed.name_of(id)),
+        ready.count(),
+        state.nodes().count(),
+        state.active_jobs(),
+    )
+}

@@ -1,0 +1,199 @@
+//! Job files, on the node that ran the attempt. Everyone who may see a job can read its files; only
+//! the owner can change them.
+
+pub(crate) mod changes;
+pub(crate) mod download;
+pub(crate) mod logs;
+pub(crate) mod results;
+pub(crate) mod stream;
+pub(crate) mod volumes;
+
+use api_types::files::{File, FileListQuery, FilePage};
+use model::files::disk_usage::RemainingQuota;
+use model::store::StoreError;
+use model::users::{Role, Scope};
+use model::{JobRef, State};
+
+use crate::admission::pool::Permit;
+use crate::backend::files::{FileError, FileRef};
+use crate::backend::{self, BackendError};
+use crate::convert::time;
+use crate::front_end::extract::{JobIdPath, Json, Query};
+use crate::jobs::record::{AttemptInfo, JobRecord};
+use crate::limits::PAGE_MAX;
+use crate::service::caller::Caller;
+use crate::service::error::Error;
+
+/// Access that a request needs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Access {
+    Read,
+    Write,
+}
+
+/// The file that a request addresses, and the permits for the request and for its node.
+pub(crate) struct FileTarget {
+    pub(crate) file: FileRef,
+    pub(crate) node: FileNode,
+    pub(crate) permits: (Permit, Permit),
+    /// The disk quotas that limit uploads.
+    pub(crate) disk_quotas: Vec<RemainingQuota>,
+}
+
+/// The node with the files, for errors.
+pub(crate) struct FileNode {
+    name: String,
+    /// Hint if the node denies access.
+    denied_hint: &'static str,
+}
+
+/// List the files of a job.
+///
+/// The directory of an attempt contains its output (`stdout.log`, `stderr.log`), a summary
+/// (`summary.json`, once it has finished), and `work`, which the job sees as `/mnt/go-docker`.
+/// Symbolic links are listed but not followed: `god.log` and `god.err` lead to the
+/// first two files.
+#[utoipa::path(
+    get, path = "/jobs/{id}/files", tag = "files",
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), FileListQuery),
+    responses((status = 200, body = FilePage)),
+)]
+pub(crate) async fn list_files(
+    caller: Caller,
+    JobIdPath(id): JobIdPath,
+    Query(query): Query<FileListQuery>,
+) -> Result<Json<FilePage>, Error> {
+    Ok(Json(caller.list_files(id, query).await?))
+}
+
+impl Caller {
+    /// Lists the files of a job. Symbolic links are listed but not followed.
+    pub(crate) async fn list_files(
+        &self,
+        id: JobRef,
+        query: FileListQuery,
+    ) -> Result<FilePage, Error> {
+        let limit = query.limit.unwrap_or(PAGE_MAX);
+        if !(1..=PAGE_MAX).contains(&limit) {
+            let message = format!("must be 1 to {PAGE_MAX}");
+            let hint = "get further pages with `cursor`";
+            return Err(Error::invalid("limit", message, hint));
+        }
+        let path = query.path.unwrap_or_default();
+        let target = self
+            .find_file(id, query.attempt, path, Access::Read)
+            .await?;
+        let attempt = target.file.attempt;
+        let files = self.service.backend().files();
+        let list = tokio::select! {
+            list = files.list(target.file, query.cursor, limit) => {
+                list.map_err(|error| node_error(error, &target.node))?
+            }
+            () = self.service.stopping.cancelled() => return Err(StoreError::Stopped.into()),
+        };
+        drop(target.permits);
+        let items: Vec<File> = list.entries.into_iter().map(entry_to_api).collect();
+        let last = items.last().filter(|_| list.more);
+        Ok(FilePage {
+            attempt: attempt.to_string(),
+            node: target.node.name,
+            next_cursor: last.map(|file| file.name.clone()),
+            items,
+        })
+    }
+
+    /// Finds the requested attempt and its node, and checks access.
+    async fn find_file(
+        &self,
+        id: JobRef,
+        number: Option<u32>,
+        path: String,
+        access: Access,
+    ) -> Result<FileTarget, Error> {
+        let scope = match access {
+            Access::Read => Scope::Read,
+            Access::Write => Scope::Jobs,
+        };
+        self.require(scope, Role::User)?;
+        let permit = self.stream_permit()?;
+        let snapshot = self.service.linearizable_snapshot().await?;
+        let record = self.find_job(&snapshot, id).await?;
+        let owner = record.owner().clone();
+        if access == Access::Write && *self.name() != owner {
+            let detail = format!("only {owner} can change the files of job {id}");
+            return Err(Error::forbidden(detail, "ask the owner, or copy the files"));
+        }
+        let requested = record.attempt(number)?.ok_or_else(|| {
+            let hint = "see `goctl show` for the reason; files exist once the job has started";
+            Error::not_found(format!("file of job {id}: it has not started")).with_hint(hint)
+        })?;
+        let permits = (permit, self.node_permit(requested.node)?);
+        let is_root_active = record.spec().run_as_root && !record.is_finished();
+        let denied_hint = denied_hint(access, &path, is_root_active);
+        let node = snapshot.data.node(requested.node);
+        Ok(FileTarget {
+            file: FileRef {
+                requester: self.name().clone(),
+                attempt: requested.id,
+                node: requested.node,
+                owner,
+                path,
+            },
+            node: FileNode {
+                name: node.map_or_else(|| requested.node.to_string(), |node| node.name.clone()),
+                denied_hint,
+            },
+            permits,
+            disk_quotas: disk_quotas(&snapshot.data, &record, &requested),
+        })
+    }
+}
+
+/// What helps if the node denies access to a file.
+fn denied_hint(access: Access, path: &str, is_root_active: bool) -> &'static str {
+    if is_root_active {
+        "wait until the job has finished: its files then belong to its owner"
+    } else if access == Access::Write && !path.starts_with("work/") {
+        "only files below `work` can be changed; logs can be removed once the job has finished"
+    } else {
+        "the job's user lacks the permission: `goctl files ls` shows the mode"
+    }
+}
+
+/// The disk quotas that limit uploads to an attempt. Empty for a running attempt with a disk limit:
+/// its quota is reserved, and its node enforces the limit.
+fn disk_quotas(
+    state: &State,
+    record: &JobRecord<'_>,
+    attempt: &AttemptInfo,
+) -> Vec<RemainingQuota> {
+    let spec = record.spec();
+    if !attempt.finished && spec.disk_limit.is_some() {
+        return Vec::new();
+    }
+    state.remaining_disk_quotas(record.owner(), &spec.project, attempt.node)
+}
+
+/// Converts a node's error, and adds the name of the node.
+fn node_error(error: BackendError, node: &FileNode) -> Error {
+    match error {
+        BackendError::Unreachable(reason) => {
+            let reason = format!("{}: {reason}", node.name);
+            Error::from(BackendError::Unreachable(reason))
+                .with_hint("the files are on that node: retry when `goctl nodes` shows it as ready")
+        }
+        BackendError::File(FileError::Denied, _) => Error::from(error).with_hint(node.denied_hint),
+        other => Error::from(other),
+    }
+}
+
+fn entry_to_api(entry: backend::files::FileEntry) -> File {
+    File {
+        name: entry.name,
+        kind: entry.kind,
+        size_bytes: entry.size,
+        modified_at: time(entry.modified),
+        mode: format!("{:04o}", entry.mode),
+        target: entry.target,
+    }
+}

@@ -1,0 +1,314 @@
+//! Finds a job or one of its tasks, active or finished.
+
+use api_types::jobs as api;
+use model::history::PurgedJob;
+use model::jobs::array::Array;
+use model::jobs::attempt::{Attempt, Outcome};
+use model::jobs::spec::{Compat, JobSpec};
+use model::jobs::task::FinishedTask;
+use model::jobs::{FinishedJob, Job};
+use model::users::UserName;
+use model::{AttemptId, JobId, JobRef, NodeId, State, TaskId, Timestamp};
+
+use super::view::{View, finished_task, from_active, from_finished, is_imported};
+use crate::convert;
+use crate::notifications::delivery_failures;
+use crate::service::caller::Caller;
+use crate::service::error::{Code, Error};
+use crate::service::{Service, Snapshot};
+
+/// The message of a task whose attempts may have been purged.
+const PURGED_TASK_MESSAGE: &str = "any attempts have been purged from the history";
+
+const PURGED_HINT: &str =
+    "the cluster keeps history up to an age and a size: `goctl admin policy show`";
+
+/// A job in the state or on disk.
+pub(crate) enum StoredJob<'a> {
+    Active(&'a Job),
+    Finished(Box<FinishedJob>),
+}
+
+/// A job or a task that the caller may see.
+pub(crate) struct JobRecord<'a> {
+    pub(crate) job: StoredJob<'a>,
+    /// Has an index only for a task of an array.
+    id: JobRef,
+    /// Set for a finished task of an array that had an attempt.
+    finished_task: Option<FinishedTask>,
+    /// True for a finished task of an array whose attempts may have been purged.
+    is_purged: bool,
+    /// True for the owner and operators: failures contain addresses and replies of servers.
+    can_view_delivery_failures: bool,
+    /// True if the caller has submitted the job.
+    is_own: bool,
+    /// Decrypts the environment.
+    service: Service,
+}
+
+/// An attempt of a task. Until its start is reported, the node may not know the attempt.
+pub(crate) struct AttemptInfo {
+    pub(crate) id: AttemptId,
+    pub(crate) node: NodeId,
+    pub(crate) started: bool,
+    pub(crate) finished: bool,
+}
+
+impl Caller {
+    /// Finds a job or a task. Jobs that the caller may not see are reported as not found.
+    pub(crate) async fn find_job<'a>(
+        &self,
+        snapshot: &'a Snapshot,
+        id: JobRef,
+    ) -> Result<JobRecord<'a>, Error> {
+        let job = self.find_stored(&snapshot.data, id.job).await?;
+        let Some(job) = job else {
+            return Err(match self.find_purged(&snapshot.data, id.job).await? {
+                Some(job) => purged_job_error(&job),
+                None => self.job_not_found(id.job),
+            });
+        };
+        let mut record = JobRecord {
+            job,
+            id,
+            finished_task: None,
+            is_purged: false,
+            can_view_delivery_failures: self.can_view_all(),
+            is_own: false,
+            service: self.service.clone(),
+        };
+        record.is_own = record.owner() == self.name();
+        record.can_view_delivery_failures |= record.is_own;
+        match (id.task, &record.spec().array) {
+            (None, _) | (Some(0), None) => record.id.task = None,
+            (Some(index), Some(array)) if array.tasks().contains(index) => {
+                if record.is_finished() {
+                    let store = self.service.store();
+                    record.finished_task = store.finished_task(id.job.task_at(index)).await?;
+                    record.is_purged = record.finished_task.is_none()
+                        && record.submitted_at() < store.read().meta().purged.jobs.time
+                        && record.array().is_some_and(|it| may_have_run(it, index));
+                }
+            }
+            (Some(_), _) => return Err(task_not_found(id)),
+        }
+        Ok(record)
+    }
+
+    /// Finds a job; `None` if the caller may not see it, or it has been purged.
+    pub(crate) async fn find_stored<'a>(
+        &self,
+        state: &'a State,
+        id: JobId,
+    ) -> Result<Option<StoredJob<'a>>, Error> {
+        if let Some(job) = state.job(id) {
+            let is_visible =
+                self.can_view_job(state, &job.owner, &job.spec.project, job.submitted_at);
+            return Ok(is_visible.then_some(StoredJob::Active(job)));
+        }
+        if !state.was_issued(id) {
+            return Ok(None);
+        }
+        let job = self.service.store().finished_job(id).await?;
+        let job = job.filter(|job| self.can_view_finished(state, job));
+        Ok(job.map(|job| StoredJob::Finished(Box::new(job))))
+    }
+
+    /// Finds what remains of a purged job; `None` if the caller may not see it.
+    pub(crate) async fn find_purged(
+        &self,
+        state: &State,
+        id: JobId,
+    ) -> Result<Option<PurgedJob>, Error> {
+        if !state.was_issued(id) || state.job(id).is_some() {
+            return Ok(None);
+        }
+        let job = self.service.store().purged_job(id).await?;
+        Ok(job.filter(|job| self.can_view_job(state, &job.owner, &job.project, job.submitted_at)))
+    }
+
+    /// True if the caller may see a job, purged or not.
+    pub(crate) async fn is_visible(&self, state: &State, id: JobId) -> Result<bool, Error> {
+        Ok(self.find_stored(state, id).await?.is_some()
+            || self.find_purged(state, id).await?.is_some())
+    }
+}
+
+/// The error for a task that its job does not have.
+pub(crate) fn task_not_found(name: impl std::fmt::Display) -> Error {
+    Error::not_found(format!("task {name}"))
+        .with_hint("`goctl show JOB` lists the tasks of an array")
+}
+
+impl JobRecord<'_> {
+    pub(crate) fn owner(&self) -> &UserName {
+        match &self.job {
+            StoredJob::Active(job) => &job.owner,
+            StoredJob::Finished(job) => &job.owner,
+        }
+    }
+
+    pub(crate) fn spec(&self) -> &JobSpec {
+        match &self.job {
+            StoredJob::Active(job) => &job.spec,
+            StoredJob::Finished(job) => &job.spec,
+        }
+    }
+
+    fn submitted_at(&self) -> Timestamp {
+        match &self.job {
+            StoredJob::Active(job) => job.submitted_at,
+            StoredJob::Finished(job) => job.submitted_at,
+        }
+    }
+
+    fn array(&self) -> Option<&Array> {
+        match &self.job {
+            StoredJob::Active(job) => job.array.as_deref(),
+            StoredJob::Finished(job) => job.array.as_deref(),
+        }
+    }
+
+    pub(crate) fn is_finished(&self) -> bool {
+        match &self.job {
+            StoredJob::Active(job) => self.id.task.is_some_and(|index| !job.is_unfinished(index)),
+            StoredJob::Finished(_) => true,
+        }
+    }
+
+    fn decrypted_env(&self) -> Option<Vec<(String, String)>> {
+        let aad = JobSpec::env_aad(self.owner());
+        let encoded = self
+            .service
+            .backend()
+            .decrypt_for(&aad, self.spec().encrypted_env.as_ref()?)?;
+        model::format::decode(&encoded).ok()
+    }
+
+    /// Converts the job or task with all its fields.
+    pub(crate) fn to_api(&self, state: &State, now: Timestamp) -> api::Job {
+        self.to_api_as(state, now, View::Full)
+    }
+
+    pub(crate) fn to_api_as(&self, state: &State, now: Timestamp, view: View) -> api::Job {
+        let mut job = match &self.job {
+            StoredJob::Active(job) => from_active(state, job, self.id.task, now, view),
+            StoredJob::Finished(job) => from_finished(job, self.id.task, view),
+        };
+        // sbatch copies the whole environment of its user, including credentials.
+        if let Some(spec) = job
+            .spec
+            .as_mut()
+            .filter(|_| self.spec().compat == Some(Compat::Slurm))
+        {
+            if self.is_own {
+                spec.env.extend(self.decrypted_env().unwrap_or_default());
+            } else {
+                spec.env.clear();
+            }
+        }
+        let has_failures = view == View::Full && self.can_view_delivery_failures;
+        if let Some(notify) = self.spec().notify.as_ref().filter(|_| has_failures) {
+            job.delivery_failures = delivery_failures(state, self.owner(), notify);
+        }
+        if view == View::Full {
+            job.directory = self.shared_directory(state);
+        }
+        match (self.id.task, self.array()) {
+            (Some(index), Some(array)) if self.is_finished() => {
+                let mut task =
+                    finished_task(job, self.spec(), array, index, self.finished_task.as_ref());
+                if self.is_purged {
+                    task.message = Some(PURGED_TASK_MESSAGE.into());
+                }
+                task
+            }
+            _ => job,
+        }
+    }
+
+    /// The directory of the last attempt, if it has started on a node with shared storage.
+    fn shared_directory(&self, state: &State) -> Option<String> {
+        let attempt = self.attempt(None).ok()?.filter(|attempt| attempt.started)?;
+        let root = &state.node(attempt.node)?.info.shared_dir;
+        let path = attempt.id.shared_path();
+        (!root.is_empty()).then(|| format!("{}/{path}", root.trim_end_matches('/')))
+    }
+
+    /// Finds an attempt by number. Without one, the last attempt, or `None` if there is none yet.
+    pub(crate) fn attempt(&self, number: Option<u32>) -> Result<Option<AttemptInfo>, Error> {
+        let id = self.task_id()?;
+        if self.is_purged {
+            return Err(purged_task_error(id));
+        }
+        let (past, current): (&[_], Option<&Attempt>) = match (&self.finished_task, &self.job) {
+            (Some(task), _) => (&task.attempts, None),
+            (None, StoredJob::Finished(job)) => (&job.attempts, None),
+            (None, StoredJob::Active(job)) => match job.tasks.get(&id.index) {
+                Some(task) => (&task.finished_attempts, task.attempt()),
+                None => (&[], None),
+            },
+        };
+        if past.iter().any(is_imported) {
+            let detail = format!("job {} was imported without its output and files", id.job);
+            let hint = "look in the directory of the scheduler that ran it";
+            return Err(Error::new(Code::NotFound, detail, hint));
+        }
+        let past = past.iter().map(|result| AttemptInfo {
+            id: id.attempt(result.number),
+            node: result.node,
+            started: result.started.is_some(),
+            finished: true,
+        });
+        let current = current.map(|attempt| AttemptInfo {
+            id: id.attempt(attempt.number),
+            node: attempt.node,
+            started: attempt.started().is_some(),
+            finished: false,
+        });
+        let mut attempts = past.chain(current);
+        let Some(wanted) = number.map(|number| id.attempt(number)) else {
+            return Ok(attempts.next_back());
+        };
+        let attempt = attempts.find(|attempt| attempt.id == wanted);
+        attempt
+            .map(Some)
+            .ok_or_else(|| Error::not_found(format!("attempt {wanted}")).with_field("attempt"))
+    }
+
+    /// The task, or an error for a whole array.
+    fn task_id(&self) -> Result<TaskId, Error> {
+        let JobRef { job, task } = self.id;
+        let (None, Some(array)) = (task, &self.spec().array) else {
+            return Ok(job.task_at(task.unwrap_or(0)));
+        };
+        let (first, _) = array.tasks().bounds().unwrap_or_default();
+        let hint = format!("name one of its tasks, for example {job}_{first}");
+        Err(Error::invalid("id", format!("job {job} is an array"), hint))
+    }
+}
+
+/// False if the outcome of a finished task says that it never had an attempt.
+fn may_have_run(array: &Array, index: u32) -> bool {
+    let outcome = array.outcome_of(index);
+    !matches!(outcome, Outcome::DependencyFailed | Outcome::QuotaExceeded)
+}
+
+/// The error for a request that needs the record of a purged job.
+fn purged_job_error(job: &PurgedJob) -> Error {
+    let id = job.id;
+    let outcome = job.outcome.as_str();
+    let at = convert::time(job.finished_at);
+    let detail =
+        format!("job {id} has been purged from the history; it ended as {outcome} at {at}");
+    Error::new(Code::Purged, detail, PURGED_HINT)
+}
+
+/// The error for a request that needs an attempt of a purged task.
+fn purged_task_error(id: TaskId) -> Error {
+    Error::new(
+        Code::Purged,
+        format!("task {id}: {PURGED_TASK_MESSAGE}"),
+        PURGED_HINT,
+    )
+}

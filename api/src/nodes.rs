@@ -1,0 +1,279 @@
+//! Nodes: list, show, label, drain, resume and remove them.
+
+pub(crate) mod join_tokens;
+
+use std::collections::BTreeMap;
+
+use api_types::nodes::{self as api, DrainRequest, LabelRequest, NodeList};
+use axum::http::StatusCode;
+use model::command::{Command, DrainNode, LabelNode, RemoveNode};
+use model::limits::{LABELS_MAX, NAME_BYTES_MAX};
+use model::nodes::label::is_valid_label;
+use model::nodes::{DesiredRaftRole, Node, NodeStatus, RuntimeKind};
+use model::users::{Role, Scope};
+use model::{NodeId, State, Timestamp};
+
+use crate::convert::{self, amount, time};
+use crate::front_end::extract::{Json, OptionalJson, PathName};
+use crate::service::caller::Caller;
+use crate::service::error::Error;
+use crate::service::{Service, Snapshot};
+
+/// List all nodes, and the alarms of the cluster.
+#[utoipa::path(
+    get, path = "/nodes", tag = "nodes",
+    responses((status = 200, body = NodeList, headers(
+        ("GoDocker-Index" = u64), ("GoDocker-Stale" = bool),
+    ))),
+)]
+pub(crate) async fn list_nodes(caller: Caller) -> Result<Snapshot<NodeList>, Error> {
+    caller.require(Scope::Read, Role::User)?;
+    let snapshot = Snapshot {
+        stale: caller.service.is_stale().await,
+        ..caller.service.local_snapshot()
+    };
+    let leader = caller.service.store().leader();
+    let nodes = snapshot
+        .data
+        .nodes()
+        .map(|node| node_to_api(&snapshot.data, node, leader));
+    let list = NodeList {
+        items: nodes.collect(),
+        alarms: alarms_to_api(&snapshot.data, caller.can_view_all()),
+    };
+    Ok(snapshot.with(list))
+}
+
+/// Show a node.
+#[utoipa::path(
+    get, path = "/nodes/{node}", tag = "nodes",
+    params(("node" = String, Path, description = "Node name or ID")),
+    responses((status = 200, body = api::Node)),
+)]
+pub(crate) async fn show_node(
+    caller: Caller,
+    PathName(name): PathName,
+) -> Result<Json<api::Node>, Error> {
+    let state = caller.read()?;
+    let id = find_node(&state, &name)?.id;
+    Ok(Json(caller.service.node(&state, id)?))
+}
+
+/// Set and remove labels of a node. Running jobs continue. For operators.
+#[utoipa::path(
+    post, path = "/nodes/{node}/labels", tag = "nodes",
+    params(("node" = String, Path, description = "Node name or ID")),
+    request_body = LabelRequest,
+    responses((status = 200, body = api::Node)),
+)]
+pub(crate) async fn label_node(
+    caller: Caller,
+    PathName(name): PathName,
+    Json(request): Json<LabelRequest>,
+) -> Result<Json<api::Node>, Error> {
+    let labels = label_changes(request)?;
+    let node = find_node(&caller.service.state(), &name)?.id;
+    let command = Command::LabelNode(LabelNode { node, labels });
+    let state = caller.apply_and_read(command).await?;
+    Ok(Json(caller.service.node(&state, node)?))
+}
+
+/// Drain a node: schedule no new jobs on it. For operators.
+///
+/// Running jobs continue until the deadline, if there is one. The request replaces the reason and
+/// the deadline of an earlier one.
+#[utoipa::path(
+    post, path = "/nodes/{node}/drain", tag = "nodes",
+    params(("node" = String, Path, description = "Node name or ID")),
+    request_body = DrainRequest,
+    responses((status = 200, body = api::Node)),
+)]
+pub(crate) async fn drain_node(
+    caller: Caller,
+    PathName(name): PathName,
+    OptionalJson(request): OptionalJson<DrainRequest>,
+) -> Result<Json<api::Node>, Error> {
+    let reason = match request.reason.trim() {
+        "" => format!("drained by {}", caller.name()),
+        reason => convert::checked_reason(reason.into())?,
+    };
+    let deadline = request.deadline.as_deref();
+    let deadline = deadline.map(|text| convert::parse_time("deadline", text));
+    Ok(Json(
+        set_drain(&caller, &name, Some(reason), deadline.transpose()?).await?,
+    ))
+}
+
+/// Resume a drained node: schedule jobs on it again. For operators.
+#[utoipa::path(
+    delete, path = "/nodes/{node}/drain", tag = "nodes",
+    params(("node" = String, Path, description = "Node name or ID")),
+    responses((status = 200, body = api::Node)),
+)]
+pub(crate) async fn resume_node(
+    caller: Caller,
+    PathName(name): PathName,
+) -> Result<Json<api::Node>, Error> {
+    Ok(Json(set_drain(&caller, &name, None, None).await?))
+}
+
+/// Remove a node that has no jobs. Its certificate is rejected from then on. For administrators.
+#[utoipa::path(
+    delete, path = "/nodes/{node}", tag = "nodes",
+    params(("node" = String, Path, description = "Node name or ID")),
+    responses((status = 204)),
+)]
+pub(crate) async fn remove_node(
+    caller: Caller,
+    PathName(name): PathName,
+) -> Result<StatusCode, Error> {
+    let state = caller.service.state();
+    let found = find_node(&state, &name)?;
+    let node = found.id;
+    let is_leaving = found.raft_role == DesiredRaftRole::None;
+    if is_leaving && caller.can_view_all() && caller.service.backend().is_history_source(node).await
+    {
+        let detail = format!("{name} has history that most voters have yet to fetch");
+        let hint = "retry when `goctl admin raft status` no longer lists it";
+        return Err(Error::conflict(detail, hint));
+    }
+    caller
+        .apply(Command::RemoveNode(RemoveNode { node }))
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+impl Service {
+    /// Returns the node with this ID.
+    pub(crate) fn node(&self, state: &State, id: NodeId) -> Result<api::Node, Error> {
+        let node = state
+            .node(id)
+            .ok_or_else(|| Error::not_found(format!("node {id}")))?;
+        Ok(node_to_api(state, node, self.store().leader()))
+    }
+}
+
+async fn set_drain(
+    caller: &Caller,
+    name: &str,
+    reason: Option<String>,
+    deadline: Option<Timestamp>,
+) -> Result<api::Node, Error> {
+    let node = find_node(&caller.service.state(), name)?.id;
+    let state = caller
+        .apply_and_read(Command::DrainNode(DrainNode {
+            node,
+            reason,
+            deadline,
+        }))
+        .await?;
+    caller.service.node(&state, node)
+}
+
+/// The new values by key; `None` removes a label.
+fn label_changes(request: LabelRequest) -> Result<BTreeMap<String, Option<String>>, Error> {
+    let set = request.set.into_iter();
+    let set = set.map(|(key, value)| ("set", key, Some(value)));
+    let remove = request.remove.into_iter().map(|key| ("remove", key, None));
+    if let Some((field, _)) = [("set", set.len()), ("remove", remove.len())]
+        .into_iter()
+        .find(|(_, count)| *count > LABELS_MAX)
+    {
+        let message = format!("at most {LABELS_MAX} labels");
+        return Err(Error::invalid(field, message, "use fewer labels"));
+    }
+    let mut changes = BTreeMap::new();
+    for (field, key, value) in set.chain(remove) {
+        let shown: String = key.chars().take(NAME_BYTES_MAX).collect();
+        if !is_valid_label(&key, value.as_deref().unwrap_or_default()) {
+            let hint = format!(
+                "for a key or value, use at most {NAME_BYTES_MAX} letters, digits, `.`, `_` and `-`"
+            );
+            return Err(Error::invalid(
+                field,
+                format!("the label `{shown}` is not valid"),
+                hint,
+            ));
+        }
+        if changes.insert(key, value).flatten().is_some() {
+            let message = format!("the label `{shown}` is also set");
+            return Err(Error::invalid(field, message, "either set or remove it"));
+        }
+    }
+    Ok(changes)
+}
+
+/// Finds a node by name or ID.
+pub(crate) fn find_node<'a>(state: &'a State, text: &str) -> Result<&'a Node, Error> {
+    let by_id = || text.parse().ok().and_then(|id| state.node(NodeId(id)));
+    let node = state.node_named(text).or_else(by_id);
+    node.ok_or_else(|| Error::unknown("node", text))
+}
+
+/// Converts a node, with the resources allocated to its jobs.
+fn node_to_api(state: &State, node: &Node, leader: Option<NodeId>) -> api::Node {
+    api::Node {
+        id: node.id.0,
+        name: node.name.clone(),
+        role: node.role,
+        status: node.status,
+        status_since: time(node.status_since),
+        schedulable: node.is_schedulable(),
+        status_reason: state.node_condition(node.id).map(Into::into),
+        drain_reason: node.drain_reason.clone(),
+        drain_deadline: node.drain_deadline.map(time),
+        labels: node.labels.clone(),
+        raft_role: node.raft_role,
+        leader: leader == Some(node.id),
+        runtime: match node.info.runtime {
+            RuntimeKind::Docker => "docker".into(),
+            RuntimeKind::Process => "process".into(),
+            RuntimeKind::Plugin => "plugin".into(),
+            RuntimeKind::Mock => "mock".into(),
+        },
+        capacity: node.info.capacity.map(|_| amount(&node.capacity())),
+        offered: node
+            .info
+            .capacity
+            .filter(|_| node.has_grown())
+            .as_ref()
+            .map(amount),
+        allocated: amount(&state.allocated(node.id)),
+        gpus: gpus(state, node),
+        jobs: state.tasks_on(node.id).count() as u64,
+        version: node.info.version.clone(),
+        peer_addr: node.info.peer_addr.clone(),
+        api_addr: node.info.api_addr.clone(),
+        joined_at: time(node.joined_at),
+    }
+}
+
+/// Converts the active alarms. Only operators may see their messages.
+pub(crate) fn alarms_to_api(state: &State, show_messages: bool) -> Vec<api::Alarm> {
+    let alarms = state.alarms().map(|alarm| api::Alarm {
+        name: alarm.name.clone(),
+        since: time(alarm.since),
+        message: show_messages.then(|| alarm.message.clone()),
+    });
+    alarms.collect()
+}
+
+fn gpus(state: &State, node: &Node) -> Vec<api::Gpu> {
+    let gpus = node.gpus().map(|gpu| api::Gpu {
+        id: gpu.id.clone(),
+        model: gpu.model.clone(),
+        allocated: !state.free_gpus(node).any(|free| free.id == gpu.id),
+    });
+    gpus.collect()
+}
+
+/// The name of a node status, as events and metrics use it.
+pub fn status_name(status: NodeStatus) -> &'static str {
+    match status {
+        NodeStatus::Initializing => "initializing",
+        NodeStatus::Ready => "ready",
+        NodeStatus::Suspect => "suspect",
+        NodeStatus::Down => "down",
+        NodeStatus::NotReady => "not_ready",
+    }
+}

@@ -1,0 +1,150 @@
+//! Identity providers: list, configure, test and remove them. For administrators.
+
+use api_types::users::identity_provider::{
+    IdentityProvider, IdentityProviderList, IdentityProviderRequest, IdentityProviderTestRequest,
+    IdentityProviderTestResponse,
+};
+use axum::http::StatusCode;
+use identity::IdentityError;
+use model::RecordKey;
+use model::command::Command;
+use model::users::{self, Role, Scope};
+
+use super::identity_clients;
+use crate::front_end::extract::{Json, PathName};
+use crate::service::Stored;
+use crate::service::caller::Caller;
+use crate::service::error::Error;
+
+/// List the identity providers. For administrators.
+#[utoipa::path(
+    get, path = "/identity-providers", tag = "identity-providers",
+    responses((status = 200, body = IdentityProviderList)),
+)]
+pub(crate) async fn list_identity_providers(
+    caller: Caller,
+) -> Result<Json<IdentityProviderList>, Error> {
+    caller.require(Scope::Admin, Role::Admin)?;
+    let state = caller.service.state();
+    Ok(Json(IdentityProviderList {
+        items: state.identity_providers().map(provider_to_api).collect(),
+    }))
+}
+
+/// Create or update an identity provider. For administrators.
+///
+/// This does not connect to the provider; use `POST /identity-providers/{name}/test` for that.
+#[utoipa::path(
+    put, path = "/identity-providers/{name}", tag = "identity-providers",
+    params(("name" = String, Path, description = "Name of the identity provider")),
+    request_body = IdentityProviderRequest,
+    responses((status = 200, body = IdentityProvider), (status = 201, body = IdentityProvider)),
+)]
+pub(crate) async fn put_identity_provider(
+    mut caller: Caller,
+    PathName(name): PathName,
+    Json(request): Json<IdentityProviderRequest>,
+) -> Result<Stored<IdentityProvider>, Error> {
+    let text = request.settings.to_string();
+    let hint = "see the chapter on identity providers in the administrators' guide";
+    let invalid_settings = |message: String| Error::invalid("settings", message, hint);
+    let settings = identity_clients::parse(&text, caller.service.backend().identity_programs())
+        .map_err(invalid_settings)?;
+    settings
+        .validate()
+        .map_err(|error| invalid_settings(error.to_string()))?;
+    let cache_ttl = identity_clients::cache_ttl(&settings);
+    let state = caller.service.state();
+    let existing = state.identity_provider(&name).cloned();
+    if request.secret.is_none() {
+        // The secret comes from the local state: reject the change if it changes meanwhile.
+        caller.require_as_in(&state, RecordKey::IdentityProvider(name.clone()));
+    }
+    let is_new = existing.is_none();
+    let ciphertext = match &request.secret {
+        None => existing
+            .map(|existing| existing.ciphertext)
+            .unwrap_or_default(),
+        Some(secret) if secret.is_empty() => Vec::new(),
+        Some(secret) => {
+            let ciphertext = caller.service.backend().encrypt(secret.as_bytes());
+            ciphertext.ok_or_else(|| Error::internal("encrypting the secret failed"))?
+        }
+    };
+    let secret = (!ciphertext.is_empty()).then(|| identity::Secret::new("for the check only"));
+    // Reports an inconsistent configuration now, not at the next login.
+    if let Err(error @ IdentityError::Misconfigured { .. }) = identity::open(settings, secret) {
+        return Err(invalid_settings(error.to_string()));
+    }
+    let provider = users::IdentityProvider {
+        name: name.clone(),
+        settings: text,
+        ciphertext,
+        cache_ttl,
+    };
+    let state = caller
+        .apply_and_read(Command::PutIdentityProvider(provider))
+        .await?;
+    let provider = state
+        .identity_provider(&name)
+        .ok_or_else(|| Error::unknown("identity provider", &name))?;
+    Ok(Stored {
+        is_new,
+        object: provider_to_api(provider),
+    })
+}
+
+/// Delete an identity provider. Its users keep their accounts and jobs, but can no longer log in.
+/// For administrators.
+#[utoipa::path(
+    delete, path = "/identity-providers/{name}", tag = "identity-providers",
+    params(("name" = String, Path, description = "Name of the identity provider")),
+    responses((status = 204)),
+)]
+pub(crate) async fn remove_identity_provider(
+    caller: Caller,
+    PathName(name): PathName,
+) -> Result<StatusCode, Error> {
+    caller.apply(Command::RemoveIdentityProvider(name)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Look up a user at an identity provider, from this head. For administrators.
+#[utoipa::path(
+    post, path = "/identity-providers/{name}/test", tag = "identity-providers",
+    params(("name" = String, Path, description = "Name of the identity provider")),
+    request_body = IdentityProviderTestRequest,
+    responses((status = 200, body = IdentityProviderTestResponse)),
+)]
+pub(crate) async fn test_identity_provider(
+    caller: Caller,
+    PathName(name): PathName,
+    Json(request): Json<IdentityProviderTestRequest>,
+) -> Result<Json<IdentityProviderTestResponse>, Error> {
+    caller.require(Scope::Admin, Role::Admin)?;
+    let state = caller.service.state();
+    let provider = state
+        .identity_provider(&name)
+        .ok_or_else(|| Error::unknown("identity provider", &name))?;
+    let account =
+        identity_clients::lookup_now(caller.service.backend(), provider, &request.login).await?;
+    let found = account.map(|account| IdentityProviderTestResponse {
+        found: true,
+        uid: Some(account.uid),
+        gid: Some(account.gid),
+        groups: account.groups,
+        home: account.home,
+        mail: account.mail,
+    });
+    Ok(Json(found.unwrap_or_default()))
+}
+
+fn provider_to_api(provider: &users::IdentityProvider) -> IdentityProvider {
+    IdentityProvider {
+        name: provider.name.clone(),
+        // The settings were validated before they were stored.
+        settings: serde_json::from_str(&provider.settings).unwrap_or_default(),
+        has_secret: !provider.ciphertext.is_empty(),
+        cache_ttl_seconds: provider.cache_ttl.0.div_ceil(1000),
+    }
+}
