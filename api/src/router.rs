@@ -50,6 +50,15 @@ pub(crate) fn build(app: &AppState) -> Router {
 /// Marks what a head reads from its own state while no quorum confirms that it is current.
 async fn mark_stale(State(service): State<Service>, request: Request, next: Next) -> Response {
     let is_read = request.method() == Method::GET && request.headers().contains_key(AUTHORIZATION);
+    // These describe an outage, so they do not wait for its end.
+    let is_diagnosis = matches!(request.uri().path(), "/api/v1/raft" | "/api/v1/health");
+    let is_stale = async {
+        if is_diagnosis {
+            service.check_quorum().await.is_err()
+        } else {
+            service.is_stale().await
+        }
+    };
     let mut response = next.run(request).await;
     let headers = response.headers();
     let is_json = headers
@@ -60,7 +69,7 @@ async fn mark_stale(State(service): State<Service>, request: Request, next: Next
         && is_json
         && response.status().is_success()
         && !headers.contains_key(INDEX)
-        && service.is_stale().await
+        && is_stale.await
         && let Ok(name) = HeaderName::try_from(STALE)
     {
         response

@@ -59,8 +59,9 @@ struct QuorumCheck {
     at: Instant,
     /// The leader when the check began.
     leader: Option<NodeId>,
+    applied: LogIndex,
     result: Result<(), StoreError>,
-    /// Since when frequent checks with this leader have had this result.
+    /// Since when checks have had this result, without a new leader or a new log entry.
     since: Instant,
 }
 
@@ -217,15 +218,15 @@ impl Service {
         }
         let began = Instant::now();
         let result = self.barrier(READY_TIMEOUT).await.map(drop);
+        let applied = self.store().applied();
         let since = last
-            .filter(|last| {
-                last.result.is_ok() == result.is_ok() && began < last.at + BARRIER_TIMEOUT
-            })
+            .filter(|last| last.result.is_ok() == result.is_ok() && last.applied == applied)
             .map_or(began, |last| last.since);
         cached
             .insert(QuorumCheck {
                 at: Instant::now(),
                 leader,
+                applied,
                 result,
                 since,
             })

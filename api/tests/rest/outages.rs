@@ -150,6 +150,20 @@ async fn probe_that_failed_during_an_election_marks_no_later_read() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn only_the_first_read_of_an_outage_waits_for_the_quorum() {
+    let head = TestHead::new().await;
+    let token = head.token("alice").await;
+    head.store.fail(None, Some(StoreError::NoLeader));
+    for is_first in [true, false] {
+        tokio::time::sleep(10 * BARRIER_TIMEOUT).await;
+        let started = Instant::now();
+        let response = send_request(&head, &token, "GET", "/queues", "").await;
+        assert_eq!(response.header("godocker-stale"), Some("true"));
+        assert_eq!(started.elapsed() >= BARRIER_TIMEOUT, is_first);
+    }
+}
+
 #[tokio::test]
 async fn job_is_read_linearizably_by_default() {
     let head = TestHead::new().await;
