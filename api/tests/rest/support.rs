@@ -1,13 +1,18 @@
 //! An in-memory head: the real state machine, a stopped clock, a mock backend, and a client that
-//! calls the router without sockets.
+//! calls the router without sockets. The tests of `goctl` include this module too.
 
+// The paths are explicit because `goctl` includes this file by its path.
+#[path = "support/backend.rs"]
 pub mod backend;
+#[path = "support/files.rs"]
 pub mod files;
+#[path = "support/store.rs"]
 pub mod store;
+#[path = "support/stream.rs"]
 pub mod stream;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 
 use api_types::problem::{MEDIA_TYPE, Problem};
 use axum::Router;
@@ -35,6 +40,9 @@ use stream::ResponseStream;
 pub const NOW: Timestamp = Timestamp(1_764_000_000_000);
 /// The password of all users.
 pub const PASSWORD: &str = "open sesame";
+/// The hash of [`PASSWORD`], so that only tests that log in spend time on Argon2.
+const PASSWORD_HASH: &str = "$argon2id$v=19$m=19456,t=2,p=1$f9IdQHv8cmrP4jGXgFc1WA$\
+    6SIRoh0UYbuW2gnlXv/INVsaFk6/07GKW9T1KbyLuNo";
 
 /// One head with its API, the users `admin`, `op` (operator), `alice` and `bob`, and the node `n1`
 /// with 4 CPUs.
@@ -105,13 +113,6 @@ impl TestResponse {
     }
 }
 
-/// The Argon2 hash of [`PASSWORD`], computed once.
-pub fn password_hash() -> String {
-    static HASH: OnceLock<String> = OnceLock::new();
-    HASH.get_or_init(|| api::credentials::hash_password(PASSWORD).unwrap())
-        .clone()
-}
-
 impl TestHead {
     pub async fn new() -> TestHead {
         let mut head = TestHead::empty();
@@ -148,7 +149,7 @@ impl TestHead {
             head_key: [1; 32],
             head_info: node_info,
             admin: "admin".into(),
-            admin_password: password_hash(),
+            admin_password: PASSWORD_HASH.into(),
             timeouts: Timeouts::default(),
         }))
         .await;
@@ -169,10 +170,9 @@ impl TestHead {
     }
 
     pub async fn set_password(&self, name: &str, must_change: bool) {
-        let (user, password) = (name.into(), password_hash());
         let set = SetPassword {
-            user,
-            password,
+            user: name.into(),
+            password: PASSWORD_HASH.into(),
             must_change,
             replaces: None,
         };

@@ -2,39 +2,32 @@
 
 use serde_json::json;
 
-use crate::fake_head::{FakeHead, Response};
-use crate::support::Home;
+use crate::cluster::Cluster;
+use crate::home::Home;
 
 #[test]
 fn options_override_fields_and_fields_override_directives() {
-    let head = FakeHead::new(|before, _| {
-        Response::json(
-            201,
-            &json!({"first": 39, "count": 2 - before, "replayed": false}),
-        )
-    });
-    let home = Home::with_heads(&[&head.url()]);
-    std::fs::create_dir(home.path("flow")).unwrap();
+    let cluster = Cluster::new();
     let script = "#GO --cpu 2 --mem 32M --nice 1 -e A=1 -e B=1 --begin +1h\ntrue\n";
-    home.write("flow/step.sh", script);
+    cluster.write("flow/step.sh", script);
     let batch = "jobs:
-- {script: step.sh, cpu: 3, nice: 2, env: {B: 2}, args: [5], begin_at: '2030-01-01T00:00:00Z'}
+- {script: step.sh, cpu: 3, nice: 2, env: {B: 2}, args: [5], begin_at: '2026-01-01T00:00:00Z'}
 - {script: \"#GO --time 1m\\ntrue\"}";
-    home.write("flow/all.yaml", batch);
-    let output = home.run(&["submit", "--nice=3", "--batch=flow/all.yaml"]);
-    assert_eq!(output.success(), "jobs 39-40 submitted\n");
+    cluster.write("flow/all.yaml", batch);
+    let output = cluster.run("submit --nice=3 --batch=flow/all.yaml");
+    assert_eq!(output.success(), "jobs 1-2 submitted\n");
     let expected = json!([
         {"name": "step", "script": script, "args": ["5"], "cpu": 3.0, "memory_bytes": 32 << 20,
-         "nice": 3, "env": {"A": "1", "B": "2"}, "begin_at": "2030-01-01T00:00:00Z"},
+         "nice": 3, "env": {"A": "1", "B": "2"}, "begin_at": "2026-01-01T00:00:00Z"},
         {"script": "#GO --time 1m\ntrue", "time_limit_seconds": 60, "nice": 3},
     ]);
-    assert_eq!(head.requests()[0].json()["jobs"], expected);
+    assert_eq!(output.body()["jobs"], expected);
 
-    home.write("one.yaml", "jobs: [{script: flow/step.sh}]");
-    let output = home.run(&["submit", "--no-directives", "--batch=one.yaml"]);
-    assert_eq!(output.success(), "job 39 submitted\n");
+    cluster.write("one.yaml", "jobs: [{script: flow/step.sh}]");
+    let output = cluster.run("submit --no-directives --batch=one.yaml");
+    assert_eq!(output.success(), "job 3 submitted\n");
     let expected = json!([{"name": "step", "script": script}]);
-    assert_eq!(head.requests()[1].json()["jobs"], expected);
+    assert_eq!(output.body()["jobs"], expected);
 }
 
 #[test]
@@ -44,9 +37,8 @@ fn missing_script_and_invalid_directive_are_named() {
         ("absent.sh", ["absent.sh", "use argv"]),
         ("'#GO --cpu many'", ["jobs[0].script:1", "`many`"]),
     ] {
-        home.write("all.yaml", &format!("jobs: [{{script: {script}}}]"));
-        home.run(&["submit", "--batch=all.yaml"])
-            .assert_exit(2, &words);
+        home.write("all.yaml", format!("jobs: [{{script: {script}}}]"));
+        home.run("submit --batch=all.yaml").assert_exit(2, &words);
     }
 }
 
@@ -55,6 +47,6 @@ fn job_with_script_and_argv_is_named() {
     let home = Home::new();
     let batch = "jobs: [{argv: [a]}, {argv: [a], script: echo a}]";
     home.write("all.yaml", batch);
-    home.run(&["submit", "--batch=all.yaml"])
+    home.run("submit --batch=all.yaml")
         .assert_exit(2, &["jobs[1]: ", "both a script and an argv"]);
 }

@@ -1,38 +1,46 @@
 //! `goctl files`: listing, resumable downloads, archives and uploads.
 
-use std::process::Command;
+use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use api::BackendError;
+use api::backend::files::FileError;
+use serde_json::json;
 
-use crate::fake_head::{FakeHead, ReceivedRequest, Response};
-use crate::support::{Home, Output};
+use crate::api_errors::assert_problem;
+use crate::cluster::Cluster;
+use crate::home::{Home, UNREACHABLE};
+use crate::proxy::Fault;
 
-fn file(name: &str, kind: &str, size: u64) -> Value {
-    json!({"name": name, "kind": kind, "size_bytes": size, "mode": "0640",
-        "modified_at": "2026-11-01T10:00:00Z"})
-}
-
-/// A response with a file or a range of it, and its entity tag.
-fn piece(status: u16, tag: &str, text: &str) -> Response {
-    Response::Complete {
-        status,
-        headers: vec![("ETag", format!("\"{tag}\""))],
-        body: text.into(),
-    }
-}
-
-/// A response that is interrupted.
-fn truncated(tag: &str, text: &str) -> Response {
-    Response::Truncated {
-        headers: vec![("ETag", format!("\"{tag}\""))],
-        body: text.into(),
-    }
-}
+const GET: &str = "files get 1 work/out";
+const CUT: Fault = Fault::CutAfter("01234");
 
 /// Files that goctl itself creates in a home directory.
 const CONFIG_FILES: [&str; 3] = ["config.toml", "credentials.toml", "last-heads.toml"];
 
-/// All other files in a home directory.
+/// A cluster whose job 1 runs and has the file `work/out`.
+fn running() -> Cluster {
+    let cluster = Cluster::with_two_heads("alice");
+    cluster.start(cluster.submit(""));
+    store(&cluster, "0123456789");
+    cluster
+}
+
+/// Makes `work/out` with this content the only file on the node.
+fn store(cluster: &Cluster, content: &str) {
+    let files = [("work/out".into(), content.into())];
+    *cluster.head.backend.files.files.lock().unwrap() = Ok(files.into());
+}
+
+fn stored(cluster: &Cluster) -> BTreeMap<String, Vec<u8>> {
+    let files = cluster.head.backend.files.files.lock().unwrap();
+    files.clone().unwrap()
+}
+
+fn fail(cluster: &Cluster, error: BackendError) {
+    *cluster.head.backend.files.files.lock().unwrap() = Err(error);
+}
+
+/// The files in a home directory, except [`CONFIG_FILES`].
 fn left(home: &Home) -> Vec<String> {
     let entries = std::fs::read_dir(home.path("")).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
@@ -45,382 +53,229 @@ fn left(home: &Home) -> Vec<String> {
 
 #[test]
 fn directory_listing_reads_all_pages() {
-    let mut link = file("latest", "link", 0);
-    link["target"] = json!("../\u{1b}[2Jout");
-    let head = FakeHead::new(move |_, request| {
-        let page = if request.path.contains("cursor=d") {
-            json!({"attempt": "7_0#1", "node": "n1", "items": [link, file("pipe", "other", 0)]})
-        } else {
-            json!({"attempt": "7_0#1", "node": "n1", "next_cursor": "d",
-                "items": [file("a.sam", "file", 5_242_880), file("d", "directory", 4_096)]})
-        };
-        Response::json(200, &page)
+    let cluster = running();
+    let files = ["a.sam", "d", "latest", "pipe"].map(|name| (name.into(), vec![0; 5 << 10]));
+    *cluster.head.backend.files.files.lock().unwrap() = Ok(files.into());
+    // The mock node has only regular files.
+    let kinds = Fault::alter(|page| {
+        page["items"][0]["kind"] = json!("directory");
+        page["items"][1]["kind"] = json!("link");
+        page["items"][1]["target"] = json!("../\u{1b}[2Jout");
+        page["items"][2]["kind"] = json!("other");
     });
-    let home = Home::with_heads(&[&head.url()]);
-    let args = [
-        "files",
-        "ls",
-        "7",
-        "work/results/",
-        "--columns",
-        "name,size,mode",
-    ];
+    let line = "files ls 1 work/results/ --attempt 1 --columns name,size,mode";
+    let output = cluster.run_with_faults(line, [Fault::PageSize(1), kinds]);
     let expected = "\
 NAME                  SIZE  MODE
-a.sam                   5M  0640
+a.sam                   5K  0640
 d/                          0640
 latest -> ../ [2Jout        0640
 pipe                        0640
 ";
-    assert_eq!(home.run(&args).success(), expected);
-    let requests: Vec<String> = head
-        .requests()
-        .iter()
-        .map(|request| request.path.clone())
-        .collect();
-    let path = "/jobs/7/files?path=work%2Fresults";
-    assert_eq!(requests[0], path);
-    assert!(requests[1].contains("cursor=d") && requests[1].contains("path=work%2Fresults"));
-    let json: Value =
-        serde_json::from_str(home.run(&["files", "ls", "7", "-o", "json"]).success()).unwrap();
-    assert_eq!(json.as_array().unwrap().len(), 4);
-    assert_eq!(json[0], file("a.sam", "file", 5_242_880));
-    let names = home.run(&["files", "ls", "7", "--attempt", "2", "-o", "name"]);
-    assert_eq!(names.success().lines().next(), Some("a.sam"));
-    assert!(head.requests().last().unwrap().path.contains("attempt=2"));
+    assert_eq!(output.success(), expected);
+    for request in &output.requests {
+        assert_eq!(request.query["path"], "work/results");
+        assert_eq!(request.query["attempt"], "1");
+    }
+    assert_eq!(cluster.json("files ls 1")[3]["size_bytes"], 5 << 10);
+    assert_eq!(cluster.ok("files ls 1 -o name"), "a.sam\nd\nlatest\npipe\n");
 }
 
 #[test]
 fn download_does_not_overwrite_files() {
-    let head = FakeHead::new(|_, _| piece(200, "ab", "text\n"));
-    let home = Home::with_heads(&[&head.url()]);
-    let output = home.run(&["files", "get", "7", "work/out.txt"]);
-    assert_eq!(
-        (output.success(), output.stderr.as_str()),
-        ("", "out.txt: 5 bytes\n")
-    );
-    assert_eq!(home.read("out.txt"), "text\n");
-    assert_eq!(
-        head.requests()[0].path,
-        "/jobs/7/files/content?path=work%2Fout.txt"
-    );
-    let again = home.run(&["files", "get", "7", "work/out.txt"]);
-    again.assert_exit(1, &["out.txt already exists", "use --force"]);
-    assert_eq!(head.requests().len(), 1, "no request must be sent");
-    home.write("out.txt", "old");
-    home.run(&["files", "get", "7", "work/out.txt", "-f"])
-        .success();
-    assert_eq!(home.read("out.txt"), "text\n");
-    std::fs::create_dir(home.path("dir")).unwrap();
-    home.run(&["files", "get", "7", "work/out.txt", "dir"])
-        .success();
-    assert_eq!(home.read("dir/out.txt"), "text\n");
-    let shown = home.run(&["files", "get", "7", "work/out.txt", "-"]);
-    assert_eq!((shown.success(), shown.stderr.as_str()), ("text\n", ""));
-    assert_eq!(left(&home), ["dir", "out.txt"]);
-}
-
-/// The headers of a range request.
-fn rest_of(request: &ReceivedRequest) -> (Option<&str>, Option<&str>) {
-    (request.header("Range"), request.header("If-Range"))
+    let cluster = running();
+    cluster.run(GET).assert_output("", "out: 10 bytes\n");
+    assert_eq!(cluster.read("out"), "0123456789");
+    let again = cluster.run(GET);
+    again.assert_exit(1, &["out already exists", "use --force"]);
+    assert!(again.requests.is_empty());
+    store(&cluster, "new");
+    cluster.ok(&format!("{GET} -f"));
+    assert_eq!(cluster.read("out"), "new");
+    std::fs::create_dir(cluster.path("dir")).unwrap();
+    cluster.ok(&format!("{GET} dir"));
+    assert_eq!(cluster.read("dir/out"), "new");
+    cluster.run(&format!("{GET} -")).assert_output("new", "");
+    assert_eq!(left(&cluster), ["dir", "out"]);
 }
 
 #[test]
 fn interrupted_download_resumes() {
-    let head = FakeHead::new(|before, _| match before {
-        0 => truncated("ab12", "01234"),
-        1 => Response::problem(502, "NODE_UNREACHABLE", "n1: no session"),
-        2 => Response::Close,
-        _ => piece(206, "ab12", "56789"),
+    let cluster = running();
+    let output = cluster.intercept(GET, |_, earlier| match earlier {
+        0 => CUT,
+        1 => {
+            fail(&cluster, BackendError::Unreachable("no session".into()));
+            Fault::None
+        }
+        _ => {
+            store(&cluster, "0123456789");
+            Fault::DropRequest.only_if(earlier == 2)
+        }
     });
-    let home = Home::with_heads(&[&head.url()]);
-    home.run(&["files", "get", "7", "work/out"]).success();
-    assert_eq!(home.read("out"), "0123456789");
-    assert_eq!(left(&home), ["out"]);
-    let requests = head.requests();
-    assert_eq!(rest_of(&requests[0]), (None, None));
-    for request in &requests[1..] {
-        assert_eq!(rest_of(request), (Some("bytes=5-"), Some("\"ab12\"")));
-    }
+    output.success();
+    assert_eq!(cluster.read("out"), "0123456789");
+    assert_eq!(left(&cluster), ["out"]);
+    let rest = Some("bytes=5-");
+    assert_eq!(output.headers("Range"), [None, rest, rest, rest]);
+}
+
+/// Presses Ctrl-C in the middle of a download, and returns the name of the partial file.
+fn download_half(cluster: &Cluster) -> String {
+    let output = cluster.run_with_faults(GET, [CUT, Fault::Interrupt]);
+    output.assert_exit(130, &["download interrupted", "to resume"]);
+    let [part] = left(cluster).try_into().unwrap();
+    assert_eq!(cluster.read(&part), "01234");
+    part
 }
 
 #[test]
 fn partial_download_is_resumed_by_a_later_command() {
-    let head = FakeHead::new(|_, _| piece(206, "ab12", "56789"));
-    let home = Home::with_heads(&[&head.url()]);
-    home.write("out.ab12.part", "01234");
-    home.write("out.txt.part", "no part of it");
-    home.run(&["files", "get", "7", "work/out"]).success();
-    assert_eq!(home.read("out"), "0123456789");
-    assert_eq!(rest_of(&head.requests()[0]).0, Some("bytes=5-"));
-    assert_eq!(left(&home), ["out", "out.txt.part"]);
+    let cluster = running();
+    // The changed content shows that the first half is not downloaded again.
+    cluster.write(&download_half(&cluster), "first");
+    cluster.write("out.txt.part", "no part of it");
+    cluster.ok(GET);
+    assert_eq!(cluster.read("out"), "first56789");
+    assert_eq!(left(&cluster), ["out", "out.txt.part"]);
+}
+
+#[test]
+fn partial_download_that_is_too_long_is_discarded() {
+    let cluster = running();
+    cluster.write(&download_half(&cluster), "longer than the file");
+    cluster.ok(GET);
+    assert_eq!(cluster.read("out"), "0123456789");
+    assert_eq!(left(&cluster), ["out"]);
 }
 
 #[test]
 fn versions_of_a_file_are_never_mixed() {
-    let head = FakeHead::new(|before, _| match before {
-        0 => truncated("aa", "old old"),
-        _ => piece(200, "bb", "new"),
+    let cluster = running();
+    let output = cluster.intercept(GET, |_, earlier| {
+        store(&cluster, ["0123456789", "new version"][earlier]);
+        CUT.only_if(earlier == 0)
     });
-    let home = Home::with_heads(&[&head.url()]);
-    home.run(&["files", "get", "7", "work/out"]).success();
-    assert_eq!(home.read("out"), "new");
-    assert_eq!(left(&home), ["out"]);
-    // The file has become shorter.
-    let head = FakeHead::new(|_, request| match request.header("Range") {
-        Some(_) => Response::problem(416, "RANGE_NOT_SATISFIABLE", "Range: the file has 3 bytes"),
-        None => piece(200, "bb", "new"),
-    });
-    let home = Home::with_heads(&[&head.url()]);
-    home.write("out.bb.part", "much longer");
-    home.run(&["files", "get", "7", "work/out"]).success();
-    assert_eq!(home.read("out"), "new");
-    assert_eq!(left(&home), ["out"]);
+    output.success();
+    assert_eq!(cluster.read("out"), "new version", "versions are mixed");
+    assert_eq!(left(&cluster), ["out"]);
 }
 
 #[test]
 fn constantly_changing_file_fails() {
-    let head =
-        FakeHead::new(|before, _| truncated(&format!("{before:x}"), &"x".repeat(100 + before)));
-    let home = Home::with_heads(&[&head.url()]);
-    let output = home.run(&["files", "get", "7", "work/out"]);
+    let cluster = running();
+    let output = cluster.intercept(GET, |_, earlier| {
+        store(&cluster, &format!("{}01234x", "x".repeat(earlier)));
+        CUT
+    });
     output.assert_exit(1, &["keeps changing", "after the job has finished"]);
-    assert!(!home.path("out").exists(), "{:?}", left(&home));
-    assert!(
-        head.requests().len() < 10,
-        "{} requests",
-        head.requests().len()
-    );
+    assert!(!cluster.path("out").exists());
+    assert!(output.requests.len() < 10, "{output:?}");
 }
 
 #[test]
 fn permanent_errors_are_not_retried() {
-    let cases = [
-        (404, "FILE_NOT_FOUND", "`work/out`: no such file", 3),
-        (403, "FORBIDDEN", "`work/out`: not allowed", 5),
-        (409, "NOT_A_FILE", "`work/out` is a link", 2),
-        (422, "INVALID", "`..`: is no path", 2),
-    ];
-    for (status, code, detail, exit) in cases {
-        let head = FakeHead::new(move |_, _| Response::problem(status, code, detail));
-        let home = Home::with_heads(&[&head.url()]);
-        let output = home.run(&["files", "get", "7", "work/out", "-o", "json"]);
-        assert_eq!(
-            (output.code, output.stdout.as_str()),
-            (exit, ""),
-            "{output:?}"
-        );
-        assert_eq!(output.error()["code"], code);
-        assert_eq!(output.error()["message"], detail);
-        assert_eq!(head.requests().len(), 1);
-        assert_eq!(left(&home), [""; 0]);
+    let cluster = running();
+    for (error, status, code, exit) in [
+        (FileError::Missing, 404, "FILE_NOT_FOUND", 3),
+        (FileError::Denied, 403, "FORBIDDEN", 5),
+        (FileError::NotFile, 409, "NOT_A_FILE", 2),
+        (FileError::InvalidPath, 422, "INVALID", 2),
+        (FileError::IsDirectory, 409, "IS_A_DIRECTORY", 2),
+    ] {
+        fail(&cluster, BackendError::File(error, "because".into()));
+        let output = cluster.run(&format!("{GET} -o json"));
+        assert_problem(&output, status, code, exit);
+        assert_eq!(output.error()["message"], "because");
+        assert_eq!(left(&cluster), [""; 0]);
     }
+    let hint = "hint: download it as an archive: goctl files archive 1 work";
+    cluster.run("files get 1 work").assert_exit(2, &[hint]);
 }
 
 #[test]
 fn interrupted_download_to_stdout_fails() {
-    let head = FakeHead::new(|_, _| truncated("ab", "01234"));
-    let home = Home::with_heads(&[&head.url()]);
-    let output = home.run(&["files", "get", "7", "work/out", "-"]);
+    let cluster = running();
+    let output = cluster.run_with_faults(&format!("{GET} -"), [CUT]);
     assert_eq!(output.stdout, "01234");
     output.assert_exit(7, &["response interrupted"]);
-    assert_eq!(
-        head.requests().len(),
-        1,
-        "must not be retried after partial output"
-    );
-    assert_eq!(left(&home), [""; 0]);
+    assert_eq!(output.requests.len(), 1, "retried after partial output");
+    assert_eq!(left(&cluster), [""; 0]);
 }
 
 #[test]
 fn archive_is_complete_or_absent() {
-    let head = FakeHead::new(|_, _| piece(200, "", "packed"));
-    let home = Home::with_heads(&[&head.url()]);
-    let output = home.run(&["files", "archive", "7"]);
-    assert_eq!(
-        (output.success(), output.stderr.as_str()),
-        ("", "job-7.tar.gz: 6 bytes\n")
-    );
-    for (to, format) in [("a.tar", "tar"), ("a.TGZ", "tar.gz"), ("a.zip", "zip")] {
-        home.run(&["files", "archive", "7", "work/", "--to", to])
-            .success();
-        let request = head.requests().pop().unwrap().path;
-        let query = format!("/jobs/7/files/archive?format={format}&path=work");
-        assert_eq!(request, query);
-        assert_eq!(home.read(to), "packed");
+    let cluster = running();
+    // An archive of the mock node contains the name of its format.
+    let output = cluster.run("files archive 1");
+    output.assert_output("", "job-1.tar.gz: 5 bytes\n");
+    let archive = |to| cluster.run(&format!("files archive 1 work/ --to {to}"));
+    for (to, format) in [("a.tar", "Tar"), ("a.TGZ", "TarGz"), ("a.zip", "Zip")] {
+        assert_eq!(archive(to).requests[0].query["path"], "work");
+        assert_eq!(cluster.read(to), format);
     }
-    let shown = home.run(&["files", "archive", "7", "--to", "-"]);
-    assert_eq!(shown.success(), "packed");
-    let kind = home.run(&["files", "archive", "7", "--to", "a.rar"]);
-    kind.assert_exit(2, &["unknown archive format", ".tar.gz, .tar or .zip"]);
-    assert_eq!(left(&home), ["a.TGZ", "a.tar", "a.zip", "job-7.tar.gz"]);
+    assert_eq!(archive("-").success(), "TarGz");
+    archive("a.rar").assert_rejected(&["unknown archive format", ".tar.gz, .tar or .zip"]);
 
-    let head = FakeHead::new(|_, _| truncated("", "pack"));
-    let home = Home::with_heads(&[&head.url()]);
-    home.write("a.zip", "of yesterday");
-    let output = home.run(&["files", "archive", "7", "--to", "a.zip", "--force"]);
+    let line = "files archive 1 --to a.zip --force";
+    let output = cluster.run_with_faults(line, [Fault::CutAfter("Z")]);
     output.assert_exit(7, &["response interrupted", "archives cannot be resumed"]);
-    assert_eq!(home.read("a.zip"), "of yesterday");
-    assert_eq!(left(&home), ["a.zip"]);
-}
-
-/// Interrupts a download after this number of requests, and returns its output.
-fn interrupted(home: &Home, head: &FakeHead, args: &[&str], request: usize) -> Output {
-    let child = home.command(args).spawn().unwrap();
-    while head.requests().len() < request {
-        std::thread::yield_now();
-    }
-    let pid = child.id().to_string();
-    let sent = Command::new("kill").args(["-INT", &pid]).status().unwrap();
-    assert!(sent.success());
-    let output = child.wait_with_output().unwrap();
-    Output {
-        code: output.status.code().unwrap_or(-1),
-        stdout: String::from_utf8(output.stdout).unwrap(),
-        stderr: String::from_utf8(output.stderr).unwrap(),
-    }
-}
-
-#[test]
-fn interrupt_keeps_partial_files_but_not_archives() {
-    let slow = |before: usize, _: &ReceivedRequest| match before {
-        0 => truncated("ab12", "01234"),
-        _ => Response::Hang,
-    };
-    let head = FakeHead::new(slow);
-    let home = Home::with_heads(&[&head.url()]);
-    let output = interrupted(&home, &head, &["files", "get", "7", "work/out"], 2);
-    output.assert_exit(130, &["download interrupted", "to resume"]);
-    assert_eq!(left(&home), ["out.ab12.part"]);
-    assert_eq!(home.read("out.ab12.part"), "01234");
-
-    let head = FakeHead::new(|_, _| Response::Hang);
-    let home = Home::with_heads(&[&head.url()]);
-    let args = ["files", "archive", "7", "--to", "a.tar"];
-    let output = interrupted(&home, &head, &args, 1);
+    let output = cluster.run_with_faults(line, [Fault::Interrupt]);
     output.assert_exit(130, &["download interrupted", "partial file was removed"]);
-    assert_eq!(left(&home), [""; 0]);
+    assert_eq!(cluster.read("a.zip"), "Zip");
+    assert_eq!(left(&cluster), ["a.TGZ", "a.tar", "a.zip", "job-1.tar.gz"]);
 }
 
 #[test]
 fn upload_defaults_to_the_work_directory() {
-    let head = FakeHead::new(|_, request| {
-        let path = request
-            .path
-            .split("path=")
-            .nth(1)
-            .unwrap()
-            .replace("%2F", "/");
-        let path = path.replace("%5C", "\\");
-        let bytes = request.body.len();
-        Response::json(
-            200,
-            &json!({"attempt": "7_0#1", "path": path, "bytes": bytes}),
-        )
-    });
-    let home = Home::with_heads(&[&head.url()]);
-    home.write("more.txt", "some text");
-    let output = home.run(&["files", "put", "7", "more.txt"]);
-    assert_eq!(
-        (output.success(), output.stderr.as_str()),
-        ("", "work/more.txt: 9 bytes\n")
-    );
-    let deep = home.run(&[
-        "files",
-        "put",
-        "7",
-        "more.txt",
-        "work/a/b",
-        "--attempt",
-        "1",
-    ]);
-    assert!(deep.stderr.contains("work/a/b: 9"), "{deep:?}");
-    home.write("back\\slash", "");
-    let odd = home.run(&["files", "put", "7", "back\\slash"]);
-    assert!(odd.stderr.contains("work/back\\x5cslash: 0"), "{odd:?}");
-    let requests = head.requests();
-    assert_eq!(requests[0].route(), "PUT /jobs/7/files/content");
-    assert_eq!(requests[0].body, "some text");
-    assert_eq!(
-        requests[0].header("Content-Type"),
-        Some("application/octet-stream")
-    );
-    assert!(requests[1].path.contains("attempt=1"));
+    let cluster = running();
+    cluster.write("more.txt", "some text");
+    cluster.write("back\\slash", "some text");
+    for (arguments, path) in [
+        ("more.txt", "work/more.txt"),
+        ("more.txt work/a/b --attempt 1", "work/a/b"),
+        ("'back\\slash'", "work/back\\x5cslash"),
+    ] {
+        let output = cluster.run(&format!("files put 1 {arguments}"));
+        output.assert_output("", &format!("{path}: 9 bytes\n"));
+        assert_eq!(stored(&cluster)[path], b"some text");
+        let media_type = Some("application/octet-stream");
+        assert_eq!(output.headers("Content-Type"), [media_type]);
+    }
+    assert_eq!(cluster.run("files put 1 more.txt --attempt 2").code, 3);
 }
 
 #[test]
-fn invalid_uploads_are_rejected_locally() {
-    let head = FakeHead::new(|_, _| Response::Close);
-    let home = Home::with_heads(&[&head.url()]);
-    std::fs::create_dir(home.path("dir")).unwrap();
-    let cases: [(&[&str], i32, &[&str]); 3] = [
-        (
-            &["files", "put", "7", "dir"],
-            2,
-            &["dir is not a regular file", "tar czf"],
-        ),
-        (
-            &["files", "put", "7", "missing"],
-            1,
-            &["missing: No such file"],
-        ),
-        (&["files", "put", "all", "dir"], 2, &["all"]),
-    ];
-    for (args, code, words) in cases {
-        home.run(args).assert_exit(code, words);
-    }
-    assert_eq!(head.calls(), [""; 0]);
-    let full = FakeHead::new(|_, _| Response::problem(507, "DISK_FULL", "n1: no room"));
-    let home = Home::with_heads(&[&full.url()]);
-    home.write("more.txt", "some text");
-    home.run(&["files", "put", "7", "more.txt"])
-        .assert_exit(1, &["n1: no room", "DISK_FULL"]);
+fn invalid_uploads_are_rejected() {
+    let cluster = running();
+    cluster.write("dir/file", "some text");
+    let put = |arguments| cluster.run(&format!("files put {arguments}"));
+    put("1 dir").assert_rejected(&["dir is not a regular file", "tar czf"]);
+    put("all dir").assert_rejected(&["all"]);
+    let missing = put("1 missing");
+    missing.assert_exit(1, &["missing: No such file"]);
+    assert!(missing.requests.is_empty());
+    let full = BackendError::File(FileError::NoSpace, "n1: no room".into());
+    fail(&cluster, full);
+    put("1 dir/file").assert_exit(1, &["n1: no room", "DISK_FULL"]);
 }
 
 #[test]
 fn upload_fails_over_to_another_head() {
-    let head = FakeHead::new(|_, request| {
-        let bytes = request.body.len();
-        Response::json(
-            200,
-            &json!({"attempt": "7_0#1", "path": "work/a", "bytes": bytes}),
-        )
-    });
-    let failing = FakeHead::new(|_, _| Response::Close);
-    let home = Home::with_heads(&[&FakeHead::unreachable_url(), &failing.url(), &head.url()]);
-    home.write("a", "some text");
-    home.run(&["files", "put", "7", "a"]).success();
-    assert_eq!((failing.requests().len(), head.requests().len()), (1, 1));
-    assert_eq!(head.requests()[0].body, "some text");
+    let cluster = running();
+    cluster.use_heads(&[UNREACHABLE, &cluster.listen(1), &cluster.listen(2)]);
+    cluster.write("a", "some text");
+    let output = cluster.run_with_faults("files put 1 a", [Fault::DropRequest]);
+    output.success();
+    assert_eq!(output.heads(), [1, 2]);
+    assert_eq!(stored(&cluster)["work/a"], b"some text");
 }
 
 #[test]
-fn files_and_directories_can_be_removed() {
-    let head = FakeHead::new(|before, _| match before {
-        0 => Response::Complete {
-            status: 204,
-            headers: Vec::new(),
-            body: Vec::new(),
-        },
-        _ => Response::problem(404, "FILE_NOT_FOUND", "`work/scratch`: no such file"),
-    });
-    let home = Home::with_heads(&[&head.url()]);
-    let output = home.run(&["files", "rm", "7", "work/scratch/"]);
-    assert_eq!((output.success(), output.stderr.as_str()), ("", ""));
-    assert_eq!(head.requests()[0].route(), "DELETE /jobs/7/files/content");
-    assert!(head.requests()[0].path.ends_with("path=work%2Fscratch"));
-    home.run(&["files", "rm", "7", "work/scratch"])
-        .assert_exit(3, &["no such file"]);
-}
-
-#[test]
-fn download_of_a_directory_suggests_an_archive() {
-    let head =
-        FakeHead::new(|_, _| Response::problem(409, "IS_A_DIRECTORY", "`work` is a directory"));
-    let home = Home::with_heads(&[&head.url()]);
-    let output = home.run(&["files", "get", "7", "work"]);
-    output.assert_exit(
-        2,
-        &["hint: download it as an archive: goctl files archive 7 work"],
-    );
+fn files_can_be_removed() {
+    let cluster = running();
+    cluster.run("files rm 1 work/out/").assert_output("", "");
+    assert!(stored(&cluster).is_empty());
+    let again = cluster.run("files rm 1 work/out");
+    again.assert_exit(3, &["no such file"]);
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::support::Home;
+use crate::home::Home;
 
 /// All subcommands as paths of names.
 fn commands() -> Vec<Vec<String>> {
@@ -27,9 +27,7 @@ fn help_of_every_command_fits_100_columns() {
     let all = commands();
     assert!(all.len() > 50, "only {} commands", all.len());
     for path in all {
-        let mut args: Vec<&str> = path.iter().map(String::as_str).collect();
-        args.push("--help");
-        let output = home.run(&args);
+        let output = home.run(&format!("{} --help", path.join(" ")));
         let help = output.success();
         assert!(help.contains("Usage: goctl "), "{path:?}: {help}");
         for line in help.lines() {
@@ -57,7 +55,7 @@ fn every_command_and_option_has_help() {
 
 #[test]
 fn missing_command_prints_help_to_stderr() {
-    let output = Home::new().run(&[]);
+    let output = Home::new().run("");
     assert_eq!((output.code, output.stdout.as_str()), (2, ""));
     assert!(
         output.stderr.contains("Jobs:\n  submit "),
@@ -70,8 +68,8 @@ fn missing_command_prints_help_to_stderr() {
 fn version_works_without_a_cluster() {
     let home = Home::new();
     let version = format!("goctl {}\n", env!("CARGO_PKG_VERSION"));
-    assert_eq!(home.run(&["--version"]).success(), version);
-    let text = home.run(&["version"]);
+    assert_eq!(home.ok("--version"), version);
+    let text = home.run("version");
     assert!(text.success().contains("cluster  unknown"), "{text:?}");
 }
 
@@ -79,7 +77,7 @@ fn version_works_without_a_cluster() {
 fn completions_include_nested_commands() {
     let home = Home::new();
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
-        let output = home.run(&["completions", shell]);
+        let output = home.run(&format!("completions {shell}"));
         for word in ["submit", "join-token", "--no-requeue", "mark-lost"] {
             assert!(
                 output.success().contains(word.trim_start_matches("--")),
@@ -92,7 +90,7 @@ fn completions_include_nested_commands() {
 #[test]
 fn bash_completions_are_valid() {
     let home = Home::new();
-    home.write("goctl.bash", home.run(&["completions", "bash"]).success());
+    home.write("goctl.bash", home.ok("completions bash"));
     let mut bash = std::process::Command::new("bash");
     bash.args(["-n", "goctl.bash"]).current_dir(home.path(""));
     assert!(bash.status().unwrap().success());
@@ -101,7 +99,7 @@ fn bash_completions_are_valid() {
 #[test]
 fn every_command_has_a_man_page() {
     let home = Home::new();
-    home.run(&["--quiet", "man", "man1"]).success();
+    home.ok("--quiet man man1");
     let names = std::fs::read_dir(home.path("man1")).unwrap();
     let names: BTreeSet<String> = names
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
@@ -120,7 +118,7 @@ fn every_command_has_a_man_page() {
 #[test]
 fn closed_stdout_prints_no_error() {
     let home = Home::new();
-    let mut goctl = home.command(&["completions", "bash"]);
+    let mut goctl = home.command("completions bash");
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let child = goctl.stdout(writer).spawn().unwrap();

@@ -1,247 +1,149 @@
 //! `login`, `logout` and `whoami`, with an unencrypted head on localhost.
 
 use std::io::Write;
-use std::os::unix::fs::MetadataExt;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::fake_head::{FakeHead, ReceivedRequest, Response};
-use crate::support::{Home, finish};
+use crate::cluster::Cluster;
+use crate::home::{Home, assert_contains};
+use crate::proxy::Fault;
+use crate::support::PASSWORD;
 
-/// A head with the account `ada` and the one-time password `first`.
-fn head() -> FakeHead {
-    FakeHead::new(|_, request| match request.route().as_str() {
-        "GET /cluster" => Response::json(
-            200,
-            &json!({
-            "name": "lab", "id": "x", "version": "9.9", "api_version": "1.0", "ca_sha256": "",
-            "ca_pem": "", "heads": [
-                {"id": 2, "name": "head-2", "url": "https://head-2:8443", "leader": true},
-            ]}),
-        ),
-        "POST /login" => login(&request.json()),
-        "POST /logout" => Response::Complete {
-            status: 204,
-            headers: Vec::new(),
-            body: Vec::new(),
-        },
-        "GET /whoami" => whoami(request),
-        "GET /projects" => Response::json(
-            200,
-            &json!({"items": [
-                project("default", true, &[], &[]), project("lab", false, &["bob", "ada"], &[]),
-                project("mine", false, &[], &["ada"]), project("theirs", false, &["bob"], &[]),
-            ]}),
-        ),
-        _ => Response::problem(404, "NOT_FOUND", "no such thing"),
-    })
-}
-
-fn login(body: &Value) -> Response {
-    let token = json!({"token": "god_new", "user": "ada", "expires_at": "2027-01-01T00:00:00Z"});
-    match (
-        body["password"].as_str().unwrap(),
-        body["new_password"].as_str(),
-    ) {
-        ("second", None) | ("first", Some("second")) => Response::json(200, &token),
-        ("first", _) => Response::problem(403, "PASSWORD_CHANGE_REQUIRED", "for one login only"),
-        _ => Response::problem(401, "BAD_CREDENTIALS", "wrong user name or password"),
-    }
-}
-
-fn project(name: &str, open_to_all: bool, members: &[&str], managers: &[&str]) -> Value {
-    json!({"name": name, "open_to_all": open_to_all, "members": members, "managers": managers,
-        "jobs_shared": false, "closed": false, "priority": 50, "quota": {}})
-}
-
-fn whoami(request: &ReceivedRequest) -> Response {
-    if request.header("Authorization") != Some("Bearer god_new") {
-        return Response::problem(401, "UNAUTHENTICATED", "no valid token");
-    }
-    Response::json(
-        200,
-        &json!({
-            "user": {"name": "ada", "role": "operator", "created_at": "2026-01-01T00:00:00Z",
-                "uid": 1001, "gid": 1002, "groups": [100, 200], "home": "/home/ada",
-                "identity_provider": "campus", "synced_at": "2026-11-01T10:00:00Z"},
-            "token": "new", "expires_at": "2027-01-01T00:00:00Z", "cluster": "lab",
-            "scopes": ["read", "jobs"],
-        }),
-    )
+fn login_line(url: &str) -> String {
+    format!("login {url} --user alice --password-stdin --utc")
 }
 
 #[test]
 fn login_replaces_a_one_time_password() {
-    let head = head();
-    let home = Home::new();
-    let url = head.url();
-    let args = ["login", &url, "--user", "ada", "--password-stdin", "--utc"];
-    let output = home.run_with_stdin(&args, "first\n");
-    assert_eq!(output.code, 5, "no new password: {output:?}");
-    assert!(output.stderr.contains("second line"), "{output:?}");
-    let output = home.run_with_stdin(&args, "first\nsecond\n");
-    assert_eq!(output.success(), "");
-    let expected = "logged in as ada to cluster lab (2 heads), expires 2027-01-01T00:00:00Z; saved \
-        as context \"lab\"\n";
-    assert_eq!(output.stderr, expected);
-    assert!(home.read("config.toml").contains("https://head-2:8443"));
-    assert!(!home.read("config.toml").contains("god_new"));
-    let me = home.run(&["whoami", "--utc"]);
+    let cluster = Cluster::logged_out();
+    cluster
+        .runtime
+        .block_on(cluster.head.set_password("alice", true));
+    let login = |input: &str| cluster.run_with_stdin(&login_line(&cluster.url), input);
+    login(PASSWORD).assert_exit(5, &["second line"]);
+    let expected = "logged in as alice to cluster lab (2 heads), expires 2025-12-01T16:00:00Z; \
+        saved as context \"lab\"\n";
+    login(&format!("{PASSWORD}\nsecond password\n")).assert_output("", expected);
+    let config = cluster.read("config.toml");
+    assert_contains(&config, &cluster.direct_url.replace("http", "https"));
+    assert!(!config.contains("god_"), "{config}");
+    assert_eq!(cluster.ok("whoami -o name"), "alice\n");
+    login("second password\n").success();
+}
+
+#[test]
+fn whoami_prints_the_account_and_its_projects() {
+    let cluster = Cluster::logged_in_as("op");
+    cluster.admin("user set op --uid 1001 --gid 1002 --groups 100,200 --home /home/op");
+    for (project, member) in [("lab", "op"), ("mine", "op --manager"), ("theirs", "bob")] {
+        cluster.admin(&format!("project set {project}"));
+        let line = format!("project members add {project} {member}");
+        cluster.run_as("admin", &line).success();
+    }
+    cluster.use_token(cluster.ok("token create --scope read,jobs").trim());
+    let me = cluster.json("whoami");
+    assert_eq!(me["user"]["uid"], 1001);
+    assert_eq!(me["scopes"], json!(["read", "jobs"]));
+    assert_eq!(me["projects"], json!(["default", "lab", "mine"]));
+    let synced = Fault::alter(|me| {
+        me["user"]["identity_provider"] = json!("campus");
+        me["user"]["synced_at"] = me["user"]["created_at"].clone();
+    });
     let expected = format!(
-        "user      ada\nrole      operator\nruns as   1001:1002\ngroups    100, 200\n\
-         home      /home/ada\nprovider  campus, synced 2026-11-01T10:00:00Z\n\
-         projects  default, lab, mine\ncluster   lab\nhead      {url}\n\
-         token     new, expires 2027-01-01T00:00:00Z\nscopes    read,jobs\n"
+        "user      op\nrole      operator\nruns as   1001:1002\ngroups    100, 200\n\
+         home      /home/op\nprovider  campus, synced 2025-11-24T16:00:00Z\n\
+         projects  default, lab, mine\ncluster   lab\nhead      {}\n\
+         token     {}, expires 2025-12-24T16:00:00Z\nscopes    read,jobs\n",
+        cluster.url,
+        me["token"].as_str().unwrap()
     );
-    assert_eq!(me.success(), expected);
-    let json: Value = serde_json::from_str(home.run(&["whoami", "-o", "json"]).success()).unwrap();
-    assert_eq!(json["user"]["uid"], 1001);
-    assert_eq!(json["scopes"], json!(["read", "jobs"]));
-    assert_eq!(json["projects"], json!(["default", "lab", "mine"]));
-    assert_eq!(home.run(&["whoami", "-o", "name"]).success(), "ada\n");
+    let output = cluster.run_with_faults("whoami --utc", [synced]);
+    assert_eq!(output.success(), expected);
 }
 
 #[test]
 fn failed_login_saves_nothing() {
-    let head = head();
-    let home = Home::new();
-    let args = [
-        "login",
-        &head.url(),
-        "--user",
-        "ada",
-        "--password-stdin",
-        "-o",
-        "json",
-    ];
-    let output = home.run_with_stdin(&args, "wrong\n");
-    assert_eq!(
-        (output.code, &output.error()["code"]),
-        (4, &json!("BAD_CREDENTIALS"))
-    );
-    assert!(!home.path("config.toml").exists() && !home.path("credentials.toml").exists());
-    assert_eq!(
-        home.run_with_stdin(&args, "").code,
-        2,
-        "an empty password must not be sent"
-    );
+    let cluster = Cluster::logged_out();
+    let line = login_line(&cluster.url);
+    let output = cluster.run_with_stdin(&line, "wrong\n");
+    output.assert_exit(4, &["BAD_CREDENTIALS"]);
+    assert!(!cluster.path("config.toml").exists() && !cluster.path("credentials.toml").exists());
+    assert_eq!(cluster.run(&line).code, 2, "an empty password is not sent");
 }
 
 #[test]
 fn prompts_need_a_terminal() {
-    let head = head();
-    let home = Home::new();
-    let output = home.run(&["login", &head.url(), "--user", "ada"]);
-    assert_eq!(output.code, 2, "{output:?}");
-    assert!(
-        output.stderr.contains("cannot prompt for input: Password"),
-        "{output:?}"
-    );
-    assert!(
-        output.stderr.contains("hint: use --password-stdin"),
-        "{output:?}"
-    );
+    let cluster = Cluster::logged_out();
+    let output = cluster.run(&format!("login {} --user alice", cluster.url));
+    output.assert_exit(2, &["cannot prompt for input: Password"]);
+    assert_contains(&output.stderr, "hint: use --password-stdin");
 }
 
 #[test]
 fn expired_token_suggests_a_login() {
-    let head = head();
-    let home = Home::with_heads(&[&head.url()]);
-    let output = home.run(&["whoami"]);
-    assert_eq!(output.code, 4);
-    assert!(output.stderr.contains("hint: goctl login"), "{output:?}");
-    let nowhere = Home::new().run(&["whoami"]);
-    assert_eq!(nowhere.code, 4);
-    assert!(
-        nowhere.stderr.contains("goctl login https://"),
-        "{nowhere:?}"
-    );
+    let cluster = Cluster::new();
+    cluster.use_token(cluster.ok("token create --ttl 1m").trim());
+    cluster.advance(61);
+    cluster
+        .run("whoami")
+        .assert_exit(4, &["has expired", "goctl login"]);
+    let nowhere = Home::new().run("whoami");
+    nowhere.assert_exit(4, &["goctl login https://"]);
 }
 
 #[test]
 fn logout_deletes_the_token_without_a_reachable_head() {
-    let head = head();
-    let home = Home::with_heads(&[&head.url()]);
-    assert_eq!(home.run(&["logout"]).stderr, "logged out of \"lab\"\n");
-    assert_eq!(home.read("credentials.toml"), "");
-    assert_eq!(home.run(&["logout"]).code, 4);
-    let home = Home::with_heads(&[&FakeHead::unreachable_url()]);
-    let output = home.run(&["logout"]);
-    assert_eq!(output.code, 7);
-    assert!(output.stderr.contains("may still be valid"), "{output:?}");
+    let cluster = Cluster::new();
+    assert_eq!(cluster.run("logout").stderr, "logged out of \"lab\"\n");
+    assert_eq!(cluster.read("credentials.toml"), "");
+    assert_eq!(cluster.run_as("alice", "whoami").code, 4);
+    assert_eq!(cluster.run("logout").code, 4);
+    let home = Home::offline();
+    home.run("logout").assert_exit(7, &["may still be valid"]);
     assert_eq!(home.read("credentials.toml"), "");
 }
 
 #[test]
 fn default_user_is_the_local_one_or_admin_for_root() {
-    let head = head();
-    let url = head.url();
-    let login = |home: &Home, variable: &str, value: &str| {
-        let mut command = home.command(&["login", &url, "--password-stdin"]);
-        command.env(variable, value);
-        finish(command, "wrong\n")
+    let cluster = Cluster::logged_out();
+    let login = |variable, password| {
+        let line = format!("{variable} login {} --password-stdin", cluster.url);
+        cluster.run_with_stdin(&line, password)
     };
-    for (variable, value) in [("USER", "ada"), ("LOGNAME", "bob"), ("USER", "root")] {
-        login(&Home::new(), variable, value).assert_exit(4, &["wrong user name"]);
-    }
-    // The user of the last login takes precedence.
-    let home = Home::new();
-    home.run_with_stdin(
-        &["login", &url, "--user", "ada", "--password-stdin"],
-        "second\n",
-    );
-    login(&home, "USER", "root");
-    let sent: Vec<Value> = head
-        .requests()
-        .iter()
-        .filter(|request| request.method == "POST")
-        .map(|request| request.json()["user"].clone())
-        .collect();
-    assert_eq!(sent, ["ada", "bob", "admin", "ada", "ada"]);
-    let unnamed = Home::new().run_with_stdin(&["login", &url, "--password-stdin"], "wrong\n");
-    if std::fs::metadata("/proc/self").unwrap().uid() == 0 {
-        unnamed.assert_exit(4, &["wrong user name"]);
-        assert_eq!(head.requests().pop().unwrap().json()["user"], "admin");
+    assert_eq!(login("LOGNAME=bob", "wrong").body()["user"], "bob");
+    assert_eq!(login("USER=root", "wrong").body()["user"], "admin");
+    let unnamed = login("", "wrong");
+    if rustix::process::geteuid().is_root() {
+        assert_eq!(unnamed.body()["user"], "admin");
     } else {
         unnamed.assert_exit(2, &["no user name", "--user"]);
     }
+    login("USER=alice", PASSWORD).assert_exit(0, &["logged in as alice"]);
+    // The user of the last login takes precedence.
+    login("USER=root", PASSWORD).assert_exit(0, &["logged in as alice"]);
 }
 
 #[test]
 fn wrong_url_scheme_is_reported_immediately() {
-    let secure = FakeHead::tls(|_, _| Response::Close);
-    let plain = secure.url().replace("https:", "http:");
-    let output = Home::new().run(&["login", &plain, "--user", "ada"]);
-    output.assert_exit(7, &["does not use http", &secure.url()]);
+    let cluster = Cluster::logged_out();
+    let secure = cluster.listen_with_tls();
+    let output = cluster.run(&login_line(&secure.replace("https:", "http:")));
+    output.assert_exit(7, &["does not use http", &secure]);
 }
 
 #[test]
 fn concurrent_logins_are_not_lost() {
-    let head = head();
-    let home = Home::new();
+    let cluster = Cluster::logged_out();
     let logins = (0..10).map(|number| {
-        let name = format!("c{number}");
-        let args = [
-            "login",
-            &head.url(),
-            "--user",
-            "ada",
-            "--password-stdin",
-            "--context-name",
-            &name,
-        ];
-        let mut child = home.command(&args).spawn().unwrap();
-        child.stdin.take().unwrap().write_all(b"second\n").unwrap();
+        let line = login_line(&cluster.direct_url) + &format!(" --context-name c{number}");
+        let mut child = cluster.command(&line).spawn().unwrap();
+        writeln!(child.stdin.take().unwrap(), "{PASSWORD}").unwrap();
         child
     });
     for mut child in logins.collect::<Vec<_>>() {
         assert!(child.wait().unwrap().success());
     }
     for number in 0..10 {
-        let name = format!("c{number}");
-        assert_eq!(
-            home.run(&["-c", &name, "whoami", "-o", "name"]).success(),
-            "ada\n"
-        );
+        cluster.ok(&format!("-c c{number} whoami"));
     }
 }

@@ -1,82 +1,53 @@
 //! Explanations for pending jobs.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::fake_head::{FakeHead, Response};
-use crate::support::{Home, finished_job, job};
-
-/// A head whose job 7 is pending for this reason; with `ends`, it succeeds after some requests.
-fn head(reason: &'static str, code: &'static str, ends: bool) -> FakeHead {
-    let waits = job(
-        7,
-        "pending",
-        &json!({"reason": reason, "reason_code": code}),
-    );
-    FakeHead::new(move |before, request| match request.route().as_str() {
-        "POST /jobs" => Response::json(201, &json!({"id": 7, "name": "x", "replayed": false})),
-        "POST /jobs/7/cancel" => Response::json(200, &json!({"items": []})),
-        "GET /jobs/7/logs" => Response::problem(404, "NOT_FOUND", "nothing yet"),
-        "GET /jobs/7" => Response::json(200, &waits),
-        _ if ends && before > 30 => Response::json(200, &finished_job(7, "succeeded", 0)),
-        _ => {
-            std::thread::sleep(std::time::Duration::from_millis(100));
-            Response::json(200, &waits)
-        }
-    })
-}
-
-const UNSATISFIABLE: &str = "requests 99 cpu, 1G; ready nodes have at most 4 cpu, 4G";
+use crate::cluster::{Cluster, task};
+use crate::home::assert_contains;
+use crate::proxy::Fault;
 
 #[test]
 fn unsatisfiable_job_is_cancelled_with_the_reason() {
-    let head = head(UNSATISFIABLE, "Unsatisfiable", false);
-    let home = Home::with_heads(&[&head.url()]);
-    for command in [&["run"][..], &["submit", "--wait"]] {
-        let before = head.calls().len();
-        let output = home.run(&[command, &["--cpu", "99", "--", "true"]].concat());
-        output.assert_exit(
-            125,
-            &["job 7 can never start: requests 99 cpu", "it was cancelled"],
-        );
-        let calls = &head.calls()[before..];
-        assert!(
-            calls.contains(&"POST /jobs/7/cancel".to_owned()),
-            "{calls:?}"
-        );
+    let cluster = Cluster::new();
+    for (job, command) in [(1, "run"), (2, "submit --wait")] {
+        let output = cluster.run(&format!("{command} --cpu 99 -- true"));
+        let reason = format!("job {job} can never start: requests 99 cpu");
+        output.assert_exit(125, &[&reason, "it was cancelled"]);
+        assert_eq!(cluster.state_of(job), "cancelled");
     }
 }
 
 #[test]
 fn pending_reason_is_printed_once() {
-    let head = head("waiting for 1 cpu on one of 3 nodes", "Resources", true);
-    let home = Home::with_heads(&[&head.url()]);
-    let output = home.run(&["submit", "--wait", "--", "true"]);
-    assert_eq!(output.code, 0, "{output:?}");
-    let count = output
-        .stderr
-        .matches("job 7 is pending: waiting for 1 cpu on one of 3 nodes (see goctl why 7)")
-        .count();
-    assert_eq!(count, 1, "{output:?}");
+    let cluster = Cluster::new();
+    let blocker = cluster.submit("--cpu 4");
+    cluster.start(blocker);
+    // The third check of the reason shows that goctl has handled the first two.
+    let output = cluster.intercept("submit --wait -- true", |route, earlier| {
+        if route == "GET /jobs/2" && earlier == 2 {
+            cluster.exit(blocker, 0);
+            cluster.complete(task(2, 0), 0);
+        }
+        Fault::None
+    });
+    output.assert_exit(0, &["pending: waiting for 1 cpu", "(see goctl why 2)"]);
+    assert_eq!(output.stderr.matches("job 2 is pending").count(), 1);
 }
 
 #[test]
 fn unknown_reason_codes_are_accepted() {
-    let shown: Value = job(
-        7,
-        "pending",
-        &json!({"reason": "r", "reason_code": "Weather"}),
-    );
-    let head = FakeHead::new(move |_, _| Response::json(200, &shown));
-    let home = Home::with_heads(&[&head.url()]);
-    assert!(home.run(&["show", "7"]).success().contains("reason     r"));
+    let cluster = Cluster::new();
+    cluster.submit("--cpu 99");
+    let newer = Fault::alter(|job| job["reason_code"] = json!("Weather"));
+    let output = cluster.run_with_faults("show 1", [newer]);
+    assert_contains(output.success(), "reason     requests 99 cpu");
 }
 
 #[test]
 fn submit_warns_about_unsatisfiable_jobs() {
-    let head = head(UNSATISFIABLE, "Unsatisfiable", false);
-    let home = Home::with_heads(&[&head.url()]);
-    let output = home.run(&["submit", "--cpu", "99", "--", "true"]);
-    output.assert_exit(0, &["warning: job 7 can never start: requests 99 cpu"]);
-    let output = home.run(&["submit", "-q", "--cpu", "99", "--", "true"]);
-    assert_eq!((output.success(), output.stderr.as_str()), ("7\n", ""));
+    let cluster = Cluster::new();
+    let output = cluster.run("submit --cpu 99 -- true");
+    output.assert_exit(0, &["warning: job 1 can never start: requests 99 cpu"]);
+    let quiet = cluster.run("submit -q --cpu 99 -- true");
+    quiet.assert_output("2\n", "");
 }

@@ -1,15 +1,17 @@
 //! `rerun`: options that are inherited from the old job, and their removal.
 
+use model::command::{Command, CommitPlan, Placement};
+use model::jobs::attempt::Outcome;
+use model::nodes::NodeRole;
 use serde_json::{Value, json};
 
-use crate::fake_head::{FakeHead, Response};
-use crate::support::{Home, job};
+use crate::cluster::{Cluster, task};
 
 /// Options, and the fields that they remove.
 const REMOVALS: [(&str, &str); 20] = [
     (
         "--retry=0",
-        "retry retry_delay_seconds retry_memory_factor retry_memory_max_bytes",
+        "retry requeue retry_delay_seconds retry_memory_factor retry_memory_max_bytes",
     ),
     (
         "--retry-mem=none",
@@ -17,7 +19,8 @@ const REMOVALS: [(&str, &str); 20] = [
     ),
     ("--retry-mem-max=none", "retry_memory_max_bytes"),
     ("--signal=none", "signal"),
-    ("--time=none", "time_limit_seconds"),
+    // The head rejects a signal without a time limit.
+    ("--time=none --signal=none", "time_limit_seconds signal"),
     ("-d none", "dependency"),
     ("--begin=none", "begin_at"),
     ("--mail-user=none", "mail_user"),
@@ -38,87 +41,90 @@ const REMOVALS: [(&str, &str); 20] = [
     ("--disk-limit=none", "disk_limit_bytes"),
 ];
 
-fn spec() -> Value {
-    json!({
-        "argv": ["true"], "retry": "3:oom", "retry_delay_seconds": 5, "retry_memory_factor": 2.0,
-        "retry_memory_max_bytes": 9, "signal": "USR1@60", "time_limit_seconds": 90,
-        "dependency": "afterok:1", "begin_at": "2030-01-01T00:00:00Z", "notify": ["end"],
-        "mail_user": "a@lab", "webhook": "ci", "inputs": [{"source": "a/b", "path": "b"}],
-        "outputs": [{"path": "c", "destination": "a/c"}], "licenses": {"matlab": 1},
-        "volumes": [{"name": "a", "read_only": true}], "secrets": [{"name": "key"}], "ports": [80],
-        "max_failures": 1, "output_limit_bytes": 9, "disk_limit_bytes": 9, "gpus": 2,
-        "gpu_model": "a100", "tags": ["old"],
-    })
-}
-
-/// The request that `rerun` sends for a job with [`spec`].
-fn request(options: &str) -> Value {
-    let head = FakeHead::new(|before, _| match before {
-        0 => Response::json(200, &job(7, "failed", &json!({"spec": spec()}))),
-        _ => Response::json(201, &json!({"id": 8, "name": "x", "replayed": false})),
-    });
-    let line = format!("rerun -q 7 {options}");
-    let args: Vec<&str> = line.split(' ').collect();
-    Home::with_heads(&[&head.url()]).run(&args).success();
-    head.requests()[1].json()
+/// A cluster whose job 2 has many options and is cancelled.
+fn cancelled() -> Cluster {
+    let cluster = Cluster::permissive();
+    cluster.admin("policy set --license matlab:1 --license ansys:1");
+    // The in-memory head sends no notifications.
+    cluster.admin(
+        "notifications set --smtp-host mail.invalid --mail-from go@lab.invalid \
+        --mail-domains lab.invalid --webhook-everyone",
+    );
+    let line = "secret set ci --webhook https://ci.invalid/";
+    let key = format!("whsec_{}", "A".repeat(32));
+    cluster.run_with_stdin(line, &key).success();
+    cluster.submit("");
+    cluster.submit(
+        "--retry 3:oom --retry-delay 5s --retry-mem 2 --retry-mem-max 4G --signal USR1@60 \
+        --time 90s -d afterok:1 --begin 2026-01-01T00:00 --notify end --mail-user a@lab.invalid \
+        --webhook ci --input data/b --output c:data/{task} -L matlab -v data:ro --secret key \
+        --network bridge -p 80 --array 1-2 --max-failures 1 --output-limit 9M --disk-limit 9M \
+        --gpus 2:a100 --tag old",
+    );
+    cluster.ok("cancel 2");
+    cluster
 }
 
 #[test]
 fn none_removes_an_inherited_option_and_no_other() {
+    let cluster = cancelled();
+    let spec = cluster.json("show 2 --spec");
     for (options, fields) in REMOVALS {
-        let mut expected = spec();
+        let mut expected = spec.clone();
         for field in fields.split(' ') {
             expected.as_object_mut().unwrap().remove(field).unwrap();
         }
-        assert_eq!(request(options), expected, "{options}");
+        let output = cluster.run(&format!("rerun -q 2 {options}"));
+        assert_eq!(output.accepted(), expected, "{options}");
     }
 }
 
 #[test]
 fn values_after_none_replace_the_inherited_ones() {
-    let sent = request("--license=none -L ansys --gpus=none --notify=none --begin=+2h");
-    let fields = [
-        "licenses",
-        "gpus",
-        "gpu_model",
-        "notify",
-        "begin_at",
-        "begin_delay_seconds",
-    ];
-    let expected = json!([{"ansys": 1}, 0, null, [], null, 7_200]);
-    assert_eq!(json!(fields.map(|field| &sent[field])), expected);
+    let line = "rerun 2 --license=none -L ansys --gpus=none --notify=none --begin=+2h";
+    let sent = cancelled().run(line).accepted();
+    assert_eq!(sent["licenses"], json!({"ansys": 1}));
+    assert_eq!(sent["gpus"], 0);
+    assert_eq!(sent["gpu_model"], Value::Null);
+    assert_eq!(sent["notify"], json!([]));
+    assert_eq!(sent["begin_at"], Value::Null);
+    assert_eq!(sent["begin_delay_seconds"], 7_200);
+}
+
+#[test]
+fn outputs_are_replaced_and_the_maximum_memory_is_raised() {
+    let cluster = cancelled();
+    cluster.ok("rerun 2 --output a:data/new{task} --mem 8G");
+    let spec = cluster.json("show 3 --spec");
+    let outputs = json!([{"path": "a", "destination": "data/new{task}"}]);
+    assert_eq!(spec["outputs"], outputs);
+    assert_eq!(spec["retry_memory_max_bytes"], 8_u64 << 30);
 }
 
 #[test]
 fn gang_runs_again_as_a_whole() {
-    let spec = json!({"argv": ["true"], "nodes": 2, "constraints": ["ssd"], "exclusive": true});
-    let states = json!([
-        {"state": "failed", "count": 1, "indices": "0"},
-        {"state": "cancelled", "count": 1, "indices": "1"},
-    ]);
-    let gang = job(
-        7,
-        "failed",
-        &json!({"spec": spec, "array": {"count": 2, "states": states}}),
-    );
-    let head = FakeHead::new(move |_, request| match request.route().as_str() {
-        "GET /jobs/7" => Response::json(200, &gang),
-        _ => Response::json(201, &json!({"id": 8, "name": "x", "replayed": false})),
+    let cluster = Cluster::new();
+    let nodes = [cluster.head.node, cluster.join("n2", NodeRole::Worker)];
+    cluster.submit("--nodes 2 --constraint !old --exclusive");
+    let placements = (0..).zip(nodes).map(|(rank, node)| Placement {
+        task: task(1, rank),
+        node,
+        deadline: None,
     });
-    let home = Home::with_heads(&[&head.url()]);
-    let output = home.run(&["rerun", "-q", "7", "--failed"]);
-    assert_eq!((output.success(), output.stderr.as_str()), ("8\n", ""));
-    assert_eq!(head.requests()[1].json(), spec);
-    let plain = [
-        "rerun",
-        "-q",
-        "7",
-        "--nodes=none",
-        "--constraint=none",
-        "--no-exclusive",
-    ];
-    home.run(&plain).success();
-    assert_eq!(head.requests()[3].json(), json!({"argv": ["true"]}));
-    home.run(&["rerun", "7_1"])
-        .assert_exit(2, &["run only together"]);
+    cluster.apply(Command::CommitPlan(CommitPlan {
+        placements: placements.collect(),
+        ..CommitPlan::default()
+    }));
+    cluster.exit(task(1, 0), 1);
+    cluster.exit_with(task(1, 1), 143, |report| {
+        report.outcome = Outcome::Cancelled
+    });
+    let spec = |job| cluster.json(&format!("show {job} --spec"));
+    cluster.run("rerun -q 1 --failed").assert_output("2\n", "");
+    assert_eq!(spec(2), spec(1));
+    cluster.ok("rerun 1 --nodes=none --constraint=none --no-exclusive");
+    cluster.submit("");
+    assert_eq!(spec(3), spec(4));
+    let rank = cluster.run("rerun 1_1");
+    rank.assert_exit(2, &["run only together"]);
 }

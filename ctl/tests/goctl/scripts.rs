@@ -2,60 +2,37 @@
 
 use serde_json::json;
 
-use crate::fake_head::{FakeHead, Response};
-use crate::support::Home;
+use crate::cluster::Cluster;
+use crate::home::Output;
 
-fn accepts() -> FakeHead {
-    FakeHead::new(|_, _| Response::json(201, &json!({"id": 7, "name": "x", "replayed": false})))
+fn submit(cluster: &Cluster, script: impl AsRef<[u8]>) -> Output {
+    cluster.write("job.sh", script);
+    cluster.run("submit -q job.sh")
 }
 
 #[test]
 fn windows_scripts_are_converted() {
-    let head = accepts();
-    let home = Home::with_heads(&[&head.url()]);
-    home.write(
-        "job.sh",
-        "\u{feff}#!/bin/sh\r\n#GO --mem 32M --time 1m\r\necho $1\r\n",
-    );
-    let output = home.run(&["submit", "-q", "job.sh"]);
-    assert_eq!(output.success(), "7\n");
-    assert_eq!(
-        output.stderr,
-        "warning: job.sh has Windows line endings (CRLF): converted to Unix ones\n"
-    );
-    let sent = head.requests()[0].json();
-    assert_eq!(
-        sent["script"],
-        "#!/bin/sh\n#GO --mem 32M --time 1m\necho $1\n"
-    );
-    assert_eq!(
-        (&sent["memory_bytes"], &sent["time_limit_seconds"]),
-        (&json!(32 << 20), &json!(60))
-    );
-    home.write(
-        "job.json",
-        "\u{feff}{\"script\": \"#!/bin/sh\\r\\ntrue\\r\\n\"}",
-    );
-    home.run(&["submit", "-f", "job.json"]).success();
-    assert_eq!(head.requests()[1].json()["script"], "#!/bin/sh\ntrue\n");
-    let utf16: Vec<u8> = "\u{feff}true\n"
-        .encode_utf16()
-        .flat_map(u16::to_le_bytes)
-        .collect();
-    std::fs::write(home.path("wide.sh"), utf16).unwrap();
-    home.run(&["submit", "wide.sh"])
-        .assert_exit(2, &["UTF-16", "save it as UTF-8"]);
+    let cluster = Cluster::new();
+    let script = "\u{feff}#!/bin/sh\r\n#GO --mem 32M --time 1m\r\nls\r\n";
+    let warning = "warning: job.sh has Windows line endings (CRLF): converted to Unix ones\n";
+    submit(&cluster, script).assert_output("1\n", warning);
+    let spec = cluster.json("show 1 --spec");
+    assert_eq!(spec["script"], "#!/bin/sh\n#GO --mem 32M --time 1m\nls\n");
+    assert_eq!(spec["memory_bytes"], 32 << 20);
+    assert_eq!(spec["time_limit_seconds"], 60);
+    let file = "\u{feff}{\"script\": \"#!/bin/sh\\r\\ntrue\\r\\n\"}";
+    cluster.write("job.json", file);
+    cluster.ok("submit -f job.json");
+    assert_eq!(cluster.json("show 2 --spec")["script"], "#!/bin/sh\ntrue\n");
+    submit(&cluster, b"\xff\xfel\0s\0\n\0").assert_rejected(&["UTF-16", "save it as UTF-8"]);
 }
 
 #[test]
 fn carriage_returns_in_data_are_preserved() {
-    let head = accepts();
-    let home = Home::with_heads(&[&head.url()]);
+    let cluster = Cluster::new();
     let script = "#!/bin/sh\nprintf 'GET / HTTP/1.0\r\n'\n";
-    home.write("job.sh", script);
-    let output = home.run(&["submit", "-q", "job.sh"]);
-    assert_eq!((output.success(), output.stderr.as_str()), ("7\n", ""));
-    assert_eq!(head.requests()[0].json()["script"], script);
+    submit(&cluster, script).assert_output("1\n", "");
+    assert_eq!(cluster.json("show 1 --spec")["script"], script);
 }
 
 /// Scripts and the expected warnings.
@@ -81,58 +58,37 @@ const SCRIPTS: [(&str, &str); 5] = [
 
 #[test]
 fn ignored_directives_cause_warnings() {
-    let head = accepts();
-    let home = Home::with_heads(&[&head.url()]);
-    for (script, warning) in SCRIPTS {
-        home.write("job.sh", script);
-        let output = home.run(&["submit", "-q", "job.sh"]);
+    let cluster = Cluster::new();
+    for (job, (script, warning)) in (1..).zip(SCRIPTS) {
         let expected = match warning {
             "" => String::new(),
             warning => format!("warning: {warning}\n"),
         };
-        assert_eq!(
-            (output.success(), &output.stderr),
-            ("7\n", &expected),
-            "{script}"
-        );
+        submit(&cluster, script).assert_output(&format!("{job}\n"), &expected);
     }
-    let output = home.run(&["submit", "-q", "--no-directives", "job.sh"]);
-    assert_eq!(output.stderr, "");
+    assert_eq!(cluster.run("submit -q --no-directives job.sh").stderr, "");
 }
 
 #[test]
 fn options_after_the_script_cause_a_warning() {
-    let head = accepts();
-    let home = Home::with_heads(&[&head.url()]);
-    home.write("job.sh", "echo $*\n");
-    let output = home.run(&["submit", "job.sh", "-n", "3", "--mem", "8G", "file"]);
-    output.success();
-    assert!(
-        output.stderr.contains("warning: --mem follows job.sh"),
-        "{output:?}"
-    );
-    assert_eq!(
-        head.requests()[0].json(),
-        json!({"name": "job", "script": "echo $*\n", "args": ["-n", "3", "--mem", "8G", "file"]})
-    );
+    let cluster = Cluster::new();
+    cluster.write("job.sh", "echo $*\n");
+    let output = cluster.run("submit job.sh -n 3 --mem 8G file");
+    output.assert_exit(0, &["warning: --mem follows job.sh"]);
+    let args = ["-n", "3", "--mem", "8G", "file"];
+    let expected = json!({"name": "job", "script": "echo $*\n", "args": args});
+    assert_eq!(output.body(), expected);
     for option in ["--dry-run", "--check", "--wait", "--context=test"] {
-        let output = home.run(&["submit", "job.sh", option]);
-        assert!(
-            output.stderr.contains(&format!("{option} follows job.sh")),
-            "{output:?}"
-        );
+        let output = cluster.run(&format!("submit job.sh {option}"));
+        output.assert_exit(0, &[&format!("{option} follows job.sh")]);
     }
 }
 
 #[test]
 fn equivalent_slurm_and_docker_options_are_accepted() {
-    let head = accepts();
-    let home = Home::with_heads(&[&head.url()]);
     let line = "submit --job-name a --cpus-per-task 2 --memory 2g --partition short --rm \
         --time 2-00:00:00 -i x -- true";
-    home.run(&line.split_whitespace().collect::<Vec<_>>())
-        .success();
     let expected = json!({"name": "a", "cpu": 2.0, "memory_bytes": 2_u64 << 30, "queue": "short",
         "time_limit_seconds": 172_800, "image": "x", "argv": ["true"]});
-    assert_eq!(head.requests()[0].json(), expected);
+    assert_eq!(Cluster::permissive().run(line).accepted(), expected);
 }

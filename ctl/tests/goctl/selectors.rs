@@ -1,220 +1,117 @@
 //! Job selectors: tags, names and ranges.
 
-use serde_json::{Value, json};
+use crate::cluster::{Cluster, task};
+use crate::proxy::Fault;
 
-use crate::fake_head::{FakeHead, ReceivedRequest, Response};
-use crate::support::{Home, finished_job, job};
-
-fn list(items: &Value) -> Response {
-    Response::json(200, &json!({ "items": items })).with("GoDocker-Index", "40")
-}
-
-fn lists_finished(request: &ReceivedRequest) -> bool {
-    request.path.contains("state=succeeded")
-}
-
-/// A head with the finished jobs 7 and 8, which have the tag `nightly`.
-fn nightly() -> FakeHead {
-    FakeHead::new(|_, request| match request.route().as_str() {
-        "GET /jobs" if request.path.contains("tag=nightly") && lists_finished(request) => {
-            list(&json!([
-                finished_job(8, "succeeded", 0),
-                finished_job(7, "failed", 3)
-            ]))
-        }
-        "GET /jobs"
-            if request.path.contains("tag=nightly")
-                && request.path.contains("include_finished=true") =>
-        {
-            list(&json!([finished_job(7, "failed", 3)]))
-        }
-        "GET /jobs" => list(&json!([])),
-        _ => Response::problem(404, "NOT_FOUND", "no such job"),
-    })
+/// A cluster with the finished jobs 1 and 2, which have the tag `nightly`.
+fn nightly() -> Cluster {
+    let cluster = Cluster::new();
+    cluster.complete(cluster.submit("--tag nightly"), 3);
+    cluster.advance(86_400);
+    cluster.complete(cluster.submit("--tag nightly"), 0);
+    cluster.submit("");
+    cluster
 }
 
 #[test]
 fn finished_jobs_are_selected_by_tag() {
-    let head = nightly();
-    let home = Home::with_heads(&[&head.url()]);
-    let output = home.run(&["wait", "tag:nightly"]);
-    assert_eq!(output.code, 10, "{output:?}");
-    assert!(
-        output.stderr.contains("job 7 \"align\" failed"),
-        "{output:?}"
-    );
-    assert!(
-        output.stderr.contains("job 8 \"align\" succeeded"),
-        "{output:?}"
-    );
-    let ps = home.run(&["ps", "tag:nightly", "-o", "name"]);
-    assert_eq!(ps.success(), "8\n7\n");
-    home.run(&["wait", "tag:nightly", "--since", "2026-11-01", "--utc"]);
-    let last = head.requests().last().unwrap().path.clone();
-    assert!(last.contains("since=2026-11-01T00%3A00%3A00Z"), "{last}");
+    let cluster = nightly();
+    let output = cluster.run("wait tag:nightly");
+    output.assert_exit(10, &["job 1 \"align\" failed", "job 2 \"align\" succeeded"]);
+    assert_eq!(cluster.ok("ps tag:nightly -o name"), "2\n1\n");
+    let recent = cluster.run("wait tag:nightly --since 2025-11-25 --utc");
+    recent.assert_exit(0, &["job 2 "]);
 }
 
 #[test]
 fn unknown_tags_and_names_are_errors() {
-    let head = nightly();
-    let home = Home::with_heads(&[&head.url()]);
-    for command in ["wait", "eff", "cancel", "ps"] {
+    let cluster = nightly();
+    for (command, code) in [("wait", 125), ("eff", 3), ("cancel", 3), ("ps", 3)] {
         for selector in ["tag:nigthly", "name:aling*"] {
-            let output = home.run(&[command, selector]);
-            let code = if command == "wait" { 125 } else { 3 };
+            let output = cluster.run(&format!("{command} {selector}"));
             output.assert_exit(code, &["no job of yours", "goctl ps -a"]);
         }
     }
     // A known tag without active jobs is not an error.
-    let output = home.run(&["cancel", "tag:nightly", "--yes"]);
-    assert_eq!(
-        (output.code, output.stderr.as_str()),
-        (0, "no matching jobs to cancel\n")
-    );
-    home.run(&["ps", "40-42"])
-        .assert_exit(3, &["none of these jobs exists"]);
-}
-
-/// A head whose jobs from `first` to `last` run until the events are read.
-fn busy(first: u64, last: u64) -> FakeHead {
-    FakeHead::new(move |_, request| match request.route().as_str() {
-        "GET /jobs" if lists_finished(request) => list(&json!([])),
-        "GET /jobs" => {
-            let items = (first..=last)
-                .rev()
-                .map(|id| job(id, "running", &json!({})));
-            list(&items.collect())
-        }
-        "GET /whoami" => Response::json(
-            200,
-            &json!({"user": {"name": "ada", "role": "user", "created_at": ""}, "token": "t",
-                "expires_at": "", "cluster": "lab"}),
-        ),
-        "GET /events" => {
-            assert!(request.path.contains("after=40"), "{request:?}");
-            let event = |id: u64| {
-                let event =
-                    json!({"index": 40 + id, "time": "", "type": "job.finished", "job": id});
-                format!("event: job.finished\nid: {}\ndata: {event}\n\n", 40 + id)
-            };
-            let body: String = (1..=last).map(event).collect();
-            Response::text(vec![("Content-Type", "text/event-stream".into())], &body)
-        }
-        path => {
-            let id = path.split('/').nth(2).and_then(|id| id.parse().ok());
-            Response::json(200, &finished_job(id.unwrap(), "succeeded", 0))
-        }
-    })
+    let output = cluster.run("cancel tag:nightly --yes");
+    output.assert_output("", "no matching jobs to cancel\n");
+    let range = cluster.run("ps 40-42");
+    range.assert_exit(3, &["none of these jobs exists"]);
 }
 
 #[test]
 fn wait_uses_one_event_stream_for_many_jobs() {
-    let head = busy(100, 400);
-    let home = Home::with_heads(&[&head.url()]);
-    let any = home.run(&["wait", "--any", "all"]);
-    assert_eq!(any.code, 0, "{any:?}");
-    assert!(
-        any.stderr.contains("job 100 \"align\" succeeded"),
-        "{any:?}"
-    );
-    assert_eq!(
-        head.calls(),
-        [
-            "GET /jobs",
-            "GET /whoami",
-            "GET /events",
-            "GET /jobs/100/wait"
-        ]
-    );
-    let head = busy(1, 30);
-    let home = Home::with_heads(&[&head.url()]);
-    let all = home.run(&["wait", "all"]);
+    let cluster = Cluster::new();
+    cluster.submit_many(31);
+    let listed_at = cluster.head.store.newest();
+    // The jobs finish between the list and the stream.
+    let any = cluster.intercept("wait --any all", |route, _| {
+        if route == "GET /events" {
+            cluster.run_as("alice", "submit -- unrelated").success();
+            cluster.complete(task(32, 0), 1);
+            cluster.complete(task(1, 0), 0);
+        }
+        Fault::None
+    });
+    any.assert_exit(0, &["job 1 \"align\" succeeded"]);
+    let routes = "GET /jobs, GET /whoami, GET /events, GET /jobs/1/wait";
+    assert_eq!(any.routes().join(", "), routes);
+    assert_eq!(any.requests[2].query["after"], listed_at.to_string());
+    let all = cluster.intercept("wait all", |route, earlier| {
+        if route == "GET /events" {
+            assert_eq!(earlier, 0, "a second stream was opened");
+            (2..=31).for_each(|job| cluster.complete(task(job, 0), 0));
+        }
+        Fault::None
+    });
     assert_eq!((all.code, all.stderr.lines().count()), (0, 30), "{all:?}");
-    let streams = head
-        .calls()
-        .iter()
-        .filter(|call| *call == "GET /events")
-        .count();
-    assert_eq!(streams, 1);
 }
 
 #[test]
 fn cancelling_jobs_of_others_by_range_needs_confirmation() {
-    let head = FakeHead::new(|_, request| match request.route().as_str() {
-        "GET /whoami" => Response::json(
-            200,
-            &json!({"user": {"name": "ada", "role": "operator", "created_at": ""}, "token": "t",
-                "expires_at": "", "cluster": "lab"}),
-        ),
-        "GET /jobs/41" => Response::json(200, &job(41, "running", &json!({"owner": "bob"}))),
-        "GET /jobs/42" => Response::json(200, &finished_job(42, "succeeded", 0)),
-        "POST /jobs:cancel" => {
-            let items = request.json()["ids"].as_array().unwrap().clone();
-            let items = items
-                .iter()
-                .map(|id| json!({"id": id, "result": "stopping"}));
-            Response::json(200, &json!({"items": items.collect::<Value>()}))
-        }
-        _ => Response::json(200, &job(40, "running", &json!({}))),
-    });
-    let home = Home::with_heads(&[&head.url()]);
-    let output = home.run(&["cancel", "40-42"]);
+    let cluster = Cluster::logged_in_as("op");
+    cluster.submit("");
+    for _ in 2..=4 {
+        cluster.run_as("bob", "submit -- true").success();
+    }
+    cluster.complete(task(3, 0), 0);
+    let output = cluster.run("cancel 1-3");
     output.assert_exit(2, &["Cancel 1 job of bob", "--yes"]);
-    assert!(!head.calls().contains(&"POST /jobs:cancel".to_owned()));
-    home.run(&["cancel", "40-42", "--yes"]).success();
-    home.run(&["cancel", "41"]).success();
+    assert_eq!(cluster.ok("ps -A -o name"), "4\n2\n1\n");
+    cluster.ok("cancel 1-3 --yes");
+    cluster.ok("cancel 4");
+    assert_eq!(cluster.ok("ps -A -o name"), "");
 }
 
 #[test]
 fn truncated_ids_on_stdin_are_rejected() {
-    let head = FakeHead::new(|_, _| Response::json(200, &json!({"items": []})));
-    let home = Home::with_heads(&[&head.url()]);
     let many = "12345678901234567890123\n".repeat(100_001);
-    home.run_with_stdin(&["cancel", "@-"], &many)
-        .assert_exit(2, &["more than 100000 jobs"]);
-    assert_eq!(head.calls(), [""; 0]);
+    let output = Cluster::new().run_with_stdin("cancel @-", &many);
+    output.assert_rejected(&["more than 100000 jobs"]);
 }
 
 #[test]
 fn all_jobs_of_a_user_can_be_cancelled() {
-    let head = FakeHead::new(|_, request| match request.route().as_str() {
-        "GET /jobs" => {
-            assert!(request.path.contains("user=alice"), "{request:?}");
-            list(&json!([job(4, "running", &json!({"owner": "alice"}))]))
-        }
-        _ => Response::json(200, &json!({"items": [{"id": 4, "result": "stopping"}]})),
-    });
-    let home = Home::with_heads(&[&head.url()]);
-    let args = ["cancel", "--user", "alice"];
-    home.run(&args)
-        .assert_exit(2, &["Cancel 1 job of alice", "--yes"]);
-    let output = home.run(&[&args[..], &["--yes"]].concat());
-    assert_eq!(output.success(), "job 4: stopping\n");
-    assert_eq!(head.requests().pop().unwrap().json()["ids"], json!([4]));
-    home.run(&["cancel", "--user", ""])
-        .assert_exit(2, &["--user"]);
+    let cluster = Cluster::logged_in_as("op");
+    cluster.submit("");
+    cluster.run_as("bob", "submit -- true").success();
+    let cancel = |user| cluster.run(&format!("cancel --user {user}"));
+    cancel("bob").assert_exit(2, &["Cancel 1 job of bob", "--yes"]);
+    assert_eq!(cancel("bob --yes").success(), "job 2: cancelled\n");
+    cancel("''").assert_rejected(&["--user"]);
+    assert_eq!(cluster.ok("ps -A -o name"), "1\n");
 }
 
 #[test]
 fn single_job_can_be_selected_by_tag_or_name() {
-    let head = FakeHead::new(|_, request| match request.route().as_str() {
-        "GET /jobs" if lists_finished(request) => list(&json!([])),
-        "GET /jobs" if request.path.contains("tag=one") => {
-            list(&json!([job(4, "running", &json!({}))]))
-        }
-        "GET /jobs" => list(&json!([
-            job(5, "running", &json!({})),
-            job(4, "running", &json!({}))
-        ])),
-        _ => Response::json(200, &job(4, "running", &json!({}))),
-    });
-    let home = Home::with_heads(&[&head.url()]);
-    home.run(&["show", "tag:one"]).success();
-    assert!(head.calls().contains(&"GET /jobs/4".to_owned()));
-    for command in [&["show"][..], &["logs"], &["files", "ls"]] {
+    let cluster = Cluster::new();
+    cluster.submit("--tag one");
+    cluster.submit("");
+    assert_eq!(cluster.json("show tag:one"), cluster.json("show 1"));
+    for command in ["show", "logs", "files ls"] {
         for selector in ["name:align", "last:2"] {
-            let output = home.run(&[command, &[selector]].concat());
-            output.assert_exit(2, &["several jobs match", "5, 4"]);
+            let output = cluster.run(&format!("{command} {selector}"));
+            output.assert_exit(2, &["several jobs match", "2, 1"]);
         }
     }
 }

@@ -1,66 +1,72 @@
 //! `watch` without a terminal.
 
-use serde_json::json;
+use model::JobId;
+use model::jobs::assignment::AttemptEvent;
+use model::jobs::control::ControlEvent;
+use model::store::ReplicatedStore;
 
-use crate::fake_head::{FakeHead, Response};
-use crate::support::{Home, finished_job, job};
+use crate::cluster::{Cluster, task};
+use crate::proxy::Fault;
 
 #[test]
 fn array_is_polled_until_it_ends_with_its_exit_code() {
-    let head = FakeHead::new(|before, _| {
-        let array = |rest: &str| {
-            let group = |state: &str, count: u32| json!({"state": state, "count": count});
-            json!({"count": 10, "states": [group("succeeded", 4), group(rest, 6)]})
-        };
-        let job = match before {
-            0 | 1 => job(7, "running", &json!({"array": array("running")})),
-            _ => job(
-                7,
-                "failed",
-                &json!({"array": array("failed"), "exit_code": 3}),
-            ),
-        };
-        Response::json(200, &job)
+    let cluster = Cluster::new();
+    cluster.submit("--array 1-10 --mem 1G");
+    (1..=4).for_each(|index| cluster.complete(task(1, index), 0));
+    (5..=10).for_each(|index| cluster.start(task(1, index)));
+    let output = cluster.intercept("watch 1", |_, earlier| {
+        if earlier == 2 {
+            (5..=10).for_each(|index| cluster.exit(task(1, index), 3));
+        }
+        Fault::None
     });
-    let output = Home::with_heads(&[&head.url()]).run(&["watch", "7"]);
     output.assert_exit(3, &["40% 4 done, 6 running", "100% 4 done, 6 failed"]);
-    assert_eq!(output.stderr.lines().count(), 3, "{output:?}");
+    assert_eq!(output.stderr.lines().count(), 3, "{}", output.stderr);
 }
 
 #[test]
 fn many_jobs_are_one_row_and_are_read_from_the_list() {
-    let head = FakeHead::new(|before, request| match request.route().as_str() {
-        "GET /jobs" => {
-            let ids = match before {
-                0 => 1..=100,
-                1 => 2..=100,
-                _ => 101..=101,
-            };
-            let items: Vec<_> = ids.map(|id| job(id, "running", &json!({}))).collect();
-            Response::json(200, &json!({"items": items}))
+    let cluster = Cluster::new();
+    cluster.submit_many(100);
+    let output = cluster.intercept("watch", |route, earlier| {
+        match (route, earlier) {
+            ("GET /jobs", 0) => (1..=100).for_each(|job| cluster.start(task(job, 0))),
+            ("GET /jobs", 1) => cluster.exit(task(1, 0), 3),
+            ("GET /jobs", _) => {
+                (2..=100).for_each(|job| cluster.exit(task(job, 0), 0));
+                cluster.run_as("alice", "submit -- unrelated").success();
+            }
+            _ => {}
         }
-        "GET /jobs/1" => Response::json(200, &finished_job(1, "failed", 3)),
-        route => {
-            let id = route.rsplit('/').next().unwrap().parse().unwrap();
-            Response::json(200, &finished_job(id, "succeeded", 0))
-        }
+        Fault::None
     });
-    let output = Home::with_heads(&[&head.url()]).run(&["watch"]);
-    output.assert_exit(
-        10,
-        &["100 jobs: 1% 1 failed, 99 running", "99 done, 1 failed"],
-    );
-    assert_eq!(output.stderr.lines().count(), 4, "{output:?}");
-    assert_eq!(head.calls().len(), 3 + 100);
+    let steps = ["100 jobs: 1% 1 failed, 99 running", "99 done, 1 failed"];
+    output.assert_exit(10, &steps);
+    assert_eq!(output.stderr.lines().count(), 4, "{}", output.stderr);
+    assert_eq!(output.requests.len(), 3 + 100);
 }
 
 #[test]
 fn suspension_of_tasks_is_shown_when_it_begins_and_ends() {
-    let head = FakeHead::new(|before, _| {
-        let state = ["suspended", "running", "succeeded"][before.min(2)];
-        let array = json!({"count": 2, "states": [{"state": state, "count": 2}]});
-        Response::json(200, &job(7, state, &json!({"array": array})))
+    let cluster = Cluster::new();
+    cluster.submit("--array 1-2");
+    (1..=2).for_each(|index| cluster.start(task(1, index)));
+    cluster.run_as("op", "suspend 1").success();
+    for index in 1..=2 {
+        let state = cluster.head.store.read();
+        let attempt = state.job(JobId(1)).unwrap().tasks[&index]
+            .attempt()
+            .unwrap();
+        let frozen = ControlEvent::Frozen(attempt.control.as_ref().unwrap().revision);
+        cluster.report(task(1, index), AttemptEvent::Control(frozen));
+    }
+    let output = cluster.intercept("watch 1", |_, earlier| {
+        match earlier {
+            0 => {}
+            1 => cluster.run_as("op", "resume 1").assert_exit(0, &[]),
+            _ => (1..=2).for_each(|index| cluster.exit(task(1, index), 0)),
+        }
+        Fault::None
     });
-    let output = Home::with_heads(&[&head.url()]).run(&["watch", "7"]);
     output.assert_exit(0, &["0% 2 suspended\n", "0% 2 running\n", "100% 2 done\n"]);
 }

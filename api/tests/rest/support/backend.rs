@@ -8,8 +8,8 @@ use api::backend::files::FileBackend;
 use api::backend::samples::{AttemptLocation, PointStream, SampleBackend};
 use api::backend::sessions::{NodeSession, OpenSession, Output, SessionError, SessionInfo};
 use api::backend::{
-    BackendError, ClusterCa, Counters, LogRequest, LogResponse, LogStart, RaftMember, RaftRole,
-    RaftStatus,
+    BackendError, ClusterCa, Counters, LogRequest, LogResponse, LogStart, LogStream, RaftMember,
+    RaftRole, RaftStatus,
 };
 use api_types::cluster::health::NodeDiagnostics;
 use bytes::Bytes;
@@ -38,6 +38,8 @@ pub struct MockBackend {
     store: Arc<MemoryStore>,
     /// The stdout of every attempt, or the error of reading it.
     pub output: Mutex<Result<Vec<u8>, BackendError>>,
+    /// The stderr of every attempt, if it differs from `output`.
+    pub stderr: Mutex<Option<Vec<u8>>>,
     pub files: MockFiles,
     /// The head whose history the others still need.
     pub history_source: Mutex<Option<NodeId>>,
@@ -83,6 +85,7 @@ impl MockBackend {
         MockBackend {
             store,
             output: Mutex::new(Ok(Vec::new())),
+            stderr: Mutex::default(),
             history_source: Mutex::default(),
             missing_segments: Mutex::default(),
             files: MockFiles::default(),
@@ -120,7 +123,11 @@ impl Backend for MockBackend {
                 let (offset, chunks) = (0, Box::pin(stream::unfold(receiver, next)));
                 return Ok(LogResponse { offset, chunks });
             }
-            let bytes = self.output.lock().unwrap().clone()?;
+            let stdout = self.output.lock().unwrap().clone()?;
+            let bytes = match request.stream {
+                LogStream::Stdout => stdout,
+                LogStream::Stderr => self.stderr.lock().unwrap().clone().unwrap_or(stdout),
+            };
             let length = bytes.len() as u64;
             let offset = match request.position {
                 LogStart::Offset(offset) => offset.min(length),

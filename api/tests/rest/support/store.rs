@@ -53,6 +53,8 @@ struct Inner {
     events_read: usize,
     /// Milliseconds added to the time of the next entry. If not 0, it grows with every entry.
     ticks: u64,
+    /// Milliseconds added to the time of every entry, besides `ticks`.
+    advanced: u64,
 }
 
 impl MemoryStore {
@@ -173,6 +175,12 @@ impl MemoryStore {
         self.inner.lock().unwrap().scans.clone()
     }
 
+    /// Moves the clock forward without starting it.
+    #[allow(dead_code, reason = "only the tests of goctl use it")]
+    pub fn advance(&self, millis: u64) {
+        self.inner.lock().unwrap().advanced += millis;
+    }
+
     /// Stamps later entries `millis` later.
     pub fn skip_time(&self, millis: u64) {
         self.inner.lock().unwrap().ticks += millis;
@@ -205,7 +213,7 @@ impl ReplicatedStore for MemoryStore {
                 inner.ticks += 1;
             }
             let index = LogIndex(inner.index);
-            let time = model::Timestamp(NOW.0 + inner.ticks);
+            let time = model::Timestamp(NOW.0 + inner.advanced + inner.ticks);
             let (reply, changes) = inner.state.apply(EntryMeta { index, time }, command);
             inner.finished.extend(changes.finished_jobs);
             inner.finished.extend(changes.imported_jobs);
@@ -365,11 +373,13 @@ impl ReplicatedStore for MemoryStore {
                 && (search.user.as_ref()).is_none_or(|user| *user == record.actor.user)
         };
         let records = inner.audit.iter().rev().filter(selected);
+        let more = records.clone().count() > search.limit;
         let records: Vec<_> = records.take(search.limit).cloned().collect();
+        let next = records.last().filter(|_| more).map(|(index, _)| *index);
         Box::pin(async move {
             disk_result.map(|()| AuditPage {
                 events: records,
-                next: None,
+                next,
             })
         })
     }
