@@ -437,8 +437,13 @@ mod tests {
         let Command::Submit(submit) = parse(&args).unwrap().command else {
             panic!("unexpected command");
         };
-        assert_eq!(submit.job.options.cpu, Some(3.0));
-        assert_eq!(submit.job.options.env.len(), 2);
+        let request = submit
+            .job
+            .options
+            .applied(serde_json::json!({}), &Environment::default())
+            .unwrap();
+        assert_eq!(request.cpu, Some(3.0));
+        assert_eq!(request.env.len(), 2);
         assert_eq!(submit.job.argv, ["true"]);
         assert!(submit.job.is_command);
     }

@@ -10,8 +10,8 @@ use jiff::tz::TimeZone;
 use notation::job::{Client, EntriesFormat};
 use notation::usage_error::UsageError;
 
-use crate::entries;
-use crate::limits::EXIT_CLI_ERROR;
+use crate::limits::{CONFIG_BYTES_MAX, EXIT_CLI_ERROR};
+use crate::{entries, text};
 
 /// The process environment.
 #[derive(Clone, Debug, Default)]
@@ -81,11 +81,16 @@ impl Client for Environment {
     }
 
     fn entries(&self, path: &Path, format: EntriesFormat) -> Result<Vec<String>, UsageError> {
-        entries::read(path, format).map_err(|error| UsageError {
-            message: error.message,
-            hint: error.hint,
-            field: error.field,
-        })
+        entries::read(path, format).map_err(UsageError::from)
+    }
+
+    fn read(&self, path: &Path, hint: &str) -> Result<String, UsageError> {
+        Ok(text::read_limited(
+            path,
+            CONFIG_BYTES_MAX,
+            hint,
+            &mut std::io::stdin(),
+        )?)
     }
 
     fn warn(&self, message: &str) {

@@ -5,9 +5,8 @@ mod hint;
 use std::fmt;
 
 use api_types::problem::{Problem, code};
+use notation::format::sanitize;
 use notation::usage_error::UsageError;
-
-use crate::output::format::sanitize;
 
 /// Kinds of error, each with its own exit code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -238,6 +237,16 @@ impl From<UsageError> for CliError {
             hint: error.hint,
             field: error.field,
             ..CliError::usage(error.message)
+        }
+    }
+}
+
+impl From<CliError> for UsageError {
+    fn from(error: CliError) -> UsageError {
+        UsageError {
+            message: error.message,
+            hint: error.hint,
+            field: error.field,
         }
     }
 }

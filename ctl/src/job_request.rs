@@ -63,7 +63,7 @@ pub fn load_program(
             warnings.extend(misplaced(path, args));
             Ok(program)
         }
-        [] if job.options.image.is_none() => {
+        [] if !job.options.has("image") => {
             let hint = "use a script, a command after --, --wrap LINE or --file FILE";
             Err(CliError::usage("nothing to run").field("SCRIPT").hint(hint))
         }

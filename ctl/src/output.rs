@@ -15,7 +15,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::environment::Environment;
 use crate::error::{CliError, ErrorKind};
 use table::{Column, Layout};
 
@@ -173,6 +172,31 @@ impl Output {
         }
     }
 
+    /// Prints a status: for people as a summary and a table, as CSV only the rows of the table.
+    ///
+    /// # Errors
+    /// Returns an error if standard output is closed, or a column is unknown.
+    pub fn print_with_table<T>(
+        &self,
+        status: &impl Serialize,
+        summary: &str,
+        rows: &[T],
+        columns: &[Column<T>],
+    ) -> Result<(), CliError> {
+        if self.format == Format::Csv || self.format == Format::Name {
+            return self.rows(rows, columns, !self.no_headers);
+        }
+        let layout = Layout {
+            names: &self.columns,
+            wide: self.format == Format::Wide,
+            header: !self.no_headers,
+            width: self.width,
+            view: self.view,
+        };
+        let table = layout.table(rows, columns)?;
+        self.print_one(status, |_| format!("{summary}\n{table}"))
+    }
+
     /// Prints an item as JSON if requested, otherwise as YAML.
     ///
     /// # Errors
@@ -224,17 +248,6 @@ impl Output {
     fn yaml<T: Serialize + ?Sized>(&self, value: &T) -> Result<(), CliError> {
         let text = yaml_serde::to_string(value).map_err(serialize_error)?;
         self.stdout(&text)
-    }
-}
-
-/// True if a stream should be colorized.
-pub fn use_color(color: Color, environment: &Environment, tty: bool) -> bool {
-    match color {
-        Color::Always => true,
-        Color::Never => false,
-        Color::Auto if environment.get("NO_COLOR").is_some() => false,
-        Color::Auto if environment.get("CLICOLOR_FORCE").is_some_and(|v| v != "0") => true,
-        Color::Auto => tty && environment.get("TERM") != Some("dumb"),
     }
 }
 

@@ -17,7 +17,7 @@ use crate::config::{Config, ConfigFiles, Context, read_text};
 use crate::environment::Environment;
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{CONFIG_BYTES_MAX, PASSWORD_ATTEMPTS_MAX, PASSWORD_BYTES_MIN};
-use crate::output::{Output, View, use_color};
+use crate::output::{Color, Output, View};
 use crate::parse;
 
 /// Hint if `GOCTL_SERVER` is set without `GOCTL_TOKEN`.
@@ -377,6 +377,17 @@ fn new_password(
         }
     }
     Err(CliError::usage("no new password"))
+}
+
+/// True if a stream should be colorized.
+fn use_color(color: Color, environment: &Environment, tty: bool) -> bool {
+    match color {
+        Color::Always => true,
+        Color::Never => false,
+        Color::Auto if environment.get("NO_COLOR").is_some() => false,
+        Color::Auto if environment.get("CLICOLOR_FORCE").is_some_and(|v| v != "0") => true,
+        Color::Auto => tty && environment.get("TERM") != Some("dumb"),
+    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Formats single values: durations, sizes, CPUs, times.
 
 use api_types::nodes::NodeRole;
+use api_types::projects::AccessList;
 use api_types::text::is_layout_control;
 use api_types::users::Role;
 use jiff::Timestamp;
@@ -197,6 +198,39 @@ pub fn default_memory(memory: api_types::projects::DefaultMemory) -> Option<Stri
         (Some(per_cpu), None) => Some(format!("{per_cpu} per CPU")),
         (None, per_job) => per_job,
     }
+}
+
+/// Formats an access list: `everyone`, `nobody`, `users ada, bob; projects lab`.
+pub fn access(access: &AccessList) -> String {
+    if access.everyone {
+        return "everyone".into();
+    }
+    let list = |what: &str, names: &[String]| {
+        (!names.is_empty()).then(|| format!("{what} {}", sanitize(&names.join(", "))))
+    };
+    let lists = [
+        list("users", &access.users),
+        list("projects", &access.projects),
+    ];
+    let lists: Vec<String> = lists.into_iter().flatten().collect();
+    if lists.is_empty() {
+        return "nobody".into();
+    }
+    lists.join("; ")
+}
+
+/// Joins words to a line that a shell splits into the same words. Empty if one contains NUL.
+pub fn shell_line(words: &[String]) -> String {
+    let is_literal = |c: char| c.is_ascii_alphanumeric() || "%+,-./:=@_".contains(c);
+    let quote = |word: &String| {
+        if !word.is_empty() && word.chars().all(is_literal) {
+            Some(word.clone())
+        } else {
+            shlex::try_quote(word).ok().map(String::from)
+        }
+    };
+    let words: Option<Vec<String>> = words.iter().map(quote).collect();
+    words.unwrap_or_default().join(" ")
 }
 
 #[cfg(test)]

@@ -14,74 +14,10 @@ use std::path::Path;
 use api_types::header::IDEMPOTENCY_KEY;
 use api_types::jobs::request::JobRequest;
 use api_types::limits::NAME_BYTES_MAX;
-use clap::CommandFactory;
-use jiff::tz::TimeZone;
 
-use self::options::{DirectiveLine, JobOptions, LineParser};
+use self::options::{JobOptions, LineParser};
+pub use crate::client::{Client, EntriesFormat, RemoteClient};
 use crate::usage_error::UsageError;
-
-/// The computer of the user, which some options refer to. They can reach nothing else.
-pub trait Client {
-    /// The value of an environment variable, for `--env NAME`.
-    ///
-    /// # Errors
-    /// Returns an error if it is not available.
-    fn variable(&self, name: &str) -> Result<String, UsageError>;
-
-    /// The entries of an array in a file.
-    ///
-    /// # Errors
-    /// Returns an error if the file is not available or has no entries.
-    fn entries(&self, path: &Path, format: EntriesFormat) -> Result<Vec<String>, UsageError>;
-
-    /// The time zone of times without an offset.
-    fn time_zone(&self) -> TimeZone;
-
-    /// Tells the user of a probable mistake.
-    fn warn(&self, _message: &str) {}
-}
-
-/// A client of which only the time zone is known, such as a browser. Options that need its files or
-/// variables are rejected.
-pub struct RemoteClient(pub TimeZone);
-
-impl Client for RemoteClient {
-    fn variable(&self, name: &str) -> Result<String, UsageError> {
-        let message = format!("--env {name}: only goctl can copy a variable of your computer");
-        let hint = format!("use {name}=VALUE");
-        Err(UsageError::new(message).field("--env").hint(hint))
-    }
-
-    fn entries(&self, _: &Path, format: EntriesFormat) -> Result<Vec<String>, UsageError> {
-        let option = format.option();
-        let message = format!("{option}: only goctl can read a file of your computer");
-        let hint = "remove the option, and list the entries in the form";
-        Err(UsageError::new(message).field(option).hint(hint))
-    }
-
-    fn time_zone(&self) -> TimeZone {
-        self.0.clone()
-    }
-}
-
-/// The format of a file with the entries of an array.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum EntriesFormat {
-    /// One entry on each line that is not blank.
-    Lines,
-    /// A JSON array.
-    Json,
-}
-
-impl EntriesFormat {
-    /// The option that names such a file.
-    pub fn option(self) -> &'static str {
-        match self {
-            EntriesFormat::Lines => "--each-line",
-            EntriesFormat::Json => "--from-json",
-        }
-    }
-}
 
 /// The program of a job.
 #[derive(Clone, PartialEq, Debug)]
@@ -109,7 +45,7 @@ pub enum Program {
 /// Returns an error if a directive is invalid, or `client` lacks what an option refers to.
 pub fn build_request(
     program: Program,
-    typed: JobOptions,
+    typed: &JobOptions,
     directives: bool,
     client: &dyn Client,
 ) -> Result<JobRequest, UsageError> {
@@ -128,9 +64,11 @@ pub fn build_request(
         } => {
             request.name = name;
             if directives {
+                let mut object = serde_json::json!(request);
                 for options in parse_directives(&origin, &text)? {
-                    options.apply(&mut request, client)?;
+                    options.merge(&mut object, client)?;
                 }
+                request = serde_json::from_value(object)?;
             }
             request.script = Some(text);
             request.args = args;
@@ -198,15 +136,10 @@ pub fn option_of(field: &str) -> String {
         return "--detach-timeout".into();
     }
     let (name, part) = field.split_at(field.find(['.', '[']).unwrap_or(field.len()));
-    let line = DirectiveLine::command();
-    let mut options = line.get_arguments();
     let option = match name {
         IDEMPOTENCY_KEY => Some("idempotency-key"),
         "begin_delay_seconds" => Some("begin"),
-        _ => {
-            let option = options.find(|option| option.get_id().as_str() == name);
-            option.and_then(|option| option.get_long())
-        }
+        _ => options::of_field(name).map(|option| option.name),
     };
     match (option, part.strip_prefix('.')) {
         (Some(option), Some(variable)) => format!("--{option} {variable}"),

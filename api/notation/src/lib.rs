@@ -1,13 +1,16 @@
 //! How people write and read values. `goctl` and the web UI share it, so that both accept and show
 //! the same text. It does no I/O.
 
+mod client;
 pub mod counts;
+pub mod declaration;
 pub mod efficiency;
 pub mod format;
 pub mod job;
 pub mod outcome;
 pub mod parse;
 pub mod rerun;
+pub mod settings;
 pub mod usage;
 pub mod usage_error;
 pub mod why;

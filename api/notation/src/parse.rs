@@ -10,10 +10,12 @@ pub mod staging;
 pub mod update;
 
 use api_types::jobs::JobState;
-use api_types::jobs::request::{SecretRef, VolumeMount};
+use api_types::jobs::request::{Network, SecretRef, VolumeMount};
+use api_types::notifications::NotifyEvent;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
+use serde_json::{Value, json};
 
 /// Parses a duration to milliseconds: `90` (seconds), `1h30m`, `3h 2min`, `1.5h`, `2:30:00`,
 /// `1d02:03:04`. The parser of jiff rejects `1.5d` and the notations of Slurm.
@@ -322,8 +324,8 @@ pub fn state(word: &str) -> Result<JobState, String> {
 }
 
 /// Parses the settings of an identity provider: TOML or JSON, alone or in `identity_provider`.
-pub fn identity_provider_settings(text: &str) -> Result<serde_json::Value, String> {
-    let mut settings: serde_json::Value = if text.trim_start().starts_with('{') {
+pub fn identity_provider_settings(text: &str) -> Result<Value, String> {
+    let mut settings: Value = if text.trim_start().starts_with('{') {
         serde_json::from_str(text).map_err(|error| error.to_string())?
     } else {
         toml::from_str(text).map_err(|error| error.message().to_owned())?
@@ -345,6 +347,56 @@ pub fn assignment(text: &str) -> Result<(String, Option<String>), String> {
         return Err(format!("`{name}` is not a variable name: use NAME=VALUE"));
     }
     Ok((name.to_owned(), value))
+}
+
+/// Parses `matlab:2`, or `matlab` for one license, to a map. A count of 0 becomes `null`.
+pub(crate) fn license(text: &str) -> Result<Value, String> {
+    let (name, count) = text.split_once(':').unwrap_or((text, "1"));
+    let count = count.parse::<u32>().ok().filter(|_| !name.is_empty());
+    let count = count.ok_or("use a name and a number, for example matlab:2")?;
+    Ok(json!({name: (count > 0).then_some(count)}))
+}
+
+/// Parses events, also by their names in Slurm's `--mail-type`.
+///
+/// # Errors
+/// Returns a message with the valid names.
+pub fn events(text: &str) -> Result<Vec<NotifyEvent>, String> {
+    use NotifyEvent::{Begin, End, Fail, Idle, Time50, Time80, Time90};
+    let mut events = Vec::new();
+    for name in text.split(',') {
+        events.extend_from_slice(match name.trim().to_ascii_lowercase().as_str() {
+            "none" => &[],
+            "all" => &[Begin, End, Fail],
+            "begin" => &[Begin],
+            "end" => &[End],
+            "fail" | "time_limit" | "invalid_depend" => &[Fail],
+            "time50" | "time_limit_50" => &[Time50],
+            "time80" | "time_limit_80" => &[Time80],
+            "time90" | "time_limit_90" => &[Time90],
+            "idle" => &[Idle],
+            "array_tasks" => return Err("an array notifies as one job: omit ARRAY_TASKS".into()),
+            _ => {
+                let known = "begin, end, fail, time50, time80, time90, idle, all or none";
+                return Err(format!("`{name}` is not an event: use {known}"));
+            }
+        });
+    }
+    Ok(events)
+}
+
+/// Parses a network, or `default`.
+///
+/// # Errors
+/// Returns a message with the valid values.
+pub fn network_or_default(text: &str) -> Result<Option<Network>, String> {
+    match text {
+        "none" => Ok(Some(Network::None)),
+        "bridge" => Ok(Some(Network::Bridge)),
+        "host" => Ok(Some(Network::Host)),
+        "default" => Ok(None),
+        _ => Err("use none, bridge, host or default".into()),
+    }
 }
 
 #[cfg(test)]

@@ -38,6 +38,12 @@ impl UsageError {
     }
 }
 
+impl From<serde_json::Error> for UsageError {
+    fn from(error: serde_json::Error) -> UsageError {
+        UsageError::new(error.to_string())
+    }
+}
+
 impl From<&clap::Error> for UsageError {
     fn from(error: &clap::Error) -> UsageError {
         let text = error.render().to_string();

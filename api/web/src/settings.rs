@@ -1,15 +1,17 @@
-//! Forms for the settings of an object of the API, which tables of [`Setting`]s describe.
+//! Forms for the settings of an object of the API, which tables of [`Declaration`]s describe.
 //!
 //! A form is applied to the object as the API returns it, so settings that it does not show are
 //! kept. It carries the version of the object, so it cannot overwrite a change by someone else.
 
 pub(crate) mod editor;
-mod kind;
-pub(crate) mod quota;
 
 use axum::http::header;
+use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
+use notation::declaration::json::{get, set};
+use notation::declaration::{self, Declaration, Kind};
+use notation::parse;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -18,7 +20,8 @@ use crate::error::{Error, Result};
 use crate::session::Session;
 use crate::ui::field;
 
-pub(crate) use kind::Kind;
+/// The text of a box that is checked.
+const YES: &str = "yes";
 
 /// The names and values that a form has sent.
 pub(crate) type Fields = Vec<(String, String)>;
@@ -29,98 +32,16 @@ fn field_of<'a>(fields: &'a Fields, name: &str) -> &'a str {
     found.map_or("", |(_, value)| value)
 }
 
-/// One value in an object.
-#[derive(Clone, Copy)]
-pub(crate) struct Setting {
-    /// Its keys in the JSON object, separated by dots. Also the name of the field.
-    path: &'static str,
-    label: &'static str,
-    kind: Kind,
-    hint: &'static str,
-    /// What an empty field means. `None` if a value is required.
-    if_empty: Option<&'static str>,
-}
-
-/// A setting that may be empty.
-pub(crate) const fn setting(path: &'static str, label: &'static str, kind: Kind) -> Setting {
-    Setting {
-        path,
-        label,
-        kind,
-        hint: "",
-        if_empty: Some(""),
-    }
-}
-
-impl Setting {
-    pub(crate) const fn hint(self, hint: &'static str) -> Setting {
-        Setting { hint, ..self }
-    }
-
-    /// Says what an empty field means.
-    pub(crate) const fn or(self, meaning: &'static str) -> Setting {
-        let if_empty = Some(meaning);
-        Setting { if_empty, ..self }
-    }
-
-    pub(crate) const fn required(self) -> Setting {
-        let if_empty = None;
-        Setting { if_empty, ..self }
-    }
-}
-
-/// Settings below a heading.
-pub(crate) struct Group {
-    heading: &'static str,
-    /// What the paths of its settings begin with.
-    prefix: &'static str,
-    settings: &'static [Setting],
-}
-
-pub(crate) const fn group(heading: &'static str, settings: &'static [Setting]) -> Group {
-    Group {
-        heading,
-        prefix: "",
-        settings,
-    }
-}
-
-const USERS: Setting = setting("users", "Users", Kind::List);
-const PROJECTS: Setting = setting("projects", "Projects", Kind::List);
-
-/// The access list at a path, which ends with a dot.
-pub(crate) const fn access(heading: &'static str, prefix: &'static str) -> Group {
-    const EVERYONE: Setting =
-        setting("everyone", "Everyone", Kind::Flag).hint("Otherwise only those listed.");
-    group(heading, &[USERS, PROJECTS, EVERYONE]).below(prefix)
-}
-
-/// An [`access`] list that cannot be open to everyone.
-pub(crate) const fn listed_access(heading: &'static str, prefix: &'static str) -> Group {
-    group(heading, &[USERS, PROJECTS]).below(prefix)
-}
-
-impl Group {
-    /// Puts a path, which ends with a dot, before those of the settings.
-    pub(crate) const fn below(self, prefix: &'static str) -> Group {
-        Group { prefix, ..self }
-    }
-
-    fn named_settings(&self) -> impl Iterator<Item = (String, &Setting)> {
-        let settings = self.settings.iter();
-        settings.map(|setting| (format!("{}{}", self.prefix, setting.path), setting))
-    }
-}
-
 /// The fields of a form, with the values of `object`.
-pub(crate) fn inputs(groups: &[Group], object: &Value, zone: &TimeZone) -> Markup {
+pub(crate) fn inputs(settings: &[Declaration], object: &Value, zone: &TimeZone) -> Markup {
+    let form = declaration::form(settings);
     html! {
-        @for group in groups {
+        @for section in form.chunk_by(|a, b| a.field.section == b.field.section) {
             fieldset .settings {
-                legend { (group.heading) }
+                legend { (section[0].field.section.heading) }
                 div .fields {
-                    @for (name, setting) in group.named_settings() {
-                        (input(setting, &name, &setting.kind.format(get(object, &name), zone)))
+                    @for setting in section {
+                        (input(setting, &to_text(setting.kind, get(object, setting.path), zone)))
                     }
                 }
             }
@@ -128,28 +49,37 @@ pub(crate) fn inputs(groups: &[Group], object: &Value, zone: &TimeZone) -> Marku
     }
 }
 
-fn input(setting: &Setting, name: &str, text: &str) -> Markup {
-    let (label, hint) = (setting.label, setting.hint);
+fn input(setting: &Declaration, text: &str) -> Markup {
+    let declaration::Field { label, hint, .. } = setting.field;
+    let name = setting.path;
     let with_hint = |control: Markup| {
         html! { div .field { (control) @if !hint.is_empty() { small { (hint) } } } }
     };
-    let mut input = match setting.kind {
-        Kind::Flag => return with_hint(field::checkbox(label, name, kind::YES, !text.is_empty())),
+    let mut input = match setting.form_kind() {
+        Kind::Flag | Kind::YesNo => {
+            return with_hint(field::checkbox(label, name, YES, !text.is_empty()));
+        }
         Kind::Choice(options) => {
-            return with_hint(field::select(label, name, options.iter().copied(), text));
+            let options = options
+                .iter()
+                .map(|&(name, label)| (name.replace('-', "_"), label.to_owned()));
+            return with_hint(field::select(label, name, options, text));
         }
         Kind::Password => field::password(label, name, "new-password"),
         Kind::Lines | Kind::ImageRules => field::text(label, name).rows(6),
         _ => field::text(label, name).autocomplete("off"),
     };
-    input = match setting.if_empty {
+    input = match setting.field.if_empty {
         Some(meaning) => input.placeholder(meaning),
         None => input.required(),
     };
     if !hint.is_empty() {
         input = input.hint(hint);
     }
-    let is_long = matches!(setting.kind, Kind::Text | Kind::List | Kind::Counts);
+    let is_long = matches!(
+        setting.kind,
+        Kind::Text | Kind::Name | Kind::List | Kind::Counts
+    );
     html! { div .long[is_long] { (input.value(text)) } }
 }
 
@@ -158,55 +88,73 @@ fn input(setting: &Setting, name: &str, text: &str) -> Markup {
 /// # Errors
 /// Names the first field with an invalid value.
 pub(crate) fn apply(
-    groups: &[Group],
+    settings: &[Declaration],
     fields: &Fields,
     object: &mut Value,
     zone: &TimeZone,
 ) -> Result<()> {
-    for group in groups {
-        let is_open = field_of(fields, &format!("{}everyone", group.prefix)) == kind::YES;
-        for (name, setting) in group.named_settings() {
-            let invalid = |message: String| Error::invalid(setting.label, message);
-            let text = match setting.kind {
-                Kind::Password => field_of(fields, &name).to_owned(),
-                _ => field_of(fields, &name).trim().replace("\r\n", "\n"),
-            };
-            if text.is_empty() && setting.if_empty.is_none() {
-                return Err(invalid("is required".into()));
-            }
-            // The text of a value can be less precise than the value.
-            if text == setting.kind.format(get(object, &name), zone).trim() {
-                continue;
-            }
-            if is_open && !text.is_empty() && matches!(setting.kind, Kind::List) {
-                let error = invalid("has no effect while Everyone is checked".into());
-                return Err(error.hint("uncheck it to allow only those listed"));
-            }
-            let value = (!text.is_empty()).then(|| setting.kind.parse(&text, zone));
-            set(object, &name, value.transpose().map_err(invalid)?);
+    for &Declaration {
+        path, kind, field, ..
+    } in declaration::form(settings)
+    {
+        let invalid = |message: String| Error::invalid(field.label, message);
+        let text = match kind {
+            Kind::Password => field_of(fields, path).to_owned(),
+            _ => field_of(fields, path).trim().replace("\r\n", "\n"),
+        };
+        if text.is_empty() && field.if_empty.is_none() {
+            return Err(invalid("is required".into()));
         }
+        // The text of a value can be less precise than the value.
+        if text == to_text(kind, get(object, path), zone).trim() {
+            continue;
+        }
+        let (parent, _) = path.rsplit_once('.').unwrap_or_default();
+        let is_open = field_of(fields, &format!("{parent}.everyone")) == YES;
+        if is_open && !text.is_empty() && kind == Kind::List {
+            let error = invalid("has no effect while Everyone is checked".into());
+            return Err(error.hint("uncheck it to allow only those listed"));
+        }
+        set(object, path, to_value(kind, &text, zone).map_err(invalid)?);
     }
     Ok(())
 }
 
-/// Returns the value at a path; `null` if there is none.
-fn get<'a>(object: &'a Value, path: &str) -> &'a Value {
-    path.split('.').fold(object, |parent, key| &parent[key])
+/// The text of a field. Empty for `null` and for a box that is not checked.
+fn to_text(kind: Kind, value: &Value, zone: &TimeZone) -> String {
+    match (kind, value) {
+        (_, Value::Bool(false)) => String::new(),
+        (Kind::Choice(_), Value::String(variant)) => variant.clone(),
+        (Kind::Time, Value::String(time)) => local_time(time, zone).unwrap_or_default(),
+        _ => kind.write(value),
+    }
 }
 
-/// Sets the value at a path, or removes it.
-pub(crate) fn set(object: &mut Value, path: &str, value: Option<Value>) {
-    if object.is_null() {
-        *object = Value::Object(serde_json::Map::new());
-    }
-    let Some(members) = object.as_object_mut() else {
-        return;
-    };
-    match (path.split_once('.'), value) {
-        (Some((key, rest)), value) => set(members.entry(key).or_insert(Value::Null), rest, value),
-        (None, Some(value)) => drop(members.insert(path.into(), value)),
-        (None, None) => drop(members.remove(path)),
-    }
+/// The value of a field. Unlike an option, it may be 0 CPUs or seconds, or a list with spaces.
+fn to_value(kind: Kind, text: &str, zone: &TimeZone) -> Result<Value, String> {
+    Ok(match kind {
+        _ if text.is_empty() => Value::Null,
+        Kind::YesNo => true.into(),
+        Kind::Cpus if text == "0" => 0.into(),
+        Kind::PositiveSeconds => Kind::Seconds.parse(text)?,
+        Kind::List => text
+            .split([',', ' '])
+            .filter(|word| !word.is_empty())
+            .collect(),
+        Kind::Time => parse::future_time(text, Timestamp::now(), zone)?
+            .to_string()
+            .into(),
+        _ => kind.parse(text)?,
+    })
+}
+
+/// A time with its offset, so that it means the same if the time zone of the session changes.
+fn local_time(text: &str, zone: &TimeZone) -> Option<String> {
+    let zoned = text
+        .parse::<Timestamp>()
+        .ok()?
+        .to_zoned_datetime(zone.clone());
+    Some(zoned.strftime("%Y-%m-%dT%H:%M%:z").to_string())
 }
 
 /// Reads an object. Also returns the field that its form must have for [`save`].
@@ -239,24 +187,23 @@ mod tests {
 
     use super::*;
 
-    const GROUPS: &[Group] = &[
-        group(
-            "",
-            &[
-                setting("quota.hours", "Hours", Kind::Hours),
-                setting("quota.bytes", "Memory", Kind::Size),
-                setting("time", "Time", Kind::Seconds).required(),
-            ],
-        ),
-        access("", "access."),
+    const SETTINGS: &[Declaration] = &[
+        setting("quota.hours", "Hours", Kind::Hours),
+        setting("quota.bytes", "Memory", Kind::Size),
+        setting("time", "Time", Kind::Seconds).required(),
+        setting("access.users", "Users", Kind::List),
     ];
+
+    const fn setting(path: &'static str, label: &'static str, kind: Kind) -> Declaration {
+        declaration::form_only(path, kind).field(declaration::section(1, ""), 1, label)
+    }
 
     fn applied(fields: &[(&str, &str)]) -> Result<Value> {
         let fields = fields
             .iter()
             .map(|&(name, text)| (name.into(), text.into()));
         let mut object = json!({"quota": {"hours": 1.000_000_01, "bytes": 5, "other": 1}});
-        apply(GROUPS, &fields.collect(), &mut object, &TimeZone::UTC).map(|()| object)
+        apply(SETTINGS, &fields.collect(), &mut object, &TimeZone::UTC).map(|()| object)
     }
 
     #[test]
@@ -272,6 +219,31 @@ mod tests {
             "access": {"users": ["a", "b"]},
         });
         assert_eq!(applied(&fields).unwrap(), expected);
+    }
+
+    #[test]
+    fn text_is_shown_as_it_was_entered() {
+        let zone = TimeZone::UTC;
+        for (kind, text) in [
+            (Kind::Size, "1.4G"),
+            (Kind::Size, "8G"),
+            (Kind::Size, "123456789B"),
+            (Kind::Size, "0"),
+            (Kind::Seconds, "1d30m"),
+            (Kind::Seconds, "0"),
+            (Kind::Millis, "250ms"),
+            (Kind::Cpus, "0.5"),
+            (Kind::Count, "100"),
+            (Kind::Time, "2030-01-02T03:04+00:00"),
+            (Kind::List, "ada, bob"),
+            (Kind::Counts, "gurobi:2, matlab:10"),
+            (Kind::ImageRules, "allow a/*\ndeny *\n"),
+        ] {
+            assert_eq!(
+                to_text(kind, &to_value(kind, text, &zone).unwrap(), &zone),
+                text
+            );
+        }
     }
 
     #[test]

@@ -1,26 +1,20 @@
 //! Arguments of the administration commands.
 
-pub mod ca;
-pub mod debug;
-pub mod identity_provider;
-pub mod notifications;
-pub mod policy;
-pub mod project;
-pub mod reservation;
-pub mod scheduler;
-pub mod snapshot;
-
 use std::path::PathBuf;
 
 use api_types::jobs::JobRef;
 use api_types::nodes::NodeRole;
-use api_types::users::Role;
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
+use notation::declaration::Changes;
+use notation::settings::{
+    JobPolicyTable, NotificationTable, ProjectTable, QueueTable, QuotaTable, RetentionTable,
+    SchedulerTable, TimeoutTable, UserTable, VolumeTable,
+};
 
 use crate::parse;
-use crate::parse::enums::{node_role, role};
+use crate::parse::enums::node_role;
 use crate::parse::selector::parse_reference;
-use crate::parse::update::{Groups, groups, home, mail};
+use crate::parse::update::{Names, names};
 
 /// `goctl admin …`.
 #[derive(Subcommand, Debug)]
@@ -31,7 +25,7 @@ pub enum Admin {
     Health,
     /// Collect information for a bug report
     #[command(subcommand)]
-    Debug(debug::DebugCommand),
+    Debug(DebugCommand),
     /// Show the status of the Raft log and transfer leadership
     #[command(subcommand)]
     Raft(Raft),
@@ -40,22 +34,22 @@ pub enum Admin {
     Head(Head),
     /// Save, inspect, verify and restore backups of the cluster
     #[command(subcommand)]
-    Snapshot(snapshot::Snapshot),
+    Snapshot(Snapshot),
     /// Label, drain, undrain and remove nodes
     #[command(subcommand)]
     Node(Node),
     /// Manage reservations of nodes, and maintenance windows
     #[command(subcommand)]
-    Reservation(reservation::Reservation),
+    Reservation(Reservation),
     /// Manage join tokens, which allow nodes to join the cluster
     #[command(subcommand)]
     JoinToken(JoinToken),
     /// Manage the certificate authority (CA) and the certificates of nodes
     #[command(subcommand)]
-    Ca(ca::Ca),
+    Ca(Ca),
     /// Show the progress of an upgrade
     #[command(subcommand)]
-    Upgrade(ca::Upgrade),
+    Upgrade(Upgrade),
     /// Manage user accounts
     #[command(subcommand)]
     User(User),
@@ -67,25 +61,25 @@ pub enum Admin {
     Job(Job),
     /// Manage projects
     #[command(subcommand)]
-    Project(project::Project),
+    Project(Project),
     /// Manage queues
     #[command(subcommand)]
-    Queue(project::Queue),
+    Queue(Queue),
     /// Manage limits of users
     #[command(subcommand)]
-    Quota(project::Quota),
+    Quota(Quota),
     /// Manage the cluster policy: scheduler, default limits, networks, root, images, timeouts
-    Policy(policy::Policy),
+    Policy(Policy),
     /// Manage the policy for notifications: mail server, allowed addresses, webhooks
     #[command(subcommand)]
-    Notifications(notifications::Notifications),
+    Notifications(Notifications),
     /// Show a message to all users, in the web UI and in `goctl whoami`
     Announce(Announce),
     /// Print the audit log, newest first
-    Audit(policy::Audit),
+    Audit(Audit),
     /// Manage identity providers, such as LDAP
     #[command(subcommand, visible_alias = "idp")]
-    IdentityProvider(identity_provider::IdentityProvider),
+    IdentityProvider(IdentityProvider),
     /// Import users, projects and finished jobs of the original GO-Docker
     ///
     /// What exists remains unchanged, so an import can be repeated. The exit code is 1 if records
@@ -242,18 +236,13 @@ pub enum User {
         name: String,
     },
     /// Create a user account; prints a one-time password
+    #[command(mut_arg("role", |role| role.default_value("user")))]
     Create {
         /// User name
         name: String,
-        /// Role: user, operator, admin
-        #[arg(long, hide_possible_values = true, default_value = "user", value_parser = role())]
-        role: Role,
-        /// User and group that jobs run as.
+        /// Properties to set.
         #[command(flatten)]
-        ids: UnixIds,
-        /// Further account details.
-        #[command(flatten)]
-        account: AccountArgs,
+        changes: Changes<UserTable>,
         /// Set no password; the user cannot log in yet
         #[arg(long)]
         no_password: bool,
@@ -262,15 +251,9 @@ pub enum User {
     Set {
         /// User name
         name: String,
-        /// Role: user, operator, admin
-        #[arg(long, hide_possible_values = true, value_parser = role())]
-        role: Option<Role>,
-        /// User and group that jobs run as.
+        /// Properties to set.
         #[command(flatten)]
-        ids: UnixIds,
-        /// Further account details.
-        #[command(flatten)]
-        account: AccountArgs,
+        changes: Changes<UserTable>,
     },
     /// Disable a user account and revoke its tokens
     Disable {
@@ -315,31 +298,6 @@ pub enum User {
     },
 }
 
-/// User and group that the jobs of a user run as.
-#[derive(Args, Clone, Copy, Debug)]
-pub struct UnixIds {
-    /// User ID (UID) that jobs run as
-    #[arg(long, requires = "gid")]
-    pub uid: Option<u32>,
-    /// Group ID (GID) that jobs run as
-    #[arg(long, requires = "uid")]
-    pub gid: Option<u32>,
-}
-
-/// Further details of a user account.
-#[derive(Args, Clone, Debug, Default)]
-pub struct AccountArgs {
-    /// Supplementary group IDs of jobs, or none
-    #[arg(long, value_name = "GID,GID", value_parser = groups)]
-    pub groups: Option<Groups>,
-    /// Home directory on the nodes, or none
-    #[arg(long, value_name = "DIR", value_parser = home)]
-    pub home: Option<String>,
-    /// Email address, or none
-    #[arg(long, value_name = "ADDRESS", value_parser = mail)]
-    pub mail: Option<String>,
-}
-
 /// `goctl admin volume …`.
 #[derive(Subcommand, Debug)]
 pub enum Volume {
@@ -352,7 +310,7 @@ pub enum Volume {
         name: String,
         /// Properties to set.
         #[command(flatten)]
-        changes: VolumeSet,
+        changes: Changes<VolumeTable>,
     },
     /// Delete a volume that no unfinished job uses
     #[command(visible_alias = "rm")]
@@ -365,26 +323,6 @@ pub enum Volume {
     },
 }
 
-/// Properties of a volume.
-#[derive(Args, Clone, Debug)]
-pub struct VolumeSet {
-    /// Directory on the nodes; $USER, $UID and $PROJECT are replaced with those of the job
-    #[arg(long, value_name = "DIR")]
-    pub path: Option<PathBuf>,
-    /// Mount point in the container
-    #[arg(long, value_name = "DIR")]
-    pub mount: Option<PathBuf>,
-    /// Mount the volume read-write
-    #[arg(long)]
-    pub rw: bool,
-    /// Mount the volume read-only (the default for a new volume)
-    #[arg(long, conflicts_with = "rw")]
-    pub ro: bool,
-    /// Users and projects with access; a new volume is open to everyone.
-    #[command(flatten)]
-    pub access: project::AccessArgs,
-}
-
 /// `goctl admin job …`.
 #[derive(Subcommand, Debug)]
 pub enum Job {
@@ -393,6 +331,347 @@ pub enum Job {
         /// Job ID
         #[arg(value_parser = parse_reference)]
         job: JobRef,
+        /// Do not prompt for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+/// `goctl admin ca …`.
+#[derive(Subcommand, Debug)]
+pub enum Ca {
+    /// Show the CA, the progress of its rotation, and the certificate of each node
+    Status,
+    /// Set the lifetime of node certificates; nodes renew them after half of it
+    Set {
+        /// Lifetime, such as 30d
+        #[arg(long, value_name = "DURATION", value_parser = parse::seconds_with_unit)]
+        lifetime: u64,
+    },
+    /// Replace the CA, and wait until the old one is no longer trusted
+    Rotate {
+        /// Do not wait
+        #[arg(short, long)]
+        detach: bool,
+        /// Do not prompt for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Distrust the old CA now, without waiting for the remaining nodes
+    Finish,
+}
+
+/// `goctl admin upgrade …`.
+#[derive(Subcommand, Debug)]
+pub enum Upgrade {
+    /// Show the version of each node, and which node to upgrade next
+    Status,
+}
+
+/// `goctl admin debug …`.
+#[derive(Subcommand, Debug)]
+pub enum DebugCommand {
+    /// Write an archive with the status, metrics, configuration and recent logs of the cluster
+    ///
+    /// It contains names of users and nodes, and addresses, but no secrets, tokens, keys, scripts
+    /// or variables of jobs. Its manifest lists what could not be collected.
+    Bundle {
+        /// The archive to create [default: godocker-debug-TIME.tar.gz]
+        file: Option<PathBuf>,
+        /// Collect logs and configuration of the heads and of these nodes [default: up to 100
+        /// nodes, first those with problems]
+        #[arg(long, value_name = "NODE", value_delimiter = ',')]
+        node: Vec<String>,
+    },
+}
+
+/// `goctl admin identity-provider …`.
+#[derive(Subcommand, Debug)]
+pub enum IdentityProvider {
+    /// List identity providers, in the order in which they are queried
+    #[command(visible_alias = "ls")]
+    List,
+    /// Create or update an identity provider
+    #[command(after_help = "FILE is TOML or JSON with the keys described in \
+        docs/src/admin/identity-providers.md, at the top level or in a table [identity_provider].")]
+    Set {
+        /// Name of the identity provider
+        name: String,
+        /// File with its settings; - for standard input
+        #[arg(long, value_name = "FILE")]
+        file: PathBuf,
+        /// Read the bind password from the first line of this file [default: unchanged]
+        #[arg(long, value_name = "FILE", conflicts_with = "no_secret")]
+        secret_file: Option<PathBuf>,
+        /// Query the identity provider without a password
+        #[arg(long)]
+        no_secret: bool,
+    },
+    /// Look up a user at an identity provider, from the head that responds
+    Test {
+        /// Name of the identity provider
+        name: String,
+        /// User name to look up
+        login: String,
+    },
+    /// Delete an identity provider; its users can no longer log in, but keep their jobs
+    Remove {
+        /// Name of the identity provider
+        name: String,
+        /// Do not prompt for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+/// `goctl admin notifications …`.
+#[derive(Subcommand, Debug)]
+pub enum Notifications {
+    /// Show the policy for mail and webhooks
+    Show,
+    /// Change the policy for mail and webhooks; omitted options stay unchanged
+    Set(Changes<NotificationTable>),
+}
+
+/// `goctl admin policy …`.
+#[derive(Args, Debug)]
+pub struct Policy {
+    /// Action [default: show]
+    #[command(subcommand)]
+    pub action: Option<PolicyAction>,
+}
+
+/// Actions on the cluster policy.
+#[derive(Subcommand, Debug)]
+pub enum PolicyAction {
+    /// Show the policy
+    #[command(visible_alias = "get")]
+    Show,
+    /// Change the policy; omitted options stay unchanged
+    Set(PolicySet),
+    /// Show or replace the image rules
+    #[command(
+        after_help = "Each line is a rule: `allow PATTERN` or `deny PATTERN`. The first rule that \
+        matches the full image name applies, for example docker.io/library/debian:12; * matches \
+        any characters. Images that match no rule are denied. Without rules all images are allowed."
+    )]
+    Images {
+        /// File with the new rules, which replace the current ones; - for standard input
+        #[arg(long)]
+        file: Option<PathBuf>,
+        /// Delete all rules, which allows every image
+        #[arg(long, conflicts_with = "file")]
+        clear: bool,
+    },
+}
+
+/// Changes to the cluster policy.
+#[derive(Args, Debug)]
+#[command(override_usage = "goctl admin policy set --user-core-hours HOURS …")]
+pub struct PolicySet {
+    /// Changes to the policy for jobs.
+    #[command(flatten)]
+    pub jobs: Changes<JobPolicyTable>,
+    /// Heartbeat and lease timeouts.
+    #[command(flatten)]
+    pub timeouts: Changes<TimeoutTable>,
+    /// Retention of the history.
+    #[command(flatten)]
+    pub history: Changes<RetentionTable>,
+    /// Settings of the scheduler.
+    #[command(flatten)]
+    pub scheduler: Changes<SchedulerTable>,
+}
+
+/// `goctl admin audit`.
+#[derive(Args, Debug)]
+pub struct Audit {
+    /// Filter by user
+    #[arg(short, long, value_name = "NAME")]
+    pub user: Option<String>,
+    /// Maximum number of entries to show, up to 1000 [default: 100]
+    #[arg(short = 'n', long, value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub limit: Option<u32>,
+    /// Show entries before this one, by the number in the first column
+    #[arg(long, value_name = "INDEX")]
+    pub cursor: Option<u64>,
+}
+
+/// `goctl admin project …`.
+#[derive(Subcommand, Debug)]
+pub enum Project {
+    /// Create or update a project; omitted options stay unchanged
+    Set {
+        /// Name of the project
+        name: String,
+        /// Properties to set.
+        #[command(flatten)]
+        changes: Changes<ProjectTable>,
+    },
+    /// Delete a project without active jobs
+    #[command(visible_alias = "rm")]
+    Remove {
+        /// Name of the project
+        name: String,
+        /// Do not prompt for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Reset the core hours and GiB hours used by a project, and its usage in fair share
+    ResetUsage {
+        /// Name of the project
+        name: String,
+        /// Do not prompt for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+/// `goctl admin queue …`.
+#[derive(Subcommand, Debug)]
+pub enum Queue {
+    /// Create or update a queue; omitted options stay unchanged
+    Set {
+        /// Name of the queue
+        name: String,
+        /// Properties to set.
+        #[command(flatten)]
+        changes: Changes<QueueTable>,
+    },
+    /// Delete a queue without active jobs; the queue `default` is reset instead
+    #[command(visible_alias = "rm")]
+    Remove {
+        /// Name of the queue
+        name: String,
+        /// Do not prompt for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+/// `goctl admin quota …`.
+#[derive(Subcommand, Debug)]
+pub enum Quota {
+    /// Set limits of a user; omitted options stay unchanged
+    Set {
+        /// User name
+        user: String,
+        /// Limits to set.
+        #[command(flatten)]
+        limits: Changes<QuotaTable>,
+    },
+    /// Reset the core hours and GiB hours used by a user, and their usage in fair share
+    ResetUsage {
+        /// User name
+        user: String,
+        /// Do not prompt for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Remove the limits of a user, so that the default limits apply
+    Clear {
+        /// User name
+        user: String,
+    },
+}
+
+/// `goctl admin reservation …`.
+#[derive(Subcommand, Debug)]
+pub enum Reservation {
+    /// Reserve nodes for users or projects; without any, for maintenance
+    #[command(group(ArgGroup::new("until").args(["end", "duration"]).required(true)))]
+    #[command(group(ArgGroup::new("on").args(["nodes", "selector", "all_nodes"]).required(true)))]
+    #[command(override_usage = "goctl admin reservation create [OPTIONS] <NAME> \
+        --duration <TIME> --nodes <A,B>")]
+    Create {
+        /// Name of the reservation
+        name: String,
+        /// Its properties.
+        #[command(flatten)]
+        changes: Box<ReservationSet>,
+    },
+    /// Update a reservation; omitted options stay unchanged
+    Set {
+        /// Name of the reservation
+        name: String,
+        /// Properties to set.
+        #[command(flatten)]
+        changes: Box<ReservationSet>,
+    },
+    /// Delete a reservation
+    #[command(visible_alias = "rm")]
+    Remove {
+        /// Name of the reservation
+        name: String,
+        /// Do not prompt for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
+}
+
+/// Properties of a reservation.
+#[derive(Args, Clone, Debug, Default)]
+pub struct ReservationSet {
+    /// Description, visible to all users
+    #[arg(long, value_name = "TEXT")]
+    pub description: Option<String>,
+    /// Start, for example 2027-03-01T08:00, or +2h from now [initially: now]
+    #[arg(long, value_name = "TIME")]
+    pub start: Option<String>,
+    /// End, for example 2027-03-01T18:00, or +6h from now
+    #[arg(long, value_name = "TIME", conflicts_with = "duration")]
+    pub end: Option<String>,
+    /// Time from the start to the end, for example 4h
+    #[arg(long, value_name = "TIME", value_parser = parse::seconds_with_unit)]
+    pub duration: Option<u64>,
+    /// Reserve the nodes with these names or IDs
+    #[arg(long, value_name = "A,B", value_delimiter = ',')]
+    #[arg(conflicts_with_all = ["selector", "all_nodes"])]
+    pub nodes: Vec<String>,
+    /// Reserve the nodes that have these labels now, for example rack=r1,ssd
+    #[arg(short = 'l', long, value_name = "LABELS", value_delimiter = ',')]
+    #[arg(conflicts_with = "all_nodes")]
+    pub selector: Vec<String>,
+    /// Reserve all nodes, including those that join later
+    #[arg(long)]
+    pub all_nodes: bool,
+    /// Users whose jobs may use the nodes, or none
+    #[arg(long, value_name = "A,B", value_parser = names)]
+    pub users: Option<Names>,
+    /// Projects whose jobs may use the nodes, or none
+    #[arg(long, value_name = "A,B", value_parser = names)]
+    pub projects: Option<Names>,
+}
+
+/// `goctl admin snapshot …`.
+#[derive(Subcommand, Debug)]
+pub enum Snapshot {
+    /// Save an encrypted backup of the running cluster: state, history and keys
+    Save {
+        /// File to write
+        file: PathBuf,
+        /// File with the passphrase that encrypts the backup; a restore needs it
+        #[arg(long, value_name = "FILE")]
+        passphrase_file: PathBuf,
+    },
+    /// Describe a backup; needs neither the cluster nor the passphrase
+    Inspect {
+        /// The backup
+        file: PathBuf,
+    },
+    /// Read a whole backup and verify its checksum; needs neither the cluster nor the passphrase
+    Verify {
+        /// The backup
+        file: PathBuf,
+    },
+    /// Make this machine the only head of the cluster in a backup, with `goagent restore`
+    Restore {
+        /// The backup
+        file: PathBuf,
+        /// File with the passphrase of the backup
+        #[arg(long, value_name = "FILE")]
+        passphrase_file: PathBuf,
         /// Do not prompt for confirmation
         #[arg(short, long)]
         yes: bool,

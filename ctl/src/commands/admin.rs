@@ -4,12 +4,9 @@ use api_types::jobs::{Job, JobRef};
 use reqwest::Method;
 
 use super::jobs::outcome;
-use crate::args::admin::ca::Upgrade;
-use crate::args::admin::{Admin, Job as JobArgs};
+use crate::args::admin::{Admin, Job as JobArgs, Upgrade};
 use crate::client::Request;
 use crate::error::CliError;
-use crate::output::Format;
-use crate::output::table::{Column, Layout};
 use crate::session::Session;
 
 /// `goctl admin …`. Returns the exit code.
@@ -42,29 +39,6 @@ pub async fn run(session: &Session, args: Admin) -> Result<u8, CliError> {
         Admin::IdentityProvider(args) => super::users::identity_provider::run(session, args).await,
     };
     result.map(|()| 0)
-}
-
-/// Prints a status: for people as a summary and a table, as CSV only the rows of the table.
-pub(super) fn print_with_table<T>(
-    session: &Session,
-    status: &impl serde::Serialize,
-    summary: &str,
-    rows: &[T],
-    columns: &[Column<T>],
-) -> Result<(), CliError> {
-    let output = &session.output;
-    if output.format == Format::Csv || output.format == Format::Name {
-        return output.rows(rows, columns, !output.no_headers);
-    }
-    let layout = Layout {
-        names: &output.columns,
-        wide: output.format == Format::Wide,
-        header: !output.no_headers,
-        width: output.width,
-        view: output.view,
-    };
-    let table = layout.table(rows, columns)?;
-    output.print_one(status, |_| format!("{summary}\n{table}"))
 }
 
 async fn mark_lost(session: &Session, id: JobRef, yes: bool) -> Result<(), CliError> {

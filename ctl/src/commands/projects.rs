@@ -7,8 +7,11 @@ pub mod quota_admin;
 
 use api_types::projects::{MemberRequest, Project, ProjectList, QuotaUsage};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use notation::declaration::Table;
+use notation::settings::ProjectTable;
 use reqwest::Method;
 use serde::Serialize;
+use serde_json::json;
 
 use crate::args::project::{Members, Project as ProjectArgs};
 use crate::client::{Client, Request, percent_encode};
@@ -204,29 +207,11 @@ fn state(project: &Project) -> &'static str {
 
 fn page(row: &ProjectUsage) -> String {
     let project = &row.project;
-    let text = |text: &str| (!text.is_empty()).then(|| format::sanitize(text));
-    let open_to = if project.open_to_all {
-        "everyone"
-    } else {
-        "its members"
-    };
-    let visibility = if project.jobs_shared {
-        "visible to all members"
-    } else {
-        "visible to their owner"
-    };
     let hours = project.quota.core_hours.or(project.quota.memory_gib_hours);
     let days = row.usage_window_days.filter(|_| hours.is_some());
-    fields::format_fields(&[
-        ("project", Some(format::sanitize(&project.name))),
-        ("description", text(&project.description)),
-        ("open to", Some(open_to.into())),
-        ("managers", text(&project.managers.join(", "))),
-        ("members", text(&project.members.join(", "))),
-        ("jobs", Some(visibility.into())),
-        ("state", Some(state(project).into())),
-        ("priority", Some(project.priority.to_string())),
-        ("shares", Some(project.shares.to_string())),
+    let mut lines = vec![("project", Some(format::sanitize(&project.name)))];
+    lines.extend(ProjectTable::lines(&json!(project)));
+    lines.extend([
         (
             "running",
             row.used.map(|used| used.running_jobs.to_string()),
@@ -243,5 +228,6 @@ fn page(row: &ProjectUsage) -> String {
             "hours",
             days.map(|days| format!("summed over {days} days, including today")),
         ),
-    ])
+    ]);
+    fields::format_fields(&lines)
 }

@@ -5,6 +5,5 @@ pub mod licenses;
 pub mod pending;
 pub mod reservation_admin;
 pub mod reservations;
-pub mod scheduler;
 pub mod simulate;
 pub mod why;

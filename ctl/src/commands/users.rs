@@ -1,6 +1,5 @@
 //! Commands for logins, accounts and credentials.
 
-pub mod access_list;
 pub mod account;
 pub mod admin;
 pub mod can_i;

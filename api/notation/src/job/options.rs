@@ -1,242 +1,472 @@
-//! Job options, as typed with `goctl submit` and written in `#GO` lines.
-//!
-//! Doc comments of fields are the help texts of `goctl`.
-
-mod container_reuse;
-mod gpus_and_licenses;
-mod notify;
-mod paths;
-mod placement;
-mod retry;
-
-use std::path::PathBuf;
+//! Job options: their declarations, and the functions of the irregular ones.
 
 use api_types::files::staging::{Input, Output};
-use api_types::jobs::request::{JobRequest, Network, PullPolicy, SecretRef, VolumeMount};
-use clap::builder::NonEmptyStringValueParser;
-use clap::{Args, CommandFactory, FromArgMatches, Parser};
+use api_types::jobs::request::{JobRequest, SecretRef, VolumeMount};
+use api_types::notifications::NotifyEvent;
+use clap::{Args, FromArgMatches};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use serde_json::{Value, json};
 
-pub use self::container_reuse::ReuseOptions;
-pub use self::gpus_and_licenses::{GpusAndLicenses, license_count};
-pub use self::notify::{Events, NotifyOptions, events};
-pub use self::paths::PathOptions;
-pub use self::placement::PlacementOptions;
-pub use self::retry::RetryOptions;
-use super::{Client, EntriesFormat};
-use crate::parse;
-use crate::parse::enums::{network, pull};
-use crate::parse::update::{Update, Words, clearable, count, or_none, text_or_none, words};
+use crate::client::{Client, EntriesFormat};
+use crate::declaration::Kind::{
+    Choice, Count, Counts, Cpus, Flag, Integer, Lines, List, Name, Off, PositiveSeconds, Seconds,
+    Size, Text, Time, Variant,
+};
+use crate::declaration::{
+    Changes, Declaration, Merge, Merged, NUMBER, Parsed, Section, Table, option, section, table,
+};
 use crate::usage_error::UsageError;
+use crate::{format, parse};
 
-/// Job options. Each has the name of the field of [`JobRequest`] that it sets. The cluster chooses
-/// defaults for omitted ones.
-#[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = "Job options")]
-pub struct JobOptions {
-    /// Name of the job
-    #[arg(short, long, alias = "job-name", value_parser = NonEmptyStringValueParser::new())]
-    pub name: Option<String>,
-    /// Container image, for example debian:12
-    #[arg(short, long, value_parser = NonEmptyStringValueParser::new())]
-    pub image: Option<String>,
-    /// Pull the image before running: missing, always, never
-    #[arg(long, value_name = "WHEN", hide_possible_values = true, value_parser = pull())]
-    pub pull: Option<PullPolicy>,
-    /// Number of CPUs, for example 2 or 0.5 [default: 1]
-    #[arg(long, aliases = ["cpus", "cpus-per-task"])]
-    #[arg(value_name = "COUNT", value_parser = parse::cpus)]
-    pub cpu: Option<f64>,
-    /// Memory limit, for example 512M or 8G [default: the queue's, else 1G]
-    #[arg(long = "mem", alias = "memory", value_name = "SIZE", value_parser = parse::memory)]
-    pub memory_bytes: Option<u64>,
-    /// GPUs and licenses.
-    #[command(flatten)]
-    pub gpus_and_licenses: GpusAndLicenses,
-    /// Labels, whole nodes and gangs.
-    #[command(flatten)]
-    pub placement: PlacementOptions,
-    /// Time limit, for example 90s, 2h or 1h30m [default: that of the queue]
-    #[arg(long = "time", value_name = "TIME", value_parser = time_limit)]
-    pub time_limit_seconds: Option<TimeLimit>,
-    /// Time between SIGTERM and SIGKILL when the job is stopped, for example 2m [default: 30s]
-    #[arg(long = "grace", value_name = "TIME", value_parser = parse::seconds)]
-    pub grace_period_seconds: Option<u64>,
-    /// Send a signal some seconds before the time limit, for example USR1@60
-    #[arg(long, value_name = "NAME@SECONDS", value_parser = text_or_none)]
-    pub signal: Option<Update<String>>,
-    /// Whether the job may be requeued.
-    #[command(flatten)]
-    pub requeue: Requeue,
-    /// When failed tasks are retried.
-    #[command(flatten)]
-    pub retry: RetryOptions,
-    /// Set an environment variable; without a value, copy the current one. Repeatable
-    #[arg(short, long, value_name = "NAME[=VALUE]", value_parser = parse::assignment)]
-    pub env: Vec<(String, Option<String>)>,
-    /// Mount a volume or a directory in it. Repeatable, once for each volume
-    #[arg(short, long = "volume", value_name = "NAME[/SUB/PATH][:ro]")]
-    #[arg(value_parser = clearable(parse::volume))]
-    pub volumes: Vec<Update<VolumeMount>>,
-    /// Add a tag; none removes all tags. Repeatable
-    #[arg(long = "tag", value_name = "TAG", value_parser = text_or_none)]
-    pub tags: Vec<Update<String>>,
-    /// Project to charge the job to [default: default]
-    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
-    pub project: Option<String>,
-    /// Queue to submit to [default: default]
-    #[arg(
-        long,
-        alias = "partition",
-        value_name = "NAME",
-        value_parser = NonEmptyStringValueParser::new()
-    )]
-    pub queue: Option<String>,
-    /// Connect the container to a network: none, bridge, host [default: set by the administrators]
-    #[arg(long, value_name = "MODE", hide_possible_values = true, value_parser = network())]
-    pub network: Option<Network>,
-    /// Run as root in the container, if permitted
-    #[arg(long = "root")]
-    pub run_as_root: bool,
-    /// Whether tasks share containers.
-    #[command(flatten)]
-    pub reuse: ReuseOptions,
-    /// Entry point: words such as '/bin/sh -c'; none; or image, to run scripts and sessions
-    /// through that of the image too
-    #[arg(long, value_name = "WORDS", value_parser = entrypoint)]
-    pub entrypoint: Option<Words>,
-    /// The directory and the streams of the program.
-    #[command(flatten)]
-    pub paths: PathOptions,
-    /// Stop the job when its output exceeds this size, for example 100M
-    #[arg(long = "output-limit", value_name = "SIZE", value_parser = clearable(parse::size))]
-    pub output_limit_bytes: Option<Update<u64>>,
-    /// Provide a secret as a file in /run/secrets (see goctl secret). Repeatable
-    #[arg(long = "secret", value_name = "NAME[=FILE]", value_parser = clearable(parse::secret))]
-    pub secrets: Vec<Update<SecretRef>>,
-    /// Publish a TCP port of the container (goctl show prints its address). Repeatable
-    #[arg(short, long = "publish", value_name = "PORT", value_parser = clearable(port))]
-    pub ports: Vec<Update<u16>>,
-    /// Stop the job when its directory exceeds this size, for example 10G
-    #[arg(long = "disk-limit", value_name = "SIZE", value_parser = clearable(parse::size))]
-    pub disk_limit_bytes: Option<Update<u64>>,
-    /// Before the start, fetch https://HOST/PATH, s3+https://HOST/BUCKET/KEY?secret=NAME or
-    /// VOLUME/PATH into the working directory; {task} is the index of the task. Repeatable
-    #[arg(long = "input", value_name = "SOURCE[:PATH]")]
-    #[arg(value_parser = clearable(parse::staging::input))]
-    pub inputs: Vec<Update<Input>>,
-    /// At the end, copy a file or directory from the working directory to VOLUME/PATH or a URL.
-    /// Repeatable
-    #[arg(long = "output", value_name = "PATH:VOLUME/PATH")]
-    #[arg(value_parser = clearable(parse::staging::output))]
-    pub outputs: Vec<Update<Output>>,
-    /// Subtract 0 to 10000 points from the priority, so that other jobs start first [default: 0]
-    #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
-    pub nice: Option<i64>,
-    /// Notifications.
-    #[command(flatten)]
-    pub notify: NotifyOptions,
-    /// Run one task per index: 0-99, 1-10:2 or 1,4,7; with %10 at the end, at most 10 at once
-    #[arg(short, long, value_name = "INDICES")]
-    pub array: Option<String>,
-    /// Run one task per line of this file; the task finds its line in $GO_ENTRY
-    #[arg(long = "each-line", value_name = "FILE")]
-    pub entries: Option<PathBuf>,
-    /// Run one task per element of the JSON array in this file; the task finds it in $GO_ENTRY
-    #[arg(long, value_name = "FILE", conflicts_with = "entries")]
-    pub from_json: Option<PathBuf>,
-    /// Maximum number of tasks of the array that run at once [default: 0, no limit]
-    #[arg(long, value_name = "COUNT")]
-    pub max_running: Option<u32>,
-    /// Cancel the rest of the array once this many tasks have failed
-    #[arg(long, value_name = "COUNT", value_parser = or_none(count))]
-    pub max_failures: Option<Update<u32>>,
-    /// Wait for other jobs: afterok:12:13, afternotok:12, afterany:12, after:12+MINUTES,
-    /// aftercorr:12, singleton; join them with , (and) or ? (or). Repeatable (and)
-    #[arg(short, long, value_name = "CONDITIONS", value_parser = text_or_none)]
-    pub dependency: Vec<Update<String>>,
-    /// Do not start before this time: +2h, 2026-11-01, 2026-11-01T12:00
-    #[arg(long = "begin", value_name = "WHEN", value_parser = begin)]
-    pub begin_at: Option<Begin>,
-    /// Do not start until `goctl release`
-    #[arg(long)]
-    pub hold: bool,
-}
+/// The job options of a command line or a `#GO` line. The cluster chooses the other values.
+pub type JobOptions = Changes<JobTable>;
 
-/// The value of `--time`.
-#[derive(Clone, Debug)]
-pub struct TimeLimit {
-    seconds: Update<u64>,
-    /// It was written as a bare number, which means minutes to Slurm.
-    number: Option<u64>,
-}
+table!(JobTable, JobRequest, OPTIONS);
 
-/// The value of `--begin`; without either field for `none`.
-#[derive(Clone, Debug, Default)]
-pub struct Begin {
-    /// A time as it was typed; without an offset, it is in the time zone of the client.
-    at: Option<String>,
-    /// A delay. The server adds it to its clock, so that a repeated request stays the same.
-    delay_seconds: Option<u64>,
-}
+/// The fields that the submit form places one by one.
+pub const MAIN: Section = section(0, "");
+/// The fields below the script. The sections with a heading are folded while they are empty.
+pub const RESOURCES: Section = section(1, "");
+/// The fields for arrays.
+pub const ARRAY: Section = section(2, "Array of tasks");
+const FILES: Section = section(3, "Inputs and outputs");
+const ENVIRONMENT: Section = section(4, "Environment and tags");
+const START: Section = section(5, "Dependencies and start");
+const NOTIFICATIONS: Section = section(6, "Notifications");
+const FAILURES: Section = section(7, "Retries and stopping");
+const NODES: Section = section(8, "Nodes and licenses");
+/// The fields for the container.
+pub const CONTAINER: Section = section(9, "Container");
+/// The fields for interactive jobs.
+pub const TERMINAL: Section = section(10, "Interactive");
 
-/// Whether the job is requeued if it is preempted or its node goes down. The last option applies.
-#[derive(Args, Clone, Copy, Debug, Default)]
-pub struct Requeue {
-    /// Requeue the job if it is preempted or its node goes down; only for jobs that may run more
-    /// than once (default in preemptible queues)
-    #[arg(long, overrides_with = "no_requeue")]
-    pub requeue: bool,
-    /// Never requeue the job; wait for its node to return (default in other queues)
-    #[arg(long, overrides_with = "requeue")]
-    pub no_requeue: bool,
-}
+const PULL: &[(&str, &str)] = &[
+    ("missing", "If missing"),
+    ("always", "Always"),
+    ("never", "Never"),
+];
+const PLACEMENTS: &[(&str, &str)] = &[("pack", "The fullest"), ("spread", "The emptiest")];
+const NETWORKS: &[(&str, &str)] = &[("none", "None"), ("bridge", "Bridge"), ("host", "Host")];
+const REQUEUE: &[(&str, &str)] = &[("requeue", "Requeue it"), ("no-requeue", "Do not")];
+const REUSE: &[(&str, &str)] = &[("fresh", "Always new"), ("warm", "Reuse for equal jobs")];
 
-impl Requeue {
-    /// The value of the option; `None` if it was not given.
-    pub fn value(self) -> Option<bool> {
-        (self.requeue || self.no_requeue).then_some(self.requeue)
-    }
-}
-
-/// One `#GO` line.
-#[derive(Parser, Debug)]
-#[command(name = "#GO", no_binary_name = true, disable_help_flag = true)]
-#[command(args_override_self = true)]
-pub struct DirectiveLine {
-    /// Options of the line.
-    #[command(flatten)]
-    pub options: JobOptions,
-}
+const OPTIONS: &[Declaration] = &[
+    option("name", "name", Name)
+        .help("Name of the job")
+        .short('n')
+        .aliases(&["job-name"])
+        .heading("Job options")
+        .field(MAIN, 1, "Name")
+        .or("from the script"),
+    option("image", "image", Name)
+        .help("Container image, for example debian:12")
+        .short('i')
+        .value_name("IMAGE")
+        .field(MAIN, 2, "Image")
+        .hint("For example debian:12"),
+    option("pull", "pull", Choice(PULL))
+        .help("Pull the image before running: missing, always, never")
+        .value_name("WHEN")
+        .field(CONTAINER, 1, "Pull the image"),
+    option("cpu", "cpu", Cpus)
+        .help("Number of CPUs, for example 2 or 0.5 [default: 1]")
+        .aliases(&["cpus", "cpus-per-task"])
+        .field(RESOURCES, 1, "CPUs")
+        .or("1"),
+    option("mem", "memory_bytes", Size)
+        .help("Memory limit, for example 512M or 8G [default: the queue's, else 1G]")
+        .aliases(&["memory"])
+        .parsed(|text| Ok(json!(parse::memory(text)?)))
+        .field(RESOURCES, 2, "Memory")
+        .or("the queue's, or 1G"),
+    option("gpus", "gpus", Text)
+        .help("Number of GPUs, and optionally their model, for example 1 or 2:a100 [default: 0]")
+        .value_name("COUNT[:MODEL]")
+        .parsed(gpus)
+        .merged(merge_gpus)
+        .written(write_gpus)
+        .field(RESOURCES, 4, "GPUs")
+        .hint("For example 1 or 2:a100"),
+    option("license", "licenses", Counts)
+        .help(
+            "Wait for licenses that the cluster counts, for example matlab or matlab:2. \
+             Repeatable",
+        )
+        .short('L')
+        .aliases(&["licenses"])
+        .value_name("NAME[:COUNT]")
+        .repeatable()
+        .clearable()
+        .clap(|arg| arg.value_delimiter(','))
+        .parsed(parse::license)
+        .field(NODES, 3, "Licenses")
+        .hint("One per line: matlab or matlab:2"),
+    option("constraint", "constraints", Name)
+        .help(
+            "Run only on nodes with this label: ssd, '!ssd', 'arch=arm64|amd64', 'rack!=r1'. \
+             Repeatable",
+        )
+        .short('C')
+        .value_name("LABEL")
+        .repeatable()
+        .clearable()
+        .merged(|merge| merge.replace_items(Value::eq))
+        .field(NODES, 4, "Required labels")
+        .hint("One per line: ssd, !ssd, arch=arm64"),
+    option("prefer", "preferences", Name)
+        .help("Use a node with this label if one has room, otherwise another. Repeatable")
+        .value_name("LABEL")
+        .repeatable()
+        .clearable()
+        .merged(|merge| merge.replace_items(Value::eq))
+        .field(NODES, 5, "Preferred labels")
+        .hint("One per line"),
+    option("exclusive", "exclusive", Flag)
+        .help("Use a whole node, and be charged for it; --cpu and --mem are its minimum size")
+        .clap(|arg| arg.overrides_with("no-exclusive"))
+        .field(NODES, 6, "Use whole nodes, and be charged for them"),
+    option("no-exclusive", "exclusive", Off)
+        .help("Share the node with other jobs (default)")
+        .clap(|arg| arg.overrides_with("exclusive")),
+    option("placement", "placement", Choice(PLACEMENTS))
+        .help(
+            "Use the fullest node with room (pack) or the emptiest (spread) [default: set by the \
+             administrators]",
+        )
+        .value_name("STRATEGY")
+        .field(NODES, 2, "Node to choose"),
+    option("nodes", "nodes", Count)
+        .help(
+            "Start one task on each of this many nodes, all together; --cpu and --mem apply to \
+             each",
+        )
+        .short('N')
+        .clearable()
+        .field(NODES, 1, "Number of nodes")
+        .or("1"),
+    option("time", "time_limit_seconds", PositiveSeconds)
+        .help("Time limit, for example 90s, 2h or 1h30m [default: that of the queue]")
+        .limit()
+        .merged(merge_time)
+        .field(RESOURCES, 3, "Time limit")
+        .hint("For example 90m or 2h"),
+    option("grace", "grace_period_seconds", Seconds)
+        .help(
+            "Time between SIGTERM and SIGKILL when the job is stopped, for example 2m [default: \
+             30s]",
+        )
+        .field(FAILURES, 7, "Time to stop")
+        .or("30s"),
+    option("signal", "signal", Name)
+        .help("Send a signal some seconds before the time limit, for example USR1@60")
+        .value_name("NAME@SECONDS")
+        .clearable()
+        .field(FAILURES, 6, "Warning signal")
+        .hint("Before the time limit: USR1@60"),
+    option("requeue", "requeue", Flag)
+        .help(
+            "Requeue the job if it is preempted or its node goes down; only for jobs that may run \
+             more than once (default in preemptible queues)",
+        )
+        .clap(|arg| arg.overrides_with("no-requeue"))
+        .field(FAILURES, 5, "If its node fails")
+        .field_kind(Choice(REQUEUE)),
+    option("no-requeue", "requeue", Off)
+        .help("Never requeue the job; wait for its node to return (default in other queues)")
+        .clap(|arg| arg.overrides_with("requeue")),
+    option("retry", "retry", Name)
+        .help(
+            "Retry each task up to COUNT times; 0: never. Causes: node, image, input, oom, \
+             timeout, exit, exit=CODE, for example 3:oom,exit=75 [default causes: \
+             node,image,oom,exit]",
+        )
+        .value_name("COUNT[:CAUSES]")
+        .clearable()
+        .merged(merge_retry)
+        .field(FAILURES, 1, "Retries")
+        .hint("3, or with causes: 3:oom,exit=75"),
+    option("retry-delay", "retry_delay_seconds", PositiveSeconds)
+        .help("Time before the first retry; it doubles with each further one [default: 10s]")
+        .field(FAILURES, 2, "First retry after")
+        .or("10s"),
+    option("retry-mem", "retry_memory_factor", Text)
+        .help(
+            "Multiply the memory of a task that is retried after it ran out of memory, for \
+             example 2x",
+        )
+        .value_name("FACTOR")
+        .clearable()
+        .parsed(|text| Ok(json!(factor(text)?)))
+        .merged(merge_retry_memory)
+        .field(FAILURES, 3, "Multiply memory by")
+        .hint("If it ran out, for example 2x"),
+    option("retry-mem-max", "retry_memory_max_bytes", Size)
+        .help("Do not let the memory grow beyond this size, for example 64G")
+        .clearable()
+        .parsed(|text| Ok(json!(parse::memory(text)?)))
+        .field(FAILURES, 4, "Up to")
+        .hint("For example 64G"),
+    option("env", "env", Text)
+        .help("Set an environment variable; without a value, copy the current one. Repeatable")
+        .short('e')
+        .value_name("NAME[=VALUE]")
+        .repeatable()
+        .parsed(|text| Ok(json!(parse::assignment(text)?)))
+        .merged(merge_variables)
+        .written(write_variables)
+        .field(ENVIRONMENT, 1, "Variables")
+        .hint("One per line: NAME=VALUE, without quotes"),
+    option("volume", "volumes", Text)
+        .help("Mount a volume or a directory in it. Repeatable, once for each volume")
+        .short('v')
+        .value_name("NAME[/SUB/PATH][:ro]")
+        .repeatable()
+        .clearable()
+        .parsed(|text| Ok(json!(parse::volume(text)?)))
+        .merged(|merge| merge.replace_items(is_same_directory))
+        .written(|job| job.volumes.iter().map(write_volume).collect())
+        .field(FILES, 3, "Directories of volumes")
+        .hint("Mounted in place of the whole volume; one per line: NAME/SUB/PATH[:ro]"),
+    option("tag", "tags", Name)
+        .help("Add a tag; none removes all tags. Repeatable")
+        .value_name("TAG")
+        .repeatable()
+        .clearable()
+        .field(ENVIRONMENT, 3, "Tags")
+        .hint("One per line, to find the job later"),
+    option("project", "project", Name)
+        .help("Project to charge the job to [default: default]")
+        .field(MAIN, 3, "Project"),
+    option("queue", "queue", Name)
+        .help("Queue to submit to [default: default]")
+        .aliases(&["partition"])
+        .field(MAIN, 4, "Queue"),
+    option("network", "network", Choice(NETWORKS))
+        .help(
+            "Connect the container to a network: none, bridge, host [default: set by the \
+             administrators]",
+        )
+        .field(CONTAINER, 2, "Network"),
+    option("root", "run_as_root", Flag)
+        .help("Run as root in the container, if permitted")
+        .field(CONTAINER, 12, "Run as root"),
+    option("fresh", "container_reuse", Variant("fresh"))
+        .help("Start a new container for each task (default, except for arrays)")
+        .clap(|arg| arg.overrides_with("warm"))
+        .field(CONTAINER, 3, "Container")
+        .field_name("reuse")
+        .field_kind(Choice(REUSE)),
+    option("warm", "container_reuse", Variant("warm"))
+        .help("Start faster, in a container that has run an equal job of yours")
+        .clap(|arg| arg.overrides_with("fresh")),
+    option("entrypoint", "entrypoint", Text)
+        .help(
+            "Entry point: words such as '/bin/sh -c'; none; or image, to run scripts and sessions \
+             through that of the image too",
+        )
+        .value_name("WORDS")
+        .parsed(entrypoint)
+        .written(|job| Vec::from_iter(job.entrypoint.as_deref().map(format::shell_line)))
+        .field(CONTAINER, 4, "Entry point")
+        .or("that of the image"),
+    option("workdir", "workdir", Name)
+        .help(
+            "Start the program in this directory of the container [default: the working \
+             directory]",
+        )
+        .value_name("DIR")
+        .clearable()
+        .field(CONTAINER, 6, "Start in")
+        .or("the working directory"),
+    option("stdin", "stdin", Name)
+        .help("Read the standard input from this file in the container")
+        .value_name("FILE")
+        .clearable()
+        .field(CONTAINER, 7, "Read input from")
+        .hint("A file in the container"),
+    option("stdout", "stdout", Name)
+        .help(
+            "Write the standard output to this file in the container; {job}, {task} and {node} \
+             are replaced",
+        )
+        .value_name("FILE")
+        .clearable()
+        .field(CONTAINER, 8, "Copy output to")
+        .hint("For example out-{task}.txt"),
+    option("stderr", "stderr", Name)
+        .help(
+            "Write the standard error to this file in the container, which may be that of \
+             --stdout",
+        )
+        .value_name("FILE")
+        .clearable()
+        .field(CONTAINER, 9, "Copy errors to")
+        .hint("May be the same file"),
+    option("append-output", "append_output", Flag)
+        .help("Append to the files of --stdout and --stderr instead of truncating them")
+        .field(CONTAINER, 10, "Append to these files"),
+    option("output-limit", "output_limit_bytes", Size)
+        .help("Stop the job when its output exceeds this size, for example 100M")
+        .clearable()
+        .field(FILES, 4, "Log size limit")
+        .hint("For example 100M"),
+    option("secret", "secrets", Text)
+        .help("Provide a secret as a file in /run/secrets (see goctl secret). Repeatable")
+        .value_name("NAME[=FILE]")
+        .repeatable()
+        .clearable()
+        .parsed(|text| Ok(json!(parse::secret(text)?)))
+        .merged(|merge| merge.replace_items(is_same_file))
+        .written(|job| job.secrets.iter().map(write_secret).collect())
+        .field(ENVIRONMENT, 2, "Other secrets")
+        .hint("Files in /run/secrets; one per line: NAME or NAME=FILE"),
+    option("publish", "ports", Count)
+        .help("Publish a TCP port of the container (goctl show prints its address). Repeatable")
+        .short('p')
+        .value_name("PORT")
+        .repeatable()
+        .clearable()
+        .parsed(|text| Ok(json!(port(text)?)))
+        .field(CONTAINER, 11, "Published ports")
+        .hint("One TCP port per line"),
+    option("disk-limit", "disk_limit_bytes", Size)
+        .help("Stop the job when its directory exceeds this size, for example 10G")
+        .clearable()
+        .field(FILES, 5, "Directory size limit")
+        .hint("For example 10G"),
+    option("input", "inputs", Text)
+        .help(
+            "Before the start, fetch https://HOST/PATH, s3+https://HOST/BUCKET/KEY?secret=NAME or \
+             VOLUME/PATH into the working directory; {task} is the index of the task. Repeatable",
+        )
+        .value_name("SOURCE[:PATH]")
+        .repeatable()
+        .clearable()
+        .parsed(|text| Ok(json!(parse::staging::input(text)?)))
+        .merged(merge_inputs)
+        .written(|job| job.inputs.iter().map(write_input).collect())
+        .field(FILES, 1, "Inputs")
+        .hint("Fetched before the start; one per line: https://HOST/PATH or VOLUME/PATH"),
+    option("output", "outputs", Text)
+        .help(
+            "At the end, copy a file or directory from the working directory to VOLUME/PATH or a \
+             URL. Repeatable",
+        )
+        .value_name("PATH:VOLUME/PATH")
+        .repeatable()
+        .clearable()
+        .parsed(|text| Ok(json!(parse::staging::output(text)?)))
+        .written(|job| job.outputs.iter().map(write_output).collect())
+        .field(FILES, 2, "Outputs")
+        .hint("Copied at the end; one per line: PATH:VOLUME/PATH"),
+    option("nice", "nice", Integer(i64::MIN, i64::MAX))
+        .help(
+            "Subtract 0 to 10000 points from the priority, so that other jobs start first \
+             [default: 0]",
+        )
+        .field(START, 3, "Lower the priority by")
+        .hint("0 to 10000 points"),
+    option("notify", "notify", List)
+        .help(
+            "Send a notification at these events: begin, end, fail, time50, time80, time90 \
+             (percent of the time limit), idle, all (begin and end), none",
+        )
+        .aliases(&["mail-type"])
+        .value_name("EVENTS")
+        .parsed(|text| Ok(json!(parse::events(text)?)))
+        .written(|job| Vec::from_iter(job.notify.as_deref().map(write_events)))
+        .field(NOTIFICATIONS, 1, "Notify at")
+        .hint("With commas: begin, end, fail, time50, time80, time90, idle"),
+    option("mail-user", "mail_user", Name)
+        .help(
+            "Send mail to this address [default: that of your account, unless --webhook is given]",
+        )
+        .value_name("ADDRESS")
+        .clearable()
+        .field(NOTIFICATIONS, 2, "Mail to")
+        .or("my account's address"),
+    option("webhook", "webhook", Name)
+        .help("Send notifications to the webhook in this secret (see goctl secret set --webhook)")
+        .value_name("SECRET")
+        .clearable()
+        .merged(merge_webhook)
+        .field(NOTIFICATIONS, 3, "Webhook")
+        .hint("The name of its secret"),
+    option("array", "array", Text)
+        .help(
+            "Run one task per index: 0-99, 1-10:2 or 1,4,7; with %10 at the end, at most 10 at \
+             once",
+        )
+        .short('a')
+        .value_name("INDICES")
+        .merged(merge_array)
+        .field(ARRAY, 1, "Indices")
+        .hint("0-99 or 1,4,7; see $GO_TASK_ID"),
+    option("each-line", "entries", Lines)
+        .help("Run one task per line of this file; the task finds its line in $GO_ENTRY")
+        .value_name("FILE")
+        .file()
+        .merged(|merge| merge.set(merge.client.entries(&merge.file(), EntriesFormat::Lines)?)),
+    option("from-json", "entries", Lines)
+        .help(
+            "Run one task per element of the JSON array in this file; the task finds it in \
+             $GO_ENTRY",
+        )
+        .value_name("FILE")
+        .conflicts(&["each-line"])
+        .file()
+        .merged(|merge| merge.set(merge.client.entries(&merge.file(), EntriesFormat::Json)?)),
+    option("max-running", "max_running", NUMBER)
+        .help("Maximum number of tasks of the array that run at once [default: 0, no limit]")
+        .value_name("COUNT")
+        .field(ARRAY, 3, "Tasks at once")
+        .or("no limit"),
+    option("max-failures", "max_failures", Count)
+        .help("Cancel the rest of the array once this many tasks have failed")
+        .limit()
+        .field(ARRAY, 4, "Cancel after failures")
+        .or("never"),
+    option("dependency", "dependency", Name)
+        .help(
+            "Wait for other jobs: afterok:12:13, afternotok:12, afterany:12, after:12+MINUTES, \
+             aftercorr:12, singleton; join them with , (and) or ? (or). Repeatable (and)",
+        )
+        .short('d')
+        .value_name("CONDITIONS")
+        .repeatable()
+        .clearable()
+        .merged(merge_dependency)
+        .field(START, 1, "After other jobs")
+        .hint("afterok:12:13 or afterany:12")
+        .field_kind(Text),
+    option("begin", "begin_at", Time)
+        .help("Do not start before this time: +2h, 2026-11-01, 2026-11-01T12:00")
+        .value_name("WHEN")
+        .parsed(begin)
+        .merged(merge_begin)
+        .written(write_begin)
+        .field(START, 2, "Not before")
+        .hint("+2h or 2026-11-01T12:00"),
+    option("hold", "hold", Flag)
+        .help("Do not start until `goctl release`")
+        .field(START, 4, "Hold until I release it"),
+];
 
 /// Parses lines of job options. It is expensive to create, and cheap to use again.
 pub struct LineParser(clap::Command);
 
 impl Default for LineParser {
     fn default() -> LineParser {
-        LineParser(DirectiveLine::command())
+        let line = clap::Command::new("#GO")
+            .no_binary_name(true)
+            .disable_help_flag(true)
+            .args_override_self(true);
+        LineParser(JobOptions::augment_args(line))
     }
 }
 
 impl LineParser {
-    /// The names of all options, without `--`.
-    pub fn long_names(&self) -> impl Iterator<Item = &str> {
-        self.0.get_arguments().filter_map(clap::Arg::get_long)
-    }
-
-    /// The option that a key of a job file names: by its name, or by the field that it sets.
-    pub(super) fn option_of_key(&self, key: &str) -> Option<&clap::Arg> {
-        let name = key.replace('_', "-");
-        self.0.get_arguments().find(|option| {
-            let aliases = option.get_all_aliases().unwrap_or_default();
-            // The field `entries` has the lines, and its option names a file.
-            option.get_id() == key && key != "entries"
-                || option.get_long() == Some(&name)
-                || aliases.contains(&&*name)
-        })
-    }
-
     /// Parses the words of one line.
     ///
     /// # Errors
@@ -254,123 +484,230 @@ impl JobOptions {
     ///
     /// # Errors
     /// Returns an error if `client` lacks a variable or file that an option refers to.
-    pub fn apply(self, request: &mut JobRequest, client: &dyn Client) -> Result<(), UsageError> {
-        self.warn(client);
-        self.apply_scheduling(request, client)?;
-        self.retry.apply(request);
-        self.gpus_and_licenses.apply(request);
-        self.placement.apply(request);
-        self.paths.apply(request);
-        for (name, value) in self.env {
-            let value = value.map_or_else(|| client.variable(&name), Ok)?;
-            request.env.insert(name, value);
+    pub fn apply(&self, request: &mut JobRequest, client: &dyn Client) -> Result<(), UsageError> {
+        if !self.is_empty() {
+            *request = self.applied(json!(request), client)?;
         }
-        request.name = self.name.or(request.name.take());
-        request.image = self.image.or(request.image.take());
-        request.pull = self.pull.or(request.pull);
-        request.cpu = self.cpu.or(request.cpu);
-        request.memory_bytes = self.memory_bytes.or(request.memory_bytes);
-        let time_limit = self.time_limit_seconds.map(|limit| limit.seconds);
-        request.time_limit_seconds = Update::apply(time_limit, request.time_limit_seconds);
-        request.grace_period_seconds = self.grace_period_seconds.or(request.grace_period_seconds);
-        request.signal = Update::apply(self.signal, request.signal.take());
-        request.requeue = self.requeue.value().or(request.requeue);
-        request.project = self.project.or(request.project.take());
-        request.queue = self.queue.or(request.queue.take());
-        request.network = self.network.or(request.network);
-        request.run_as_root |= self.run_as_root;
-        request.container_reuse = self.reuse.value().or(request.container_reuse);
-        let entrypoint = self.entrypoint.map(|words| words.0);
-        request.entrypoint = entrypoint.or(request.entrypoint.take());
-        request.output_limit_bytes =
-            Update::apply(self.output_limit_bytes, request.output_limit_bytes);
-        request.disk_limit_bytes = Update::apply(self.disk_limit_bytes, request.disk_limit_bytes);
-        request.nice = self.nice.or(request.nice);
-        self.notify.apply(request);
-        Update::apply_all(self.volumes, &mut request.volumes, add_volume);
-        Update::apply_all(self.secrets, &mut request.secrets, add_secret);
-        // An input replaces an earlier one with the same path, for example that of a `#GO` line.
-        let is_replaced = |known: &Input| {
-            let has_path = |input: &Update<Input>| match input {
-                Update::Set(input) => input.path == known.path,
-                Update::Clear => false,
-            };
-            !known.path.is_empty() && self.inputs.iter().any(has_path)
-        };
-        request.inputs.retain(|known| !is_replaced(known));
-        Update::apply_all(self.inputs, &mut request.inputs, add_missing);
-        Update::apply_all(self.outputs, &mut request.outputs, add_missing);
-        Update::apply_all(self.ports, &mut request.ports, add_missing);
-        Update::apply_all(self.tags, &mut request.tags, add_missing);
-        Ok(())
-    }
-
-    /// Warns of values that are easily meant as something else.
-    fn warn(&self, client: &dyn Client) {
-        if let Some(number) = self
-            .time_limit_seconds
-            .as_ref()
-            .and_then(|limit| limit.number)
-        {
-            client.warn(&format!(
-                "--time {number} means {number} seconds: write {number}s, or {number}m for minutes"
-            ));
-        }
-        for input in &self.inputs {
-            if let Update::Set(Input { source, path, .. }) = input
-                && source.starts_with("http")
-                && may_be_cut(source, path)
-            {
-                client.warn(&format!(
-                    "--input: `{path}` names the file; if it is part of the URL, append `:`"
-                ));
-            }
-        }
-    }
-
-    /// Applies the options that say which tasks a job has and when they may start.
-    fn apply_scheduling(
-        &self,
-        request: &mut JobRequest,
-        client: &dyn Client,
-    ) -> Result<(), UsageError> {
-        if let Some(array) = &self.array {
-            request.max_running.take_if(|_| array.contains('%'));
-            (request.array, request.only_tasks) = (Some(array.clone()), None);
-        }
-        if let Some(path) = &self.entries {
-            request.entries = client.entries(path, EntriesFormat::Lines)?;
-        }
-        if let Some(path) = &self.from_json {
-            request.entries = client.entries(path, EntriesFormat::Json)?;
-        }
-        if !self.dependency.is_empty() {
-            let mut conditions = Vec::new();
-            Update::apply_all(self.dependency.clone(), &mut conditions, Vec::push);
-            request.dependency = (!conditions.is_empty()).then(|| conditions.join(","));
-        }
-        request.max_running = self.max_running.or(request.max_running);
-        request.max_failures = Update::apply(self.max_failures, request.max_failures);
-        if let Some(begin) = self.begin_at.clone() {
-            let at = begin.at.map(|text| begin_time(&text, &client.time_zone()));
-            let invalid = |what| UsageError::new(format!("--begin: {what}")).field("--begin");
-            request.begin_at = at.transpose().map_err(invalid)?.map(|at| at.to_string());
-            request.begin_delay_seconds = begin.delay_seconds;
-        }
-        request.hold |= self.hold;
+        // A job file can have these values too.
+        request.nodes.take_if(|nodes| *nodes == 1);
+        request.licenses.retain(|_, count| *count > 0);
         Ok(())
     }
 }
 
-/// Parses a local time, a delay such as `+2h` or `now+2h`, or `none`.
-fn begin(text: &str) -> Result<Begin, String> {
-    let mut begin = Begin::default();
-    match text.trim_start_matches("now").strip_prefix('+') {
-        Some(delay) => begin.delay_seconds = Some(parse::seconds(delay)?),
-        None if matches!(text, "none" | "now") => {}
-        None => begin.at = Some(begin_time(text, &TimeZone::UTC).map(|_| text.into())?),
+/// The option that stands for a field of [`JobRequest`]: the first one that sets the field. No
+/// option stands for an enum that has a flag for each variant.
+pub(super) fn of_field(field: &str) -> Option<&'static Declaration> {
+    JobTable::options().find(|option| option.path == field && !matches!(option.kind, Variant(_)))
+}
+
+fn gpus(text: &str) -> Parsed {
+    let (count, model) = match text.split_once(':') {
+        Some((count, model)) => (count, Some(model.to_owned())),
+        None if text == "none" => ("0", None),
+        None => (text, None),
+    };
+    let count = count
+        .parse::<u32>()
+        .ok()
+        .filter(|_| model.as_deref() != Some(""));
+    let count = count.ok_or("use a number, or a number and a model, for example 2:a100")?;
+    Ok(json!({"count": count, "model": model}))
+}
+
+fn merge_gpus(merge: &mut Merge<'_>) -> Merged {
+    merge.object["gpu_model"] = merge.value()["model"].clone();
+    merge.set(merge.value()["count"].clone())
+}
+
+fn write_gpus(job: &JobRequest) -> Vec<String> {
+    Vec::from_iter(job.gpus.map(|count| match &job.gpu_model {
+        Some(model) => format!("{count}:{model}"),
+        None => count.to_string(),
+    }))
+}
+
+/// Warns of a bare number, which means minutes to Slurm.
+fn merge_time(merge: &mut Merge<'_>) -> Merged {
+    if let Ok(number) = merge.typed.to_string_lossy().trim().parse::<u64>() {
+        merge.client.warn(&format!(
+            "--time {number} means {number} seconds: write {number}s, or {number}m for minutes"
+        ));
     }
-    Ok(begin)
+    merge.store()
+}
+
+/// `0` is the same as `none`. Both also remove the values that require retries.
+fn merge_retry(merge: &mut Merge<'_>) -> Merged {
+    // The cause `node` overrides an earlier `--no-requeue`, such as that of a rerun's job.
+    if merge.object["requeue"] == false && !merge.has("no-requeue") {
+        merge.remove("requeue");
+    }
+    if merge.value().is_null() || merge.value() == "0" {
+        merge.remove("retry_delay_seconds");
+        merge.remove("retry_memory_factor");
+        merge.remove("retry_memory_max_bytes");
+        return merge.set(Value::Null);
+    }
+    merge.store()
+}
+
+/// Parses `2x`, `1.5x` or `2`.
+fn factor(text: &str) -> Result<f64, String> {
+    let factor = text.strip_suffix('x').unwrap_or(text).parse::<f64>().ok();
+    let factor = factor.filter(|factor| factor.is_finite());
+    factor.ok_or_else(|| "use a factor, for example 2x or 1.5x".into())
+}
+
+fn merge_retry_memory(merge: &mut Merge<'_>) -> Merged {
+    if merge.value().is_null() {
+        merge.remove("retry_memory_max_bytes");
+    }
+    merge.store()
+}
+
+fn merge_variables(merge: &mut Merge<'_>) -> Merged {
+    for assignment in merge.values {
+        let (name, value): (String, Option<String>) = serde_json::from_value(assignment.clone())?;
+        let value = value.map_or_else(|| merge.client.variable(&name), Ok)?;
+        merge.object["env"][name] = value.into();
+    }
+    Ok(())
+}
+
+fn write_variables(job: &JobRequest) -> Vec<String> {
+    job.env
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect()
+}
+
+/// Two directories of one volume both stay: the server rejects them for their common mount point.
+fn is_same_directory(known: &Value, new: &Value) -> bool {
+    known["name"] == new["name"] && known["sub_path"] == new["sub_path"]
+}
+
+fn write_volume(mount: &VolumeMount) -> String {
+    let slash = if mount.sub_path.is_empty() { "" } else { "/" };
+    let mode = if mount.read_only { ":ro" } else { "" };
+    format!("{}{slash}{}{mode}", mount.name, mount.sub_path)
+}
+
+fn entrypoint(text: &str) -> Parsed {
+    Ok(match text {
+        "" | "none" => json!([""]),
+        "image" => json!(["{image}"]),
+        _ => parse::update::words(text)?.into(),
+    })
+}
+
+/// Whether two secrets are mounted as the same file.
+fn is_same_file(known: &Value, new: &Value) -> bool {
+    known.get("file").or(known.get("name")) == new.get("file").or(new.get("name"))
+}
+
+fn write_secret(secret: &SecretRef) -> String {
+    match secret.file.as_str() {
+        "" => secret.name.clone(),
+        file => format!("{}={file}", secret.name),
+    }
+}
+
+fn port(text: &str) -> Result<u16, String> {
+    let port = text.parse().ok().filter(|port| *port > 0);
+    port.ok_or_else(|| format!("`{text}` is not a port: use 1 to 65535"))
+}
+
+/// An input replaces one of an earlier line with the same path.
+fn merge_inputs(merge: &mut Merge<'_>) -> Merged {
+    for input in merge.values {
+        let source = input["source"].as_str().unwrap_or_default();
+        let Some(path) = input["path"].as_str() else {
+            continue;
+        };
+        if source.starts_with("http") && may_be_cut(source, path) {
+            merge.client.warn(&format!(
+                "--input: `{path}` names the file; if it is part of the URL, append `:`"
+            ));
+        }
+        if let Some(Value::Array(inputs)) = merge.object.get_mut("inputs") {
+            inputs.retain(|known| known["path"] != path);
+        }
+    }
+    merge.store()
+}
+
+/// True if the name of an input could also be the end of its URL, as in `/log-12:30.txt`.
+fn may_be_cut(url: &str, name: &str) -> bool {
+    let end = name.rsplit_once(['.', '/']).map(|(_, end)| end);
+    let is_plain = name.is_empty() || end.is_some_and(|end| end.starts_with(char::is_alphabetic));
+    name.starts_with(char::is_numeric) || url.contains('?') && !is_plain
+}
+
+fn write_input(input: &Input) -> String {
+    if parse::staging::input(&input.source).as_ref() == Ok(input) {
+        return input.source.clone();
+    }
+    format!("{}:{}", input.source, input.path)
+}
+
+fn write_output(output: &Output) -> String {
+    format!("{}:{}", output.path, output.destination)
+}
+
+fn write_events(events: &[NotifyEvent]) -> String {
+    match events {
+        [] => "none".into(),
+        _ => Vec::from_iter(events.iter().map(|event| event.as_str())).join(","),
+    }
+}
+
+fn merge_webhook(merge: &mut Merge<'_>) -> Merged {
+    let is_removed = merge.value().is_null() && !merge.object["webhook"].is_null();
+    if is_removed && merge.object["mail_user"].is_null() && !merge.has("notify") {
+        // The events of a removed webhook would otherwise be sent as mail.
+        merge.remove("notify");
+    }
+    merge.store()
+}
+
+fn merge_array(merge: &mut Merge<'_>) -> Merged {
+    if merge.typed.to_string_lossy().contains('%') {
+        merge.remove("max_running");
+    }
+    merge.remove("only_tasks");
+    merge.store()
+}
+
+/// The conditions after the last `none` of a line replace those of earlier lines.
+fn merge_dependency(merge: &mut Merge<'_>) -> Merged {
+    let values = merge
+        .values
+        .rsplit(Value::is_null)
+        .next()
+        .unwrap_or_default();
+    let conditions: Vec<&str> = values.iter().filter_map(Value::as_str).collect();
+    merge.set((!conditions.is_empty()).then(|| conditions.join(",")))
+}
+
+/// Parses a delay such as `+2h` or `now+2h` to seconds, or checks a local time.
+fn begin(text: &str) -> Parsed {
+    match text.trim_start_matches("now").strip_prefix('+') {
+        Some(delay) => Seconds.parse(delay),
+        None if matches!(text, "none" | "now") => Ok(Value::Null),
+        None => begin_time(text, &TimeZone::UTC).map(|_| text.into()),
+    }
+}
+
+/// The server adds a delay to its own clock, so that a repeated request stays the same.
+fn merge_begin(merge: &mut Merge<'_>) -> Merged {
+    merge.object["begin_delay_seconds"] = merge.value().as_u64().into();
+    let Some(text) = merge.value().as_str() else {
+        return merge.set(Value::Null);
+    };
+    let at = begin_time(text, &merge.client.time_zone())
+        .map_err(|what| UsageError::new(format!("--begin: {what}")).field("--begin"))?;
+    merge.set(at.to_string())
 }
 
 fn begin_time(text: &str, zone: &TimeZone) -> Result<Timestamp, String> {
@@ -381,54 +718,9 @@ fn begin_time(text: &str, zone: &TimeZone) -> Result<Timestamp, String> {
     at.ok_or_else(|| "use for example +2h, 2026-11-01 or 2026-11-01T12:00".into())
 }
 
-/// Two directories of one volume would have the same mount point: the server rejects them.
-fn add_volume(volumes: &mut Vec<VolumeMount>, volume: VolumeMount) {
-    volumes.retain(|known| (&known.name, &known.sub_path) != (&volume.name, &volume.sub_path));
-    volumes.push(volume);
-}
-
-fn add_secret(secrets: &mut Vec<SecretRef>, secret: SecretRef) {
-    secrets.retain(|known| file_name(known) != file_name(&secret));
-    secrets.push(secret);
-}
-
-/// The name of the file that a secret is mounted as.
-fn file_name(secret: &SecretRef) -> String {
-    match secret.file.as_str() {
-        "" => secret.name.clone(),
-        file => file.to_owned(),
-    }
-}
-
-fn add_missing<T: PartialEq>(list: &mut Vec<T>, item: T) {
-    if !list.contains(&item) {
-        list.push(item);
-    }
-}
-
-/// True if the name of an input could also be the end of its URL, as in `/log-12:30.txt`.
-fn may_be_cut(url: &str, name: &str) -> bool {
-    let end = name.rsplit_once(['.', '/']).map(|(_, end)| end);
-    let is_plain = name.is_empty() || end.is_some_and(|end| end.starts_with(char::is_alphabetic));
-    name.starts_with(char::is_numeric) || url.contains('?') && !is_plain
-}
-
-fn time_limit(text: &str) -> Result<TimeLimit, String> {
-    Ok(TimeLimit {
-        seconds: or_none(parse::positive_seconds)(text)?,
-        number: text.trim().parse().ok(),
-    })
-}
-
-fn entrypoint(text: &str) -> Result<Words, String> {
-    match text {
-        "" | "none" => Ok(Words(vec![String::new()])),
-        "image" => Ok(Words(vec!["{image}".into()])),
-        _ => words(text),
-    }
-}
-
-fn port(text: &str) -> Result<u16, String> {
-    let port = text.parse().ok().filter(|port| *port > 0);
-    port.ok_or_else(|| format!("`{text}` is not a port: use 1 to 65535"))
+fn write_begin(job: &JobRequest) -> Vec<String> {
+    let delay = job
+        .begin_delay_seconds
+        .map(|seconds| format!("+{}", Seconds.write(&seconds.into())));
+    job.begin_at.iter().cloned().chain(delay).collect()
 }

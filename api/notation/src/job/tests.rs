@@ -2,9 +2,9 @@
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use api_types::jobs::request::{ContainerReuse, PullPolicy, SecretRef, VolumeMount};
+use jiff::tz::TimeZone;
 
 use super::*;
-use crate::parse::update::Update;
 
 fn script(text: &str) -> Program {
     Program::Script {
@@ -33,7 +33,13 @@ impl Client for Laptop {
     }
 }
 
-fn build(program: Program, typed: JobOptions) -> JobRequest {
+fn options(line: &str) -> JobOptions {
+    LineParser::default()
+        .parse(&shlex::split(line).unwrap())
+        .unwrap()
+}
+
+fn build(program: Program, typed: &JobOptions) -> JobRequest {
     build_request(program, typed, true, &Laptop).unwrap()
 }
 
@@ -42,7 +48,7 @@ fn directives_are_applied_to_the_request() {
     let text = "#!/bin/bash\n#GO --name align -i bwa:1 --cpu 0.5 --mem 2G --time 1h30m\n\n\
         # a remark\n#GO -v genomes:ro -v home -e A=1 --env HOME --tag x --tag y --pull never\n\
         #GO --requeue --grace 5s --fresh\n#GO --warm\necho\n#GO --cpu 64\n";
-    let request = build(script(text), JobOptions::default());
+    let request = build(script(text), &JobOptions::default());
     let expected = JobRequest {
         name: Some("align".into()),
         tags: vec!["x".into(), "y".into()],
@@ -81,16 +87,7 @@ fn directives_are_applied_to_the_request() {
 #[test]
 fn typed_options_override_directives_and_later_lines_earlier_ones() {
     let text = "#GO --cpu 1 --mem 1G -e A=1 -e B=1 -v data\n#GO --mem 2G\n";
-    let typed = JobOptions {
-        cpu: Some(8.0),
-        env: vec![("B".into(), Some("2".into()))],
-        volumes: vec![Update::Set(VolumeMount {
-            name: "data".into(),
-            read_only: true,
-            sub_path: String::new(),
-        })],
-        ..JobOptions::default()
-    };
+    let typed = &options("--cpu 8 -e B=2 -v data:ro");
     let request = build(script(text), typed);
     assert_eq!(
         (request.cpu, request.memory_bytes),
@@ -113,15 +110,12 @@ fn typed_options_override_directives_and_later_lines_earlier_ones() {
 #[test]
 fn file_name_is_the_default_job_name() {
     assert_eq!(
-        build(script("true\n"), JobOptions::default())
+        build(script("true\n"), &JobOptions::default())
             .name
             .as_deref(),
         Some("job")
     );
-    let typed = JobOptions {
-        name: Some("other".into()),
-        ..JobOptions::default()
-    };
+    let typed = &options("--name other");
     assert_eq!(
         build(script("#GO --name third\n"), typed).name.as_deref(),
         Some("other")
@@ -136,10 +130,7 @@ fn job_file_is_changed_only_by_typed_options() {
         memory_bytes: Some(7),
         ..JobRequest::default()
     };
-    let typed = JobOptions {
-        cpu: Some(4.0),
-        ..JobOptions::default()
-    };
+    let typed = &options("--cpu 4");
     let request = build(Program::Description(Box::new(description.clone())), typed);
     assert_eq!(
         request,
@@ -152,10 +143,7 @@ fn job_file_is_changed_only_by_typed_options() {
 
 #[test]
 fn script_can_have_an_entrypoint() {
-    let typed = JobOptions {
-        entrypoint: Some(crate::parse::update::words("sh -c").unwrap()),
-        ..JobOptions::default()
-    };
+    let typed = &options("--entrypoint 'sh -c'");
     let request = build_request(script("true\n"), typed, true, &Laptop).unwrap();
     assert_eq!(request.entrypoint.unwrap(), ["sh", "-c"]);
 }
@@ -168,32 +156,15 @@ fn typed_secrets_are_merged_with_directives() {
         name: name.into(),
         file: file.into(),
     };
-    let typed = JobOptions {
-        secrets: vec![Update::Set(one("other", "db"))],
-        ..JobOptions::default()
-    };
+    let typed = &options("--secret other=db");
     let request = build(script(text), typed);
     assert_eq!(request.secrets, [one("key", "id"), one("other", "db")]);
 }
 
 #[test]
 fn negative_nice_values_are_sent_because_the_server_explains_the_limit() {
-    let request = build(script("#GO --nice -5\n"), JobOptions::default());
+    let request = build(script("#GO --nice -5\n"), &JobOptions::default());
     assert_eq!(request.nice, Some(-5));
-}
-
-#[test]
-fn every_option_is_named_after_the_field_that_it_sets() {
-    for option in DirectiveLine::command().get_arguments() {
-        let field = option.get_id().as_str();
-        let json = format!("{{\"{field}\": null}}");
-        let unknown = match serde_json::from_str::<JobRequest>(&json) {
-            Ok(_) => false,
-            Err(error) => error.to_string().contains("unknown field"),
-        };
-        let others = ["no_requeue", "no_exclusive", "from_json", "fresh", "warm"];
-        assert_eq!(unknown, others.contains(&field), "{field}");
-    }
 }
 
 #[test]
@@ -214,7 +185,7 @@ fn fields_in_errors_are_replaced_with_options() {
 
 #[test]
 fn second_directory_of_a_volume_does_not_replace_the_first() {
-    let request = build(script("#GO -v data/a -v data/b\n"), JobOptions::default());
+    let request = build(script("#GO -v data/a -v data/b\n"), &JobOptions::default());
     assert_eq!(request.volumes.len(), 2);
 }
 
@@ -237,7 +208,7 @@ fn scripts_of_a_remote_client_reach_nothing_on_this_computer() {
             script(&format!("#GO {line}\n")),
             RemoteClient(TimeZone::UTC),
         );
-        build_request(program, JobOptions::default(), true, &client).unwrap_err()
+        build_request(program, &JobOptions::default(), true, &client).unwrap_err()
     };
     for line in ["--env PATH", "--each-line /etc/passwd", "--from-json -"] {
         assert!(remote(line).message.contains("only goctl can"), "{line}");
@@ -258,6 +229,6 @@ fn scripts_of_a_remote_client_reach_nothing_on_this_computer() {
 fn local_begin_time_is_in_the_zone_of_the_client() {
     let client = RemoteClient(TimeZone::fixed(jiff::tz::offset(2)));
     let program = script("#GO --begin 2026-11-01T12:00\n");
-    let request = build_request(program, JobOptions::default(), true, &client).unwrap();
+    let request = build_request(program, &JobOptions::default(), true, &client).unwrap();
     assert_eq!(request.begin_at.unwrap(), "2026-11-01T10:00:00Z");
 }

@@ -1,30 +1,11 @@
 //! Parsers for options whose value is an enum of the API.
 
-use api_types::cluster::policy::{QuotaExceededAction, RootVolumes};
 use api_types::history::usage::UsageBy;
 use api_types::jobs::overview::CountBy;
-use api_types::jobs::request::{Network, Placement, PullPolicy};
 use api_types::nodes::NodeRole;
-use api_types::notifications::SmtpSecurity;
-use api_types::users::Role;
 use api_types::users::token::Scope;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde::de::DeserializeOwned;
-
-/// Parses a [`PullPolicy`].
-pub fn pull() -> impl TypedValueParser<Value = PullPolicy> {
-    one_of(["missing", "always", "never"])
-}
-
-/// Parses a [`Network`].
-pub fn network() -> impl TypedValueParser<Value = Network> {
-    one_of(["none", "bridge", "host"])
-}
-
-/// Parses a [`Placement`].
-pub fn placement() -> impl TypedValueParser<Value = Placement> {
-    one_of(["pack", "spread"])
-}
 
 /// Parses a [`UsageBy`].
 pub fn usage_by() -> impl TypedValueParser<Value = UsageBy> {
@@ -41,29 +22,9 @@ pub fn node_role() -> impl TypedValueParser<Value = NodeRole> {
     one_of(["head", "worker"])
 }
 
-/// Parses a [`Role`].
-pub fn role() -> impl TypedValueParser<Value = Role> {
-    one_of(["user", "operator", "admin"])
-}
-
 /// Parses a [`Scope`].
 pub fn scope() -> impl TypedValueParser<Value = Scope> {
     one_of(Scope::ALL.map(Scope::as_str))
-}
-
-/// Parses a [`QuotaExceededAction`].
-pub fn quota_exceeded_action() -> impl TypedValueParser<Value = QuotaExceededAction> {
-    one_of(["wait", "fail"])
-}
-
-/// Parses a [`RootVolumes`].
-pub fn root_volumes() -> impl TypedValueParser<Value = RootVolumes> {
-    one_of(["read-only", "denied"])
-}
-
-/// Parses a [`SmtpSecurity`].
-pub fn smtp_security() -> impl TypedValueParser<Value = SmtpSecurity> {
-    one_of(["starttls", "tls", "none"])
 }
 
 /// Accepts the variants with these names: those in JSON, with `-` in place of `_`.
@@ -92,15 +53,8 @@ mod tests {
 
     #[test]
     fn every_name_is_a_variant() {
-        check(&pull());
-        check(&network());
-        check(&placement());
         check(&usage_by());
         check(&node_role());
-        check(&role());
         check(&scope());
-        check(&quota_exceeded_action());
-        check(&root_volumes());
-        check(&smtp_security());
     }
 }

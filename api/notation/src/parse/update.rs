@@ -2,64 +2,6 @@
 //!
 //! `none` clears the value; omitted options leave it unchanged.
 
-/// An update of an optional value, such as a limit.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Update<T> {
-    /// Remove the value.
-    Clear,
-    /// Set the value.
-    Set(T),
-}
-
-impl<T> Update<T> {
-    /// Applies an optional update to the current value.
-    pub fn apply(changes: Option<Update<T>>, current: Option<T>) -> Option<T> {
-        match changes {
-            None => current,
-            Some(Update::Clear) => None,
-            Some(Update::Set(value)) => Some(value),
-        }
-    }
-
-    /// Applies the values of a repeatable option in order: `none` empties the list, and `add`
-    /// merges any other value into it.
-    pub fn apply_all<L: Default>(changes: Vec<Update<T>>, list: &mut L, add: impl Fn(&mut L, T)) {
-        for change in changes {
-            match change {
-                Update::Clear => *list = L::default(),
-                Update::Set(value) => add(list, value),
-            }
-        }
-    }
-}
-
-/// Creates a parser that also accepts `none`.
-pub fn clearable<T>(
-    value: fn(&str) -> Result<T, String>,
-) -> impl Fn(&str) -> Result<Update<T>, String> + Clone {
-    move |text| match text {
-        "none" => Ok(Update::Clear),
-        text => value(text).map(Update::Set),
-    }
-}
-
-/// Parses a text that the server checks, or `none`.
-pub fn text_or_none(text: &str) -> Result<Update<String>, String> {
-    match text {
-        "" => Err("must not be empty: use a value, or none".into()),
-        "none" => Ok(Update::Clear),
-        text => Ok(Update::Set(text.into())),
-    }
-}
-
-/// Creates a parser for a limit that also accepts `none`.
-pub fn or_none<T>(
-    value: fn(&str) -> Result<T, String>,
-) -> impl Fn(&str) -> Result<Update<T>, String> + Clone {
-    let parse = clearable(value);
-    move |text| parse(text).map_err(|invalid| format!("{invalid}; none resets it"))
-}
-
 /// Parses a non-negative integer.
 pub fn count(text: &str) -> Result<u32, String> {
     let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
@@ -91,19 +33,14 @@ pub fn names(text: &str) -> Result<Names, String> {
     Ok(Names(names))
 }
 
-/// A comma-separated list of group IDs; empty for `none`.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Groups(pub Vec<u32>);
-
-/// Parses [`Groups`].
-pub fn groups(text: &str) -> Result<Groups, String> {
+/// Parses a comma-separated list of group IDs; empty for `none`.
+pub fn groups(text: &str) -> Result<Vec<u32>, String> {
     if text == "none" {
-        return Ok(Groups::default());
+        return Ok(Vec::new());
     }
     let ids = text.split(',').map(|id| count(id.trim()).ok());
     let ids: Option<Vec<u32>> = ids.collect();
-    ids.map(Groups)
-        .ok_or_else(|| format!("`{text}` is not a list of group IDs: use 100,200 or none"))
+    ids.ok_or_else(|| format!("`{text}` is not a list of group IDs: use 100,200 or none"))
 }
 
 /// Parses an absolute path; `none` is empty.
@@ -128,17 +65,13 @@ pub fn mail(text: &str) -> Result<String, String> {
     }
 }
 
-/// A command line split into words as by a shell.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Words(pub Vec<String>);
-
-/// Parses [`Words`].
-pub fn words(text: &str) -> Result<Words, String> {
+/// Splits a command line into words, as a shell does.
+pub fn words(text: &str) -> Result<Vec<String>, String> {
     let words = shlex::split(text).ok_or_else(|| format!("unclosed quote in `{text}`"))?;
     if words.is_empty() {
         return Err("must not be empty: use a program, for example '/bin/sh -c'".into());
     }
-    Ok(Words(words))
+    Ok(words)
 }
 
 #[cfg(test)]
@@ -146,18 +79,6 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
     use super::*;
-
-    #[test]
-    fn limits_can_be_set_cleared_or_unchanged() {
-        let cpus = or_none(crate::parse::cpus);
-        assert_eq!(cpus("1.5"), Ok(Update::Set(1.5)));
-        assert_eq!(cpus("none"), Ok(Update::Clear));
-        let invalid = cpus("many").unwrap_err();
-        assert!(invalid.contains("500m; none resets"), "{invalid}");
-        assert_eq!(Update::apply(None, Some(1)), Some(1));
-        assert_eq!(Update::apply(Some(Update::Clear), Some(1)), None);
-        assert_eq!(Update::apply(Some(Update::Set(2)), Some(1)), Some(2));
-    }
 
     #[test]
     fn counts_and_hours_reject_other_notations() {
@@ -178,8 +99,8 @@ mod tests {
         for text in ["", ",", "a,,b", "a,"] {
             assert!(names(text).is_err(), "{text}");
         }
-        assert_eq!(groups("none"), Ok(Groups::default()));
-        assert_eq!(groups("100,200"), Ok(Groups(vec![100, 200])));
+        assert_eq!(groups("none"), Ok(Vec::new()));
+        assert_eq!(groups("100,200"), Ok(vec![100, 200]));
         for text in ["", "100,", "wheel", "-1"] {
             assert!(groups(text).is_err(), "{text}");
         }
@@ -197,7 +118,7 @@ mod tests {
 
     #[test]
     fn words_are_split_as_by_a_shell() {
-        let expected = Words(vec!["sh".into(), "-c".into(), "a b".into()]);
+        let expected = vec!["sh".into(), "-c".into(), "a b".into()];
         assert_eq!(words("sh -c 'a b'"), Ok(expected));
         assert!(words("").is_err() && words("sh 'a").is_err());
     }

@@ -133,7 +133,7 @@ async fn list(session: &Session, filter: &Filter) -> Result<Table> {
         ..filter.clone()
     };
     next.cursor = search(session, query, PAGE_ROWS, SEARCH_TIME, |job| jobs.push(job)).await?;
-    let columns = columns::shown(filter);
+    let columns = filter.shown_columns();
     let rows = html! {
         @for job in &jobs {
             // With IDs, a checked box stays with its job when rows move.

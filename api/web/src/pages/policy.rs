@@ -1,25 +1,70 @@
 //! The policy of the cluster, and its volumes.
 
-mod sections;
-
 use api_types::files::volume::VolumeList;
 use api_types::users::Role;
 use axum::Router;
 use axum::extract::Path;
 use axum::routing::get;
 use maud::{Markup, html};
+use notation::declaration::json::set;
+use notation::declaration::{Declaration, Table};
+use notation::settings::{
+    JobPolicyTable, NotificationTable, RetentionTable, SchedulerTable, TimeoutTable, VolumeTable,
+};
 use serde_json::{Value, json};
 
-use self::sections::{SECTIONS, Section};
 use crate::error::{Error, Result};
 use crate::form::{Form, Query, Redirect};
 use crate::page::Page;
 use crate::session::Session;
-use crate::settings::Kind::{Flag, Text};
-use crate::settings::editor::{Editor, open_to_everyone, without};
-use crate::settings::{self, Fields, access, group, setting};
+use crate::settings::editor::{Editor, open_to_everyone};
+use crate::settings::{self, Fields};
 use crate::ui::pager::{PageNumber, paginate};
 use crate::ui::{self, resources};
+
+/// A tab of the page, with one form.
+struct Tab {
+    name: &'static str,
+    /// The key in the policy below which its settings are.
+    part: &'static str,
+    declarations: fn() -> &'static [Declaration],
+    /// The arguments of `goctl` that show its settings.
+    command: &'static [&'static str],
+}
+
+const fn tab<T: Table>(name: &'static str, part: &'static str) -> Tab {
+    Tab {
+        name,
+        part,
+        declarations: T::declarations,
+        command: &["admin", "policy", "show"],
+    }
+}
+
+impl Tab {
+    fn settings(&self) -> Vec<Declaration> {
+        let mut settings = (self.declarations)().to_vec();
+        settings.retain(|setting| ["", self.name].contains(&setting.field.section.tab));
+        settings
+    }
+}
+
+static TABS: [Tab; 8] = [
+    tab::<JobPolicyTable>("Quotas", "jobs"),
+    tab::<JobPolicyTable>("Jobs", "jobs"),
+    tab::<JobPolicyTable>("Permissions", "jobs"),
+    Tab {
+        command: &["admin", "policy", "images"],
+        ..tab::<JobPolicyTable>("Images", "jobs")
+    },
+    tab::<SchedulerTable>("Scheduler", "scheduler"),
+    Tab {
+        command: &["admin", "notifications", "show"],
+        ..tab::<NotificationTable>("Notifications", "notifications")
+    },
+    tab::<TimeoutTable>("Timeouts", "timeouts"),
+    tab::<RetentionTable>("History", "history"),
+];
 
 static VOLUMES: Editor = Editor {
     noun: "volume",
@@ -28,26 +73,14 @@ static VOLUMES: Editor = Editor {
     list: "/admin/policy/volumes",
     has_page: false,
     create_args: &["set", "NAME", "--path", "DIR", "--mount", "DIR"],
-    groups: &[
-        group(
-            "Paths",
-            &[
-                setting("host_path", "Directory on the nodes", Text)
-                    .required()
-                    .hint("$USER, $UID and $PROJECT are replaced by those of the job."),
-                setting("mount_path", "Path in the container", Text).required(),
-                setting("writable", "Jobs may write to it", Flag),
-            ],
-        ),
-        access("Who may mount it", "access."),
-    ],
+    settings: VolumeTable::declarations,
     initial: open_to_everyone,
-    request: |volume| without(volume, &["name"]),
+    request: |volume| VolumeTable::request(&volume),
     removal: "New jobs can no longer mount it. Its files stay on the nodes.",
 };
 
 pub(super) fn routes() -> Router {
-    let first = |session| show(session, Path(SECTIONS[0].name.to_lowercase()));
+    let first = |session| show(session, Path(TABS[0].name.to_lowercase()));
     VOLUMES
         .routes()
         .route(VOLUMES.list, get(volumes))
@@ -55,32 +88,31 @@ pub(super) fn routes() -> Router {
         .route("/admin/policy/{section}", get(show).post(save))
 }
 
-fn find(name: &str) -> Result<&'static Section> {
-    let mut sections = SECTIONS.iter();
-    let found = sections.find(|section| section.name.eq_ignore_ascii_case(name));
+fn find(name: &str) -> Result<&'static Tab> {
+    let found = TABS.iter().find(|tab| tab.name.eq_ignore_ascii_case(name));
     found.ok_or_else(|| Error::not_found("the policy has no such section"))
 }
 
-fn url(section: &Section) -> String {
-    format!("/admin/policy/{}", section.name.to_lowercase())
+fn url(tab: &Tab) -> String {
+    format!("/admin/policy/{}", tab.name.to_lowercase())
 }
 
 fn tabs(current: &str) -> Markup {
-    let tabs = SECTIONS.iter().map(|section| (section.name, url(section)));
+    let tabs = TABS.iter().map(|tab| (tab.name, url(tab)));
     let tabs: Vec<_> = tabs.chain([("Volumes", VOLUMES.list.into())]).collect();
     ui::tabs("Sections", &tabs, current)
 }
 
 async fn show(session: Session, Path(name): Path<String>) -> Result<Page> {
     session.require(Role::Admin)?;
-    let section = find(&name)?;
+    let tab = find(&name)?;
     let (policy, version) = settings::load::<Value>(&session, &["policy"]).await?;
-    let inputs = settings::inputs(section.groups, &policy[section.part], &session.zone);
+    let inputs = settings::inputs(&tab.settings(), &policy[tab.part], &session.zone);
     let body = html! {
-        (tabs(section.name))
-        div .card.editor { (ui::form(&url(section), "Save", html! { (version) (inputs) })) }
+        (tabs(tab.name))
+        div .card.editor { (ui::form(&url(tab), "Save", html! { (version) (inputs) })) }
     };
-    Ok(Page::new("Policy", body).command(section.command))
+    Ok(Page::new("Policy", body).command(tab.command))
 }
 
 async fn save(
@@ -88,12 +120,12 @@ async fn save(
     Path(name): Path<String>,
     Form(fields): Form<Fields>,
 ) -> Result<Redirect> {
-    let section = find(&name)?;
+    let tab = find(&name)?;
     let policy: Value = session.api.get(&["policy"]).json().await?;
-    let mut part = policy[section.part].clone();
-    settings::apply(section.groups, &fields, &mut part, &session.zone)?;
+    let mut part = policy[tab.part].clone();
+    settings::apply(&tab.settings(), &fields, &mut part, &session.zone)?;
     if part["smtp"]["host"].is_null() {
-        let (new, old) = (&part["smtp"], &policy[section.part]["smtp"]);
+        let (new, old) = (&part["smtp"], &policy[tab.part]["smtp"]);
         let is_entered = |key: &str| !new[key].is_null() && new[key] != old[key];
         if ["from", "port", "login", "password"]
             .into_iter()
@@ -104,11 +136,11 @@ async fn save(
                 "is required for the other settings of the mail server",
             ));
         }
-        settings::set(&mut part, "smtp", None);
+        set(&mut part, "smtp", Value::Null);
     }
-    let changes = json!({ section.part: part });
+    let changes = json!({ tab.part: part });
     settings::save(&session, &["policy"], &fields, &changes).await?;
-    Ok(Redirect::to(url(section)).notice("Saved the policy."))
+    Ok(Redirect::to(url(tab)).notice("Saved the policy."))
 }
 
 async fn volumes(session: Session, Query(query): Query<PageNumber>) -> Result<Page> {

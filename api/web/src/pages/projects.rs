@@ -9,6 +9,8 @@ use axum::Router;
 use axum::extract::Path;
 use axum::routing::{get, post};
 use maud::{Markup, html};
+use notation::declaration::Table;
+use notation::settings::ProjectTable;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -17,9 +19,7 @@ use crate::error::{Error, Result};
 use crate::form::{Form, Query, Redirect};
 use crate::page::Page;
 use crate::session::Session;
-use crate::settings::Kind::{Count, Flag, Text};
-use crate::settings::editor::{Editor, without};
-use crate::settings::{self, group, setting};
+use crate::settings::editor::Editor;
 use crate::ui::pager::{PageNumber, paginate};
 use crate::ui::{self, Tone, field, quota};
 
@@ -34,27 +34,10 @@ static EDITOR: Editor = Editor {
     list: "/projects",
     has_page: true,
     create_args: &["set", "NAME", "--priority", "50"],
-    groups: &[
-        group(
-            "General",
-            &[
-                setting("description", "Description", Text),
-                setting("priority", "Priority", Count)
-                    .or("50")
-                    .hint("From 0 to 100."),
-                setting("shares", "Shares", Count)
-                    .or("1")
-                    .hint("Its weight in fair share."),
-                setting("open_to_all", "Open to all users", Flag).hint("Otherwise to its members."),
-                setting("jobs_shared", "Members see each other's jobs", Flag),
-                setting("closed", "Closed", Flag).hint("It rejects new jobs."),
-            ],
-        ),
-        settings::quota::quota("Quota of all members together", "quota."),
-    ],
+    settings: ProjectTable::declarations,
     initial: || json!({}),
-    // Without them, members and managers stay as they are.
-    request: |project| without(project, &["name", "members", "managers"]),
+    // The request omits members and managers, which leaves them as they are.
+    request: |project| ProjectTable::request(&project),
     removal: "Its members, limits, permissions and secrets are lost. It must have no unfinished \
               jobs. The project “default” is only reset.",
 };

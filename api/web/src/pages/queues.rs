@@ -8,17 +8,16 @@ use api_types::users::Role;
 use axum::Router;
 use axum::routing::get;
 use maud::{Markup, html};
+use notation::declaration::Table;
 use notation::format;
+use notation::settings::{QueueTable, queue_request};
 
 use crate::api::with_query;
 use crate::error::Result;
 use crate::form::Query;
 use crate::page::Page;
 use crate::session::Session;
-use crate::settings::Kind::{Count, Cpus, Flag, Seconds, Size, Text};
 use crate::settings::editor::{Editor, open_to_everyone};
-use crate::settings::quota::limit;
-use crate::settings::{access, group, set, setting};
 use crate::ui::pager::{PageNumber, paginate};
 use crate::ui::{self, Tone, resources};
 
@@ -29,59 +28,9 @@ static EDITOR: Editor = Editor {
     list: "/queues",
     has_page: false,
     create_args: &["set", "NAME", "--priority", "50"],
-    groups: &[
-        group(
-            "General",
-            &[
-                setting("description", "Description", Text),
-                setting("priority", "Priority", Count)
-                    .or("50")
-                    .hint("From 0 to 100."),
-            ],
-        ),
-        group(
-            "State",
-            &[
-                setting("closed", "Closed", Flag).hint("It rejects new jobs."),
-                setting("stopped", "Stopped", Flag).hint("It starts no jobs."),
-                setting("preemptible", "Preemptible", Flag)
-                    .hint("Its jobs are stopped for those of a queue with a higher priority."),
-            ],
-        ),
-        group(
-            "Limits of a job",
-            &[
-                limit("max_time_limit_seconds", "Longest time", Seconds).hint("For example 24h."),
-                setting("default_time_limit_seconds", "Default time", Seconds).or("the longest"),
-                limit("max_cpu", "CPUs", Cpus),
-                limit("max_memory_bytes", "Memory", Size).hint("For example 64G."),
-            ],
-        ),
-        group(
-            "Jobs that request no memory",
-            &[
-                setting("per_cpu_bytes", "Default per CPU", Size).hint("For example 2G."),
-                setting("per_job_bytes", "Default per job", Size)
-                    .hint("The larger one counts. Without either, a job gets 1G."),
-            ],
-        )
-        .below("default_memory."),
-        group(
-            "Limits of a user",
-            &[
-                limit("max_running_per_user", "Running jobs", Count),
-                limit("max_pending_per_user", "Pending jobs", Count),
-            ],
-        ),
-        access("Who may submit jobs", "access."),
-    ],
+    settings: QueueTable::declarations,
     initial: open_to_everyone,
-    request: |queue| {
-        let mut request = queue["spec"].clone();
-        let memory = queue.get("default_memory").cloned();
-        set(&mut request, "default_memory", memory);
-        request
-    },
+    request: |queue| queue_request(&queue),
     removal: "The queue must have no unfinished jobs. The queue “default” is only reset.",
 };
 

@@ -148,7 +148,7 @@ impl UserForm {
             role: self.role,
             uid: self.uid,
             gid: self.gid,
-            groups: groups.map(|groups| groups.0).unwrap_or_default(),
+            groups: groups.unwrap_or_default(),
             home: self.home.trim().into(),
             mail: self.mail.trim().into(),
             identity_provider: None,

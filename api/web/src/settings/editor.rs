@@ -5,9 +5,11 @@ use axum::Router;
 use axum::extract::Path;
 use axum::routing::{get, post};
 use maud::{Markup, html};
+use notation::declaration::Declaration;
+use notation::declaration::json::set;
 use serde_json::{Value, json};
 
-use super::{Fields, Group, apply, field_of, inputs, load, save, set};
+use super::{Fields, apply, field_of, inputs, load, save};
 use crate::api::path;
 use crate::error::{Error, Result};
 use crate::form::{Form, Redirect};
@@ -29,7 +31,7 @@ pub(crate) struct Editor {
     pub(crate) has_page: bool,
     /// An example of the arguments of `goctl admin NOUN` that create one.
     pub(crate) create_args: &'static [&'static str],
-    pub(crate) groups: &'static [Group],
+    pub(crate) settings: fn() -> &'static [Declaration],
     /// The settings with which the form for a new object begins.
     pub(crate) initial: fn() -> Value,
     /// Turns the response of `GET` into the `PUT` request that changes nothing.
@@ -41,7 +43,7 @@ pub(crate) struct Editor {
 /// Removes keys from an object.
 pub(crate) fn without(mut object: Value, keys: &[&str]) -> Value {
     for key in keys {
-        set(&mut object, key, None);
+        set(&mut object, key, Value::Null);
     }
     object
 }
@@ -69,7 +71,7 @@ impl Editor {
         let title = format!("New {}", self.noun);
         let fields = html! {
             (field::text("Name", "name").required().autocomplete("off"))
-            (inputs(self.groups, &(self.initial)(), &session.zone))
+            (inputs((self.settings)(), &(self.initial)(), &session.zone))
         };
         let command = ui::command_line([&["admin", self.noun], self.create_args].concat());
         let content = html! { (ui::form(self.base, "Create", fields)) (ui::copyable(&command)) };
@@ -96,7 +98,7 @@ impl Editor {
             return Err(Error::invalid("Name", "is required"));
         }
         let mut object = (self.initial)();
-        apply(self.groups, &fields, &mut object, &session.zone)?;
+        apply((self.settings)(), &fields, &mut object, &session.zone)?;
         let path = [self.collection, name];
         // The default queue and project exist without a record, which `If-None-Match` looks for.
         if session.api.get(&path).send().await.is_ok() {
@@ -112,7 +114,7 @@ impl Editor {
         let (noun, url) = (self.noun, self.url(&name));
         let form = html! {
             (version)
-            (inputs(self.groups, &(self.request)(object), &session.zone))
+            (inputs((self.settings)(), &(self.request)(object), &session.zone))
             div .row { button .primary { "Save" } a .button href=(self.home(&name)) { "Cancel" } }
         };
         let warning = html! { p { (self.removal) } };
@@ -130,7 +132,7 @@ impl Editor {
     async fn update(&self, session: Session, name: String, fields: Fields) -> Result<Redirect> {
         let path = [self.collection, &name];
         let mut object = (self.request)(session.api.get(&path).json().await?);
-        apply(self.groups, &fields, &mut object, &session.zone)?;
+        apply((self.settings)(), &fields, &mut object, &session.zone)?;
         save(&session, &path, &fields, &object).await?;
         Ok(Redirect::to(self.home(&name)).notice(format!("Saved {} {name}.", self.noun)))
     }

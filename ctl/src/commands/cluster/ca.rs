@@ -7,7 +7,7 @@ use api_types::cluster::ca::{CaRequest, CaStatus, NodeCertificate};
 use api_types::nodes::NodeStatus;
 use reqwest::Method;
 
-use crate::args::admin::ca::Ca;
+use crate::args::admin::Ca;
 use crate::client::Request;
 use crate::commands::nodes::status_name;
 use crate::error::CliError;
@@ -51,7 +51,9 @@ pub async fn run(session: &Session, args: Ca) -> Result<(), CliError> {
         }
     };
     let summary = summary(&status, &session.output.view);
-    crate::commands::admin::print_with_table(session, &status, &summary, &status.nodes, &columns())
+    session
+        .output
+        .print_with_table(&status, &summary, &status.nodes, &columns())
 }
 
 /// Waits until the head and all connected nodes trust only the new CA.

@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 
 use self::archive::Archive;
 use super::health::{HeadReport, ask_heads, best_report, merge};
-use crate::args::admin::debug::DebugCommand;
+use crate::args::admin::DebugCommand;
 use crate::client::events::SseDecoder;
 use crate::client::{Client, Request, response_interrupted};
 use crate::error::{CliError, ErrorKind};

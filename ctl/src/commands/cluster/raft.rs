@@ -146,7 +146,9 @@ fn print(session: &Session, status: &RaftStatus) -> Result<(), CliError> {
     let backup = backup.map(|at| format::format_time(at, &session.output.view));
     let backup = backup.map(|at| format!("last backup {at}\n"));
     let summary = summary(status) + &backup.chain(alarms).collect::<String>();
-    crate::commands::admin::print_with_table(session, status, &summary, &rows, &columns())
+    session
+        .output
+        .print_with_table(status, &summary, &rows, &columns())
 }
 
 /// Formats the status of the whole log.

@@ -8,7 +8,7 @@ use std::process::Command;
 use api_types::cluster::snapshot::{Manifest, Reader, SnapshotRequest, parse_passphrase};
 use reqwest::Method;
 
-use crate::args::admin::snapshot::Snapshot;
+use crate::args::admin::Snapshot;
 use crate::client::{Request, response_interrupted};
 use crate::config::read_text;
 use crate::error::CliError;

@@ -32,7 +32,9 @@ pub async fn status(session: &Session) -> Result<(), CliError> {
         format::sanitize(&status.newest_version),
         format::sanitize(&status.next),
     );
-    crate::commands::admin::print_with_table(session, &status, &summary, &status.nodes, &columns())
+    session
+        .output
+        .print_with_table(&status, &summary, &status.nodes, &columns())
 }
 
 fn columns() -> [Column<NodeVersion>; 6] {

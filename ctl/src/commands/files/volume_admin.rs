@@ -1,15 +1,14 @@
 //! `admin volume`: manage volumes that jobs can mount.
 
-use std::path::Path;
-
-use api_types::files::volume::{Volume as ApiVolume, VolumeRequest};
-use api_types::projects::AccessList;
+use api_types::files::volume::Volume as ApiVolume;
+use notation::declaration::{Changes, Table};
+use notation::settings::VolumeTable;
 use reqwest::Method;
+use serde_json::json;
 
 use super::volumes;
-use crate::args::admin::{Volume, VolumeSet};
+use crate::args::admin::Volume;
 use crate::client::{Request, percent_encode};
-use crate::commands::users::access_list;
 use crate::error::{CliError, ErrorKind};
 use crate::output::format;
 use crate::session::Session;
@@ -37,45 +36,28 @@ pub async fn run(session: &Session, args: Volume) -> Result<(), CliError> {
     }
 }
 
-async fn set(session: &Session, name: &str, changes: VolumeSet) -> Result<(), CliError> {
+async fn set(session: &Session, name: &str, changes: Changes<VolumeTable>) -> Result<(), CliError> {
     let client = session.client()?;
     let request = |method| Request::new(method, format!("/volumes/{}", percent_encode(name)));
     let current = match client
         .request_json::<ApiVolume>(&request(Method::GET))
         .await
     {
-        Ok(current) => current,
-        Err(error) if error.kind == ErrorKind::NotFound => ApiVolume {
-            access: Some(AccessList {
-                everyone: true,
-                ..AccessList::default()
-            }),
-            ..ApiVolume::default()
-        },
+        Ok(current) => VolumeTable::request(&json!(current)),
+        Err(error) if error.kind == ErrorKind::NotFound => json!({"access": {"everyone": true}}),
         Err(error) => return Err(error),
     };
-    let missing = |option: &str| {
-        CliError::usage(format!("{option} is required to create volume {name}"))
-            .field(option)
-            .hint("--path is the directory on the nodes, --mount the mount point in the container")
-    };
-    let host_path = match &changes.path {
-        Some(path) => text("--path", path)?,
-        None => current.host_path.ok_or_else(|| missing("--path"))?,
-    };
-    let mount_path = match &changes.mount {
-        Some(path) => text("--mount", path)?,
-        None if current.mount_path.is_empty() => return Err(missing("--mount")),
-        None => current.mount_path,
-    };
-    let body = VolumeRequest {
-        host_path,
-        mount_path,
-        writable: changes.rw || (current.writable && !changes.ro),
-        access: current
-            .access
-            .map(|access| access_list::apply_args(changes.access, access)),
-    };
+    for setting in VolumeTable::options() {
+        let is_missing = current[setting.path].is_null() && !changes.has(setting.name);
+        if is_missing && setting.field.if_empty.is_none() {
+            let option = format!("--{}", setting.name);
+            let error = CliError::usage(format!("{option} is required to create volume {name}"));
+            return Err(error.field(option).hint(
+                "--path is the directory on the nodes, --mount the mount point in the container",
+            ));
+        }
+    }
+    let body = changes.applied(current, &session.environment)?;
     let volume: ApiVolume = client
         .request_json(&request(Method::PUT).body(&body)?)
         .await?;
@@ -97,21 +79,7 @@ fn description(volume: &ApiVolume) -> String {
         None => format!("jobs may {mode} {name} at {mount}\n"),
         Some(access) => format!(
             "jobs of {} may {mode} {name} at {mount}\n",
-            access_list::format_access(access)
+            format::access(access)
         ),
-    }
-}
-
-fn text(option: &str, path: &Path) -> Result<String, CliError> {
-    let invalid = |what: &str| {
-        CliError::usage(format!("{option} {} {what}", path.display()))
-            .field(option)
-            .hint("use a path that starts with /")
-    };
-    let text = path.to_str().ok_or_else(|| invalid("is not valid UTF-8"))?;
-    if path.is_absolute() {
-        Ok(text.to_owned())
-    } else {
-        Err(invalid("is not an absolute path"))
     }
 }

@@ -3,7 +3,6 @@
 use api_types::files::volume::{Volume, VolumeList};
 
 use crate::client::Request;
-use crate::commands::users::access_list;
 use crate::error::CliError;
 use crate::output::format;
 use crate::output::table::{Column, ColumnPriority};
@@ -41,7 +40,7 @@ pub async fn list(session: &Session) -> Result<(), CliError> {
             volume
                 .access
                 .as_ref()
-                .map_or_else(String::new, access_list::format_access)
+                .map_or_else(String::new, format::access)
         }),
     ];
     // Only administrators see the last two.

@@ -2,7 +2,7 @@
 
 use api_types::history::audit::{AuditEvent, AuditPage, AuditQuery};
 
-use crate::args::admin::policy::Audit;
+use crate::args::admin::Audit;
 use crate::client::Request;
 use crate::error::CliError;
 use crate::output::format;

@@ -17,7 +17,7 @@ use crate::session::Session;
 /// Returns an error if the job does not exist, a selected task has not finished, or none matches.
 pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     let options = &args.options;
-    if options.array.is_some() || options.entries.is_some() || options.from_json.is_some() {
+    if options.has("array") || options.touches("entries") {
         let hint = "select tasks as in '42_[1-5]', or use goctl submit";
         return Err(CliError::usage("a rerun cannot change the indices or entries").hint(hint));
     }
@@ -34,16 +34,16 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     };
     let refused = |refusal| refused(refusal, id);
     let mut request = rerun::request(&job, &selection).map_err(refused)?;
-    if !options.outputs.is_empty() {
+    if options.has("output") {
         // The old ones would overwrite the results of the old job.
         request.outputs.clear();
     }
     // The old maximum must not reject a larger `--mem`.
-    let raised = options.memory_bytes;
+    let raised = options.value("mem").and_then(serde_json::Value::as_u64);
     request.retry_memory_max_bytes = request
         .retry_memory_max_bytes
         .map(|max| max.max(raised.unwrap_or(0)));
-    if options.dependency.is_empty() {
+    if !options.has("dependency") {
         rerun::check_dependency(&job, &request).map_err(refused)?;
     }
     let is_partial = request.only_tasks.is_some() && args.failed && !args.cancelled;

@@ -1,11 +1,8 @@
 //! `show`: print the details of a job, or its job file.
 
-mod container;
-mod scheduling;
-mod steps;
-
 use api_types::files::results::{Progress, Summary};
 use api_types::jobs::request::{DEFAULT_GRACE_SECONDS, JobRequest, Network, PullPolicy};
+use api_types::jobs::step::{Step, StepResult};
 use api_types::jobs::{ArrayStatus, Attempt, Job, JobState, LiveUsage, Usage};
 use api_types::scheduling::priority::Priority;
 use serde::Serialize;
@@ -13,7 +10,7 @@ use serde_json::{Map, Value};
 
 use super::outcome::{describe_exit, entrypoint_hint, run_seconds, started_at};
 use crate::args::jobs::Show;
-use crate::client::Request;
+use crate::client::{Client, Request};
 use crate::commands::files::results;
 use crate::error::CliError;
 use crate::output::{View, fields, format};
@@ -116,16 +113,16 @@ async fn show_one(session: &Session, job: &Selector, only_spec: bool) -> Result<
         job: &job,
         progress,
         summary: summary.clone().and_then(Result::ok),
-        priority: scheduling::read_priority(client, &job).await,
+        priority: read_priority(client, &job).await,
         usage_error,
         summary_error: summary.and_then(Result::err),
     };
     session.output.print_one(&details, |view| {
         let mut lines = job_fields(&job, details.usage_error.as_deref(), view);
         lines.push(("hint", entrypoint_hint(&job).map(String::from)));
-        lines.extend(steps::fields(&job));
+        lines.extend(step_fields(&job));
         lines.extend(result_fields(&details));
-        lines.extend(scheduling::fields(&job, details.priority.as_ref()));
+        lines.extend(scheduling_fields(&job, details.priority.as_ref()));
         fields::format_fields(&lines)
     })
 }
@@ -201,7 +198,7 @@ fn job_fields(job: &Job, usage_error: Option<&str>, view: &View) -> Vec<Field> {
         ("queue", text(&job.queue)),
         ("tags", text(&job.tags.join(", "))),
         ("image", text(&job.image)),
-        ("container", container::describe(job)),
+        ("container", container(job)),
         ("command", spec.map(command)),
         ("options", spec.and_then(options)),
         ("resources", Some(resources(job))),
@@ -496,4 +493,94 @@ fn attempts(job: &Job) -> Option<String> {
     // The job waits for its second attempt, or has finished while it waited.
     let is_requeued = first.state.is_finished() && first.state != job.state;
     (lines.len() > 1 || is_requeued).then(|| lines.join("\n"))
+}
+
+/// Says whether the last attempt used a warm container, and if it could not, why.
+fn container(job: &Job) -> Option<String> {
+    let attempt = job.attempts.last()?;
+    match &attempt.fresh_reason {
+        Some(reason) => Some(format!("fresh, because {}", format::sanitize(reason))),
+        None => attempt.warm.then(|| "warm".into()),
+    }
+}
+
+/// Requests the priority of a job that has pending tasks. The job is shown even if that fails.
+async fn read_priority(client: &Client, job: &Job) -> Option<Priority> {
+    job.reason_code?;
+    let request = Request::get(format!("/jobs/{}/priority", job.id));
+    client.request_json(&request).await.ok()
+}
+
+/// The lines about labels, hosts and priority.
+fn scheduling_fields(job: &Job, priority: Option<&Priority>) -> [Field; 5] {
+    let list = |words: &Vec<String>| (!words.is_empty()).then(|| shortened(&words.join(", ")));
+    let spec = job.spec.as_ref();
+    let array = job.array.as_ref();
+    let why = format!("goctl why {}", job.reference());
+    [
+        ("requires", spec.and_then(|spec| list(&spec.constraints))),
+        ("prefers", spec.and_then(|spec| list(&spec.preferences))),
+        ("hosts", array.and_then(|array| list(&array.hosts))),
+        ("priority", priority.map(describe_priority)),
+        ("see also", job.reason_code.map(|_| why)),
+    ]
+}
+
+fn describe_priority(priority: &Priority) -> String {
+    let nice = priority.nice;
+    let first = match (priority.points, priority.ticket_share) {
+        (Some(points), _) => format!("{points:.0} points; higher goes first"),
+        (None, Some(share)) => format!("ticket share {share:.4}; lower goes first"),
+        (None, None) => "in the order of submission".into(),
+    };
+    let mut lines = vec![first];
+    lines.extend(priority.factors.iter().map(|factor| {
+        let name = format::sanitize(&factor.name.replace('_', " "));
+        format!(
+            "{name:10} {:6.0} = {:.3} x {}",
+            factor.points, factor.value, factor.weight
+        )
+    }));
+    lines.extend((nice > 0).then(|| match priority.points {
+        Some(_) => format!("{:10} {:6}", "nice", -i32::from(nice)),
+        None => format!("after all jobs with a nice value below {nice}"),
+    }));
+    if priority.is_fallback {
+        lines.push("a program orders the jobs; these points count only while it fails".into());
+    }
+    lines.join("\n")
+}
+
+/// One line for each mount, and one for each step with its result in the last attempt.
+fn step_fields(job: &Job) -> [Field; 2] {
+    let lines = |lines: Vec<String>| (!lines.is_empty()).then(|| lines.join("\n"));
+    let mounts = job.spec.iter().flat_map(|spec| &spec.mounts);
+    let mounts = mounts.map(|it| format::sanitize(&format!("{} at {}", it.path, it.target)));
+    let result = |index: usize| job.attempts.last()?.steps.get(index);
+    let steps = job.spec.iter().flat_map(|spec| &spec.init_steps);
+    let steps = (steps.enumerate()).map(|(index, step)| step_line(index + 1, step, result(index)));
+    [
+        ("mounts", lines(mounts.collect())),
+        ("steps", lines(steps.collect())),
+    ]
+}
+
+/// For example `2. make check (in gcc:14): exit code 1, ignored`.
+fn step_line(number: usize, step: &Step, result: Option<&StepResult>) -> String {
+    let command = command(&JobRequest {
+        argv: step.argv.clone(),
+        entrypoint: step.entrypoint.clone(),
+        ..JobRequest::default()
+    });
+    let image = step.image.as_deref().map(format::sanitize);
+    let image = image.map(|image| format!(" (in {image})"));
+    let result = match result.map(|result| result.exit_code) {
+        None => String::new(),
+        Some(None) => ": ended".into(),
+        Some(Some(code)) if code != 0 && step.ignore_error => {
+            format!(": exit code {code}, ignored")
+        }
+        Some(Some(code)) => format!(": exit code {code}"),
+    };
+    format!("{number}. {command}{}{result}", image.unwrap_or_default())
 }

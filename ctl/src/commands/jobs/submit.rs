@@ -174,8 +174,9 @@ pub(in crate::commands) fn build_request(
     for warning in warnings {
         crate::output::print_stderr(&format!("warning: {warning}"));
     }
-    let (options, directives) = (job.options.clone(), !job.no_directives);
-    let request = notation::job::build_request(program, options, directives, &session.environment);
+    let directives = !job.no_directives;
+    let request =
+        notation::job::build_request(program, &job.options, directives, &session.environment);
     Ok(request.inspect(warn_of_shared_stream)?)
 }
 

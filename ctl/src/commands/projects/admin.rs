@@ -1,19 +1,17 @@
 //! `admin project` and `admin queue`: create, change and delete projects and queues.
 
-use api_types::projects::{
-    AccessList, DefaultMemory, Project as ApiProject, ProjectRequest, Queue as ApiQueue,
-    QueueRequest,
-};
+use api_types::projects::Queue as ApiQueue;
+use notation::declaration::{Changes, Table};
+use notation::settings::{ProjectTable, QueueTable, queue_request};
 use reqwest::Method;
+use serde_json::{Value, json};
 
-use super::{queue, quota};
-use crate::args::admin::project::{Project, ProjectSet, Queue, QueueSet};
+use super::queue;
+use crate::args::admin::{Project, Queue};
 use crate::client::{Request, percent_encode};
 use crate::commands::projects;
-use crate::commands::users::access_list;
 use crate::error::{CliError, ErrorKind};
 use crate::output::format;
-use crate::parse::update::Update;
 use crate::session::Session;
 
 /// `goctl admin project …`.
@@ -25,14 +23,16 @@ pub async fn run(session: &Session, args: Project) -> Result<(), CliError> {
     match args {
         Project::Set { name, changes } => {
             let current = projects::get(client, &name).await;
-            let must_exist = changes.close || changes.open;
+            let must_exist = changes.touches("closed");
             let current = if must_exist {
                 Some(current?)
             } else {
                 optional(current)?
             };
             note_if_new(session, "project", &name, current.is_none());
-            let body = changed(changes, current);
+            // The request omits the members, which leaves them unchanged.
+            let body =
+                changes.applied(ProjectTable::request(&json!(current)), &session.environment)?;
             let path = format!("/projects/{}", percent_encode(&name));
             let request = Request::new(Method::PUT, path).body(&body)?;
             projects::print(session, client.request_json(&request).await?).await
@@ -79,24 +79,6 @@ fn optional<T>(result: Result<T, CliError>) -> Result<Option<T>, CliError> {
     }
 }
 
-/// Applies options to a project. Members are omitted, which leaves them unchanged.
-fn changed(changes: ProjectSet, current: Option<ApiProject>) -> ProjectRequest {
-    let priority = current.as_ref().map(|current| current.priority);
-    let shares = current.as_ref().map(|current| current.shares);
-    let current = current.unwrap_or_default();
-    ProjectRequest {
-        description: changes.description.unwrap_or(current.description),
-        open_to_all: changes.open_to_all.unwrap_or(current.open_to_all),
-        members: None,
-        managers: None,
-        jobs_shared: changes.jobs_shared.unwrap_or(current.jobs_shared),
-        closed: changes.close || (current.closed && !changes.open),
-        priority: changes.priority.or(priority),
-        shares: changes.shares.or(shares),
-        quota: quota::apply_args(&changes.limits, &current.quota),
-    }
-}
-
 /// `goctl admin queue …`.
 ///
 /// # Errors
@@ -107,14 +89,15 @@ pub async fn run_queue(session: &Session, args: Queue) -> Result<(), CliError> {
         Queue::Set { name, changes } => {
             let current = queue::get(client, &name).await;
             // With a mistyped name, the intended queue would keep running.
-            let must_exist = changes.stop || changes.start || changes.close || changes.open;
+            let must_exist = changes.touches("stopped") || changes.touches("closed");
             let current = if must_exist {
                 Some(current?)
             } else {
                 optional(current)?
             };
             note_if_new(session, "queue", &name, current.is_none());
-            let body = changed_queue(*changes, current.unwrap_or_default());
+            let current = unchanged_queue(&current.unwrap_or_default(), &changes);
+            let body = changes.applied(current, &session.environment)?;
             let path = format!("/queues/{}", percent_encode(&name));
             let request = Request::new(Method::PUT, path).body(&body)?;
             let set = client.request_json::<ApiQueue>(&request).await;
@@ -133,52 +116,23 @@ pub async fn run_queue(session: &Session, args: Queue) -> Result<(), CliError> {
     }
 }
 
-/// The option that sets a field of a queue, or the field itself.
+/// The option that sets a default memory of a queue. Other fields keep their names.
 fn queue_option(field: &str) -> String {
-    String::from(match field {
-        "default_memory.per_cpu_bytes" => "--default-mem-per-cpu",
-        "default_memory.per_job_bytes" => "--default-mem",
-        other => other,
-    })
+    match QueueTable::options().find(|option| option.path == field) {
+        Some(option) if field.starts_with("default_memory.") => format!("--{}", option.name),
+        Some(_) | None => field.into(),
+    }
 }
 
-/// Applies options to a queue.
-fn changed_queue(changes: QueueSet, queue: ApiQueue) -> QueueRequest {
-    let current = queue.spec;
-    let memory = queue.default_memory.unwrap_or_default();
-    let changes_memory = changes.default_mem.is_some() || changes.default_mem_per_cpu.is_some();
-    let everyone = AccessList {
-        everyone: true,
-        ..AccessList::default()
-    };
-    let max_time = Update::apply(changes.max_time, current.max_time_limit_seconds);
-    let default_time = current.default_time_limit_seconds;
-    let default_time = default_time.map(|time| time.min(max_time.unwrap_or(time)));
-    QueueRequest {
-        description: changes.description.unwrap_or(current.description),
-        access: Some(access_list::apply_args(
-            changes.access,
-            current.access.unwrap_or(everyone),
-        )),
-        closed: changes.close || (current.closed && !changes.open),
-        stopped: changes.stop || (current.stopped && !changes.start),
-        priority: changes.priority.or(current.priority),
-        preemptible: changes.preemptible.unwrap_or(current.preemptible),
-        max_time_limit_seconds: max_time,
-        default_time_limit_seconds: Update::apply(changes.default_time, default_time),
-        max_cpu: Update::apply(changes.max_cpu, current.max_cpu),
-        max_memory_bytes: Update::apply(changes.max_mem, current.max_memory_bytes),
-        default_memory: changes_memory.then(|| DefaultMemory {
-            per_cpu_bytes: Update::apply(changes.default_mem_per_cpu, memory.per_cpu_bytes),
-            per_job_bytes: Update::apply(changes.default_mem, memory.per_job_bytes),
-        }),
-        max_running_per_user: Update::apply(
-            changes.max_running_per_user,
-            current.max_running_per_user,
-        ),
-        max_pending_per_user: Update::apply(
-            changes.max_pending_per_user,
-            current.max_pending_per_user,
-        ),
+/// The request to which options for a queue are applied.
+fn unchanged_queue(queue: &ApiQueue, changes: &Changes<QueueTable>) -> Value {
+    let mut request = queue_request(&json!(queue));
+    if queue.spec.access.is_none() {
+        request["access"] = json!({"everyone": true});
     }
+    if !changes.touches("default_memory") {
+        // The head keeps the defaults if the field is omitted, and older heads reject the field.
+        request["default_memory"] = Value::Null;
+    }
+    request
 }

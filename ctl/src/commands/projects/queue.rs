@@ -1,10 +1,12 @@
 //! `queues` and `queue`: list queues, or show one.
 
 use api_types::projects::{Queue, QueueList, QueueRequest};
+use notation::declaration::Table;
+use notation::settings::{QueueTable, queue_request};
+use serde_json::json;
 
 use crate::args::project::Queue as QueueArgs;
 use crate::client::{Client, Request, percent_encode};
-use crate::commands::users::access_list;
 use crate::error::CliError;
 use crate::output::table::{Column, ColumnPriority};
 use crate::output::{fields, format};
@@ -112,7 +114,7 @@ fn columns(priorities: ColumnPriority) -> [Column<Queue>; 13] {
             format::or_empty(queue.spec.max_pending_per_user)
         }),
         Column::left("access", ColumnPriority::Wide, |queue, _| {
-            or_dash(queue.spec.access.as_ref().map(access_list::format_access))
+            or_dash(queue.spec.access.as_ref().map(format::access))
         }),
         Column::left("description", ColumnPriority::Low, |queue, _| {
             format::sanitize(&queue.spec.description)
@@ -134,61 +136,15 @@ fn state(spec: &QueueRequest) -> &'static str {
     }
 }
 
-/// The state in a sentence.
-fn state_sentence(spec: &QueueRequest) -> &'static str {
-    match (spec.closed, spec.stopped) {
-        (false, false) => "open: accepts and starts jobs",
-        (true, false) => "closed: rejects new jobs, starts pending ones",
-        (false, true) => "stopped: accepts new jobs, starts none",
-        (true, true) => "closed and stopped: rejects new jobs, starts none",
-    }
-}
-
 /// The seconds that a job without a time limit gets.
 fn default_time(spec: &QueueRequest) -> Option<u64> {
     (spec.default_time_limit_seconds).or(spec.max_time_limit_seconds)
 }
 
-/// Maximum and default time limit.
-fn time(spec: &QueueRequest) -> Option<String> {
-    let max = spec.max_time_limit_seconds.map(format::duration);
-    let default = format!("default {}", format::duration(default_time(spec)?));
-    Some(match max {
-        Some(max) => format!("at most {max} per job, {default}"),
-        None => default,
-    })
-}
-
 fn page(queue: &Queue) -> String {
-    let spec = &queue.spec;
-    let count = |max: Option<u32>| max.map(|max| format!("at most {max} per user"));
-    let max = |text: String| format!("at most {text} per job");
-    fields::format_fields(&[
-        ("queue", Some(format::sanitize(&queue.name))),
-        (
-            "description",
-            (!spec.description.is_empty()).then(|| format::sanitize(&spec.description)),
-        ),
-        ("state", Some(state_sentence(spec).into())),
-        ("jobs", Some(queue.jobs.to_string())),
-        (
-            "open to",
-            spec.access.as_ref().map(access_list::format_access),
-        ),
-        ("priority", spec.priority.map(|it| it.to_string())),
-        (
-            "preemptible",
-            spec.preemptible
-                .then(|| "by queues with a higher priority".into()),
-        ),
-        ("time", time(spec)),
-        ("cpu", spec.max_cpu.map(format::cpus).map(max)),
-        ("mem", spec.max_memory_bytes.map(format::size).map(max)),
-        (
-            "default mem",
-            queue.default_memory.and_then(format::default_memory),
-        ),
-        ("running", count(spec.max_running_per_user)),
-        ("pending", count(spec.max_pending_per_user)),
-    ])
+    let mut settings = queue_request(&json!(queue));
+    settings["jobs"] = queue.jobs.into();
+    let mut lines = vec![("queue", Some(format::sanitize(&queue.name)))];
+    lines.extend(QueueTable::lines(&settings));
+    fields::format_fields(&lines)
 }

@@ -3,13 +3,11 @@
 use api_types::projects::{Quota, QuotaStatus, QuotaUsage};
 use api_types::users::login::WhoAmI;
 
-use crate::args::admin::project::QuotaLimits;
 use crate::args::project::Quota as QuotaArgs;
 use crate::client::{Client, Request, percent_encode};
 use crate::error::CliError;
 use crate::output::format;
 use crate::output::table::{Column, ColumnPriority};
-use crate::parse::update::Update;
 use crate::session::Session;
 
 /// `goctl quota`.
@@ -305,19 +303,4 @@ pub fn format_short(quota: &Quota, used: Option<&QuotaUsage>) -> String {
         return "-".into();
     }
     parts.join(", ")
-}
-
-/// Applies changes to a quota; omitted limits stay unchanged.
-pub fn apply_args(changes: &QuotaLimits, current: &Quota) -> Quota {
-    Quota {
-        cpu: Update::apply(changes.cpu, current.cpu),
-        memory_bytes: Update::apply(changes.mem, current.memory_bytes),
-        gpus: Update::apply(changes.gpus, current.gpus),
-        licenses: Update::apply(changes.licenses, current.licenses),
-        running_jobs: Update::apply(changes.running_jobs, current.running_jobs),
-        pending_jobs: Update::apply(changes.pending_jobs, current.pending_jobs),
-        core_hours: Update::apply(changes.core_hours, current.core_hours),
-        memory_gib_hours: Update::apply(changes.memory_gib_hours, current.memory_gib_hours),
-        disk_bytes: Update::apply(changes.disk, current.disk_bytes),
-    }
 }

@@ -2,9 +2,10 @@
 
 use api_types::projects::QuotaStatus;
 use reqwest::Method;
+use serde_json::json;
 
 use super::quota;
-use crate::args::admin::project::{Quota, QuotaLimits};
+use crate::args::admin::Quota;
 use crate::client::{Request, percent_encode};
 use crate::error::CliError;
 use crate::output::format;
@@ -18,14 +19,14 @@ pub async fn run(session: &Session, args: Quota) -> Result<(), CliError> {
     let client = session.client()?;
     match args {
         Quota::Set { user, limits } => {
-            if limits == QuotaLimits::default() {
+            if limits.is_empty() {
                 return Err(CliError::usage("no limit given")
                     .field("--cpu")
                     .hint("for example --cpu 16 or --core-hours none"));
             }
             // If the user had the default limits, all of them become the user's own limits.
             let current = quota::of_user(client, &user).await?;
-            let body = quota::apply_args(&limits, &current.quota);
+            let body = limits.applied(json!(current.quota), &session.environment)?;
             let put = Request::new(Method::PUT, path(&user));
             let view: QuotaStatus = client.request_json(&put.body(&body)?).await?;
             quota::print(session, &view)

@@ -4,10 +4,8 @@ use api_types::scheduling::reservation::{Reservation, ReservationRequest};
 use reqwest::Method;
 
 use super::reservations;
-use crate::args::admin::project::AccessArgs;
-use crate::args::admin::reservation::{Reservation as ReservationArgs, ReservationSet};
+use crate::args::admin::{Reservation as ReservationArgs, ReservationSet};
 use crate::client::Request;
-use crate::commands::users::access_list;
 use crate::error::{CliError, ErrorKind};
 use crate::output::format;
 use crate::session::Session;
@@ -73,11 +71,10 @@ fn changed(
         ([], [], false) => (current.nodes, current.all_nodes),
         _ => (changes.nodes, changes.all_nodes),
     };
-    let access = AccessArgs {
-        everyone: false,
-        users: changes.users,
-        projects: changes.projects,
-    };
+    let mut access = current.access;
+    access.everyone &= changes.users.is_none() && changes.projects.is_none();
+    access.users = changes.users.map_or(access.users, |names| names.0);
+    access.projects = changes.projects.map_or(access.projects, |names| names.0);
     Ok(ReservationRequest {
         description: changes.description.unwrap_or(current.description),
         starts_at: start.or(current.starts_at),
@@ -86,6 +83,6 @@ fn changed(
         nodes,
         selector: changes.selector,
         all_nodes,
-        access: access_list::apply_args(access, current.access),
+        access,
     })
 }

@@ -4,7 +4,6 @@ use api_types::projects::AccessList;
 use api_types::scheduling::reservation::{Reservation, ReservationList};
 
 use crate::client::{Client, Request, percent_encode};
-use crate::commands::users::access_list;
 use crate::error::CliError;
 use crate::output::table::{Column, ColumnPriority};
 use crate::output::{View, fields, format};
@@ -116,7 +115,7 @@ fn purpose(reservation: &Reservation) -> String {
     ) {
         (true, _) => "maintenance".into(),
         (false, true) => "others".into(),
-        (false, false) => access_list::format_access(&reservation.access),
+        (false, false) => format::access(&reservation.access),
     }
 }
 

@@ -109,8 +109,7 @@ fn estimate(start: &StartEstimate, now: &str, view: &View) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-    use notation::job::options::DirectiveLine;
+    use notation::job::options::LineParser;
     use notation::why::options;
     use serde_json::json;
 
@@ -127,13 +126,12 @@ mod tests {
             let mut suggestion = fields.clone();
             (suggestion["starts_now"], suggestion["can_update"]) = (json!(true), json!(true));
             let options = options(&serde_json::from_value(suggestion)?);
-            let line = DirectiveLine::try_parse_from(options.split(' '))?;
+            let words: Vec<String> = options.split(' ').map(String::from).collect();
+            let line = LineParser::default()
+                .parse(&words)
+                .map_err(|error| error.message)?;
             let mut request = api_types::jobs::request::JobRequest::default();
-            assert!(
-                line.options
-                    .apply(&mut request, &Environment::default())
-                    .is_ok()
-            );
+            assert!(line.apply(&mut request, &Environment::default()).is_ok());
             assert_eq!(json!(request), fields, "{options}");
         }
         Ok(())

@@ -29,7 +29,7 @@ const POLL_INTERVAL_DIVISOR: u32 = 20;
 pub async fn shell(session: &Session, args: Shell) -> Result<u8, CliError> {
     let environment = &session.environment;
     let program = Program::Argv(args.argv);
-    let mut request = build_request(program, args.options, false, environment)?;
+    let mut request = build_request(program, &args.options, false, environment)?;
     add_terminal(session, &mut request, args.detach_timeout_seconds);
     let submitted = submit::send(session.client()?, &JobArgs::default(), &request, true).await?;
     let (id, signals) = (JobRef::from(submitted.id), Signals::new()?);

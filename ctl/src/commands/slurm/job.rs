@@ -7,7 +7,7 @@ use api_types::jobs::request::{Compat, JobRequest, SubmitResponse};
 use api_types::limits::NAME_BYTES_MAX;
 use api_types::projects::Queue;
 use jiff::SignedDuration;
-use notation::job::options::events;
+use notation::parse::events;
 use reqwest::Method;
 
 use super::context::Context;
@@ -224,7 +224,7 @@ fn scheduling(context: &Context<'_>, options: &Options) -> Result<JobRequest, Cl
     let mut types = options.list("mail-type");
     types.retain(|name| !OTHER_MAIL_TYPES.contains(&name.to_uppercase().as_str()));
     if !types.is_empty() {
-        let events = events(&types.join(",")).map_err(CliError::usage)?.0;
+        let events = events(&types.join(",")).map_err(CliError::usage)?;
         request.mail_user = text("mail-user").filter(|_| !events.is_empty());
         request.notify = Some(events);
     }

@@ -8,9 +8,8 @@ use api_types::jobs::request::{JobRequest, Network, VolumeMount};
 
 use super::context::Context;
 use super::options::{Options, items, refused};
-use crate::args::admin::policy::network_or_default;
 use crate::error::CliError;
-use crate::parse::update::Update;
+use crate::parse::network_or_default;
 
 /// The container of a job.
 pub(super) struct Site {
@@ -33,7 +32,10 @@ impl Site {
         let invalid = |what| CliError::usage(format!("GOCTL_SLURM_NETWORK: {what}"));
         let mut site = Site {
             image: image.or(policy.slurm_image).filter(|image| image != "none"),
-            network: Update::apply(network.transpose().map_err(invalid)?, policy.slurm_network),
+            network: network
+                .transpose()
+                .map_err(invalid)?
+                .unwrap_or(policy.slurm_network),
             volumes: context.get::<VolumeList>("/volumes").await?.items,
             mounts: Vec::new(),
         };

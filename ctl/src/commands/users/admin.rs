@@ -4,11 +4,14 @@ use api_types::query::PageQuery;
 use api_types::users::key::SshKeyList;
 use api_types::users::token::TokenList;
 use api_types::users::{PasswordRequest, User as Account, UserList, UserRequest};
+use notation::declaration::Table;
+use notation::settings::UserTable;
 use reqwest::Method;
+use serde_json::json;
 
 use super::account::{account_fields, runs_as};
 use super::{key, token};
-use crate::args::admin::{AccountArgs, User};
+use crate::args::admin::User;
 use crate::client::{Client, Request, new_idempotency_key, percent_encode};
 use crate::error::{CliError, ErrorKind};
 use crate::output::table::{Column, ColumnPriority};
@@ -30,30 +33,15 @@ pub async fn run(session: &Session, args: User) -> Result<(), CliError> {
         }
         User::Create {
             name,
-            role,
-            ids,
-            account,
+            changes,
             no_password,
         } => {
-            let desired = UserRequest {
-                role,
-                uid: ids.uid,
-                gid: ids.gid,
-                ..UserRequest::default()
-            };
-            let desired = with_details(desired, account);
+            let desired = changes.applied(json!({}), &session.environment)?;
             create(session, &name, &desired, !no_password).await
         }
-        User::Set {
-            name,
-            role,
-            ids,
-            account,
-        } => {
-            let desired = request(&get(client, &name).await?);
-            let mut desired = with_details(desired, account);
-            desired.role = role.unwrap_or(desired.role);
-            (desired.uid, desired.gid) = (ids.uid.or(desired.uid), ids.gid.or(desired.gid));
+        User::Set { name, changes } => {
+            let current = UserTable::request(&json!(get(client, &name).await?));
+            let desired = changes.applied(current, &session.environment)?;
             let user = put(client, &name, &desired).await?;
             session.output.print_one(&user, |view| page(&user, view))
         }
@@ -157,10 +145,8 @@ async fn revoke(session: &Session, name: &str) -> Result<(), CliError> {
 
 async fn set_disabled(session: &Session, name: &str, disabled: bool) -> Result<(), CliError> {
     let client = session.client()?;
-    let desired = UserRequest {
-        disabled,
-        ..request(&get(client, name).await?)
-    };
+    let mut desired = UserTable::request(&json!(get(client, name).await?));
+    desired["disabled"] = disabled.into();
     let user = put(client, name, &desired).await?;
     let message = if disabled { "disabled" } else { "enabled" };
     session.output.print_one(&user, |_| {
@@ -188,7 +174,11 @@ async fn get(client: &Client, name: &str) -> Result<Account, CliError> {
         .await
 }
 
-async fn put(client: &Client, name: &str, desired: &UserRequest) -> Result<Account, CliError> {
+async fn put(
+    client: &Client,
+    name: &str,
+    desired: &impl serde::Serialize,
+) -> Result<Account, CliError> {
     let request = Request::new(Method::PUT, format!("/users/{}", percent_encode(name)));
     client.request_json(&request.body(desired)?).await
 }
@@ -212,30 +202,6 @@ async fn set_password(
     );
     client.execute(&request.body(&body)?).await?;
     Ok(password)
-}
-
-/// Applies account details from options to a request.
-fn with_details(request: UserRequest, details: AccountArgs) -> UserRequest {
-    UserRequest {
-        groups: details.groups.map_or(request.groups, |groups| groups.0),
-        home: details.home.unwrap_or(request.home),
-        mail: details.mail.unwrap_or(request.mail),
-        ..request
-    }
-}
-
-/// Creates a request that leaves an account unchanged.
-fn request(user: &Account) -> UserRequest {
-    UserRequest {
-        role: user.role,
-        uid: user.uid,
-        gid: user.gid,
-        groups: user.groups.clone(),
-        home: user.home.clone(),
-        mail: user.mail.clone(),
-        identity_provider: None,
-        disabled: user.disabled,
-    }
 }
 
 fn columns() -> [Column<Account>; 6] {

@@ -10,7 +10,7 @@ use api_types::users::identity_provider::{
 use reqwest::Method;
 use serde_json::Value;
 
-use crate::args::admin::identity_provider::IdentityProvider;
+use crate::args::admin::IdentityProvider;
 use crate::client::{Request, percent_encode};
 use crate::error::CliError;
 use crate::limits::JOB_FILE_BYTES_MAX;

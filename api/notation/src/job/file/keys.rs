@@ -6,8 +6,9 @@ use api_types::jobs::request::JobRequest;
 use serde_json::Value;
 
 use super::node::Node;
+use crate::declaration::{Declaration, Table};
 use crate::job::Client;
-use crate::job::options::LineParser;
+use crate::job::options::{self, JobTable, LineParser};
 
 /// What is wrong with a job, and with which of its keys.
 pub(super) struct Invalid {
@@ -34,10 +35,8 @@ pub(super) fn request(
     let (mut fields, mut options) = (Vec::new(), Vec::new());
     let mut keys_by_field = BTreeMap::new();
     for entry @ (key, value) in entries {
-        let option = parser.option_of_key(key).cloned();
-        let field = option
-            .as_ref()
-            .map_or(key.clone(), |option| option.get_id().to_string());
+        let option = option_of_key(key);
+        let field = option.map_or(key.as_str(), canonical_key);
         if let Some(other) = keys_by_field.insert(field, key) {
             return Err(invalid(
                 key,
@@ -49,7 +48,7 @@ pub(super) fn request(
             continue;
         };
         let is_unknown = error.contains(&format!("unknown field `{key}`"));
-        let words = match option.map(|option| words(&option, value)) {
+        let words = match option.map(|option| words(option, value)) {
             Some(Some(words)) => words,
             Some(None) if is_unknown => {
                 return Err(invalid(
@@ -76,20 +75,37 @@ pub(super) fn request(
     Ok(request)
 }
 
+/// The option that a key names: by its name, or by the field that it sets.
+fn option_of_key(key: &str) -> Option<&'static Declaration> {
+    let name = key.replace('_', "-");
+    // The field `entries` has the lines, and its option names a file.
+    let by_field = options::of_field(key).filter(|_| key != "entries");
+    by_field.or_else(|| {
+        JobTable::options().find(|option| option.name == name || option.aliases.contains(&&*name))
+    })
+}
+
+/// One name for all keys that mean an option, so that a repetition is noticed.
+fn canonical_key(option: &Declaration) -> &str {
+    match options::of_field(option.path) {
+        Some(first) if first.name == option.name => option.path,
+        Some(_) | None => option.name,
+    }
+}
+
 fn from_fields(fields: Vec<(String, Node)>) -> Result<JobRequest, String> {
     serde_path_to_error::deserialize(&Node::Map(fields)).map_err(|error| error.to_string())
 }
 
 /// The command line that gives an option this value; `None` if there is none.
-fn words(option: &clap::Arg, value: &Node) -> Option<Vec<String>> {
-    let name = option.get_long()?;
-    let is_repeatable = matches!(option.get_action(), clap::ArgAction::Append);
+fn words(option: &Declaration, value: &Node) -> Option<Vec<String>> {
+    let name = option.name;
     match value {
         Node::Scalar(Value::Null, _) => return Some(Vec::new()),
-        Node::Scalar(Value::Bool(is_set), _) if !option.get_action().takes_values() => {
+        Node::Scalar(Value::Bool(is_set), _) if option.kind.flag_value().is_some() => {
             return Some(Vec::from_iter(is_set.then(|| format!("--{name}"))));
         }
-        Node::List(_) if !is_repeatable => return None,
+        Node::List(_) if !option.is_repeatable => return None,
         Node::Scalar(..) | Node::List(_) | Node::Map(_) => {}
     }
     let word = |item: &Node| match item {

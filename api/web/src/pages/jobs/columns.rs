@@ -5,7 +5,6 @@ use jiff::Timestamp;
 use maud::{Markup, html};
 use notation::{format, outcome};
 
-use super::filter::Filter;
 use crate::ui;
 
 pub(super) struct Column {
@@ -74,24 +73,6 @@ pub(super) const DEFAULT: [&str; 7] = [
     "submitted",
     "details",
 ];
-
-pub(super) fn is_chosen(filter: &Filter, column: &Column) -> bool {
-    match filter.columns.is_empty() {
-        true => DEFAULT.contains(&column.name),
-        false => filter.columns.iter().any(|name| name == column.name),
-    }
-}
-
-/// The chosen columns, and those that the filters need.
-pub(super) fn shown(filter: &Filter) -> Vec<&'static Column> {
-    let is_needed = |column: &Column| match column.name {
-        "owner" => filter.has_several_owners(),
-        "result" => filter.conditions.is_some(),
-        _ => false,
-    };
-    let is_shown = |column: &&Column| is_chosen(filter, column) || is_needed(column);
-    ALL.iter().filter(is_shown).collect()
-}
 
 fn text(text: &str) -> Markup {
     html! { td .clip { (ui::line(text)) } }

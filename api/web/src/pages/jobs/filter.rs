@@ -203,6 +203,24 @@ impl Filter {
         }
     }
 
+    fn is_chosen(&self, column: &Column) -> bool {
+        if self.columns.is_empty() {
+            return columns::DEFAULT.contains(&column.name);
+        }
+        self.columns.iter().any(|name| name == column.name)
+    }
+
+    /// The chosen columns, and those that the filters need.
+    pub(super) fn shown_columns(&self) -> Vec<&'static Column> {
+        let is_needed = |column: &Column| match column.name {
+            "owner" => self.has_several_owners(),
+            "result" => self.conditions.is_some(),
+            _ => false,
+        };
+        let is_shown = |column: &&Column| self.is_chosen(column) || is_needed(column);
+        columns::ALL.iter().filter(is_shown).collect()
+    }
+
     /// The form that changes the filters, the grouping and the columns.
     pub(super) fn form(&self, session: &Session) -> Markup {
         let text = |label, name, value: &Option<String>| {
@@ -213,7 +231,7 @@ impl Filter {
         let group = self.group.map_or("", CountBy::as_str);
         let is_all_users = self.all_users == Some(true);
         let choice = |column: &Column| {
-            let is_chosen = columns::is_chosen(self, column);
+            let is_chosen = self.is_chosen(column);
             field::checkbox(column.label(), "columns", column.name, is_chosen)
         };
         let has_more = self

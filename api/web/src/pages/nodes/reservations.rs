@@ -3,16 +3,41 @@
 use api_types::scheduling::reservation::{Reservation, ReservationList};
 use api_types::users::Role;
 use maud::{Markup, html};
+use notation::declaration::Kind::{Flag, List, Text, Time};
+use notation::declaration::{Declaration, Section, form_only, section};
 use serde_json::json;
 
 use crate::error::Result;
 use crate::page::Page;
 use crate::session::Session;
-use crate::settings::Kind::{Flag, List, Text, Time};
 use crate::settings::editor::{Editor, without};
-use crate::settings::{group, listed_access, setting};
 use crate::ui::pager::paginate;
 use crate::ui::{self, Tone, resources};
+
+const PERIOD: Section = section(1, "When and why");
+const NODES: Section = section(2, "Nodes: use one of these");
+const ACCESS: Section = section(3, "Who may use them; nobody for maintenance");
+
+const SETTINGS: &[Declaration] = &[
+    form_only("description", Text)
+        .field(PERIOD, 1, "Description")
+        .hint("All users see it."),
+    form_only("starts_at", Time)
+        .field(PERIOD, 2, "Start")
+        .or("now")
+        .hint("For example 2027-03-01T08:00."),
+    form_only("ends_at", Time)
+        .field(PERIOD, 3, "End")
+        .hint("A time, or +6h from now.")
+        .required(),
+    form_only("nodes", List).field(NODES, 1, "Names"),
+    form_only("selector", List)
+        .field(NODES, 2, "Labels")
+        .hint("For example rack=r1, ssd."),
+    form_only("all_nodes", Flag).field(NODES, 3, "All nodes"),
+    form_only("access.users", List).field(ACCESS, 1, "Users"),
+    form_only("access.projects", List).field(ACCESS, 2, "Projects"),
+];
 
 pub(super) static EDITOR: Editor = Editor {
     noun: "reservation",
@@ -21,29 +46,7 @@ pub(super) static EDITOR: Editor = Editor {
     list: "/nodes?view=reservations",
     has_page: false,
     create_args: &["create", "NAME", "--duration", "4h", "--nodes", "A,B"],
-    groups: &[
-        group(
-            "When and why",
-            &[
-                setting("description", "Description", Text).hint("All users see it."),
-                setting("starts_at", "Start", Time)
-                    .or("now")
-                    .hint("For example 2027-03-01T08:00."),
-                setting("ends_at", "End", Time)
-                    .required()
-                    .hint("A time, or +6h from now."),
-            ],
-        ),
-        group(
-            "Nodes: use one of these",
-            &[
-                setting("nodes", "Names", List),
-                setting("selector", "Labels", List).hint("For example rack=r1, ssd."),
-                setting("all_nodes", "All nodes", Flag),
-            ],
-        ),
-        listed_access("Who may use them; nobody for maintenance", "access."),
-    ],
+    settings: || SETTINGS,
     initial: || json!({}),
     request: |reservation| {
         let derived = ["active", "maintenance", "usable", "overlapping_attempts"];

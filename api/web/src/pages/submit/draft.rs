@@ -8,6 +8,7 @@ use std::path::Path;
 use api_types::jobs::request::JobRequest;
 use api_types::sessions::terminal::JobTerminal;
 use jiff::tz::TimeZone;
+use notation::declaration::Declaration;
 use notation::job::file::{self, FileFormat};
 use notation::job::options::{JobOptions, LineParser};
 use notation::job::write::{self, Options};
@@ -15,7 +16,7 @@ use notation::job::{Program, RemoteClient, build_request, directive, name_of_scr
 use notation::usage_error::UsageError;
 use notation::{format, parse};
 
-use super::fields::{self, Field, Kind};
+use super::fields::{self, Control, named};
 use crate::error::{Error, Result};
 use crate::form::parse_field;
 
@@ -73,10 +74,10 @@ impl Draft {
     }
 
     /// The values of a field that are not blank.
-    pub(super) fn values(&self, field: &Field) -> Vec<&str> {
-        let is_list = matches!(field.kind, Kind::Lines);
-        let keeps_spaces = matches!(field.name, "env" | "entries");
-        let sent = self.0.get(field.name).into_iter().flatten();
+    pub(super) fn values(&self, input: &Declaration) -> Vec<&str> {
+        let is_list = matches!(fields::control(input), Control::Lines);
+        let keeps_spaces = matches!(input.field.name, "env" | "entries");
+        let sent = self.0.get(input.field.name).into_iter().flatten();
         sent.flat_map(|text| text.split(move |c| is_list && c == '\n'))
             .filter(|value| !value.trim().is_empty())
             .map(|value| if keeps_spaces { value } else { value.trim() })
@@ -121,15 +122,15 @@ impl Draft {
         draft.set("mode", Mode::Script.name());
         draft.set("script", write::script(request)?);
         draft.set("args", write::join(&request.args));
-        let is_same = draft.words(&fields::ARGS).ok()? == request.args;
+        let is_same = draft.words(named("args")).ok()? == request.args;
         (is_same && draft.survives_browser()).then_some(draft)
     }
 
     fn of_fields(request: &JobRequest) -> Option<Draft> {
         let mut draft = Draft::default();
         for (option, value) in Options::of(request).0 {
-            let field = fields::of_option(option)?;
-            draft.add(field.name, value.unwrap_or_else(|| option.into()));
+            let input = fields::of_option(option)?;
+            draft.add(input.field.name, value.unwrap_or_else(|| option.into()));
         }
         let script = request.script.as_deref().unwrap_or_default();
         draft.set("script", script);
@@ -154,18 +155,20 @@ impl Draft {
 
     /// Whether a browser would send the values back as they are.
     fn survives_browser(&self) -> bool {
-        let mut inputs = fields::all().filter(|field| matches!(field.kind, Kind::Text));
+        let mut inputs = fields::ALL
+            .iter()
+            .filter(|input| matches!(fields::control(input), Control::Text));
         let mut values = self.0.values().flatten();
         values.all(|value| write::is_plain(value))
-            && !inputs.any(|field| self.get(field.name).contains('\n'))
+            && !inputs.any(|input| self.get(input.field.name).contains('\n'))
     }
 
     /// Builds the request. Times without an offset are in `zone`.
     pub(super) fn request(&self, zone: &TimeZone) -> Result<JobRequest> {
         let client = RemoteClient(zone.clone());
-        let build = |program, options| {
+        let build = |program, options: JobOptions| {
             let directives = self.get("no-directives").is_empty();
-            Ok::<_, Error>(build_request(program, options, directives, &client)?)
+            Ok::<_, Error>(build_request(program, &options, directives, &client)?)
         };
         match self.mode() {
             Mode::Script => build(self.program()?, JobOptions::default()),
@@ -178,7 +181,7 @@ impl Draft {
             }
             Mode::Form => {
                 let request = build(self.program()?, self.options()?)?;
-                let entries = self.values(&fields::ENTRIES);
+                let entries = self.values(named("entries"));
                 let only_tasks = Some(self.get("only-tasks").trim()).filter(|it| !it.is_empty());
                 Ok(JobRequest {
                     entries: entries.into_iter().map(String::from).collect(),
@@ -191,7 +194,8 @@ impl Draft {
     }
 
     fn program(&self) -> Result<Program> {
-        let (args, argv) = (self.words(&fields::ARGS)?, self.words(&fields::COMMAND)?);
+        let args = self.words(named("args"))?;
+        let argv = self.words(named("command"))?;
         let text = self.get("script");
         match (text.trim().is_empty(), argv.is_empty()) {
             (true, _) if args.is_empty() => Ok(Program::Argv(argv)),
@@ -213,9 +217,9 @@ impl Draft {
     }
 
     /// The value of a field, split as by a shell.
-    fn words(&self, field: &Field) -> Result<Vec<String>> {
-        let words = shlex::split(self.get(field.name));
-        words.ok_or_else(|| Error::invalid(field.label, "a quote is not closed"))
+    fn words(&self, input: &Declaration) -> Result<Vec<String>> {
+        let words = shlex::split(self.get(input.field.name));
+        words.ok_or_else(|| Error::invalid(input.field.label, "a quote is not closed"))
     }
 
     fn options(&self) -> Result<JobOptions> {
@@ -223,16 +227,14 @@ impl Draft {
         let time = Some(self.get("time")).filter(|time| time.trim().parse::<f64>().is_ok());
         parse_field("Time limit", time, parse::seconds_with_unit)?;
         let mut words = Vec::new();
-        for field in fields::all().filter(|field| field.is_option) {
-            words.extend(
-                self.values(field)
-                    .into_iter()
-                    .map(|value| match field.kind {
-                        Kind::Flag => format!("--{}", field.name),
-                        Kind::Flags(_) => format!("--{value}"),
-                        _ => format!("--{}={value}", field.name),
-                    }),
-            );
+        for input in fields::ALL.iter().filter(|input| input.is_option()) {
+            words.extend(self.values(input).into_iter().map(|value| {
+                match fields::control(input) {
+                    Control::Flag => format!("--{}", input.field.name),
+                    Control::Flags(_) => format!("--{value}"),
+                    _ => format!("--{}={value}", input.field.name),
+                }
+            }));
         }
         // The parser splits licenses at commas.
         let licenses = words.iter().filter(|word| word.starts_with("--license="));
@@ -286,7 +288,7 @@ impl Draft {
 fn label(option: &str) -> Option<String> {
     let option = option.strip_prefix("--")?;
     let (name, part) = option.split_at(option.find(' ').unwrap_or(option.len()));
-    Some(format!("{}{part}", fields::of_option(name)?.label))
+    Some(format!("{}{part}", fields::of_option(name)?.field.label))
 }
 
 impl From<UsageError> for Error {
@@ -301,6 +303,8 @@ impl From<UsageError> for Error {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+    use notation::declaration::Table;
+    use notation::job::options::JobTable;
     use serde_json::json;
 
     use super::*;
@@ -309,7 +313,7 @@ mod tests {
     fn every_job_option_has_a_field() {
         // The field `entries` replaces the files.
         let others = ["no-exclusive", "each-line", "from-json"];
-        for option in LineParser::default().long_names() {
+        for option in JobTable::options().map(|option| option.name) {
             let has_field = fields::of_option(option).is_some();
             assert_ne!(has_field, others.contains(&option), "{option}");
         }

@@ -3,11 +3,13 @@
 use api_types::files::volume::Volume;
 use api_types::projects::Queue;
 use maud::{Markup, Render, html};
+use notation::declaration::Declaration;
 use notation::format;
+use notation::job::options::RESOURCES;
 
 use super::choices::Choices;
 use super::draft::{Draft, Mode};
-use super::fields::{self, Field, Kind};
+use super::fields::{self, Control, named};
 use crate::session::Session;
 use crate::ui::field;
 
@@ -29,7 +31,7 @@ pub(super) async fn render(session: &Session, draft: &Draft) -> Markup {
         Mode::Script => html! {
             (script.rows(22).placeholder(SCRIPT_EXAMPLE)
                 .hint("#GO lines before the first command hold the options of goctl submit."))
-            (text(&fields::ARGS).value(draft.get("args")))
+            (text(named("args")).value(draft.get("args")))
             (field::hidden("default-name", draft.get("default-name")))
         },
         Mode::File => {
@@ -59,27 +61,33 @@ impl Render for Editor<'_> {
             .iter()
             .map(|it| (it.name.clone(), describe(it)));
         // A command is rare, but if there is one, it belongs beside the script.
-        let has_command = !draft.values(&fields::COMMAND).is_empty();
-        let is_folded = |field: &&Field| !has_command || field.name != fields::COMMAND.name;
+        let has_command = !draft.values(named("command")).is_empty();
+        let is_folded = |input: &&Declaration| !has_command || input.field.name != "command";
+        let resources = fields::ALL
+            .iter()
+            .filter(|input| input.field.section == RESOURCES);
+        let sections = fields::ALL
+            .chunk_by(|a, b| a.field.section == b.field.section)
+            .filter(|section| !section[0].field.section.heading.is_empty());
         html! {
-            div .fields.wide { (self.control(&fields::NAME)) (self.image()) }
+            div .fields.wide { (self.control(named("name"))) (self.image()) }
             (field::text("Script", "script").value(draft.get("script")).rows(8))
-            @if draft.get("script").contains("#GO") { (self.control(&fields::NO_DIRECTIVES)) }
-            @if has_command { (self.control(&fields::COMMAND)) }
-            div .fields { @for field in &fields::RESOURCES { (self.control(field)) } }
+            @if draft.get("script").contains("#GO") { (self.control(named("no-directives"))) }
+            @if has_command { (self.control(named("command"))) }
+            div .fields { @for input in resources { (self.control(input)) } }
             div .fields {
-                (self.select(&fields::PROJECT, projects.collect()))
-                (self.select(&fields::QUEUE, queues.collect()))
-                (self.control(&fields::ARGS))
+                (self.select(named("project"), projects.collect()))
+                (self.select(named("queue"), queues.collect()))
+                (self.control(named("args")))
             }
             (self.volumes())
             (self.secrets())
             div {
-                @for (heading, fields) in fields::SECTIONS {
-                    @let fields = fields.iter().filter(is_folded);
-                    details open[fields.clone().any(|field| !self.typed(field).is_empty())] {
-                        summary { (heading) }
-                        div .fields { @for field in fields { (self.control(field)) } }
+                @for section in sections {
+                    @let fields = section.iter().copied().filter(is_folded);
+                    details open[fields.clone().any(|input| !self.typed(input).is_empty())] {
+                        summary { (section[0].field.section.heading) }
+                        div .fields { @for input in fields { (self.control(input)) } }
                     }
                 }
             }
@@ -89,35 +97,37 @@ impl Render for Editor<'_> {
 
 impl Editor<'_> {
     /// The values of a field, except those that [`Editor::volumes`] or [`Editor::secrets`] show.
-    fn typed(&self, field: &Field) -> Vec<&str> {
-        let mut values = self.draft.values(field);
-        if field.name == fields::VOLUME.name {
+    fn typed(&self, input: &Declaration) -> Vec<&str> {
+        let mut values = self.draft.values(input);
+        if input.field.name == "volume" {
             let volumes = self.choices.volumes.iter();
             let mounts: Vec<&str> = volumes.filter_map(|it| mount(it, &values)).collect();
             values.retain(|value| !mounts.contains(value));
-        } else if field.name == fields::SECRET.name {
+        } else if input.field.name == "secret" {
             values.retain(|value| !self.choices.secrets.contains(*value));
         }
         values
     }
 
-    fn control(&self, field: &Field) -> Markup {
-        let value = self.draft.get(field.name);
-        match field.kind {
-            Kind::Text if field.name == "webhook" => {
+    fn control(&self, input: &Declaration) -> Markup {
+        let value = self.draft.get(input.field.name);
+        match fields::control(input) {
+            Control::Text if input.field.name == "webhook" => {
                 let webhooks = self.choices.webhooks.iter().cloned();
-                text(field).value(value).suggestions(webhooks).render()
+                text(input).value(value).suggestions(webhooks).render()
             }
-            Kind::Text => text(field).value(value).render(),
-            Kind::Area => text(field).value(value).rows(2).render(),
-            Kind::Lines => text(field)
-                .value(self.typed(field).join("\n"))
+            Control::Text => text(input).value(value).render(),
+            Control::Area => text(input).value(value).rows(2).render(),
+            Control::Lines => text(input)
+                .value(self.typed(input).join("\n"))
                 .rows(2)
                 .render(),
-            Kind::Flag => field::checkbox(field.label, field.name, "on", !value.is_empty()),
-            Kind::Choice(options) | Kind::Flags(options) => {
+            Control::Flag => {
+                field::checkbox(input.field.label, input.field.name, "on", !value.is_empty())
+            }
+            Control::Choice(options) | Control::Flags(options) => {
                 let options = [("", "Default")].iter().chain(options).copied();
-                field::select(field.label, field.name, options, value)
+                field::select(input.field.label, input.field.name, options, value)
             }
         }
     }
@@ -130,18 +140,18 @@ impl Editor<'_> {
             ""
         };
         let hint = match &allowed[..allowed.len().min(PATTERNS_MAX)] {
-            [] => fields::IMAGE.hint.into(),
+            [] => named("image").field.hint.into(),
             patterns => format!("Allowed: {}{more}", patterns.join(", ")),
         };
-        let image = text(&fields::IMAGE)
+        let image = text(named("image"))
             .value(self.draft.get("image"))
             .hint(&hint);
         image.suggestions(self.choices.images.clone()).render()
     }
 
     /// A choice of a project or queue. The current value stays, even if it is not offered.
-    fn select(&self, field: &Field, mut options: Vec<(String, String)>) -> Markup {
-        let current = self.draft.get(field.name);
+    fn select(&self, input: &Declaration, mut options: Vec<(String, String)>) -> Markup {
+        let current = self.draft.get(input.field.name);
         // Without a value, a `#GO` line can set another one.
         let default = options.iter_mut().find(|(name, _)| name == DEFAULT);
         if let Some((name, _)) = default.filter(|_| current != DEFAULT) {
@@ -150,11 +160,11 @@ impl Editor<'_> {
         if options.iter().all(|(name, _)| name != current) {
             options.insert(0, (current.into(), current.into()));
         }
-        field::select(field.label, field.name, options, current)
+        field::select(input.field.label, input.field.name, options, current)
     }
 
     fn volumes(&self) -> Markup {
-        let chosen = self.draft.values(&fields::VOLUME);
+        let chosen = self.draft.values(named("volume"));
         let select = |volume: &Volume| {
             let (name, current) = (&volume.name, mount(volume, &chosen).unwrap_or_default());
             let mut options = vec![
@@ -170,7 +180,7 @@ impl Editor<'_> {
                 options.push((name.clone(), label.into()));
             }
             let label = format!("{name} at {}", volume.mount_path);
-            field::select(&label, fields::VOLUME.name, options, current)
+            field::select(&label, "volume", options, current)
         };
         html! {
             @if !self.choices.volumes.is_empty() {
@@ -183,9 +193,8 @@ impl Editor<'_> {
     }
 
     fn secrets(&self) -> Markup {
-        let chosen = self.draft.values(&fields::SECRET);
-        let checkbox =
-            |name| field::checkbox(name, fields::SECRET.name, name, chosen.contains(&name));
+        let chosen = self.draft.values(named("secret"));
+        let checkbox = |name| field::checkbox(name, "secret", name, chosen.contains(&name));
         html! {
             @if !self.choices.secrets.is_empty() {
                 fieldset {
@@ -205,13 +214,13 @@ fn mount<'a>(volume: &Volume, values: &[&'a str]) -> Option<&'a str> {
     values.find(|value| value.strip_suffix(":ro").unwrap_or(value) == volume.name)
 }
 
-fn text<'a>(field: &Field) -> field::Field<'a> {
-    let mut text = field::text(field.label, field.name).autocomplete("off");
-    if !field.placeholder.is_empty() {
-        text = text.placeholder(field.placeholder);
+fn text<'a>(input: &Declaration) -> field::Field<'a> {
+    let mut text = field::text(input.field.label, input.field.name).autocomplete("off");
+    if let Some(meaning) = input.field.if_empty.filter(|meaning| !meaning.is_empty()) {
+        text = text.placeholder(meaning);
     }
-    if !field.hint.is_empty() {
-        text = text.hint(field.hint);
+    if !input.field.hint.is_empty() {
+        text = text.hint(input.field.hint);
     }
     text
 }

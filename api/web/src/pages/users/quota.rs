@@ -6,16 +6,16 @@ use axum::Router;
 use axum::extract::Path;
 use axum::routing::post;
 use maud::{Markup, html};
+use notation::declaration::Table;
+use notation::settings::QuotaTable;
 use serde_json::json;
 
 use super::url;
 use crate::error::Result;
 use crate::form::{Form, Redirect};
 use crate::session::Session;
-use crate::settings::{self, Fields, Group};
+use crate::settings::{self, Fields};
 use crate::ui::{self, quota};
-
-const GROUPS: &[Group] = &[settings::quota::quota("In all projects together", "")];
 
 pub(super) fn routes() -> Router {
     Router::new()
@@ -30,7 +30,11 @@ pub(super) async fn card(session: &Session, name: &str) -> Result<Markup> {
     let action = format!("{}/quota", url(name));
     let command =
         |args: &[&str]| ui::copyable(&ui::command_line([&["admin", "quota"], args].concat()));
-    let inputs = settings::inputs(GROUPS, &json!(status.quota), &session.zone);
+    let inputs = settings::inputs(
+        QuotaTable::declarations(),
+        &json!(status.quota),
+        &session.zone,
+    );
     let form = html! {
         (ui::form(&action, "Save", html! { (version) (inputs) }))
         (command(&["set", name, "--cpu", "16"]))
@@ -60,7 +64,12 @@ async fn save(
     let path = ["users", &name, "quota"];
     let status: QuotaStatus = session.api.get(&path).json().await?;
     let mut quota = json!(status.quota);
-    settings::apply(GROUPS, &fields, &mut quota, &session.zone)?;
+    settings::apply(
+        QuotaTable::declarations(),
+        &fields,
+        &mut quota,
+        &session.zone,
+    )?;
     settings::save(&session, &path, &fields, &quota).await?;
     Ok(Redirect::to(url(&name)).notice("The quota has been saved."))
 }

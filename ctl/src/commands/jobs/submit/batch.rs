@@ -40,11 +40,11 @@ fn read(session: &Session, path: &Path, args: &Submit) -> Result<BatchSubmitRequ
             let field = format!("jobs[{index}].script");
             let program = load_script(script, field, path, directives, &mut warnings)?;
             let options = JobOptions::default();
-            let script = build_request(program, options, directives, environment)?;
+            let script = build_request(program, &options, directives, environment)?;
             job = with_fields(script, &job)?;
         }
-        let (program, options) = (Program::Description(job.into()), args.job.options.clone());
-        let request = build_request(program, options, false, environment);
+        let program = Program::Description(job.into());
+        let request = build_request(program, &args.job.options, false, environment);
         jobs.push(request.map_err(|mut error| {
             error.message = format!("jobs[{index}]: {}", error.message);
             error
