@@ -488,11 +488,15 @@ impl JobOptions {
         if !self.is_empty() {
             *request = self.applied(json!(request), client)?;
         }
-        // A job file can have these values too.
-        request.nodes.take_if(|nodes| *nodes == 1);
-        request.licenses.retain(|_, count| *count > 0);
+        remove_neutral_values(request);
         Ok(())
     }
+}
+
+/// One node means no gang, and a count of 0 means no license.
+pub(super) fn remove_neutral_values(request: &mut JobRequest) {
+    request.nodes.take_if(|nodes| *nodes == 1);
+    request.licenses.retain(|_, count| *count > 0);
 }
 
 /// The option that stands for a field of [`JobRequest`]: the first one that sets the field. No

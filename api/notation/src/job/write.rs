@@ -8,6 +8,9 @@ use super::{Program, RemoteClient, build_request, directive};
 use crate::declaration::{Syntax, Table, json};
 pub use crate::format::shell_line as join;
 
+/// Most options of a command line. The time to parse it again grows with their square.
+const LINE_OPTIONS_MAX: usize = 1_000;
+
 /// Options by their long names, without `--`, with their values; `None` for a flag.
 #[derive(Default)]
 pub struct Options(pub Vec<(&'static str, Option<String>)>);
@@ -69,6 +72,9 @@ pub fn script(request: &JobRequest) -> Option<String> {
 /// Returns `None` if no arguments give the same request.
 pub fn command_line(request: &JobRequest) -> Option<String> {
     let options = Options::of(request).0.into_iter();
+    if options.len() > LINE_OPTIONS_MAX {
+        return None;
+    }
     let mut line: Vec<String> = options.flat_map(words).collect();
     let options = LineParser::default().parse(&line).ok()?;
     let program = Program::Argv(request.argv.clone());
@@ -144,6 +150,15 @@ true
                 "{}",
                 option.name
             );
+        }
+    }
+
+    #[test]
+    fn job_with_too_many_options_has_no_command_line() {
+        for (count, has_line) in [(LINE_OPTIONS_MAX, true), (LINE_OPTIONS_MAX + 1, false)] {
+            let tags = Vec::from_iter((0..count).map(|number| format!("t{number}")));
+            let job = request(json!({"argv": ["true"], "tags": tags}));
+            assert_eq!(command_line(&job).is_some(), has_line);
         }
     }
 

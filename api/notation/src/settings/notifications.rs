@@ -47,7 +47,7 @@ const SETTINGS: &[Declaration] = &[
         .help("Read the password from the first line of this file; - for standard input")
         .value_name("FILE")
         .file()
-        .merged(|merge| merge.set(read(merge)?.lines().next().unwrap_or_default()))
+        .merged(merge_password)
         .field(SERVER, 6, "Password")
         .or("unchanged")
         .hint("Required for a new host, port or login."),
@@ -123,4 +123,12 @@ fn read(merge: &Merge<'_>) -> Result<String, UsageError> {
     let hint = "see goctl help admin notifications set";
     let text = merge.client.read(&merge.file(), hint);
     text.map_err(|error| error.field(format!("--{}", merge.option.name)))
+}
+
+/// Without a mail server, the file is not read: it may be standard input.
+fn merge_password(merge: &mut Merge<'_>) -> Merged {
+    if merge.object["smtp"]["host"].is_null() {
+        return Ok(());
+    }
+    merge.set(read(merge)?.lines().next().unwrap_or_default())
 }

@@ -66,12 +66,15 @@ pub(super) fn request(
         });
         options.push((key, parsed?));
     }
-    let mut request = from_fields(fields).map_err(|error| invalid("", error))?;
+    let mut object = serde_json::json!(from_fields(fields).map_err(|error| invalid("", error))?);
     for (key, option) in options {
         option
-            .apply(&mut request, client)
+            .merge(&mut object, client)
             .map_err(|error| invalid(key, error.message))?;
     }
+    let mut request =
+        serde_json::from_value(object).map_err(|error| invalid("", error.to_string()))?;
+    options::remove_neutral_values(&mut request);
     Ok(request)
 }
 
