@@ -4,7 +4,7 @@ import re
 import subprocess
 
 OPTION = re.compile(r"^ {2,6}(?:(-\w),? ?)?(--[\w-]+)?(\S*(?: \[?<\S+)?)(.*)", re.S)
-ALIAS = re.compile(r'alias(?:es)? = (\[.*?\]|".*?")')
+ALIAS = re.compile(r'alias(?:es)?(?: = |\(&)(\[.*?\]|".*?")')
 
 
 def describe(program, *words):

@@ -72,6 +72,11 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 28] = [
     ),
     (&["anyhow"], &["agent", "xtask", "tests", "simulation"]),
 ];
+/// Further dependencies that only the tests of a package may have.
+const FOR_TESTS: [(&str, &[&str]); 2] = [
+    ("ctl", &["api", "model", "axum", "axum-server", "tower"]),
+    ("notation", &["utoipa"]),
+];
 /// Packages without I/O, clocks and randomness.
 const PURE: [&str; 2] = ["model", "scheduler"];
 /// Their only normal dependencies, besides each other.
@@ -86,9 +91,21 @@ fn assert_none(violations: &[String]) {
     );
 }
 
+/// The workspace without the development dependencies that [`FOR_TESTS`] allows.
+fn without_test_dependencies() -> Workspace {
+    let mut workspace = Workspace::read().unwrap();
+    for (name, allowed) in FOR_TESTS {
+        let package = workspace.packages.get_mut(name).unwrap();
+        package
+            .dependencies
+            .retain(|other| package.needed.contains(other) || !allowed.contains(&other.as_str()));
+    }
+    workspace
+}
+
 #[test]
 fn packages_import_only_what_the_table_allows() {
-    let workspace = Workspace::read().unwrap();
+    let workspace = without_test_dependencies();
     let table = workspace.imports().unwrap();
     let mut violations = Vec::new();
     for (name, package) in &workspace.packages {
@@ -155,7 +172,7 @@ fn raft_imports_nothing_from_other_folders() {
 
 #[test]
 fn restricted_crates_are_used_only_in_allowed_packages() {
-    let workspace = Workspace::read().unwrap();
+    let workspace = without_test_dependencies();
     let mut violations = Vec::new();
     for (name, package) in &workspace.packages {
         for (crates, allowed_packages) in RESTRICTED_CRATES {
