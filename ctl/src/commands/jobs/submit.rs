@@ -67,7 +67,9 @@ pub async fn submit_request(
     let wait = async {
         tokio::select! {
             finished = wait::until_finished(client, id) => finished,
-            error = pending::explain(session, client, id) => Err(error),
+            error = pending::explain(session, client, id) => {
+                Err(pending::cancel(client, id, error).await)
+            }
         }
     };
     let finished = Box::pin(wait::or_interrupt(wait, || wait::detached(id))).await;
@@ -110,7 +112,9 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
     let finished = tokio::select! {
         finished = follow => finished.map_err(|error| wait::timed_out_following(error, id))?,
         interrupted = interrupts(client, id) => return Err(interrupted),
-        error = pending::explain(session, client, id) => return Err(error),
+        error = pending::explain(session, client, id) => {
+            return Err(pending::cancel(client, id, error).await);
+        }
     };
     let exit_code = outcome::exit_code(&finished, session.environment.cli_error_code());
     if exit_code != 0 || finished.oom_killed {

@@ -12,7 +12,8 @@ use crate::resolve;
 use crate::session::Session;
 
 /// Prints why a job is pending, and again when the reason changes. If the job can never start,
-/// cancels it and returns the reason; otherwise never returns.
+/// returns the reason; otherwise never returns. The caller calls [`cancel`] only after it has
+/// stopped waiting for the job, whose end would otherwise hide the reason.
 pub async fn explain(session: &Session, client: &Client, id: JobRef) -> CliError {
     let mut pause = PENDING_CHECK_DELAY;
     let mut reported = String::new();
@@ -23,7 +24,7 @@ pub async fn explain(session: &Session, client: &Client, id: JobRef) -> CliError
             continue;
         };
         if let Some(error) = unsatisfiable(&job) {
-            return cancel(client, id, error).await;
+            return error;
         }
         let cause = match job.state {
             // A job of lower priority is briefly pending on every cluster.
@@ -102,7 +103,7 @@ fn unsatisfiable(job: &Job) -> Option<CliError> {
 }
 
 /// Cancels a job that can never start, and adds the result to the error.
-async fn cancel(client: &Client, id: JobRef, mut error: CliError) -> CliError {
+pub async fn cancel(client: &Client, id: JobRef, mut error: CliError) -> CliError {
     let cancel = Request::new(Method::POST, format!("/jobs/{id}/cancel")).idempotent();
     let more = match client.execute(&cancel).await {
         Ok(()) => "it was cancelled".to_owned(),

@@ -66,7 +66,9 @@ pub(crate) async fn enter(
         job = client.with_timeout(until_started(client, id)) => {
             job.map_err(|error| error.hint(format!("to cancel the job: goctl cancel {id}")))?
         }
-        error = pending::explain(session, client, id) => return Err(error),
+        error = pending::explain(session, client, id) => {
+            return Err(pending::cancel(client, id, error).await);
+        }
         _ = signals.next() => return Err(submit::cancel(client, id).await),
     };
     let from_start = AttachRequest {

@@ -67,7 +67,9 @@ pub(super) async fn run(session: &Session, command_line: Options) -> Result<u8, 
     };
     let finished = tokio::select! {
         finished = follow => finished?,
-        error = pending::explain(session, client, id) => return Err(error),
+        error = pending::explain(session, client, id) => {
+            return Err(pending::cancel(client, id, error).await);
+        }
         _ = signals.next() => return Err(submit::cancel(client, id).await),
     };
     let exit_code = outcome::exit_code(&finished, 1);
