@@ -55,6 +55,7 @@ struct Head {
     ca: watch::Receiver<Arc<Ca>>,
     joins: Joins,
     backups: Arc<Backups>,
+    uploads: Arc<head::Uploads>,
     image_cache: Option<Arc<ImageCache>>,
 }
 
@@ -65,6 +66,7 @@ impl Head {
             self.sessions.clone(),
             &self.leader,
             self.backups.clone(),
+            self.uploads.clone(),
             self.ca.clone(),
             config.node.identity_programs.clone(),
         )
@@ -105,6 +107,7 @@ pub async fn run(
         Endpoint::dialer(&identity)?
     };
     let endpoint = Arc::new(endpoint);
+    let blobs = blobs::Client::new(endpoint.clone());
     // Started first: if the head cannot start, running attempts must still end with their lease.
     let (data_dir, record) = (dir.clone(), file.clone());
     let mut worker = WorkerTask::start(
@@ -112,6 +115,7 @@ pub async fn run(
         data_dir,
         record,
         endpoint.clone(),
+        blobs.clone(),
         storage_errors,
     );
     let mut stop = pin!(stop);
@@ -121,6 +125,7 @@ pub async fn run(
         file: &file,
         supervision: &supervision,
         endpoint,
+        blobs,
     };
     let result = node
         .serve(&mut worker, storage_failures, ready, stop.as_mut())
@@ -152,6 +157,7 @@ struct Node<'a> {
     file: &'a NodeRecord,
     supervision: &'a Supervision,
     endpoint: Arc<Endpoint>,
+    blobs: Arc<blobs::Client>,
 }
 
 impl Node<'_> {
@@ -235,7 +241,16 @@ impl Node<'_> {
             ));
             return Ok(None);
         }
-        let head = match start_head(config, dir, file, self.endpoint.clone(), ca).await {
+        let head = match start_head(
+            config,
+            dir,
+            file,
+            self.endpoint.clone(),
+            self.blobs.clone(),
+            ca,
+        )
+        .await
+        {
             Err(AgentError::Raft(error @ raft::RaftError::Unsupported { .. })) => {
                 tracing::error!(%error, "this head waits for its upgrade; its jobs continue");
                 tasks.spawn(reject_connections(
@@ -248,6 +263,7 @@ impl Node<'_> {
         };
         tasks.spawn(accept(self.endpoint.clone(), head.clone()));
         tasks.spawn(head.leader.clone().run());
+        tasks.spawn(head.uploads.clone().run());
         tasks.spawn(follow_addresses(head.clone()));
         if config.backup.is_enabled() {
             tasks.spawn(head.backups.clone().run_schedule(config.backup.clone()));
@@ -307,6 +323,7 @@ async fn start_head(
     dir: &DataDir,
     file: &NodeRecord,
     endpoint: Arc<Endpoint>,
+    blobs: Arc<blobs::Client>,
     ca: watch::Receiver<Arc<Ca>>,
 ) -> Result<Head, AgentError> {
     let node = NodeId(file.node);
@@ -314,6 +331,8 @@ async fn start_head(
         failpoints: failpoint::from_environment()?,
         ..bootstrap::raft_config(config, dir, node)
     };
+    let store = blobs::Store::open(dir.uploads(), reserved_bytes(config))
+        .map_err(AgentError::io("read the directory of uploads"))?;
     let raft = raft::RaftNode::start(settings, endpoint).await?;
     let sessions = Sessions::new();
     sessions.set_head_address(
@@ -324,9 +343,11 @@ async fn start_head(
     let cipher = ca.borrow().secret_cipher();
     let programs = config.node.scheduler_programs.clone();
     let leader = LeaderLoop::new(raft.clone(), sessions.clone(), cipher, influx, programs);
+    let uploads = head::Uploads::new(raft.clone(), sessions.clone(), blobs, store);
     Ok(Head {
         image_cache: open_image_cache(config, dir, &raft, &leader),
-        backups: Backups::new(raft.clone(), dir.tls()),
+        backups: Backups::new(raft.clone(), uploads.clone(), dir.tls()),
+        uploads,
         joins: Joins::new(Arc::new(raft.clone()), ca.clone()),
         raft,
         sessions,
@@ -356,13 +377,20 @@ fn open_image_cache(
     if settings.dir.as_os_str().is_empty() {
         settings.dir = dir.image_cache();
     }
-    let reserves = [config.raft.min_free_mib, config.storage.min_free_mib];
-    let min_free_mib = reserves.into_iter().fold(0, u64::saturating_add);
-    let min_free = min_free_mib.saturating_mul(1 << 20);
+    let min_free = reserved_bytes(config);
     ImageCache::open(&settings, min_free, raft.clone(), leader.clone()).unwrap_or_else(|reason| {
         tracing::error!(reason, "cannot open the image cache");
         None
     })
+}
+
+/// The disk space that uploads and caches leave free, for the log and for job directories.
+fn reserved_bytes(config: &Config) -> u64 {
+    config
+        .raft
+        .min_free_mib
+        .saturating_add(config.storage.min_free_mib)
+        .saturating_mul(1 << 20)
 }
 
 /// Closes all incoming connections, so that other nodes do not wait for responses.
@@ -397,6 +425,7 @@ async fn serve(head: Arc<Head>, connection: Connection) {
                 .serve(connection, head.leader.clone())
                 .await;
         }
+        Protocol::Uploads => head.uploads.clone().serve(connection).await,
         Protocol::Join => head.joins.serve(connection).await,
         Protocol::Renew => renewals::serve(connection, &head.raft, &head.ca).await,
         Protocol::Images => match head.image_cache.clone() {

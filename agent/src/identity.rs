@@ -152,6 +152,16 @@ impl DataDir {
         self.0.join("image-cache")
     }
 
+    /// The blobs of uploads, on a head.
+    pub fn uploads(&self) -> PathBuf {
+        self.0.join("uploads")
+    }
+
+    /// The blobs and environments that the attempts of this node have used.
+    pub fn upload_cache(&self) -> PathBuf {
+        self.0.join("upload-cache")
+    }
+
     /// Record of the images that this node has pulled.
     pub fn pulled_images(&self) -> PathBuf {
         self.0.join("pulled-images")

@@ -269,6 +269,13 @@ async fn continue_from(
     );
     file.set_heads(&[HeadAddr { node, addr }]);
     let previous = dir.0.join(format!("before-recovery-{}", at.time.0));
+    let uploads = source.staging.0.join(head::backup::UNPACKED_UPLOADS);
+    if uploads.exists() {
+        blobs::Store::open(uploads.clone(), 0)?
+            .move_to(dir.uploads())
+            .context("restore the uploads")?;
+        fs::remove_dir_all(uploads)?;
+    }
     install(&dir, &source.staging.0, &previous, &source.keys, &identity)?;
     dir.save(&file)?;
     if previous.exists() {

@@ -48,6 +48,8 @@ pub(crate) struct Admission {
     /// Streams and long polls, including file transfers.
     pub(crate) streams: Pool,
     nodes: Mutex<HashMap<NodeId, Pool>>,
+    /// Requests that read from many nodes at once.
+    pub(crate) task_reads: Pool,
     /// Commands with many jobs. The leader limits their total.
     bulk_commands: Pool,
     pub(crate) command_rate: CommandRate,
@@ -132,6 +134,11 @@ impl Default for Admission {
             )
             .with_active(limits::EVENT_READS_ACTIVE_PER_USER_MAX),
             nodes: Mutex::default(),
+            task_reads: Pool::new(
+                "reads of many tasks",
+                limits::TASK_READS_MAX,
+                limits::TASK_READS_PER_USER_MAX,
+            ),
             bulk_commands: Pool::new(
                 "batches in progress",
                 usize::MAX,

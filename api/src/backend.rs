@@ -56,6 +56,9 @@ pub trait Backend: Send + Sync {
     /// Access to job files.
     fn files(&self) -> &dyn files::FileBackend;
 
+    /// Access to the blobs of uploads.
+    fn uploads(&self) -> &dyn files::UploadBackend;
+
     /// Access to usage samples.
     fn samples(&self) -> &dyn samples::SampleBackend;
 
@@ -104,7 +107,7 @@ pub trait Backend: Send + Sync {
         passphrase: String,
     ) -> BoxFuture<'_, Result<SnapshotStream, BackendError>>;
 
-    /// True if a head has history that most other voters have yet to fetch.
+    /// True if a head has history or uploads that most other voters have yet to fetch.
     fn is_history_source(&self, node: NodeId) -> BoxFuture<'_, bool>;
 
     /// Encrypts a secret with the cluster's key, which all heads have. `None` if encryption fails.

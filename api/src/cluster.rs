@@ -5,6 +5,7 @@ pub(crate) mod health;
 pub(crate) mod policy;
 pub(crate) mod raft;
 pub(crate) mod snapshots;
+pub(crate) mod software;
 pub(crate) mod upgrade;
 
 use api_types::cluster::{ClusterInfo, Head, ReadyResponse};

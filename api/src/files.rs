@@ -4,13 +4,18 @@
 pub(crate) mod changes;
 pub(crate) mod download;
 pub(crate) mod logs;
+pub(crate) mod records;
 pub(crate) mod results;
 pub(crate) mod stream;
+pub(crate) mod tasks;
+pub(crate) mod uploads;
+pub(crate) mod volume_files;
 pub(crate) mod volumes;
 
 use api_types::files::{File, FileListQuery, FilePage};
 use model::files::disk_usage::RemainingQuota;
 use model::store::StoreError;
+use model::users::FileRoot;
 use model::users::{Role, Scope};
 use model::{JobRef, State};
 
@@ -138,6 +143,7 @@ impl Caller {
                 node: requested.node,
                 owner,
                 path,
+                root: FileRoot::Attempt,
             },
             node: FileNode {
                 name: node.map_or_else(|| requested.node.to_string(), |node| node.name.clone()),

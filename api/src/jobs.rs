@@ -8,6 +8,7 @@ pub(crate) mod pagination;
 pub(crate) mod record;
 pub(crate) mod request;
 pub(crate) mod submit;
+pub(crate) mod tasks;
 pub(crate) mod templates;
 pub(crate) mod top;
 pub(crate) mod usage;
@@ -60,7 +61,11 @@ pub(crate) async fn show_job(
         Some(true) => View::Basic,
         Some(false) | None => View::Full,
     };
-    Ok(snapshot.with(record.to_api_as(&snapshot.data, caller.service.now(), view)))
+    let mut job = record.to_api_as(&snapshot.data, caller.service.now(), view);
+    if let Some(index) = job.task {
+        job.entry = tasks::Samples::default().get(&caller, &record, index).await;
+    }
+    Ok(snapshot.with(job))
 }
 
 /// Wait until a job has finished.

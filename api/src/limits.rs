@@ -132,6 +132,12 @@ pub const EVENT_READS_ACTIVE_PER_USER_MAX: usize = 2;
 pub const NODE_REQUESTS_MAX: usize = 128;
 /// Maximum number of concurrent requests to one node per user.
 pub const NODE_REQUESTS_PER_USER_MAX: usize = 32;
+/// Concurrent reads of many tasks. Each buffers about 1 MiB for each of its nodes.
+pub const TASK_READS_MAX: usize = 64;
+/// The same for one user.
+pub const TASK_READS_PER_USER_MAX: usize = 8;
+/// Nodes that one such read uses at once.
+pub const TASK_READ_NODES_MAX: usize = 8;
 /// Maximum number of open sessions in jobs.
 pub const SESSIONS_MAX: usize = 2_048;
 /// Maximum number of open sessions in jobs per user.

@@ -133,7 +133,7 @@ pub(crate) async fn remove_node(
     let is_leaving = found.raft_role == DesiredRaftRole::None;
     if is_leaving && caller.can_view_all() && caller.service.backend().is_history_source(node).await
     {
-        let detail = format!("{name} has history that most voters have yet to fetch");
+        let detail = format!("{name} has history or uploads that most voters have yet to fetch");
         let hint = "retry when `goctl admin raft status` no longer lists it";
         return Err(Error::conflict(detail, hint));
     }

@@ -16,8 +16,8 @@ use utoipa_axum::routes;
 use self::openapi::Access;
 use crate::admission::{connections, requests};
 use crate::app::AppState;
-use crate::cluster::{self, ca, health, policy, raft, snapshots, upgrade};
-use crate::files::{self, changes, download, logs, results, volumes};
+use crate::cluster::{self, ca, health, policy, raft, snapshots, software, upgrade};
+use crate::files::{self, changes, download, logs, results, tasks, uploads, volume_files, volumes};
 use crate::front_end::auth;
 use crate::history::{audit, import, usage};
 use crate::jobs::{self, control, counts, list, overview, submit, templates, top};
@@ -135,6 +135,9 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(nodes::show_node, nodes::remove_node))
         .routes(routes!(nodes::drain_node, nodes::resume_node))
         .routes(routes!(nodes::label_node))
+        .routes(routes!(uploads::list_uploads, uploads::create_upload))
+        .routes(routes!(uploads::show_upload, uploads::remove_upload))
+        .routes(routes!(uploads::put_upload_part))
         .routes(routes!(volumes::list_volumes))
         .routes(routes!(
             volumes::show_volume,
@@ -225,6 +228,10 @@ fn cluster_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(ca::finish_ca_rotation))
         .routes(routes!(upgrade::upgrade_status))
         .routes(routes!(policy::show_policy, policy::put_policy))
+        .routes(routes!(
+            software::show_software_policy,
+            software::put_software_policy
+        ))
         .routes(routes!(policy::list_licenses))
         .routes(routes!(reservations::list_reservations))
         .routes(routes!(
@@ -253,6 +260,13 @@ fn long_running_routes() -> OpenApiRouter<AppState> {
             changes::remove_file
         ))
         .routes(routes!(download::archive_files))
+        .routes(routes!(tasks::list_tasks))
+        .routes(routes!(tasks::read_task_files))
+        .routes(routes!(volume_files::list_volume_files))
+        .routes(routes!(
+            volume_files::read_volume_files,
+            volume_files::put_volume_files
+        ))
         .routes(routes!(events::follow_events))
         .routes(routes!(snapshots::save_snapshot))
         .routes(routes!(health::node_diagnostics))

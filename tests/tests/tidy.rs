@@ -42,6 +42,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 28] = [
         &["nix"],
         &[
             "agent-core",
+            "blobs",
             "safepath",
             "runtime",
             "worker",
@@ -54,13 +55,13 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 28] = [
         ],
     ),
     (&["rustix"], &["safepath", "shim", "runtime", "ctl"]),
-    (&["tar", "zip"], &["safepath", "ctl"]),
+    (&["tar", "zip"], &["safepath", "ctl", "web"]),
     // In `web` only its build script.
     (&["flate2"], &["safepath", "web", "ctl"]),
     (&["clap"], &["ctl", "notation", "agent"]),
     (&["clap_complete", "clap_mangen"], &["ctl", "agent"]),
     (&["rpassword"], &["ctl"]),
-    (&["shlex", "yaml_serde"], &["ctl", "notation", "web"]),
+    (&["shlex", "yaml_serde"], &["ctl", "api", "notation", "web"]),
     // In `head` for InfluxDB and webhooks, in `worker` for the inputs of jobs.
     (&["reqwest"], &["head", "worker", "ctl", "tests"]),
     (&["lettre", "mail-builder"], &["head"]),
@@ -80,7 +81,15 @@ const FOR_TESTS: [(&str, &[&str]); 2] = [
 /// Packages without I/O, clocks and randomness.
 const PURE: [&str; 2] = ["model", "scheduler"];
 /// Their only normal dependencies, besides each other.
-const PURE_DEPENDENCIES: [&str; 6] = ["model", "primitives", "versioned", "ipnet", "rpds", "serde"];
+const PURE_DEPENDENCIES: [&str; 7] = [
+    "model",
+    "primitives",
+    "versioned",
+    "hex",
+    "ipnet",
+    "rpds",
+    "serde",
+];
 
 fn assert_none(violations: &[String]) {
     assert!(

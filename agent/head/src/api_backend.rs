@@ -38,6 +38,7 @@ use crate::leader::notifications::metrics::DeliveryMetrics;
 use crate::leader::scheduler_metrics::SchedulerMetrics;
 use crate::leader::{self, LeaderLoop};
 use crate::sessions::Sessions;
+use crate::uploads::Uploads;
 
 /// Backend of the REST API on a running head.
 pub struct ApiBackend {
@@ -48,6 +49,7 @@ pub struct ApiBackend {
     files: files::WorkerFiles,
     samples: samples::WorkerSamples,
     backups: Arc<Backups>,
+    uploads: Arc<Uploads>,
     ca: watch::Receiver<Arc<Ca>>,
     ssh_host_key: Option<[u8; 32]>,
     cipher: Option<transport::tls::SecretCipher>,
@@ -61,13 +63,18 @@ impl ApiBackend {
         sessions: Arc<Sessions>,
         leader: &LeaderLoop,
         backups: Arc<Backups>,
+        uploads: Arc<Uploads>,
         ca: watch::Receiver<Arc<Ca>>,
         identity_programs: PathBuf,
     ) -> ApiBackend {
         let current = ca.borrow().clone();
         ApiBackend {
+            files: files::WorkerFiles {
+                sessions: sessions.clone(),
+                raft: raft.clone(),
+            },
             raft,
-            files: files::WorkerFiles(sessions.clone()),
+            uploads,
             samples: samples::WorkerSamples(sessions.clone()),
             backups,
             sessions,
@@ -103,6 +110,9 @@ impl Backend for ApiBackend {
     }
 
     fn open_log(&self, request: LogRequest) -> BoxFuture<'_, Result<LogResponse, BackendError>> {
+        if self.files.stand_in(request.node).is_some() {
+            return Box::pin(self.files.open_shared_log(request));
+        }
         Box::pin(worker_client::open_log(&self.sessions, request))
     }
 
@@ -115,6 +125,10 @@ impl Backend for ApiBackend {
 
     fn files(&self) -> &dyn FileBackend {
         &self.files
+    }
+
+    fn uploads(&self) -> &dyn api::backend::files::UploadBackend {
+        &*self.uploads
     }
 
     fn samples(&self) -> &dyn SampleBackend {
@@ -176,7 +190,9 @@ impl Backend for ApiBackend {
     }
 
     fn is_history_source(&self, node: NodeId) -> BoxFuture<'_, bool> {
-        Box::pin(self.raft.is_history_source(node))
+        Box::pin(async move {
+            self.raft.is_history_source(node).await || self.uploads.is_source(node).await
+        })
     }
 
     fn transfer_leadership(&self, to: Option<NodeId>) -> BoxFuture<'_, Result<(), BackendError>> {

@@ -1,10 +1,11 @@
-//! Backups of the cluster: the state, the history and the cluster's keys in one encrypted file.
+//! Backups of the cluster: state, history, uploads and the cluster's keys in one encrypted file.
 //!
-//! [`api_types::cluster::snapshot`] has the format. The first block has the keys, the others are
-//! those of [`raft::Export`].
+//! [`api_types::cluster::snapshot`] has the format. The first block has the keys, the next are
+//! those of [`raft::Export`]. Then each blob has a block that names it, and one with its content.
 
 mod schedule;
 
+use crate::uploads::{Uploads, needed_blobs};
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -22,6 +23,10 @@ use transport::tls::{Ca, PassphraseCipher};
 
 pub use schedule::BackupConfig;
 
+/// Where [`unpack`] puts the blobs of uploads, below its directory.
+pub const UNPACKED_UPLOADS: &str = "uploads";
+/// Begins the block with the owner of a blob. Other blocks begin with a version, which is not 0.
+const BLOB_PREFIX: &[u8] = b"\0blob of ";
 /// Pieces of a file that wait for their reader; each has about a mebibyte.
 const PIECES_MAX: usize = 4;
 /// Concurrent downloads from one head. Each keeps a copy of the databases.
@@ -35,6 +40,7 @@ pub type Keys = Vec<(String, Vec<u8>)>;
 /// Takes the backups of one head.
 pub struct Backups {
     raft: raft::RaftNode,
+    uploads: Arc<Uploads>,
     keys_dir: PathBuf,
     downloads: Arc<Semaphore>,
 }
@@ -48,8 +54,9 @@ struct Prepared {
 
 impl Backups {
     /// Creates the service. `keys_dir` has the keys of the cluster and of this node.
-    pub fn new(raft: raft::RaftNode, keys_dir: PathBuf) -> Arc<Backups> {
+    pub fn new(raft: raft::RaftNode, uploads: Arc<Uploads>, keys_dir: PathBuf) -> Arc<Backups> {
         Arc::new(Backups {
+            uploads,
             raft,
             keys_dir,
             downloads: Arc::new(Semaphore::new(DOWNLOADS_MAX)),
@@ -87,7 +94,8 @@ impl Backups {
         let (raft, keys_dir) = (self.raft.clone(), self.keys_dir.clone());
         let prepared = spawn_blocking(move || prepare(&raft, &keys_dir, taken_at)).await??;
         let (sender, mut pieces) = mpsc::channel(PIECES_MAX);
-        let writer = spawn_blocking(move || prepared.write(&passphrase, Pipe(sender)));
+        let uploads = self.uploads.clone();
+        let writer = spawn_blocking(move || prepared.write(&passphrase, &uploads, Pipe(sender)));
         let error = stream::once(async move {
             let result = writer.await.unwrap_or_else(|error| Err(error.into()));
             result.err().map(Err)
@@ -175,14 +183,27 @@ fn utc(at: Timestamp) -> jiff::Timestamp {
 }
 
 impl Prepared {
-    fn write(mut self, passphrase: &str, output: impl Write) -> io::Result<()> {
+    fn write(mut self, passphrase: &str, uploads: &Uploads, output: impl Write) -> io::Result<()> {
         let (mut writer, salt) = Writer::new(BufWriter::new(output), &self.manifest)?;
         let mut cipher = cipher(passphrase, &salt)?;
-        let mut next = Some(model::format::encode(&self.keys));
-        while let Some(block) = next {
+        let mut write = |block| {
             let block = cipher.encrypt(block);
-            writer.write_block(&block.ok_or_else(|| io::Error::other("encryption failed"))?)?;
-            next = self.export.next_block()?;
+            writer.write_block(&block.ok_or_else(|| io::Error::other("encryption failed"))?)
+        };
+        write(model::format::encode(&self.keys))?;
+        while let Some(block) = self.export.next_block()? {
+            write(block)?;
+        }
+        let runtime = tokio::runtime::Handle::current();
+        for (user, blob) in needed_blobs(&self.export.state) {
+            match runtime.block_on(uploads.read_any(user, blob)) {
+                Ok(content) => {
+                    write([BLOB_PREFIX, user.0.as_bytes()].concat())?;
+                    write(content.into())?;
+                }
+                // It was removed meanwhile, or is lost. That must not prevent all backups.
+                Err(error) => tracing::warn!(%user, %error, "the backup lacks a blob"),
+            }
         }
         writer.finish()
     }
@@ -227,8 +248,15 @@ pub fn unpack(file: &Path, passphrase: &str, dir: &Path) -> io::Result<(Manifest
     let mut keys = keys.map_err(io::Error::other)?;
     keys.retain(|(name, _)| is_key_name(name));
     let mut import = raft::Import::new(dir);
+    let blobs = blobs::Store::open(dir.join(UNPACKED_UPLOADS), 0)?;
     while let Some(block) = next()? {
-        import.write_block(&block)?;
+        let Some(user) = block.strip_prefix(BLOB_PREFIX) else {
+            import.write_block(&block)?;
+            continue;
+        };
+        let user = str::from_utf8(user).map_err(io::Error::other)?;
+        let content = next()?.ok_or_else(wrong)?;
+        blobs.write(&user.into(), blobs::blob_of(&content), &content)?;
     }
     import.finish()?;
     Ok((reader.manifest, keys))

@@ -8,9 +8,11 @@ pub mod backup;
 mod image_cache;
 mod leader;
 mod sessions;
+mod uploads;
 
 pub use api_backend::ApiBackend;
 pub use image_cache::{ImageCache, ImageCacheConfig};
 pub use leader::influx::config::InfluxConfig;
 pub use leader::{LeaderLoop, head_addresses};
 pub use sessions::{ChangedNodes, LeaderStatus, Sessions};
+pub use uploads::Uploads;

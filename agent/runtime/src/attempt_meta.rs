@@ -48,15 +48,7 @@ pub struct AttemptMeta {
 impl AttemptMeta {
     /// Creates the metadata of an assignment. If `goagent` is not root, jobs run as its own user.
     pub fn of(assignment: &Assignment, default_ids: (u32, u32)) -> AttemptMeta {
-        let ids = if geteuid().is_root() {
-            assignment.runs_as(default_ids)
-        } else {
-            UnixIds {
-                uid: geteuid().as_raw(),
-                gid: getegid().as_raw(),
-                groups: Vec::new(),
-            }
-        };
+        let ids = file_ids(assignment.ids.as_ref(), default_ids);
         AttemptMeta {
             owner: assignment.owner.0.clone(),
             uid: ids.uid,
@@ -123,6 +115,20 @@ pub fn meta_path(dir: &Path) -> PathBuf {
     dir.with_extension(EXTENSION)
 }
 
+/// The ids that own the files of a user: their own or the default, or those of `goagent` if it is
+/// not root.
+pub fn file_ids(own: Option<&UnixIds>, default_ids: (u32, u32)) -> UnixIds {
+    let (uid, gid) = match own {
+        _ if !geteuid().is_root() => (geteuid().as_raw(), getegid().as_raw()),
+        Some(ids) => return ids.clone(),
+        None => default_ids,
+    };
+    UnixIds {
+        uid,
+        gid,
+        groups: Vec::new(),
+    }
+}
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]

@@ -6,11 +6,16 @@ use std::collections::BTreeMap;
 
 use model::AttemptId;
 use model::files::results;
+use model::files::upload::ENVIRONMENT_PATH;
 use model::jobs::array::ArrayTask;
 use model::jobs::assignment::Assignment;
+use model::row;
 
 use crate::gang;
 
+/// The engine's `PATH` for images without one.
+pub(crate) const DEFAULT_PATH: &str =
+    "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Mount path of the volume with the user's home directory.
 const HOME_MOUNT: &str = "/mnt/home";
 /// Variables with the path of a file in the job directory.
@@ -69,6 +74,17 @@ pub(crate) fn variables(
     for (name, value) in &assignment.spec.env {
         set(name, value);
     }
+    let attachments = assignment.spec.attachments();
+    let entry = assignment
+        .array
+        .as_ref()
+        .and_then(|array| array.entry.as_deref());
+    if let Some(entry) = entry {
+        for (name, value) in attachments.columns.iter().zip(entry.split(row::SEPARATOR)) {
+            set(name, value);
+        }
+        set("GO_ENTRY", row::sample(&attachments.columns, entry));
+    }
     let home_path = home_volume.map_or(work, |_| HOME_MOUNT);
     set("GODOCKER_JID", &task.job.to_string());
     set("GODOCKER_PWD", work);
@@ -88,9 +104,24 @@ pub(crate) fn variables(
     if let Some(array) = &assignment.array {
         vars.extend(array_variables(task.index, array));
     }
+    if attachments.build.is_some() {
+        activate_environment(&mut vars, image_env);
+    }
     vars.extend(gang::variables(assignment, work));
     vars.extend(compat::variables(assignment));
     vars
+}
+
+/// Puts the programs of the job's environment before all others.
+fn activate_environment(vars: &mut BTreeMap<String, String>, image_env: &[String]) {
+    let of_image = image_env.iter().find_map(|line| line.strip_prefix("PATH="));
+    let rest = vars
+        .get("PATH")
+        .map(String::as_str)
+        .or(of_image)
+        .unwrap_or(DEFAULT_PATH);
+    vars.insert("PATH".into(), format!("{ENVIRONMENT_PATH}/bin:{rest}"));
+    vars.insert("GO_ENVIRONMENT".into(), ENVIRONMENT_PATH.into());
 }
 
 /// If `nvidia` is the engine's default runtime, this value alone gives a container GPUs.
@@ -104,7 +135,7 @@ fn visible_devices(gpus: &[String]) -> String {
 /// Variables of a task of an array. The original GO-Docker has spelled its own in two ways.
 fn array_variables(index: u32, array: &ArrayTask) -> Vec<(String, String)> {
     let mut vars = vec![("GO_TASK_COUNT".into(), array.count.to_string())];
-    vars.extend(array.entry.clone().map(|entry| ("GO_ENTRY".into(), entry)));
+
     for (name, original, value) in [
         ("ID", "ID", index),
         ("MIN", "FIRST", array.min),

@@ -8,6 +8,7 @@
 //! Switching credentials makes the kernel mark the whole process as not dumpable: from then on it
 //! writes no core files.
 
+use std::cell::OnceCell;
 use std::io;
 use std::panic::resume_unwind;
 use std::thread;
@@ -24,6 +25,11 @@ use crate::limits::GROUPS_MAX;
 pub(crate) const UMASK: u32 = 0o022;
 /// The kernel interprets this id as "unchanged".
 const NO_ID: u32 = u32::MAX;
+
+thread_local! {
+    /// The user of this thread, so that nested calls of [`as_user`] need no further threads.
+    static CURRENT: OnceCell<Credentials> = const { OnceCell::new() };
+}
 
 /// User id, group id and supplementary groups of a user.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -85,6 +91,9 @@ pub fn as_user<T: Send>(
     ids: &Credentials,
     work: impl FnOnce() -> T + Send,
 ) -> Result<T, PathError> {
+    if CURRENT.with(|current| current.get() == Some(ids)) {
+        return Ok(work());
+    }
     thread::scope(|scope| {
         let builder = thread::Builder::new().name("as-user".into());
         let started = builder.spawn_scoped(scope, || {
@@ -94,6 +103,9 @@ pub fn as_user<T: Send>(
             }
             set_fs_credentials(ids)?;
             check(ids)?;
+            CURRENT.with(|current| {
+                current.get_or_init(|| ids.clone());
+            });
             Ok(work())
         });
         let started =

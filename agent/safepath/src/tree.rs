@@ -44,6 +44,8 @@ const MOUNT_CROSSING: MountCrossing = MountCrossing::OneMount;
 pub struct Root {
     dir: OwnedFd,
     ids: Credentials,
+    /// For listing and reading. Volumes may have other file systems below them.
+    crossing: MountCrossing,
 }
 
 impl Root {
@@ -54,7 +56,11 @@ impl Root {
     /// [`PathError::Link`] and [`PathError::NotDirectory`] for its last component.
     pub fn open(dir: &Path, ids: Credentials) -> Result<Root, PathError> {
         let (_, _, dir) = open_dir(dir)?;
-        Ok(Root { dir, ids })
+        Ok(Root {
+            dir,
+            ids,
+            crossing: MOUNT_CROSSING,
+        })
     }
 
     /// The credentials of the user who owns the tree.

@@ -27,6 +27,7 @@ pub(super) async fn start(
     dir: &DataDir,
     file: NodeRecord,
     endpoint: Arc<Endpoint>,
+    blobs: Arc<blobs::Client>,
     failed: mpsc::Sender<StateDbError>,
 ) -> Result<Arc<HeadClient>, AgentError> {
     let (state_db, restored) = StateDb::open(&dir.state_db())?;
@@ -60,7 +61,7 @@ pub(super) async fn start(
         true => storage,
         false => storage.with_shared(None).with_min_free(0),
     };
-    let options = options(config, dir, storage, secrets_client.clone())?;
+    let options = options(config, dir, storage, secrets_client.clone(), blobs)?;
     let runner = Arc::new(Runner::start(
         runtime,
         state_db.clone(),
@@ -126,11 +127,19 @@ fn options(
     dir: &DataDir,
     storage: AttemptDirs,
     secrets: Arc<SecretsClient>,
+    blobs: Arc<blobs::Client>,
 ) -> Result<RunnerOptions, AgentError> {
     let volumes = Volumes::new(&dir.mounts()).map_err(|error| AgentError::Runtime {
         reason: error.to_string(),
     })?;
+    let uploads = worker::UploadCache::open(
+        dir.upload_cache(),
+        super::reserved_bytes(config),
+        blobs,
+        secrets.clone(),
+    );
     Ok(RunnerOptions {
+        uploads: Some(uploads.map_err(AgentError::io("read the cache of uploads"))?),
         storage,
         default_ids: (config.runtime.default_uid, config.runtime.default_gid),
         usage_interval: Duration::from_millis(config.runtime.usage_interval_ms.max(50)),

@@ -38,10 +38,12 @@ impl WorkerTask {
         dir: DataDir,
         file: NodeRecord,
         endpoint: Arc<transport::Endpoint>,
+        blobs: Arc<blobs::Client>,
         failed: mpsc::Sender<StateDbError>,
     ) -> WorkerTask {
         let starting = async move {
-            let head_client = worker_setup::start(&config, &dir, file, endpoint, failed).await?;
+            let head_client =
+                worker_setup::start(&config, &dir, file, endpoint, blobs, failed).await?;
             let lease = tokio::spawn(head_client.clone().enforce_lease());
             Ok(Started {
                 head_client,

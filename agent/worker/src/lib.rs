@@ -12,6 +12,7 @@ mod runner;
 mod secrets;
 mod staging;
 mod state_db;
+mod uploads;
 mod usage;
 mod volumes;
 
@@ -24,4 +25,5 @@ pub use lease::Lease;
 pub use runner::{Runner, RunnerOptions};
 pub use secrets::SecretsClient;
 pub use state_db::{RestoredState, StateDb, StateDbError};
+pub use uploads::UploadCache;
 pub use volumes::Volumes;

@@ -309,6 +309,10 @@ impl Runner {
         self.shared.options.storage.space_for(attempt_meta)
     }
 
+    pub(crate) fn options(&self) -> &RunnerOptions {
+        &self.shared.options
+    }
+
     /// True if the attempt is on this node and has not exited.
     pub fn is_running(&self, attempt: AttemptId) -> bool {
         self.shared.table().is_running(attempt)
@@ -343,6 +347,9 @@ impl Runner {
     /// Removes the oldest directories of finished attempts, but none younger than `age`, until the
     /// minimum is free. Triggers a health check if that is not enough. Blocks.
     pub fn free_space(&self, age: Duration) {
+        if let Some(uploads) = &self.shared.options.uploads {
+            uploads.gc(|| self.is_active_name());
+        }
         let storage = &self.shared.options.storage;
         let removed = storage.gc_to_min_free(age, self.is_active_name());
         if removed > 0 {

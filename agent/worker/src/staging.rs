@@ -30,6 +30,7 @@ use transport::message::SecretFile;
 
 use crate::files::attempt_dirs::AttemptDirs;
 use crate::files::disk_usage::QuotaReservation;
+use crate::uploads::{AttemptUploads, UploadCache};
 use http::{Http, Target, parse_url};
 use s3::Bucket;
 
@@ -109,10 +110,11 @@ pub(crate) async fn run<T: Send + 'static>(
 }
 
 impl Transfer {
-    /// Fetches all inputs into the working directory; stops at the first error. Blocks.
+    /// Fetches the environment, the uploads and the inputs; stops at the first error. Blocks.
     pub(crate) fn fetch_inputs(
         &self,
         secrets: &[SecretFile],
+        cache: Option<&Arc<UploadCache>>,
         storage: &AttemptDirs,
         quota: &mut QuotaReservation,
     ) -> Result<(), TransferError> {
@@ -137,8 +139,27 @@ impl Transfer {
             is_durable: false,
             reserve: &mut reserve,
         };
-        let (staging, mut http) = (self.assignment.spec.staging.iter(), self.http()?);
-        for input in staging.flat_map(|staging| &staging.inputs) {
+        let attachments = self.assignment.spec.attachments();
+        if attachments.build.is_some() {
+            self.uploads(cache)?
+                .prepare_environment(&self.ids)
+                .map_err(about("environment"))?;
+        }
+        for id in &attachments.files {
+            let uploads = self.uploads(cache)?;
+            let upload = uploads
+                .describe(*id)
+                .map_err(PathError::Reader)
+                .map_err(about("upload"))?;
+            self.work()?
+                .unpack(uploads.read(&upload), Path::new(""), &mut options)
+                .map_err(about("upload"))?;
+        }
+        let Some(staging) = &self.assignment.spec.staging else {
+            return Ok(());
+        };
+        let mut http = self.http()?;
+        for input in &staging.inputs {
             let input = input.for_task(self.assignment.attempt.task);
             let fetched = self.fetch(&input, secrets, &mut http, &mut options);
             fetched.map_err(|cause| {
@@ -151,6 +172,24 @@ impl Transfer {
             })?;
         }
         Ok(())
+    }
+
+    /// Sends the environment that a build job has installed to the heads. Blocks.
+    pub(crate) fn store_environment(
+        &self,
+        cache: Option<&Arc<UploadCache>>,
+    ) -> Result<(), TransferError> {
+        self.uploads(cache)?
+            .store_environment(&self.attempt_dir.work(), &self.ids)
+            .map_err(about("environment"))
+    }
+
+    fn uploads(&self, cache: Option<&Arc<UploadCache>>) -> Result<AttemptUploads, TransferError> {
+        Ok(AttemptUploads {
+            cache: cache.ok_or("this node cannot fetch uploads")?.clone(),
+            assignment: self.assignment.clone(),
+            abort: self.abort.clone(),
+        })
     }
 
     fn fetch(
@@ -332,6 +371,17 @@ fn node_fault(message: String) -> TransferError {
     TransferError {
         message,
         is_node_fault: true,
+    }
+}
+
+/// Describes an error, and says what it is about.
+fn about(subject: &str) -> impl Fn(PathError) -> TransferError {
+    move |error| {
+        let cause = describe(error);
+        TransferError {
+            message: format!("{subject}: {}", cause.message),
+            ..cause
+        }
     }
 }
 

@@ -10,6 +10,7 @@
 //! not prevent its user from cancelling jobs or logging in.
 
 use model::State;
+use model::command::UploadChange;
 use model::command::{CancelResult, Command, Reply};
 use model::jobs::index_set::IndexSet;
 use model::jobs::spec::JobSpec;
@@ -61,6 +62,11 @@ impl Kind {
 pub(crate) fn size_cost(command: &Command) -> u32 {
     let bytes: usize = match command {
         Command::SubmitJobs(submit) => submit.specs.iter().map(JobSpec::heap_bytes).sum(),
+        Command::ChangeUpload(upload) => match &upload.change {
+            UploadChange::Create { parts, .. } => size_of_val(parts.as_slice()),
+            UploadChange::Build { spec, .. } => spec.heap_bytes(),
+            _ => 0,
+        },
         // Stored with each job.
         Command::CancelJobs(cancel) => {
             let ranges = cancel.tasks.as_ref().map_or(0, IndexSet::range_count);

@@ -5,7 +5,10 @@ use std::pin::Pin;
 use bytes::Bytes;
 use futures_util::Stream;
 use model::files::disk_usage::RemainingQuota;
+use model::files::record::RecordQuery;
+use model::files::upload::{Blob, Digest};
 use model::store::BoxFuture;
+use model::users::FileRoot;
 use model::users::UserName;
 use model::{AttemptId, NodeId};
 
@@ -62,6 +65,40 @@ pub trait FileBackend: Send + Sync {
     /// # Errors
     /// See [`FileBackend::list`].
     fn remove(&self, at: FileRef) -> BoxFuture<'_, Result<(), BackendError>>;
+
+    /// Reads logs or files as [records](model::files::record). Each chunk is one frame.
+    ///
+    /// # Errors
+    /// If the node does not accept the request. Errors of paths are records.
+    fn records(
+        &self,
+        at: FileRef,
+        query: RecordQuery,
+    ) -> BoxFuture<'_, Result<Content, BackendError>>;
+
+    /// Unpacks a tar archive into a directory of a volume.
+    ///
+    /// # Errors
+    /// See [`FileBackend::write`].
+    fn unpack(&self, at: FileRef, archive: Content) -> BoxFuture<'_, Result<u64, BackendError>>;
+}
+
+/// Access to the blobs of uploads. All methods fail if too few heads respond.
+pub trait UploadBackend: Send + Sync {
+    /// The blobs of an upload that no majority of the voters has.
+    fn missing(&self, user: UserName, id: Digest)
+    -> BoxFuture<'_, Result<Vec<Blob>, BackendError>>;
+
+    /// Verifies a blob, and stores it on a majority of the voters.
+    fn write(
+        &self,
+        user: UserName,
+        blob: Blob,
+        content: Bytes,
+    ) -> BoxFuture<'_, Result<(), BackendError>>;
+
+    /// Reads a blob.
+    fn read(&self, user: UserName, blob: Blob) -> BoxFuture<'_, Result<Bytes, BackendError>>;
 }
 
 /// A path in the directory of an attempt.
@@ -77,6 +114,8 @@ pub struct FileRef {
     pub owner: UserName,
     /// Relative path. Empty for the directory itself.
     pub path: String,
+    /// The directory that the path is relative to.
+    pub root: FileRoot,
 }
 
 /// A page of directory entries, ordered by name.

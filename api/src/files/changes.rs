@@ -132,7 +132,7 @@ async fn write_file<E: Display + Send + 'static>(
     // If this future is dropped, the node aborts the upload and discards the partial file.
     let written = tokio::select! {
         written = files.write(target.file, bytes_max, target.disk_quotas, content) => written,
-        error = caller.access_revoked(id.job) => Err(error),
+        error = caller.access_revoked(Some(id.job)) => Err(error),
     };
     let bytes = written.map_err(|error| node_error(error, &target.node))?;
     drop(target.permits);
@@ -170,6 +170,17 @@ impl UploadLimit {
             }
         }
     }
+}
+
+/// Like [`limit_upload`] for a volume, whose size is the concern of its file system.
+pub(super) fn limit_rate(body: Body) -> crate::backend::files::Content {
+    Box::pin(limit_upload(
+        body.into_data_stream(),
+        UploadLimit {
+            bytes: u64::MAX,
+            quota: None,
+        },
+    ))
 }
 
 /// Limits the size of an upload, the pauses in it, and its average rate to at least
@@ -230,7 +241,10 @@ where
 }
 
 /// Converts the result of a request that changes job files to a response, and records the event.
-fn record_response(event: PendingEvent, result: Result<impl IntoResponse, Error>) -> Response {
+pub(super) fn record_response(
+    event: PendingEvent,
+    result: Result<impl IntoResponse, Error>,
+) -> Response {
     let result = result.map_err(ApiError::from);
     event.finish(match &result {
         Ok(_) => Outcome::Done,

@@ -46,7 +46,7 @@ struct Channel {
 impl Caller {
     /// Resolves when the caller may no longer access the files of a job: the server stops, the
     /// token or account becomes invalid, or the job is no longer visible to them.
-    pub(crate) async fn access_revoked(&self, job: JobId) -> BackendError {
+    pub(crate) async fn access_revoked(&self, job: Option<JobId>) -> BackendError {
         loop {
             tokio::select! {
                 () = self.service.stopping.cancelled() => return StoreError::Stopped.into(),
@@ -57,6 +57,7 @@ impl Caller {
             if !is_valid || !self.service.account_exists(&self.user).await {
                 return BackendError::Rejected("the token is no longer valid".into());
             }
+            let Some(job) = job else { continue };
             // Other errors, such as disk errors, do not mean that access was revoked.
             let result = self.find_job(&snapshot, job.into()).await;
             if result.is_err_and(|error| error.code == Code::NotFound) {
@@ -70,7 +71,7 @@ impl JobStream {
     pub(crate) fn new(
         content: Content,
         caller: Caller,
-        job: JobId,
+        job: impl Into<Option<JobId>>,
         permits: (Permit, Permit),
     ) -> JobStream {
         let channel = Arc::new(Mutex::new(Channel {
@@ -80,6 +81,7 @@ impl JobStream {
             waker: None,
         }));
         let shared = channel.clone();
+        let job = job.into();
         let monitor = async move { monitor(shared, caller.access_revoked(job)).await };
         JobStream {
             channel,

@@ -83,11 +83,12 @@ impl Caller {
             (None, _) | (Some(0), None) => record.id.task = None,
             (Some(index), Some(array)) if array.tasks().contains(index) => {
                 if record.is_finished() {
-                    let store = self.service.store();
-                    record.finished_task = store.finished_task(id.job.task_at(index)).await?;
-                    record.is_purged = record.finished_task.is_none()
-                        && record.submitted_at() < store.read().meta().purged.jobs.time
-                        && record.array().is_some_and(|it| may_have_run(it, index));
+                    let finished = self
+                        .service
+                        .store()
+                        .finished_task(id.job.task_at(index))
+                        .await?;
+                    record.select_task(index, finished);
                 }
             }
             (Some(_), _) => return Err(task_not_found(id)),
@@ -162,7 +163,26 @@ impl JobRecord<'_> {
         }
     }
 
-    fn array(&self) -> Option<&Array> {
+    /// Makes it the record of a task of its array. `finished` is what the history has of that task.
+    pub(crate) fn select_task(&mut self, index: u32, finished: Option<FinishedTask>) {
+        self.id.task = Some(index);
+        self.is_purged = finished.is_none()
+            && self.is_finished()
+            && self.submitted_at() < self.service.state().meta().purged.jobs.time
+            && self.array().is_some_and(|array| may_have_run(array, index));
+        self.finished_task = finished;
+    }
+
+    /// True if the job or task has finished and did not succeed.
+    pub(crate) fn is_unsuccessful(&self) -> bool {
+        match (self.id.task.zip(self.array()), &self.job) {
+            (Some((index, array)), _) => array.outcome_of(index) != Outcome::Succeeded,
+            (None, StoredJob::Finished(job)) => job.outcome != Outcome::Succeeded,
+            (None, StoredJob::Active(_)) => false,
+        }
+    }
+
+    pub(crate) fn array(&self) -> Option<&Array> {
         match &self.job {
             StoredJob::Active(job) => job.array.as_deref(),
             StoredJob::Finished(job) => job.array.as_deref(),
@@ -196,9 +216,10 @@ impl JobRecord<'_> {
             StoredJob::Finished(job) => from_finished(job, self.id.task, view),
         };
         // sbatch copies the whole environment of its user, including credentials.
-        if let Some(spec) = job
+        for spec in job
             .spec
-            .as_mut()
+            .iter_mut()
+            .chain(job.request.as_deref_mut())
             .filter(|_| self.spec().compat == Some(Compat::Slurm))
         {
             if self.is_own {

@@ -1,5 +1,7 @@
 //! Converts job requests to job specifications, and back.
 
+mod attachments;
+
 use std::borrow::Cow;
 use std::mem;
 use std::num::NonZeroU32;
@@ -17,6 +19,7 @@ use api_types::sessions::terminal::{
     DEFAULT_COLUMNS, DEFAULT_DETACH_TIMEOUT_SECONDS, DEFAULT_ROWS, JobTerminal,
 };
 use model::files::staging::{Input, Location, Output, Staging};
+use model::files::upload::Attachments;
 use model::jobs::array::ArraySpec;
 use model::jobs::dependency::Dependency;
 use model::jobs::execution::{Execution, ProcessPaths, Step, WorkMount};
@@ -56,6 +59,7 @@ struct ParsedOptions {
     terminal: Option<TerminalSpec>,
     notify: Option<Box<NotifySpec>>,
     execution: Option<Arc<Execution>>,
+    attachments: Option<Arc<Attachments>>,
 }
 
 /// Converts a job request, or returns all errors in it. `prefix` is added to field names in errors:
@@ -132,6 +136,7 @@ fn checked_spec(mut request: JobRequest) -> Result<JobSpec, Vec<FieldError>> {
         terminal: parsed.terminal,
         notify: parsed.notify,
         execution: parsed.execution,
+        attachments: parsed.attachments,
         requeue: request.requeue.unwrap_or(retries_node),
         dependency: parsed.dependency.map(Arc::new),
         begin_at: parsed.begin_at,
@@ -159,6 +164,7 @@ fn parse_options(request: &mut JobRequest) -> Result<ParsedOptions, FieldError> 
     Ok(ParsedOptions {
         dependency: parse_field("dependency", &request.dependency, dependency_hint)?,
         begin_at: request.begin_at.as_deref().map(begin_at).transpose()?,
+        attachments: attachments::take(request)?,
         array: take_array(request)?,
         placement: placement_from_api(request)?,
         warning_signal: parse_field("signal", &request.signal, "use for example USR1@60")?,
@@ -293,7 +299,7 @@ pub(crate) fn spec_to_api(spec: &JobSpec) -> JobRequest {
     let execution = spec.execution().clone();
     let texts = |selectors: &[LabelSelector]| selectors.iter().map(ToString::to_string).collect();
     let mount = |WorkMount { path, target }| step::WorkMount { path, target };
-    JobRequest {
+    let request = JobRequest {
         name: Some(spec.name.clone()),
         tags: spec.tags.clone(),
         annotations: spec.annotations.clone(),
@@ -374,7 +380,8 @@ pub(crate) fn spec_to_api(spec: &JobSpec) -> JobRequest {
         mail_user: notify.and_then(|notify| notify.mail_user.clone()),
         webhook: notify.and_then(|notify| notify.webhook.clone()),
         ..JobRequest::default()
-    }
+    };
+    attachments::add_to(request, spec)
 }
 
 /// Checks a nice value; the default is 0.

@@ -422,7 +422,17 @@ fn to_spec(
     if request.memory_bytes.is_none() {
         request.memory_bytes = queue.and_then(|queue| default_memory(queue, &request));
     }
+    request.image = request.image.or_else(|| default_image(state));
     request::spec_from_api(request, prefix)
+}
+
+/// The image of jobs that name none. If a node runs jobs without images, such jobs are for it.
+pub(crate) fn default_image(state: &State) -> Option<String> {
+    let image = state.policy().software.default_image.clone()?;
+    state
+        .nodes()
+        .all(|node| node.info.runtime != model::nodes::RuntimeKind::Process)
+        .then_some(image)
 }
 
 /// The bytes that a queue gives to a job that requests no memory.

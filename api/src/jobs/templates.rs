@@ -4,6 +4,7 @@ use api_types::jobs::request::JobRequest;
 use api_types::jobs::template::{Template, TemplateList};
 use axum::http::StatusCode;
 use model::command::{Command, RemoveTemplate};
+use model::files::upload::Digest;
 use model::jobs::template;
 use model::limits::TEMPLATE_BYTES_MAX;
 use model::{State, Timestamp};
@@ -52,6 +53,10 @@ pub(crate) async fn put_template(
     PathName(name): PathName,
     Json(request): Json<JobRequest>,
 ) -> Result<Stored<Template>, Error> {
+    let uploads = request
+        .upload_ids()
+        .filter_map(|id| Digest::parse(id))
+        .collect();
     let request = serde_json::to_string(&request);
     let request = request.map_err(|error| Error::internal(error.to_string()))?;
     if request.len() > TEMPLATE_BYTES_MAX {
@@ -69,6 +74,7 @@ pub(crate) async fn put_template(
         request,
         // `apply` sets it, from the cluster's clock.
         changed_at: Timestamp(0),
+        uploads,
     };
     let state = caller
         .apply_and_read(Command::PutTemplate(template))
@@ -104,8 +110,10 @@ impl Caller {
         let template = state.template(self.name(), name);
         let template = template.ok_or_else(|| Error::unknown("template", name))?;
         let spec = serde_json::from_str(&template.request);
+        let mut spec: JobRequest = spec.map_err(|error| Error::internal(error.to_string()))?;
         Ok(Template {
-            spec: Some(spec.map_err(|error| Error::internal(error.to_string()))?),
+            request: spec.split_off_additions(),
+            spec: Some(spec),
             ..summary(template)
         })
     }
@@ -116,5 +124,6 @@ fn summary(template: &template::Template) -> Template {
         name: template.name.clone(),
         changed_at: convert::time(template.changed_at),
         spec: None,
+        request: None,
     }
 }

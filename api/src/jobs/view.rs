@@ -197,16 +197,8 @@ fn with_array(
     active: Option<(&State, &Job)>,
     view: View,
 ) -> api::Job {
-    let unsuccessful = array
-        .unsuccessful
-        .iter()
-        .map(|(outcome, tasks)| (job_state(*outcome), tasks));
     let states = if matches!(view, View::Tasks | View::Full) {
-        let unfinished = active
-            .into_iter()
-            .flat_map(|(state, job)| unfinished_tasks(state, job));
-        let unsuccessful = unsuccessful.map(|(state, tasks)| (state, tasks.clone()));
-        task_groups(spec, unsuccessful.chain(unfinished).collect())
+        task_groups(tasks_by_state(spec, array, active))
     } else {
         let unfinished = active.into_iter().flat_map(|(_, job)| {
             let suspended = u64::from(job.control_totals().frozen);
@@ -219,7 +211,10 @@ fn with_array(
                 (JobState::Suspended, suspended),
             ]
         });
-        let unsuccessful = unsuccessful.map(|(state, tasks)| (state, tasks.len()));
+        let unsuccessful = array
+            .unsuccessful
+            .iter()
+            .map(|(outcome, tasks)| (job_state(*outcome), tasks.len()));
         task_counts(spec, unsuccessful.chain(unfinished).collect())
     };
     let exit_code = match job.state {
@@ -279,12 +274,17 @@ fn from_spec(
     view: View,
 ) -> api::Job {
     let entries = spec.array.as_ref().map(|array| &array.entries);
+    let mut request = (view == View::Full).then(|| match id.task {
+        Some(_) => spec_to_api(&spec.for_task()),
+        None => spec_to_api(spec),
+    });
     api::Job {
         id: id.job.0,
         task: id.task,
         entry: id
             .task
-            .and_then(|index| entries?.get(index as usize).cloned()),
+            .and_then(|index| entries?.get(index as usize))
+            .map(|entry| model::row::sample(&spec.attachments().columns, entry).into()),
         array: None,
         parents: spec
             .parents()
@@ -323,10 +323,12 @@ fn from_spec(
         idle_since: None,
         delivery_failures: Vec::new(),
         attempts: Vec::new(),
-        spec: (view == View::Full).then(|| match id.task {
-            Some(_) => spec_to_api(&spec.for_task()),
-            None => spec_to_api(spec),
-        }),
+        request: request
+            .as_mut()
+            .and_then(|request| request.split_off_additions()),
+        spec: request,
+        environment_build: spec.attachments().build.map(|job| job.0),
+        last_line: None,
     }
 }
 
@@ -599,12 +601,26 @@ fn no_node_code(state: &State, job: &Job, requested: &Resources) -> ReasonCode {
     }
 }
 
-/// Lists the tasks of an array by state. `groups` are all except those that have succeeded.
-fn task_groups(spec: &ArraySpec, mut groups: BTreeMap<JobState, IndexSet>) -> Vec<TaskGroup> {
+/// The tasks of an array by state. `active` is set unless it has finished.
+pub(crate) fn tasks_by_state(
+    spec: &ArraySpec,
+    array: &Array,
+    active: Option<(&State, &Job)>,
+) -> BTreeMap<JobState, IndexSet> {
+    let mut groups = active
+        .map(|(state, job)| unfinished_tasks(state, job))
+        .unwrap_or_default();
+    for (outcome, tasks) in &array.unsuccessful {
+        groups.entry(job_state(*outcome)).or_default().extend(tasks);
+    }
     let succeeded = groups
         .values()
         .fold(spec.tasks().clone(), |rest, tasks| rest.difference(tasks));
     groups.insert(JobState::Succeeded, succeeded);
+    groups
+}
+
+fn task_groups(groups: BTreeMap<JobState, IndexSet>) -> Vec<TaskGroup> {
     let groups = groups.into_iter().filter(|(_, tasks)| !tasks.is_empty());
     groups
         .map(|(state, tasks)| TaskGroup {

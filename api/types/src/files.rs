@@ -3,8 +3,10 @@
 //! File names are encoded as one line of text: bytes that are not UTF-8, control characters and
 //! backslashes are written as `\xNN`. Paths in requests use the same encoding.
 
+pub mod record;
 pub mod results;
 pub mod staging;
+pub mod upload;
 pub mod volume;
 
 pub use primitives::FileKind;

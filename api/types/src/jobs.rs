@@ -4,6 +4,7 @@ pub mod overview;
 pub mod request;
 mod state;
 pub mod step;
+pub mod tasks;
 pub mod template;
 pub mod top;
 pub mod update;
@@ -136,6 +137,17 @@ pub struct Job {
     /// The submitted request with defaults filled in. It can be submitted again. Absent in lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spec: Option<JobRequest>,
+    /// The complete request, if it has fields that `spec` omits for older clients: those that are
+    /// marked as write-only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<Box<JobRequest>>,
+    /// The job that builds or has built its environment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub environment_build: Option<u64>,
+    /// The last line of its error output, or else of its output. Only set on request, in lists of
+    /// tasks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_line: Option<String>,
 }
 
 /// A task number is the job ID followed by the index in ten digits. Job IDs are smaller.
@@ -154,6 +166,11 @@ pub fn split_task_number(number: u64) -> Option<(u64, u32)> {
 }
 
 impl Job {
+    /// Its request with all fields; `None` in lists.
+    pub fn full_request(&self) -> Option<&JobRequest> {
+        self.request.as_deref().or(self.spec.as_ref())
+    }
+
     /// The ID of the job or task.
     pub fn reference(&self) -> JobRef {
         JobRef {

@@ -22,7 +22,7 @@ pub mod text;
 
 pub mod cluster;
 
-pub use primitives::limits;
+pub use primitives::{limits, row};
 
 /// Path prefix of this version of the API.
 pub const PREFIX: &str = "/api/v1";

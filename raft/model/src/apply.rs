@@ -150,6 +150,8 @@ impl ApplyContext<'_> {
             Command::AuthorizeBackup => Ok(Reply::Done),
             Command::RecordBackup(taken_at) => Ok(self.record_backup(taken_at)),
             Command::Recover(recover) => self.recover(*recover),
+            Command::ChangeUpload(change) => self.change_upload(*change),
+            Command::SetSoftwarePolicy(policy) => self.set_software_policy(*policy),
             Command::ImportJobs(import) => self.import_jobs(import),
         }
     }

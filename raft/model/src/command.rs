@@ -5,6 +5,7 @@
 mod audit;
 mod jobs;
 mod reply;
+mod upload;
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -20,11 +21,13 @@ pub use jobs::{
     Preemption, SubmitJobs, UpdateAttempts, UpdateJobs,
 };
 pub use reply::{CancelResult, ObjectKind, PlacementError, Rejection, Reply, UpdateResult};
+pub use upload::{ChangeUpload, UploadChange};
 
 use crate::cluster::certificate::{CaChange, ReportCertificate};
 use crate::cluster::policy::{Announcement, JobPolicy, PreviousLeases, Timeouts, Volume};
 use crate::cluster::recovery::Recover;
 use crate::files::disk_usage::DiskUsage;
+use crate::files::upload::SoftwarePolicy;
 use crate::format::encode_for;
 use crate::history::import::ImportJobs;
 use crate::history::{PurgePoints, Retention};
@@ -174,6 +177,10 @@ pub enum Command {
     Recover(Box<Recover>),
     /// Adds finished jobs of another scheduler to the history, all or none.
     ImportJobs(ImportJobs),
+    /// Creates, completes or removes an upload.
+    ChangeUpload(#[serde(with = "versioned::VariantSince::<2>")] Box<ChangeUpload>),
+    /// Sets the policy for uploads, environments and the default image.
+    SetSoftwarePolicy(#[serde(with = "versioned::VariantSince::<2>")] Box<SoftwarePolicy>),
 }
 
 impl Command {
@@ -182,6 +189,12 @@ impl Command {
     pub fn is_submission(&self) -> bool {
         if let Command::Audited(audited) = self {
             return audited.command.is_submission();
+        }
+        if let Command::ChangeUpload(upload) = self {
+            return matches!(
+                upload.change,
+                UploadChange::Create { .. } | UploadChange::Build { .. }
+            );
         }
         matches!(self, Command::SubmitJobs(_) | Command::ImportJobs(_))
     }

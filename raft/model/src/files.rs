@@ -2,5 +2,7 @@
 
 pub mod disk_usage;
 pub mod mount;
+pub mod record;
 pub mod results;
 pub mod staging;
+pub mod upload;

@@ -25,6 +25,7 @@ mod scheduling;
 mod secrets;
 mod staging;
 mod templates;
+mod uploads;
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -35,6 +36,7 @@ use crate::cluster::alarm::Alarm;
 use crate::cluster::certificate::Authority;
 use crate::cluster::policy::{Policy, Volume};
 use crate::files::disk_usage::DiskUsage;
+use crate::files::upload::Digest;
 use crate::history::PurgePoints;
 use crate::id::{ClusterId, JobId, NodeId, TaskId};
 use crate::jobs::Job;
@@ -61,6 +63,7 @@ pub(crate) use indexes::entry;
 pub use job_groups::{GroupStatus, JobGroup};
 pub use job_id_bitmap::JobIdBitmap;
 pub use journal::Journal;
+pub use uploads::Uploads;
 
 /// The state of the cluster after applying some log entry.
 #[derive(Clone, Default)]
@@ -99,6 +102,7 @@ pub struct State {
     pub(crate) alarms: Map<String, Alarm>,
     pub(crate) templates: Map<(UserName, String), Template>,
     pub(crate) authority: Arc<Authority>,
+    pub(crate) uploads: Uploads,
     /// Specs that were loaded before their jobs; empty once loading is complete.
     pub(crate) loaded_specs: Map<JobId, Arc<JobSpec>>,
 
@@ -127,6 +131,8 @@ pub struct State {
     pub(crate) queue_sizes: Map<String, usize>,
     /// Unfinished jobs by volume name. No set is empty.
     pub(crate) volume_jobs: Map<String, JobIdBitmap>,
+    /// Unfinished jobs by upload. No set is empty.
+    pub(crate) upload_jobs: Map<(UserName, Digest), JobIdBitmap>,
     /// The built-in project and queue, used until an administrator changes them.
     pub(crate) defaults: Arc<Defaults>,
     pub(crate) node_names: Map<String, NodeId>,
@@ -463,6 +469,6 @@ impl State {
             .map(|(end, _)| *end)
             .chain(oldest)
             .chain(reservations);
-        ends.any(|end| end <= now)
+        ends.any(|end| end <= now) || self.expired_uploads(now).next().is_some()
     }
 }

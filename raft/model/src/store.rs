@@ -71,6 +71,23 @@ pub trait ReplicatedStore: Send + Sync {
     /// [`StoreError::HistoryUnavailable`].
     fn finished_task(&self, id: TaskId) -> BoxFuture<'_, Result<Option<FinishedTask>, StoreError>>;
 
+    /// Like [`ReplicatedStore::finished_task`], for each of these tasks.
+    ///
+    /// # Errors
+    /// [`StoreError::HistoryUnavailable`].
+    fn finished_tasks(
+        &self,
+        ids: Vec<TaskId>,
+    ) -> BoxFuture<'_, Result<Vec<Option<FinishedTask>>, StoreError>> {
+        Box::pin(async move {
+            let mut tasks = Vec::new();
+            for id in ids {
+                tasks.push(self.finished_task(id).await?);
+            }
+            Ok(tasks)
+        })
+    }
+
     /// Finds finished jobs, most recently finished first.
     ///
     /// # Errors

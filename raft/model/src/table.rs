@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
+use crate::files::upload::Digest;
 use crate::id::{JobId, NodeId, TaskId};
 use crate::projects::quota::QuotaSubject;
 use crate::users::{TokenId, UserName};
@@ -134,6 +135,9 @@ tables! {
     Authority = b'C', "authority";
     /// The unsuccessful jobs that were not needed, as one bitmap for every 64 ids.
     UnneededJobs(#[serde(with = "versioned::VariantSince::<2>")] word: u64) = b'i', "unneeded_jobs";
+    /// Uploads by user and id.
+    Upload(#[serde(with = "versioned::VariantSince::<2>")] user: UserName, id: Digest)
+        = b'U', "upload";
 }
 
 fn join(parts: &[&dyn KeyPart]) -> Vec<u8> {
@@ -179,6 +183,16 @@ impl KeyPart for u64 {
 
     fn decode(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(u64::from_be_bytes)
+    }
+}
+
+impl KeyPart for Digest {
+    fn encode(&self, bytes: &mut Vec<u8>) {
+        bytes.extend_from_slice(&self.0);
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        bytes.try_into().ok().map(Digest)
     }
 }
 

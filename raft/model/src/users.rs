@@ -138,3 +138,21 @@ impl fmt::Display for JobRole {
         })
     }
 }
+
+/// The directory that a file request addresses, and as whom. Without ids, a node uses those of its
+/// unprivileged user.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum FileRoot {
+    /// That of an attempt which the node has run.
+    #[default]
+    Attempt,
+    /// That of another node's attempt, on shared storage. It is only read.
+    Shared(Option<UnixIds>),
+    /// A volume. The attempt of the request has no meaning.
+    Volume {
+        /// Its directory on the node.
+        host_path: String,
+        /// The ids of the user.
+        ids: Option<UnixIds>,
+    },
+}

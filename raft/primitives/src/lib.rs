@@ -3,6 +3,7 @@
 
 mod enums;
 pub mod limits;
+pub mod row;
 pub mod unit;
 
 pub use enums::*;

@@ -102,6 +102,24 @@ pub const UPDATE_RANGES_MAX: usize = 4 * ARRAY_RANGES_MAX;
 pub const TASK_REASON_BYTES_MAX: usize = 256;
 /// Bytes of one entry of an array.
 pub const ENTRY_BYTES_MAX: usize = 64 << 10;
+/// Columns of a sample sheet.
+pub const COLUMNS_MAX: usize = 1_000;
+/// Bytes of one part of an upload.
+pub const PART_BYTES_MAX: usize = 4 << 20;
+/// Bytes of one part with entries. A head reads a whole part for each task that starts.
+pub const ENTRIES_PART_BYTES_MAX: usize = 256 << 10;
+/// Parts of one upload.
+pub const UPLOAD_PARTS_MAX: usize = 32_768;
+/// Parts of all uploads. See [`per_user_limit`].
+pub const PARTS_MAX: usize = 1_000_000;
+/// Uploads of one user.
+pub const UPLOADS_PER_USER_MAX: usize = 2_000;
+/// Uploads with files that one job names.
+pub const JOB_UPLOADS_MAX: usize = 16;
+/// Bytes of the list of the packages in an environment.
+pub const PACKAGES_BYTES_MAX: usize = 64 << 10;
+/// Package indexes, and conda channels, that a site allows.
+pub const PACKAGE_SOURCES_MAX: usize = 32;
 /// Conditions in the dependency of one job.
 pub const CONDITIONS_MAX: usize = 10_000;
 /// Conditions in the dependencies of one submission.

@@ -79,6 +79,13 @@ impl ReplicatedStore for RaftNode {
         Box::pin(self.query_history(move |view| finished_jobs::purged_job(view, id)))
     }
 
+    fn finished_tasks(
+        &self,
+        ids: Vec<TaskId>,
+    ) -> BoxFuture<'_, Result<Vec<Option<FinishedTask>>, StoreError>> {
+        Box::pin(self.query_history(move |view| finished_jobs::tasks(view, &ids)))
+    }
+
     fn finished_task(&self, id: TaskId) -> BoxFuture<'_, Result<Option<FinishedTask>, StoreError>> {
         Box::pin(self.query_history(move |view| finished_jobs::task(view, id)))
     }

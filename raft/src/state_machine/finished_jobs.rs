@@ -11,6 +11,7 @@
 //! [`MissingSegment`] if a segment that this head lacks could change its result.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use model::history::PurgedJob;
@@ -65,17 +66,29 @@ pub(crate) fn purged_job(view: &StateView, id: JobId) -> io::Result<Option<Purge
 
 /// Reads a finished task of an array; `None` if it had no attempt or is purged.
 pub(crate) fn task(view: &StateView, id: TaskId) -> io::Result<Option<FinishedTask>> {
-    let mut open = view.catalog.open_records().filter_map(Record::as_task);
-    if let Some(task) = open.find(|task| task.id == id) {
-        return Ok(Some(task.clone()));
-    }
+    Ok(tasks(view, &[id])?.pop().flatten())
+}
+
+/// Reads finished tasks, with one pass over the open segment.
+pub(crate) fn tasks(view: &StateView, ids: &[TaskId]) -> io::Result<Vec<Option<FinishedTask>>> {
+    let wanted = BTreeSet::from_iter(ids);
+    let open = view
+        .catalog
+        .open_records()
+        .filter_map(Record::as_task)
+        .filter(|task| wanted.contains(&task.id));
+    let open: BTreeMap<_, _> = open.map(|task| (task.id, task)).collect();
     let (db, missing) = view.segments.database(view.catalog.open().number);
-    let task = db.read(|reader| segment_layout::task(reader, id))?;
+    let read = |id: &TaskId| match open.get(id) {
+        Some(&task) => Ok(Some(task.clone())),
+        None => db.read(|reader| segment_layout::task(reader, *id)),
+    };
+    let tasks = ids.iter().map(read).collect::<io::Result<Vec<_>>>()?;
     match missing {
-        Some(number) if task.is_none() && number >= view.catalog.first_retained().number => {
+        Some(number) if tasks.contains(&None) && number >= view.catalog.first_retained().number => {
             Err(MissingSegment(number).into())
         }
-        Some(_) | None => Ok(task),
+        Some(_) | None => Ok(tasks),
     }
 }
 

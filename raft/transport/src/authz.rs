@@ -17,11 +17,14 @@
 //! | [`ToWorker`] | agent | the head that accepted the connection |
 //! | other [`StreamRequest`]s | data | the head that accepted the connection |
 //! | [`ImageRequest`] | images | the node that connected |
+//! | [`UploadRequest`] | uploads | the node that connected |
 //! | Raft messages (crate `raft`) | Raft | a head |
 
 use quinn::Side;
 
-use crate::message::{ImageRequest, JoinRequest, RenewRequest, StreamRequest, ToHead, ToWorker};
+use crate::message::{
+    ImageRequest, JoinRequest, RenewRequest, StreamRequest, ToHead, ToWorker, UploadRequest,
+};
 use crate::protocol::Protocol;
 
 /// The role of the peer on a connection.
@@ -44,8 +47,10 @@ impl PeerRole {
             | (Protocol::Worker | Protocol::Data | Protocol::Join, Side::Client) => PeerRole::Head,
             (Protocol::Worker | Protocol::Data, Side::Server) => PeerRole::Worker,
             (Protocol::Join | Protocol::Renew, Side::Server) => PeerRole::Unauthenticated,
-            (Protocol::Images | Protocol::Renew, Side::Client) => PeerRole::Head,
-            (Protocol::Images, Side::Server) => PeerRole::Worker,
+            (Protocol::Images | Protocol::Renew | Protocol::Uploads, Side::Client) => {
+                PeerRole::Head
+            }
+            (Protocol::Images | Protocol::Uploads, Side::Server) => PeerRole::Worker,
         }
     }
 }
@@ -82,6 +87,14 @@ impl Authorize for RenewRequest {
 
 impl Authorize for ImageRequest {
     const PROTOCOL: Protocol = Protocol::Images;
+
+    fn sender(&self) -> PeerRole {
+        PeerRole::Worker
+    }
+}
+
+impl Authorize for UploadRequest {
+    const PROTOCOL: Protocol = Protocol::Uploads;
 
     fn sender(&self) -> PeerRole {
         PeerRole::Worker

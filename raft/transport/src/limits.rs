@@ -91,3 +91,5 @@ pub const DUPLEX_WINDOW_FRAMES: usize = 8;
 pub const CHUNK_BYTES_MAX: usize = 32 << 10;
 /// Maximum bytes of a frame of a duplex stream: a chunk and its header.
 pub const DUPLEX_FRAME_MAX: usize = CHUNK_BYTES_MAX + 16;
+/// Concurrent requests of a node about uploads, at one head.
+pub const UPLOAD_STREAMS_MAX: u32 = 6;

@@ -10,9 +10,11 @@ mod image;
 mod job_session;
 mod samples;
 mod secret;
+mod upload;
 
 use model::cluster::certificate::{CertificateProfile, NodeCertificate};
 use model::files::disk_usage::DiskUsage;
+pub use model::files::upload::Digest;
 use model::jobs::assignment::{Assignment, AttemptRef, StatusUpdate, StopRequest};
 use model::jobs::attempt::Usage;
 use model::jobs::control::DesiredState;
@@ -27,7 +29,7 @@ pub use files::{
     ArchiveKind, ByteRange, FileEntry, FileError, FileKind, FileOperation, FilesRequest,
     FilesResponse, WindowUpdate,
 };
-pub use image::{Descriptor, Digest, ImageError, ImageObject, ImageRequest};
+pub use image::{Descriptor, ImageError, ImageObject, ImageRequest};
 pub use job_session::{
     Chunk, JobInput, JobOutput, JobSessionEnd, JobSessionKind, JobSessionRequest,
     JobSessionResponse, Program, WindowSize,
@@ -36,6 +38,7 @@ pub use samples::{SamplesRequest, SamplesResponse};
 pub use secret::{
     RegistryCredentials, SecretBytes, SecretFile, SecretRequest, SecretRequestKind, SecretResponse,
 };
+pub use upload::{UploadError, UploadOperation, UploadRequest, UploadResponse};
 
 /// The first frame of every stream on the agent and data protocols.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

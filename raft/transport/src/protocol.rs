@@ -17,17 +17,20 @@ pub enum Protocol {
     Images,
     /// A node that needs a new certificate. It presents none, because its own may be invalid.
     Renew,
+    /// Uploads: any node reads their blobs from a head, or sends them to it.
+    Uploads,
 }
 
 impl Protocol {
     /// Every protocol.
-    pub const ALL: [Protocol; 6] = [
+    pub const ALL: [Protocol; 7] = [
         Protocol::Raft,
         Protocol::Worker,
         Protocol::Data,
         Protocol::Join,
         Protocol::Images,
         Protocol::Renew,
+        Protocol::Uploads,
     ];
 
     /// The ALPN names of all versions, newest first: the handshake selects the newest one that
@@ -54,13 +57,14 @@ impl Protocol {
             Protocol::Join => "godocker-join",
             Protocol::Images => "godocker-images",
             Protocol::Renew => "godocker-renew",
+            Protocol::Uploads => "godocker-uploads",
         }
     }
 
     pub(crate) fn frame_max(self) -> usize {
         match self {
             Protocol::Raft => limits::RAFT_FRAME_MAX,
-            Protocol::Worker | Protocol::Data => limits::FRAME_MAX,
+            Protocol::Worker | Protocol::Data | Protocol::Uploads => limits::FRAME_MAX,
             Protocol::Join | Protocol::Renew => limits::JOIN_FRAME_MAX,
             Protocol::Images => limits::IMAGE_FRAME_MAX,
         }

@@ -404,6 +404,7 @@ fn record(key: &RecordKey) -> String {
         | RecordKey::Alarm(name)
         | RecordKey::IdentityProvider(name) => format!("{} {name}", table.name()),
         RecordKey::Secret(owner, name) => format!("{} {owner}/{name}", table.name()),
+        RecordKey::Upload(user, id) => format!("upload {user} {id}"),
         RecordKey::Template(user, name) => format!("{} {user}/{name}", table.name()),
         RecordKey::UsageHistory(subject) => format!("{} {subject}", table.name()),
         RecordKey::Node(id) | RecordKey::NodeCondition(id) | RecordKey::DiskUsage(id) => {

@@ -7,10 +7,16 @@ use api::backend::BackendError;
 use api::backend::files::{
     ArchiveKind, Content, FileBackend, FileEntry, FileError, FileList, FileRef, OpenFile,
 };
+use api::backend::{LogRequest, LogResponse, LogStart};
 use futures_util::StreamExt;
+use model::NodeId;
 use model::Timestamp;
 use model::files::disk_usage::RemainingQuota;
+use model::files::record::{RecordQuery, log_name};
+use model::nodes::NodeStatus;
 use model::store::BoxFuture;
+use model::store::ReplicatedStore;
+use model::users::FileRoot;
 use tokio::time::timeout;
 use transport::Stream;
 use transport::limits::{DATA_WINDOW_FRAMES, FILE_FRAME_MAX};
@@ -26,23 +32,87 @@ use crate::sessions::Sessions;
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends file requests over the workers' sessions.
-pub(super) struct WorkerFiles(pub(super) Arc<Sessions>);
+pub(super) struct WorkerFiles {
+    pub(super) sessions: Arc<Sessions>,
+    pub(super) raft: raft::RaftNode,
+}
 
 impl WorkerFiles {
+    /// A node that can read the job directories of a disconnected one, from shared storage.
+    pub(super) fn stand_in(&self, node: NodeId) -> Option<NodeId> {
+        if self.sessions.get(node).is_some() {
+            return None;
+        }
+        let state = self.raft.read();
+        // A node that was removed may have had shared storage too.
+        let is_local = state
+            .node(node)
+            .is_some_and(|node| node.info.shared_dir.is_empty());
+        if is_local || state.meta().version < 2 {
+            return None;
+        }
+        let sharing = state
+            .nodes()
+            .filter(|other| other.status == NodeStatus::Ready && !other.info.shared_dir.is_empty());
+        sharing
+            .map(|other| other.id)
+            .find(|other| self.sessions.get(*other).is_some())
+    }
+
+    /// Reads a log as a file, which a stand-in can do. It is not followed.
+    pub(super) async fn open_shared_log(
+        &self,
+        request: LogRequest,
+    ) -> Result<LogResponse, BackendError> {
+        let file = FileRef {
+            requester: request.requester,
+            attempt: request.attempt,
+            node: request.node,
+            owner: request.owner,
+            path: log_name(request.stream).into(),
+            root: FileRoot::Attempt,
+        };
+        let file = self.open(file).await?;
+        let offset = match request.position {
+            LogStart::Offset(offset) => offset,
+            LogStart::BeforeEnd(count) => file.length.saturating_sub(count),
+        };
+        Ok(LogResponse {
+            offset,
+            chunks: (file.send)(offset, file.length.saturating_sub(offset)),
+        })
+    }
+
     async fn request(
         &self,
-        file: FileRef,
+        mut file: FileRef,
         operation: FileOperation,
     ) -> Result<(FilesResponse, Stream), BackendError> {
+        if file.root == FileRoot::Attempt
+            && !operation.is_write()
+            && let Some(node) = self.stand_in(file.node)
+        {
+            let ids = self
+                .raft
+                .read()
+                .user(&file.owner.0)
+                .and_then(|user| user.ids.clone());
+            file.root = FileRoot::Shared(ids);
+            file.node = node;
+        }
         let request = FilesRequest {
+            root: file.root,
             requester: file.requester,
             attempt: file.attempt,
             owner: file.owner,
             path: file.path,
             operation,
         };
-        let call =
-            worker_client::call::<FilesResponse>(&self.0, file.node, StreamRequest::Files(request));
+        let call = worker_client::call::<FilesResponse>(
+            &self.sessions,
+            file.node,
+            StreamRequest::Files(request),
+        );
         match call.await? {
             (FilesResponse::Error { code, message }, _) => Err(file_error(code, message)),
             response => Ok(response),
@@ -110,6 +180,31 @@ impl FileBackend for WorkerFiles {
             let operation = FileOperation::Write { limit, quotas };
             match self.request(file, operation).await? {
                 (FilesResponse::Ready, stream) => upload(stream, content).await,
+                (other, _) => Err(unexpected_response(&other)),
+            }
+        })
+    }
+
+    fn records(
+        &self,
+        file: FileRef,
+        query: RecordQuery,
+    ) -> BoxFuture<'_, Result<Content, BackendError>> {
+        Box::pin(async move {
+            match self.request(file, FileOperation::Records(query)).await? {
+                (FilesResponse::Archive, mut stream) => {
+                    stream.receiver.set_limit(FILE_FRAME_MAX);
+                    Ok(content(stream, None))
+                }
+                (other, _) => Err(unexpected_response(&other)),
+            }
+        })
+    }
+
+    fn unpack(&self, file: FileRef, archive: Content) -> BoxFuture<'_, Result<u64, BackendError>> {
+        Box::pin(async move {
+            match self.request(file, FileOperation::Unpack).await? {
+                (FilesResponse::Ready, stream) => upload(stream, archive).await,
                 (other, _) => Err(unexpected_response(&other)),
             }
         })

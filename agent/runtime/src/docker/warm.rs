@@ -42,8 +42,6 @@ use profile::Unsupported;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long it is remembered that a container cannot be reused.
 const UNSUPPORTED_TTL: Duration = Duration::from_secs(600);
-/// The engine's `PATH` for images without one.
-const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// The warm containers of a node and their tasks.
 pub(super) struct WarmContainers {
@@ -204,7 +202,7 @@ impl DockerRuntime {
         let own_name = has_own_name.then(|| attempt_dir.name());
         let hostname = own_name.as_ref().unwrap_or(&container.hostname.name);
         // Later entries win, as in the engine.
-        let defaults = [("PATH", DEFAULT_PATH), ("HOSTNAME", hostname)];
+        let defaults = [("PATH", environment::DEFAULT_PATH), ("HOSTNAME", hostname)];
         let of_image = image.env.iter().filter_map(|line| line.split_once('='));
         let inherited = defaults.into_iter().chain(of_image);
         let env = &mut launch.launch.env;

@@ -6,6 +6,7 @@
 //! root directory, as those of [`resolve`](crate::resolve()) may.
 
 mod attributes;
+mod unpack;
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
@@ -59,7 +60,11 @@ impl Root {
     /// [`PathError::UnsuitableDirectory`] if the path is not absolute; [`PathError::System`].
     pub fn open_configured(dir: &Path, ids: Credentials) -> Result<Root, PathError> {
         let dir = open_root(dir)?;
-        Ok(Root { dir, ids })
+        Ok(Root {
+            dir,
+            ids,
+            crossing: MOUNT_CROSSING,
+        })
     }
 
     /// Copies a stream to a file with the user's permissions. Replaces an existing file and creates

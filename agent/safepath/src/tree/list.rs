@@ -46,7 +46,7 @@ impl Root {
         let after = after.map(OsStr::as_bytes);
         let limit = limit.clamp(1, PAGE_MAX);
         self.as_user(|| {
-            let dir = open_with_error(self.fd(), path, READ_DIR_FLAGS, MOUNT_CROSSING)?;
+            let dir = open_with_error(self.fd(), path, READ_DIR_FLAGS, self.crossing)?;
             let dir = Dir::new(dir)
                 .map_err(|errno| map_errno("list", path.bytes(), errno, MOUNT_CROSSING))?;
             read_page(dir, path, after, limit)

@@ -40,7 +40,7 @@ impl Root {
         let path = RelativePath::parse(path.as_os_str().as_bytes())?;
         self.as_user(|| {
             let failed = |errno| map_errno("open", path.bytes(), errno, MOUNT_CROSSING);
-            let fd = open_with_error(self.fd(), path, O_PATH_FLAGS, MOUNT_CROSSING)?;
+            let fd = open_with_error(self.fd(), path, O_PATH_FLAGS, self.crossing)?;
             let stat = fstat(&fd).map_err(failed)?;
             match Kind::of(&stat) {
                 Kind::File => {}

@@ -92,6 +92,19 @@ impl AttemptDirs {
         }
     }
 
+    /// Returns the directory of an attempt whose metadata was read.
+    pub(crate) fn dir_of(&self, attempt: AttemptId, meta: &AttemptMeta) -> PathBuf {
+        match &meta.shared {
+            Some(root) => self.shared_storage_at(root.clone()).dir(attempt),
+            None => self.local_dir(attempt),
+        }
+    }
+
+    /// Returns the directory that any node's attempt has on the shared storage.
+    pub(crate) fn shared_dir(&self, attempt: AttemptId) -> Option<PathBuf> {
+        Some(self.shared.as_ref()?.dir(attempt))
+    }
+
     /// Returns the local path of an attempt for runtimes without job directories.
     pub fn without_directory(&self, attempt: AttemptId, fencing_token: FencingToken) -> AttemptDir {
         AttemptDir {

@@ -8,6 +8,7 @@
 mod archive;
 mod download;
 mod error;
+mod records;
 mod target;
 mod upload;
 
@@ -19,6 +20,7 @@ use std::time::UNIX_EPOCH;
 use agent_core::attempt_dir::AttemptDir;
 use model::FencingToken;
 use model::jobs::assignment::AttemptRef;
+use model::users::FileRoot;
 use safepath::{Entry, InvalidPath, Kind, PathError, escape};
 use transport::message::{
     FileEntry, FileError, FileKind, FileOperation, FilesRequest, FilesResponse,
@@ -28,7 +30,7 @@ use transport::{Stream, TransportError};
 use super::client::HeadClient;
 use super::limit::ConcurrencyLimit;
 use error::FileErrorResponse;
-use target::{FileTarget, blocking, is_write, open, parse_path};
+use target::{FileTarget, blocking, open, parse_path};
 
 /// Maximum bytes of names and link targets in one listing; the rest follows on the next page.
 const LISTED_BYTES_MAX: usize = 1 << 20;
@@ -47,13 +49,19 @@ pub(super) async fn serve(
             return stream.sender.send(&response).await;
         }
     };
+    if let FileOperation::Records(query) = request.operation.clone() {
+        return records::send(client.runner.clone(), request, query, stream).await;
+    }
+    if request.root != FileRoot::Attempt {
+        return serve_foreign(client, request, stream).await;
+    }
     // The path does not depend on the fencing token.
     let attempt_dir = client.runner.attempt_dir(AttemptRef {
         attempt: request.attempt,
         fencing_token: FencingToken(0),
     });
     let (runner, changed_dir) = (client.runner.clone(), attempt_dir.clone());
-    let free_space = if is_write(&request.operation) {
+    let free_space = if request.operation.is_write() {
         client.free_space.of(request.attempt)
     } else {
         Arc::default()
@@ -90,6 +98,7 @@ pub(super) async fn serve(
                 let quota = client.runner.quota_reservation(quotas);
                 return upload::receive(target, limit, free_space, quota, remeasure, stream).await;
             }
+            FileOperation::Records(_) | FileOperation::Unpack => Err(unsupported()),
             FileOperation::Remove => {
                 let is_running = client.runner.is_running(dir.attempt);
                 let removed = blocking(move || remove(&target, &dir, is_running)).await;
@@ -101,6 +110,39 @@ pub(super) async fn serve(
     };
     let response = result.unwrap_or_else(FileErrorResponse::into_response);
     stream.sender.send(&response).await
+}
+
+/// Handles a request for a volume, or for the directory of another node's attempt.
+async fn serve_foreign(
+    client: &HeadClient,
+    request: FilesRequest,
+    stream: &mut Stream,
+) -> Result<(), TransportError> {
+    let is_volume = matches!(request.root, FileRoot::Volume { .. });
+    let runner = client.runner.clone();
+    let result = match blocking(move || target::open_foreign(runner.options(), request)).await {
+        Ok(target) => match target.operation.clone() {
+            FileOperation::List { after, limit } => {
+                blocking(move || list(&target, after, limit)).await
+            }
+            FileOperation::Read => return download::send(target, stream).await,
+            FileOperation::Archive(kind) => return archive::send(target, kind, stream).await,
+            FileOperation::Unpack if is_volume => return upload::unpack(target, stream).await,
+            _ => Err(unsupported()),
+        },
+        Err(error) => Err(error),
+    };
+    stream
+        .sender
+        .send(&result.unwrap_or_else(FileErrorResponse::into_response))
+        .await
+}
+
+fn unsupported() -> FileErrorResponse {
+    FileErrorResponse {
+        code: FileError::PermissionDenied,
+        message: "the operation is not possible in this directory".into(),
+    }
 }
 
 fn concurrency_limit<'a>(

@@ -52,7 +52,15 @@ pub(super) async fn mount_volumes(
     attempt_dir: AttemptDir,
     assignment: Arc<Assignment>,
 ) -> Result<Assignment, RuntimeError> {
-    if assignment.mounts.is_empty() && assignment.spec.execution().mounts.is_empty() {
+    let environment = shared
+        .options
+        .uploads
+        .as_ref()
+        .and_then(|uploads| uploads.environment_mount(&assignment));
+    if assignment.mounts.is_empty()
+        && environment.is_none()
+        && assignment.spec.execution().mounts.is_empty()
+    {
         return Ok(Assignment::clone(&assignment));
     }
     blocking("mount volumes", move || {
@@ -61,6 +69,7 @@ pub(super) async fn mount_volumes(
         let mut mounted = volumes.mount(&attempt_dir, &assignment, &ids)?;
         let parts = &assignment.spec.execution().mounts;
         (mounted.mounts).extend(volumes.mount_work(&attempt_dir, parts, &ids)?);
+        mounted.mounts.extend(environment);
         Ok(mounted)
     })
     .await
@@ -98,8 +107,9 @@ pub(super) async fn mount_secrets(
     Ok(assignment)
 }
 
-/// Requests what the heads must contribute to a start: the encrypted variables, and for an attempt
-/// from before the boot, that it is still assigned. The disk may be a copy or an old snapshot.
+/// Requests what the heads must contribute to a start: the encrypted variables, an uploaded entry,
+/// and for an attempt from before the boot, that it is still assigned. The disk may be a copy or an
+/// old snapshot.
 pub(super) async fn ask_heads(
     shared: &Shared,
     attempt: AttemptRef,
@@ -110,6 +120,18 @@ pub(super) async fn ask_heads(
         Arc::make_mut(&mut assignment.spec).env = secrets.variables(attempt).await?;
     } else if shared.before_boot.contains(&attempt) {
         secrets.files(attempt).await?;
+    }
+    if assignment.spec.attachments().entries.is_some() {
+        let invalid = |reason| RuntimeError::InvalidRequest { reason };
+        let uploads = shared
+            .options
+            .uploads
+            .as_ref()
+            .ok_or_else(|| invalid("this node cannot fetch uploads".into()))?;
+        let entry = Box::pin(uploads.entry(&assignment))
+            .await
+            .map_err(|error| invalid(format!("entries: {error}")))?;
+        assignment.array.get_or_insert_default().entry = Some(entry);
     }
     Ok(assignment)
 }

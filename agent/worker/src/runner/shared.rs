@@ -50,6 +50,8 @@ pub struct RunnerOptions {
     pub secrets: Arc<SecretsClient>,
     /// Volumes of jobs.
     pub volumes: Volumes,
+    /// Fetches uploads and environments. Without it, jobs that have any fail.
+    pub uploads: Option<Arc<crate::uploads::UploadCache>>,
 }
 
 impl Shared {

@@ -235,6 +235,7 @@ fn start(dir: &Path) -> Runner {
     let runtime = MockRuntime::new(&dir.join("mock"), Some(dir.join("trace"))).unwrap();
     let (state_db, recovered) = StateDb::open(&dir.join("state_db")).unwrap();
     let options = RunnerOptions {
+        uploads: None,
         storage: AttemptDirs::new(dir.join("attempts"), ClusterId([1; 16])),
         default_ids: (65_534, 65_534),
         usage_interval: Duration::from_secs(60),

@@ -129,6 +129,7 @@ fn node(dir: &Path, identity: &Identity, head: String) -> (Arc<Runner>, Arc<Head
     let (state_db, recovered) = StateDb::open(&dir.join("state_db")).unwrap();
     let secrets_client = worker::SecretsClient::new();
     let options = RunnerOptions {
+        uploads: None,
         storage: AttemptDirs::new(dir.join("attempts"), ClusterId([1; 16])),
         default_ids: (65_534, 65_534),
         usage_interval: Duration::from_secs(60),
@@ -266,6 +267,7 @@ async fn removed_attempt_is_readable_by_its_owner_only() {
     let request = output_of("bob", output_request(&job, true));
     assert_eq!(fixture.output(request).await, None);
     let request = StreamRequest::Files(FilesRequest {
+        root: Default::default(),
         requester: "bob".into(),
         attempt: job.attempt,
         owner: "bob".into(),
@@ -329,6 +331,7 @@ async fn one_users_streams_do_not_block_others() {
 
 fn files_request(assignment: &Assignment, path: &str, operation: FileOperation) -> StreamRequest {
     StreamRequest::Files(FilesRequest {
+        root: Default::default(),
         requester: assignment.owner.clone(),
         attempt: assignment.attempt,
         owner: assignment.owner.clone(),

@@ -145,6 +145,7 @@ fn start_with(dir: &Path, db_path: &Path, hangs: bool) -> (Runner, Arc<FaultyRun
     });
     let (state_db, recovered) = StateDb::open(db_path).unwrap();
     let options = RunnerOptions {
+        uploads: None,
         storage: AttemptDirs::new(dir.join("attempts"), ClusterId([1; 16])),
         default_ids: (
             nix::unistd::getuid().as_raw(),

@@ -136,6 +136,7 @@ impl Fixture {
         let inner = MockRuntime::new(&self.node.path().join("mock"), None).unwrap();
         let (state_db, recovered) = StateDb::open(&self.node.path().join("state_db")).unwrap();
         let options = RunnerOptions {
+            uploads: None,
             storage,
             default_ids: (65_534, 65_534),
             usage_interval: Duration::from_secs(60),

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use api::Backend;
 use api::backend::files::FileBackend;
+use api::backend::files::UploadBackend;
 use api::backend::samples::{AttemptLocation, PointStream, SampleBackend};
 use api::backend::sessions::{NodeSession, OpenSession, Output, SessionError, SessionInfo};
 use api::backend::{
@@ -14,6 +15,7 @@ use api::backend::{
 use api_types::cluster::health::NodeDiagnostics;
 use bytes::Bytes;
 use futures_util::stream;
+use model::files::upload::{Blob, Digest};
 use model::id::FIRST_HEAD_ID;
 use model::jobs::assignment::AttemptRef;
 use model::jobs::attempt::Usage;
@@ -161,6 +163,10 @@ impl Backend for MockBackend {
             let output = Box::pin(stream::poll_fn(move |context| output.poll_recv(context)));
             Ok(NodeSession { info, output })
         })
+    }
+
+    fn uploads(&self) -> &dyn UploadBackend {
+        self
     }
 
     fn files(&self) -> &dyn FileBackend {
@@ -334,5 +340,43 @@ impl SampleBackend for MockBackend {
             self.hang_or_panic().await;
             Ok(attempts.iter().map(|it| Some(sample(it.attempt))).collect())
         })
+    }
+}
+
+impl UploadBackend for MockBackend {
+    fn missing(
+        &self,
+        user: UserName,
+        id: Digest,
+    ) -> BoxFuture<'_, Result<Vec<Blob>, BackendError>> {
+        let state = self.store().read();
+        let stored = self.files.blobs.lock().unwrap();
+        let missing = state
+            .uploads()
+            .get(&user, id)
+            .unwrap()
+            .blobs()
+            .filter(|blob| !stored.contains_key(&(user.clone(), *blob)))
+            .collect();
+        Box::pin(async { Ok(missing) })
+    }
+
+    fn write(
+        &self,
+        user: UserName,
+        blob: Blob,
+        content: Bytes,
+    ) -> BoxFuture<'_, Result<(), BackendError>> {
+        self.files
+            .blobs
+            .lock()
+            .unwrap()
+            .insert((user, blob), content);
+        Box::pin(async { Ok(()) })
+    }
+
+    fn read(&self, user: UserName, blob: Blob) -> BoxFuture<'_, Result<Bytes, BackendError>> {
+        let content = self.files.blobs.lock().unwrap().get(&(user, blob)).cloned();
+        Box::pin(async { content.ok_or(BackendError::Missing) })
     }
 }

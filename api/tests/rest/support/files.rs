@@ -10,7 +10,10 @@ use api::backend::files::{
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use model::files::disk_usage::RemainingQuota;
+use model::files::record::{Record, RecordKind, RecordQuery, Section, log_name};
+use model::files::upload::Blob;
 use model::store::BoxFuture;
+use model::users::UserName;
 
 use super::NOW;
 
@@ -21,6 +24,8 @@ pub struct MockFiles {
     pub requested: Mutex<Vec<FileRef>>,
     /// Downloads fail after this many bytes.
     pub fail_after_bytes: Mutex<Option<usize>>,
+    /// The blobs of uploads.
+    pub blobs: Mutex<BTreeMap<(UserName, Blob), Bytes>>,
 }
 
 impl Default for MockFiles {
@@ -29,6 +34,7 @@ impl Default for MockFiles {
             files: Mutex::new(Ok(BTreeMap::new())),
             requested: Mutex::default(),
             fail_after_bytes: Mutex::default(),
+            blobs: Mutex::default(),
         }
     }
 }
@@ -145,5 +151,55 @@ impl FileBackend for MockFiles {
             *self.files.lock().unwrap() = Ok(stored);
             Ok(())
         })
+    }
+
+    /// Sends whole files, in one frame for each attempt.
+    fn records(
+        &self,
+        at: FileRef,
+        query: RecordQuery,
+    ) -> BoxFuture<'_, Result<Content, BackendError>> {
+        let stored = self.stored(&at);
+        Box::pin(async move {
+            let stored = stored?;
+            let mut paths = Vec::from_iter(query.logs.iter().map(|log| log_name(*log).to_owned()));
+            if paths.is_empty() {
+                paths.extend(
+                    stored
+                        .keys()
+                        .filter(|path| path.starts_with(&at.path))
+                        .cloned(),
+                );
+            }
+            let mut frame = Vec::new();
+            for path in paths {
+                let Some(content) = stored.get(&path) else {
+                    continue;
+                };
+                let section = Section {
+                    length: content.len(),
+                    size: content.len() as u64,
+                    ..Section::default()
+                };
+                Record {
+                    path,
+                    kind: RecordKind::File(section),
+                }
+                .encode(&mut frame);
+                frame.extend(content);
+            }
+            Record {
+                path: String::new(),
+                kind: RecordKind::End,
+            }
+            .encode(&mut frame);
+            let frames = vec![Ok(Bytes::from(frame)); query.further.len() + 1];
+            Ok(Box::pin(futures_util::stream::iter(frames)) as Content)
+        })
+    }
+
+    /// Stores the archive as one file.
+    fn unpack(&self, at: FileRef, archive: Content) -> BoxFuture<'_, Result<u64, BackendError>> {
+        self.write(at, u64::MAX, Vec::new(), archive)
     }
 }

@@ -226,6 +226,66 @@ pub struct JobRequest {
     /// `entrypoint`, the program is the shell of the image. Not for arrays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terminal: Option<JobTerminal>,
+    /// IDs from `POST /uploads`, whose files are put into the working directory of each attempt. In
+    /// a job file also paths, which `goctl` uploads.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(write_only)]
+    pub uploads: Vec<String>,
+    /// ID from `POST /environments`. The job waits until it is built, and finds its programs in
+    /// `PATH`. In a job file also the path of a file that lists packages.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub environment: Option<String>,
+    /// Names of the variables in which a task finds the values of its row.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(write_only)]
+    pub columns: Vec<String>,
+    /// In place of `entries`: for each task, one value for each column. `GO_ENTRY` is that of the
+    /// column `sample`, `sample_id`, `sample_name`, `id` or `name`, or else of the first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(write_only)]
+    pub rows: Vec<Vec<String>>,
+    /// In place of `entries` or `rows` that are too long for a request: ID of an upload with them.
+    /// Requires `array`.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entries_upload: Option<String>,
+}
+
+impl JobRequest {
+    /// Removes the fields that clients of release 0.1.0 reject in a response. Returns the complete
+    /// request if it had any.
+    pub fn split_off_additions(&mut self) -> Option<Box<JobRequest>> {
+        let has_additions = !self.uploads.is_empty()
+            || self.environment.is_some()
+            || !self.columns.is_empty()
+            || !self.rows.is_empty()
+            || self.entries_upload.is_some();
+        let complete = has_additions.then(|| Box::new(self.clone()))?;
+        self.uploads.clear();
+        self.environment = None;
+        self.columns.clear();
+        self.rows.clear();
+        self.entries_upload = None;
+        Some(complete)
+    }
+
+    /// The uploads, entries and environment that it names.
+    pub fn upload_ids(&self) -> impl Iterator<Item = &String> {
+        self.uploads
+            .iter()
+            .chain(&self.entries_upload)
+            .chain(&self.environment)
+    }
+
+    /// True if it asks for an array or a gang.
+    pub fn is_array(&self) -> bool {
+        self.array.is_some()
+            || self.nodes.is_some()
+            || self.entries_upload.is_some()
+            || !self.entries.is_empty()
+            || !self.rows.is_empty()
+    }
 }
 
 /// Rejects an empty list, which would run one task instead of none.

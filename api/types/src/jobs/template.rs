@@ -15,6 +15,10 @@ pub struct Template {
     /// The job request, which may be incomplete. Absent in lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spec: Option<JobRequest>,
+    /// The complete request, if it has fields that `spec` omits for older clients: those that are
+    /// marked as write-only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<Box<JobRequest>>,
 }
 
 /// Response of `GET /templates`.
@@ -22,4 +26,11 @@ pub struct Template {
 pub struct TemplateList {
     /// The caller's templates, ordered by name.
     pub items: Vec<Template>,
+}
+
+impl Template {
+    /// Its request with all fields; `None` in lists.
+    pub fn full_request(&self) -> Option<&JobRequest> {
+        self.request.as_deref().or(self.spec.as_ref())
+    }
 }

@@ -1,5 +1,7 @@
 //! Records the disk usage of finished attempts.
 
+mod upload;
+
 use super::ApplyContext;
 use crate::command::{Rejection, Reply, ReportDiskUsage};
 use crate::files::disk_usage::DiskUsage;

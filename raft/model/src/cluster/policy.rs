@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 pub use primitives::{Network, QuotaExceededAction, RootVolumes};
 use serde::{Deserialize, Serialize};
 
+use crate::files::upload::SoftwarePolicy;
 use crate::history::Retention;
 use crate::jobs::idle::IdlePolicy;
 use crate::limits;
@@ -235,6 +236,9 @@ pub struct Policy {
     pub retention: Retention,
     /// The message to all users.
     pub announcement: Option<Announcement>,
+    /// The policy for uploads, environments and the default image.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub software: SoftwarePolicy,
 }
 
 /// A message from the administrators to all users.

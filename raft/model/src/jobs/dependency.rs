@@ -206,6 +206,12 @@ fn parse_condition(mut after: After, mut text: &str) -> Result<Condition, String
     Ok(Condition::After(parent, after))
 }
 
+impl Condition {
+    /// The condition that a job has succeeded.
+    pub fn succeeded(job: JobId) -> Condition {
+        Condition::After(Parent::Job(job), After::Ok)
+    }
+}
 #[cfg(test)]
 mod tests {
     use alloc::string::ToString;

@@ -20,6 +20,7 @@ use super::retry::{self, Retry};
 use super::signal::WarningSignal;
 use crate::files::mount;
 use crate::files::staging::Staging;
+use crate::files::upload::Attachments;
 use crate::id::JobId;
 use crate::limits;
 use crate::notifications::NotifySpec;
@@ -113,6 +114,9 @@ pub struct JobSpec {
     /// and encrypted for [`JobSpec::env_aad`].
     #[serde(default, with = "versioned::Since::<2>")]
     pub encrypted_env: Option<Arc<[u8]>>,
+    /// Its uploads and the columns of its entries; `None` if it has neither.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub attachments: Option<Arc<Attachments>>,
 }
 
 /// The program of a job: a script or an argument vector.
@@ -201,6 +205,7 @@ impl JobSpec {
             volumes.collect::<Vec<_>>(),
             staging,
             self.placement(),
+            self.attachments().is_build,
         )
     }
 
@@ -210,6 +215,11 @@ impl JobSpec {
         let has_no_command = matches!(&self.program, Program::Exec(argv) if argv.is_empty());
         let has_no_program = !matches!(self.entrypoint(), Entrypoint::Custom(_));
         self.terminal.is_some() && has_no_command && has_no_program
+    }
+
+    /// Its uploads and the columns of its entries.
+    pub fn attachments(&self) -> &Attachments {
+        self.attachments.as_deref().unwrap_or(Attachments::NONE)
     }
 
     /// Its placement options.
@@ -306,6 +316,7 @@ impl JobSpec {
         let strings = strings.chain(self.entrypoint.iter().flatten());
         let strings = strings.chain(self.licenses.keys().chain(self.annotation_texts()));
         let strings = strings.chain(self.placement().texts());
+        let strings = strings.chain(&self.attachments().columns);
         let strings = strings.chain(self.execution().texts());
         let strings = strings.chain(Some(&self.gpu_model).filter(|model| !model.is_empty()));
         let strings = strings.chain(env).chain(volumes).chain(secrets);
@@ -326,6 +337,7 @@ impl JobSpec {
             .map_or(0, Dependency::corresponding_count);
         let ranges = self.array.as_deref().map_or(0, ArraySpec::range_bytes_max);
         let steps = self.main_step() * size_of::<Step>();
+        let text = text + size_of_val(self.attachments().files.as_slice());
         let text = text + self.encrypted_env.as_deref().map_or(0, <[u8]>::len);
         text + steps + arrays * ranges + self.condition_count() * limits::CONDITION_BYTES
     }

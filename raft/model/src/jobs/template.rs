@@ -1,8 +1,10 @@
 //! Templates: job descriptions that users save to submit them later.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
+use crate::files::upload::Digest;
 use crate::unit::Timestamp;
 use crate::users::UserName;
 
@@ -17,4 +19,7 @@ pub struct Template {
     pub request: String,
     /// When it was last saved. `apply` sets it.
     pub changed_at: Timestamp,
+    /// The uploads that the request names. They are kept as long as the template.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub uploads: Vec<Digest>,
 }

@@ -73,6 +73,9 @@ impl State {
         let network = spec.network.unwrap_or(default);
         let restricted = match network {
             Network::None => None,
+            _ if spec.attachments().is_build && network == self.policy.software.build_network => {
+                None
+            }
             Network::Bridge if network == default => None,
             Network::Bridge => Some(("bridge", &policy.bridge_access)),
             Network::Host => Some(("host", &policy.host_network_access)),

@@ -52,6 +52,9 @@ impl State {
         index.spec_bytes += bytes;
         self.spec_bytes += bytes;
         *entry(&mut self.queue_sizes, &job.spec.queue) += 1;
+        for upload in job.spec.attachments().ids() {
+            entry(&mut self.upload_jobs, &(job.owner.clone(), upload)).insert(job.id);
+        }
         for volume in &job.spec.volume_names() {
             entry(&mut self.volume_jobs, volume).insert(job.id);
         }
@@ -109,6 +112,9 @@ impl State {
         *queue_size -= 1;
         if *queue_size == 0 {
             self.queue_sizes.remove_mut(&spec.queue);
+        }
+        for upload in spec.attachments().ids() {
+            remove_from(&mut self.upload_jobs, &(job.owner.clone(), upload), id);
         }
         for volume in &spec.volume_names() {
             remove_from(&mut self.volume_jobs, volume, id);

@@ -53,6 +53,7 @@ impl State {
             RecordKey::Alarm(name) => self.alarms.get(name).map(encode),
             RecordKey::Template(user, name) => self.template(user, name).map(encode),
             RecordKey::UnneededJobs(word) => self.unneeded_jobs.get(word).map(encode),
+            RecordKey::Upload(user, id) => self.uploads.get(user, *id).map(encode),
             RecordKey::Authority => self.stored_authority().map(encode),
         }
     }
@@ -119,6 +120,7 @@ impl State {
                 self.templates.insert_mut((user, name), decode(bytes)?)
             }
             RecordKey::UnneededJobs(word) => self.unneeded_jobs.insert_mut(word, decode(bytes)?),
+            RecordKey::Upload(user, id) => self.uploads.put(&user, id, decode(bytes)?),
             RecordKey::Authority => self.authority = Arc::new(decode(bytes)?),
         }
         Ok(())
@@ -176,6 +178,11 @@ impl State {
                 RecordKey::Template(user, name)
             }),
             Table::UnneededJobs => keys(&self.unneeded_jobs, RecordKey::UnneededJobs),
+            Table::Upload => Box::new(self.uploads.users().flat_map(|user| {
+                self.uploads
+                    .of(user)
+                    .map(|(id, _)| RecordKey::Upload(user.clone(), id))
+            })),
             Table::Authority => {
                 Box::new((self.stored_authority().into_iter()).map(|_| RecordKey::Authority))
             }

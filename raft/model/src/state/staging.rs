@@ -19,7 +19,13 @@ impl State {
     /// volumes that its owner may no longer use.
     pub fn staging_access(&self, job: &Job, node: NodeId) -> Option<StagingAccess> {
         let (owner, spec) = (&job.owner, &job.spec);
-        let volumes = spec.staging.as_deref()?.volumes().into_keys();
+        if spec.staging.is_none() && spec.attachments().files.is_empty() {
+            return None;
+        }
+        let volumes = spec
+            .staging
+            .iter()
+            .flat_map(|staging| staging.volumes().into_keys());
         let volumes = volumes
             .filter_map(|name| Some((name.into(), self.volume_access(owner, spec, name).ok()?)));
         Some(StagingAccess {

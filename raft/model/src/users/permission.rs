@@ -35,6 +35,7 @@ impl Command {
             Command::CancelJobs(cancel) => own(Scope::Jobs, &cancel.by),
             Command::UpdateJobs(update) => own(Scope::Jobs, &update.by),
             Command::ControlJobs(control) => own(Scope::Jobs, &control.by),
+            Command::ChangeUpload(change) => own(Scope::Jobs, &change.user),
             Command::PutTemplate(template) => own(Scope::Jobs, &template.user),
             Command::RemoveTemplate(remove) => own(Scope::Jobs, &remove.user),
             Command::MarkJobLost(mark) => as_role(Role::Operator, Subject::Caller(&mark.by)),
@@ -74,6 +75,7 @@ impl Command {
             | Command::SetQuota(_)
             | Command::ResetUsage(_)
             | Command::SetJobPolicy(_)
+            | Command::SetSoftwarePolicy(_)
             | Command::SetSchedulerPolicy(_)
             | Command::PutIdentityProvider(_)
             | Command::SetNotificationPolicy(_)

@@ -43,7 +43,7 @@ pub(crate) fn commands(samples: &mut Samples) {
         SetAnnouncement,
         PutTemplate, RemoveTemplate,
         ChangeCa, ReportCertificate,
-        AuthorizeBackup, RecordBackup, Recover, ImportJobs);
+        AuthorizeBackup, RecordBackup, Recover, ImportJobs, ChangeUpload, SetSoftwarePolicy);
     samples.put_all(all, &values(), &form());
 }
 
@@ -52,6 +52,7 @@ pub(crate) fn values() -> Vec<Command> {
     [
         jobs(),
         nodes(),
+        crate::upload_fixtures::commands(),
         accounts(),
         projects_and_identities(),
         requests(),

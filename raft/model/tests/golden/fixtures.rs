@@ -169,6 +169,7 @@ pub(crate) fn spec() -> JobSpec {
         compat: Some(model::jobs::spec::Compat::Slurm),
         execution: Some(Arc::new(execution())),
         encrypted_env: None,
+        attachments: None,
         warning_signal: "USR1@60".parse().ok(),
         terminal: Some(model::sessions::TerminalSpec {
             rows: 40,
@@ -293,6 +294,7 @@ pub(crate) fn secret() -> Secret {
 
 pub(crate) fn template() -> Template {
     Template {
+        uploads: Vec::new(),
         user: "alice".into(),
         name: "align".into(),
         request: r#"{"cpu":2.0}"#.into(),

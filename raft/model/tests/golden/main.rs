@@ -11,6 +11,7 @@ mod permissions;
 mod policy_fixtures;
 mod records;
 mod scheduling_fixtures;
+mod upload_fixtures;
 
 use std::path::PathBuf;
 

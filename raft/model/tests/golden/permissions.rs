@@ -18,6 +18,7 @@ const TABLE: &str = "
     UpdateJobs jobs user
     ControlJobs jobs user
     PutTemplate jobs user
+    ChangeUpload jobs user
     RemoveTemplate jobs user
     MarkJobLost admin operator
     DrainNode admin operator
@@ -57,6 +58,7 @@ const TABLE: &str = "
     RemoveIdentityProvider admin admin
     ChangeCa admin admin
     ImportJobs admin admin
+    SetSoftwarePolicy admin admin
     ReportCertificate - -
     InitCluster - -
     CommitPlan - -

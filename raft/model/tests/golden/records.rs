@@ -169,6 +169,7 @@ fn record(samples: &mut Samples, table: Table) {
         Table::IdentityProvider => samples.put(name, &identity_provider(), &form()),
         Table::SshKey => samples.put(name, &ssh_key(), &form()),
         Table::Secret => samples.put(name, &secret(), &form()),
+        Table::Upload => crate::upload_fixtures::records(samples, name),
         Table::Task => tasks(samples, name),
         Table::UnsuccessfulJobs | Table::UnneededJobs => samples.put(name, &0x8001_u64, &form()),
         Table::FinishedParent => samples.put(name, &finished_parent(), &form()),
@@ -239,6 +240,7 @@ fn usage_history() -> UsageHistory {
 
 fn policy(samples: &mut Samples, name: &str) {
     let policy = Policy {
+        software: Default::default(),
         timeouts: timeouts(),
         previous_leases: Some(PreviousLeases {
             down_after: Millis(75_000),
@@ -333,7 +335,7 @@ pub(crate) fn keys(samples: &mut Samples) {
     let all = variants!(RecordKey: Meta, Policy, User, Token, JoinToken, Volume, Node, Spec, Job,
         IdempotencyKey, NodeCondition, Project, Queue, UsageHistory, IdentityProvider, SshKey,
         Secret, Task, UnsuccessfulJobs, FinishedParent, DiskUsage, Outbox, Reservation, Association,
-        Alarm, Template, Authority, UnneededJobs);
+        Alarm, Template, Authority, UnneededJobs, Upload);
     let keys = [
         RecordKey::Meta,
         RecordKey::Policy,
@@ -365,6 +367,7 @@ pub(crate) fn keys(samples: &mut Samples) {
         RecordKey::Template("alice".into(), "align".into()),
         RecordKey::Authority,
         RecordKey::UnneededJobs(4),
+        RecordKey::Upload("alice".into(), crate::upload_fixtures::ID),
     ];
     let form = Codec {
         encode: |key: &RecordKey| [key.table().name().as_bytes(), b"=", &key.bytes()].concat(),

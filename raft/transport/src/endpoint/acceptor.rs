@@ -186,11 +186,16 @@ impl Acceptor {
             (Protocol::Raft, Some(NodeRole::Worker)) => {
                 forbidden("a worker certificate is not allowed for Raft")
             }
-            (Protocol::Data | Protocol::Images | Protocol::Raft | Protocol::Worker, None) => {
-                forbidden("a node certificate is required")
-            }
+            (
+                Protocol::Data
+                | Protocol::Images
+                | Protocol::Raft
+                | Protocol::Uploads
+                | Protocol::Worker,
+                None,
+            ) => forbidden("a node certificate is required"),
             (Protocol::Raft, Some(NodeRole::Head))
-            | (Protocol::Images, Some(NodeRole::Head | NodeRole::Worker))
+            | (Protocol::Images | Protocol::Uploads, Some(NodeRole::Head | NodeRole::Worker))
             | (Protocol::Worker | Protocol::Data, Some(NodeRole::Head | NodeRole::Worker)) => {
                 Ok((protocol, peer))
             }

@@ -187,6 +187,7 @@ pub(super) fn raise_limits(quic: &quinn::Connection, protocol: Protocol) {
         Protocol::Data => 0,
         Protocol::Join | Protocol::Renew => limits::JOIN_STREAMS_MAX,
         Protocol::Images => limits::IMAGE_STREAMS_MAX,
+        Protocol::Uploads => limits::UPLOAD_STREAMS_MAX,
     };
     quic.set_max_concurrent_bi_streams(streams.into());
     let window = match protocol == Protocol::Images {

@@ -37,9 +37,12 @@ pub(crate) async fn dial(
     let mut config = quinn::ClientConfig::new(Arc::new(crypto));
     let keep_alive = match protocol {
         Protocol::Raft => limits::RAFT_KEEP_ALIVE_INTERVAL,
-        Protocol::Worker | Protocol::Data | Protocol::Join | Protocol::Images | Protocol::Renew => {
-            limits::KEEP_ALIVE_INTERVAL
-        }
+        Protocol::Worker
+        | Protocol::Data
+        | Protocol::Join
+        | Protocol::Images
+        | Protocol::Renew
+        | Protocol::Uploads => limits::KEEP_ALIVE_INTERVAL,
     };
     let (streams, window) = (limits::STREAMS_MAX, limits::CONNECTION_WINDOW);
     let mut transport = transport(streams, window, keep_alive);

@@ -8,6 +8,8 @@
 
 use model::AttemptId;
 use model::files::disk_usage::RemainingQuota;
+use model::files::record::RecordQuery;
+use model::users::FileRoot;
 use model::users::UserName;
 pub use primitives::{ArchiveKind, FileKind};
 use serde::{Deserialize, Serialize};
@@ -25,6 +27,9 @@ pub struct FilesRequest {
     pub path: String,
     /// What to do with the path.
     pub operation: FileOperation,
+    /// The directory that the path is relative to.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub root: FileRoot,
 }
 
 /// An operation on a path.
@@ -50,6 +55,21 @@ pub enum FileOperation {
     },
     /// Remove a file, or a directory and its contents.
     Remove,
+    /// Send logs or files as records. Their frames follow [`FilesResponse::Archive`].
+    Records(#[serde(with = "versioned::VariantSince::<2>")] RecordQuery),
+    /// Unpack a tar archive into a directory of a volume. Otherwise as `Write`.
+    #[serde(with = "versioned::UnitVariantSince::<2>")]
+    Unpack,
+}
+
+impl FileOperation {
+    /// True if it changes files.
+    pub fn is_write(&self) -> bool {
+        matches!(
+            self,
+            FileOperation::Write { .. } | FileOperation::Remove | FileOperation::Unpack
+        )
+    }
 }
 
 /// Response to a [`FilesRequest`].

@@ -4,14 +4,10 @@
 //! `Result<Descriptor, ImageError>`, and then sends the content in raw frames, if it was requested.
 //! An empty frame ends the content early; an [`ImageError`] follows it.
 
-use std::fmt;
-
 use model::Bytes;
+use model::files::upload::Digest;
 use model::jobs::assignment::AttemptRef;
 use serde::{Deserialize, Serialize};
-
-/// Prefix of a digest as text.
-const ALGORITHM: &str = "sha256:";
 
 /// Request for a part of an attempt's image. The head takes registry and repository from the job.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -49,30 +45,6 @@ pub struct Descriptor {
     pub size: u64,
     /// The media type that the registry reports.
     pub media_type: String,
-}
-
-/// A SHA-256 digest.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub struct Digest(pub [u8; 32]);
-
-impl Digest {
-    /// Parses `sha256:` and 64 hexadecimal digits.
-    pub fn parse(text: &str) -> Option<Digest> {
-        let mut bytes = [0; 32];
-        hex::decode_to_slice(text.strip_prefix(ALGORITHM)?, &mut bytes).ok()?;
-        Some(Digest(bytes))
-    }
-
-    /// The 64 hexadecimal digits.
-    pub fn hex(&self) -> String {
-        hex::encode(self.0)
-    }
-}
-
-impl fmt::Display for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{ALGORITHM}{}", self.hex())
-    }
 }
 
 /// Why a head does not send a part of an image. Never quotes the registry; the head logs the cause.

@@ -58,6 +58,7 @@ impl Message {
             follow: false,
         };
         let files = FilesRequest {
+            root: Default::default(),
             requester: "bob".into(),
             attempt,
             owner: "alice".into(),
@@ -347,7 +348,7 @@ async fn node_accepts_only_messages_head_messages() {
             let (head, addr) = listen(&cluster.head(1));
             let dialer = match protocol {
                 Protocol::Raft => cluster.head(2),
-                Protocol::Images => cluster.worker(6),
+                Protocol::Images | Protocol::Uploads => cluster.worker(6),
                 Protocol::Worker | Protocol::Data => cluster.worker(5),
                 // Only `transport::join` connects with it, and it receives no requests.
                 Protocol::Join | Protocol::Renew => continue,

@@ -11,6 +11,7 @@ mod frame;
 mod harness;
 mod images;
 mod job_session;
+mod uploads;
 
 use std::path::PathBuf;
 
@@ -34,6 +35,7 @@ fn message_encoding_matches_the_golden_file() {
     let mut samples = Samples::default();
     stream_requests(&mut samples);
     secrets(&mut samples);
+    uploads::put(&mut samples);
     session_messages(&mut samples);
     join_messages(&mut samples);
     files(&mut samples);
@@ -79,6 +81,7 @@ fn stream_requests(samples: &mut Samples) {
             kind: SecretRequestKind::Registry(1),
         }),
         StreamRequest::Files(FilesRequest {
+            root: Default::default(),
             requester: "bob".into(),
             attempt: fixtures::attempt_id(),
             owner: "alice".into(),
@@ -226,9 +229,11 @@ fn files(samples: &mut Samples) {
             }],
         },
         FileOperation::Remove,
+        FileOperation::Records(uploads::record_query()),
+        FileOperation::Unpack,
     ];
     samples.put_all(
-        variants!(FileOperation: List, Read, Archive, Write, Remove),
+        variants!(FileOperation: List, Read, Archive, Write, Remove, Records, Unpack),
         &operations,
         &framed(),
     );

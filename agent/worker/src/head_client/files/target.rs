@@ -3,14 +3,20 @@
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 use std::path::PathBuf;
 
 use agent_core::attempt_dir::AttemptDir;
+use model::AttemptId;
+use model::files::mount::denied_host_path;
+use model::users::FileRoot;
 use runtime::attempt_meta::AttemptMeta;
+use safepath::Credentials;
 use safepath::{PathError, Root, unescape};
 use transport::message::{FileError, FileOperation, FilesRequest};
 
 use super::error::FileErrorResponse;
+use crate::runner::RunnerOptions;
 
 /// A path in an open directory, and the operation on it.
 pub(super) struct FileTarget {
@@ -32,14 +38,6 @@ impl FileTarget {
         }
         response
     }
-}
-
-/// True if the operation changes files.
-pub(super) fn is_write(operation: &FileOperation) -> bool {
-    matches!(
-        operation,
-        FileOperation::Write { .. } | FileOperation::Remove
-    )
 }
 
 /// Opens the directory of an attempt, if it belongs to the user that the head names.
@@ -66,7 +64,7 @@ pub(super) fn open(
         );
         return Err(missing());
     }
-    if owner.closed && is_write(&request.operation) {
+    if owner.closed && request.operation.is_write() {
         return Err(FileErrorResponse {
             code: FileError::PermissionDenied,
             message: "the job runs as root: its files can be changed only after it has finished"
@@ -86,16 +84,86 @@ pub(super) fn open(
         Err(PathError::Missing(_)) => return Err(missing()),
         opened => opened?,
     };
-    let path = parse_path(&request.path).ok_or_else(|| FileErrorResponse {
-        code: FileError::InvalidPath,
-        message: "invalid escape in the path: use `\\xNN` with two lower-case hexadecimal digits"
-            .into(),
-    })?;
+    let path = requested_path(&request.path)?;
     Ok(FileTarget {
         root,
         path,
         operation: request.operation,
         closed: owner.closed,
+    })
+}
+
+/// Opens a volume, or the directory of another node's attempt.
+pub(super) fn open_foreign(
+    options: &RunnerOptions,
+    request: FilesRequest,
+) -> Result<FileTarget, FileErrorResponse> {
+    let (dir, ids) = locate(options, &request, request.attempt)?;
+    Ok(FileTarget {
+        root: open_root(&request.root, &dir, ids)?,
+        path: requested_path(&request.path)?,
+        operation: request.operation,
+        closed: false,
+    })
+}
+
+/// Finds the directory that a request addresses for an attempt, and the ids with which to use it.
+pub(super) fn locate(
+    options: &RunnerOptions,
+    request: &FilesRequest,
+    attempt: AttemptId,
+) -> Result<(PathBuf, Credentials), FileErrorResponse> {
+    let (dir, ids) = match &request.root {
+        FileRoot::Attempt => {
+            let meta = options
+                .storage
+                .read_meta(attempt)
+                .map_err(PathError::Reader)?;
+            let meta = meta
+                .filter(|meta| meta.is_owned_by(&request.owner))
+                .ok_or_else(no_directory)?;
+            return Ok((options.storage.dir_of(attempt, &meta), meta.ids()?));
+        }
+        FileRoot::Shared(ids) => (options.storage.shared_dir(attempt), ids),
+        FileRoot::Volume { host_path, ids } => (
+            denied_host_path(host_path)
+                .is_none()
+                .then(|| host_path.into()),
+            ids,
+        ),
+    };
+    let ids = runtime::attempt_meta::file_ids(ids.as_ref(), options.default_ids);
+    Ok((
+        dir.ok_or_else(no_directory)?,
+        Credentials::new(ids.uid, ids.gid, ids.groups)?,
+    ))
+}
+
+pub(super) fn open_root(
+    root: &FileRoot,
+    dir: &Path,
+    ids: Credentials,
+) -> Result<Root, FileErrorResponse> {
+    let opened = match root {
+        FileRoot::Volume { .. } => Root::open_configured(dir, ids),
+        FileRoot::Attempt | FileRoot::Shared(_) => Root::open(dir, ids),
+    };
+    // The error would reveal the path on the node.
+    opened.map_err(|_| no_directory())
+}
+
+pub(super) fn no_directory() -> FileErrorResponse {
+    FileErrorResponse {
+        code: FileError::NoDirectory,
+        message: "the directory does not exist on this node".into(),
+    }
+}
+
+pub(super) fn requested_path(text: &str) -> Result<PathBuf, FileErrorResponse> {
+    parse_path(text).ok_or_else(|| FileErrorResponse {
+        code: FileError::InvalidPath,
+        message: "invalid escape in the path: use `\\xNN` with two lower-case hexadecimal digits"
+            .into(),
     })
 }
 

@@ -4,12 +4,14 @@ use std::io::{self, ErrorKind, Read};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
+use safepath::CopyOptions;
 use tokio::sync::{mpsc, oneshot};
 use transport::message::FilesResponse;
 use transport::{Stream, TransportError};
 
 use super::error::FileErrorResponse;
 use super::target::FileTarget;
+use super::target::blocking;
 use crate::files::disk_usage::QuotaReservation;
 use crate::head_client::free_space::FreeSpace;
 
@@ -24,17 +26,32 @@ enum Chunk {
 }
 
 /// Reader of the writing thread.
-struct ChannelReader<'a> {
+struct ChannelReader {
     chunks: mpsc::Receiver<Chunk>,
     current: Bytes,
     ended: bool,
+}
+
+/// Counts what is read against the limits of a job directory.
+struct CountedReader<'a> {
+    reader: ChannelReader,
     /// Remaining bytes of this upload's limit.
     remaining: u64,
     free_space: Arc<FreeSpace>,
     quota: &'a mut QuotaReservation,
 }
 
-impl Read for ChannelReader<'_> {
+impl ChannelReader {
+    fn new(chunks: mpsc::Receiver<Chunk>) -> ChannelReader {
+        ChannelReader {
+            chunks,
+            current: Bytes::new(),
+            ended: false,
+        }
+    }
+}
+
+impl Read for ChannelReader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.current.is_empty() && !self.ended {
             match self.chunks.blocking_recv() {
@@ -45,6 +62,13 @@ impl Read for ChannelReader<'_> {
         }
         let count = self.current.len().min(into.len());
         self.current.copy_to_slice(&mut into[..count]);
+        Ok(count)
+    }
+}
+
+impl Read for CountedReader<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let count = self.reader.read(into)?;
         // `Root::write` reports an upload above its own limit.
         if let Some(remaining) = self.remaining.checked_sub(count as u64) {
             self.quota.grow(count as u64)?;
@@ -69,10 +93,8 @@ pub(super) async fn receive(
     let (chunks, queue) = mpsc::channel(QUEUE_MAX);
     let (result_tx, result_rx) = oneshot::channel();
     tokio::task::spawn_blocking(move || {
-        let reader = ChannelReader {
-            chunks: queue,
-            current: Bytes::new(),
-            ended: false,
+        let reader = CountedReader {
+            reader: ChannelReader::new(queue),
             remaining: limit,
             free_space,
             quota: &mut quota,
@@ -92,6 +114,29 @@ pub(super) async fn receive(
         Err(_) => return Err(TransportError::Closed("the upload thread panicked".into())),
     };
     stream.sender.send(&response).await
+}
+
+/// Receives a tar archive, and unpacks it into a volume.
+pub(super) async fn unpack(target: FileTarget, stream: &mut Stream) -> Result<(), TransportError> {
+    stream.sender.send(&FilesResponse::Ready).await?;
+    let (chunks, queue) = mpsc::channel(QUEUE_MAX);
+    let unpacked = blocking(move || {
+        let mut options = CopyOptions {
+            temporary_name: &format!(".go-copy-{:x}", getrandom::u64().unwrap_or_default()),
+            is_durable: false,
+            reserve: &mut |_| Ok(()),
+        };
+        target
+            .root
+            .unpack(ChannelReader::new(queue), &target.path, &mut options)?;
+        Ok(FilesResponse::Done { bytes: 0 })
+    });
+    let (unpacked, forwarded) = tokio::join!(unpacked, forward(chunks, stream));
+    forwarded?;
+    stream
+        .sender
+        .send(&unpacked.unwrap_or_else(FileErrorResponse::into_response))
+        .await
 }
 
 /// Forwards chunks until the end of the upload, or until the writing thread has failed.

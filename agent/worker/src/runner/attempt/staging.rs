@@ -32,11 +32,13 @@ pub(super) struct FetchedInputs {
 impl AttemptRunner {
     /// True if the attempt has inputs that were not fetched yet.
     pub(super) fn needs_inputs(&self) -> bool {
-        self.inputs.is_none()
-            && !self.is_between_steps()
-            && self
-                .staging()
-                .is_some_and(|staging| !staging.inputs.is_empty())
+        let attachments = self.assignment.spec.attachments();
+        let has_uploads = self.shared.runtime.uses_workdir()
+            && (!attachments.files.is_empty() || attachments.build.is_some());
+        let has_inputs = self
+            .staging()
+            .is_some_and(|staging| !staging.inputs.is_empty());
+        self.inputs.is_none() && !self.is_between_steps() && (has_uploads || has_inputs)
     }
 
     /// Milliseconds of the time limit that fetching the inputs has used.
@@ -69,11 +71,12 @@ impl AttemptRunner {
             .disk_usage
             .reservation(quotas.unwrap_or_default());
         let storage = self.shared.options.storage.clone();
+        let uploads = self.shared.options.uploads.clone();
         let limit = self.assignment.spec.time_limit;
         let limit = limit.map_or(TRANSFER_TIMEOUT, |limit| Duration::from_millis(limit.0));
         let started = Instant::now();
         let fetched = self.transfer(limit, move |transfer| {
-            transfer.fetch_inputs(&secrets, &storage, &mut quota)?;
+            transfer.fetch_inputs(&secrets, uploads.as_ref(), &storage, &mut quota)?;
             Ok(quota)
         });
         match fetched.await {
@@ -94,6 +97,17 @@ impl AttemptRunner {
     /// Copies the outputs, and changes the outcome if that fails. Returns `None` if a stop request
     /// has interrupted it, which changes the outcome as well.
     pub(super) async fn copy_outputs(&self, mut result: AttemptOutcome) -> Option<AttemptOutcome> {
+        if self.assignment.spec.attachments().is_build
+            && result.outcome == Outcome::Succeeded
+            && self.shared.runtime.uses_workdir()
+        {
+            let uploads = self.shared.options.uploads.clone();
+            let store = move |transfer: &Transfer| transfer.store_environment(uploads.as_ref());
+            if let Err(error) = self.transfer(TRANSFER_TIMEOUT, store).await? {
+                result.add_note(&error.message);
+                result.outcome = Outcome::OutputFailed;
+            }
+        }
         let has_outputs = self
             .staging()
             .is_some_and(|staging| !staging.outputs.is_empty());

@@ -63,6 +63,7 @@ impl ApplyContext<'_> {
         self.check_queue(by, spec)?;
         check_warning_signal(spec)?;
         self.resolve_container(by, spec)?;
+        self.resolve_attachments(by, spec)?;
         self.check_recipients(by, spec)?;
         self.state.check_staging(by, spec)?;
         if let Some(staging) = spec.staging.as_mut().map(Arc::make_mut) {

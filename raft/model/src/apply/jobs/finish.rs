@@ -143,6 +143,9 @@ impl ApplyContext<'_> {
         let Some(job) = self.state.remove_job(id) else {
             return;
         };
+        for upload in job.spec.attachments().ids() {
+            self.use_upload(&job.owner, upload);
+        }
         let tasks = job.tasks.values().map(|task| RecordKey::Task(task.id));
         self.changes
             .dirty

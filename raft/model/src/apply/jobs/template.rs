@@ -29,6 +29,9 @@ impl ApplyContext<'_> {
                 return Err(limit_exceeded("templates", TEMPLATES_MAX));
             }
         }
+        for id in &template.uploads {
+            self.upload("uploads", &user, *id)?;
+        }
         template.changed_at = self.now();
         self.mark_dirty(RecordKey::Template(user.clone(), name.clone()));
         self.state.templates.insert_mut((user, name), template);

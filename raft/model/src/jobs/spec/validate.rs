@@ -1,6 +1,7 @@
 //! Validation of a [`JobSpec`] by itself. Whether a node is large enough is decided by the
 //! scheduler, whether the owner may submit it by `apply`.
 
+mod attachments;
 mod execution;
 mod staging;
 mod version;
@@ -46,6 +47,7 @@ impl JobSpec {
         self.validate_notify(&mut errors);
         errors.extend(self.staging_error());
         errors.extend(self.array_error());
+        errors.extend(self.attachment_error());
         errors.extend(self.dependency_error());
         errors.extend(self.terminal_error());
         errors.extend(self.execution_error());

@@ -1,0 +1,308 @@
+//! Sends the logs or files of many attempts, or those of a volume, as records in one stream.
+
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use agent_core::error_chain::error_chain;
+use model::AttemptId;
+use model::files::record::{Record, RecordKind, RecordQuery, Section, Tail, log_name};
+use model::users::FileRoot;
+use safepath::limits::PAGE_MAX;
+use safepath::{Kind, PathError, Root, as_user, escape};
+use tokio::sync::mpsc;
+use transport::limits::FILE_FRAME_MAX;
+use transport::message::{FileError, FilesRequest, FilesResponse};
+use transport::{Stream, TransportError};
+
+use super::error::FileErrorResponse;
+use super::target::{locate, no_directory, open_root, parse_path, requested_path};
+use crate::files::log_options;
+use crate::head_client::credit_sender::CreditSender;
+use crate::runner::{Runner, RunnerOptions};
+
+/// Bytes of a file in one record. The rest of a frame has room for the longest escaped path.
+const SECTION_BYTES_MAX: usize = FILE_FRAME_MAX - (32 << 10);
+/// A frame that is not full is sent after this time, so that slow storage does not look dead.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
+/// Bytes that are searched for line ends at once.
+const TAIL_BLOCK_BYTES: usize = 16 << 10;
+
+/// Collects records into frames. Its methods fail only if the head has stopped reading.
+struct Writer {
+    frames: mpsc::Sender<Vec<u8>>,
+    frame: Vec<u8>,
+    flushed_at: Instant,
+    /// The file and the offset before which nothing of the current attempt is sent.
+    resume: Option<(PathBuf, u64)>,
+}
+
+/// The head has stopped reading.
+struct Closed;
+
+pub(super) async fn send(
+    runner: Arc<Runner>,
+    request: FilesRequest,
+    query: RecordQuery,
+    stream: &mut Stream,
+) -> Result<(), TransportError> {
+    stream.sender.send(&FilesResponse::Archive).await?;
+    let (frames, mut queue) = mpsc::channel(1);
+    let reader = tokio::task::spawn_blocking(move || {
+        let resume = query
+            .resume
+            .as_ref()
+            .and_then(|at| Some((parse_path(&at.path)?, at.offset)));
+        let mut writer = Writer {
+            frames,
+            frame: Vec::new(),
+            flushed_at: Instant::now(),
+            resume,
+        };
+        for attempt in [request.attempt].iter().chain(&query.further) {
+            match writer.attempt(runner.options(), &request, &query, *attempt) {
+                Ok(sent) => sent?,
+                Err(error) if error.code == FileError::NoDirectory => {
+                    writer.push(Path::new(""), RecordKind::Removed)?
+                }
+                Err(error) => writer.push(Path::new(""), RecordKind::Unreadable(error.message))?,
+            }
+            writer.push(Path::new(""), RecordKind::End)?;
+            writer.resume = None;
+        }
+        writer.flush()
+    });
+    let mut sender = CreditSender::new(stream);
+    while let Some(frame) = queue.recv().await {
+        sender.send(&frame).await?;
+    }
+    reader
+        .await
+        .map(drop)
+        .map_err(|panic| TransportError::Closed(panic.to_string()))
+}
+
+impl Writer {
+    /// Sends one attempt, unless its directory cannot be opened.
+    fn attempt(
+        &mut self,
+        options: &RunnerOptions,
+        request: &FilesRequest,
+        query: &RecordQuery,
+        attempt: AttemptId,
+    ) -> Result<Result<(), Closed>, FileErrorResponse> {
+        let (dir, ids) = locate(options, request, attempt)?;
+        // Logs are opened as root, which is safe only in a directory that root owns.
+        if !query.logs.is_empty() && !matches!(request.root, FileRoot::Volume { .. }) {
+            return self.logs(&dir, query).ok_or_else(no_directory);
+        }
+        let path = requested_path(&request.path)?;
+        let root = open_root(&request.root, &dir, ids)?;
+        Ok(as_user(root.ids(), || match root.open_file(&path) {
+            Ok(opened) => self.file(&path, &opened.file),
+            Err(PathError::Directory(_)) => self.directory(&root, &path),
+            Err(PathError::Missing(_)) => self.push(&path, RecordKind::Absent),
+            Err(error) => self.unreadable(&path, &error),
+        })?)
+    }
+
+    /// Sends the logs that are not empty. `None` if the directory does not exist.
+    fn logs(&mut self, dir: &Path, query: &RecordQuery) -> Option<Result<(), Closed>> {
+        let names = Vec::from_iter(query.logs.iter().map(|stream| Path::new(log_name(*stream))));
+        let first = names
+            .iter()
+            .position(|name| self.resumed_offset(name).is_some());
+        for name in &names[first.unwrap_or(0)..] {
+            let opened = log_options()
+                .read(true)
+                .open(dir.join(name))
+                .and_then(|file| {
+                    let mut section = whole(&file)?;
+                    section.offset = match (self.resumed_offset(name), query.tail) {
+                        (Some(offset), _) => offset,
+                        (None, Some(tail)) => start_of_tail(&file, section.size, tail)?,
+                        (None, None) => 0,
+                    };
+                    Ok((file, section))
+                });
+            let sent = match opened {
+                Ok((file, section)) if section.offset < section.size => {
+                    self.sections(name, &file, section)
+                }
+                Ok(_) => Ok(()),
+                Err(error) if error.kind() == ErrorKind::NotFound => {
+                    dir.exists().then_some(Ok(()))?
+                }
+                Err(error) => self.unreadable(name, &error),
+            };
+            if sent.is_err() {
+                return Some(sent);
+            }
+        }
+        Some(Ok(()))
+    }
+
+    /// The depth is limited, because `root` rejects paths with too many components.
+    fn directory(&mut self, root: &Root, dir: &Path) -> Result<(), Closed> {
+        self.push(dir, RecordKind::Directory)?;
+        let mut after = None;
+        loop {
+            let mut page = match root.list(dir, after.as_deref(), PAGE_MAX) {
+                Ok(page) => page,
+                Err(error) => return self.unreadable(dir, &error),
+            };
+            for entry in &page.entries {
+                let path = dir.join(&entry.name);
+                if self
+                    .resume
+                    .as_ref()
+                    .is_some_and(|(at, _)| path < *at && !at.starts_with(&path))
+                {
+                    continue;
+                }
+                match (entry.kind, &entry.target) {
+                    (Kind::Directory, _) => self.directory(root, &path)?,
+                    (_, Some(target)) => {
+                        self.push(&path, RecordKind::Link(escape(target.as_bytes())))?
+                    }
+                    (_, None) => match root.open_file(&path) {
+                        Ok(opened) => self.file(&path, &opened.file)?,
+                        Err(error) => self.unreadable(&path, &error)?,
+                    },
+                }
+            }
+            if !page.more {
+                return Ok(());
+            }
+            after = page.entries.pop().map(|last| last.name).or(after);
+        }
+    }
+
+    fn file(&mut self, path: &Path, file: &File) -> Result<(), Closed> {
+        match whole(file) {
+            Ok(section) => {
+                let offset = self.resumed_offset(path).unwrap_or(0).min(section.size);
+                self.sections(path, file, Section { offset, ..section })
+            }
+            Err(error) => self.unreadable(path, &error),
+        }
+    }
+
+    /// Sends a file from the offset of `section`, in at least one record.
+    fn sections(&mut self, path: &Path, file: &File, mut section: Section) -> Result<(), Closed> {
+        loop {
+            let rest = usize::try_from(section.size - section.offset).unwrap_or(usize::MAX);
+            section.length = rest.min(SECTION_BYTES_MAX);
+            let record_start = self.begin(path, RecordKind::File(section))?;
+            let start = self.frame.len();
+            self.frame.resize(start + section.length, 0);
+            if let Err(error) = file.read_exact_at(&mut self.frame[start..], section.offset) {
+                self.frame.truncate(record_start);
+                if error.kind() == ErrorKind::UnexpectedEof {
+                    return self.push(
+                        path,
+                        RecordKind::Unreadable("it was truncated while it was read".into()),
+                    );
+                }
+                return self.unreadable(path, &error);
+            }
+            section.offset += section.length as u64;
+            if section.offset == section.size {
+                return Ok(());
+            }
+        }
+    }
+
+    fn resumed_offset(&self, path: &Path) -> Option<u64> {
+        self.resume
+            .as_ref()
+            .filter(|(at, _)| at == path)
+            .map(|(_, offset)| *offset)
+    }
+
+    fn unreadable(
+        &mut self,
+        path: &Path,
+        error: &(dyn std::error::Error + 'static),
+    ) -> Result<(), Closed> {
+        self.push(path, RecordKind::Unreadable(error_chain(error)))
+    }
+
+    fn push(&mut self, path: &Path, kind: RecordKind) -> Result<(), Closed> {
+        self.begin(path, kind).map(drop)
+    }
+
+    /// Appends a record to a frame with room for its bytes, and returns where it starts.
+    fn begin(&mut self, path: &Path, kind: RecordKind) -> Result<usize, Closed> {
+        let record = Record {
+            path: escape(path.as_os_str().as_bytes()),
+            kind,
+        };
+        let mut encoded = Vec::new();
+        record.encode(&mut encoded);
+        let is_full = self.frame.len() + encoded.len() + record.length() > FILE_FRAME_MAX;
+        if is_full || self.flushed_at.elapsed() > FLUSH_INTERVAL {
+            self.flush()?;
+        }
+        let start = self.frame.len();
+        self.frame.extend(encoded);
+        Ok(start)
+    }
+
+    fn flush(&mut self) -> Result<(), Closed> {
+        let sent = self.frames.blocking_send(std::mem::take(&mut self.frame));
+        self.flushed_at = Instant::now();
+        sent.map_err(|_| Closed)
+    }
+}
+
+/// The section that begins a file, without its length.
+fn whole(file: &File) -> io::Result<Section> {
+    let metadata = file.metadata()?;
+    let modified = metadata
+        .modified()?
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
+    Ok(Section {
+        size: metadata.len(),
+        modified_ms: u64::try_from(modified.as_millis()).unwrap_or(0),
+        is_executable: metadata.mode() & 0o100 != 0,
+        ..Section::default()
+    })
+}
+
+/// The offset of the last lines of a file. A line end at the very end begins no line.
+fn start_of_tail(file: &File, size: u64, tail: Tail) -> io::Result<u64> {
+    if tail.lines == 0 {
+        return Ok(size);
+    }
+    let first = size.saturating_sub(tail.bytes);
+    let mut end = size.saturating_sub(1);
+    let mut lines = tail.lines;
+    while end > first {
+        let mut block = vec![
+            0;
+            usize::try_from(end - first)
+                .unwrap_or(usize::MAX)
+                .min(TAIL_BLOCK_BYTES)
+        ];
+        end -= block.len() as u64;
+        file.read_exact_at(&mut block, end)?;
+        for (index, _) in block
+            .iter()
+            .enumerate()
+            .rev()
+            .filter(|(_, byte)| **byte == b'\n')
+        {
+            lines -= 1;
+            if lines == 0 {
+                return Ok(end + index as u64 + 1);
+            }
+        }
+    }
+    Ok(first)
+}

@@ -1,0 +1,273 @@
+//! Receives the records of nodes, and writes them to the body of a response.
+
+use std::collections::BTreeMap;
+
+use api_types::files::record::{FileRecord, FileRecordKind};
+use axum::body::Body;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use bytes::{Buf, Bytes};
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+use model::files::record::{Record, RecordKind, RecordQuery};
+use model::users::{FileRoot, UserName};
+use model::{JobId, NodeId};
+use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::stream::{JobStream, from_node};
+use crate::BackendError;
+use crate::admission::pool::Permit;
+use crate::backend::files::{Content, FileRef};
+use crate::jobs::record::AttemptInfo;
+use crate::service::caller::Caller;
+use crate::service::error::Error;
+
+/// Bytes of a response that are collected before they are sent.
+const CHUNK_BYTES_MIN: usize = 32 << 10;
+
+/// The records of one request to one node.
+pub(super) struct NodeRecords {
+    frames: Content,
+    frame: Bytes,
+}
+
+/// Reads the attempts of one job from their nodes, a batch at a time.
+pub(super) struct Nodes<'a> {
+    caller: &'a Caller,
+    owner: UserName,
+    path: String,
+    query: RecordQuery,
+    /// The streams of the current batch, and why nodes have failed. Those are not asked again.
+    streams: BTreeMap<NodeId, Result<NodeRecords, BackendError>>,
+}
+
+/// The body of a response.
+pub(super) struct Output {
+    chunks: mpsc::Sender<Result<Bytes, BackendError>>,
+    buffer: Vec<u8>,
+}
+
+impl NodeRecords {
+    pub(super) async fn open(
+        caller: &Caller,
+        file: FileRef,
+        query: RecordQuery,
+    ) -> Result<NodeRecords, BackendError> {
+        let frames = from_node(caller.service.backend().files().records(file, query)).await?;
+        Ok(NodeRecords {
+            frames,
+            frame: Bytes::new(),
+        })
+    }
+
+    /// The next record with its bytes; `None` at the end of an attempt.
+    pub(super) async fn next(&mut self) -> Result<Option<(FileRecord, Bytes)>, BackendError> {
+        let malformed = || BackendError::Unreachable("its response is incomplete".into());
+        while self.frame.is_empty() {
+            self.frame =
+                from_node(async { self.frames.next().await.ok_or_else(malformed)? }).await?;
+        }
+        let (record, encoded) = Record::decode(&self.frame).ok_or_else(malformed)?;
+        self.frame.advance(encoded);
+        let content = self.frame.split_to(record.length());
+        Ok(to_api(record).map(|record| (record, content)))
+    }
+}
+
+impl<'a> Nodes<'a> {
+    pub(super) fn new(
+        caller: &'a Caller,
+        owner: UserName,
+        path: String,
+        query: RecordQuery,
+    ) -> Nodes<'a> {
+        Nodes {
+            caller,
+            owner,
+            path,
+            query,
+            streams: BTreeMap::new(),
+        }
+    }
+
+    /// Requests the attempts of a batch from all their nodes at once. If `resumes`, the position of
+    /// the query is in the first of them.
+    pub(super) async fn request(&mut self, attempts: &[&AttemptInfo], resumes: bool) {
+        self.streams.retain(|_, stream| stream.is_err());
+        let mut resume = self.query.resume.take().filter(|_| resumes);
+        let mut requests = BTreeMap::<NodeId, (FileRef, RecordQuery)>::new();
+        for attempt in attempts
+            .iter()
+            .filter(|attempt| !self.streams.contains_key(&attempt.node))
+        {
+            if let Some((_, query)) = requests.get_mut(&attempt.node) {
+                query.further.push(attempt.id);
+                continue;
+            }
+            let file = FileRef {
+                requester: self.caller.name().clone(),
+                attempt: attempt.id,
+                node: attempt.node,
+                owner: self.owner.clone(),
+                path: self.path.clone(),
+                root: FileRoot::Attempt,
+            };
+            requests.insert(
+                attempt.node,
+                (
+                    file,
+                    RecordQuery {
+                        resume: resume.take(),
+                        ..self.query.clone()
+                    },
+                ),
+            );
+        }
+        let caller = self.caller;
+        let opened = requests
+            .into_iter()
+            .map(|(node, (file, query))| async move {
+                (node, NodeRecords::open(caller, file, query).await)
+            });
+        self.streams.extend(join_all(opened).await);
+    }
+
+    /// The next record of a node; `None` at the end of an attempt. Fails with a message for users.
+    pub(super) async fn next(
+        &mut self,
+        node: NodeId,
+    ) -> Result<Option<(FileRecord, Bytes)>, String> {
+        let result = match self.streams.get_mut(&node) {
+            Some(Ok(records)) => records.next().await,
+            Some(Err(error)) => Err(error.clone()),
+            None => Ok(None),
+        };
+        result.map_err(|error| {
+            let state = self.caller.service.state();
+            let message = format!(
+                "{}: {error}",
+                state.node(node).map_or("a removed node", |node| &node.name)
+            );
+            self.streams.insert(node, Err(error));
+            message
+        })
+    }
+
+    /// True if [`Nodes::next`] must wait for the node.
+    pub(super) fn must_wait(&self, node: NodeId) -> bool {
+        matches!(self.streams.get(&node), Some(Ok(records)) if records.frame.is_empty())
+    }
+}
+
+impl Output {
+    /// Responds with what `produce` writes. It is aborted when the client leaves or loses access.
+    pub(super) fn respond<F>(
+        caller: &Caller,
+        job: Option<JobId>,
+        permits: (Permit, Permit),
+        produce: impl FnOnce(Output) -> F,
+    ) -> Response
+    where
+        F: Future<Output = Result<(), Error>> + Send + 'static,
+    {
+        let (chunks, mut receiver) = mpsc::channel(1);
+        let produced = produce(Output {
+            chunks: chunks.clone(),
+            buffer: Vec::new(),
+        });
+        let producer = AbortOnDropHandle::new(tokio::spawn(async move {
+            if let Err(error) = produced.await {
+                let _ = chunks
+                    .send(Err(BackendError::Rejected(error.detail.clone())))
+                    .await;
+            }
+        }));
+        let content = stream::poll_fn(move |context| {
+            let _owned = &producer;
+            receiver.poll_recv(context)
+        });
+        let content = JobStream::new(Box::pin(content), caller.clone(), job, permits);
+        let headers = [
+            (header::CONTENT_TYPE, "application/octet-stream"),
+            (header::CONTENT_DISPOSITION, "attachment"),
+        ];
+        (headers, Body::from_stream(content)).into_response()
+    }
+
+    pub(super) async fn write(&mut self, record: &FileRecord, content: &[u8]) {
+        // Records have only strings as keys, so this cannot fail.
+        let _ = serde_json::to_writer(&mut self.buffer, record);
+        self.buffer.push(b'\n');
+        self.buffer.extend_from_slice(content);
+        if self.buffer.len() >= CHUNK_BYTES_MIN {
+            self.flush().await;
+        }
+    }
+
+    pub(super) async fn flush(&mut self) {
+        if !self.buffer.is_empty() {
+            // Without a receiver, this task is being aborted.
+            let _ = self
+                .chunks
+                .send(Ok(std::mem::take(&mut self.buffer).into()))
+                .await;
+        }
+    }
+
+    pub(super) async fn finish(mut self) {
+        self.write(&of_kind(FileRecordKind::End), &[]).await;
+        self.flush().await;
+    }
+}
+
+/// Fails while some nodes run a release that cannot send records.
+pub(super) fn require_version(caller: &Caller) -> Result<(), Error> {
+    if caller.service.state().meta().version < 2 {
+        return Err(Error::conflict(
+            "this needs cluster version 2",
+            "ask an administrator to complete the upgrade",
+        ));
+    }
+    Ok(())
+}
+
+pub(super) fn of_kind(kind: FileRecordKind) -> FileRecord {
+    FileRecord {
+        kind,
+        ..FileRecord::default()
+    }
+}
+
+pub(super) fn failure(kind: FileRecordKind, message: String) -> FileRecord {
+    FileRecord {
+        message: Some(message),
+        ..of_kind(kind)
+    }
+}
+
+fn to_api(record: Record) -> Option<FileRecord> {
+    let converted = match record.kind {
+        RecordKind::File(section) => FileRecord {
+            offset: section.offset,
+            length: section.length,
+            size_bytes: section.size,
+            modified_ms: section.modified_ms,
+            executable: section.is_executable,
+            ..of_kind(FileRecordKind::File)
+        },
+        RecordKind::Directory => of_kind(FileRecordKind::Directory),
+        RecordKind::Link(target) => FileRecord {
+            target: Some(target),
+            ..of_kind(FileRecordKind::Link)
+        },
+        RecordKind::Absent => of_kind(FileRecordKind::Absent),
+        RecordKind::Removed => failure(FileRecordKind::Removed, BackendError::Missing.to_string()),
+        RecordKind::Unreadable(reason) => failure(FileRecordKind::Unavailable, reason),
+        RecordKind::End => return None,
+    };
+    Some(FileRecord {
+        path: record.path,
+        ..converted
+    })
+}

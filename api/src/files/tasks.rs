@@ -1,0 +1,344 @@
+//! Reads many tasks of an array in one request: their records, last lines, logs and files.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use api_types::files::record::{FileRecord, FileRecordKind, TaskFilesQuery};
+use api_types::jobs::tasks::{TASK_PAGE_MAX, TaskQuery};
+use api_types::jobs::{Job, JobPage};
+use axum::response::Response;
+use model::JobRef;
+use model::files::record::{Position, RecordQuery, Tail};
+use model::users::{Role, Scope};
+
+use super::records::{Nodes, Output, failure, of_kind, require_version};
+use crate::backend::LogStream;
+use crate::front_end::extract::{JobIdPath, Query};
+use crate::jobs::record::AttemptInfo;
+use crate::jobs::tasks::{Selection, Tasks};
+use crate::jobs::view::View;
+use crate::limits::{PAGE_MAX, TASK_READ_NODES_MAX};
+use crate::service::Snapshot;
+use crate::service::caller::Caller;
+use crate::service::error::{Code, Error};
+
+/// Tasks that are requested from their nodes at once.
+const BATCH_TASKS_MAX: usize = 512;
+/// A page ends early when it has about this size, or has taken this time.
+const PAGE_BYTES_MAX: usize = 8 << 20;
+const PAGE_TIME_MAX: Duration = Duration::from_secs(1);
+/// The usual size of an attempt or a task in JSON, without the texts of its user.
+const RECORD_BYTES: usize = 512;
+/// How far `tail` reaches back.
+const TAIL_BYTES_MAX: u64 = 64 << 20;
+/// The end of a log in which its last line is sought.
+const LAST_LINES: Tail = Tail {
+    lines: 8,
+    bytes: 2 << 10,
+};
+const LAST_LINE_CHARS_MAX: usize = 300;
+
+/// A task of a batch.
+struct Planned {
+    header: FileRecord,
+    attempt: Result<Option<AttemptInfo>, Error>,
+}
+
+/// List the tasks of an array, by index.
+///
+/// A job that is no array is its own only task.
+#[utoipa::path(
+    get, path = "/jobs/{id}/tasks", tag = "jobs",
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), TaskQuery),
+    responses((status = 200, body = JobPage, headers(("GoDocker-Index" = u64)))),
+)]
+pub(crate) async fn list_tasks(
+    caller: Caller,
+    JobIdPath(id): JobIdPath,
+    Query(query): Query<TaskQuery>,
+) -> Result<Snapshot<JobPage>, Error> {
+    caller.require(Scope::Read, Role::User)?;
+    let limit = query.limit.unwrap_or(PAGE_MAX);
+    if !(1..=TASK_PAGE_MAX).contains(&limit) {
+        return Err(Error::invalid(
+            "limit",
+            format!("must be 1 to {TASK_PAGE_MAX}"),
+            "get further pages with `cursor`",
+        ));
+    }
+    let first = query.cursor.as_deref().map_or(Ok(0), str::parse);
+    let first =
+        first.map_err(|_| Error::invalid("cursor", "is not an index", "use `next_cursor`"))?;
+    let _permit = caller.permit(&caller.service.admission.task_reads)?;
+    let snapshot = caller.service.linearizable_snapshot().await?;
+    let selection = Selection {
+        indices: query.tasks.as_deref(),
+        states: query.state.as_deref(),
+        first,
+    };
+    let mut tasks = Tasks::select(&caller, &snapshot, id, selection).await?;
+    let view = if query.full == Some(true) {
+        View::Full
+    } else {
+        View::Basic
+    };
+
+    let deadline = Instant::now() + PAGE_TIME_MAX;
+    let mut page = JobPage::default();
+    let mut attempts = Vec::new();
+    let mut bytes = 0;
+    while let Some(index) = tasks.advance().await? {
+        let is_late = !page.items.is_empty() && Instant::now() > deadline;
+        if page.items.len() == limit as usize || bytes > PAGE_BYTES_MAX || is_late {
+            page.next_cursor = Some(index.to_string());
+            break;
+        }
+        let mut task = tasks
+            .record
+            .to_api_as(&snapshot.data, caller.service.now(), view);
+        task.entry = tasks.sample(index).await;
+        bytes += estimated_bytes(&task);
+        page.items.push(task);
+        attempts.push(
+            tasks
+                .record
+                .attempt(None)
+                .ok()
+                .flatten()
+                .filter(|attempt| attempt.started),
+        );
+    }
+    if query.last_line == Some(true) && require_version(&caller).is_ok() {
+        let query = RecordQuery {
+            logs: vec![LogStream::Stdout, LogStream::Stderr],
+            tail: Some(LAST_LINES),
+            ..RecordQuery::default()
+        };
+        let nodes = Nodes::new(&caller, tasks.record.owner().clone(), String::new(), query);
+        add_last_lines(nodes, &mut page.items, &attempts).await;
+    }
+    Ok(snapshot.with(page))
+}
+
+/// Read logs or files of many tasks in one stream.
+///
+/// The response is a sequence of records: one line of JSON each, followed by `length` bytes. Tasks
+/// that cannot be read have a record with the reason, and the others are delivered. If the record
+/// `end` is missing, resume at any head with `from_task`, `from_path` and `from_offset`.
+#[utoipa::path(
+    get, path = "/jobs/{id}/tasks/files", tag = "files",
+    params(("id" = String, Path, description = "Job (`42`) or task (`42_7`)"), TaskFilesQuery),
+    responses((status = 200, body = FileRecord, content_type = "application/octet-stream")),
+)]
+pub(crate) async fn read_task_files(
+    caller: Caller,
+    JobIdPath(id): JobIdPath,
+    Query(query): Query<TaskFilesQuery>,
+) -> Result<Response, Error> {
+    caller.require(Scope::Read, Role::User)?;
+    let node_query = node_query(&query)?;
+    let permits = (
+        caller.stream_permit()?,
+        caller.permit(&caller.service.admission.task_reads)?,
+    );
+    let snapshot = caller.service.linearizable_snapshot().await?;
+    // Errors have a status code only before the body begins.
+    Tasks::select(&caller, &snapshot, id, selection(&query))
+        .await?
+        .advance()
+        .await?;
+    require_version(&caller)?;
+    let reader = caller.clone();
+    Ok(Output::respond(&caller, Some(id.job), permits, |output| {
+        Box::pin(send_tasks(reader, snapshot, id, query, node_query, output))
+    }))
+}
+
+fn selection(query: &TaskFilesQuery) -> Selection<'_> {
+    Selection {
+        indices: query.tasks.as_deref(),
+        states: query.state.as_deref(),
+        first: query.from_task.unwrap_or(0),
+    }
+}
+
+fn node_query(query: &TaskFilesQuery) -> Result<RecordQuery, Error> {
+    let logs = match (query.logs.as_deref(), &query.path) {
+        (None, _) if query.tail.is_some() => {
+            return Err(Error::invalid(
+                "tail",
+                "requires `logs`",
+                "omit it for files",
+            ));
+        }
+        (None, _) => Vec::new(),
+        (Some("stdout"), None) => vec![LogStream::Stdout],
+        (Some("stderr"), None) => vec![LogStream::Stderr],
+        (Some("stdout,stderr"), None) => vec![LogStream::Stdout, LogStream::Stderr],
+        (Some(_), _) => {
+            let message = "must be `stdout`, `stderr` or `stdout,stderr`, and excludes `path`";
+            return Err(Error::invalid("logs", message, "correct the parameter"));
+        }
+    };
+    Ok(RecordQuery {
+        further: Vec::new(),
+        logs,
+        tail: query.tail.map(|lines| Tail {
+            lines,
+            bytes: TAIL_BYTES_MAX,
+        }),
+        resume: query.from_path.clone().map(|path| Position {
+            path,
+            offset: query.from_offset.unwrap_or(0),
+        }),
+    })
+}
+
+async fn send_tasks(
+    caller: Caller,
+    snapshot: Snapshot,
+    id: JobRef,
+    query: TaskFilesQuery,
+    node_query: RecordQuery,
+    mut output: Output,
+) -> Result<(), Error> {
+    let mut tasks = Tasks::select(&caller, &snapshot, id, selection(&query)).await?;
+    let mut nodes = Nodes::new(
+        &caller,
+        tasks.record.owner().clone(),
+        query.path.unwrap_or_default(),
+        node_query,
+    );
+    loop {
+        let mut batch = Vec::new();
+        let mut used_nodes = BTreeSet::new();
+        let mut bytes = 0;
+        while batch.len() < BATCH_TASKS_MAX
+            && used_nodes.len() < TASK_READ_NODES_MAX
+            && bytes < PAGE_BYTES_MAX
+            && let Some(index) = tasks.advance().await?
+        {
+            let entry = tasks.sample(index).await;
+            let record = &tasks.record;
+            let job = record
+                .is_unsuccessful()
+                .then(|| record.to_api_as(&snapshot.data, caller.service.now(), View::Minimal));
+            bytes +=
+                entry.as_ref().map_or(0, String::len) + job.as_ref().map_or(0, estimated_bytes);
+            let attempt = record
+                .attempt(query.attempt)
+                .map(|found| found.filter(|attempt| attempt.started || attempt.finished));
+            let found = attempt.iter().flatten().next();
+            used_nodes.extend(found.map(|attempt| attempt.node));
+            let header = FileRecord {
+                task: record.array().map(|_| index),
+                entry,
+                attempt: found.map(|attempt| attempt.id.number),
+                job: job.map(Box::new),
+                ..of_kind(FileRecordKind::Task)
+            };
+            batch.push(Planned { header, attempt });
+        }
+        if batch.is_empty() {
+            output.finish().await;
+            return Ok(());
+        }
+        let attempts = Vec::from_iter(
+            batch
+                .iter()
+                .filter_map(|task| task.attempt.as_ref().ok()?.as_ref()),
+        );
+        let resumes = attempts
+            .first()
+            .is_some_and(|first| first.id.task.index == query.from_task.unwrap_or(0));
+        output.flush().await;
+        nodes.request(&attempts, resumes).await;
+        for task in batch {
+            send_task(task, &mut nodes, &mut output).await;
+        }
+    }
+}
+
+async fn send_task(task: Planned, nodes: &mut Nodes<'_>, output: &mut Output) {
+    output.write(&task.header, &[]).await;
+    let attempt = match task.attempt {
+        Ok(Some(attempt)) => attempt,
+        Ok(None) => return,
+        Err(error) => {
+            let kind = if error.code == Code::Purged {
+                FileRecordKind::Purged
+            } else {
+                FileRecordKind::Removed
+            };
+            return output
+                .write(&failure(kind, error.detail.clone()), &[])
+                .await;
+        }
+    };
+    loop {
+        if nodes.must_wait(attempt.node) {
+            output.flush().await;
+        }
+        // An attempt whose start was never reported usually has no files, so none are missing.
+        match nodes.next(attempt.node).await {
+            Ok(Some((record, _))) if record.kind == FileRecordKind::Removed && !attempt.started => {
+            }
+            Ok(Some((record, content))) => output.write(&record, &content).await,
+            Err(message) if attempt.started => {
+                return output
+                    .write(&failure(FileRecordKind::Unavailable, message), &[])
+                    .await;
+            }
+            Ok(None) | Err(_) => return,
+        }
+    }
+}
+
+async fn add_last_lines(mut nodes: Nodes<'_>, tasks: &mut [Job], attempts: &[Option<AttemptInfo>]) {
+    let used_nodes = Vec::from_iter(BTreeSet::from_iter(
+        attempts.iter().flatten().map(|attempt| attempt.node),
+    ));
+    for group in used_nodes.chunks(TASK_READ_NODES_MAX) {
+        let batch = Vec::from_iter(
+            attempts
+                .iter()
+                .flatten()
+                .filter(|attempt| group.contains(&attempt.node)),
+        );
+        nodes.request(&batch, false).await;
+        for (task, attempt) in tasks.iter_mut().zip(attempts) {
+            let Some(attempt) = attempt
+                .as_ref()
+                .filter(|attempt| group.contains(&attempt.node))
+            else {
+                continue;
+            };
+            // The error output comes last.
+            while let Ok(Some((_, content))) = nodes.next(attempt.node).await {
+                task.last_line = last_line(&content).or(task.last_line.take());
+            }
+        }
+    }
+}
+
+/// The last line that says something. R ends each error with the same lines.
+fn last_line(end: &[u8]) -> Option<String> {
+    let text = String::from_utf8_lossy(end);
+    let mut lines = text.rsplit(['\n', '\r']).map(str::trim);
+    let line = lines
+        .find(|line| !matches!(*line, "" | "Execution halted") && !line.starts_with("Calls: "))?;
+    Some(line.chars().take(LAST_LINE_CHARS_MAX).collect())
+}
+
+fn estimated_bytes(task: &Job) -> usize {
+    let texts = (
+        &task.spec,
+        &task.request,
+        &task.result,
+        &task.entry,
+        &task.tags,
+        &task.message,
+    );
+    serde_json::to_vec(&texts).map_or(0, |json| json.len())
+        + (task.attempts.len() + 1) * RECORD_BYTES
+}

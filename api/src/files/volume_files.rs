@@ -1,0 +1,237 @@
+//! The files of volumes, without a job. A node accesses them as the user, and as a job could.
+
+use api_types::files::FilePage;
+use api_types::files::record::{FileRecord, FileRecordKind, VolumeFilesQuery};
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::response::Response;
+use model::files::record::{Position, RecordQuery};
+use model::nodes::NodeStatus;
+use model::projects::DEFAULT;
+use model::users::{FileRoot, Role, Scope};
+use model::{JobId, State};
+
+use super::changes::{limit_rate, record_response};
+use super::records::{NodeRecords, Output, failure, require_version};
+use super::stream::from_node;
+use super::{Access, FileNode, FileTarget, entry_to_api, node_error};
+use crate::BackendError;
+use crate::backend::files::{FileError, FileRef};
+use crate::front_end::extract::{Json, PathName, Query};
+use crate::limits::PAGE_MAX;
+use crate::service::caller::Caller;
+use crate::service::error::{Code, Error};
+
+/// Nodes that are asked whether they have the directory of a volume.
+const PROBED_NODES_MAX: usize = 16;
+
+/// List a directory of a volume.
+#[utoipa::path(
+    get, path = "/volumes/{name}/files", tag = "files",
+    params(("name" = String, Path, description = "Volume name"), VolumeFilesQuery),
+    responses((status = 200, body = FilePage)),
+)]
+pub(crate) async fn list_volume_files(
+    caller: Caller,
+    PathName(name): PathName,
+    Query(query): Query<VolumeFilesQuery>,
+) -> Result<Json<FilePage>, Error> {
+    let target = find(&caller, &name, &query, Access::Read).await?;
+    let list = caller
+        .service
+        .backend()
+        .files()
+        .list(target.file, query.cursor, PAGE_MAX)
+        .await;
+    let list = list.map_err(|error| node_error(error, &target.node))?;
+    Ok(Json(FilePage {
+        attempt: String::new(),
+        node: target.node.name,
+        next_cursor: list
+            .entries
+            .last()
+            .filter(|_| list.more)
+            .map(|last| last.name.clone()),
+        items: list.entries.into_iter().map(entry_to_api).collect(),
+    }))
+}
+
+/// Download a file or directory of a volume.
+///
+/// The response has the records of `GET /jobs/{id}/tasks/files`, without tasks.
+#[utoipa::path(
+    get, path = "/volumes/{name}/files/content", tag = "files",
+    params(("name" = String, Path, description = "Volume name"), VolumeFilesQuery),
+    responses((status = 200, body = FileRecord, content_type = "application/octet-stream")),
+)]
+pub(crate) async fn read_volume_files(
+    caller: Caller,
+    PathName(name): PathName,
+    Query(query): Query<VolumeFilesQuery>,
+) -> Result<Response, Error> {
+    let target = find(&caller, &name, &query, Access::Read).await?;
+    let resume = query.from_path.map(|path| Position {
+        path,
+        offset: query.from_offset.unwrap_or(0),
+    });
+    let records = NodeRecords::open(
+        &caller,
+        target.file,
+        RecordQuery {
+            resume,
+            ..RecordQuery::default()
+        },
+    )
+    .await;
+    let mut records = records.map_err(|error| node_error(error, &target.node))?;
+    Ok(Output::respond(
+        &caller,
+        None,
+        target.permits,
+        |mut output| async move {
+            loop {
+                match records.next().await {
+                    Ok(Some((record, content))) => output.write(&record, &content).await,
+                    Ok(None) => break,
+                    Err(error) => {
+                        break output
+                            .write(
+                                &failure(FileRecordKind::Unavailable, error.to_string()),
+                                &[],
+                            )
+                            .await;
+                    }
+                }
+            }
+            output.finish().await;
+            Ok(())
+        },
+    ))
+}
+
+/// Unpack a tar archive into a directory of a volume.
+///
+/// Missing directories are created. Each file replaces an existing one once it is complete.
+#[utoipa::path(
+    put, path = "/volumes/{name}/files/content", tag = "files",
+    params(("name" = String, Path, description = "Volume name"), VolumeFilesQuery),
+    request_body(content = Vec<u8>, content_type = "application/octet-stream"),
+    responses((status = 204, description = "All files were written")),
+)]
+pub(crate) async fn put_volume_files(
+    caller: Caller,
+    PathName(name): PathName,
+    Query(query): Query<VolumeFilesQuery>,
+    body: Body,
+) -> Response {
+    let event = caller.start_event(query.path.as_deref().unwrap_or_default());
+    let unpack = async {
+        let target = find(&caller, &name, &query, Access::Write).await?;
+        let unpacked = tokio::select! {
+            unpacked = caller.service.backend().files().unpack(target.file, limit_rate(body)) => unpacked,
+            error = caller.access_revoked(None) => Err(error),
+        };
+        unpacked
+            .map(|_| StatusCode::NO_CONTENT)
+            .map_err(|error| node_error(error, &target.node))
+    };
+    record_response(event, unpack.await)
+}
+
+/// Checks access, and finds a node that has the directory of the volume.
+async fn find(
+    caller: &Caller,
+    name: &str,
+    query: &VolumeFilesQuery,
+    access: Access,
+) -> Result<FileTarget, Error> {
+    // A token that cannot run jobs must not reach the files of its user.
+    caller.require(Scope::Jobs, Role::User)?;
+    let permit = caller.stream_permit()?;
+    let state = caller.service.linearizable_snapshot().await?.data;
+    let root = root(caller, &state, name, query.project.as_deref(), access)?;
+    require_version(caller)?;
+    let nodes = state
+        .nodes()
+        .filter(|node| node.status == NodeStatus::Ready && node.info.capacity.is_some())
+        .filter(|node| {
+            query
+                .node
+                .as_ref()
+                .is_none_or(|wanted| *wanted == node.name)
+        });
+    for node in Vec::from_iter(nodes.take(PROBED_NODES_MAX)) {
+        let node_permit = caller.node_permit(node.id)?;
+        let top = FileRef {
+            requester: caller.name().clone(),
+            attempt: JobId(0).task().attempt(0),
+            node: node.id,
+            owner: caller.name().clone(),
+            path: String::new(),
+            root: root.clone(),
+        };
+        // Opening a directory as a file fails at once, with an error that tells whether it exists.
+        let probe = from_node(caller.service.backend().files().open(top.clone())).await;
+        if !matches!(
+            probe,
+            Err(BackendError::File(FileError::NoDirectory, _) | BackendError::Unreachable(_))
+        ) {
+            return Ok(FileTarget {
+                file: FileRef {
+                    path: query.path.clone().unwrap_or_default(),
+                    ..top
+                },
+                node: FileNode {
+                    name: node.name.clone(),
+                    denied_hint: "your user lacks the permission: `goctl files ls` shows the mode",
+                },
+                permits: (permit, node_permit),
+                disk_quotas: Vec::new(),
+            });
+        }
+    }
+    let detail = format!("no ready node was found that has the directory of volume {name}");
+    Err(Error::new(
+        Code::NotFound,
+        detail,
+        "name a node that has it, or ask an administrator to create it",
+    ))
+}
+
+fn root(
+    caller: &Caller,
+    state: &State,
+    name: &str,
+    project: Option<&str>,
+    access: Access,
+) -> Result<FileRoot, Error> {
+    let unknown =
+        || Error::unknown("volume", name).with_hint("`goctl volumes` lists those that you may use");
+    let volume = state.volume(name).ok_or_else(unknown)?;
+    let projects = state.projects().filter(|candidate| {
+        project.is_none_or(|named| named == candidate.name)
+            && candidate.can_submit(caller.name())
+            && !candidate.closed
+            && volume.access.allows(caller.name(), &candidate.name)
+    });
+    let project = projects
+        .min_by_key(|candidate| candidate.name != DEFAULT)
+        .ok_or_else(unknown)?;
+    if access == Access::Write && !volume.writable {
+        return Err(Error::forbidden(
+            format!("volume {name} is read-only"),
+            "see `goctl volumes` for a writable one",
+        ));
+    }
+    let host_path = volume.host_path_for(&caller.user, &project.name);
+    let host_path = host_path.ok_or_else(|| {
+        Error::forbidden(
+            format!("volume {name}: your account has no user id"),
+            "ask an administrator",
+        )
+    })?;
+    Ok(FileRoot::Volume {
+        host_path,
+        ids: caller.user.ids.clone(),
+    })
+}

@@ -1,0 +1,98 @@
+//! Converts the uploads, the environment and the rows of a job request.
+
+use std::mem;
+use std::sync::Arc;
+
+use api_types::jobs::request::JobRequest;
+use api_types::problem::FieldError;
+use model::files::upload::{Attachments, Digest};
+use model::jobs::dependency::Condition;
+use model::jobs::spec::JobSpec;
+use model::row::SEPARATOR;
+
+use super::field_error;
+
+/// Takes the attachments out of a request, and turns its rows into entries.
+pub(super) fn take(request: &mut JobRequest) -> Result<Option<Arc<Attachments>>, FieldError> {
+    let has_rows = !request.rows.is_empty();
+    let has_upload = request.entries_upload.is_some();
+    if [has_rows, has_upload, !request.entries.is_empty()]
+        .into_iter()
+        .filter(|is_set| *is_set)
+        .count()
+        > 1
+    {
+        let message = "entries, rows and entries_upload exclude each other";
+        return Err(field_error("entries", message, "use one of them"));
+    }
+    if !has_upload && has_rows == request.columns.is_empty() {
+        return Err(field_error(
+            "columns",
+            "columns and rows require each other",
+            "give both",
+        ));
+    }
+    if has_rows {
+        let separator = SEPARATOR.to_string();
+        request.entries = mem::take(&mut request.rows)
+            .into_iter()
+            .map(|row| row.join(&separator))
+            .collect();
+    }
+    let optional =
+        |field, text: &Option<String>| text.as_deref().map(|text| id(field, text)).transpose();
+    let attachments = Attachments {
+        files: request
+            .uploads
+            .iter()
+            .map(|text| id("uploads", text))
+            .collect::<Result<_, _>>()?,
+        entries: optional("entries_upload", &request.entries_upload)?,
+        environment: optional("environment", &request.environment)?,
+        columns: mem::take(&mut request.columns),
+        ..Attachments::default()
+    };
+    Ok((attachments != *Attachments::NONE).then(|| Arc::new(attachments)))
+}
+
+fn id(field: &str, text: &str) -> Result<Digest, FieldError> {
+    Digest::parse(text).ok_or_else(|| {
+        let hint = "the cluster cannot read your computer: attach the file, or submit with goctl";
+        field_error(
+            field,
+            &format!("`{text:.80}` is not the ID of an upload"),
+            hint,
+        )
+    })
+}
+
+/// Adds the attachments of a spec to its request.
+pub(super) fn add_to(mut request: JobRequest, spec: &JobSpec) -> JobRequest {
+    let attachments = spec.attachments();
+    request.uploads = attachments.files.iter().map(Digest::to_string).collect();
+    request.environment = attachments
+        .environment
+        .filter(|_| !attachments.is_build)
+        .map(|id| id.to_string());
+    if spec.array.is_some() {
+        request.entries_upload = attachments.entries.map(|id| id.to_string());
+        request.columns.clone_from(&attachments.columns);
+    }
+    if !request.columns.is_empty() {
+        let entries = mem::take(&mut request.entries).into_iter();
+        request.rows = entries
+            .map(|row| row.split(SEPARATOR).map(String::from).collect())
+            .collect();
+    }
+    // The submission has added this condition, and does so again if it is needed.
+    if let Some((build, mut dependency)) =
+        attachments.build.zip(spec.dependency.as_deref().cloned())
+        && !dependency.any
+    {
+        dependency
+            .conditions
+            .retain(|condition| *condition != Condition::succeeded(build));
+        request.dependency = (!dependency.conditions.is_empty()).then(|| dependency.to_string());
+    }
+    request
+}

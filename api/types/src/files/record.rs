@@ -1,0 +1,139 @@
+//! Streams with the logs or files of many tasks, or with files of a volume.
+//!
+//! Each [`FileRecord`] is one line of JSON, followed by `length` bytes.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::jobs::Job;
+
+/// Query parameters of `GET /jobs/{id}/tasks/files`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct TaskFilesQuery {
+    /// Only these indices, for example `1-5,9`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tasks: Option<String>,
+    /// Only these states, as in `GET /jobs/{id}/tasks`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<String>,
+    /// Attempt number. Default: the current or last attempt of each task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<u32>,
+    /// File or directory below the directory of each attempt. Default: all of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
+    /// In place of `path`: `stdout`, `stderr` or `stdout,stderr`. Empty logs have no record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logs: Option<String>,
+    /// Only this many lines at the end of each log, within its last 64 MiB.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tail: Option<u64>,
+    /// To resume: the index of the task to begin with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_task: Option<u32>,
+    /// To resume: the path in that task to begin with. Its parent directories are sent again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_path: Option<String>,
+    /// To resume: the offset in that file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_offset: Option<u64>,
+}
+
+/// Query parameters of the routes below `/volumes/{name}/files`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct VolumeFilesQuery {
+    /// Path in the volume. Default: its top.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
+    /// The project whose jobs would see these files. Default: the first with access.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
+    /// The node to use, for volumes that differ between nodes. Default: the first that has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+    /// For lists: `next_cursor` of the previous page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cursor: Option<String>,
+    /// To resume a download: the path to begin with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_path: Option<String>,
+    /// To resume a download: the offset in that file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_offset: Option<u64>,
+}
+
+/// One item of a stream. Absent fields are empty, zero or false.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct FileRecord {
+    /// What the record describes.
+    pub kind: FileRecordKind,
+    /// For `task`: its index, unless the job is no array.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task: Option<u32>,
+    /// For `task`: its `GO_ENTRY`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entry: Option<String>,
+    /// For `task`: the number of the attempt that is read, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<u32>,
+    /// For `task`: the task, if it has finished and did not succeed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<Box<Job>>,
+    /// The path below the directory of the attempt or volume.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub path: String,
+    /// For `file`: the offset of the bytes that follow.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub offset: u64,
+    /// For `file`: the number of bytes that follow.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub length: usize,
+    /// For `file`: its size. It is complete when a record reaches that.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub size_bytes: u64,
+    /// For `file`: when it was modified, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub modified_ms: u64,
+    /// For `file`: true if its owner may execute it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub executable: bool,
+    /// For `link`: its target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+    /// For `unavailable`, `removed` and `purged`: the reason.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+}
+
+/// See [`FileRecord::kind`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FileRecordKind {
+    /// Begins a task, to which the following records belong. Tasks are in the order of indices.
+    Task,
+    /// A section of a file. Files are in depth-first order, by the bytes of their names.
+    File,
+    /// A directory.
+    Directory,
+    /// A symbolic link.
+    Link,
+    /// The requested path does not exist.
+    Absent,
+    /// The path, or without one the rest of the task, cannot be read.
+    Unavailable,
+    /// The node no longer has the files of the task.
+    Removed,
+    /// The history no longer has the task.
+    Purged,
+    /// The last record. A stream without it was interrupted.
+    #[default]
+    End,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

@@ -1,0 +1,115 @@
+//! Records: how a node sends the logs or files of many attempts in one stream.
+//!
+//! A frame holds whole records. Each is an encoded [`Record`], followed by its bytes.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use primitives::LogStream;
+use serde::{Deserialize, Serialize};
+
+use crate::id::AttemptId;
+
+/// What to read, for one attempt after the other.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct RecordQuery {
+    /// The attempts after that of the request.
+    pub further: Vec<AttemptId>,
+    /// The logs to read. Without any, the path of the request is read with all that is below it.
+    pub logs: Vec<LogStream>,
+    /// Only the end of each log.
+    pub tail: Option<Tail>,
+    /// Where to continue in the first attempt.
+    pub resume: Option<Position>,
+}
+
+/// The end of a log, within both limits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Tail {
+    /// The number of lines.
+    pub lines: u64,
+    /// The number of bytes.
+    pub bytes: u64,
+}
+
+/// A byte of a file. Files are sent depth first, by the bytes of their names.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Position {
+    /// The path of the file, as in its records.
+    pub path: String,
+    /// The offset in it.
+    pub offset: u64,
+}
+
+/// One item of the stream.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Record {
+    /// The path below the directory of the attempt or volume, escaped.
+    pub path: String,
+    /// What is there.
+    pub kind: RecordKind,
+}
+
+/// See [`Record::kind`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum RecordKind {
+    /// A section of a file.
+    File(Section),
+    /// A directory. Its contents follow.
+    Directory,
+    /// A symbolic link with this target.
+    Link(String),
+    /// The requested path does not exist.
+    Absent,
+    /// The node no longer has the directory of the attempt.
+    Removed,
+    /// The path cannot be read, for this reason.
+    Unreadable(String),
+    /// The end of one attempt.
+    End,
+}
+
+/// Consecutive bytes of a file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Section {
+    /// The offset of the first byte.
+    pub offset: u64,
+    /// The number of bytes that follow the record.
+    pub length: usize,
+    /// The size of the file when it was opened.
+    pub size: u64,
+    /// When it was modified, in milliseconds since 1970.
+    pub modified_ms: u64,
+    /// True if its owner may execute it.
+    pub is_executable: bool,
+}
+
+impl Record {
+    /// Appends the record to a frame.
+    pub fn encode(&self, frame: &mut Vec<u8>) {
+        versioned::encode(self, frame);
+    }
+
+    /// Decodes the record at the start of a frame, and returns the length of its encoding too.
+    /// `None` if it is malformed or its bytes are missing.
+    pub fn decode(frame: &[u8]) -> Option<(Record, usize)> {
+        let (record, rest) = versioned::decode_prefix::<Record>(versioned::FIRST, frame).ok()?;
+        (record.length() <= rest.len()).then_some((record, frame.len() - rest.len()))
+    }
+
+    /// The number of bytes that follow it.
+    pub fn length(&self) -> usize {
+        if let RecordKind::File(section) = self.kind {
+            section.length
+        } else {
+            0
+        }
+    }
+}
+
+/// The name of a log in the directory of an attempt.
+pub fn log_name(stream: LogStream) -> &'static str {
+    match stream {
+        LogStream::Stdout => "stdout.log",
+        LogStream::Stderr => "stderr.log",
+    }
+}

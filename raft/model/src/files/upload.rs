@@ -1,0 +1,250 @@
+//! Uploads: files, long lists of entries and built environments, which the heads store beside the
+//! log (`docs/adr/0045-uploads.md`). The state has only the digests and sizes of their parts.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::fmt;
+use serde::{Deserialize, Serialize};
+
+use crate::id::JobId;
+use crate::unit::{Bytes, Millis, Timestamp};
+
+/// Where jobs find their environment.
+pub const ENVIRONMENT_PATH: &str = "/mnt/environment";
+/// Where a build job creates the environment, in its working directory.
+pub const BUILD_DIRECTORY: &str = "environment";
+/// The file in which a build job lists the installed packages, one on each line.
+pub const PACKAGES_FILE: &str = "packages.txt";
+
+/// Prefix of a digest as text.
+const ALGORITHM: &str = "sha256:";
+/// The least that a blob counts against the quota: one block of a file system.
+const BLOCK_BYTES: u64 = 4 << 10;
+const DAY_SECONDS: u64 = 86_400;
+
+/// A SHA-256 digest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct Digest(pub [u8; 32]);
+
+/// Immutable bytes of one user. Equal parts of that user's uploads are one blob.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct Blob {
+    /// The digest of the bytes.
+    pub digest: Digest,
+    /// Their number.
+    pub size: u32,
+}
+
+/// A section of the content of an upload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Part {
+    /// Its bytes.
+    pub blob: Blob,
+    /// The number of entries in it, for [`Content::Entries`].
+    pub entries: u32,
+}
+
+/// An upload of one user.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Upload {
+    /// What the user has uploaded, for lists.
+    pub name: String,
+    /// What the parts contain.
+    pub content: Content,
+    /// The content, in order.
+    pub parts: Arc<Vec<Part>>,
+    /// True once a majority of the voters has had each part.
+    pub is_complete: bool,
+    /// When it was last uploaded, or a job with it has finished.
+    pub used_at: Timestamp,
+}
+
+/// What an upload contains.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Content {
+    /// A tar archive for the working directory.
+    Files,
+    /// The entries of an array, each followed by NUL. No entry spans two parts.
+    Entries,
+    /// A tar archive for [`ENVIRONMENT_PATH`]. It has no parts until its build job has ended.
+    Environment(Box<Environment>),
+}
+
+/// Software that a build job installs.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Environment {
+    /// The last build job.
+    pub build: JobId,
+    /// The image of that job, which jobs with this environment must have too.
+    pub image: String,
+    /// What that job has installed.
+    pub installed: Installed,
+}
+
+/// What the node of a build job reports.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Installed {
+    /// The processor architecture of the node.
+    pub architecture: String,
+    /// The text of [`PACKAGES_FILE`].
+    pub packages: String,
+}
+
+/// The uploads of a job, and how it uses them.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Attachments {
+    /// Unpacked into the working directory, in this order.
+    pub files: Vec<Digest>,
+    /// Replaces the entries in the spec.
+    pub entries: Option<Digest>,
+    /// If entries are rows: the variable for each of their values.
+    pub columns: Vec<String>,
+    /// The environment to mount, or to build.
+    pub environment: Option<Digest>,
+    /// The job that builds the environment to mount. Set when the job is submitted.
+    pub build: Option<JobId>,
+    /// True if this job builds the environment.
+    pub is_build: bool,
+}
+
+/// The cluster-wide policy for what users bring: uploads, environments and images.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SoftwarePolicy {
+    /// The image of jobs that name none.
+    pub default_image: Option<String>,
+    /// The size of the blobs of each user.
+    pub upload_quota: Bytes,
+    /// How long files and entries are kept after their last use.
+    pub upload_retention: Millis,
+    /// The same for environments.
+    pub environment_retention: Millis,
+    /// The network of build jobs, whatever their users may request.
+    pub build_network: primitives::Network,
+    /// The volume with `uv` and `micromamba`.
+    pub build_volume: Option<String>,
+    /// The URLs of the allowed indexes of Python packages.
+    pub package_indexes: Vec<String>,
+    /// The allowed conda channels, as names or URLs.
+    pub conda_channels: Vec<String>,
+}
+
+impl Default for SoftwarePolicy {
+    fn default() -> Self {
+        SoftwarePolicy {
+            default_image: None,
+            upload_quota: Bytes::mebi(20 << 10),
+            upload_retention: Millis::seconds(7 * DAY_SECONDS),
+            environment_retention: Millis::seconds(180 * DAY_SECONDS),
+            build_network: primitives::Network::None,
+            build_volume: None,
+            package_indexes: Vec::from(["https://pypi.org/simple".into()]),
+            conda_channels: Vec::from(["conda-forge".into(), "bioconda".into()]),
+        }
+    }
+}
+
+impl Digest {
+    /// Parses `sha256:` and 64 hexadecimal digits.
+    pub fn parse(text: &str) -> Option<Digest> {
+        Digest::from_hex(text.strip_prefix(ALGORITHM)?)
+    }
+
+    /// Parses 64 hexadecimal digits.
+    pub fn from_hex(text: &str) -> Option<Digest> {
+        let mut bytes = [0; 32];
+        hex::decode_to_slice(text, &mut bytes).ok()?;
+        Some(Digest(bytes))
+    }
+
+    /// The 64 hexadecimal digits.
+    pub fn hex(&self) -> String {
+        hex::encode(self.0)
+    }
+}
+
+impl fmt::Display for Digest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{ALGORITHM}{}", self.hex())
+    }
+}
+
+impl Blob {
+    /// What it counts against the quota.
+    pub fn usage(self) -> u64 {
+        u64::from(self.size).max(BLOCK_BYTES)
+    }
+}
+
+impl Upload {
+    /// The blob of each part.
+    pub fn blobs(&self) -> impl Iterator<Item = Blob> {
+        self.parts.iter().map(|part| part.blob)
+    }
+
+    /// The size of its content.
+    pub fn size(&self) -> Bytes {
+        Bytes(self.blobs().map(|blob| u64::from(blob.size)).sum())
+    }
+
+    /// The number of its entries.
+    pub fn entry_count(&self) -> u64 {
+        self.parts.iter().map(|part| u64::from(part.entries)).sum()
+    }
+
+    /// The blob with the entry of a task, and the position of the entry in it.
+    pub fn locate_entry(&self, mut index: u32) -> Option<(Blob, usize)> {
+        for part in self.parts.iter() {
+            match index.checked_sub(part.entries) {
+                Some(rest) => index = rest,
+                None => return Some((part.blob, index as usize)),
+            }
+        }
+        None
+    }
+
+    /// The environment that it contains.
+    pub fn environment(&self) -> Option<&Environment> {
+        match &self.content {
+            Content::Environment(environment) => Some(environment),
+            Content::Files | Content::Entries => None,
+        }
+    }
+
+    /// When it is removed, unless a job or a template needs it.
+    pub fn expires_at(&self, policy: &SoftwarePolicy) -> Timestamp {
+        self.used_at.plus(match self.content {
+            Content::Environment(_) => policy.environment_retention,
+            Content::Files | Content::Entries => policy.upload_retention,
+        })
+    }
+}
+
+/// The entries in a blob. There are none if it is not UTF-8.
+pub fn entries_in(blob: &[u8]) -> impl Iterator<Item = &str> {
+    str::from_utf8(blob)
+        .unwrap_or_default()
+        .split_terminator('\0')
+}
+
+impl Attachments {
+    /// Those of a job without any.
+    pub const NONE: &Attachments = &Attachments {
+        files: Vec::new(),
+        entries: None,
+        columns: Vec::new(),
+        environment: None,
+        build: None,
+        is_build: false,
+    };
+
+    /// The ids of all its uploads.
+    pub fn ids(&self) -> impl Iterator<Item = Digest> {
+        self.files
+            .iter()
+            .copied()
+            .chain(self.entries)
+            .chain(self.environment)
+    }
+}

@@ -1,0 +1,156 @@
+//! The uploads of all users, the blobs that they consist of, and who needs them.
+
+use alloc::format;
+use alloc::string::String;
+use rpds::RedBlackTreeMapSync as Map;
+
+use super::{State, entry};
+use crate::files::upload::{Blob, Digest, Upload};
+use crate::unit::{Bytes, Timestamp};
+use crate::users::UserName;
+
+/// The memory that a part and its index entry take. Records and texts count in this unit too.
+const PART_MEMORY_BYTES: usize = 128;
+
+/// The uploads of all users.
+#[derive(Clone, Default)]
+pub struct Uploads {
+    /// Only users who have an upload.
+    users: Map<UserName, UserUploads>,
+    weight: usize,
+}
+
+#[derive(Clone, Default)]
+struct UserUploads {
+    by_id: Map<Digest, Upload>,
+    /// The number of parts with each blob. No count is zero.
+    blobs: Map<Blob, usize>,
+    usage: u64,
+    weight: usize,
+}
+
+impl Uploads {
+    /// Returns an upload.
+    pub fn get(&self, user: &UserName, id: Digest) -> Option<&Upload> {
+        self.users.get(user)?.by_id.get(&id)
+    }
+
+    /// The users who have uploads.
+    pub fn users(&self) -> impl Iterator<Item = &UserName> {
+        self.users.keys()
+    }
+
+    /// The uploads of one user by id.
+    pub fn of(&self, user: &UserName) -> impl Iterator<Item = (Digest, &Upload)> + use<'_> {
+        let uploads = self.users.get(user).into_iter().flat_map(|own| &own.by_id);
+        uploads.map(|(id, upload)| (*id, upload))
+    }
+
+    /// True if an upload of the user has this blob.
+    pub fn has_blob(&self, user: &UserName, blob: Blob) -> bool {
+        self.users
+            .get(user)
+            .is_some_and(|own| own.blobs.contains_key(&blob))
+    }
+
+    /// What counts against the quota of a user.
+    pub fn usage(&self, user: &UserName) -> Bytes {
+        Bytes(self.users.get(user).map_or(0, |own| own.usage))
+    }
+
+    /// True if nothing has changed since `earlier` was cloned.
+    pub fn is_same(&self, earlier: &Uploads) -> bool {
+        self.users.ptr_eq(&earlier.users)
+    }
+
+    /// True if a user has more uploads or parts than the memory of heads allows.
+    pub(crate) fn has_too_many(&self, user: &UserName) -> bool {
+        use crate::limits::{PARTS_MAX, UPLOADS_PER_USER_MAX, per_user_limit};
+        self.users.get(user).is_some_and(|own| {
+            own.by_id.size() > UPLOADS_PER_USER_MAX
+                || own.weight > per_user_limit(PARTS_MAX, self.weight - own.weight)
+        })
+    }
+
+    pub(crate) fn put(&mut self, user: &UserName, id: Digest, upload: Upload) {
+        self.remove(user, id);
+        let own = entry(&mut self.users, user);
+        for blob in upload.blobs() {
+            let count = entry(&mut own.blobs, &blob);
+            *count += 1;
+            if *count == 1 {
+                own.usage += blob.usage();
+            }
+        }
+        own.weight += weight(&upload);
+        self.weight += weight(&upload);
+        own.by_id.insert_mut(id, upload);
+    }
+
+    /// Returns an upload, whose parts and content must stay as they are.
+    pub(crate) fn get_mut(&mut self, user: &UserName, id: Digest) -> Option<&mut Upload> {
+        self.users.get_mut(user)?.by_id.get_mut(&id)
+    }
+
+    pub(crate) fn remove(&mut self, user: &UserName, id: Digest) {
+        let Some(upload) = self.get(user, id).cloned() else {
+            return;
+        };
+        let own = entry(&mut self.users, user);
+        for blob in upload.blobs() {
+            let count = entry(&mut own.blobs, &blob);
+            *count -= 1;
+            if *count == 0 {
+                own.blobs.remove_mut(&blob);
+                own.usage -= blob.usage();
+            }
+        }
+        own.weight -= weight(&upload);
+        self.weight -= weight(&upload);
+        own.by_id.remove_mut(&id);
+        if own.by_id.is_empty() {
+            self.users.remove_mut(user);
+        }
+    }
+}
+
+/// What an upload counts against [`crate::limits::PARTS_MAX`].
+fn weight(upload: &Upload) -> usize {
+    let packages = upload
+        .environment()
+        .map_or(0, |built| built.installed.packages.len());
+    let bytes = size_of::<Upload>() + upload.name.len() + packages;
+    upload.parts.len() + bytes.div_ceil(PART_MEMORY_BYTES)
+}
+
+impl State {
+    /// The uploads of all users.
+    pub fn uploads(&self) -> &Uploads {
+        &self.uploads
+    }
+
+    /// Names an unfinished job or a template that needs an upload.
+    pub fn upload_needed_by(&self, user: &UserName, id: Digest) -> Option<String> {
+        if let Some(jobs) = self.upload_jobs.get(&(user.clone(), id)) {
+            return jobs.first().map(|job| format!("job {job}"));
+        }
+        let template = self
+            .templates_of(user)
+            .find(|template| template.uploads.contains(&id))?;
+        Some(format!("template {}", template.name))
+    }
+
+    /// The uploads that nothing has needed for longer than the policy allows.
+    pub(crate) fn expired_uploads(
+        &self,
+        now: Timestamp,
+    ) -> impl Iterator<Item = (UserName, Digest)> {
+        self.uploads.users().flat_map(move |user| {
+            self.uploads
+                .of(user)
+                .filter(move |(_, upload)| upload.expires_at(&self.policy.software) <= now)
+                .filter(|(id, _)| self.upload_needed_by(user, *id).is_none())
+                .map(|(id, _)| (user.clone(), id))
+        })
+    }
+}

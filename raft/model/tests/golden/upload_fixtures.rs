@@ -1,0 +1,97 @@
+//! Samples of uploads, and of the records and commands that refer to them.
+
+use model::command::{ChangeUpload, UploadChange};
+use model::files::upload::{
+    Attachments, Blob, Content, Digest, Environment, Installed, Part, SoftwarePolicy, Upload,
+};
+use model::{Command, JobId, Timestamp};
+
+use crate::harness::Samples;
+use crate::{fixtures, form};
+
+pub(crate) const ID: Digest = Digest([0; 32]);
+const PART: Part = Part {
+    blob: Blob {
+        digest: Digest([7; 32]),
+        size: 70_000,
+    },
+    entries: 300,
+};
+
+fn installed() -> Installed {
+    Installed {
+        architecture: "x86_64".into(),
+        packages: "six==1.16.0".into(),
+    }
+}
+
+pub(crate) fn commands() -> Vec<Command> {
+    let create = |content| UploadChange::Create {
+        name: "proj".into(),
+        content,
+        parts: vec![PART],
+    };
+    let changes = [
+        create(Content::Files),
+        create(Content::Entries),
+        UploadChange::Complete,
+        UploadChange::Remove,
+        UploadChange::Build {
+            name: "uv.lock".into(),
+            spec: fixtures::spec().into(),
+        },
+        UploadChange::Built {
+            build: JobId(300),
+            installed: installed(),
+            parts: vec![PART],
+        },
+    ];
+    let changes = changes.map(|change| {
+        Command::ChangeUpload(Box::new(ChangeUpload {
+            user: "alice".into(),
+            id: ID,
+            change,
+        }))
+    });
+    let policy = SoftwarePolicy {
+        default_image: Some("debian:12".into()),
+        build_volume: Some("tools".into()),
+        ..SoftwarePolicy::default()
+    };
+    changes
+        .into_iter()
+        .chain([Command::SetSoftwarePolicy(policy.into())])
+        .collect()
+}
+
+pub(crate) fn records(samples: &mut Samples, name: &str) {
+    let environment = Environment {
+        build: JobId(300),
+        image: "debian:12".into(),
+        installed: installed(),
+    };
+    let upload = Upload {
+        name: "uv.lock".into(),
+        content: Content::Environment(environment.into()),
+        parts: vec![PART].into(),
+        is_complete: true,
+        used_at: Timestamp(1_500_000_000_000),
+    };
+    samples.put(name, &upload, &form());
+    let mut spec = fixtures::spec();
+    spec.attachments = Some(
+        Attachments {
+            files: vec![ID],
+            entries: Some(Digest([1; 32])),
+            columns: vec!["sample".into()],
+            environment: Some(Digest([2; 32])),
+            build: Some(JobId(300)),
+            is_build: true,
+        }
+        .into(),
+    );
+    samples.put("spec.attachments", &spec, &form());
+    let mut template = fixtures::template();
+    template.uploads.push(ID);
+    samples.put("template.uploads", &template, &form());
+}
