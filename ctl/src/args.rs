@@ -263,6 +263,8 @@ pub enum Command {
     },
     /// List licenses, and how many are in use
     Licenses,
+    /// List the uploads and environments that the cluster keeps for you
+    Uploads(files::Uploads),
     /// List volumes that jobs can mount
     Volumes,
     /// Print or follow cluster events
@@ -387,7 +389,7 @@ pub fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     let matches = command.try_get_matches_from_mut(args)?;
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
     if let Command::Submit(job::Submit { job, .. })
-    | Command::Run(job::Run { job })
+    | Command::Run(job::Run { job, .. })
     | Command::Template(job::Template {
         action: Some(job::TemplateAction::Set { job, .. }),
     }) = &mut cli.command
@@ -451,7 +453,7 @@ mod tests {
     /// Parses a `submit` or `run` command line.
     fn job_args(line: &str) -> job::JobArgs {
         let args: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        let (Command::Submit(job::Submit { job, .. }) | Command::Run(job::Run { job })) =
+        let (Command::Submit(job::Submit { job, .. }) | Command::Run(job::Run { job, .. })) =
             parse(&args).unwrap().command
         else {
             panic!("unexpected command: {line}");

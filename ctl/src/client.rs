@@ -7,6 +7,7 @@
 pub mod events;
 pub mod follow;
 mod preconditions;
+pub mod records;
 pub mod request;
 mod send_error;
 mod single_head;
@@ -332,9 +333,15 @@ impl Client {
                 .header("Content-Type", "application/json")
                 .body(body.clone());
         }
-        if let Some(file) = &request.upload {
-            sent = attach(sent, file).await.map_err(SendError::Permanent)?;
-        }
+        sent = match &request.upload {
+            Some(request::Content::File(file)) => {
+                attach(sent, file).await.map_err(SendError::Permanent)?
+            }
+            Some(request::Content::Generated(body)) => sent
+                .header("Content-Type", "application/octet-stream")
+                .body(body()),
+            None => sent,
+        };
         let result = sent.send().await;
         self.trace(request, &url, &result);
         let response = result.map_err(|error| {

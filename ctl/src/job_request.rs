@@ -13,10 +13,13 @@ use crate::args::job::{JobArgs, Submit};
 use crate::error::CliError;
 use crate::limits::{JOB_FILE_BYTES_MAX, SCRIPT_BYTES_MAX};
 use crate::text;
+use crate::upload::folder::Folder;
 
+/// Part of the warning about a script without a `#!` line.
+const NO_INTERPRETER: &str = "does not begin with #!, so sh runs it";
 /// Hint for a file that is neither a script nor a job file.
 const INPUT_HINT: &str =
-    "put data and programs into the image or a volume, and the name of a program after --";
+    "send data and programs with --upload, and put the name of a program after --";
 
 /// Loads the program. Appends `warnings` about probable mistakes.
 ///
@@ -115,6 +118,43 @@ fn interpreter_of(path: &str) -> Option<&'static str> {
             _ => return None,
         },
     )
+}
+
+/// Lets a job run the uploaded copy of its script, if there is one. The script then has its own
+/// name in errors and finds the files beside it, and a rerun with a new upload runs the new one.
+/// Jobs with an upload, an environment or rows also get the interpreter that its name suggests.
+pub fn run_in_place(request: &mut JobRequest, path: &str, warnings: &mut Vec<String>) {
+    let is_wanted = request.upload_ids().next().is_some() || !request.columns.is_empty();
+    let Some(text) = request.script.as_deref().filter(|_| is_wanted) else {
+        return;
+    };
+    let first_line = text.lines().next().and_then(|line| line.strip_prefix("#!"));
+    let suggested = interpreter_of(path).filter(|_| first_line.is_none());
+    if suggested.is_some() {
+        warnings.retain(|warning| !warning.contains(NO_INTERPRETER));
+    }
+    // The uploaded copy keeps its line endings and byte order mark, which shells cannot read.
+    let is_usable = interpreter_of(path) == Some("python3")
+        || Path::new(path).is_file()
+            && std::fs::read(path).is_ok_and(|bytes| bytes == text.as_bytes());
+    let folder = Folder::for_job(&crate::upload::local_paths(request), &[]).unwrap_or_default();
+    let name = folder
+        .name_of(Path::new(path))
+        .and_then(Path::to_str)
+        .filter(|_| is_usable);
+    request.script = Some(match (name, suggested) {
+        (Some(name), _) => {
+            let interpreter = first_line.or(suggested).unwrap_or("/bin/sh").trim();
+            // Like the kernel, it passes all that follows the interpreter as one argument.
+            let words = interpreter.splitn(2, [' ', '\t']).map(str::trim);
+            let interpreter = shlex::try_join(words).unwrap_or_default();
+            let name = name.replace(std::path::MAIN_SEPARATOR, "/");
+            let name = shlex::try_quote(&name).unwrap_or_default();
+            format!("#!/bin/sh\nexec {interpreter} \"$GO_JOBDIR\"/{name} \"$@\"\n")
+        }
+        (None, Some(interpreter)) => format!("#!/usr/bin/env {interpreter}\n{text}"),
+        (None, None) => return,
+    });
 }
 
 /// Loads a script. Appends `warnings` about probable mistakes, also in `#GO` lines if `directives`
@@ -219,9 +259,7 @@ fn script(
         .or(first_line.as_deref())
         .filter(|_| !text.starts_with("#!"))
     {
-        warnings.push(format!(
-            "{origin} does not begin with #!, so sh runs it: begin it with {line}"
-        ));
+        warnings.push(format!("{origin} {NO_INTERPRETER}: begin it with {line}"));
     }
     Ok((text, origin))
 }

@@ -7,6 +7,7 @@ pub mod args;
 pub mod job_request;
 pub mod parse;
 pub mod text;
+pub mod upload;
 
 pub mod session;
 

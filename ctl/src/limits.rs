@@ -46,7 +46,7 @@ pub const SCRIPT_BYTES_MAX: u64 = limits::SCRIPT_BYTES_MAX as u64;
 /// Maximum bytes of a job file, which contains a script and options.
 pub const JOB_FILE_BYTES_MAX: u64 = 4 << 20;
 /// Maximum size of the file with the entries of an array.
-pub const ENTRIES_BYTES_MAX: u64 = 2 << 20;
+pub const ENTRIES_BYTES_MAX: u64 = 256 << 20;
 /// Maximum bytes of a public key.
 pub const KEY_BYTES_MAX: u64 = limits::SSH_KEY_BYTES_MAX as u64;
 /// Maximum bytes of a file with image rules.

@@ -5,6 +5,7 @@
 mod csv;
 pub mod fields;
 pub mod format;
+pub mod progress;
 pub mod table;
 
 use std::io::Write;

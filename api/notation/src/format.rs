@@ -233,6 +233,16 @@ pub fn shell_line(words: &[String]) -> String {
     words.unwrap_or_default().join(" ")
 }
 
+/// Formats an amount of files: `3 files, 2.4M`.
+pub fn files_and_size(count: usize, bytes: u64) -> String {
+    let plural = if count == 1 { "" } else { "s" };
+    let unit = if bytes < 1024 {
+        format!("{bytes} bytes")
+    } else {
+        size(bytes)
+    };
+    format!("{count} file{plural}, {unit}")
+}
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]

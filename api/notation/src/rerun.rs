@@ -62,7 +62,7 @@ pub fn request(job: &Job, selection: &Selection) -> Result<JobRequest, Refusal> 
     let mut request = JobRequest {
         hold: false,
         max_running: job.array.as_ref().and_then(|array| array.max_running),
-        ..job.spec.clone().ok_or(Refusal::NoRequest)?
+        ..job.full_request().cloned().ok_or(Refusal::NoRequest)?
     };
     remove_implied_requeue(&mut request);
     let is_gang = request.nodes.is_some();

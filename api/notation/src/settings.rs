@@ -8,7 +8,9 @@ mod policy;
 pub use self::nested::QuotaTable;
 pub use self::notifications::NotificationTable;
 pub use self::objects::{ProjectTable, QueueTable, UserTable, VolumeTable, queue_request};
-pub use self::policy::{JobPolicyTable, RetentionTable, SchedulerTable, TimeoutTable};
+pub use self::policy::{
+    JobPolicyTable, RetentionTable, SchedulerTable, SoftwareTable, TimeoutTable,
+};
 
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use notation::declaration::Changes;
 use notation::settings::{
     JobPolicyTable, NotificationTable, ProjectTable, QueueTable, QuotaTable, RetentionTable,
-    SchedulerTable, TimeoutTable, UserTable, VolumeTable,
+    SchedulerTable, SoftwareTable, TimeoutTable, UserTable, VolumeTable,
 };
 
 use crate::parse;
@@ -481,6 +481,9 @@ pub struct PolicySet {
     /// Settings of the scheduler.
     #[command(flatten)]
     pub scheduler: Changes<SchedulerTable>,
+    /// The policy for uploads, environments and the default image.
+    #[command(flatten)]
+    pub software: Changes<SoftwareTable>,
 }
 
 /// `goctl admin audit`.

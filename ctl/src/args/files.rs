@@ -15,9 +15,9 @@ const DIRECTORY_HELP: &str = "The directory of an attempt contains stdout.log, s
 #[derive(Subcommand, Debug)]
 #[command(after_help = DIRECTORY_HELP)]
 pub enum Files {
-    /// List the files of a job
+    /// List the files of a job or a volume
     Ls(Ls),
-    /// Download a file; resumes an interrupted download
+    /// Download a file or folder, of one job or of all tasks of an array
     Get(Get),
     /// Download a directory or the whole job directory as an archive
     Archive(Archive),
@@ -41,9 +41,15 @@ pub struct AttemptArgs {
 /// `goctl files ls`.
 #[derive(Args, Debug)]
 pub struct Ls {
-    /// Job and attempt
+    /// Job or task: 42, 42_7, last, name:NAME or tag:TAG; or VOLUME or VOLUME:PATH
+    #[arg(value_parser = listed)]
+    pub job: Listed,
+    /// Number of the attempt [default: the last one]
+    #[arg(long, value_name = "NUMBER")]
+    pub attempt: Option<u32>,
+    /// Where a volume is read
     #[command(flatten)]
-    pub attempt_args: AttemptArgs,
+    pub volume_args: VolumeArgs,
     /// Directory to list, for example work/results [default: the directory of the attempt]
     pub path: Option<String>,
 }
@@ -54,11 +60,11 @@ pub struct Get {
     /// Job and attempt
     #[command(flatten)]
     pub attempt_args: AttemptArgs,
-    /// File to download, as shown by `goctl files ls`: work/out.txt
+    /// File or folder, as shown by `goctl files ls`: work/out.txt
     pub path: String,
     /// Target path, - for standard output [default: same name in the current directory]
     pub to: Option<PathBuf>,
-    /// Overwrite an existing file
+    /// Overwrite existing files
     #[arg(short, long)]
     pub force: bool,
 }
@@ -99,4 +105,92 @@ pub struct Rm {
     pub attempt_args: AttemptArgs,
     /// File or directory to remove, for example work/tmp
     pub path: String,
+}
+
+/// What `goctl files ls` lists.
+#[derive(Clone, Debug)]
+pub enum Listed {
+    /// The directory of a job.
+    Job(Selector),
+    /// A directory of a volume.
+    Volume(VolumePath),
+}
+
+/// `VOLUME:PATH`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct VolumePath {
+    /// The name of the volume.
+    pub volume: String,
+    /// The path in it, without `.` and outer slashes.
+    pub path: String,
+    /// True if it was typed with a slash at the end.
+    pub is_directory: bool,
+}
+
+/// Options for volumes whose files differ between projects or nodes.
+#[derive(Args, Debug)]
+pub struct VolumeArgs {
+    /// For a volume: the project whose jobs see these files [default: the first with access]
+    #[arg(long, value_name = "NAME")]
+    pub project: Option<String>,
+    /// For a volume that differs between nodes: the node [default: the first that has it]
+    #[arg(long, value_name = "NAME")]
+    pub node: Option<String>,
+}
+
+/// `goctl uploads …`.
+#[derive(Args, Debug)]
+pub struct Uploads {
+    /// Action [default: list]
+    #[command(subcommand)]
+    pub action: Option<UploadAction>,
+}
+
+/// Actions on uploads.
+#[derive(Subcommand, Debug)]
+pub enum UploadAction {
+    /// List your uploads and environments
+    #[command(visible_alias = "ls")]
+    List,
+    /// Show an upload, or an environment with the versions of its packages
+    Show {
+        /// ID of the upload, as listed
+        upload: String,
+    },
+    /// Remove uploads that no job needs; an environment is then built anew at its next use
+    #[command(visible_alias = "rm")]
+    Remove {
+        /// IDs of the uploads, as listed
+        #[arg(required = true)]
+        uploads: Vec<String>,
+    },
+}
+
+impl VolumePath {
+    /// `None` unless the text begins with a name and a colon. On Windows, one letter is a drive.
+    pub fn parse(text: &str) -> Option<VolumePath> {
+        let (volume, path) = text.split_once(':')?;
+        let is_name = volume.len() > usize::from(cfg!(windows))
+            && volume
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+        is_name.then(|| VolumePath {
+            volume: volume.into(),
+            path: without_dots(path),
+            is_directory: path.ends_with('/'),
+        })
+    }
+}
+
+/// Removes `.` and needless slashes from a path in the cluster.
+pub fn without_dots(path: &str) -> String {
+    Vec::from_iter(path.split('/').filter(|part| !matches!(*part, "" | "."))).join("/")
+}
+
+fn listed(text: &str) -> Result<Listed, String> {
+    parse_single(text).map(Listed::Job).or_else(|message| {
+        let volume = VolumePath::parse(text).or_else(|| VolumePath::parse(&format!("{text}:")));
+        let is_name = |at: &VolumePath| at.volume.contains(char::is_alphabetic);
+        volume.filter(is_name).map(Listed::Volume).ok_or(message)
+    })
 }

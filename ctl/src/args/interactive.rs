@@ -132,6 +132,9 @@ pub struct Cp {
     /// Its new path, or an existing directory to copy it into
     #[arg(value_parser = location)]
     pub destination: Location,
+    /// Where a volume is read or written
+    #[command(flatten)]
+    pub volume_args: super::files::VolumeArgs,
 }
 
 /// One side of a copy.

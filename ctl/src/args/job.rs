@@ -33,8 +33,12 @@ pub struct Submit {
     /// Submit all jobs in the list `jobs` of this file, or none; `afterok:@0` names its first job.
     /// A `script` of one word is a file beside it. Job options apply to every job
     #[arg(long, value_name = "FILE")]
-    #[arg(conflicts_with_all = ["wait", "wrap", "file", "argv", "dependency"])]
+    #[arg(conflicts_with_all = ["wait", "wrap", "file", "argv", "dependency", "download"])]
     pub batch: Option<PathBuf>,
+    /// What to download at the end.
+    #[command(flatten)]
+    pub results: Results,
+
     /// Program to run and job options.
     #[command(flatten)]
     pub job: JobArgs,
@@ -58,6 +62,10 @@ pub struct Slurm {
     seconds cancels the job."
 )]
 pub struct Run {
+    /// What to download at the end.
+    #[command(flatten)]
+    pub results: Results,
+
     /// Program to run and job options.
     #[command(flatten)]
     pub job: JobArgs,
@@ -82,6 +90,9 @@ pub struct Rerun {
     /// Run the cancelled tasks; can be combined with --failed
     #[arg(long)]
     pub cancelled: bool,
+    /// What to download at the end.
+    #[command(flatten)]
+    pub results: Results,
     /// Wait until the new job finishes, and exit with its exit code
     #[arg(long)]
     pub wait: bool,
@@ -172,4 +183,29 @@ impl JobArgs {
         self.is_command = options.last().is_some_and(|word| word == "--");
         self.tty |= options.iter().any(|word| word == "-it");
     }
+}
+
+/// The results to download when a job has finished.
+#[derive(Args, Clone, Debug, Default)]
+pub struct Results {
+    /// Wait for the job, and bring this file or folder of its working directory to the same path
+    /// here; for an array with a folder for each task. Repeatable
+    #[arg(long, value_name = "PATH", value_parser = download_path)]
+    pub download: Vec<String>,
+}
+
+fn download_path(text: &str) -> Result<String, String> {
+    let text = &text.replace(std::path::MAIN_SEPARATOR, "/");
+    if text.is_empty() || text.starts_with('/') || text.split('/').any(|part| part == "..") {
+        return Err(
+            "must be a path inside the working directory of the job, such as results".into(),
+        );
+    }
+    if text.contains(['*', '?']) {
+        return Err(
+            "wildcards do not work here: let the job write into a folder, and name that".into(),
+        );
+    }
+    let path = super::files::without_dots(text);
+    Ok(if path.is_empty() { ".".into() } else { path })
 }

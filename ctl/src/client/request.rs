@@ -20,7 +20,13 @@ pub struct Request {
     pub(super) long_poll: bool,
     pub(super) is_slow: bool,
     pub(super) is_upgrade: bool,
-    pub(super) upload: Option<PathBuf>,
+    pub(super) upload: Option<Content>,
+}
+
+/// A body that is not JSON. Each try reads it anew.
+pub(super) enum Content {
+    File(PathBuf),
+    Generated(Box<dyn Fn() -> reqwest::Body>),
 }
 
 impl Request {
@@ -79,7 +85,13 @@ impl Request {
 
     /// Uses a file as the body, streamed from disk.
     pub fn upload(mut self, file: &Path) -> Request {
-        self.upload = Some(file.to_owned());
+        self.upload = Some(Content::File(file.to_owned()));
+        self
+    }
+
+    /// Uses what a function returns as the body.
+    pub fn content(mut self, body: impl Fn() -> reqwest::Body + 'static) -> Request {
+        self.upload = Some(Content::Generated(Box::new(body)));
         self
     }
 

@@ -1,25 +1,34 @@
 //! `files`: list, download, upload and remove files in job directories.
 
+pub mod download;
 mod fetch;
 pub mod logs;
+mod missing;
 pub mod results;
 mod target;
+pub mod uploads;
 pub mod volume_admin;
+pub mod volume_files;
 pub mod volumes;
 
+use api_types::files::record::TaskFilesQuery;
 use api_types::files::{
     ArchiveQuery, File, FileKind, FileListQuery, FilePage, FileQuery, FileWriteResponse,
 };
+use api_types::jobs::JobRef;
 use api_types::problem::code;
 use reqwest::Method;
+use serde_json::json;
 
+use self::download::{Download, Overwrite};
 use super::jobs::wait::or_interrupt;
-use crate::args::files::{Archive, Files, Get, Ls, Put, Rm};
+use crate::args::files::{Archive, Files, Get, Listed, Ls, Put, Rm, without_dots};
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::FILES_LISTED_MAX;
 use crate::output::table::{Column, ColumnPriority};
 use crate::output::{format, print_stderr};
+use crate::parse::selector::Selector;
 use crate::resolve;
 use crate::session::Session;
 use target::Target;
@@ -38,6 +47,10 @@ const FILE_TYPE_CODES: [&str; 3] = [
 pub async fn run(session: &Session, args: Files) -> Result<(), CliError> {
     let path = match &args {
         Files::Get(args) => Some(args.path.clone()),
+        Files::Ls(Ls {
+            job: Listed::Volume(_),
+            ..
+        }) => None,
         Files::Rm(args) => Some(args.path.clone()),
         Files::Ls(Ls { path, .. }) | Files::Archive(Archive { path, .. }) => path.clone(),
         Files::Put(_) => None,
@@ -68,19 +81,29 @@ pub async fn run(session: &Session, args: Files) -> Result<(), CliError> {
 
 async fn list(session: &Session, args: Ls) -> Result<(), CliError> {
     let client = session.client()?;
-    let job = resolve::one(client, &args.attempt_args.job).await?;
-    let mut query = FileListQuery {
-        path: args.path.map(|path| trimmed(&path)),
-        attempt: args.attempt_args.attempt,
-        ..FileListQuery::default()
+    let (route, mut query) = match args.job {
+        Listed::Job(job) => {
+            let job = resolve::one(client, &job).await?;
+            let query = FileListQuery {
+                path: args.path.map(|path| trimmed(&path)),
+                attempt: args.attempt,
+                ..FileListQuery::default()
+            };
+            (format!("/jobs/{job}/files"), json!(query))
+        }
+        Listed::Volume(mut at) => {
+            at.path = without_dots(&format!("{}/{}", at.path, args.path.unwrap_or_default()));
+            let (route, query) = volume_files::listing(&at, &args.volume_args);
+            (route, json!(query))
+        }
     };
     let mut files = Vec::new();
     loop {
-        let request = Request::get(format!("/jobs/{job}/files")).query(&query)?;
+        let request = Request::get(&route).query(&query)?;
         let page: FilePage = client.request_json(&request).await?;
         files.extend(page.items);
-        query.cursor = page.next_cursor;
-        if query.cursor.is_none() {
+        query["cursor"] = json!(page.next_cursor);
+        if page.next_cursor.is_none() {
             break;
         }
         if files.len() >= FILES_LISTED_MAX {
@@ -133,11 +156,64 @@ fn columns() -> [Column<File>; 4] {
     ]
 }
 
-async fn get(session: &Session, args: Get) -> Result<(), CliError> {
+async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
     let client = session.client()?;
-    let job = resolve::one(client, &args.attempt_args.job).await?;
+    args.path = trimmed(&args.path);
+    let (job, tasks) = match &args.attempt_args.job {
+        Selector::Tasks(job, indices) => ((*job).into(), Some(indices.clone())),
+        selector => (resolve::one(client, selector).await?, None),
+    };
     let name = args.path.rsplit('/').next().unwrap_or_default();
-    let target = Target::choose(args.to, name, args.force)?;
+    let to = match &args.to {
+        Some(dir) if dir.is_dir() && !dir.ends_with(name) => dir.join(name),
+        Some(path) => path.clone(),
+        None => name.into(),
+    };
+    let is_stdout = to.as_os_str() == "-";
+    if tasks.is_none() && !to.is_dir() {
+        match Box::pin(get_file(session, job, &args)).await {
+            Err(error) if !is_stdout && is_folder_or_array(&error) => {}
+            done => return done,
+        }
+    }
+    if is_stdout {
+        return Err(
+            CliError::usage("the files of several tasks cannot go to standard output")
+                .hint("name a directory"),
+        );
+    }
+    let overwrite = if args.force {
+        Overwrite::Always
+    } else {
+        Overwrite::Never
+    };
+    let query = TaskFilesQuery {
+        tasks,
+        attempt: args.attempt_args.attempt,
+        ..TaskFilesQuery::default()
+    };
+    Download {
+        from: args.path,
+        to,
+        overwrite,
+    }
+    .of_tasks(session, job, query)
+    .await
+}
+
+fn is_folder_or_array(error: &CliError) -> bool {
+    let field = error
+        .problem
+        .as_ref()
+        .and_then(|problem| problem.field.as_deref());
+    error.has_code(code::IS_A_DIRECTORY) || error.has_code(code::INVALID) && field == Some("id")
+}
+
+/// Downloads a single file, which a later command can resume.
+async fn get_file(session: &Session, job: JobRef, args: &Get) -> Result<(), CliError> {
+    let client = session.client()?;
+    let name = args.path.rsplit('/').next().unwrap_or_default();
+    let target = Target::choose(args.to.clone(), name, args.force)?;
     let query = FileQuery {
         path: args.path.clone(),
         attempt: args.attempt_args.attempt,

@@ -335,6 +335,21 @@ const OPTIONS: &[Declaration] = &[
         .clearable()
         .field(FILES, 5, "Directory size limit")
         .hint("For example 10G"),
+    option("upload", "uploads", Name)
+        .help(
+            "Put this file or folder of your computer into the working directory, as it is now; \
+             .gitignore and .goignore apply inside folders. Repeatable",
+        )
+        .value_name("PATH")
+        .repeatable()
+        .clearable(),
+    option("environment", "environment", Name)
+        .help(
+            "Install the packages of this file once, for all jobs that name it: requirements.txt, \
+             environment.yml, uv.lock or pixi.lock",
+        )
+        .value_name("FILE")
+        .clearable(),
     option("input", "inputs", Text)
         .help(
             "Before the start, fetch https://HOST/PATH, s3+https://HOST/BUCKET/KEY?secret=NAME or \

@@ -1,6 +1,7 @@
 //! The settings of the cluster policy: jobs, timeouts, retention and the scheduler.
 
 use api_types::cluster::policy::{JobPolicy, Retention, Timeouts};
+use api_types::files::upload::SoftwarePolicy;
 use api_types::scheduling::policy::SchedulerPolicy;
 use serde_json::{Value, json};
 
@@ -15,6 +16,7 @@ use crate::declaration::{
 use crate::{format, parse};
 
 table!(JobPolicyTable, JobPolicy, JOBS);
+table!(SoftwareTable, SoftwarePolicy, SOFTWARE);
 table!(TimeoutTable, Timeouts, TIMEOUTS);
 table!(RetentionTable, Retention, RETENTION);
 table!(SchedulerTable, SchedulerPolicy, SCHEDULER);
@@ -168,6 +170,54 @@ const JOBS: &[Declaration] = &[
         .value_name("NAMES")
         .field(SLURM, 3, "Volumes for sbatch")
         .hint("Those mounted at the paths that users know, for example home, scratch."),
+];
+
+const UPLOADS: Section = section(1, "Uploads");
+const ENVIRONMENTS: Section = section(2, "Images and environments");
+
+const SOFTWARE: &[Declaration] = &[
+    option("upload-quota", "upload_quota_bytes", Size)
+        .heading("Uploads and software")
+        .help("Size of the uploads and environments of each user [initially: 20G]")
+        .field(UPLOADS, 1, "Quota of each user")
+        .or("20G")
+        .hint("Every head stores all uploads and environments."),
+    option("upload-retention", "upload_retention_seconds", Seconds)
+        .help("How long an upload is kept after its last use [initially: 7d]")
+        .field(UPLOADS, 2, "Keep unused uploads for")
+        .or("7d"),
+    option("default-image", "default_image", Name)
+        .help("Image of jobs that name none, unless a node runs jobs without images; or none")
+        .value_name("IMAGE")
+        .clearable()
+        .field(ENVIRONMENTS, 1, "Default image"),
+    option(
+        "environment-retention",
+        "environment_retention_seconds",
+        Seconds,
+    )
+    .help("How long an environment is kept after its last use [initially: 180d]")
+    .field(ENVIRONMENTS, 2, "Keep unused environments for")
+    .or("180d"),
+    option(
+        "build-network",
+        "build_network",
+        Choice(&[("none", "none"), ("bridge", "bridge"), ("host", "host")]),
+    )
+    .help("Network of the jobs that build environments: none, bridge or host [initially: none]")
+    .field(ENVIRONMENTS, 3, "Network of builds")
+    .hint("Every user can run code in it, because installers do."),
+    option("build-volume", "build_volume", Name)
+        .help("Volume with the programs uv and micromamba for those jobs, or none")
+        .value_name("VOLUME")
+        .clearable()
+        .field(ENVIRONMENTS, 4, "Volume with uv and micromamba"),
+    option("package-indexes", "package_indexes", List)
+        .help("Allowed indexes of Python packages, the default one first [initially: PyPI]")
+        .field(ENVIRONMENTS, 5, "Indexes of Python packages"),
+    option("conda-channels", "conda_channels", List)
+        .help("Allowed conda channels, as names or URLs [initially: conda-forge,bioconda]")
+        .field(ENVIRONMENTS, 6, "Conda channels"),
 ];
 
 const SILENT_NODES: Section = section(1, "Nodes that do not respond");

@@ -4,7 +4,9 @@ use std::path::Path;
 
 use api_types::cluster::policy::{JobPolicy, Policy};
 use notation::declaration::{Changes, Table};
-use notation::settings::{JobPolicyTable, RetentionTable, SchedulerTable, TimeoutTable};
+use notation::settings::{
+    JobPolicyTable, RetentionTable, SchedulerTable, SoftwareTable, TimeoutTable,
+};
 use reqwest::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -19,6 +21,8 @@ use crate::parse::images;
 use crate::session::Session;
 use crate::text;
 
+const SOFTWARE: &str = "/policy/software";
+
 /// `goctl admin policy …`.
 ///
 /// # Errors
@@ -26,7 +30,7 @@ use crate::text;
 pub async fn run(session: &Session, action: Option<PolicyAction>) -> Result<(), CliError> {
     let client = session.client()?;
     match action {
-        None | Some(PolicyAction::Show) => print(session, &get(client).await?),
+        None | Some(PolicyAction::Show) => print(session, &get(client).await?).await,
         Some(PolicyAction::Set(args)) => set(session, &args).await,
         Some(PolicyAction::Images { file: None, clear }) => {
             let mut jobs = job_policy(get(client).await?)?;
@@ -55,8 +59,14 @@ async fn set(session: &Session, args: &PolicySet) -> Result<(), CliError> {
         timeouts,
         history,
         scheduler,
+        software,
     } = args;
-    if jobs.is_empty() && timeouts.is_empty() && history.is_empty() && scheduler.is_empty() {
+    if jobs.is_empty()
+        && timeouts.is_empty()
+        && history.is_empty()
+        && scheduler.is_empty()
+        && software.is_empty()
+    {
         return Err(CliError::usage("no option given")
             .field("--user-cpu")
             .hint("for example --user-running-jobs 10; see goctl help admin policy set"));
@@ -76,7 +86,15 @@ async fn set(session: &Session, args: &PolicySet) -> Result<(), CliError> {
         jobs: changed(session, jobs, current.jobs, "job policy")?,
         ..Policy::default()
     };
-    print(session, &put(client, &changes).await?)?;
+    let policy = put(client, &changes).await?;
+    if !software.is_empty() {
+        let current = client.request_json(&Request::get(SOFTWARE)).await?;
+        let changed = software.applied(current, &session.environment)?;
+        client
+            .execute(&Request::new(Method::PUT, SOFTWARE).body(&changed)?)
+            .await?;
+    }
+    print(session, &policy).await?;
     if kind.is_some_and(|kind| kind.starts_with("exec:")) {
         session
             .output
@@ -159,7 +177,16 @@ fn print_images(session: &Session, jobs: &JobPolicy) -> Result<(), CliError> {
     Ok(())
 }
 
-fn print(session: &Session, policy: &Policy) -> Result<(), CliError> {
+async fn print(session: &Session, policy: &Policy) -> Result<(), CliError> {
+    // A document must remain a valid body of `PUT /policy`. Older heads lack the route.
+    let mut software = None;
+    if !session.output.is_document() {
+        software = session
+            .client()?
+            .request_json::<Value>(&Request::get(SOFTWARE))
+            .await
+            .ok();
+    }
     session.output.print_one(policy, |_| {
         let mut lines = Vec::new();
         if let Some(jobs) = &policy.jobs {
@@ -174,6 +201,7 @@ fn print(session: &Session, policy: &Policy) -> Result<(), CliError> {
             lines.extend(RetentionTable::lines(&json!(history)));
         }
         lines.extend(SchedulerTable::lines(&json!(policy.scheduler)));
+        lines.extend(software.iter().flat_map(SoftwareTable::lines));
         fields::format_fields(&lines)
     })
 }

@@ -5,7 +5,7 @@
 //! versions of the file.
 
 use std::fs::{self, OpenOptions};
-use std::io::{IsTerminal, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use api_types::problem::code;
@@ -14,10 +14,9 @@ use tokio::time::Instant;
 
 use crate::client::{Client, Request, response_interrupted};
 use crate::error::{CliError, ErrorKind};
-use crate::limits::{
-    DOWNLOAD_RESTARTS_MAX, OUTAGE_TIMEOUT, POLL_INTERVAL_MAX, POLL_INTERVAL_MIN, PROGRESS_INTERVAL,
-};
-use crate::output::{format, write_stdout};
+use crate::limits::{DOWNLOAD_RESTARTS_MAX, OUTAGE_TIMEOUT, POLL_INTERVAL_MAX, POLL_INTERVAL_MIN};
+use crate::output::progress::Progress;
+use crate::output::write_stdout;
 
 /// A partial download.
 struct Part {
@@ -249,52 +248,4 @@ fn failed(path: &Path, error: &std::io::Error) -> CliError {
 /// True if an error may be temporary.
 fn is_temporary(error: &CliError) -> bool {
     error.kind == ErrorKind::Unreachable || error.has_code(code::NODE_UNREACHABLE)
-}
-
-/// Progress of a download, shown on a terminal.
-struct Progress {
-    total: Option<u64>,
-    shown: Option<Instant>,
-    enabled: bool,
-}
-
-impl Progress {
-    fn new(total: Option<u64>) -> Progress {
-        Progress {
-            total,
-            shown: None,
-            enabled: std::io::stderr().is_terminal(),
-        }
-    }
-
-    fn show(&mut self, bytes: u64) {
-        let recent = self
-            .shown
-            .is_some_and(|at| at.elapsed() < PROGRESS_INTERVAL);
-        if !self.enabled || recent {
-            return;
-        }
-        self.shown = Some(Instant::now());
-        let line = match self.total {
-            Some(total) if total > 0 => {
-                let percent = bytes.saturating_mul(100) / total;
-                format!(
-                    "{} of {} ({percent} %)",
-                    format::size(bytes),
-                    format::size(total)
-                )
-            }
-            Some(_) | None => format::size(bytes),
-        };
-        // Progress is optional, so errors are ignored.
-        let _ = write!(std::io::stderr().lock(), "\r\x1b[K{line}");
-    }
-}
-
-impl Drop for Progress {
-    fn drop(&mut self) {
-        if self.shown.is_some() {
-            let _ = write!(std::io::stderr().lock(), "\r\x1b[K");
-        }
-    }
 }

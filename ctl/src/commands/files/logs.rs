@@ -4,6 +4,7 @@
 //! if the attempt has finished and another read returns nothing.
 
 mod tail;
+mod tasks;
 
 use api_types::header::{LOG_ATTEMPT, LOG_OFFSET};
 use api_types::jobs::{Job, JobRef, JobState};
@@ -70,6 +71,12 @@ pub async fn logs(session: &Session, args: &Logs) -> Result<(), CliError> {
             (id.job, ALL_INDICES)
         }
     };
+    if !args.follow
+        && args.offset.is_none()
+        && Box::pin(tasks::print(session, job, indices, args)).await?
+    {
+        return Ok(());
+    }
     let mut first_purged = None;
     for task in resolve::tasks(client, job, indices).await? {
         session.output.status(&format!("==> {task} <=="));

@@ -34,6 +34,9 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     };
     let refused = |refusal| refused(refusal, id);
     let mut request = rerun::request(&job, &selection).map_err(refused)?;
+    if options.has("upload") {
+        request.uploads.clear();
+    }
     if options.has("output") {
         // The old ones would overwrite the results of the old job.
         request.outputs.clear();
@@ -58,8 +61,9 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     Box::pin(submit::submit_request(
         session,
         &submission,
-        &request,
+        request,
         args.wait,
+        &args.results.download,
     ))
     .await
 }

@@ -84,7 +84,7 @@ async fn show_one(session: &Session, job: &Selector, only_spec: bool) -> Result<
                 .hint("to run a task again: goctl rerun"));
         }
         let spec = job
-            .spec
+            .full_request()
             .ok_or_else(|| CliError::failed("the response contains no job request"))?;
         return session.output.print_document(&spec);
     }

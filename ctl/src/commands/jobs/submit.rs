@@ -5,6 +5,7 @@
 
 mod batch;
 
+use api_types::jobs::Job;
 use api_types::jobs::JobRef;
 use api_types::jobs::request::{JobRequest, SubmitResponse};
 use reqwest::Method;
@@ -13,14 +14,21 @@ use serde::de::DeserializeOwned;
 
 use super::{outcome, wait};
 use crate::args::job::{JobArgs, Run, Submit};
+use crate::args::jobs::Logs;
 use crate::client::{Client, Request, new_idempotency_key};
+use crate::commands::files::download;
 use crate::commands::files::logs;
 use crate::commands::scheduling::{pending, why};
 use crate::error::{CliError, ErrorKind};
 use crate::job_request;
 use crate::limits::SECOND_INTERRUPT_WINDOW;
 use crate::output::{Format, format};
+use crate::parse::selector::{ALL_INDICES, Selector};
 use crate::session::Session;
+use crate::upload;
+
+/// Interval at which `run` says how far an array is.
+const ARRAY_REPORT_SECONDS: u32 = 5;
 
 /// `goctl submit`.
 ///
@@ -30,31 +38,42 @@ pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
     if let Some(path) = &args.batch {
         return batch::submit(session, path, &args).await.map(|()| 0);
     }
-    let request = build_request(session, &args.job)?;
+    let mut request = build_request(session, &args.job)?;
+    let downloads = &args.results.download;
+    if args.dry_run || args.check {
+        upload::scan(session, &request, downloads)?;
+    }
     if args.dry_run {
         return session.output.print_document(&request).map(|()| 0);
     }
     if args.check {
+        upload::omit_local(&mut request)?;
         let check = Request::new(Method::POST, "/jobs:check").body(&request)?;
         let checked = session.client()?.request_json(&check.idempotent()).await;
         return why::print_check(session, &with_option_names(&args.job, checked)?).map(|()| 0);
     }
-    Box::pin(submit_request(session, &args.job, &request, args.wait)).await
+    Box::pin(submit_request(
+        session, &args.job, request, args.wait, downloads,
+    ))
+    .await
 }
 
-/// Submits a job. If `waits`, waits for it and returns its exit code.
+/// Submits a job. If `waits`, or if there are `downloads`, waits for it and returns its exit code.
 ///
 /// # Errors
 /// Returns an error if the job is rejected.
 pub async fn submit_request(
     session: &Session,
     job: &JobArgs,
-    request: &JobRequest,
+    mut request: JobRequest,
     waits: bool,
+    downloads: &[String],
 ) -> Result<u8, CliError> {
     let client = session.client()?;
-    let submitted = send(client, job, request, waits).await?;
-    let hint = match is_array(request) {
+    let waits = waits || !downloads.is_empty();
+    upload::attach(session, &mut request, downloads).await?;
+    let submitted = send(client, job, &request, waits).await?;
+    let hint = match request.is_array() {
         true => "to see its tasks: goctl show",
         false => "to follow the output: goctl logs -f",
     };
@@ -75,8 +94,20 @@ pub async fn submit_request(
     let finished = Box::pin(wait::or_interrupt(wait, || wait::detached(id))).await;
     let finished = finished.map_err(|error| wait::timed_out_following(error, id))?;
     session.output.status(&outcome::describe(&finished));
-    let cli_error = session.environment.cli_error_code();
-    Ok(outcome::exit_code(&finished, cli_error))
+    finish(session, &finished, downloads).await
+}
+
+/// Downloads the results of a finished job, and returns its exit code.
+async fn finish(session: &Session, job: &Job, downloads: &[String]) -> Result<u8, CliError> {
+    let exit_code = outcome::exit_code(job, session.environment.cli_error_code());
+    match Box::pin(download::results(session, job.reference(), downloads)).await {
+        Err(error) if exit_code == 0 || error.kind == ErrorKind::Interrupted => return Err(error),
+        Err(error) if error.kind != ErrorKind::NotFound => {
+            crate::output::print_stderr(&error.to_string())
+        }
+        Ok(()) | Err(_) => {}
+    }
+    Ok(exit_code)
 }
 
 /// `goctl run`.
@@ -84,12 +115,9 @@ pub async fn submit_request(
 /// # Errors
 /// Returns an error if the arguments are invalid, the job is rejected, or following it fails.
 pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
-    let request = build_request(session, &args.job)?;
-    if is_array(&request) {
-        let hint = "use goctl submit --wait, then goctl logs 'JOB_*'";
-        let what = request.nodes.map_or("an array", |_| "a job with --nodes");
-        return Err(CliError::usage(format!("goctl run cannot follow {what}")).hint(hint));
-    }
+    let mut request = build_request(session, &args.job)?;
+    let downloads = &args.results.download;
+    upload::attach(session, &mut request, downloads).await?;
     let client = session.client()?;
     let submitted = send(client, &args.job, &request, true).await?;
     let (id, name) = (
@@ -100,12 +128,15 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
         .output
         .status(&format!("job {id} \"{name}\" submitted"));
     if has_unread_input() {
-        let remedy = "use --input and --stdin, or goctl exec in a running job";
+        let remedy = "use --upload and --stdin, or goctl exec in a running job";
         crate::output::print_stderr(&format!(
             "warning: the job gets no standard input: {remedy}"
         ));
     }
     let follow = client.with_timeout(async {
+        if request.is_array() {
+            return Box::pin(follow_array(session, id)).await;
+        }
         logs::follow_both(client, id).await?;
         wait::until_finished(client, id).await
     });
@@ -117,10 +148,46 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
         }
     };
     let exit_code = outcome::exit_code(&finished, session.environment.cli_error_code());
-    if exit_code != 0 || finished.oom_killed {
+    if exit_code != 0 || finished.oom_killed || request.is_array() {
         session.output.status(&outcome::describe(&finished));
     }
-    Ok(exit_code)
+    finish(session, &finished, downloads).await
+}
+
+/// Shows how far an array is until it has finished, and then prints the output of its tasks.
+async fn follow_array(session: &Session, id: JobRef) -> Result<Job, CliError> {
+    let mut reported = None;
+    let finished = loop {
+        let job = wait::poll_job(session.client()?, id, ARRAY_REPORT_SECONDS).await?;
+        if job.state.is_finished() {
+            break job;
+        }
+        let counts = outcome::task_counts(&job, |_| String::new());
+        if let Some(text) = counts
+            .as_ref()
+            .filter(|_| counts != reported && session.environment.stderr_tty)
+        {
+            session.output.status(&format!("job {id}: {text}"));
+        }
+        reported = counts;
+    };
+    let all = Logs {
+        job: Selector::Tasks(id.job, ALL_INDICES.into()),
+        follow: false,
+        stdout: false,
+        stderr: false,
+        tail: None,
+        offset: None,
+        attempt: None,
+    };
+    match logs::logs(session, &all).await {
+        // The results of the other tasks are still wanted.
+        Err(error) if error.kind != ErrorKind::BrokenPipe => {
+            crate::output::print_stderr(&error.to_string())
+        }
+        printed => printed?,
+    }
+    Ok(finished)
 }
 
 /// Waits for Ctrl-C, which detaches from the job; a second one within
@@ -155,10 +222,6 @@ fn has_unread_input() -> bool {
         && rustix::io::ioctl_fionread(stdin).is_ok_and(|bytes| bytes > 0)
 }
 
-fn is_array(request: &JobRequest) -> bool {
-    request.array.is_some() || !request.entries.is_empty() || request.nodes.is_some()
-}
-
 /// Loads the program and applies the options.
 pub(in crate::commands) fn build_request(
     session: &Session,
@@ -175,12 +238,16 @@ pub(in crate::commands) fn build_request(
         &mut std::io::stdin().lock(),
         &mut warnings,
     )?;
+    let directives = !job.no_directives;
+    let is_script = matches!(program, notation::job::Program::Script { .. });
+    let mut request =
+        notation::job::build_request(program, &job.options, directives, &session.environment);
+    if let (Ok(request), Some(path)) = (&mut request, job.argv.first().filter(|_| is_script)) {
+        job_request::run_in_place(request, path, &mut warnings);
+    }
     for warning in warnings {
         crate::output::print_stderr(&format!("warning: {warning}"));
     }
-    let directives = !job.no_directives;
-    let request =
-        notation::job::build_request(program, &job.options, directives, &session.environment);
     Ok(request.inspect(warn_of_shared_stream)?)
 }
 
@@ -192,7 +259,7 @@ fn warn_of_shared_stream(request: &JobRequest) {
             .iter()
             .any(|name| path.contains(name));
         let is_shared = path.starts_with('/') && !path.starts_with("/dev/") && !is_own;
-        if is_shared && is_array(request) && !request.append_output {
+        if is_shared && request.is_array() && !request.append_output {
             let remedy = "put {task} into its name, or use --append-output";
             crate::output::warn_once(&format!("each task empties {path}: {remedy}"));
         }

@@ -25,10 +25,11 @@ pub async fn run(session: &Session, action: Option<TemplateAction>) -> Result<()
         TemplateAction::Show { template } => {
             let request = Request::get(path(&template));
             let template: Template = session.client()?.request_json(&request).await?;
-            session.output.print_document(&template.spec)
+            session.output.print_document(&template.full_request())
         }
         TemplateAction::Set { template, job } => {
-            let spec = submit::build_request(session, &job)?;
+            let mut spec = submit::build_request(session, &job)?;
+            crate::upload::attach(session, &mut spec, &[]).await?;
             let request = Request::new(Method::PUT, path(&template)).body(&spec)?;
             let template: Template = session.client()?.request_json(&request).await?;
             session.output.print_one(&template, |_| {

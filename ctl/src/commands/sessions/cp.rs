@@ -13,8 +13,10 @@ use russh_sftp::client::{Config, RawSftpSession, SftpSession};
 use tokio::io::DuplexStream;
 
 use super::enter;
+use crate::args::files::VolumePath;
 use crate::args::interactive::{Cp, Location};
 use crate::client::socket::ended;
+use crate::commands::files::volume_files;
 use crate::error::CliError;
 use crate::output::{format, print_stderr};
 use crate::parse::selector::Selector;
@@ -54,10 +56,25 @@ pub async fn cp(session: &Session, args: &Cp) -> Result<(), CliError> {
             let open = SftpSession::new_with_config;
             run(session, job, open, async |it| it.upload(from, to).await).await
         }
-        (Location::Local(_), Location::Local(_)) | (Location::Job(..), Location::Job(..)) => {
-            let error = CliError::usage("exactly one of the two paths must be in a job");
-            Err(error.hint("write it as JOB:PATH, for example 42:out.txt"))
+        (Location::Local(from), Location::Local(to)) => {
+            let in_volume = |path: &std::path::Path| VolumePath::parse(path.to_str()?);
+            match (in_volume(from), in_volume(to)) {
+                (Some(from), None) => {
+                    Box::pin(volume_files::download(
+                        session,
+                        &from,
+                        to,
+                        &args.volume_args,
+                    ))
+                    .await
+                }
+                (None, Some(to)) => {
+                    Box::pin(volume_files::upload(session, from, &to, &args.volume_args)).await
+                }
+                _ => Err(not_one_remote()),
+            }
         }
+        (Location::Job(..), Location::Job(..)) => Err(not_one_remote()),
     }
 }
 
@@ -144,4 +161,9 @@ fn remote_error(path: &str, error: Error) -> CliError {
         }
         error => file_error(format_args!("{path} in the job"), error),
     }
+}
+
+fn not_one_remote() -> CliError {
+    CliError::usage("exactly one of the two paths must be in a job or a volume")
+        .hint("write it as JOB:PATH or VOLUME:PATH, for example 42:out.txt")
 }

@@ -31,6 +31,7 @@ pub async fn shell(session: &Session, args: Shell) -> Result<u8, CliError> {
     let program = Program::Argv(args.argv);
     let mut request = build_request(program, &args.options, false, environment)?;
     add_terminal(session, &mut request, args.detach_timeout_seconds);
+    crate::upload::attach(session, &mut request, &[]).await?;
     let submitted = submit::send(session.client()?, &JobArgs::default(), &request, true).await?;
     let (id, signals) = (JobRef::from(submitted.id), Signals::new()?);
     session.output.status(&format!("job {id} submitted"));

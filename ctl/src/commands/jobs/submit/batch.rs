@@ -18,9 +18,17 @@ use crate::session::Session;
 
 /// Submits the jobs and prints their IDs.
 pub(super) async fn submit(session: &Session, path: &Path, args: &Submit) -> Result<(), CliError> {
-    let batch = read(session, path, args)?;
+    let mut batch = read(session, path, args)?;
     if args.dry_run {
         return session.output.print_document(&batch);
+    }
+    // Jobs with the same paths share one upload, for which the files are read once.
+    let mut sent = std::collections::BTreeMap::new();
+    for job in &mut batch.jobs {
+        let paths = job.uploads.clone();
+        job.uploads = sent.get(&paths).unwrap_or(&paths).clone();
+        crate::upload::attach(session, job, &[]).await?;
+        sent.insert(paths, job.uploads.clone());
     }
     let request = Request::new(reqwest::Method::POST, "/jobs:batch");
     let submitted = super::post(session.client()?, request, &args.job, &batch).await?;

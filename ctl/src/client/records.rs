@@ -1,0 +1,173 @@
+//! Reads a stream of file records. After an interruption it resumes at any head, without a lost or
+//! repeated byte.
+
+use api_types::files::record::{FileRecord, FileRecordKind};
+use bytes::{Buf, Bytes, BytesMut};
+use reqwest::Response;
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::{Client, Request};
+use crate::error::{CliError, ErrorKind};
+use crate::limits::{OUTAGE_TIMEOUT, POLL_INTERVAL_MAX, POLL_INTERVAL_MIN};
+
+/// Bytes of one record with its content.
+const RECORD_BYTES_MAX: usize = 16 << 20;
+
+/// The records of the tasks of a job, or of a volume.
+pub struct RecordStream<'a> {
+    client: &'a Client,
+    path: String,
+    query: Value,
+    response: Response,
+    buffer: BytesMut,
+    /// The record whose bytes are being received.
+    header: Option<FileRecord>,
+    task: Option<Task>,
+    /// The last file of the current task, and the offset after its last received byte.
+    position: Option<(String, u64)>,
+}
+
+/// The task to which records belong.
+struct Task {
+    index: Option<u32>,
+    attempt: Option<u32>,
+    /// True if its remaining records are of a later attempt than the first ones.
+    was_replaced: bool,
+}
+
+impl<'a> RecordStream<'a> {
+    /// Sends the request.
+    ///
+    /// # Errors
+    /// Returns the error of the server.
+    pub async fn open(
+        client: &'a Client,
+        path: String,
+        query: &impl Serialize,
+    ) -> Result<RecordStream<'a>, CliError> {
+        Ok(RecordStream {
+            response: client
+                .send(&Request::get(&path).query(query)?.long_poll())
+                .await?,
+            client,
+            path,
+            query: json!(query),
+            buffer: BytesMut::new(),
+            header: None,
+            task: None,
+            position: None,
+        })
+    }
+
+    /// Returns the next record with its bytes; `None` at the end.
+    ///
+    /// # Errors
+    /// Returns an error if no head continues the stream for a long time.
+    pub async fn next(&mut self) -> Result<Option<(FileRecord, Bytes)>, CliError> {
+        let mut interrupted_at = None;
+        let mut pause = POLL_INTERVAL_MIN;
+        loop {
+            if let Some((record, content)) = self.parse()? {
+                if record.kind == FileRecordKind::End {
+                    return Ok(None);
+                }
+                if let Some(record) = self.unless_repeated(record) {
+                    return Ok(Some((record, content)));
+                }
+            } else if let Ok(Some(chunk)) = self.response.chunk().await {
+                self.buffer.extend_from_slice(&chunk);
+            } else if interrupted_at.get_or_insert_with(Instant::now).elapsed() > OUTAGE_TIMEOUT {
+                return Err(CliError::new(
+                    ErrorKind::Unreachable,
+                    "the transfer is interrupted again and again",
+                ));
+            } else {
+                tokio::time::sleep(pause).await;
+                pause = (pause * 2).min(POLL_INTERVAL_MAX);
+                Box::pin(self.resume()).await?;
+            }
+        }
+    }
+
+    /// Takes a complete record out of the buffer.
+    fn parse(&mut self) -> Result<Option<(FileRecord, Bytes)>, CliError> {
+        let invalid = |reason: String| {
+            CliError::failed(format!("invalid response to {}: {reason}", self.path))
+        };
+        if self.buffer.len() > RECORD_BYTES_MAX {
+            return Err(invalid("a record is too long".into()));
+        }
+        if self.header.is_none()
+            && let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n')
+        {
+            self.header = Some(
+                serde_json::from_slice(&self.buffer[..end])
+                    .map_err(|error| invalid(error.to_string()))?,
+            );
+            self.buffer.advance(end + 1);
+        }
+        let complete = self
+            .header
+            .take_if(|record| record.length <= self.buffer.len());
+        Ok(complete.map(|record| {
+            let content = self.buffer.split_to(record.length).freeze();
+            (record, content)
+        }))
+    }
+
+    /// Notes where to resume, and drops what a resumed stream repeats.
+    fn unless_repeated(&mut self, record: FileRecord) -> Option<FileRecord> {
+        match (record.kind, &mut self.task) {
+            (FileRecordKind::Task, Some(task)) if task.index == record.task => {
+                let is_other_attempt =
+                    std::mem::replace(&mut task.attempt, record.attempt) != record.attempt;
+                if !is_other_attempt || self.position.is_none() {
+                    return None;
+                }
+                task.was_replaced = true;
+                return Some(FileRecord {
+                    kind: FileRecordKind::Unavailable,
+                    message: Some("it was started again while it was read".into()),
+                    ..FileRecord::default()
+                });
+            }
+            (FileRecordKind::Task, _) => {
+                self.task = Some(Task {
+                    index: record.task,
+                    attempt: record.attempt,
+                    was_replaced: false,
+                });
+                self.position = None;
+            }
+            (_, Some(task)) if task.was_replaced => return None,
+            (FileRecordKind::File, _) => {
+                let end = Some((
+                    record.path.clone(),
+                    record.offset.saturating_add(record.length as u64),
+                ));
+                if self.position == end {
+                    return None;
+                }
+                self.position = end;
+            }
+            _ => {}
+        }
+        Some(record)
+    }
+
+    async fn resume(&mut self) -> Result<(), CliError> {
+        let (path, offset) = self.position.clone().unzip();
+        self.query["from_task"] = json!(self.task.as_ref().and_then(|task| task.index));
+        self.query["from_path"] = json!(path);
+        self.query["from_offset"] = json!(offset);
+        self.response = self
+            .client
+            .execute_retrying(&Request::get(&self.path).query(&self.query)?)
+            .await?;
+        self.buffer.clear();
+        self.header = None;
+        Ok(())
+    }
+}

@@ -1,0 +1,105 @@
+//! Prints the output of many tasks from one stream.
+
+use std::io::IsTerminal;
+
+use api_types::files::record::{FileRecord, FileRecordKind, TaskFilesQuery};
+use api_types::problem::{Problem, code};
+
+use super::Stream;
+use crate::args::jobs::Logs;
+use crate::client::records::RecordStream;
+use crate::commands::files::missing::Missing;
+use crate::commands::jobs::outcome;
+use crate::error::{CliError, ErrorKind};
+use crate::output::progress::Progress;
+use crate::output::{format, print_stderr};
+use crate::session::Session;
+
+/// Returns false, and prints nothing, if the tasks must be read one by one: a cluster that is not
+/// upgraded has no such stream, and other errors are explained better there.
+pub(super) async fn print(
+    session: &Session,
+    job: u64,
+    indices: &str,
+    args: &Logs,
+) -> Result<bool, CliError> {
+    let (logs, errors) = match (args.stdout, args.stderr) {
+        (true, _) => ("stdout", Stream::Err),
+        (false, true) => ("stderr", Stream::ErrToStdout),
+        (false, false) => ("stdout,stderr", Stream::Err),
+    };
+    let query = TaskFilesQuery {
+        tasks: Some(indices.into()),
+        attempt: args.attempt,
+        logs: Some(logs.into()),
+        tail: args.tail.map(|lines| lines as u64),
+        ..TaskFilesQuery::default()
+    };
+    let mut stream = match RecordStream::open(
+        session.client()?,
+        format!("/jobs/{job}/tasks/files"),
+        &query,
+    )
+    .await
+    {
+        Err(error) if error.problem.is_some() && error.kind != ErrorKind::Unreachable => {
+            return Ok(false);
+        }
+        opened => opened?,
+    };
+    // Otherwise the output or the headers show how far it is.
+    let mut progress =
+        Progress::new(None).only_if(session.output.quiet && !std::io::stdout().is_terminal());
+    let mut bytes = 0;
+    let mut missing = Missing::new(Some(job.into()));
+    let mut first_purged = None;
+    // It keeps its outcome only while it has no output.
+    let mut task = FileRecord::default();
+    let print_outcome = |task: &FileRecord| {
+        if let Some(job) = task
+            .job
+            .as_ref()
+            .filter(|_| args.attempt.is_none() && args.tail != Some(0))
+        {
+            session.output.status(&outcome::describe(job));
+        }
+    };
+    while let Some((record, content)) = stream.next().await? {
+        match record.kind {
+            FileRecordKind::Task => {
+                let Some(index) = record.task else {
+                    return Ok(false);
+                };
+                print_outcome(&task);
+                session.output.status(&format!("==> {job}_{index} <=="));
+                task = record;
+                continue;
+            }
+            FileRecordKind::File if record.path == "stdout.log" => Stream::Out.write(&content)?,
+            FileRecordKind::File => {
+                progress.clear();
+                errors.write(&content)?;
+            }
+            FileRecordKind::Purged => {
+                let detail = record.message.unwrap_or_default();
+                print_stderr(&format!("warning: {}", format::sanitize(&detail)));
+                first_purged.get_or_insert(Problem {
+                    status: 404,
+                    code: code::PURGED.into(),
+                    detail,
+                    ..Problem::default()
+                });
+            }
+            _ => missing.add_record(task.task, &record),
+        }
+        task.job = None;
+        bytes += content.len() as u64;
+        progress.show(bytes);
+    }
+    drop(progress);
+    print_outcome(&task);
+    missing.report()?;
+    first_purged.map_or(Ok(task.task.is_some()), |problem| {
+        Err(CliError::from_response(problem))
+    })
+}

@@ -1,0 +1,95 @@
+//! Collects what a read of many tasks or files could not deliver, and names it at the end.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use api_types::files::record::{FileRecord, FileRecordKind};
+use api_types::jobs::JobRef;
+
+use crate::error::{CliError, ErrorKind};
+use crate::output::{format, print_stderr};
+
+/// Different reasons that are printed.
+const REASONS_MAX: usize = 50;
+
+/// The tasks that lack something, by reason.
+pub(super) struct Missing {
+    job: Option<JobRef>,
+    reasons: BTreeMap<String, Vec<RangeInclusive<u32>>>,
+    /// The problems beyond [`REASONS_MAX`].
+    unnamed: usize,
+    /// That of the first problem.
+    kind: Option<ErrorKind>,
+}
+
+impl Missing {
+    pub(super) fn new(job: Option<JobRef>) -> Missing {
+        Missing {
+            job,
+            reasons: BTreeMap::new(),
+            unnamed: 0,
+            kind: None,
+        }
+    }
+
+    pub(super) fn add_record(&mut self, task: Option<u32>, record: &FileRecord) {
+        let message = record
+            .message
+            .as_deref()
+            .unwrap_or("no such file or directory");
+        let kind = if record.kind == FileRecordKind::Unavailable {
+            ErrorKind::Failed
+        } else {
+            ErrorKind::NotFound
+        };
+        let reason = match record.kind {
+            FileRecordKind::Purged => "any attempts have been purged from the history".into(),
+            _ if message.contains(&record.path) && record.message.is_some() => message.into(),
+            _ => format!("{}: {message}", record.path),
+        };
+        self.add(task, kind, reason);
+    }
+
+    pub(super) fn add(&mut self, task: Option<u32>, kind: ErrorKind, reason: String) {
+        self.kind.get_or_insert(kind);
+        if self.reasons.len() == REASONS_MAX && !self.reasons.contains_key(&reason) {
+            self.unnamed += 1;
+            return;
+        }
+        let ranges = self.reasons.entry(reason).or_default();
+        match (task, ranges.last_mut()) {
+            (Some(index), Some(last)) if index.saturating_sub(1) <= *last.end() => {
+                *last = *last.start()..=index
+            }
+            (Some(index), _) => ranges.push(index..=index),
+            (None, _) => {}
+        }
+    }
+
+    /// Prints one line for each reason, and fails if there is any.
+    pub(super) fn report(self) -> Result<(), CliError> {
+        let Some(kind) = self.kind else { return Ok(()) };
+        for (reason, ranges) in &self.reasons {
+            let list = ranges.iter().map(|range| {
+                if range.start() == range.end() {
+                    range.start().to_string()
+                } else {
+                    format!("{}-{}", range.start(), range.end())
+                }
+            });
+            let tasks = self
+                .job
+                .filter(|_| !ranges.is_empty())
+                .map(|id| format!("{}_[{}]: ", id.job, Vec::from_iter(list).join(",")));
+            print_stderr(&format!(
+                "missing: {}{}",
+                tasks.unwrap_or_default(),
+                format::sanitize(reason)
+            ));
+        }
+        if self.unnamed > 0 {
+            print_stderr(&format!("missing: and {} more", self.unnamed));
+        }
+        Err(CliError::new(kind, "not everything was delivered"))
+    }
+}

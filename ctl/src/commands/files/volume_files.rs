@@ -1,0 +1,126 @@
+//! `cp` to and from volumes, which needs no job.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use api_types::files::record::VolumeFilesQuery;
+use api_types::problem::code;
+use futures_util::{StreamExt, stream};
+use reqwest::Method;
+
+use super::download::{Download, Overwrite};
+use crate::args::files::{VolumeArgs, VolumePath};
+use crate::client::records::RecordStream;
+use crate::client::{Request, percent_encode};
+use crate::error::CliError;
+use crate::output::progress::Progress;
+use crate::session::Session;
+use crate::upload::archive::Archive;
+use crate::upload::blocking;
+use crate::upload::folder::{Folder, own_name};
+
+/// The route that lists a directory of a volume, and its query.
+pub(super) fn listing(at: &VolumePath, args: &VolumeArgs) -> (String, VolumeFilesQuery) {
+    let query = VolumeFilesQuery {
+        path: Some(at.path.clone()),
+        project: args.project.clone(),
+        node: args.node.clone(),
+        ..VolumeFilesQuery::default()
+    };
+    (
+        format!("/volumes/{}/files", percent_encode(&at.volume)),
+        query,
+    )
+}
+
+/// Copies a file or folder of a volume to this computer.
+///
+/// # Errors
+/// Returns the error of the server, or an error if not all of it was copied.
+pub async fn download(
+    session: &Session,
+    from: &VolumePath,
+    to: &Path,
+    args: &VolumeArgs,
+) -> Result<(), CliError> {
+    let (route, query) = listing(from, args);
+    let stream = RecordStream::open(session.client()?, format!("{route}/content"), &query).await?;
+    let is_directory = to.is_dir() || to.to_string_lossy().ends_with(std::path::is_separator);
+    let to = match Path::new(&from.path).file_name() {
+        Some(name) if is_directory => to.join(name),
+        Some(_) | None => to.into(),
+    };
+    let download = Download {
+        from: from.path.clone(),
+        to,
+        overwrite: Overwrite::Always,
+    };
+    download.receive(session, stream, None).await
+}
+
+/// Copies a file or folder of this computer to a volume.
+///
+/// # Errors
+/// Returns an error if a file cannot be read or written.
+pub async fn upload(
+    session: &Session,
+    from: &Path,
+    to: &VolumePath,
+    args: &VolumeArgs,
+) -> Result<(), CliError> {
+    let client = session.client()?;
+    let (route, mut query) = listing(to, args);
+    let is_directory = match client.execute(&Request::get(&route).query(&query)?).await {
+        Err(error)
+            if error.has_code(code::FILE_NOT_FOUND) || error.has_code(code::NOT_A_DIRECTORY) =>
+        {
+            to.is_directory
+        }
+        listed => listed.map(|()| true)?,
+    };
+    let name = if !is_directory {
+        let (parent, name) = to.path.rsplit_once('/').unwrap_or(("", &to.path));
+        query.path = Some(parent.into());
+        name.into()
+    } else if from == "." || from.to_string_lossy().ends_with("/.") {
+        Default::default()
+    } else {
+        own_name(from)
+    };
+    let folder = Folder::for_copy(from, name)?;
+    for line in folder.left_out() {
+        session.output.status(&line);
+    }
+    let summary = folder.summary();
+    let archive = Arc::new(Archive::new(folder)?);
+    let (failed, mut failures) = tokio::sync::mpsc::channel(1);
+    let shows_progress = !session.output.quiet;
+    let body = move || {
+        let mut progress = Progress::new(Some(archive.size())).only_if(shows_progress);
+        let archive = archive.clone();
+        let failed = failed.clone();
+        reqwest::Body::wrap_stream(stream::iter(archive.parts()).then(move |range| {
+            progress.show(range.start);
+            let archive = archive.clone();
+            let failed = failed.clone();
+            blocking(move || {
+                archive
+                    .read(range)
+                    .inspect_err(|error| drop(failed.try_send(error.clone())))
+            })
+        }))
+    };
+    let request = Request::new(Method::PUT, format!("{route}/content"))
+        .query(&query)?
+        .content(body);
+    // The client would take an unreadable file for a broken connection, and retry.
+    tokio::select! {
+        biased;
+        Some(error) = failures.recv() => return Err(error),
+        sent = client.execute(&request) => sent?,
+    }
+    session
+        .output
+        .status(&format!("{}:{}: {summary}", to.volume, to.path));
+    Ok(())
+}

@@ -1,0 +1,444 @@
+//! Lists the files of this computer that are sent, and those that are left out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, Metadata};
+use std::path::{Component, Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use ignore::gitignore::{Gitignore, GitignoreBuilder};
+
+use crate::error::CliError;
+use crate::output::{format, warn_once};
+
+/// The files with rules, the stronger one last.
+const RULE_FILES: [&str; 2] = [".gitignore", ".goignore"];
+/// What version control, editors and interpreters keep for themselves.
+const TOOL_FILES: [&str; 8] = [
+    ".git",
+    ".hg",
+    ".svn",
+    ".pixi",
+    "__pycache__",
+    ".ipynb_checkpoints",
+    ".Rproj.user",
+    ".DS_Store",
+];
+/// A directory with one of these is an environment of Python or conda, which works only in place.
+const ENVIRONMENT_MARKERS: [&str; 2] = ["pyvenv.cfg", "conda-meta"];
+/// Files, directories and links of one transfer.
+const ITEMS_MAX: usize = 2_000_000;
+/// Components of a path, as nodes limit them.
+const DEPTH_MAX: usize = 120;
+/// Paths that one message names.
+const NAMED_MAX: usize = 8;
+/// Bytes of a file with rules.
+const RULES_BYTES_MAX: u64 = 4 << 20;
+
+/// The files, directories and links to send.
+#[derive(Default)]
+pub struct Folder {
+    /// By their path at the destination.
+    pub(super) items: BTreeMap<PathBuf, Item>,
+    /// The reason for each path that is not sent.
+    omitted: BTreeMap<PathBuf, &'static str>,
+}
+
+/// What is sent under one name.
+#[derive(PartialEq, Eq)]
+pub(super) enum Item {
+    File(File),
+    Directory,
+    /// With a relative target inside the folder.
+    Link(PathBuf),
+}
+
+/// A file as it was when it was listed.
+#[derive(PartialEq, Eq)]
+pub(super) struct File {
+    pub(super) path: PathBuf,
+    pub(super) size: u64,
+    pub(super) modified: SystemTime,
+    pub(super) mode: u32,
+}
+
+/// The walk through one path that the user has named.
+struct Walk<'a> {
+    folder: &'a mut Folder,
+    /// That path, without links.
+    top: PathBuf,
+    /// The rules from the outermost directory to the current one; `None` if nothing is left out.
+    rules: Option<Vec<Gitignore>>,
+    /// The names that other walks send.
+    named: &'a BTreeSet<PathBuf>,
+    downloads: &'a [String],
+}
+
+impl Folder {
+    /// Lists the paths of `--upload`. A path that is named is never left out, and may be a link.
+    ///
+    /// # Errors
+    /// Returns an error if a file cannot be read, a link leads out, or two files get one name.
+    pub fn for_job(paths: &[&Path], downloads: &[String]) -> Result<Folder, CliError> {
+        let mut folder = Folder::default();
+        let named = &paths.iter().map(|path| name_in_job(path)).collect();
+        for path in paths {
+            let top = path.canonicalize().map_err(unreadable(path))?;
+            let rules = Some(outer_rules(&top)?);
+            Walk {
+                folder: &mut folder,
+                top,
+                rules,
+                named,
+                downloads,
+            }
+            .run(name_in_job(path))?;
+        }
+        Ok(folder)
+    }
+
+    /// Lists all of a path, under another name.
+    ///
+    /// # Errors
+    /// As [`Folder::for_job`].
+    pub fn for_copy(path: &Path, name: PathBuf) -> Result<Folder, CliError> {
+        let mut folder = Folder::default();
+        let top = path.canonicalize().map_err(unreadable(path))?;
+        Walk {
+            folder: &mut folder,
+            top,
+            rules: None,
+            named: &BTreeSet::new(),
+            downloads: &[],
+        }
+        .run(name)?;
+        Ok(folder)
+    }
+
+    /// True if something is sent under this name.
+    pub fn contains(&self, name: &Path) -> bool {
+        self.items.contains_key(name)
+    }
+
+    /// The name under which a local file is sent.
+    pub fn name_of(&self, path: &Path) -> Option<&Path> {
+        let path = path.canonicalize().ok()?;
+        self.files()
+            .find(|(_, file)| file.path == path)
+            .map(|(name, _)| name)
+    }
+
+    /// The bytes of all files.
+    pub fn size(&self) -> u64 {
+        self.files().map(|(_, file)| file.size).sum()
+    }
+
+    /// The number of files and their size, as text.
+    pub fn summary(&self) -> String {
+        format::files_and_size(self.files().count(), self.size())
+    }
+
+    /// One line for each reason for which something is left out.
+    pub fn left_out(&self) -> Vec<String> {
+        let mut by_reason = BTreeMap::<&str, Vec<&Path>>::new();
+        for (name, reason) in &self.omitted {
+            by_reason.entry(reason).or_default().push(name);
+        }
+        let lines = by_reason.into_iter().map(|(reason, mut names)| {
+            names.sort_by_key(|name| name.components().count());
+            let mut shown = Vec::from_iter(names.iter().take(NAMED_MAX).map(|name| display(name)));
+            shown.extend(
+                (names.len() > NAMED_MAX).then(|| format!("and {} more", names.len() - NAMED_MAX)),
+            );
+            format!("left out {reason}: {}", shown.join(", "))
+        });
+        lines.collect()
+    }
+
+    /// The largest files and directories at the first level that has several, as text.
+    pub fn largest_parts(&self) -> String {
+        let mut sizes = BTreeMap::<PathBuf, u64>::new();
+        for depth in 1..DEPTH_MAX {
+            sizes.clear();
+            for (name, file) in self.files() {
+                *sizes
+                    .entry(name.components().take(depth).collect())
+                    .or_default() += file.size;
+            }
+            if sizes.len() > 1 {
+                break;
+            }
+        }
+        let mut sizes = Vec::from_iter(sizes);
+        sizes.sort_by_key(|(_, size)| std::cmp::Reverse(*size));
+        let largest = sizes
+            .iter()
+            .take(3)
+            .map(|(name, size)| format!("{} ({})", display(name), format::size(*size)));
+        Vec::from_iter(largest).join(", ")
+    }
+
+    fn files(&self) -> impl Iterator<Item = (&Path, &File)> {
+        self.items.iter().filter_map(|(name, item)| match item {
+            Item::File(file) => Some((name.as_path(), file)),
+            Item::Directory | Item::Link(_) => None,
+        })
+    }
+
+    fn add(&mut self, name: PathBuf, item: Item) -> Result<(), CliError> {
+        if self.items.len() == ITEMS_MAX || name.components().count() > DEPTH_MAX {
+            let message = format!(
+                "{}: more than {ITEMS_MAX} files or {DEPTH_MAX} levels",
+                display(&name)
+            );
+            return Err(CliError::usage(message).hint("send less, or an archive of it"));
+        }
+        if self.items.get(&name).is_some_and(|other| *other != item) {
+            let message = format!("two files would have the name {}", display(&name));
+            return Err(
+                CliError::usage(message).hint("rename one, or upload a folder that has both")
+            );
+        }
+        self.items.insert(name, item);
+        Ok(())
+    }
+}
+
+impl Walk<'_> {
+    fn run(mut self, name: PathBuf) -> Result<(), CliError> {
+        let metadata = self.top.metadata().map_err(unreadable(&self.top))?;
+        if !metadata.is_file() && !metadata.is_dir() {
+            return Err(CliError::usage(format!(
+                "{} is neither a file nor a folder",
+                display(&self.top)
+            )));
+        }
+        self.visit(self.top.clone(), name, &metadata)
+    }
+
+    fn visit(&mut self, path: PathBuf, name: PathBuf, metadata: &Metadata) -> Result<(), CliError> {
+        if metadata.is_dir() {
+            self.directory(&path, &name)
+        } else if metadata.is_symlink() {
+            self.link(&path, name)
+        } else if metadata.is_file() {
+            let modified = metadata.modified().unwrap_or(UNIX_EPOCH);
+            self.folder.add(
+                name,
+                Item::File(File {
+                    path,
+                    size: metadata.len(),
+                    modified,
+                    mode: mode(metadata),
+                }),
+            )
+        } else {
+            self.folder
+                .omitted
+                .insert(name, "as pipes, sockets or devices");
+            Ok(())
+        }
+    }
+
+    fn directory(&mut self, dir: &Path, name: &Path) -> Result<(), CliError> {
+        if name != "" {
+            self.folder.add(name.into(), Item::Directory)?;
+        }
+        if let Some(rules) = &mut self.rules {
+            rules.push(rules_of(dir)?);
+        }
+        for entry in fs::read_dir(dir).map_err(unreadable(dir))? {
+            let entry = entry.map_err(unreadable(dir))?;
+            let path = entry.path();
+            let name = name.join(entry.file_name());
+            let metadata = entry.metadata().map_err(unreadable(&path))?;
+            let reason = self.reason_to_omit(&path, &name, metadata.is_dir());
+            if self.named.contains(&name) && (reason.is_some() || metadata.is_symlink()) {
+                continue;
+            }
+            let Some(reason) = reason else {
+                self.visit(path, name, &metadata)?;
+                continue;
+            };
+            // The script may expect the directory for its results to exist.
+            if metadata.is_dir() && self.is_download(&name) {
+                self.folder.add(name.clone(), Item::Directory)?;
+            }
+            self.folder.omitted.insert(
+                if metadata.is_dir() {
+                    name.join("")
+                } else {
+                    name
+                },
+                reason,
+            );
+        }
+        self.rules.as_mut().and_then(Vec::pop);
+        Ok(())
+    }
+
+    fn is_download(&self, name: &Path) -> bool {
+        self.downloads
+            .iter()
+            .any(|download| Path::new(download) == name)
+    }
+
+    fn reason_to_omit(&self, path: &Path, name: &Path, is_dir: bool) -> Option<&'static str> {
+        let rules = self.rules.as_ref()?.iter().rev();
+        let rule = rules
+            .map(|rules| rules.matched(path, is_dir))
+            .find_map(|found| found.inner().copied());
+        let is_own = rule
+            .and_then(|rule| rule.from())
+            .is_some_and(|file| file.ends_with(".goignore"));
+        let is_ignored = rule.is_some_and(|rule| !rule.is_whitelist());
+        if is_own {
+            is_ignored.then_some("by .goignore")
+        } else if self.is_download(name) {
+            Some("as a target of --download")
+        } else if is_ignored {
+            Some("by .gitignore")
+        } else if TOOL_FILES.iter().any(|tool_file| name.ends_with(tool_file)) {
+            Some("as files of local tools")
+        } else {
+            let is_environment = is_dir
+                && ENVIRONMENT_MARKERS
+                    .iter()
+                    .any(|marker| path.join(marker).exists());
+            is_environment.then_some("as local environments (see --environment)")
+        }
+    }
+
+    fn link(&mut self, path: &Path, name: PathBuf) -> Result<(), CliError> {
+        let Ok(target) = path.canonicalize() else {
+            self.folder.omitted.insert(name, "as broken links");
+            return Ok(());
+        };
+        if !target.starts_with(&self.top) {
+            let name = display(&name);
+            let hint = match self.rules {
+                Some(_) => {
+                    format!("to send its target, add --upload {name}; or name it in .goignore")
+                }
+                None => "remove the link, or replace it by its target".into(),
+            };
+            return Err(CliError::usage(format!(
+                "the link {name} leads out of the folder, to {}",
+                display(&target)
+            ))
+            .hint(hint));
+        }
+        let mut relative = PathBuf::new();
+        for parent in path.ancestors().skip(1) {
+            if let Ok(rest) = target.strip_prefix(parent) {
+                relative.extend(rest);
+                break;
+            }
+            relative.push("..");
+        }
+        self.folder.add(
+            name,
+            Item::Link(if relative == Path::new("") {
+                ".".into()
+            } else {
+                relative
+            }),
+        )
+    }
+}
+
+/// A path below the current directory keeps its place. Any other gets its last component.
+fn name_in_job(path: &Path) -> PathBuf {
+    let current = std::env::current_dir().unwrap_or_default();
+    let relative = path.strip_prefix(&current).unwrap_or(path);
+    let parts = relative
+        .components()
+        .filter(|part| *part != Component::CurDir);
+    if parts
+        .clone()
+        .all(|part| matches!(part, Component::Normal(_)))
+    {
+        return parts.collect();
+    }
+    let resolved = path.canonicalize().unwrap_or_default();
+    resolved
+        .strip_prefix(current.canonicalize().unwrap_or(current))
+        .map_or_else(|_| own_name(path), Path::to_owned)
+}
+
+/// The last component of a path, also if it is written as `.` or `..`.
+pub fn own_name(path: &Path) -> PathBuf {
+    let resolved = path.canonicalize().unwrap_or_default();
+    path.file_name()
+        .or(resolved.file_name())
+        .unwrap_or_default()
+        .into()
+}
+
+/// The rules of the directories above a folder, up to the top of its repository or else to the
+/// current directory. There are none if they ignore the folder itself, which the user has named.
+fn outer_rules(top: &Path) -> Result<Vec<Gitignore>, CliError> {
+    let current = Path::new(".").canonicalize().unwrap_or_default();
+    let levels = top.ancestors().position(|dir| dir.join(".git").exists());
+    let levels = levels.or_else(|| top.ancestors().position(|dir| dir == current));
+    let mut rules = top
+        .ancestors()
+        .skip(1)
+        .take(levels.unwrap_or(0))
+        .map(rules_of)
+        .collect::<Result<Vec<_>, _>>()?;
+    rules.reverse();
+    // A rule such as `data/*` ignores the folder too, whatever is in it.
+    let any_file = top.join("\u{1}");
+    if rules.iter().any(|rules| {
+        rules
+            .matched_path_or_any_parents(&any_file, false)
+            .is_ignore()
+    }) {
+        rules.clear();
+    }
+    Ok(rules)
+}
+
+fn rules_of(dir: &Path) -> Result<Gitignore, CliError> {
+    let mut builder = GitignoreBuilder::new(dir);
+    for file in RULE_FILES
+        .map(|name| dir.join(name))
+        .into_iter()
+        .filter(|file| file.is_file())
+    {
+        let text = crate::text::read_limited(
+            &file,
+            RULES_BYTES_MAX,
+            "save it as UTF-8",
+            &mut std::io::empty(),
+        )?;
+        for line in text.trim_start_matches('\u{feff}').split(['\n', '\r']) {
+            if let Err(error) = builder.add_line(Some(file.clone()), line) {
+                warn_once(&format::sanitize(&format!("{}: {error}", file.display())));
+            }
+        }
+    }
+    builder
+        .build()
+        .map_err(|error| CliError::usage(format!("the rules in {}: {error}", display(dir))))
+}
+
+/// The permissions of a copy. Its owner can always read and write it, and nobody else can write.
+#[cfg(unix)]
+fn mode(metadata: &Metadata) -> u32 {
+    std::os::unix::fs::MetadataExt::mode(metadata) & 0o755 | 0o600
+}
+
+/// Windows does not say which files are programs.
+#[cfg(not(unix))]
+fn mode(_: &Metadata) -> u32 {
+    0o755
+}
+
+pub(super) fn unreadable(path: &Path) -> impl Fn(std::io::Error) -> CliError {
+    move |error| CliError::usage(format!("cannot read {}: {error}", display(path)))
+}
+
+pub(super) fn display(path: &Path) -> String {
+    format::sanitize(&path.to_string_lossy())
+}
