@@ -1,20 +1,20 @@
 //! Resolves job selectors to jobs of the cluster.
 
 mod arrays;
+mod batch;
 
 use std::collections::HashSet;
 use std::io::Read;
 
 use api_types::jobs::{Job, JobPage, JobRef, JobState};
-use api_types::problem::code;
 use api_types::query::JobQuery;
-use futures_util::{StreamExt, stream};
 
 use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
-use crate::limits::{CONCURRENT_REQUESTS_MAX, PAGE_SIZE, RECENT_FINISHED_MAX, SELECTED_JOBS_MAX};
+use crate::limits::{PAGE_SIZE, RECENT_FINISHED_MAX, SELECTED_JOBS_MAX};
 use crate::parse::selector::{Selector, literal, matches, parse_reference};
-pub use arrays::{jobs_and_tasks, tasks, with_finished_tasks};
+pub use arrays::{each_finished_task, jobs_and_tasks, states, tasks, with_finished_tasks};
+pub use batch::{BATCH_MIN, Detail, Reading, read_each};
 
 /// Which jobs the selectors name, tag and `all` match. Selecting by ID ignores the scope.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -86,6 +86,16 @@ pub struct Selection {
     pub index: Option<u64>,
 }
 
+impl FromIterator<JobRef> for Selection {
+    /// Selects jobs by their IDs.
+    fn from_iter<T: IntoIterator<Item = JobRef>>(ids: T) -> Selection {
+        Selection {
+            jobs: ids.into_iter().map(ResolvedJob::by_number).collect(),
+            index: None,
+        }
+    }
+}
+
 /// Resolves selectors.
 ///
 /// # Errors
@@ -96,12 +106,13 @@ pub async fn jobs(
     scope: &Scope,
 ) -> Result<Selection, CliError> {
     let mut selection = Selection::default();
+    let is_distinct = matches!(selectors, [Selector::Tasks(..)]);
     let mut known = HashSet::new();
     for selector in selectors {
         let (found, index) = find(client, selector, scope).await?;
         let fresh = found
             .into_iter()
-            .filter(|selected| known.insert(selected.id));
+            .filter(|selected| is_distinct || known.insert(selected.id));
         selection.jobs.extend(fresh);
         selection.index = selection.index.into_iter().chain(index).min();
         if selection.jobs.len() > SELECTED_JOBS_MAX {
@@ -250,58 +261,15 @@ async fn check_ever_matched(
 pub async fn read(
     client: &Client,
     selection: Selection,
+    detail: Detail,
 ) -> Result<(Vec<Job>, Option<u64>), CliError> {
-    let mut purged = Vec::new();
-    let found = read_unpurged(client, selection, &mut purged).await?;
-    purged.into_iter().next().map_or(Ok(found), Err)
-}
-
-/// Like [`read`], but appends the errors for purged jobs to `purged`, and returns the other jobs.
-///
-/// # Errors
-/// Returns an error if a job selected by ID never existed, or no job is left.
-pub async fn read_unpurged(
-    client: &Client,
-    selection: Selection,
-    purged: &mut Vec<CliError>,
-) -> Result<(Vec<Job>, Option<u64>), CliError> {
-    let mut index = selection.index;
-    let first_id = selection.jobs.first().map(|selected| selected.id);
-    let reads = selection.jobs.into_iter().map(|selected| async move {
-        if let Some(job) = selected.job {
-            return Ok(Some((*job, None)));
-        }
-        match client
-            .request_json_with_index(&Request::get(format!("/jobs/{}", selected.id)))
-            .await
-        {
-            Err(error) if error.kind == ErrorKind::NotFound && !selected.by_number => Ok(None),
-            read => read.map(Some),
-        }
-    });
-    let mut reads = stream::iter(reads).buffered(CONCURRENT_REQUESTS_MAX);
     let mut jobs = Vec::new();
-    while let Some(read) = reads.next().await {
-        match read {
-            Ok(Some((job, at))) => {
-                index = index.into_iter().chain(at).min();
-                jobs.push(job);
-            }
-            Ok(None) => {}
-            Err(error) if error.has_code(code::PURGED) => purged.push(error),
-            Err(error) => return Err(error),
-        }
-    }
-    if jobs.is_empty() && !purged.is_empty() {
-        return Err(purged.remove(0));
-    }
-    match first_id {
-        Some(first) if jobs.is_empty() => {
-            let message = format!("none of these jobs exists, starting at {first}");
-            Err(CliError::new(ErrorKind::NotFound, message).hint("your jobs: goctl ps -a"))
-        }
-        Some(_) | None => Ok((jobs, index)),
-    }
+    let mut add = |job| {
+        jobs.push(job);
+        Ok(())
+    };
+    let Reading { index, purged } = read_each(client, selection, detail, &mut add).await?;
+    purged.into_iter().next().map_or(Ok((jobs, index)), Err)
 }
 
 fn too_many() -> CliError {

@@ -12,6 +12,8 @@ const HEADROOM: f64 = 1.25;
 const SECONDS_MIN: f64 = 10.0;
 /// Suggested memory is a multiple of this number of bytes.
 const MEMORY_STEP: f64 = 67_108_864.0;
+/// Byte-seconds in a GiB-hour.
+const GIB_HOUR: f64 = 1_073_741_824.0 * 3_600.0;
 
 /// Resource usage of a job.
 #[derive(Serialize)]
@@ -25,7 +27,7 @@ pub struct Efficiency {
     pub name: String,
     /// Final state.
     pub state: JobState,
-    /// Run time of the last attempt, without suspensions.
+    /// Run time of the last attempt, without suspensions. For an array: the mean of its tasks.
     pub elapsed_seconds: f64,
     /// Requested CPU cores.
     pub cpu: f64,
@@ -37,6 +39,82 @@ pub struct Efficiency {
     pub memory_peak_ratio: f64,
     /// Options that would fit better, such as `--mem 320M`.
     pub suggested: Vec<String>,
+    /// User who submitted the job.
+    pub owner: String,
+    /// Requested memory above the peak, multiplied by the run time.
+    pub memory_gib_hours_unused: f64,
+    /// For an array: the number of tasks that were measured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tasks: Option<u32>,
+}
+
+/// Sums over the tasks of an array, and the needs of the most demanding ones.
+#[derive(Default)]
+pub struct ArrayUsage {
+    tasks: u32,
+    seconds: f64,
+    /// The sum of the run times, each multiplied by its used share of the CPUs.
+    busy_seconds: f64,
+    memory_gib_hours_unused: f64,
+    cpu_ratio_max: f64,
+    memory_peak_bytes: f64,
+    oom_killed: bool,
+    timed_out: bool,
+}
+
+impl ArrayUsage {
+    /// Adds a task, if it has run.
+    pub fn add(&mut self, task: &Job) {
+        let Some(used) = efficiency_of(task) else {
+            return;
+        };
+        self.tasks += 1;
+        self.seconds += used.elapsed_seconds;
+        self.busy_seconds += used.elapsed_seconds * used.cpu_used_ratio;
+        self.memory_gib_hours_unused += used.memory_gib_hours_unused;
+        if used.elapsed_seconds >= SECONDS_MIN {
+            self.cpu_ratio_max = self.cpu_ratio_max.max(used.cpu_used_ratio);
+        }
+        self.memory_peak_bytes = self
+            .memory_peak_bytes
+            .max(used.memory_peak_ratio * number(used.memory_bytes));
+        self.oom_killed |= task.oom_killed;
+        self.timed_out |= task.state == JobState::TimedOut;
+    }
+
+    /// The usage of the array, with suggestions that fit all tasks; `None` if none has run.
+    pub fn efficiency(&self, array: &Job) -> Option<Efficiency> {
+        let mut row = Efficiency {
+            job: array.id,
+            task: None,
+            name: array.name.clone(),
+            state: array.state,
+            elapsed_seconds: share(self.seconds, self.tasks.into()),
+            cpu: array.cpu,
+            cpu_used_ratio: self.cpu_ratio_max,
+            memory_bytes: array.memory_bytes,
+            memory_peak_ratio: share(self.memory_peak_bytes, number(array.memory_bytes)),
+            suggested: Vec::new(),
+            owner: array.owner.clone(),
+            memory_gib_hours_unused: self.memory_gib_hours_unused,
+            tasks: Some(self.tasks),
+        };
+        let state = if self.timed_out {
+            JobState::TimedOut
+        } else {
+            array.state
+        };
+        row.suggested = suggested(
+            &Job {
+                state,
+                oom_killed: self.oom_killed,
+                ..array.clone()
+            },
+            &row,
+        );
+        row.cpu_used_ratio = share(self.busy_seconds, self.seconds);
+        (self.tasks > 0).then_some(row)
+    }
 }
 
 /// Calculates the resource usage of a job; `None` if it never ran or is still running.
@@ -52,12 +130,16 @@ pub fn efficiency_of(job: &Job) -> Option<Efficiency> {
     let elapsed_seconds =
         (to.duration_since(from).as_secs_f64() - suspended.as_secs_f64()).max(0.0);
     let requested = job.cpu * elapsed_seconds;
-    let share = |used: f64, requested: f64| {
-        if requested > 0.0 {
-            used / requested
-        } else {
-            0.0
-        }
+    // The start of a container takes CPU time before the run time begins.
+    let cpu_seconds = if elapsed_seconds < SECONDS_MIN {
+        usage.cpu_seconds.min(requested)
+    } else {
+        usage.cpu_seconds
+    };
+    let unused_bytes = match usage.memory_peak_bytes {
+        // Nothing was measured.
+        0 => 0,
+        peak => job.memory_bytes.saturating_sub(peak),
     };
     let mut row = Efficiency {
         job: job.id,
@@ -66,13 +148,24 @@ pub fn efficiency_of(job: &Job) -> Option<Efficiency> {
         state: job.state,
         elapsed_seconds,
         cpu: job.cpu,
-        cpu_used_ratio: share(usage.cpu_seconds, requested),
+        cpu_used_ratio: share(cpu_seconds, requested),
         memory_bytes: job.memory_bytes,
         memory_peak_ratio: share(number(usage.memory_peak_bytes), number(job.memory_bytes)),
         suggested: Vec::new(),
+        owner: job.owner.clone(),
+        memory_gib_hours_unused: number(unused_bytes) * elapsed_seconds / GIB_HOUR,
+        tasks: None,
     };
     row.suggested = suggested(job, &row);
     Some(row)
+}
+
+fn share(used: f64, requested: f64) -> f64 {
+    if requested > 0.0 {
+        used / requested
+    } else {
+        0.0
+    }
 }
 
 fn suggested(job: &Job, row: &Efficiency) -> Vec<String> {

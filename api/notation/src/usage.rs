@@ -1,5 +1,6 @@
-//! The resources in a usage series, and their formats.
+//! The resources in a usage series or report, and their formats.
 
+use api_types::history::usage::UsageRow;
 use api_types::jobs::usage_series::UsagePoint;
 
 use crate::format;
@@ -79,6 +80,28 @@ pub fn cores(count: f64) -> String {
 /// Formats a percentage.
 pub fn percent(value: f64) -> String {
     format!("{value:.0}%")
+}
+
+/// Formats the share of the allocated CPU time that was used. The start of a container counts as
+/// used but not as allocated, so very short attempts would exceed 100 %.
+pub fn cpu_used(row: &UsageRow) -> Option<String> {
+    (row.core_hours > 0.0).then(|| percent((row.core_hours_used / row.core_hours).min(1.0) * 100.0))
+}
+
+/// The core-hours that were allocated and not used.
+pub fn unused_core_hours(row: &UsageRow) -> f64 {
+    (row.core_hours - row.core_hours_used).max(0.0)
+}
+
+/// Formats the unused GiB-hours with their share: `9.90 (99%)`.
+pub fn unused_memory(row: &UsageRow) -> Option<String> {
+    let hours = row
+        .memory_gib_hours_unused
+        .filter(|_| row.memory_gib_hours > 0.0)?;
+    Some(format!(
+        "{hours:.2} ({})",
+        percent(hours / row.memory_gib_hours * 100.0)
+    ))
 }
 
 /// Formats the bytes of a point as a rate.

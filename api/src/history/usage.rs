@@ -6,6 +6,7 @@ use api_types::history::usage::{self as api, UsageReport, UsageRow};
 use model::history::accounting::{UsageBy, UsageQuery, UsageTotals};
 use model::jobs::image;
 use model::name::is_valid_name;
+use model::resource::ResourceTime;
 use model::users::{Role, Scope};
 use model::{Millis, Timestamp};
 
@@ -55,10 +56,11 @@ impl Caller {
             let message = "must be before `until`";
             return Err(Error::invalid("since", message, "use an earlier time"));
         }
-        let owner = self.usage_owner(&query)?;
+        let managed_projects = self.managed_projects(&query);
+        let owner = self.usage_owner(&query, !managed_projects.is_empty())?;
         let since = match &query.project {
             Some(name) if !self.can_view_all() && owner.as_ref() != Some(&self.name().0) => {
-                since.max(self.project_created_at(name))
+                since.max(self.project_created_at(name).min(until))
             }
             Some(_) | None => since,
         };
@@ -73,19 +75,82 @@ impl Caller {
             owner: owner.map(|name| name.as_str().into()),
             project: query.project,
         };
-        let sums = self.usage_sums(usage_query).await?;
+        let mut sums = BTreeMap::new();
+        for part in self.visible_parts(usage_query, &managed_projects).await? {
+            UsageTotals::merge(&mut sums, self.usage_sums(part).await?);
+        }
         let total = sums
             .values()
             .fold(UsageTotals::default(), |total, sum| total.plus(sum));
         let mut items: Vec<UsageRow> = sums.iter().map(|(key, sum)| row(by, key, sum)).collect();
         items.sort_by(|one, other| other.core_hours.total_cmp(&one.core_hours));
+        let unused = items.iter().filter_map(|row| row.memory_gib_hours_unused);
+        let total = UsageRow {
+            memory_gib_hours_unused: unused.reduce(|sum, hours| sum + hours),
+            ..row(UsageBy::User, "total", &total)
+        };
         Ok(UsageReport {
             since: convert::time(since),
             until: convert::time(until),
             by,
             items,
-            total: row(UsageBy::User, "total", &total),
+            total,
+            managed_projects,
         })
+    }
+
+    /// The projects that a query adds to the caller's own usage.
+    fn managed_projects(&self, query: &api::UsageQuery) -> Vec<String> {
+        let is_own = query.user.as_ref() == Some(&self.name().0);
+        if query.include_managed != Some(true)
+            || query.project.is_some()
+            || is_own
+            || self.can_view_all()
+        {
+            return Vec::new();
+        }
+        let state = self.service.state();
+        let managed = state
+            .projects()
+            .filter(|project| project.managers.contains(self.name()));
+        managed.map(|project| project.name.clone()).collect()
+    }
+
+    /// Splits the query of a manager into disjoint ones: the `managed` projects since their
+    /// creation, and the manager's other attempts.
+    async fn visible_parts(
+        &self,
+        query: UsageQuery,
+        managed: &[String],
+    ) -> Result<Vec<UsageQuery>, Error> {
+        if managed.is_empty() {
+            return Ok(vec![query]);
+        }
+        let mut parts = Vec::from_iter(managed.iter().map(|project| UsageQuery {
+            since: query.since.max(self.project_created_at(project)),
+            project: Some(project.clone()),
+            ..query.clone()
+        }));
+        if query.owner.is_some() {
+            return Ok(parts);
+        }
+        let own = UsageQuery {
+            owner: Some(self.name().clone()),
+            ..query
+        };
+        let by_project = UsageQuery {
+            by: UsageBy::Project,
+            ..own.clone()
+        };
+        for project in self.usage_sums(by_project).await?.into_keys() {
+            let mut part = own.clone();
+            if managed.contains(&project) {
+                part.until = part.until.min(self.project_created_at(&project));
+            }
+            part.project = Some(project);
+            parts.push(part);
+        }
+        Ok(parts)
     }
 
     /// Reads the accounting records in pieces, so that concurrent reports take turns.
@@ -129,7 +194,11 @@ impl Caller {
     }
 
     /// The user whose attempts the caller may query; `None` for all users.
-    fn usage_owner(&self, query: &api::UsageQuery) -> Result<Option<String>, Error> {
+    fn usage_owner(
+        &self,
+        query: &api::UsageQuery,
+        includes_managed: bool,
+    ) -> Result<Option<String>, Error> {
         if let Some(name) = query.user.as_ref().filter(|name| !is_valid_name(name)) {
             let shown: String = name.chars().take(40).collect();
             let message = format!("`{shown}` is not a valid user name");
@@ -140,7 +209,7 @@ impl Caller {
         let manages = query.project.as_ref();
         let manages = manages.is_some_and(|name| self.service.state().manages(self.name(), name));
         match &query.user {
-            user if self.can_view_all() || manages => Ok(user.clone()),
+            user if self.can_view_all() || manages || includes_managed => Ok(user.clone()),
             Some(user) if *user != own => {
                 let detail = "only operators and project managers can see the usage of other users";
                 let error = Error::forbidden(detail, "omit it to see your own usage");
@@ -174,7 +243,24 @@ pub(crate) fn row(by: UsageBy, key: &str, sum: &UsageTotals) -> UsageRow {
         io_written_bytes: sum.io_written.0,
         wait_hours: hours(sum.wait_time.0),
         elapsed_hours: hours(sum.elapsed.0),
+        memory_gib_hours_unused: (sum.memory_peak.0 > 0).then(|| {
+            quota::resource_time(&ResourceTime {
+                cpu: 0,
+                memory: unused_memory(sum),
+            })
+            .1
+        }),
     }
+}
+
+/// MiB-milliseconds that stay unused even if each attempt had the highest peak all the time.
+fn unused_memory(sum: &UsageTotals) -> u64 {
+    let used = sum
+        .memory_peak
+        .0
+        .div_ceil(1 << 20)
+        .saturating_mul(sum.elapsed.0);
+    sum.charged.memory.saturating_sub(used)
 }
 
 /// Formats a day number as a date.

@@ -123,6 +123,9 @@ pub struct Report {
     /// Include attempts that finished before: -7d, 2026-11-01, 2026-11-01T12:00 [default: now]
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     pub until: Option<String>,
+    /// A calendar month in place of --since and --until: last, this, 2026-11
+    #[arg(long, conflicts_with_all = ["since", "until"])]
+    pub month: Option<String>,
     /// Filter by user
     #[arg(short, long)]
     pub user: Option<String>,
@@ -135,12 +138,29 @@ pub struct Report {
 #[derive(Args, Debug)]
 #[command(after_help = SELECTORS)]
 pub struct Eff {
-    /// Finished jobs
-    #[arg(required = true, value_name = "JOB", value_parser = parse_list)]
+    /// Finished jobs, arrays or tasks [default: your jobs of the last 30 days and those of the
+    /// projects that you manage, most unused memory first]
+    #[arg(value_name = "JOB", value_parser = parse_list)]
+    #[arg(conflicts_with_all = ["project", "user", "until", "month", "limit"])]
     pub jobs: Vec<Selectors>,
-    /// Of jobs selected by name or tag, include only those finished since: -6h, 2026-11-01
+    /// Of jobs not selected by ID, include only those finished since: -6h, 2026-11-01
     #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
     pub since: Option<String>,
+    /// Include only jobs that finished before: -6h, 2026-11-01
+    #[arg(long, value_name = "WHEN", allow_hyphen_values = true)]
+    pub until: Option<String>,
+    /// A calendar month in place of --since and --until: last, this, 2026-11
+    #[arg(long, conflicts_with_all = ["since", "until"])]
+    pub month: Option<String>,
+    /// Filter by project; includes jobs of other members, if you may see them
+    #[arg(long)]
+    pub project: Option<String>,
+    /// Filter by user
+    #[arg(short, long)]
+    pub user: Option<String>,
+    /// Maximum number of jobs to show, 0 for all [default: 50]
+    #[arg(short = 'n', long, value_name = "COUNT")]
+    pub limit: Option<usize>,
 }
 
 /// `goctl logs`.

@@ -27,7 +27,7 @@ pub struct Usage {
 /// Subcommands of `goctl usage`.
 #[derive(Subcommand, Debug)]
 pub enum UsageAction {
-    /// Sum allocated and used resources of your attempts, of those of a project that you manage,
+    /// Sum allocated and used resources of your attempts and of the projects that you manage,
     /// or, for operators, of all
     Report(Report),
 }

@@ -1,14 +1,16 @@
 //! Resolves selectors to the tasks of arrays.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use api_types::jobs::tasks::TaskQuery;
 use api_types::jobs::{Job, JobRef, JobState};
 
-use super::{ResolvedJob, Scope, Selection, job, jobs, read, too_many};
+use super::batch::{Detail, read_each, task_page};
+use super::{ResolvedJob, Scope, Selection, finished_states, job, jobs, read, too_many};
 use crate::client::Client;
 use crate::error::{CliError, ErrorKind};
 use crate::limits::SELECTED_JOBS_MAX;
-use crate::parse::indices::task_indices;
+use crate::parse::indices::{self, task_indices};
 use crate::parse::selector::{ALL_INDICES, Selector};
 
 /// Returns the tasks of an array that are in a list of indices, in ascending order.
@@ -30,22 +32,113 @@ pub async fn tasks(client: &Client, id: u64, list: &str) -> Result<Vec<JobRef>, 
 ///
 /// # Errors
 /// Returns an error if there are too many.
-pub async fn with_finished_tasks(client: &Client, jobs: Vec<Job>) -> Result<Vec<Job>, CliError> {
-    let mut selection = Selection::default();
-    let mut known: HashSet<JobRef> = jobs.iter().map(Job::reference).collect();
-    for job in jobs {
-        if job.array.is_none() {
-            selection.jobs.push(ResolvedJob::listed(job));
+pub async fn with_finished_tasks(
+    client: &Client,
+    mut selection: Selection,
+) -> Result<Selection, CliError> {
+    let whole = selection.jobs.iter().filter(|it| it.id.task.is_none());
+    let whole = Selection {
+        jobs: whole.cloned().collect(),
+        index: None,
+    };
+    let mut arrays = HashSet::new();
+    let mut note = |job: Job| {
+        arrays.extend(job.array.as_ref().map(|_| job.reference()));
+        Ok(())
+    };
+    // The caller reports missing jobs when it reads the selection.
+    if let Err(error) = read_each(client, whole, Detail::Brief, &mut note).await
+        && error.kind != ErrorKind::NotFound
+    {
+        return Err(error);
+    }
+    let mut known: HashSet<JobRef> = selection.jobs.iter().map(|it| it.id).collect();
+    for selected in std::mem::take(&mut selection.jobs) {
+        if !arrays.contains(&selected.id) {
+            selection.jobs.push(selected);
             continue;
         }
-        let tasks = tasks_in_state(client, job.id, ALL_INDICES, JobState::is_finished).await?;
+        let tasks =
+            tasks_in_state(client, selected.id.job, ALL_INDICES, JobState::is_finished).await?;
         let fresh = tasks.into_iter().filter(|task| known.insert(*task));
         selection.jobs.extend(fresh.map(ResolvedJob::by_number));
         if selection.jobs.len() > SELECTED_JOBS_MAX {
             return Err(too_many());
         }
     }
-    Ok(read(client, selection).await?.0)
+    Ok(selection)
+}
+
+/// Calls `visit` with each finished task of an array.
+///
+/// # Errors
+/// Returns the error of the server.
+pub async fn each_finished_task(
+    client: &Client,
+    id: u64,
+    mut visit: impl FnMut(&Job),
+) -> Result<(), CliError> {
+    let mut query = TaskQuery {
+        state: Some(finished_states()),
+        ..TaskQuery::default()
+    };
+    let mut last = None;
+    while let Some((page, _)) = task_page(client, id, &query).await? {
+        page.items.iter().for_each(&mut visit);
+        last = page.items.last().map(Job::reference);
+        query.cursor = page.next_cursor;
+        if query.cursor.is_none() {
+            return Ok(());
+        }
+    }
+    let tasks = tasks_in_state(client, id, ALL_INDICES, JobState::is_finished).await?;
+    let unread = tasks
+        .into_iter()
+        .filter(|task| Some(*task) > last)
+        .collect();
+    let mut visit = |task| {
+        visit(&task);
+        Ok(())
+    };
+    read_each(client, unread, Detail::Brief, &mut visit)
+        .await
+        .map(drop)
+}
+
+/// Returns the states of jobs and tasks. Those of tasks come from their arrays.
+///
+/// # Errors
+/// Returns an error if a job does not exist.
+pub async fn states(
+    client: &Client,
+    ids: &BTreeSet<JobRef>,
+) -> Result<BTreeMap<JobRef, JobState>, CliError> {
+    let whole = BTreeSet::from_iter(ids.iter().map(|id| JobRef::from(id.job)));
+    let mut states = BTreeMap::new();
+    for job in read(client, whole.into_iter().collect(), Detail::Brief)
+        .await?
+        .0
+    {
+        states.extend(ids.get(&job.reference()).map(|id| (*id, job.state)));
+        let task = |index| JobRef {
+            job: job.id,
+            task: Some(index),
+        };
+        for group in job.array.iter().flat_map(|array| &array.states) {
+            for range in group
+                .indices
+                .as_deref()
+                .and_then(indices::parse)
+                .unwrap_or_default()
+            {
+                let is_on_step = |index: u32| (index - range.first).is_multiple_of(range.step);
+                let found = ids.range(task(range.first)..=task(range.last));
+                let found = found.filter(|id| id.task.is_some_and(is_on_step));
+                states.extend(found.map(|id| (*id, group.state)));
+            }
+        }
+    }
+    Ok(states)
 }
 
 async fn tasks_in_state(

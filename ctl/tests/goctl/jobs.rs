@@ -1,11 +1,11 @@
-//! `submit`, `run`, `logs`, `wait` and `show --spec`.
+//! `submit`, `run`, `logs`, `wait` and `show`.
 
 use api::BackendError;
 use model::jobs::attempt::Outcome;
 use serde_json::json;
 
-use crate::cluster::Cluster;
-use crate::home::Home;
+use crate::cluster::{Cluster, task};
+use crate::home::{Home, assert_contains};
 use crate::proxy::Fault;
 
 const STDOUT: &str = "hello\nno newline at the end";
@@ -222,4 +222,96 @@ fn wait_fails_after_the_timeout() {
     let cluster = Cluster::new();
     cluster.submit("");
     assert_eq!(cluster.run("wait 1 --timeout 400ms").code, 8);
+}
+
+#[test]
+fn show_has_the_end_of_the_error_output_unless_the_node_hangs() {
+    let cluster = Cluster::new();
+    cluster.complete(cluster.submit(""), 1);
+    cluster.set_logs(
+        "out\n",
+        &format!("first\n{}10%\rno \u{1b}[2J genome\n", "more\n".repeat(9)),
+    );
+    let text = cluster.ok("show 1");
+    assert_contains(&text, "exit code 1\nstderr     more\n");
+    assert_contains(&text, "more\n           no  [2J genome\n");
+    cluster.set_logs("out\n", "");
+    assert_contains(&cluster.ok("show 1"), "stdout     out\n");
+    let output = cluster.run_with_faults("show 1", [Fault::None, Fault::Hang]);
+    assert_contains(output.success(), "unavailable: its node does not respond");
+}
+
+#[test]
+fn equal_failures_of_an_array_are_grouped() {
+    let cluster = Cluster::new();
+    cluster.apply(model::Command::SetClusterVersion(2));
+    cluster.write("list", "gut\nliver\nlung\nskin\nbone\n");
+    let logs = [("stderr.log".into(), b"reading\nno genome\n".into())];
+    *cluster.head.backend.files.files.lock().unwrap() = Ok(logs.into());
+    let fail = cluster.on_submission(|_| {
+        (0..)
+            .zip([2, 1, 1, 0, 1])
+            .for_each(|(index, code)| cluster.complete(task(1, index), code));
+    });
+    let output = cluster.intercept("submit --wait --each-line list -- true", fail);
+    output.assert_exit(
+        2,
+        &[
+            "3  1,2,4  liver,lung,bone  failed     1  no genome",
+            "goctl rerun --failed 1",
+        ],
+    );
+    let lines = Fault::alter(|page| {
+        page["items"][1]["last_line"] = json!("liver.fa: line 7 is empty");
+        page["items"][2]["last_line"] = json!("lung.fa: line 120 is empty");
+    });
+    let expected = "\
+failures   COUNT  TASKS  SAMPLES     STATE   EXIT  LAST LINE
+               2  1,2    liver,lung  failed     1  liver.fa: line 7 is empty
+               1  0      gut         failed     2  no genome
+               1  4      bone        failed     1  no genome
+";
+    assert_contains(
+        cluster
+            .run_with_faults("show 1", [Fault::None, lines])
+            .success(),
+        expected,
+    );
+    assert_contains(&cluster.ok("ps 1_*"), "n1    liver\n");
+    assert_eq!(
+        cluster.ok("ps 1_* -s succeeded --columns job,entry"),
+        "JOB  SAMPLE\n1_3  skin\n"
+    );
+}
+
+#[test]
+fn advice_after_out_of_memory_can_be_followed() {
+    let cluster = Cluster::new();
+    for (options, command) in [
+        ("", "rerun --mem 4096M 1"),
+        ("--array 0-0", "rerun --failed --mem 4096M 3"),
+    ] {
+        let task = cluster.submit(options);
+        cluster.start(task);
+        cluster.exit_with(task, 137, |report| {
+            report.outcome = Outcome::OutOfMemory;
+            report.status.oom_killed = true;
+        });
+        assert_contains(&cluster.ok("show last"), &format!("goctl {command}\n"));
+        cluster.ok(command);
+        assert_eq!(cluster.json("show last")["memory_bytes"], 4_u64 << 30);
+    }
+}
+
+#[test]
+fn show_has_the_output_of_a_failed_build() {
+    let cluster = Cluster::new();
+    let build = cluster.submit("");
+    cluster.submit("--dependency afterok:1");
+    cluster.complete(build, 1);
+    cluster.set_logs("", "no solution\n");
+    let as_build = Fault::alter(|job| job["environment_build"] = json!(1));
+    let output = cluster.run_with_faults("show 2", [as_build]);
+    assert_contains(output.success(), "its environment was not built: job 1");
+    assert_contains(output.success(), "no solution\n");
 }

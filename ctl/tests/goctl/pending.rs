@@ -51,3 +51,18 @@ fn submit_warns_about_unsatisfiable_jobs() {
     let quiet = cluster.run("submit -q --cpu 99 -- true");
     quiet.assert_output("2\n", "");
 }
+
+#[test]
+fn time_limit_that_would_allow_backfill_is_named() {
+    let cluster = Cluster::new();
+    cluster.admin("policy set --weight-size 0");
+    cluster.start(cluster.submit("--cpu 3 --time 1h"));
+    cluster.submit("--cpu 4 --time 1h");
+    let output = cluster.intercept("submit --wait -i debian:12 -- true", |route, earlier| {
+        if route == "GET /jobs/3" && earlier == 2 {
+            cluster.complete(task(3, 0), 0);
+        }
+        Fault::None
+    });
+    output.assert_exit(0, &["it would start now: goctl update 3 --time 1h"]);
+}

@@ -115,3 +115,71 @@ fn single_job_can_be_selected_by_tag_or_name() {
         }
     }
 }
+
+#[test]
+fn tasks_are_read_in_pages() {
+    let cluster = Cluster::new();
+    cluster.submit("--array 1-6000");
+    cluster.ok("cancel 1");
+    for (line, rows) in [
+        ("ps 1_*", 6_001),
+        ("slurm sacct -j 1", 6_002),
+        ("eff 1_*", 1),
+        ("ps 1 --where result.a=1", 1),
+    ] {
+        let output = cluster.run(line);
+        assert_eq!(output.success().lines().count(), rows, "{line}");
+        assert!(output.requests.len() < 15, "{line}: {:?}", output.routes());
+    }
+}
+
+#[test]
+fn list_in_pages_equals_the_whole_list() {
+    let cluster = Cluster::new();
+    cluster.submit("--array 400-1000");
+    cluster.complete(task(1, 999), 3);
+    cluster.ok("cancel 1");
+    // A tree is printed at once.
+    for format in ["table", "wide --color always", "json", "yaml", "csv"] {
+        let line = format!("ps 1_* -o {format}");
+        let paged = cluster.intercept(&line, |route, _| {
+            Fault::PageSize(250).only_if(route.ends_with("tasks"))
+        });
+        assert!(
+            paged.success() == cluster.ok(&format!("{line} --tree")),
+            "{format}"
+        );
+        assert!(paged.requests.len() < 10);
+    }
+    assert_eq!(
+        cluster.json("ps 1_[990-1000]")[9],
+        cluster.json("ps 1_999")[0]
+    );
+    for line in ["ps 1_*", "eff 1"] {
+        let rejected = |route: &str, _| {
+            Fault::Method(axum::http::Method::PUT).only_if(route.ends_with("tasks"))
+        };
+        let old_head = cluster.intercept(line, rejected);
+        assert_eq!(old_head.success(), cluster.ok(line));
+        assert!(old_head.requests.len() < 15);
+    }
+}
+
+#[test]
+fn tasks_that_finish_together_are_read_together() {
+    for command in ["wait", "watch"] {
+        let cluster = Cluster::new();
+        cluster.submit("--array 1-200:2");
+        let mut requests = 0;
+        let output = cluster.intercept(&format!("{command} 1_*"), |_, _| {
+            requests += 1;
+            if requests == 3 {
+                (0..100)
+                    .for_each(|half| cluster.complete(task(1, 2 * half + 1), (half == 70).into()));
+            }
+            Fault::None
+        });
+        output.assert_exit(10, &["job 1_141 \"align\" failed"]);
+        assert!(output.requests.len() < 10, "{:?}", output.routes());
+    }
+}

@@ -26,6 +26,9 @@ pub struct UsageQuery {
     /// Only attempts of jobs in this project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
+    /// Without `project`: also the attempts of other users in the projects that the caller manages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub include_managed: Option<bool>,
 }
 
 /// Response of `GET /usage`.
@@ -41,6 +44,9 @@ pub struct UsageReport {
     pub items: Vec<UsageRow>,
     /// Totals over all groups.
     pub total: UsageRow,
+    /// The projects that `include_managed` has added.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub managed_projects: Vec<String>,
 }
 
 /// Totals over the attempts of one group.
@@ -72,4 +78,8 @@ pub struct UsageRow {
     pub wait_hours: f64,
     /// Total run time, in hours.
     pub elapsed_hours: f64,
+    /// GiB-hours that were requested above the peak memory. A lower bound of the unused memory.
+    /// Absent if no memory was measured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_gib_hours_unused: Option<f64>,
 }

@@ -10,6 +10,7 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use maud::{Markup, html};
 use notation::format;
+use notation::usage::{cpu_used, unused_core_hours, unused_memory};
 use serde::{Deserialize, Serialize};
 
 use self::period::Period;
@@ -64,6 +65,7 @@ impl Filter {
             until: Some(period.until()),
             user: self.user.clone(),
             project: self.project.clone(),
+            include_managed: Some(true),
         }
     }
 }
@@ -144,8 +146,12 @@ async fn report(session: &Session, filter: &Filter, period: Period) -> Result<Ma
     let report = fetch(session, &filter.query(period, by)).await?;
     let note = html! {
         p .muted.description {
-            "An attempt counts on the day (UTC) on which it ended. Operators see the attempts of "
-            "all users, managers those of the project that they select, others their own."
+            @if !report.managed_projects.is_empty() {
+                "Your own usage, and that of the projects that you manage: "
+                (report.managed_projects.join(", ")) ". "
+            }
+            "An attempt counts on the day (UTC) on which it ended. Unused memory is a lower "
+            "bound: what was requested above the peak."
             @if !period.begins_at(&report.since) {
                 " Records begin at " (ui::time(&report.since, &session.zone)) "."
             }
@@ -166,14 +172,6 @@ async fn report(session: &Session, filter: &Filter, period: Period) -> Result<Ma
     })
 }
 
-/// The part of the allocated CPU time that was used.
-fn efficiency(row: &UsageRow) -> String {
-    match row.core_hours > 0.0 {
-        true => format!("{:.0}%", 100.0 * row.core_hours_used / row.core_hours),
-        false => String::new(),
-    }
-}
-
 fn mean_wait(row: &UsageRow) -> String {
     let seconds = 3_600.0 * row.wait_hours / row.attempts.max(1) as f64;
     let wait = std::time::Duration::try_from_secs_f64(seconds);
@@ -188,8 +186,9 @@ fn totals(total: &UsageRow) -> Markup {
             format!("{}, {} failed", total.attempts, total.failed),
         ),
         ("Core-hours allocated", format::hours(total.core_hours)),
-        ("CPU time used", efficiency(total)),
+        ("CPU time used", format::or_empty(cpu_used(total))),
         ("GiB-hours of memory", format::hours(total.memory_gib_hours)),
+        ("Unused GiB-hours", format::or_empty(unused_memory(total))),
         ("GPU-hours", format::or_empty(gpu_hours)),
         ("Average wait", mean_wait(total)),
     ];
@@ -207,8 +206,10 @@ fn table(report: &UsageReport, filter: &Filter) -> Markup {
                     @if row.group.is_empty() { span .muted { "none" } } @else { (row.group) }
                 }
                 td { (ui::meter("Core-hours", row.core_hours, total, &hours)) }
-                td .number { (efficiency(row)) }
+                td .number { (format::or_empty(cpu_used(row))) }
+                td .number { (format!("{:.2}", unused_core_hours(row))) }
                 td .number { (format!("{:.2}", row.memory_gib_hours)) }
+                td .number { (format::or_empty(unused_memory(row))) }
                 @if has_gpus { td .number { (format!("{:.2}", row.gpu_hours)) } }
                 td .number { (format::size(row.memory_peak_bytes)) }
                 td .number { (row.attempts) }
@@ -218,7 +219,8 @@ fn table(report: &UsageReport, filter: &Filter) -> Markup {
         }
     };
     let group = grouping(report.by).1;
-    let mut columns = vec![group, "Core-hours", "#CPU time used", "#GiB-hours"];
+    let mut columns = vec![group, "Core-hours", "#CPU time used"];
+    columns.extend(["#Unused core-hours", "#GiB-hours", "#Unused GiB-hours"]);
     columns.extend(has_gpus.then_some("#GPU-hours"));
     columns.extend(["#Peak memory", "#Attempts", "#Failed", "#Average wait"]);
     html! { (ui::table("Usage", &columns, &rows, "")) (pager) }
@@ -252,6 +254,11 @@ fn csv(rows: &[UsageRow]) -> String {
             ("elapsed_hours", format::number(row.elapsed_hours)),
             ("io_read_bytes", row.io_read_bytes.to_string()),
             ("io_written_bytes", row.io_written_bytes.to_string()),
+            ("core_hours_unused", format::number(unused_core_hours(row))),
+            (
+                "memory_gib_hours_unused",
+                format::or_empty(row.memory_gib_hours_unused.map(format::number)),
+            ),
         ]
     };
     let names = cells(&UsageRow::default()).map(|(name, _)| name.to_owned());

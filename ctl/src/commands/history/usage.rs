@@ -5,6 +5,10 @@ mod series;
 
 use api_types::history::usage::{UsageQuery, UsageReport, UsageRow};
 use api_types::jobs::Job;
+use jiff::ToSpan;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use notation::usage::{cpu_used, unused_core_hours, unused_memory};
 
 use crate::args::jobs::Report;
 use crate::args::usage::{Usage, UsageAction};
@@ -48,15 +52,29 @@ pub(in crate::commands) fn idle(job: &Job, view: &View) -> Option<String> {
 
 async fn report(session: &Session, args: Report) -> Result<(), CliError> {
     let view = session.output.view;
-    let query = UsageQuery {
+    let (since, until) = period(session, args.month.as_deref(), args.since, args.until)?;
+    let mut query = UsageQuery {
         by: args.by,
-        since: session.timestamp("--since", args.since.as_deref())?,
-        until: session.timestamp("--until", args.until.as_deref())?,
+        since,
+        until,
         user: args.user,
+        include_managed: args.project.is_none().then_some(true),
         project: args.project,
     };
-    let request = Request::get("/usage").query(&query)?;
-    let report: UsageReport = session.client()?.request_json(&request).await?;
+    let client = session.client()?;
+    let report: UsageReport = match client
+        .request_json(&Request::get("/usage").query(&query)?)
+        .await
+    {
+        // Heads of release 0.1.0 reject the parameter.
+        Err(error) if error.to_string().contains("include_managed") => {
+            query.include_managed = None;
+            client
+                .request_json(&Request::get("/usage").query(&query)?)
+                .await?
+        }
+        report => report?,
+    };
     let mut rows = report.items;
     // The total is only for people; programs can sum the rows.
     let is_table = matches!(session.output.format, Format::Table | Format::Wide);
@@ -73,14 +91,56 @@ async fn report(session: &Session, args: Report) -> Result<(), CliError> {
             format::format_time(&report.since, &view),
             format::format_time(&report.until, &view),
         );
-        session
-            .output
-            .status(&format!("attempts that finished from {from} to {to}"));
+        let mut text = if report.since == report.until {
+            format!("there are no records before {to}")
+        } else {
+            format!("attempts that finished from {from} to {to}")
+        };
+        if !report.managed_projects.is_empty() {
+            let projects = format::sanitize(&report.managed_projects.join(", "));
+            text +=
+                &format!("\nincludes the projects that you manage: {projects}; by job: goctl eff");
+        }
+        session.output.status(&text);
     }
     Ok(())
 }
 
-fn columns(gpu: ColumnPriority) -> [Column<UsageRow>; 11] {
+/// The start and the end of a report in RFC 3339, from `--month`, or from `--since` and `--until`.
+pub(in crate::commands) fn period(
+    session: &Session,
+    month: Option<&str>,
+    mut since: Option<String>,
+    mut until: Option<String>,
+) -> Result<(Option<String>, Option<String>), CliError> {
+    if let Some(month) = month {
+        let view = session.output.view;
+        let zone = if view.utc {
+            TimeZone::UTC
+        } else {
+            TimeZone::system()
+        };
+        let this = view.now.to_zoned_datetime(zone).date().first_of_month();
+        let first = match month {
+            "this" => this,
+            "last" => this.saturating_sub(1.month()),
+            _ => format!("{month}-01").parse::<Date>().map_err(|_| {
+                let message = format!("`{}` is not a month", format::sanitize(month));
+                CliError::usage(message)
+                    .field("--month")
+                    .hint("use last, this or 2026-11")
+            })?,
+        };
+        since = Some(first.to_string());
+        until = Some(first.saturating_add(1.month()).to_string());
+    }
+    Ok((
+        session.timestamp("--since", since.as_deref())?,
+        session.timestamp("--until", until.as_deref())?,
+    ))
+}
+
+fn columns(gpu: ColumnPriority) -> [Column<UsageRow>; 13] {
     [
         Column::left("group", ColumnPriority::Always, |row, _| {
             format::sanitize(&row.group)
@@ -96,7 +156,7 @@ fn columns(gpu: ColumnPriority) -> [Column<UsageRow>; 11] {
         })
         .csv("core_hours", |row, _| format::number(row.core_hours)),
         Column::right("cpu used", ColumnPriority::Normal, |row: &UsageRow, _| {
-            share(row.core_hours_used, row.core_hours)
+            cpu_used(row).unwrap_or_else(|| "-".into())
         })
         .csv("core_hours_used", |row, _| {
             format::number(row.core_hours_used)
@@ -130,18 +190,25 @@ fn columns(gpu: ColumnPriority) -> [Column<UsageRow>; 11] {
         .csv("io_written_bytes", |row, _| {
             row.io_written_bytes.to_string()
         }),
+        Column::right(
+            "unused-core-h",
+            ColumnPriority::Normal,
+            |row: &UsageRow, _| hours(unused_core_hours(row)),
+        )
+        .csv("core_hours_unused", |row, _| {
+            format::number(unused_core_hours(row))
+        }),
+        Column::right(
+            "unused-gib-h",
+            ColumnPriority::Always,
+            |row: &UsageRow, _| unused_memory(row).unwrap_or_else(|| "-".into()),
+        )
+        .csv("memory_gib_hours_unused", |row, _| {
+            format::or_empty(row.memory_gib_hours_unused.map(format::number))
+        }),
     ]
 }
 
 fn hours(hours: f64) -> String {
     format!("{hours:.2}")
-}
-
-/// Formats used resources as a share of the allocated ones.
-fn share(used: f64, allocated: f64) -> String {
-    if allocated > 0.0 {
-        format!("{:.0}%", used / allocated * 100.0)
-    } else {
-        "-".into()
-    }
 }

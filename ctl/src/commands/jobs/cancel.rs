@@ -16,7 +16,7 @@ use crate::limits::{CANCEL_BATCH_MAX, SELECTED_JOBS_MAX};
 use crate::output::table::{Column, ColumnPriority};
 use crate::output::{Format, format};
 use crate::parse::selector::Selector;
-use crate::resolve::{self, ResolvedJob, Selection};
+use crate::resolve::{self, Detail, ResolvedJob, Selection};
 use crate::session::Session;
 
 /// Up to this number jobs are listed individually; more are summarized.
@@ -153,7 +153,7 @@ async fn confirm_others(
         jobs: selected.to_vec(),
         index: None,
     };
-    let (current_jobs, _) = resolve::read(client, selection).await?;
+    let (current_jobs, _) = resolve::read(client, selection, Detail::Brief).await?;
     let active = current_jobs.iter().filter(|job| !job.state.is_finished());
     let others = active.filter(|job| job.owner != me.user.name);
     let mut owners: Vec<&str> = others.map(|job| job.owner.as_str()).collect();

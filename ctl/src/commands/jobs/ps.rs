@@ -1,5 +1,7 @@
 //! `ps`: list jobs.
 
+mod printer;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::files::results::ResultFilter;
@@ -7,6 +9,7 @@ use api_types::jobs::overview::{CountBy, JobCount, JobCounts};
 use api_types::jobs::{Job, JobState, ReasonCode, TaskGroup};
 use api_types::query::JobQuery;
 
+use self::printer::Printer;
 use super::outcome;
 use crate::args::jobs::Ps;
 use crate::client::Request;
@@ -15,7 +18,7 @@ use crate::error::CliError;
 use crate::limits::LIST_LIMIT_DEFAULT;
 use crate::output::table::{Column, ColumnPriority};
 use crate::output::{Format, View, format, print_stderr};
-use crate::resolve::{self, JobList, Scope};
+use crate::resolve::{self, Detail, JobList, Scope};
 use crate::session::Session;
 
 /// Deeper jobs in a tree are not indented further.
@@ -42,24 +45,7 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
     }
     columns.push(result_column(filter.is_some()));
     if !args.jobs.is_empty() {
-        let selection = resolve::jobs(client, &args.jobs.concat(), &Scope::all()).await?;
-        let mut purged = Vec::new();
-        let (mut jobs, _) = resolve::read_unpurged(client, selection, &mut purged).await?;
-        if let Some(filter) = &filter {
-            // An array has no result, but its tasks do.
-            jobs = resolve::with_finished_tasks(client, jobs).await?;
-            jobs.retain(|job| filter.matches(job));
-        }
-        jobs.retain(|job| args.state.is_empty() || args.state.contains(&job.state));
-        print(session, &jobs, &columns, args.tree)?;
-        if jobs.is_empty() && !session.output.is_document() {
-            session.output.status("no job matches");
-        }
-        let last = purged.pop();
-        for error in purged {
-            print_stderr(&format!("warning: {}", error.message));
-        }
-        return last.map_or(Ok(()), Err);
+        return Box::pin(selected(session, &args, filter.as_ref(), columns)).await;
     }
     let max = match args.limit {
         None => LIST_LIMIT_DEFAULT,
@@ -83,6 +69,62 @@ pub async fn ps(session: &Session, args: Ps) -> Result<(), CliError> {
     }
     footer(session, &listed, only_active);
     Ok(())
+}
+
+/// `goctl ps JOB…`.
+async fn selected(
+    session: &Session,
+    args: &Ps,
+    filter: Option<&ResultFilter>,
+    mut columns: Vec<Column<Job>>,
+) -> Result<(), CliError> {
+    let (client, output) = (session.client()?, &session.output);
+    let mut selection = resolve::jobs(client, &args.jobs.concat(), &Scope::all()).await?;
+    if filter.is_some() {
+        // An array has no result, but its tasks do.
+        selection = resolve::with_finished_tasks(client, selection).await?;
+    }
+    let sample_at = columns.len();
+    if !output.columns.is_empty() || selection.jobs.iter().any(|it| it.id.task.is_some()) {
+        let sample =
+            |job: &Job, _: &View| format::sanitize(job.entry.as_deref().unwrap_or_default());
+        columns.push(Column::left("sample", ColumnPriority::Wide, sample).csv_name("entry"));
+    }
+    let mut printer = Printer::new(output);
+    let mut tree = Vec::new();
+    let mut is_empty = true;
+    let mut add = |job: Job| {
+        let has_state = args.state.is_empty() || args.state.contains(&job.state);
+        if !has_state || filter.is_some_and(|filter| !filter.matches(&job)) {
+            return Ok(());
+        }
+        is_empty = false;
+        if let Some(sample) = columns.get_mut(sample_at).filter(|_| job.entry.is_some()) {
+            sample.priority = ColumnPriority::Always;
+        }
+        if args.tree {
+            tree.push(job);
+            return Ok(());
+        }
+        printer.add(job, &columns)
+    };
+    let detail = Detail::Brief.or_full(output.is_document());
+    let mut purged = resolve::read_each(client, selection, detail, &mut add)
+        .await?
+        .purged;
+    if args.tree {
+        print(session, &tree, &columns, true)?;
+    } else {
+        printer.finish(&columns)?;
+    }
+    if is_empty && !output.is_document() {
+        output.status("no job matches");
+    }
+    let last = purged.pop();
+    for error in purged {
+        print_stderr(&format!("warning: {}", error.message));
+    }
+    last.map_or(Ok(()), Err)
 }
 
 /// `goctl ps --count-by`.

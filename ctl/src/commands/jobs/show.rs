@@ -8,12 +8,14 @@ use api_types::scheduling::priority::Priority;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
+use super::failures::{self, from_node};
 use super::outcome::{describe_exit, entrypoint_hint, run_seconds, started_at};
 use crate::args::jobs::Show;
 use crate::client::{Client, Request};
 use crate::commands::files::results;
+use crate::commands::files::uploads::short_id;
 use crate::error::CliError;
-use crate::output::{View, fields, format};
+use crate::output::{Format, View, fields, format};
 use crate::parse::selector::Selector;
 use crate::resolve;
 use crate::session::Session;
@@ -97,7 +99,7 @@ async fn show_one(session: &Session, job: &Selector, only_spec: bool) -> Result<
     {
         // Live usage comes from the node; print the job even if the node does not respond.
         let request = Request::get(format!("/jobs/{}/usage", job.reference()));
-        match client.request_json::<LiveUsage>(&request).await {
+        match from_node(Box::pin(client.request_json::<LiveUsage>(&request))).await {
             Ok(now) => {
                 job.usage = now.usage;
                 progress = results::progress(client, job.reference()).await;
@@ -106,7 +108,14 @@ async fn show_one(session: &Session, job: &Selector, only_spec: bool) -> Result<
         }
     }
     let summary = match job.has_summary {
-        true => Some(results::summary(client, job.reference()).await),
+        true => {
+            let read = async { Ok(results::summary(client, job.reference()).await) };
+            Some(
+                from_node(Box::pin(read))
+                    .await
+                    .unwrap_or_else(|error| Err(error.message)),
+            )
+        }
         false => None,
     };
     let details = Details {
@@ -117,14 +126,41 @@ async fn show_one(session: &Session, job: &Selector, only_spec: bool) -> Result<
         usage_error,
         summary_error: summary.and_then(Result::err),
     };
+    let cause = match session.output.format {
+        Format::Table | Format::Wide => {
+            Box::pin(failures::explain(client, &job, session.output.view)).await
+        }
+        _ => Vec::new(),
+    };
     session.output.print_one(&details, |view| {
         let mut lines = job_fields(&job, details.usage_error.as_deref(), view);
+        let after_outcome = lines
+            .iter()
+            .take_while(|(name, _)| *name != "depends")
+            .count();
+        lines.splice(after_outcome..after_outcome, cause);
+        lines.extend(job.full_request().into_iter().flat_map(upload_fields));
         lines.push(("hint", entrypoint_hint(&job).map(String::from)));
         lines.extend(step_fields(&job));
         lines.extend(result_fields(&details));
         lines.extend(scheduling_fields(&job, details.priority.as_ref()));
         fields::format_fields(&lines)
     })
+}
+
+/// The lines about uploads, the sample sheet and the environment.
+fn upload_fields(request: &JobRequest) -> [Field; 3] {
+    let upload = |id: &String| format!("{0} (see goctl uploads show {0})", short_id(id));
+    let uploads = Vec::from_iter(request.uploads.iter().map(upload));
+    let columns = &request.columns;
+    [
+        ("uploads", (!uploads.is_empty()).then(|| uploads.join("\n"))),
+        (
+            "columns",
+            (!columns.is_empty()).then(|| shortened(&columns.join(", "))),
+        ),
+        ("environment", request.environment.as_ref().map(upload)),
+    ]
 }
 
 /// The lines about inputs, outputs and result files.

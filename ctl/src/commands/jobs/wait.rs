@@ -3,7 +3,8 @@
 //! A single job is awaited with long polls. Several jobs are read once and then followed on one
 //! event stream.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use api_types::jobs::{Job, JobRef};
 use api_types::notifications::event::{EventQuery, kind};
@@ -19,8 +20,11 @@ use crate::client::{Client, Request, timed_out};
 use crate::error::{CliError, ErrorKind};
 use crate::limits::{EXIT_SOME_FAILED, LONG_POLL_SECONDS, OTHERS_POLL_INTERVAL};
 use crate::parse::selector::Selector;
-use crate::resolve::{self, ResolvedJob, Scope, Selection};
+use crate::resolve::{self, BATCH_MIN, Detail, ResolvedJob, Scope, Selection};
 use crate::session::Session;
+
+/// Minimum interval at which many tasks are checked.
+const TASKS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// `goctl wait`.
 ///
@@ -118,7 +122,7 @@ impl FinishedJobs<'_> {
             return self.add(job).map(drop);
         }
         loop {
-            let (mut jobs, index) = resolve::read(client, selection).await?;
+            let (mut jobs, index) = resolve::read(client, selection, self.detail()).await?;
             jobs.sort_by(|a, b| a.finished_at.cmp(&b.finished_at));
             let (finished, active): (Vec<Job>, Vec<Job>) =
                 jobs.into_iter().partition(|job| job.state.is_finished());
@@ -130,10 +134,11 @@ impl FinishedJobs<'_> {
             // The end of a task is not an event.
             if active.len() == 1 || !self.only_first && active.iter().any(|job| job.task.is_some())
             {
-                for job in active {
-                    self.add(until_finished(client, job.reference()).await?)?;
-                }
-                return Ok(());
+                return Box::pin(self.add_in_order(
+                    client,
+                    active.into_iter().map(|job| job.reference()).collect(),
+                ))
+                .await;
             }
             let mut waiting: BTreeSet<JobRef> = active.iter().map(Job::reference).collect();
             let others = jobs_to_poll(client, &active).await?;
@@ -143,11 +148,44 @@ impl FinishedJobs<'_> {
                 Err(error) if error.has_code(code::EVENTS_EXPIRED) => {}
                 finished => return finished,
             }
-            selection = Selection {
-                jobs: waiting.into_iter().map(ResolvedJob::by_number).collect(),
-                index: None,
-            };
+            selection = waiting.into_iter().collect();
         }
+    }
+
+    fn detail(&self) -> Detail {
+        Detail::Outcome.or_full(self.session.output.is_document())
+    }
+
+    /// Waits for one job after the other. Those that have finished meanwhile are read together.
+    async fn add_in_order(&mut self, client: &Client, ids: Vec<JobRef>) -> Result<(), CliError> {
+        let mut unread = BTreeSet::from_iter(ids.iter().copied());
+        let mut finished = BTreeMap::new();
+        for id in ids {
+            unread.remove(&id);
+            if let Some(job) = finished.remove(&id) {
+                self.add(job)?;
+                continue;
+            }
+            let next_poll = Instant::now() + TASKS_POLL_INTERVAL;
+            self.add(until_finished(client, id).await?)?;
+            if unread.len() < BATCH_MIN {
+                continue;
+            }
+            tokio::time::sleep_until(next_poll).await;
+            // The next long poll reports an error, or outlasts the outage.
+            let ids = finished_of(client, &unread).await.unwrap_or_default();
+            let read = resolve::read(client, ids.into_iter().collect(), self.detail()).await;
+            for job in read
+                .unwrap_or_default()
+                .0
+                .into_iter()
+                .filter(|job| job.state.is_finished())
+            {
+                unread.remove(&job.reference());
+                finished.insert(job.reference(), job);
+            }
+        }
+        Ok(())
     }
 
     /// Follows the events after a log index until all jobs have finished.
@@ -200,13 +238,10 @@ async fn jobs_to_poll(client: &Client, jobs: &[Job]) -> Result<BTreeSet<JobRef>,
 
 /// Returns the jobs that have finished by now.
 async fn finished_of(client: &Client, jobs: &BTreeSet<JobRef>) -> Result<Vec<JobRef>, CliError> {
-    let selection = Selection {
-        jobs: jobs.iter().copied().map(ResolvedJob::by_number).collect(),
-        index: None,
-    };
-    let (jobs, _) = resolve::read(client, selection).await?;
-    let finished = jobs.iter().filter(|job| job.state.is_finished());
-    Ok(finished.map(Job::reference).collect())
+    let states = resolve::states(client, jobs).await?.into_iter();
+    Ok(states
+        .filter_map(|(id, state)| state.is_finished().then_some(id))
+        .collect())
 }
 
 /// Waits until a job has finished.

@@ -24,7 +24,7 @@ use crate::limits::{
 };
 use crate::output::{self, Output};
 use crate::parse::selector::Selector;
-use crate::resolve;
+use crate::resolve::{self, Detail};
 use crate::session::Session;
 
 /// Width of a terminal that does not report one.
@@ -43,7 +43,8 @@ pub async fn watch(session: &Session, args: &Watch) -> Result<u8, CliError> {
     let since = session.timestamp("--since", args.since.as_deref())?;
     let future = async {
         let selection = wait::selected(client, &selectors, since).await?;
-        let (jobs, _) = resolve::read(client, selection).await?;
+        let detail = Detail::Outcome.or_full(session.output.is_document());
+        let (jobs, _) = resolve::read(client, selection, detail).await?;
         follow(session, client, jobs).await
     };
     let interrupted = || {
@@ -86,6 +87,10 @@ async fn refresh(client: &Client, jobs: &mut [Job]) -> Result<(), CliError> {
     let active = jobs.iter_mut().filter(|job| !job.state.is_finished());
     let mut stale: BTreeMap<JobRef, &mut Job> = active.map(|job| (job.reference(), job)).collect();
     if stale.len() > WATCH_ROWS_MAX {
+        // After an error, the tasks are still stale.
+        drop(Box::pin(refresh_tasks(client, &mut stale)).await);
+    }
+    if stale.len() > WATCH_ROWS_MAX {
         // If the list fails, the requests below report the error, or outlast the outage.
         let list = resolve::list(client, JobQuery::default(), SELECTED_JOBS_MAX).await;
         for listed in list.into_iter().flat_map(|list| list.jobs) {
@@ -105,6 +110,26 @@ async fn refresh(client: &Client, jobs: &mut [Job]) -> Result<(), CliError> {
     });
     let reads = stream::iter(reads).buffer_unordered(CONCURRENT_REQUESTS_MAX);
     reads.try_collect().await
+}
+
+/// Reads the tasks whose state has changed, and removes all that are up to date from `stale`.
+async fn refresh_tasks(
+    client: &Client,
+    stale: &mut BTreeMap<JobRef, &mut Job>,
+) -> Result<(), CliError> {
+    let is_task = |id: &JobRef| id.task.is_some();
+    let states = resolve::states(client, &stale.keys().copied().filter(is_task).collect()).await?;
+    stale.retain(|id, job| states.get(id) != Some(&job.state));
+    let changed = stale.keys().copied().filter(is_task).collect();
+    let mut update = |task: Job| {
+        if let Some(old) = stale.remove(&task.reference()) {
+            *old = task;
+        }
+        Ok(())
+    };
+    resolve::read_each(client, changed, Detail::Brief, &mut update)
+        .await
+        .map(drop)
 }
 
 /// Prints how the jobs finished; of many jobs, only the first that did not succeed.

@@ -1,6 +1,7 @@
 //! Explains why a job has not started yet.
 
 use api_types::jobs::{Job, JobRef, JobState, ReasonCode};
+use api_types::scheduling::why::Explanation;
 use reqwest::Method;
 
 use crate::client::{Client, Request};
@@ -45,9 +46,28 @@ pub async fn explain(session: &Session, client: &Client, id: JobRef) -> CliError
                 .output
                 .status(&format::sanitize(&format!("job {id} {cause}")));
             reported = cause;
+            let waits_for_gap = matches!(
+                job.reason_code,
+                Some(ReasonCode::Priority | ReasonCode::Reservation)
+            );
+            if waits_for_gap && let Some(advice) = Box::pin(shorter_time(client, id)).await {
+                session.output.status(&format!("  hint: {advice}"));
+            }
         }
         pause = (pause * 2).min(PENDING_CHECK_MAX);
     }
+}
+
+/// Says with which time limit backfill would start a job sooner, if there is one.
+async fn shorter_time(client: &Client, id: JobRef) -> Option<String> {
+    let explanation: Explanation = client
+        .request_json(&Request::get(format!("/jobs/{id}/why")))
+        .await
+        .ok()?;
+    let suggestion = explanation
+        .suggestion
+        .filter(|it| it.time_limit_seconds.is_some())?;
+    Some(notation::why::advice(&suggestion, Some(id.job)))
 }
 
 fn pending(id: JobRef, reason: &str) -> String {

@@ -193,6 +193,16 @@ impl<T> Layout<T> {
     }
 
     pub(super) fn print(mut self, rows: &[T], context: &Context<'_>) -> Result<(), CliError> {
+        self.print_part(rows, context)
+    }
+
+    /// True if the width of a column depends on all rows.
+    pub(super) fn needs_all_rows(&self) -> bool {
+        self.columns.iter().any(|it| it.width == Width::Widest)
+    }
+
+    /// Prints further rows, the first ones with the header.
+    pub(super) fn print_part(&mut self, rows: &[T], context: &Context<'_>) -> Result<(), CliError> {
         for column in self.columns.iter_mut() {
             if column.width == Width::Widest {
                 let lengths = rows.iter().map(|row| (column.value)(row, context).len());
@@ -200,6 +210,7 @@ impl<T> Layout<T> {
             }
         }
         let mut text = self.header();
+        self.has_header = false;
         for row in rows {
             text += &self.line(self.values(row, context));
         }

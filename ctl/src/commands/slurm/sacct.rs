@@ -222,18 +222,17 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
     selection.expands_pending = options.has("array");
     let is_of_array = |header| OF_ARRAY.split(' ').any(|it| it == header);
     selection.reads_tasks = !options.has("allocations") || !layout.headers().all(is_of_array);
-    let mut rows = Vec::new();
     let jobs = selection.jobs(context).await?;
-    for row in selection.rows(context, jobs).await? {
+    let has_steps = !options.has("allocations");
+    let step = |row: &Row| {
         let has_run = row.node().is_some() && !matches!(row.tasks, Tasks::Many(_));
-        let step = (has_run && !options.has("allocations")).then(|| Row {
+        (has_run && has_steps).then(|| Row {
             is_step: true,
             ..row.clone()
-        });
-        rows.push(row);
-        rows.extend(step);
-    }
-    layout.print(&rows, context).map(|()| 0)
+        })
+    };
+    selection.print(context, jobs, layout, step).await?;
+    Ok(0)
 }
 
 /// Steps have no records of their own, so `12.0` stands for its job.

@@ -1,16 +1,19 @@
 //! Reads the jobs that the options of `squeue`, `sacct` and `scancel` select.
 //!
-//! The server applies the filters that it has. A request reads a page of jobs, or [`IDS_MAX`] jobs
-//! or tasks by their IDs. Tasks of arrays are read only if the output needs more than their states.
+//! The server applies the filters that it has. A request reads a page of jobs or of an array's
+//! tasks, or [`IDS_MAX`] of them by their IDs. Tasks are read only if the output needs more than
+//! their states.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use api_types::jobs::tasks::TASK_PAGE_MAX;
 use api_types::jobs::{Job, JobPage, JobRef, JobState, TaskGroup};
 use api_types::query::{IDS_MAX, JobQuery};
 use api_types::users::Role;
 use jiff::{SignedDuration, Timestamp};
 
+use super::columns::Layout;
 use super::context::Context;
 use super::options::{Options, invalid};
 use super::row::{Row, Tasks};
@@ -20,7 +23,7 @@ use super::{hostlist, job};
 use crate::client::Request;
 use crate::error::CliError;
 use crate::parse::indices;
-use crate::resolve;
+use crate::resolve::{self, Detail};
 
 /// Time for which `squeue` and `scontrol` know a finished job: Slurm's `MinJobAge`.
 pub(super) const FINISHED_AGE_MAX: SignedDuration = SignedDuration::from_secs(300);
@@ -192,6 +195,41 @@ impl<'a> Selection<'a> {
         context: &Context<'_>,
         jobs: Vec<Job>,
     ) -> Result<Vec<Row>, CliError> {
+        self.complete(context, self.expand_all(jobs)?).await
+    }
+
+    /// Prints the selected rows of jobs, each followed by its `step`. Holds one page of tasks.
+    pub(super) async fn print(
+        &self,
+        context: &Context<'_>,
+        jobs: Vec<Job>,
+        mut layout: Layout<Row>,
+        step: impl Fn(&Row) -> Option<Row>,
+    ) -> Result<(), CliError> {
+        let mut rows = self.expand_all(jobs)?.into_iter();
+        let size = if layout.needs_all_rows() {
+            ROWS_MAX
+        } else {
+            TASK_PAGE_MAX as usize
+        };
+        loop {
+            let mut page = Vec::new();
+            for row in self
+                .complete(context, rows.by_ref().take(size).collect())
+                .await?
+            {
+                let step = step(&row);
+                page.push(row);
+                page.extend(step);
+            }
+            layout.print_part(&page, context)?;
+            if rows.len() == 0 {
+                return Ok(());
+            }
+        }
+    }
+
+    fn expand_all(&self, jobs: Vec<Job>) -> Result<Vec<Row>, CliError> {
         let mut rows = Vec::new();
         for job in jobs {
             rows.extend(self.expand(&Rc::new(job)));
@@ -199,6 +237,15 @@ impl<'a> Selection<'a> {
                 return Err(too_many());
             }
         }
+        Ok(rows)
+    }
+
+    /// Reads the tasks of rows if necessary, and keeps the rows that are selected.
+    async fn complete(
+        &self,
+        context: &Context<'_>,
+        mut rows: Vec<Row>,
+    ) -> Result<Vec<Row>, CliError> {
         if self.reads_tasks || !self.nodes.is_empty() {
             read_tasks(context, &mut rows).await?;
         }
@@ -257,11 +304,25 @@ async fn read_tasks(context: &Context<'_>, rows: &mut [Row]) -> Result<(), CliEr
         Tasks::None | Tasks::One(_) | Tasks::Many(_) => None,
     };
     let ids: Vec<JobRef> = rows.iter().filter_map(id).collect();
-    let tasks = read(context, &ids).await?.into_iter();
-    let mut tasks: BTreeMap<JobRef, Job> = tasks.map(|task| (task.reference(), task)).collect();
+    let mut tasks = BTreeMap::new();
+    let mut add = |task: Job| {
+        tasks.insert(task.reference(), Rc::new(task));
+        Ok(())
+    };
+    // The tasks of small arrays share requests.
+    let mut few = Vec::new();
+    for of_array in ids.chunk_by(|a, b| a.job == b.job) {
+        if of_array.len() <= IDS_MAX {
+            few.extend(of_array);
+        } else {
+            let selection = of_array.iter().copied().collect();
+            resolve::read_each(context.client, selection, Detail::Brief, &mut add).await?;
+        }
+    }
+    read(context, &few).await?.into_iter().try_for_each(add)?;
     for row in rows {
         if let Some(task) = id(row).and_then(|id| tasks.remove(&id)) {
-            (row.state, row.job) = (task.state, Rc::new(task));
+            (row.state, row.job) = (task.state, task);
         }
     }
     Ok(())

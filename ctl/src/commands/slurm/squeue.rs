@@ -153,8 +153,8 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
     if jobs.is_empty() && selection.targets.len() == 1 && !selection.has_filters() {
         return Ok(invalid_job_id());
     }
-    let rows = selection.rows(context, jobs).await?;
-    layout.print(&rows, context).map(|()| 0)
+    selection.print(context, jobs, layout, |_| None).await?;
+    Ok(0)
 }
 
 /// Prints the line by which tools recognize that a job is gone, and returns the exit code.
