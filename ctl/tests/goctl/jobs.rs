@@ -306,9 +306,8 @@ fn advice_after_out_of_memory_can_be_followed() {
 #[test]
 fn show_has_the_output_of_a_failed_build() {
     let cluster = Cluster::new();
-    let build = cluster.submit("");
+    cluster.complete(cluster.submit(""), 1);
     cluster.submit("--dependency afterok:1");
-    cluster.complete(build, 1);
     cluster.set_logs("", "no solution\n");
     let as_build = Fault::alter(|job| job["environment_build"] = json!(1));
     let output = cluster.run_with_faults("show 2", [as_build]);
