@@ -19,5 +19,13 @@ fn accidents() -> anyhow::Result<()> {
 
 #[test]
 fn files_engines_and_servers() -> anyhow::Result<()> {
-    pytest(&["--ignore", "test_accidents.py"])
+    pytest(&[
+        "--ignore=test_accidents.py",
+        "--ignore=test_environments.py",
+    ])
+}
+
+#[test]
+fn environments() -> anyhow::Result<()> {
+    pytest(&["test_environments.py"])
 }

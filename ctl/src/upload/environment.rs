@@ -1,0 +1,159 @@
+//! Sends the file of `--environment`, together with the files that it includes.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use api_types::files::upload::{DIGEST_PREFIX, EnvironmentRequest, Upload};
+use api_types::jobs::request::JobRequest;
+use api_types::problem::code;
+use reqwest::Method;
+
+use crate::client::Request;
+use crate::error::CliError;
+use crate::output::format;
+use crate::session::Session;
+
+const OPTION: &str = "--environment";
+/// Bytes of all files together. As JSON, they must fit into a request.
+const TEXT_BYTES_MAX: usize = 3_500 << 10;
+/// Levels of `-r`.
+const INCLUDE_DEPTH_MAX: usize = 16;
+
+/// Replaces the path of an environment by its ID. The cluster builds it if necessary.
+///
+/// # Errors
+/// Returns an error if the file cannot be read, or the cluster refuses it.
+pub async fn attach(session: &Session, request: &mut JobRequest) -> Result<(), CliError> {
+    let Some(path) = request
+        .environment
+        .as_deref()
+        .filter(|path| super::is_local(path))
+    else {
+        return Ok(());
+    };
+    let path = Path::new(path);
+    let mut content = String::new();
+    append(path, "", 0, &mut content).map_err(|error| error.field(OPTION))?;
+    let body = EnvironmentRequest {
+        name: file_name(path),
+        content,
+        image: request.image.clone(),
+        project: request.project.clone(),
+        queue: request.queue.clone(),
+        constraints: request.constraints.clone(),
+        gpus: request.gpus.is_some_and(|count| count > 0),
+    };
+    let create = Request::new(Method::POST, "/environments")
+        .body(&body)?
+        .idempotent()
+        .slow();
+    let upload: Upload = session
+        .client()?
+        .request_json(&create)
+        .await
+        .map_err(explain)?;
+    let state = match upload.build.filter(|_| !upload.complete) {
+        Some(job) => format!("job {job} builds it"),
+        None => "ready".into(),
+    };
+    let id = format::sanitize(upload.id.trim_start_matches(DIGEST_PREFIX));
+    session
+        .output
+        .status(&format!("environment {id:.12} ({}): {state}", body.name));
+    request.environment = Some(upload.id);
+    Ok(())
+}
+
+/// Removes the name of a field that the user has not typed, and recognizes an old head.
+fn explain(mut error: CliError) -> CliError {
+    if let Some(message) = error.message.strip_prefix("content: ") {
+        error.message = message.into();
+        error.field(OPTION)
+    } else if error.has_code(code::NOT_FOUND) && error.message == "the path does not exist" {
+        error.hint("this release of the cluster builds no environments: see goctl version")
+    } else {
+        error
+    }
+}
+
+/// Appends a file, with the lines of included files in place of `-r FILE`. `#line` comments let the
+/// cluster name their origin. Below `pip:` in YAML, `item` is what begins an item of that list.
+fn append(path: &Path, item: &str, depth: usize, content: &mut String) -> Result<(), CliError> {
+    let invalid = |cause: &str| CliError::usage(format!("{}: {cause}", path.display()));
+    if depth > INCLUDE_DEPTH_MAX {
+        return Err(invalid("it includes itself").hint("remove that line with -r"));
+    }
+    let text = read(path).map_err(|error| {
+        invalid(&error.to_string())
+            .hint("name a requirements.txt, environment.yml, uv.lock or pixi.lock")
+    })?;
+    for (index, line) in text.lines().enumerate() {
+        if let Some((own_item, file)) = include(line) {
+            let included = path.with_file_name(file);
+            let item = if item.is_empty() { own_item } else { item };
+            content.push_str(&format!("#line 1 {}\n", file_name(&included)));
+            append(&included, item, depth + 1, content).map_err(|mut error| {
+                if depth == 0 {
+                    error.message =
+                        format!("{}, line {}: {}", file_name(path), index + 1, error.message);
+                }
+                error
+            })?;
+            content.push_str(&format!("#line {} {}\n", index + 2, file_name(path)));
+        } else if item.is_empty() {
+            content.extend([line, "\n"]);
+        } else {
+            content.push_str(&format!("{item}{}\n", serde_json::Value::from(line)));
+        }
+        if content.len() > TEXT_BYTES_MAX {
+            let cause = format!("larger than {} KiB", TEXT_BYTES_MAX >> 10);
+            return Err(invalid(&cause).hint("list only what jobs need on Linux"));
+        }
+    }
+    Ok(())
+}
+
+/// For a line that includes a local file: what makes it an item in YAML, and the file.
+fn include(line: &str) -> Option<(&str, &str)> {
+    let option = line.trim_start().strip_prefix("- ").unwrap_or(line);
+    let item = line.strip_suffix(option)?;
+    let option = option.trim_start().trim_start_matches(['"', '\'']);
+    let file = option
+        .strip_prefix("--requirement")
+        .or_else(|| option.strip_prefix("-r"))?;
+    let file = file.split(" #").next()?.split("\t#").next()?;
+    let file = file.trim().trim_matches(['=', '"', '\'']);
+    (!file.is_empty() && !file.contains("://")).then(|| (item, file.trim_start_matches("file:")))
+}
+
+/// Reads UTF-16, which PowerShell writes, or any superset of ASCII: only comments need more.
+fn read(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    // More than this exceeds the limit in every encoding.
+    File::open(path)?
+        .take(4 * TEXT_BYTES_MAX as u64)
+        .read_to_end(&mut bytes)?;
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        String::from_utf16_lossy(&Vec::from_iter(
+            bytes.as_chunks().0.iter().copied().map(unit),
+        ))
+    };
+    let text = match bytes[..] {
+        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, ..] => utf16(u16::from_be_bytes),
+        _ => String::from_utf8_lossy(&bytes).into_owned(),
+    };
+    if text.contains('\0') {
+        return Err(io::Error::other("not a text file in UTF-8 or UTF-16"));
+    }
+    Ok(text
+        .replace('\u{feff}', "")
+        .replace('\u{a0}', " ")
+        .replace("\r\n", "\n")
+        .replace('\r', "\n"))
+}
+
+fn file_name(path: &Path) -> String {
+    format::sanitize(&path.file_name().unwrap_or_default().to_string_lossy())
+}

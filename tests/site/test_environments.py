@@ -1,0 +1,291 @@
+"""`--environment` with uv, micromamba and pixi, and packages from a server of the test."""
+
+import contextlib
+import os
+import re
+import shutil
+import subprocess
+import threading
+from pathlib import Path
+
+import pytest
+
+from lab import PROGRAMS, SMALL, Lab, docker
+from nodes import PASSWORD
+from package_server import CHANNEL, INDEX, PackageServer
+
+IMAGE = "godocker/python:3"
+CONDA = Path(os.environ["GODOCKER_CACHE"], "conda")
+TOOLS = {name: CONDA / name / "bin" / name for name in ("uv", "micromamba", "pixi")}
+MOUNT_POINT = Path("/mnt/environment")
+
+
+@pytest.fixture(scope="module")
+def lab():
+    if not all(tool.exists() for tool in TOOLS.values()):
+        pytest.skip("needs uv, micromamba and pixi from conda-forge")
+    subprocess.run([Path(__file__).parents[2] / "packaging/images.sh", IMAGE], check=True)
+    with Lab.create(PROGRAMS, is_isolated=True) as site:
+        site.ports["head1"] = 8302
+        os.umask(0o077)
+        site.init()
+        site.join("docker2")
+        os.umask(0o022)
+        site.add_alice()
+        tools = site.root / "tools"
+        shutil.copytree(CONDA / "uv", tools, symlinks=True)
+        shutil.copy(TOOLS["micromamba"], tools)
+        shutil.copy("/etc/ssl/certs/ca-certificates.crt", tools)
+        site.admin("volume", "set", "tools", "--path", tools, "--mount", tools)
+        site.admin("policy", "set", "--build-network", "host", "--build-volume", "tools")
+        site.admin("policy", "set", "--package-indexes", INDEX, "--conda-channels", CHANNEL)
+        site.admin("policy", "set", "--default-image", IMAGE)
+        site.wait_ready()
+        yield site
+
+
+@pytest.fixture(scope="module", autouse=True)
+def packages(lab):
+    with PackageServer(lab.root / "packages") as server:
+        server.add_wheel("base", "1.0")
+        server.add_conda("aligner", "1.0")
+        # This interpreter uses the standard library of the image.
+        python = {
+            "bin/python": Path("/usr/bin/python3").read_bytes(),
+            "pyvenv.cfg": b"home = /usr/bin\n",
+        }
+        server.add_conda("python", "3.11.0", files=python)
+        server.add_conda("pip", "1.0")
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        yield server
+        server.shutdown()
+
+
+def write(lab, name, text, encoding="utf-8"):
+    file = lab.root / name
+    file.parent.mkdir(exist_ok=True)
+    file.write_bytes(text.encode(encoding))
+    return file
+
+
+def run(lab, file, script, *options, user="alice", code=0):
+    args = ["run", *SMALL, "--environment", file, *options, "--wrap", script]
+    return lab.run_goctl(user, *args, code=code)
+
+
+def run_failing(lab, file):
+    return run(lab, file, "true", code=125).stderr
+
+
+def run_refused(lab, file, *options, user="alice"):
+    return run(lab, file, "true", *options, user=user, code=2).stderr
+
+
+def environment_of(lab, done):
+    return lab.api("alice", "GET", "/uploads/" + re.search(r"environment (\w+)", done.stderr)[1])
+
+
+def lock(tool, manifest):
+    env = {"HOME": str(manifest.parent / "home"), "PATH": "/usr/bin:/bin"}
+    subprocess.run([TOOLS[tool], "lock"], cwd=manifest.parent, env=env, check=True, timeout=60)
+    return manifest.with_name(f"{tool}.lock")
+
+
+@contextlib.contextmanager
+def policy(lab, **changes):
+    before = lab.api("admin", "GET", "/policy/software")
+    lab.api("admin", "PUT", "/policy/software", before | changes)
+    try:
+        yield
+    finally:
+        lab.api("admin", "PUT", "/policy/software", before)
+
+
+def test_environment_is_built_once_for_each_user(lab, packages):
+    packages.add_wheel("plot", "1.0", "base")
+    file = write(lab, "requirements.txt", "plot\nbase>=1\n")
+    first = run(lab, file, "plot")
+    assert first.stdout == "plot 1.0\n"
+    built = environment_of(lab, first)
+    assert f"(requirements.txt): job {built['build']} builds it" in first.stderr
+    assert "plot==1.0" in lab.goctl("alice", "uploads", "show", built["id"])
+    left = lab.goctl("alice", "files", "ls", built["build"], "work")
+    assert "packages.txt" in left and "cache" not in left
+
+    packages.add_wheel("plot", "2.0")
+    write(lab, "more/base.txt", "Base >= 1  # für alle\r\n", "cp1252")
+    same = write(lab, "windows.txt", "-r more/base.txt\r\n\r\nplot\r\n", "utf-16")
+    second = run(lab, same, "plot; python -vc 'import plot'; ! touch $GO_ENVIRONMENT/new")
+    assert second.stdout == "plot 1.0\n"
+    assert f"(windows.txt): ready\njob {built['build'] + 2} " in second.stderr
+    assert "Read-only file system" in second.stderr
+    assert re.search(r"plot\S+pyc matches", second.stderr)
+
+    lab.api("admin", "PUT", "/users/bob", {"uid": 4322, "gid": 4322})
+    lab.api("admin", "PUT", "/users/bob/password", {"password": PASSWORD})
+    lab.login("bob")
+    assert "bob has no upload" in run_refused(lab, built["id"], user="bob")
+    assert run(lab, file, "plot", user="bob").stdout == "plot 2.0\n"
+    assert run(lab, file, "plot").stdout == "plot 1.0\n"
+
+    lab.goctl("alice", "uploads", "rm", built["id"])
+    assert run(lab, file, "plot").stdout == "plot 2.0\n"
+
+
+def test_exported_conda_file_with_pip_list(lab):
+    write(lab, "pip.txt", "# shared\nbase \\\n  ==1.0\n")
+    text = "name: x\nchannels: [lab, defaults]\ndependencies:\n  - lab::aligner=1.0=0\n"
+    text += "  - pip:\n    - -r pip.txt\nprefix: C:\\Users\\ada\\envs\\x\n"
+    done = run(lab, write(lab, "exported", text), "aligner; base")
+    assert done.stdout == "aligner 1.0\nbase 1.0\n"
+    assert {"aligner=1.0=0", "base==1.0"} < set(environment_of(lab, done)["packages"])
+
+
+@pytest.mark.parametrize("name", ["project", "workspace"])
+def test_uv_lock_gives_its_versions_for_linux(lab, packages, name):
+    packages.add_wheel(name, "1.0", "base; extra == 'all'")
+    packages.add_wheel("winonly", "1.0")
+    text = '[project]\nname = "study"\nversion = "1"\nrequires-python = ">=3.9"\n'
+    text += f'dependencies = ["{name}[all]", "winonly; os_name == \'nt\'"]\n'
+    index = f'[[tool.uv.index]]\nurl = "{INDEX}"\ndefault = true\n'
+    root = text if name == "project" else '[tool.uv.workspace]\nmembers = ["member"]\n'
+    manifest = write(lab, f"{name}/pyproject.toml", root + index)
+    write(lab, f"{name}/member/pyproject.toml", text)
+    file = lock("uv", manifest)
+    packages.add_wheel(name, "2.0")
+    done = run(lab, file, name)
+    assert done.stdout == f"{name} 1.0\n"
+    assert environment_of(lab, done)["packages"][1:] == ["base==1.0", f"{name}==1.0"]
+
+    text = file.read_text()
+    file.write_text(re.sub(r"sha256:\w{8}", "sha256:00000000", text))
+    assert "Hash mismatch" in run_failing(lab, file)
+    file.write_text(text.replace("/simple", "/other"))
+    assert re.search(r"uv.lock, line \d+: \S+ is not an index", run_refused(lab, file))
+    file.write_text(text.replace(">=3.9", ">=3.99"))
+    assert "the image has no suitable Python" in run_failing(lab, file)
+
+
+def test_pixi_lock_gives_its_versions_for_linux(lab, packages):
+    script = {"bin/.caller-post-link.sh": b"$PREFIX/bin/zipper >$PREFIX/linked\n"}
+    packages.add_conda("caller", "1.0", "zipper >=1", files=script)
+    packages.add_conda("zipper", "1.0")
+    packages.add_wheel("stats", "1.0")
+    text = f"""
+        [workspace]
+        channels = ["{CHANNEL}"]
+        platforms = ["linux-64", "linux-aarch64", "osx-arm64"]
+        conda-pypi-map = {{}}
+        pypi-options.index-url = "{INDEX}"
+        [dependencies]
+        caller = "*"
+        python = "*"
+        [target.osx-arm64.dependencies]
+        aligner = "*"
+        [pypi-dependencies]
+        stats = "*"
+    """
+    file = lock("pixi", write(lab, "pixi/pixi.toml", text))
+    packages.add_conda("caller", "2.0")
+    packages.add_wheel("stats", "2.0")
+    done = run(lab, file, "caller; stats; cat $GO_ENVIRONMENT/linked")
+    assert done.stdout == "caller 1.0\nstats 1.0\nzipper 1.0\n"
+    expected = ["caller=1.0=0", "python=3.11.0=0", "zipper=1.0=0", "stats==1.0"]
+    assert environment_of(lab, done)["packages"] == expected
+
+    text = file.read_text()
+    file.write_text(re.sub(r"sha256: \w{8}", "sha256: aaaaaaaa", text, count=2))
+    assert "SHA256" in run_failing(lab, file)
+    file.write_text(text.replace("linux-", "win-"))
+    assert "no packages for Linux" in run_refused(lab, file)
+    file.write_text(text.replace("/lab/", "/other/"))
+    assert re.search(r"pixi.lock, line \d+: \S+ is not a channel", run_refused(lab, file))
+
+
+def test_image_without_python_gets_one(lab):
+    docker("run", "--name=bare", "--network=none", IMAGE, "sh", "-c", "rm /usr/bin/python3*")
+    docker("commit", "bare", "bare:1")
+    done = run(lab, write(lab, "bare.txt", "base"), "base", "--image", "bare:1")
+    assert "python=3.11.0=0" in environment_of(lab, done)["packages"]
+
+
+def test_failed_build_shows_the_message_of_the_solver_and_is_repeated(lab, packages):
+    file = write(lab, "late.txt", "late==3\n")
+    assert "No solution found" in run_failing(lab, file)
+    packages.add_wheel("late", "3")
+    assert run(lab, file, "late").stdout == "late 3\n"
+
+
+def test_packages_for_gpus_are_built_without_one_within_the_limits_of_the_queue(lab, packages):
+    packages.add_conda("trainer", "1.0", "__cuda >=12")
+    text = "dependencies: [trainer]"
+    assert "__cuda" in run_failing(lab, write(lab, "gpu.yml", text))
+    lab.admin("queue", "set", "small", "--max-time", "5m", "--max-cpu", "0.9", "--max-mem", "1G")
+    body = {"name": "gpu.yml", "content": text, "gpus": True, "queue": "small"}
+    built = lab.api("alice", "POST", "/environments", body)
+    assert lab.api("alice", "POST", "/environments", body)["build"] == built["build"]
+    assert run(lab, built["id"], "trainer").stdout == "trainer 1.0\n"
+
+
+def test_missing_tools_and_network_are_named(lab):
+    file = write(lab, "site.txt", "base<9\n")
+    (lab.root / "tools/build.env").write_text("UV_HTTP_RETRIES=0\n")
+    for change, code, message in [
+        ({"build_volume": None}, 125, "uv is neither in the build volume nor in the image"),
+        ({"build_volume": "gone"}, 2, "volume gone with the build tools is missing"),
+        ({"build_network": "none"}, 2, "--build-network"),
+        ({"build_network": "bridge"}, 125, "this node cannot reach an index"),
+    ]:
+        with policy(lab, **change):
+            assert message in run(lab, file, "true", code=code).stderr
+    assert "no node runs jobs" in run_refused(lab, file, "--constraint", "quantum")
+
+
+REFUSED = {
+    "index.txt": (f"base\n-i {INDEX}2", f"index.txt, line 2: `{INDEX}2` is not an index"),
+    "links.txt": (f"-f {INDEX}", "is not an option"),
+    "inline.txt": ("base --no-index", "line 1: `--no-index` is not an option"),
+    "url.txt": (f"base @ git+{INDEX}", "is not from an index"),
+    "path.txt": ("-r good.txt\n-e .", "path.txt, line 2: `-e .` is a path"),
+    "outer.txt": ("-r bad.txt", "bad.txt, line 3: `base=1.0` is not a requirement"),
+    "shell.txt": ("base; $(true)", "is not a requirement"),
+    "loop.txt": ("-r loop.txt", "includes itself"),
+    "lost.txt": ("\n-r nowhere.txt", "lost.txt, line 2: "),
+    "empty.txt": ("# nothing", "lists no packages"),
+    "pyproject.toml": ("[project]", "not supported"),
+    "channel.yml": ("name: other\nchannels:\n- other", "line 3: `other` is not a channel"),
+    "spec.yml": ("dependencies:\n- other::aligner", "line 2: `other` is not a channel"),
+    "bracket.yml": ("dependencies:\n- aligner[channel=other]", "bracket.yml, line 2"),
+    "pip.yml": ("dependencies:\n- pip:\n  - -r bad.txt", "bad.txt, line 3"),
+    "tab.yml": ("dependencies:\n\t- aligner", "tab.yml, line 2"),
+    "typo.yml": ("dependences: [aligner]", "line 1: `dependences` is not a supported key"),
+    "alias.yml": ("name: &a [x]\ndependencies: [*a, *a]", "line 2: `*a` is not supported"),
+    "deep.yml": ("[" * 900_000, "too many values or levels"),
+    "words.yml": ("name: " + "a[" * 400_000 + "\nprefix: [" + "a[" * 90_000, "words.yml"),
+    "lists.yml": ("name:\n" + "- " * 100_000, "lists.yml"),
+    "uv.lock": ("a.a.a.a = 1\n" * 100_000, "too many values or levels"),
+}
+
+
+@pytest.mark.parametrize("name", REFUSED)
+def test_bad_file_is_refused_before_anything_is_submitted(lab, name):
+    text, message = REFUSED[name]
+    write(lab, "good.txt", "\n\nbase\n")
+    write(lab, "bad.txt", "\n\nbase=1.0\n")
+    before = lab.goctl("alice", "ps", "--all", "-o", "name")
+    assert message in run_refused(lab, write(lab, name, text))
+    assert lab.goctl("alice", "ps", "--all", "-o", "name") == before
+
+
+def test_jobs_without_an_image(lab, request):
+    """Comes last: a node with the runtime `process` turns the default image off."""
+    if not MOUNT_POINT.exists():
+        MOUNT_POINT.mkdir()
+        request.addfinalizer(MOUNT_POINT.rmdir)
+    lab.join("process1", PATH="/usr/bin:/bin")
+    lab.wait_ready()
+    for text, program in [("base", "base"), ("dependencies: [aligner]", "aligner")]:
+        done = run(lab, write(lab, "host", text), f"{program}; ! touch $GO_ENVIRONMENT/new")
+        assert done.stdout == f"{program} 1.0\n"
+        assert "Read-only file system" in done.stderr
+        assert not environment_of(lab, done).get("image")
