@@ -1,5 +1,6 @@
 //! A client of the REST API that calls its routes in the same process.
 
+use api_types::jobs::{Job, JobPage};
 use api_types::problem::{Problem, code};
 use axum::Router;
 use axum::body::{Body, to_bytes};
@@ -75,6 +76,16 @@ impl Api {
 
     pub(crate) fn delete(&self, segments: &[&str]) -> Call {
         self.call(Method::DELETE, segments)
+    }
+
+    /// Reads several jobs in one request. Those that are not found are left out.
+    pub(crate) async fn jobs(&self, ids: &[u64]) -> Result<Vec<Job>> {
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
+        let ids = Vec::from_iter(ids.iter().map(u64::to_string)).join(",");
+        let page: JobPage = self.get(&["jobs"]).query(&[("ids", ids)]).json().await?;
+        Ok(page.items)
     }
 
     fn call(&self, method: Method, segments: &[&str]) -> Call {

@@ -104,7 +104,7 @@ impl Render for Error {
 }
 
 /// Shows the parts of a message that are in backticks as code.
-fn with_code(message: &str) -> Markup {
+pub(crate) fn with_code(message: &str) -> Markup {
     html! {
         @for (index, part) in message.split('`').enumerate() {
             @if index % 2 == 1 { code { (part) } } @else { (part) }

@@ -2,6 +2,8 @@
 //!
 //! A name may be repeated to fill a `Vec`. An empty value is `None` in an `Option`.
 
+use std::time::Duration;
+
 use api_types::problem::code;
 use axum::Extension;
 use axum::body::to_bytes;
@@ -44,10 +46,19 @@ pub(crate) async fn read_body(request: Request) -> Result<Bytes> {
         Some(_) => FORM_BYTES_MAX,
         None => ANONYMOUS_FORM_BYTES_MAX,
     };
+    read_limited(request, limit, FORM_TIMEOUT).await
+}
+
+/// Reads a body of at most `limit` bytes.
+pub(crate) async fn read_limited(
+    request: Request,
+    limit: usize,
+    timeout: Duration,
+) -> Result<Bytes> {
     crate::budget::charge_body(&request, limit)?;
-    let read = tokio::time::timeout(FORM_TIMEOUT, to_bytes(request.into_body(), limit)).await;
+    let read = tokio::time::timeout(timeout, to_bytes(request.into_body(), limit)).await;
     let read = read.map_err(|_| {
-        let detail = format!("the form did not arrive within {FORM_TIMEOUT:?}");
+        let detail = format!("the form did not arrive within {timeout:?}");
         Error::new(StatusCode::REQUEST_TIMEOUT, code::REQUEST_TIMEOUT, detail).hint("try again")
     })?;
     read.map_err(|_| {

@@ -18,6 +18,7 @@ mod overview;
 mod policy;
 mod projects;
 mod queues;
+mod schedules;
 mod secrets;
 mod submit;
 mod tokens;
@@ -32,6 +33,7 @@ pub(crate) fn private_routes() -> Router {
         .merge(jobs::routes())
         .merge(job::routes())
         .merge(submit::routes())
+        .merge(schedules::routes())
         .merge(nodes::routes())
         .merge(queues::routes())
         .merge(projects::routes())

@@ -5,6 +5,7 @@ pub(crate) mod field;
 pub(crate) mod pager;
 pub(crate) mod quota;
 pub(crate) mod resources;
+pub(crate) mod upload;
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
@@ -160,10 +161,20 @@ pub(crate) fn time(text: &str, zone: &TimeZone) -> Markup {
     html! { time datetime=(text) { (local.unwrap_or_default()) } }
 }
 
+/// A duration in its two largest units, such as `4m 16s`, which cannot be read as a time of day.
+pub(crate) fn duration(seconds: u64) -> String {
+    match seconds {
+        0..60 => format!("{seconds}s"),
+        60..3_600 => format!("{}m {}s", seconds / 60, seconds % 60),
+        3_600..86_400 => format!("{}h {}m", seconds / 3_600, seconds / 60 % 60),
+        _ => format!("{}d {}h", seconds / 86_400, seconds / 3_600 % 24),
+    }
+}
+
 /// The time between two times of the API. Without `to`, the browser keeps counting.
 pub(crate) fn elapsed(from: &str, to: Option<&str>) -> Markup {
     let seconds = format::seconds_between(from, to, Timestamp::now()).unwrap_or(0);
-    html! { span data-since=[to.is_none().then_some(from)] { (format::duration(seconds)) } }
+    html! { span data-since=[to.is_none().then_some(from)] { (duration(seconds)) } }
 }
 
 /// A `goctl` command with its arguments quoted for a shell.

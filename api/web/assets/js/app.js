@@ -1,10 +1,15 @@
 // What every page has: live parts, running clocks, copy buttons, and errors of the network.
 
+import { duration } from "./format.js";
 import { isConnected, on } from "./stream.js";
 
 document.documentElement.classList.add("has-script");
 const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
 document.cookie = `zone=${zone}; Path=/; Secure; SameSite=Lax`;
+
+// On a phone, the tabs scroll sideways.
+const tab = document.querySelector(".tabs [aria-current]");
+if (tab) tab.parentElement.scrollLeft = tab.offsetLeft - innerWidth / 2;
 
 // Live parts
 
@@ -50,15 +55,7 @@ on("changed", update);
 // The session may have ended. If so, the update leads to the login page.
 on("refused", update);
 
-// Clocks, in the formats of the package `notation`
-
-function duration(seconds) {
-  const pad = (number) => String(Math.floor(number)).padStart(2, "0");
-  const [days, hours] = [Math.floor(seconds / 86400), Math.floor(seconds / 3600) % 24];
-  const rest = `${pad((seconds / 60) % 60)}:${pad(seconds % 60)}`;
-  if (days > 0) return `${days}d${pad(hours)}:${rest}`;
-  return hours > 0 ? `${hours}:${rest}` : rest;
-}
+// Clocks
 
 function relative(seconds) {
   const units = [[86400, "d"], [3600, "h"], [60, "m"]];

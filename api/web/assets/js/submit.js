@@ -14,3 +14,17 @@ document.addEventListener("keydown", (event) => {
   event.preventDefault();
   if (event.target.name === "template") press(event.target.form, "save");
 });
+
+// An error that begins with the label of a field is repeated at that field.
+document.addEventListener("htmx:afterSwap", () => {
+  const message = document.querySelector("#verdict .alert.bad p")?.textContent ?? "";
+  for (const old of document.querySelectorAll(".field-error")) old.remove();
+  for (const label of document.querySelectorAll(".submit .field > label")) {
+    const prefix = `${label.firstChild.textContent}: `;
+    label.control.ariaInvalid = message.startsWith(prefix) ? "true" : null;
+    if (!label.control.ariaInvalid) continue;
+    const note = { className: "field-error", textContent: message.slice(prefix.length) };
+    label.after(Object.assign(document.createElement("small"), note));
+    label.closest("details")?.setAttribute("open", "");
+  }
+});

@@ -1,5 +1,6 @@
 // The usage charts of a job: the series that its node has stored, and the samples since then.
 
+import { duration, size } from "./format.js";
 import { on } from "./stream.js";
 
 /** Live samples that are stored, at one per second. */
@@ -11,16 +12,7 @@ const HEADROOM = 1.1;
 
 const round = (value) => String(Number(value.toFixed(2)));
 
-function size(bytes) {
-  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
-  return `${Number((bytes / 1024 ** power).toFixed(1))}${["", "K", "M", "G", "T"][power]}`;
-}
-
-function clock(seconds) {
-  const pad = (number) => String(Math.floor(number)).padStart(2, "0");
-  const hours = seconds >= 3600 ? `${Math.floor(seconds / 3600)}:` : "";
-  return `${hours}${pad((seconds / 60) % 60)}:${pad(seconds % 60)}`;
-}
+const elapsed = (seconds) => duration(seconds).replace(/ 0.$/, "");
 
 const BINARY_STEPS = Array.from({ length: 50 }, (_, power) => 2 ** power);
 const TIME_STEPS = [1, 2, 5, 10, 30, 60, 120, 300, 600, 1800].concat(
@@ -64,7 +56,7 @@ function createPlot({ title, unit, names, limit }) {
   const axis = { stroke: color(time), grid: lines, ticks: { show: false } };
   const showValues = ({ cursor, data }) => {
     const index = cursor.idx ?? data[0].length - 1;
-    time.textContent = `at ${clock(data[0][index])}`;
+    time.textContent = `at ${elapsed(data[0][index])}`;
     labels.forEach((label, position) => {
       const name = names.length > 1 ? `${names[position]} ` : "";
       label.textContent = name + format(data[position + 1][index] ?? 0);
@@ -80,7 +72,7 @@ function createPlot({ title, unit, names, limit }) {
       y: { range: (_, __, highest) => [0, Math.max(highest ?? 0, top) * HEADROOM] },
     },
     axes: [
-      { ...axis, size: 24, space: 70, incrs: TIME_STEPS, values: (_, ticks) => ticks.map(clock) },
+      { ...axis, size: 24, space: 70, incrs: TIME_STEPS, values: (_, ticks) => ticks.map(elapsed) },
       { ...axis, size: 56, ...(steps && { incrs: steps }), values: (_, all) => all.map(format) },
     ],
     series: [

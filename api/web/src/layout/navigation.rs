@@ -18,6 +18,7 @@ const GROUPS: [(&str, &[Link]); 5] = [
             ("Overview", "/", Some(User)),
             ("Jobs", "/jobs", Some(User)),
             ("Submit", "/submit", Some(User)),
+            ("Schedules", "/schedules", Some(User)),
         ],
     ),
     (
@@ -57,7 +58,10 @@ const GROUPS: [(&str, &[Link]); 5] = [
     ),
     (
         "Help",
-        &[("Handbook", "/docs", None), ("Download", "/download", None)],
+        &[
+            ("Handbook", "/docs", None),
+            ("Get goctl", "/download", None),
+        ],
     ),
 ];
 

@@ -81,7 +81,7 @@ async fn show(Extension(api): Extension<Api>, session: Option<Extension<Session>
         (ui::card("REST API", api))
         (ui::card("Third-party software in these pages", licenses))
     };
-    Ok(Page::new("Download", body).command(["version"]))
+    Ok(Page::new("Get goctl", body).command(["version"]))
 }
 
 async fn certificate(Extension(api): Extension<Api>) -> Result<impl IntoResponse> {

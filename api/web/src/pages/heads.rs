@@ -138,9 +138,9 @@ fn tolerance(raft: &RaftStatus, nodes: &[Node]) -> Markup {
     match voters.filter(is_connected).count().checked_sub(quorum) {
         _ if raft.leader.is_none() => ui::badge(Tone::Bad, "no leader"),
         None => ui::badge(Tone::Bad, "no quorum"),
-        Some(0) => ui::badge(Tone::Warn, "no head may fail"),
-        Some(1) => ui::badge(Tone::Good, "1 head may fail"),
-        Some(spare) => ui::badge(Tone::Good, &format!("{spare} heads may fail")),
+        Some(0) => ui::badge(Tone::Warn, "stops if a head fails"),
+        Some(1) => ui::badge(Tone::Good, "survives the loss of 1 head"),
+        Some(spare) => ui::badge(Tone::Good, &format!("survives the loss of {spare} heads")),
     }
 }
 

@@ -11,6 +11,7 @@ mod log;
 mod markdown;
 mod overview;
 mod spec;
+mod task_table;
 mod tasks;
 mod terminal;
 mod usage;
@@ -38,6 +39,7 @@ pub(super) fn routes() -> Router {
     Router::new()
         .route("/jobs/{id}", get(overview::show))
         .route("/jobs/{id}/live", get(changes::follow))
+        .route("/jobs/{id}/overview/live", get(changes::follow_running))
         .route("/jobs/{id}/usage", get(usage::show))
         .route("/jobs/{id}/usage/live", get(usage::follow))
         .route("/jobs/{id}/tasks", get(tasks::show))
@@ -105,7 +107,13 @@ async fn frame(session: &Session, job: &Job, tab: Tab, body: Markup) -> Page {
     let current = current.map_or("", |(_, label, _)| label);
     let body = html! { (ui::tabs("Job", &links.collect::<Vec<_>>(), current)) (body) };
     let kind = if job.task.is_some() { "Task" } else { "Job" };
-    let page = Page::new(format!("{kind} {id} · {}", job.name), body)
+    let mut title = format!("{kind} {id} · {}", job.name);
+    title.extend(
+        job.entry
+            .as_ref()
+            .map(|sample| format!(" · {}", ui::line(sample))),
+    );
+    let page = Page::new(title, body)
         .status(status(job, progress(session, job).await.as_ref()))
         .actions(buttons::buttons(session, job).await);
     match job.state.is_finished() {
@@ -133,13 +141,13 @@ fn status(job: &Job, progress: Option<&Progress>) -> Markup {
             span .muted.run-time {
                 (time)
                 @if let Some(limit) = job.time_limit_seconds.filter(|_| job.array.is_none()) {
-                    " of " (format::span(limit))
+                    " (limit " (format::span(limit)) ")"
                 }
             }
         }
         @if let Some(progress) = progress {
             @let percent = outcome::percent(progress);
-            (ui::meter("Progress", percent as f64, 100.0, &format!("{percent}%")))
+            (ui::meter("Progress", percent as f64, 100.0, &format!("{percent}% done")))
             span .muted.clip { (progress.text) }
         }
         @if let Some(array) = job.array.as_ref().filter(|_| !job.state.is_finished()) {
@@ -157,7 +165,7 @@ fn status(job: &Job, progress: Option<&Progress>) -> Markup {
 fn run_time(job: &Job) -> Option<Markup> {
     let seconds = outcome::run_seconds(job, Timestamp::now())?;
     if job.state != JobState::Running {
-        return Some(html! { (format::duration(seconds)) });
+        return Some(html! { (ui::duration(seconds)) });
     }
     let start: Timestamp = outcome::started_at(job)?.parse().ok()?;
     let suspended = SignedDuration::from_secs(job.suspended_seconds.unwrap_or(0).cast_signed());

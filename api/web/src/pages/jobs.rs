@@ -2,7 +2,7 @@
 
 mod action;
 mod bulk;
-mod columns;
+pub(super) mod columns;
 pub(super) mod counts;
 mod export;
 pub(super) mod filter;
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use api_types::jobs::{Job, JobPage};
 use api_types::query::JobQuery;
+use api_types::users::Role;
 use axum::Router;
 use axum::extract::RawQuery;
 use axum::response::{IntoResponse, Response};
@@ -153,11 +154,20 @@ async fn list(session: &Session, filter: &Filter) -> Result<Table> {
         (Some(_), _) => "No job matches so far. Older jobs have not been searched yet.",
         (None, Some(_)) => "There are no more jobs.",
         (None, None) if filter.is_narrow() => "No job matches.",
+        (None, None) if !filter.has_several_owners() => "You have no jobs yet.",
         (None, None) => "No jobs yet. Jobs appear here as soon as they are submitted.",
     };
     let is_cut_short = next.cursor.is_some() && jobs.len() < PAGE_ROWS;
+    let all_users = Filter {
+        all_users: Some(true),
+        ..filter.first_page()
+    };
+    let is_own = filter.user.is_none() && !filter.has_several_owners();
     let rows = html! {
         (ui::table("Jobs", &headings, &rows, empty))
+        @if jobs.is_empty() && is_own && session.has_role(Role::Operator) {
+            p { a href=(all_users.url()) { "Show the jobs of all users" } }
+        }
         @if filter.cursor.is_some() || next.cursor.is_some() {
             nav .row aria-label="Pages" {
                 @if filter.cursor.is_some() {

@@ -56,14 +56,18 @@ fn page(form: &LoginForm, asks_for_new_password: bool) -> Page {
         }
     };
     let body = html! {
-        div .card.narrow {
+        div .card.login {
             @if asks_for_new_password {
                 p .alert.warn role="alert" { "Your password works only once. Choose a new one." }
             }
             (ui::form("/login", "Log in", fields))
         }
+        p .muted {
+            "Use your account on this cluster. If you are logged in on the command line, "
+            code { "goctl open" } " opens these pages without a password."
+        }
     };
-    Page::new("Log in", body).command(["open"])
+    Page::new("Log in", body)
 }
 
 async fn log_in(
@@ -106,8 +110,8 @@ async fn show_code(Query(form): Query<CodeForm>) -> Page {
         (field::hidden("next", &form.next))
         (field::hidden("code", &form.code))
     };
-    let body = html! { div .card.narrow { (ui::form("/login/code", "Continue", fields)) } };
-    Page::new("Log in", body).command(["open"])
+    let body = html! { div .card.login { (ui::form("/login/code", "Continue", fields)) } };
+    Page::new("Log in", body)
 }
 
 async fn log_in_with_code(

@@ -13,17 +13,17 @@ use maud::{Markup, Render, html};
 use notation::format::{self, grouped};
 use notation::outcome;
 
-use super::jobs::counts;
 use super::jobs::filter::{ACTIVE, Filter, UNSUCCESSFUL};
+use super::jobs::{columns, counts};
 use crate::api::path;
-use crate::error::Result;
+use crate::error::{Result, with_code};
 use crate::page::Page;
 use crate::session::Session;
 use crate::ui::chart::{self, Series};
 use crate::ui::{self, quota, resources};
 
-/// Failed jobs that are listed.
-const FAILURES_MAX: u32 = 5;
+/// Running jobs that are listed, and failed ones.
+const JOBS_MAX: u32 = 4;
 /// How long a failure counts as recent.
 const FAILURES_SINCE: &str = "-7d";
 /// Projects whose quota is shown.
@@ -39,21 +39,20 @@ async fn show(session: Session) -> Result<Page> {
         since: Some(FAILURES_SINCE.into()),
         ..Filter::of_state(UNSUCCESSFUL)
     };
-    // These fail on a head that lacks a part of the history. The rest of the page does not need it.
-    let or_error = |part: Result<Markup>| part.unwrap_or_else(|error| error.render());
-    let states = or_error(counts::by_state(&session, &Filter::default()).await);
-    let failures = or_error(failures(&session, &failed).await);
+    // This fails on a head that lacks a part of the history. The rest of the page does not need it.
+    let jobs = my_jobs(&session, &failed)
+        .await
+        .unwrap_or_else(|error| error.render());
     let quotas = quotas(&session).await?;
     let content = html! {
         div .columns {
-            (ui::card("My jobs", html! { (states) (failures) }))
-            (ui::card("My quotas", quotas))
+            div .stack { (jobs) (waiting(&session, &overview.waiting)) }
+            div .stack {
+                (ui::card("The cluster now", cluster(&session, &overview)))
+                (ui::card("My quotas", quotas))
+                (ui::card("The last 24 hours", last_day(&session, &overview.hours)))
+            }
         }
-        div .columns {
-            (ui::card("The cluster now", cluster(&session, &overview)))
-            (ui::card("The last 24 hours", last_day(&session, &overview.hours)))
-        }
-        (waiting(&session, &overview.waiting))
     };
     let page = Page::new("Overview", ui::live("overview", content)).stream("/live");
     let page = page.actions(html! { a .button.primary href="/submit" { "Submit a job" } });
@@ -61,35 +60,67 @@ async fn show(session: Session) -> Result<Page> {
     Ok(page.command(["quota"]).command(["overview"]))
 }
 
-async fn failures(session: &Session, filter: &Filter) -> Result<Markup> {
+async fn my_jobs(session: &Session, failed: &Filter) -> Result<Markup> {
+    let all = Filter::default();
+    let any = latest(session, &all).await?;
+    if any.items.is_empty() && any.next_cursor.is_none() {
+        return Ok(first_steps());
+    }
+    let running = Filter::of_state("running");
+    let content = html! {
+        (counts::by_state(session, &all).await?)
+        (job_list("Running", &running, &latest(session, &running).await?))
+        (job_list("Recent failures", failed, &latest(session, failed).await?))
+    };
+    Ok(ui::card("My jobs", content))
+}
+
+async fn latest(session: &Session, filter: &Filter) -> Result<JobPage> {
     let query = JobQuery {
-        limit: Some(FAILURES_MAX),
+        limit: Some(JOBS_MAX),
         ..filter.query(session)?
     };
-    let page: JobPage = session.api.get(&["jobs"]).query(&query).json().await?;
-    Ok(html! {
-        @if page.items.is_empty() {
-            p .muted { "None of your jobs has failed in the last 7 days." }
-        } @else {
+    session.api.get(&["jobs"]).query(&query).json().await
+}
+
+fn first_steps() -> Markup {
+    let content = html! {
+        p { "You have no jobs yet." }
+        ol {
+            li { a href="/submit?example=hello" { "Run an example" } " to see how a job works." }
+            li { a href="/submit" { "Submit your own script" } " with its files and samples." }
+            li { a href="/download" { "Install goctl" } " to do the same from a terminal." }
+        }
+    };
+    ui::card("First steps", content)
+}
+
+fn job_list(heading: &str, filter: &Filter, page: &JobPage) -> Markup {
+    html! {
+        @if !page.items.is_empty() {
             div .row.spread {
-                h3 { "Recent failures" }
+                h3 { (heading) }
                 @if page.next_cursor.is_some() { a href=(filter.url()) { "Show all" } }
             }
-            ul .failures {
+            ul .job-list aria-label=(heading) {
                 @for job in &page.items {
                     li {
                         a .clip href={ "/jobs/" (job.id) } { (job.id) " " (ui::line(&job.name)) }
-                        span .muted { @if let Some(at) = &job.finished_at { (ui::ago(at)) } }
-                        p .sentence.muted { (ui::line(&cause(job))) }
+                        span .muted {
+                            @if let Some(at) = &job.finished_at { (ui::ago(at)) }
+                            @else if let Some(at) = &job.started_at { (ui::elapsed(at, None)) }
+                        }
+                        p .sentence.muted { (with_code(&ui::line(&cause(job)))) }
                     }
                 }
             }
         }
-    })
+    }
 }
 
 fn cause(job: &Job) -> String {
     match (&job.array, outcome::count_tasks(job, outcome::has_failed)) {
+        _ if !job.state.is_finished() => columns::details(job),
         (Some(array), failed @ 1..) => {
             format!(
                 "{} of {} tasks failed",
@@ -193,12 +224,12 @@ fn last_day(session: &Session, hours: &[UsageRow]) -> Markup {
     let wait_seconds = sum(|hour| hour.wait_hours) * 3_600.0 / attempts as f64;
     html! {
         div .totals { (ui::facts([
-            ("Attempts", grouped(attempts).render()),
+            ("Finished", grouped(attempts).render()),
             ("Failed", grouped(count(|hour| hour.failed)).render()),
             ("Core-hours", format::hours(sum(|hour| hour.core_hours)).render()),
-            ("Average wait", format::duration(notation::usage::whole(wait_seconds)).render()),
+            ("Average wait", ui::duration(notation::usage::whole(wait_seconds)).render()),
         ])) }
-        (chart::stacked_bars("Finished attempts per hour", &labels, &series, whole))
+        div .outcomes { (chart::stacked_bars("Finished per hour", &labels, &series, whole)) }
     }
 }
 
@@ -211,13 +242,16 @@ fn waiting(session: &Session, groups: &[WaitingJobs]) -> Markup {
                 queue: Some(group.queue.clone()),
                 ..Filter::of_state(ACTIVE)
             };
-            tr {
-                @if sees_all { td .clip { (group.owner) } }
-                td .number { a href=(jobs.url()) { (grouped(group.jobs)) } }
-                td .wrap { (ui::line(&group.reason)) }
-                td .clip { (group.queue) }
-                td { a href={ "/jobs/" (group.first) } { (group.first) } }
-                td .number { (ui::ago(&group.submitted_at)) }
+            @let url = if group.jobs == 1 { format!("/jobs/{}", group.first) } else { jobs.url() };
+            li {
+                a .clip href=(url) {
+                    @if group.jobs == 1 { "Job " (group.first) }
+                    @else { (grouped(group.jobs)) " jobs" }
+                    @if sees_all { " of " (group.owner) }
+                    " in queue " (group.queue)
+                }
+                span .muted { (ui::ago(&group.submitted_at)) }
+                p .sentence.muted { (with_code(&ui::line(&group.reason))) }
             }
         }
     };
@@ -225,14 +259,9 @@ fn waiting(session: &Session, groups: &[WaitingJobs]) -> Markup {
         true => ("Who waits for what", "No job waits."),
         false => ("What my jobs wait for", "None of your jobs waits."),
     };
-    let columns = [
-        "User",
-        "#Jobs",
-        "Reason",
-        "Queue",
-        "First job",
-        "#Submitted",
-    ];
-    let columns = &columns[usize::from(!sees_all)..];
-    ui::card(heading, ui::table("Waiting jobs", columns, &rows, empty))
+    let content = html! {
+        @if groups.is_empty() { p .muted { (empty) } }
+        @else { ul .job-list aria-label="Waiting jobs" { (rows) } }
+    };
+    ui::card(heading, content)
 }

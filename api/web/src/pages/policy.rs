@@ -9,7 +9,8 @@ use maud::{Markup, html};
 use notation::declaration::json::set;
 use notation::declaration::{Declaration, Table};
 use notation::settings::{
-    JobPolicyTable, NotificationTable, RetentionTable, SchedulerTable, TimeoutTable, VolumeTable,
+    JobPolicyTable, NotificationTable, RetentionTable, SchedulerTable, SoftwareTable, TimeoutTable,
+    VolumeTable,
 };
 use serde_json::{Value, json};
 
@@ -21,6 +22,9 @@ use crate::settings::editor::{Editor, open_to_everyone};
 use crate::settings::{self, Fields};
 use crate::ui::pager::{PageNumber, paginate};
 use crate::ui::{self, resources};
+
+/// The part of the policy that has a route of its own.
+const SOFTWARE: &str = "software";
 
 /// A tab of the page, with one form.
 struct Tab {
@@ -42,6 +46,22 @@ const fn tab<T: Table>(name: &'static str, part: &'static str) -> Tab {
 }
 
 impl Tab {
+    /// Reads its part of the policy, and the field with the version.
+    async fn load(&self, session: &Session) -> Result<(Value, Markup)> {
+        if self.part == SOFTWARE {
+            return settings::load(session, &["policy", SOFTWARE]).await;
+        }
+        let (policy, version) = settings::load::<Value>(session, &["policy"]).await?;
+        Ok((policy[self.part].clone(), version))
+    }
+
+    async fn save(&self, session: &Session, fields: &Fields, part: &Value) -> Result<()> {
+        if self.part == SOFTWARE {
+            return settings::save(session, &["policy", SOFTWARE], fields, part).await;
+        }
+        settings::save(session, &["policy"], fields, &json!({ self.part: part })).await
+    }
+
     fn settings(&self) -> Vec<Declaration> {
         let mut settings = (self.declarations)().to_vec();
         settings.retain(|setting| ["", self.name].contains(&setting.field.section.tab));
@@ -49,7 +69,7 @@ impl Tab {
     }
 }
 
-static TABS: [Tab; 8] = [
+static TABS: [Tab; 9] = [
     tab::<JobPolicyTable>("Quotas", "jobs"),
     tab::<JobPolicyTable>("Jobs", "jobs"),
     tab::<JobPolicyTable>("Permissions", "jobs"),
@@ -57,6 +77,7 @@ static TABS: [Tab; 8] = [
         command: &["admin", "policy", "images"],
         ..tab::<JobPolicyTable>("Images", "jobs")
     },
+    tab::<SoftwareTable>("Software", SOFTWARE),
     tab::<SchedulerTable>("Scheduler", "scheduler"),
     Tab {
         command: &["admin", "notifications", "show"],
@@ -68,6 +89,7 @@ static TABS: [Tab; 8] = [
 
 static VOLUMES: Editor = Editor {
     noun: "volume",
+    role: Role::Admin,
     collection: "volumes",
     base: "/admin/policy/volumes",
     list: "/admin/policy/volumes",
@@ -106,8 +128,8 @@ fn tabs(current: &str) -> Markup {
 async fn show(session: Session, Path(name): Path<String>) -> Result<Page> {
     session.require(Role::Admin)?;
     let tab = find(&name)?;
-    let (policy, version) = settings::load::<Value>(&session, &["policy"]).await?;
-    let inputs = settings::inputs(&tab.settings(), &policy[tab.part], &session.zone);
+    let (part, version) = tab.load(&session).await?;
+    let inputs = settings::inputs(&tab.settings(), &part, &session.zone);
     let body = html! {
         (tabs(tab.name))
         div .card.editor { (ui::form(&url(tab), "Save", html! { (version) (inputs) })) }
@@ -121,11 +143,11 @@ async fn save(
     Form(fields): Form<Fields>,
 ) -> Result<Redirect> {
     let tab = find(&name)?;
-    let policy: Value = session.api.get(&["policy"]).json().await?;
-    let mut part = policy[tab.part].clone();
+    let (stored, _) = tab.load(&session).await?;
+    let mut part = stored.clone();
     settings::apply(&tab.settings(), &fields, &mut part, &session.zone)?;
     if part["smtp"]["host"].is_null() {
-        let (new, old) = (&part["smtp"], &policy[tab.part]["smtp"]);
+        let (new, old) = (&part["smtp"], &stored["smtp"]);
         let is_entered = |key: &str| !new[key].is_null() && new[key] != old[key];
         if ["from", "port", "login", "password"]
             .into_iter()
@@ -138,8 +160,7 @@ async fn save(
         }
         set(&mut part, "smtp", Value::Null);
     }
-    let changes = json!({ tab.part: part });
-    settings::save(&session, &["policy"], &fields, &changes).await?;
+    tab.save(&session, &fields, &part).await?;
     Ok(Redirect::to(url(tab)).notice("Saved the policy."))
 }
 

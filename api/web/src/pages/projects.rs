@@ -29,6 +29,7 @@ const FOLLOWED_PROJECTS_MAX: usize = 5;
 
 static EDITOR: Editor = Editor {
     noun: "project",
+    role: Role::Admin,
     collection: "projects",
     base: "/projects",
     list: "/projects",

@@ -23,6 +23,7 @@ use crate::ui::{self, Tone, resources};
 
 static EDITOR: Editor = Editor {
     noun: "queue",
+    role: Role::Admin,
     collection: "queues",
     base: "/queues",
     list: "/queues",

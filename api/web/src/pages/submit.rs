@@ -1,17 +1,21 @@
 //! Submits a job: from a form, a script, a job file, a template or an earlier job.
 
+mod attachment;
 mod choices;
 mod draft;
 mod editor;
+mod examples;
 mod fields;
 mod posted;
 mod preview;
+mod transfer;
 mod view;
 
 use api_types::header::IDEMPOTENCY_KEY;
 use api_types::jobs::Job;
 use api_types::jobs::request::{DEFAULT_GRACE_SECONDS, JobRequest, PullPolicy, SubmitResponse};
 use api_types::jobs::template::Template;
+use api_types::limits::TEMPLATE_BYTES_MAX;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::response::{IntoResponse, Response};
@@ -21,6 +25,7 @@ use notation::job::directive;
 use notation::rerun;
 use serde::Deserialize;
 
+use self::attachment::Attachment;
 use self::draft::{Draft, Mode};
 use self::posted::Posted;
 use crate::error::{Error, Result};
@@ -33,6 +38,7 @@ pub(super) fn routes() -> Router {
         .route("/submit", get(show).post(act))
         .route("/submit/check", post(check))
         .layer(DefaultBodyLimit::max(posted::BYTES_MAX))
+        .merge(transfer::routes())
 }
 
 /// What the form is filled with.
@@ -41,11 +47,13 @@ struct Source {
     /// A job or a task.
     from: Option<String>,
     template: Option<String>,
+    example: Option<String>,
 }
 
 /// A draft with what follows from it.
 struct Parsed {
     draft: Draft,
+    attachments: Vec<Attachment>,
     request: Result<JobRequest>,
     equivalent: Markup,
 }
@@ -56,14 +64,14 @@ async fn show(session: Session, Query(source): Query<Source>) -> Result<Page> {
         (None, None) => None,
         _ => posted::LARGE_FORMS.acquire().await.ok(),
     };
-    let (request, origin) = match (&source.from, &source.template) {
+    let (mut request, origin) = match (&source.from, &source.template) {
         (Some(id), _) => {
             let mut job: Job = session.api.get(&["jobs", id]).json().await?;
             let id = job.reference();
             if id.task.is_some() {
                 // Only the whole job has the indices and entries of the array.
                 let whole = session.api.get(&["jobs", &id.job.to_string()]);
-                job.spec = whole.json::<Job>().await?.spec;
+                job = whole.json().await?;
             }
             let origin = html! {
                 p .muted { "A copy of job " a href={ "/jobs/" (id) } { (id) } "." }
@@ -74,32 +82,44 @@ async fn show(session: Session, Query(source): Query<Source>) -> Result<Page> {
                     }
                 }
             };
-            (to_run_again(job), Some(origin))
+            (to_run_again(&job, id.task), origin)
         }
         (None, Some(name)) => {
             let template: Template = session.api.get(&["templates", name]).json().await?;
             let origin = html! { p .muted { "From the template " (template.name) "." } };
-            (template.spec.unwrap_or_default(), Some(origin))
+            (template.full_request().cloned().unwrap_or_default(), origin)
         }
-        (None, None) => (JobRequest::default(), None),
+        (None, None) => {
+            let example = source
+                .example
+                .as_deref()
+                .map(examples::request)
+                .transpose()?;
+            (example.unwrap_or_default(), examples::links())
+        }
     };
-    let mut draft = blocking(move || Draft::of(&request, Mode::Form)).await?;
+    let mut draft = blocking(move || {
+        let attachments = attachment::take(&mut request);
+        let mut draft = Draft::of(&request, Mode::Form);
+        for attachment in attachments {
+            draft.add(attachment::FIELD, attachment.encode());
+        }
+        draft
+    })
+    .await?;
     draft.set("key", new_key()?);
     draft.set("template", source.template.unwrap_or_default());
     let message = html! {
-        @if let Some(origin) = origin { (origin) }
+        (origin)
         (fallback_notice(&draft, Mode::Form))
     };
     Ok(parse(&session, draft).await?.page(&session, message).await)
 }
 
 /// The request of a job. A task of an array selects only itself; one of a gang cannot.
-fn to_run_again(job: Job) -> JobRequest {
-    let mut request = job.spec.unwrap_or_default();
-    if let Some(index) = job
-        .task
-        .filter(|_| request.array.is_some() && request.nodes.is_none())
-    {
+fn to_run_again(job: &Job, task: Option<u32>) -> JobRequest {
+    let mut request = job.full_request().cloned().unwrap_or_default();
+    if let Some(index) = task.filter(|_| request.array.is_some() && request.nodes.is_none()) {
         request.only_tasks = Some(index.to_string());
     }
     // These defaults of the server would only unfold sections of the form.
@@ -159,20 +179,41 @@ async fn delete_template(session: &Session, name: &str) -> Result<Markup> {
 async fn parse(session: &Session, draft: Draft) -> Result<Parsed> {
     let zone = session.zone.clone();
     blocking(move || {
-        let request = draft.request(&zone);
-        let equivalent = preview::equivalent(request.as_ref().ok());
-        Parsed {
+        let attachments = attachment::read(&draft)?;
+        let mut request = draft.request(&zone);
+        if let Ok(request) = &mut request {
+            for attachment in &attachments {
+                attachment.apply(request);
+            }
+        }
+        let mut for_goctl = request.clone().ok();
+        if let Some((job, (name, _))) = for_goctl
+            .as_mut()
+            .zip(attachment::package_file(&attachments))
+        {
+            job.environment = Some(name.into());
+        }
+        let equivalent = preview::equivalent(for_goctl.as_ref());
+        Ok(Parsed {
             draft,
+            attachments,
             request,
             equivalent,
-        }
+        })
     })
-    .await
+    .await?
 }
 
 impl Parsed {
     async fn page(self, session: &Session, message: Markup) -> Page {
-        view::page(session, &self.draft, message, self.equivalent).await
+        view::page(
+            session,
+            &self.draft,
+            &self.attachments,
+            message,
+            self.equivalent,
+        )
+        .await
     }
 
     async fn verdict(&self, session: &Session) -> Result<Markup> {
@@ -181,7 +222,13 @@ impl Parsed {
 
     /// Submits the job. The same form sent again leads to the same job.
     async fn submit(&mut self, session: &Session) -> Result<Redirect> {
-        let request = self.request.clone()?;
+        let mut request = self.request.clone()?;
+        if let Some(file) = attachment::package_file(&self.attachments) {
+            // An invalid job must not start a build.
+            self.verdict(session).await?;
+            request.environment =
+                Some(attachment::create_environment(session, file, &request).await?);
+        }
         let call = session.api.post(&["jobs"]).body(&request);
         let call = call.header(IDEMPOTENCY_KEY, self.draft.get("key"));
         let submitted: SubmitResponse = match call.json().await {
@@ -201,13 +248,24 @@ impl Parsed {
         Ok(Redirect::to(format!("/jobs/{id}{tab}")).notice(notice))
     }
 
-    async fn save(&self, session: &Session) -> Result<Markup> {
+    async fn save(&mut self, session: &Session) -> Result<Markup> {
         let name = self.draft.get("template").trim();
         if name.is_empty() {
             return Err(Error::invalid("Template name", "must not be empty"));
         }
+        let mut request = self.request.clone()?;
+        for attachment in &mut self.attachments {
+            if let Attachment::Sheet(sheet) = attachment {
+                transfer::upload_long_rows(session, sheet, TEMPLATE_BYTES_MAX / 2).await?;
+                attachment.apply(&mut request);
+            }
+        }
+        if let Some(file) = attachment::package_file(&self.attachments) {
+            request.environment =
+                Some(attachment::create_environment(session, file, &request).await?);
+        }
         let call = session.api.put(&["templates", name]);
-        match call.body(&self.request.clone()?).send().await {
+        match call.body(&request).send().await {
             Err(error) if error.0.field.as_deref() == Some("name") => {
                 let rule = error
                     .0
@@ -226,7 +284,8 @@ impl Parsed {
         if mode == self.draft.mode() {
             return Ok(html! {});
         }
-        let mut request = self.request.clone()?;
+        let (typed, zone) = (self.draft.clone(), session.zone.clone());
+        let mut request = blocking(move || typed.request(&zone)).await??;
         if self.draft.mode() == Mode::Script {
             // The options move from the script to the fields.
             let script = request.script.as_deref().map(directive::remove);
@@ -241,6 +300,9 @@ impl Parsed {
     async fn replace(&mut self, session: &Session, mut draft: Draft) -> Result<()> {
         for name in ["key", "template"] {
             draft.set(name, self.draft.get(name));
+        }
+        for value in self.draft.all(attachment::FIELD) {
+            draft.add(attachment::FIELD, value);
         }
         *self = parse(session, draft).await?;
         Ok(())

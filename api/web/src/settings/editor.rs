@@ -1,6 +1,7 @@
 //! Creates, edits and removes the objects that have a name: queues, projects, volumes and
 //! reservations.
 
+use api_types::users::Role;
 use axum::Router;
 use axum::extract::Path;
 use axum::routing::{get, post};
@@ -21,6 +22,8 @@ use crate::ui::{self, field};
 pub(crate) struct Editor {
     /// Its name in sentences and in `goctl admin`.
     pub(crate) noun: &'static str,
+    /// The role that may change it.
+    pub(crate) role: Role,
     /// Its collection in the API.
     pub(crate) collection: &'static str,
     /// What the paths of its forms begin with.
@@ -110,6 +113,7 @@ impl Editor {
     }
 
     async fn edit(&self, session: Session, name: String) -> Result<Page> {
+        session.require(self.role)?;
         let (object, version) = load(&session, &[self.collection, &name]).await?;
         let (noun, url) = (self.noun, self.url(&name));
         let form = html! {

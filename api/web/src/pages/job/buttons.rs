@@ -83,7 +83,7 @@ fn dialog(job: &Job, action: &str, label: &str, content: &Markup) -> Markup {
 
 fn cancel(job: &Job) -> Markup {
     let fields = html! {
-        p { "What runs is stopped, and what waits does not start. Logs and files are kept." }
+        p { "This stops it, or keeps it from starting. Its logs and files are kept." }
         (field::text("Reason", "reason").placeholder("optional"))
     };
     let label = job.task.map_or("Cancel job", |_| "Cancel task");
@@ -95,7 +95,7 @@ fn cancel(job: &Job) -> Markup {
 }
 
 fn requeue(job: &Job) -> Markup {
-    let text = html! { p { "What runs is stopped, waits again, and starts from the beginning." } };
+    let text = html! { p { "This stops it and puts it back into the queue, to start over." } };
     let content = html! {
         (ui::destructive_form(&address(job, "requeue"), "Stop and requeue", text))
         (command(job, &["requeue"], &[]))
@@ -141,7 +141,7 @@ fn edit(job: &Job, queues: &[String]) -> Markup {
             (field::hidden(&format!("old_{name}"), &value))
         }
     };
-    let spec = job.spec.as_ref();
+    let spec = job.full_request();
     let limit = job.time_limit_seconds.map(format::span).unwrap_or_default();
     let nice = spec.and_then(|spec| spec.nice).unwrap_or(0).to_string();
     let is_gang = spec.is_some_and(|spec| spec.nodes.is_some());

@@ -20,12 +20,32 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_secs(2);
 /// Longest time between two looks at a job.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
+/// Time between two updates of the output and the usage in the overview.
+const RUNNING_INTERVAL: Duration = Duration::from_secs(5);
+
 /// What can change without an event of the job.
 type Observed = (JobState, Option<ReasonCode>, Option<Progress>);
 
 pub(super) async fn follow(session: Session, Path(id): Path<String>) -> Result<Response> {
     let job = load_brief(&session, &id).await?;
     Ok(live::respond(of_job(&session, job.reference()).await?))
+}
+
+/// Like [`follow`], and also at regular times while the job runs.
+pub(super) async fn follow_running(session: Session, Path(id): Path<String>) -> Result<Response> {
+    let job = load_brief(&session, &id).await?;
+    let changes = of_job(&session, job.reference()).await?;
+    let ticks = stream::unfold((session, id), |(session, id)| async move {
+        loop {
+            tokio::time::sleep(RUNNING_INTERVAL).await;
+            match load_brief(&session, &id).await.map(|job| job.state) {
+                Ok(JobState::Running) => return Some((live::changed(), (session, id))),
+                Ok(state) if state.is_finished() => return None,
+                _ => {}
+            }
+        }
+    });
+    Ok(live::respond(with_extras(changes, ticks)))
 }
 
 /// Reads a job without its specification, from the state of this head.

@@ -1,14 +1,12 @@
 //! The tab *Dependencies*: the jobs before and after a job, as a graph from left to right.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::jobs::{Job, JobPage};
-use api_types::problem::code;
+use api_types::jobs::{Job, JobPage, JobState};
 use api_types::query::JobQuery;
 use axum::extract::Path;
 use maud::{Markup, html};
 
-use super::changes::load_brief;
 use super::{Tab, frame, job_link, load};
 use crate::error::Result;
 use crate::page::Page;
@@ -43,14 +41,14 @@ pub(super) async fn show(session: Session, Path(id): Path<String>) -> Result<Pag
     let mut graph = Graph::default();
     graph.add_earlier(&session, &job).await?;
     graph.add_later(&session, &job).await?;
-    let dependency = job.spec.as_ref().and_then(|it| it.dependency.as_deref());
+    let dependency = job.full_request().and_then(|it| it.dependency.as_deref());
     let content = html! {
         @if !graph.jobs.is_empty() {
             (ui::card("Graph", graph.draw(&job)))
         } @else if dependency.is_none() {
             p .empty { "This job waits for no other job, and none was found that waits for it." }
         }
-        @if let Some(dependency) = dependency { (conditions(dependency)) }
+        @if let Some(dependency) = dependency { (conditions(dependency, &graph)) }
         @if graph.is_cut {
             p .muted { "Only the nearest " (JOBS_MAX) " jobs in each direction are shown." }
         }
@@ -83,27 +81,33 @@ pub(super) async fn show(session: Session, Path(id): Path<String>) -> Result<Pag
 }
 
 /// A dependency such as `afterok:12,after:13+5,singleton` in words.
-fn conditions(dependency: &str) -> Markup {
+fn conditions(dependency: &str, graph: &Graph) -> Markup {
     let condition = |text: &str| {
         let Some((kind, parent)) = text.split_once(':') else {
             return html! { "no earlier job of this name and owner is active" };
         };
         let (id, minutes) = parent.split_once('+').unwrap_or((parent, ""));
         let event = match kind {
-            "afterok" => "has succeeded",
-            "afternotok" => "has finished without success",
-            "afterany" => "has finished",
-            "aftercorr" => "has succeeded in the task with the same index",
-            _ => "has started",
+            "afterok" => "succeed",
+            "afternotok" => "finish without success",
+            "afterany" => "finish",
+            "aftercorr" => "succeed in the task with the same index",
+            _ => "start",
         };
+        let parent = id
+            .parse()
+            .ok()
+            .and_then(|id: u64| graph.jobs.get(&id)?.as_ref());
         html! {
-            "job " (id.parse::<u64>().map(job_link).unwrap_or_default()) " " (event)
-            @if !minutes.is_empty() { ", and " (minutes) " minutes have passed" }
+            "job " (id.parse::<u64>().map(job_link).unwrap_or_default()) " must " (event)
+            @if let Some(parent) = parent { " " (status(kind, parent)) }
+            @if !minutes.is_empty() { ", and then " (minutes) " minutes must pass" }
         }
     };
-    let heading = match dependency.contains('?') {
-        true => "It may start when one of these holds",
-        false => "It may start when",
+    let heading = if dependency.contains('?') {
+        "Before it starts, one of these"
+    } else {
+        "Before it starts"
     };
     let items = dependency.split([',', '?']);
     let more = items.clone().count().saturating_sub(JOBS_MAX);
@@ -116,23 +120,42 @@ fn conditions(dependency: &str) -> Markup {
     ui::card(heading, list)
 }
 
+/// Whether the job that a condition names has met it.
+fn status(kind: &str, parent: &Job) -> Markup {
+    let has_succeeded = parent.state == JobState::Succeeded;
+    let is_met = match kind {
+        "after" if parent.started_at.is_some() => true,
+        "aftercorr" if !has_succeeded => return ui::badge(Tone::Neutral, "depends on the task"),
+        _ if !parent.state.is_finished() => return ui::badge(Tone::Warn, "not yet"),
+        "afterok" => has_succeeded,
+        "afternotok" => !has_succeeded,
+        _ => true,
+    };
+    if is_met {
+        ui::badge(Tone::Good, "met")
+    } else {
+        ui::badge(Tone::Bad, "cannot be met")
+    }
+}
+
 impl Graph {
+    /// Reads each generation of parents in one request.
     async fn add_earlier(&mut self, session: &Session, job: &Job) -> Result<()> {
-        let mut next = VecDeque::from(job.parents.clone());
-        while let Some(id) = next.pop_front() {
-            if self.jobs.contains_key(&id) {
-                continue;
+        let mut next = BTreeSet::from_iter(job.parents.iter().copied());
+        while !next.is_empty() {
+            let room = JOBS_MAX.saturating_sub(self.jobs.len());
+            self.is_cut |= next.len() > room;
+            let ids = Vec::from_iter(std::mem::take(&mut next).into_iter().take(room));
+            self.jobs.extend(ids.iter().map(|id| (*id, None)));
+            for parent in session.api.jobs(&ids).await? {
+                next.extend(
+                    parent
+                        .parents
+                        .iter()
+                        .filter(|id| !self.jobs.contains_key(id)),
+                );
+                self.jobs.insert(parent.id, Some(parent));
             }
-            if self.jobs.len() == JOBS_MAX {
-                self.is_cut = true;
-                break;
-            }
-            let parent = match load_brief(session, &id.to_string()).await {
-                Err(error) if error.is(code::NOT_FOUND) => None,
-                result => Some(result?),
-            };
-            next.extend(parent.iter().flat_map(|parent| &parent.parents));
-            self.jobs.insert(id, parent);
         }
         Ok(())
     }

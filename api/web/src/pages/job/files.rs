@@ -6,7 +6,7 @@ mod transfer;
 use api_types::files::{ArchiveQuery, File, FileKind, FileListQuery, FilePage};
 use api_types::jobs::Job;
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, Path};
+use axum::extract::{DefaultBodyLimit, Path, RawQuery};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use maud::{Markup, Render, html};
@@ -99,9 +99,18 @@ struct ListQuery {
 async fn list(
     session: Session,
     Path(id): Path<String>,
-    Query(directory): Query<Location>,
+    Query(mut directory): Query<Location>,
     Query(query): Query<ListQuery>,
+    RawQuery(raw): RawQuery,
 ) -> Result<Response> {
+    // The tab opens on the results. An empty path is the directory above them.
+    if !raw
+        .unwrap_or_default()
+        .split('&')
+        .any(|pair| pair.starts_with("path="))
+    {
+        directory.path = WORK.into();
+    }
     if let Some(task) = query.task {
         return Ok(attempt_choice::go_to_task(&id, task, "files").into_response());
     }

@@ -17,6 +17,7 @@ use maud::{Markup, Render, html};
 use notation::format;
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::render::plain;
 pub(super) use self::window::interrupted;
 use self::window::{CONTEXT_BYTES, Log, WINDOW_BYTES, Window, signed};
 use super::{Tab, attempt_choice, changes};
@@ -30,6 +31,8 @@ use crate::ui::{self, field};
 
 /// Bytes of standard error that are shown above standard output.
 const LAST_ERROR_BYTES: usize = 300;
+/// Bytes at the end of a log that [`tail`] reads.
+const TAIL_BYTES: usize = 8 << 10;
 
 pub(super) fn routes() -> Router {
     Router::new()
@@ -40,7 +43,7 @@ pub(super) fn routes() -> Router {
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
-enum Stream {
+pub(super) enum Stream {
     #[default]
     Stdout,
     Stderr,
@@ -145,6 +148,28 @@ async fn show(
         page = page.asset("log.js");
     }
     Ok(page.command(command).into_response())
+}
+
+/// The last lines of a log, without escape sequences and overwritten text.
+pub(super) async fn tail(
+    session: &Session,
+    job: &Job,
+    attempt: u32,
+    stream: Stream,
+    lines_max: usize,
+) -> Result<String> {
+    let view = View {
+        stream,
+        attempt: Some(attempt),
+        ..View::default()
+    };
+    let log = view.log(session, &job.reference().to_string());
+    let end = log.read(-signed(TAIL_BYTES as u64), TAIL_BYTES).await?;
+    let lines = end.bytes.trim_ascii_end().rsplit(|byte| *byte == b'\n');
+    let lines = lines.map(|line| plain(&line[window::visible(line)]));
+    let mut lines = Vec::from_iter(lines.take(lines_max));
+    lines.reverse();
+    Ok(lines.join("\n"))
 }
 
 /// The last line of standard error, so that a reader of standard output does not miss it.

@@ -1,6 +1,8 @@
 //! The tab *Overview*: where a job is, what it has requested and used, and what it has produced.
 
+mod attachments;
 mod explanation;
+mod output;
 
 use api_types::cluster::ClusterInfo;
 use api_types::files::results::Summary;
@@ -31,16 +33,21 @@ pub(super) async fn show(session: Session, Path(id): Path<String>) -> Result<Pag
     let content = html! {
         (explanation::notices(&job))
         (explanation::why(&session, &job).await)
-        (ui::card("Timeline", timeline(&session, &job)))
+        (Box::pin(output::cards(&session, &job)).await)
         @if job.array.is_some() { (ui::card("Tasks", tasks::states(&job))) }
-        (ui::card("Details", details(&job)))
-        (connections(&session, &job).await)
-        (efficiency(&job))
         (result(&job))
         (summary(&session, &job).await)
+        (efficiency(&job))
+        (ui::card("Details", details(&job)))
+        (attachments::card(&session, &job).await)
+        (ui::card("Timeline", timeline(&session, &job)))
+        (connections(&session, &job).await)
         (attempts(&session, &job))
     };
-    let page = frame(&session, &job, Tab::Overview, ui::live("overview", content)).await;
+    let mut page = frame(&session, &job, Tab::Overview, ui::live("overview", content)).await;
+    if job.array.is_none() && !job.state.is_finished() {
+        page = page.stream(format!("/jobs/{}/overview/live", job.reference()));
+    }
     Ok(page.command(["show", &job.reference().to_string()]))
 }
 
@@ -55,7 +62,7 @@ fn timeline(session: &Session, job: &Job) -> Markup {
         _ => "waiting and earlier attempts",
     };
     let running = job.suspended_seconds.map_or("running".into(), |seconds| {
-        format!("running, {} of it suspended", format::duration(seconds))
+        format!("running, {} of it suspended", ui::duration(seconds))
     });
     let steps = [
         ("Submitted", Some(job.submitted_at.as_str()), waiting),
@@ -89,7 +96,7 @@ fn details(job: &Job) -> Markup {
         html! { a href=(with_query("/jobs", &query)) { (value) } }
     };
     let text = |text: &str| html! { (ui::clip(text, FACT_CHARS_MAX)) };
-    let spec = job.spec.as_ref();
+    let spec = job.full_request();
     let model = spec.and_then(|spec| spec.gpu_model.as_deref());
     let hosts = job.array.as_ref().map(|array| array.hosts.join(", "));
     let max_running = job.array.as_ref().and_then(|array| array.max_running);
@@ -97,6 +104,7 @@ fn details(job: &Job) -> Markup {
     let project = path(&["projects", &job.project]);
     let tags = html! { @for tag in &job.tags { (filter("tag", tag)) " " } };
     ui::facts([
+        ("Sample", text(job.entry.as_deref().unwrap_or_default())),
         ("Owner", text(&job.owner)),
         ("Project", html! { a href=(project) { (job.project) } }),
         ("Queue", filter("queue", &job.queue)),
@@ -118,7 +126,6 @@ fn details(job: &Job) -> Markup {
         ),
         ("Tasks at once", text(&format::or_empty(max_running))),
         ("Nice", text(&format::or_empty(nice))),
-        ("Entry", text(job.entry.as_deref().unwrap_or_default())),
         ("Tags", tags),
     ])
 }

@@ -50,7 +50,7 @@ pub(super) async fn download(session: Session, Path(id): Path<u64>) -> Result<Re
 
 fn request(job: &Job) -> Result<&JobRequest> {
     let missing = || Error::not_found("the specification of this job is no longer kept");
-    job.spec.as_ref().ok_or_else(missing)
+    job.full_request().ok_or_else(missing)
 }
 
 fn yaml(spec: &JobRequest) -> Result<String> {

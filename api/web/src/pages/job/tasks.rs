@@ -1,17 +1,21 @@
-//! The tab *Tasks*: a grid with a cell for each task of an array, or for each range of many.
+//! The tab *Tasks*: a grid with a cell for each task or range of an array, and a table.
 
 use std::collections::BTreeMap;
 
+use api_types::jobs::tasks::{ANY_FAILURE, TaskQuery};
 use api_types::jobs::{ArrayStatus, Job, JobState};
+use api_types::limits::TASK_INDEX_MAX;
 use axum::extract::Path;
-use maud::{Markup, html};
+use maud::{Markup, Render, html};
+use notation::outcome::has_failed;
 use notation::parse::indices::{self, IndexRange};
 use serde::{Deserialize, Serialize};
 
-use super::{Tab, frame, load};
+use super::{Tab, frame, load, task_table};
 use crate::api::with_query;
 use crate::error::{Error, Result};
 use crate::form::Query;
+use crate::limits::ROWS_PER_PAGE;
 use crate::page::Page;
 use crate::session::Session;
 use crate::ui::{self, Tone};
@@ -35,8 +39,12 @@ const TONES: [Tone; 5] = [
 #[derive(Clone, Copy, Default, PartialEq, Deserialize, Serialize)]
 pub(super) struct Window {
     state: Option<JobState>,
+    /// In place of a state: all that count as failures.
+    failed: Option<bool>,
     from: Option<u64>,
     to: Option<u64>,
+    /// The index with which the table begins.
+    cursor: Option<u32>,
 }
 
 /// The indices `first`, `first + step` and so on.
@@ -66,9 +74,42 @@ pub(super) async fn show(
     let content = html! {
         (states(&job))
         (ui::card(&heading(window), cells(job.id, window, &Grid::new(array, window))))
+        (table(&session, job.id, window).await.unwrap_or_else(|error| error.render()))
     };
     let page = frame(&session, &job, Tab::Tasks, ui::live("tasks", content)).await;
     Ok(page.command(["show", &job.id.to_string()]))
+}
+
+async fn table(session: &Session, job: u64, window: Window) -> Result<Markup> {
+    let last = window.to.unwrap_or(u64::MAX).min(TASK_INDEX_MAX.into());
+    let first = window.from.max(window.cursor.map(u64::from)).unwrap_or(0);
+    if first > last {
+        return Ok(task_table::table(&[]));
+    }
+    let failures = (window.failed == Some(true)).then_some(ANY_FAILURE);
+    let query = TaskQuery {
+        tasks: window.to.map(|_| format!("{first}-{last}")),
+        state: window
+            .state
+            .map(JobState::as_str)
+            .or(failures)
+            .map(String::from),
+        cursor: Some(first.to_string()),
+        limit: Some(ROWS_PER_PAGE),
+        ..TaskQuery::default()
+    };
+    let page = task_table::read(session, job, query).await?;
+    let next = page.next_cursor.and_then(|cursor| cursor.parse().ok());
+    let url = |cursor| address(job, Window { cursor, ..window });
+    Ok(html! {
+        (task_table::table(&page.items))
+        @if window.cursor.is_some() || next.is_some() {
+            nav .row aria-label="Pages" {
+                @if window.cursor.is_some() { a .button href=(url(None)) { "First page" } }
+                @if next.is_some() { a .button rel="next" href=(url(next)) { "Next page" } }
+            }
+        }
+    })
 }
 
 fn address(job: u64, window: Window) -> String {
@@ -99,7 +140,11 @@ pub(super) fn states(job: &Job) -> Markup {
 }
 
 fn heading(window: Window) -> String {
-    let mut text = String::from("Tasks");
+    let mut text = String::from(if window.failed == Some(true) {
+        "Failed tasks"
+    } else {
+        "Tasks"
+    });
     text.extend(window.from.map(|from| format!(" from {from}")));
     text.extend(window.to.map(|to| format!(" to {to}")));
     text.extend(window.state.map(|state| format!(": {}", name(state))));
@@ -120,6 +165,7 @@ fn cells(job: u64, window: Window, grid: &Grid) -> Markup {
             let part = Window {
                 from: Some(first),
                 to: Some(last),
+                cursor: None,
                 ..window
             };
             let counts = counts
@@ -146,7 +192,6 @@ fn cells(job: u64, window: Window, grid: &Grid) -> Markup {
                 "has failed. Open it to see them."
             }
         }
-        @if grid.cells.is_empty() { p .empty { "No such tasks." } }
         div .task-grid.numbered[is_numbered] {
             @for (first, counts) in &grid.cells { (cell(*first, counts)) }
         }
@@ -180,7 +225,10 @@ impl Grid {
     /// Takes time in proportion to the ranges and cells, not to the tasks.
     fn new(array: &ArrayStatus, window: Window) -> Grid {
         let groups = array.states.iter();
-        let groups = groups.filter(|group| window.state.is_none_or(|it| it == group.state));
+        let groups = groups.filter(|group| match window.state {
+            Some(state) => state == group.state,
+            None => window.failed != Some(true) || has_failed(group.state),
+        });
         let runs = groups.flat_map(|group| {
             let ranges = group.indices.as_deref().and_then(indices::parse);
             let ranges = ranges.into_iter().flatten();
@@ -228,9 +276,9 @@ mod tests {
         let grid = Grid::new(
             &array,
             Window {
-                state: None,
                 from,
                 to,
+                ..Window::default()
             },
         );
         let cells = grid.cells.iter().map(|(first, it)| (*first, it[&state]));

@@ -13,7 +13,6 @@ use axum::response::sse::Event;
 use axum::response::{IntoResponse, Response};
 use futures_util::{Stream, StreamExt, stream};
 use maud::{Markup, html};
-use notation::format;
 use notation::usage::{METRICS, Metric, whole};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -255,7 +254,7 @@ fn figure(chart: &Chart, points: &[UsagePoint]) -> Markup {
     let scale = format!(
         "0 to {} over {}",
         (first.format)(highest),
-        format::duration(whole(end))
+        ui::duration(whole(end))
     );
     html! {
         figure .card.usage-chart {

@@ -36,7 +36,7 @@ const COMMAND_IDS_BYTES_MAX: usize = PAGE_ROWS * 21;
 /// The form around the list. `rows` has a checkbox `id` for each job.
 pub(super) fn form(filter: &Filter, rows: &Markup) -> Markup {
     html! {
-        form #bulk .stack action=(PATH) aria-label="Change jobs" {
+        form #bulk .stack.stacked action=(PATH) aria-label="Change jobs" {
             (filter.hidden_fields())
             div .row.bulk-actions {
                 label .checkbox.needs-script { input #select-page type="checkbox"; "This page" }
@@ -73,13 +73,9 @@ struct Targets {
 
 async fn selected(session: &Session, mut ids: Vec<u64>) -> Targets {
     ids.truncate(PAGE_ROWS);
-    let mut preview = Vec::new();
-    for id in ids.iter().take(PREVIEW_ROWS_MAX) {
-        let call = session.api.get(&["jobs", &id.to_string()]);
-        let call = call.query(&[("brief", "true"), ("consistency", "stale")]);
-        // The outcome will say what is wrong with a job that cannot be read.
-        preview.extend(call.json::<Job>().await.ok());
-    }
+    let first = &ids[..ids.len().min(PREVIEW_ROWS_MAX)];
+    // The outcome will say what is wrong with a job that cannot be read.
+    let preview = session.api.jobs(first).await.unwrap_or_default();
     Targets {
         ids,
         preview,

@@ -1,11 +1,12 @@
 //! The columns of the job list.
 
-use api_types::jobs::{Job, JobState};
+use api_types::jobs::{Job, JobState, ReasonCode};
 use jiff::Timestamp;
 use maud::{Markup, html};
 use notation::{format, outcome};
 
-use crate::ui;
+use crate::error::with_code;
+use crate::ui::{self, Tone};
 
 pub(super) struct Column {
     /// The name in the address.
@@ -31,9 +32,7 @@ impl Column {
 
 pub(super) static ALL: [Column; 16] = [
     column("name", "Name", name),
-    column("state", "State", |job| {
-        html! { td { (ui::job_state(job.state)) } }
-    }),
+    column("state", "State", state),
     column("owner", "Owner", |job| text(&job.owner)),
     column("project", "Project", |job| text(&job.project)),
     column("queue", "Queue", |job| text(&job.queue)),
@@ -59,7 +58,8 @@ pub(super) static ALL: [Column; 16] = [
     }),
     column("details", "Details", |job| {
         let details = ui::line(&details(job));
-        html! { td .clip.muted title=[(!details.is_empty()).then_some(&details)] { (details) } }
+        let title = (!details.is_empty()).then_some(&details);
+        html! { td .clip.muted title=[title] { (with_code(&details)) } }
     }),
 ];
 
@@ -92,25 +92,48 @@ fn name(job: &Job) -> Markup {
     }
 }
 
+fn state(job: &Job) -> Markup {
+    let is_refused = job.reason_code == Some(ReasonCode::Unsatisfiable);
+    html! {
+        td {
+            @if is_refused && job.state == JobState::Pending {
+                (ui::badge(Tone::Bad, "pending, cannot start"))
+            } @else {
+                (ui::job_state(job.state))
+            }
+        }
+    }
+}
+
+/// The reason to wait, with the jobs of a dependency in place of its syntax.
+fn reason(job: &Job) -> Option<String> {
+    if job.reason_code != Some(ReasonCode::Dependency) || job.parents.is_empty() {
+        return job.reason.clone();
+    }
+    let ids = Vec::from_iter(job.parents.iter().map(u64::to_string));
+    let noun = if ids.len() == 1 { "job" } else { "jobs" };
+    Some(format!("depends on {noun} {}", ui::resources::names(&ids)))
+}
+
 fn run_time(job: &Job) -> Markup {
     let is_counting = job.state == JobState::Running && job.suspended_seconds.is_none();
     let seconds = outcome::run_seconds(job, Timestamp::now());
     match outcome::started_at(job).filter(|_| is_counting) {
         Some(start) => html! { td .number { (ui::elapsed(start, None)) } },
-        None => number(&seconds.map(format::duration).unwrap_or_default()),
+        None => number(&seconds.map(ui::duration).unwrap_or_default()),
     }
 }
 
 /// Why a job waits, where it runs, or why it has failed.
-fn details(job: &Job) -> String {
+pub(crate) fn details(job: &Job) -> String {
     let is_running = job.state == JobState::Running;
     let exit = outcome::describe_exit(job.state, job.exit_code, job.signal, job.oom_killed);
     let cancel = job.cancel.as_ref().map(|cancel| cancel.reason.clone());
     let node = job.node.as_ref().filter(|_| !job.state.is_finished());
     let parts = [
-        outcome::task_counts(job, |_| String::new()),
+        outcome::task_counts(job, |_| String::new()).map(|counts| counts.replace('_', " ")),
         node.map(|node| format!("on {node}")),
-        job.reason.clone().filter(|_| !is_running),
+        reason(job).filter(|_| !is_running),
         exit.filter(|_| job.state != JobState::Cancelled),
         cancel.filter(|reason| !reason.is_empty()),
         job.message.clone(),

@@ -41,6 +41,7 @@ const SETTINGS: &[Declaration] = &[
 
 pub(super) static EDITOR: Editor = Editor {
     noun: "reservation",
+    role: Role::Operator,
     collection: "reservations",
     base: "/reservations",
     list: "/nodes?view=reservations",

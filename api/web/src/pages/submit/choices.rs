@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use api_types::cluster::policy::{ImageRule, Policy};
 use api_types::files::volume::{Volume, VolumeList};
-use api_types::jobs::JobPage;
+use api_types::jobs::JobState::{Running, Succeeded};
+use api_types::jobs::{Job, JobPage};
 use api_types::projects::{AccessList, Project, ProjectList, Queue, QueueList};
 use api_types::users::secret::{Secret, SecretList};
 use serde::de::DeserializeOwned;
@@ -70,7 +71,14 @@ impl Choices {
             .iter()
             .filter(|it| !it.contains('*'))
             .cloned();
-        let used = recent.items.into_iter().map(|job| job.image);
+        // The image of a job that has not started may be misspelt.
+        let has_run =
+            |job: &Job| job.exit_code.is_some() || matches!(job.state, Running | Succeeded);
+        let used = recent
+            .items
+            .into_iter()
+            .filter(has_run)
+            .map(|job| job.image);
         let images = BTreeSet::from_iter(used.chain(named).filter(|it| !it.is_empty()));
 
         let secrets = secrets.into_iter().filter(|it| it.registry.is_none());

@@ -69,6 +69,11 @@ impl Draft {
         first.map_or("", String::as_str)
     }
 
+    /// All values of a field that is repeated.
+    pub(super) fn all(&self, name: &str) -> &[String] {
+        self.0.get(name).map_or(&[], Vec::as_slice)
+    }
+
     pub(super) fn mode(&self) -> Mode {
         Mode::from_name(self.get("mode")).unwrap_or(Mode::Form)
     }
@@ -163,7 +168,7 @@ impl Draft {
             && !inputs.any(|input| self.get(input.field.name).contains('\n'))
     }
 
-    /// Builds the request. Times without an offset are in `zone`.
+    /// Builds the request, without the attachments. Times without an offset are in `zone`.
     pub(super) fn request(&self, zone: &TimeZone) -> Result<JobRequest> {
         let client = RemoteClient(zone.clone());
         let build = |program, options: JobOptions| {
@@ -311,8 +316,15 @@ mod tests {
 
     #[test]
     fn every_job_option_has_a_field() {
-        // The field `entries` replaces the files.
-        let others = ["no-exclusive", "each-line", "from-json"];
+        // The field `entries` and the attachments replace the files.
+        let others = [
+            "no-exclusive",
+            "each-line",
+            "from-json",
+            "each-row",
+            "upload",
+            "environment",
+        ];
         for option in JobTable::options().map(|option| option.name) {
             let has_field = fields::of_option(option).is_some();
             assert_ne!(has_field, others.contains(&option), "{option}");

@@ -21,16 +21,22 @@ const DEFAULT: &str = "default";
 const SCRIPT_EXAMPLE: &str =
     "#!/bin/sh\n#GO --image debian:12 --cpu 2 --mem 4G --time 1h\necho hello";
 
-pub(super) async fn render(session: &Session, draft: &Draft) -> Markup {
+pub(super) async fn render(session: &Session, draft: &Draft, attachments: &Markup) -> Markup {
     let script = field::text("Script", "script").value(draft.get("script"));
     match draft.mode() {
         Mode::Form => {
             let choices = &Choices::fetch(session).await;
-            Editor { draft, choices }.render()
+            Editor {
+                draft,
+                choices,
+                attachments,
+            }
+            .render()
         }
         Mode::Script => html! {
             (script.rows(22).placeholder(SCRIPT_EXAMPLE)
                 .hint("#GO lines before the first command hold the options of goctl submit."))
+            (attachments)
             (text(named("args")).value(draft.get("args")))
             (field::hidden("default-name", draft.get("default-name")))
         },
@@ -40,6 +46,7 @@ pub(super) async fn render(session: &Session, draft: &Draft) -> Markup {
                 (field::text("Job file", "text").value(draft.get("text")).rows(22)
                     .hint("A job as goctl show --spec prints it. Its #GO lines are ignored."))
                 div .fields { (field::select("Format", "format", formats, draft.get("format"))) }
+                (attachments)
             }
         }
     }
@@ -49,6 +56,7 @@ pub(super) async fn render(session: &Session, draft: &Draft) -> Markup {
 struct Editor<'a> {
     draft: &'a Draft,
     choices: &'a Choices,
+    attachments: &'a Markup,
 }
 
 impl Render for Editor<'_> {
@@ -74,6 +82,7 @@ impl Render for Editor<'_> {
             (field::text("Script", "script").value(draft.get("script")).rows(8))
             @if draft.get("script").contains("#GO") { (self.control(named("no-directives"))) }
             @if has_command { (self.control(named("command"))) }
+            (self.attachments)
             div .fields { @for input in resources { (self.control(input)) } }
             div .fields {
                 (self.select(named("project"), projects.collect()))

@@ -10,7 +10,7 @@ use notation::format;
 use notation::job::{directive, file, write};
 
 use super::draft::{Draft, Mode};
-use crate::error::Result;
+use crate::error::{Result, with_code};
 use crate::session::Session;
 use crate::ui::{self, Tone};
 
@@ -49,7 +49,7 @@ pub(super) async fn verdict(session: &Session, draft: &Draft, job: &JobRequest) 
         .unwrap_or_default();
     Ok(html! {
         p .alert.(tone.class()) { span .sentence { (line) "." } }
-        @for blocker in &checked.blockers { p .sentence { (blocker.reason) } }
+        @for blocker in &checked.blockers { p .sentence { (with_code(&blocker.reason)) } }
         @for (line, what) in ignored.iter().take(WARNINGS_MAX) { p { "Line " (line) ": " (what) } }
         @if job.script.is_none() && job.argv.is_empty() && job.terminal.is_none() {
             p { "There is no script, so the default command of the image runs." }

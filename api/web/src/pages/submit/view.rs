@@ -3,6 +3,7 @@
 use api_types::jobs::template::{Template, TemplateList};
 use maud::{Markup, html};
 
+use super::attachment::{self, Attachment};
 use super::choices::or_empty;
 use super::draft::{Draft, Mode};
 use super::editor;
@@ -17,10 +18,12 @@ const ENCODING: &str = "multipart/form-data";
 pub(super) async fn page(
     session: &Session,
     draft: &Draft,
+    attachments: &[Attachment],
     message: Markup,
     equivalent: Markup,
 ) -> Page {
-    let editor = editor::render(session, draft).await;
+    let attachments = attachment::fieldset(session, attachments).await;
+    let editor = editor::render(session, draft, &attachments).await;
     let templates: TemplateList = or_empty(session.api.get(&["templates"])).await;
     let body = html! {
         (message)
@@ -42,7 +45,9 @@ pub(super) async fn page(
             }
         }
     };
-    Page::new("Submit", body).asset("submit.js")
+    Page::new("Submit", body)
+        .asset("submit.js")
+        .asset("attachments.js")
 }
 
 fn tabs(current: Mode) -> Markup {

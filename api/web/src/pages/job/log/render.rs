@@ -166,7 +166,7 @@ impl Perform for Interpreter {
 }
 
 /// Output without its escape sequences.
-pub(super) fn plain(bytes: &[u8]) -> String {
+pub(in crate::pages::job) fn plain(bytes: &[u8]) -> String {
     let text = Interpreter::default().line(bytes);
     text.0.into_iter().map(|(_, text)| text).collect()
 }

@@ -7,6 +7,7 @@ use notation::efficiency::efficiency_of;
 use notation::outcome::{self, count_tasks, has_failed};
 use notation::{format, why};
 
+use crate::error::with_code;
 use crate::session::Session;
 use crate::ui::{self, Tone};
 
@@ -26,7 +27,7 @@ pub(super) fn notices(job: &Job) -> Markup {
     html! {
         @if job.state.is_finished() {
             div #outcome .alert.(Tone::of(job.state).class()) {
-                p { strong { "It " (outcome::cause(job)) } }
+                p { strong { (headline(job)) } }
                 @if let Some(cancel) = cancel { (cancel) }
                 @if let Some(advice) = advice(job) { p { (advice) } }
             }
@@ -51,12 +52,23 @@ pub(super) fn notices(job: &Job) -> Markup {
     }
 }
 
+fn headline(job: &Job) -> String {
+    let failed = count_tasks(job, has_failed);
+    match &job.array {
+        Some(array) if failed > 0 && job.state != JobState::DependencyFailed => {
+            let [failed, all] = [failed, array.count].map(format::grouped);
+            format!("{failed} of {all} tasks failed")
+        }
+        Some(_) if job.state == JobState::Succeeded => "All tasks succeeded".into(),
+        _ => format!("It {}", outcome::cause(job)),
+    }
+}
+
 /// What to do about a failure.
 fn advice(job: &Job) -> Option<Markup> {
     let tab = |end, text| html! { a href={ "/jobs/" (job.reference()) "/" (end) } { (text) } };
-    if job.array.is_some() {
-        let advice = html! { "Open one of its " (tab("tasks", "failed tasks")) " for the cause." };
-        return (count_tasks(job, has_failed) > 0).then_some(advice);
+    if job.array.is_some() && job.state != JobState::DependencyFailed {
+        return None;
     }
     let suggested = efficiency_of(job).map(|used| used.suggested);
     let raise = |what, option| {
@@ -70,9 +82,6 @@ fn advice(job: &Job) -> Option<Markup> {
         }
     };
     let text = match job.state {
-        JobState::Failed => {
-            return Some(html! { "The end of its " (tab("log", "log")) " usually says why." });
-        }
         JobState::OutOfMemory => {
             let limit = format::size(job.memory_bytes);
             return Some(html! { "It needed more than " (limit) ". " (raise("more", "--mem")) });
@@ -111,7 +120,7 @@ pub(super) async fn why(session: &Session, job: &Job) -> Markup {
         Ok(explanation) if !explanation.pending => return html! {},
         Ok(explanation) => explain(session, job, &explanation),
         Err(error) => html! {
-            @if let Some(reason) = &job.reason { p .sentence { (reason) } }
+            @if let Some(reason) = &job.reason { p .sentence { (with_code(reason)) } }
             p .muted { "No estimate of the start: " (error.0.detail) }
         },
     };
@@ -131,7 +140,7 @@ fn explain(session: &Session, job: &Job, explanation: &Explanation) -> Markup {
     };
     let nodes = html! { @for it in &explanation.nodes { div { (it.count) ": " (it.message) } } };
     html! {
-        @for blocker in &explanation.blockers { p .sentence { (blocker.reason) } }
+        @for blocker in &explanation.blockers { p .sentence { (with_code(&blocker.reason)) } }
         @if explanation.blockers.is_empty() { p { "It is about to start." } }
         div .wide-facts {
             (ui::facts([
@@ -141,7 +150,7 @@ fn explain(session: &Session, job: &Job, explanation: &Explanation) -> Markup {
             ]))
         }
         @if let Some(suggestion) = &explanation.suggestion {
-            p .sentence { (why::advice(suggestion, Some(job.id))) }
+            p .sentence { (with_code(&why::advice(suggestion, Some(job.id)))) }
         }
         @if explanation.is_fallback { p .sentence.muted { (why::FALLBACK) } }
     }

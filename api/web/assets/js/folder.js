@@ -1,0 +1,70 @@
+// Selects the files of a folder that are uploaded, by the rules of `goctl submit --upload`.
+
+const RULE_FILES = [".gitignore", ".goignore"];
+/** What version control, editors and interpreters keep for themselves. */
+const TOOL_FILES = [
+  ".git", ".hg", ".svn", ".pixi", "__pycache__", ".ipynb_checkpoints", ".Rproj.user", ".DS_Store",
+];
+/** Captures the directory of an environment of Python or conda, which works only in place. */
+const ENVIRONMENT = /^(.+\/)(?:pyvenv\.cfg$|conda-meta\/)/;
+
+/** Returns the `{ path, file }` to upload, and the paths that are left out. */
+export async function select(files) {
+  const all = new Map(files.map((file) => [file.webkitRelativePath.replace(/^[^/]*\//, ""), file]));
+  const environments = new Set([...all.keys()].map((path) => path.match(ENVIRONMENT)?.[1]));
+  const rulesByDirectory = new Map();
+
+  async function rulesOf(directory, inherited) {
+    if (!rulesByDirectory.has(directory)) {
+      const texts = await Promise.all(RULE_FILES.map((name) => all.get(directory + name)?.text()));
+      const own = texts.join("\n").split(/\r?\n/).flatMap((line) => parse(directory, line));
+      rulesByDirectory.set(directory, [...inherited, ...own]);
+    }
+    return rulesByDirectory.get(directory);
+  }
+
+  /** The outermost part of a path that is left out. Directories end in a slash. */
+  async function ignoredPart(path) {
+    let part = "";
+    let rules = [];
+    for (const name of path.split(/(?<=\/)/)) {
+      rules = await rulesOf(part, rules);
+      part += name;
+      const rule = rules.findLast(({ pattern, offset }) => pattern.test(part.slice(offset)));
+      const isOfTool = TOOL_FILES.includes(name.replace("/", "")) || environments.has(part);
+      if (rule ? !rule.isNegated : isOfTool) return part;
+    }
+  }
+
+  const entries = [];
+  const leftOut = new Set();
+  for (const [path, file] of all) {
+    const part = await ignoredPart(path);
+    if (part) leftOut.add(part);
+    else entries.push({ path, file });
+  }
+  return { entries, leftOut: [...leftOut].sort() };
+}
+
+/** The rule in a line of a `.gitignore`, as a list of one or none. */
+function parse(directory, line) {
+  const [, negation, glob, slash] = line.match(/^(!?)(.*?)(\/?)(?:(?<!\\) +)?$/s);
+  if (glob === "" || line.startsWith("#")) return [];
+  const tokens = /(?<=^|\/)\*\*(?:\/|$)|\*+|\[[^\]]+\]|\\?./gs;
+  const source = glob.replace(/^\//, "").replace(tokens, (token, offset, whole) => {
+    if (token === "**/") return "(?:.*/)?";
+    if (token === "**" && whole.slice(offset - 1) === "/**") return ".+";
+    if (token.startsWith("*")) return "[^/]*";
+    if (token === "?") return "[^/]";
+    if (token.length > 2) return token.replace(/^\[!/, "[^");
+    return token.at(-1).replace(/\W/, "\\$&");
+  });
+  const start = glob.includes("/") ? "^" : "(?:^|/)";
+  try {
+    const pattern = new RegExp(`${start}${source}(?<!/)${slash || "/?"}$`);
+    return [{ pattern, offset: directory.length, isNegated: negation !== "" }];
+  } catch {
+    // Git skips a malformed pattern too.
+    return [];
+  }
+}

@@ -1,0 +1,234 @@
+//! What is attached to the form: uploaded files, a sample sheet and an environment.
+//!
+//! Each attachment is a checkbox with its JSON as the value, so it survives every response.
+
+use std::mem;
+
+use api_types::files::upload::{EnvironmentRequest, SoftwarePolicy, Upload};
+use api_types::jobs::request::JobRequest;
+use api_types::limits::JOB_UPLOADS_MAX;
+use maud::{Markup, html};
+use notation::format;
+use serde::{Deserialize, Serialize};
+
+use super::choices::or_empty;
+use super::draft::Draft;
+use crate::error::{Error, Result};
+use crate::session::Session;
+use crate::ui::{self, resources};
+
+/// The name of the checkboxes.
+pub(super) const FIELD: &str = "attachment";
+/// Size of a sample sheet, in bytes.
+pub(super) const SHEET_BYTES_MAX: usize = 4 << 20;
+/// Size of a file that lists packages, in bytes.
+pub(super) const PACKAGE_FILE_BYTES_MAX: usize = 2 << 20;
+/// The uploads of a job, its sheet and its environment.
+const ATTACHMENTS_MAX: usize = JOB_UPLOADS_MAX + 2;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Attachment {
+    /// The ID of an upload.
+    Files(String),
+    Sheet(Sheet),
+    /// The ID of an environment.
+    Environment(String),
+    /// Becomes an environment when the job is submitted or saved: only then is its image known.
+    PackageFile {
+        name: String,
+        content: String,
+    },
+}
+
+/// Rows, or the ID of an upload with them.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Sheet {
+    pub(super) name: String,
+    pub(super) columns: Vec<String>,
+    pub(super) rows: Vec<Vec<String>>,
+    pub(super) upload: Option<String>,
+    /// The number of rows; 0 if it is unknown.
+    pub(super) count: usize,
+}
+
+/// Reads the attachments of a form.
+pub(super) fn read(draft: &Draft) -> Result<Vec<Attachment>> {
+    let values = draft.all(FIELD);
+    if values.len() > ATTACHMENTS_MAX {
+        let error = Error::invalid("Attachments", format!("at most {ATTACHMENTS_MAX}"));
+        return Err(error.hint("leave some out, and attach one folder instead"));
+    }
+    let parsed = values.iter().map(|value| serde_json::from_str(value));
+    let damaged = |_| Error::invalid("Attachments", "one is damaged").hint("reload the page");
+    parsed.collect::<Result<_, _>>().map_err(damaged)
+}
+
+/// Takes the attachments out of a request: the inverse of [`Attachment::apply`].
+pub(super) fn take(request: &mut JobRequest) -> Vec<Attachment> {
+    let mut attachments = Vec::from_iter(request.uploads.drain(..).map(Attachment::Files));
+    if !request.rows.is_empty() || request.entries_upload.is_some() {
+        let selected = request.array.as_deref().and_then(count_from_zero);
+        let count = match request.entries_upload {
+            Some(_) => selected.unwrap_or(0),
+            None => request.rows.len(),
+        };
+        // Indices that stayed in the form would cut off a longer sheet that replaces this one.
+        request.array.take_if(|_| selected == Some(count));
+        attachments.push(Attachment::Sheet(Sheet {
+            name: String::new(),
+            columns: mem::take(&mut request.columns),
+            rows: mem::take(&mut request.rows),
+            upload: request.entries_upload.take(),
+            count,
+        }));
+    }
+    attachments.extend(request.environment.take().map(Attachment::Environment));
+    attachments
+}
+
+/// The number of indices in `0` or `0-N`.
+fn count_from_zero(indices: &str) -> Option<usize> {
+    if indices == "0" {
+        return Some(1);
+    }
+    indices
+        .strip_prefix("0-")?
+        .parse::<usize>()
+        .ok()?
+        .checked_add(1)
+}
+
+/// The name and the content of the attached file that lists packages.
+pub(super) fn package_file(attachments: &[Attachment]) -> Option<(&str, &str)> {
+    attachments.iter().find_map(|attachment| match attachment {
+        Attachment::PackageFile { name, content } => Some((&**name, &**content)),
+        _ => None,
+    })
+}
+
+/// Returns the ID of the environment for a job. Starts its build, unless the cluster has it.
+pub(super) async fn create_environment(
+    session: &Session,
+    (name, content): (&str, &str),
+    job: &JobRequest,
+) -> Result<String> {
+    let request = EnvironmentRequest {
+        name: name.into(),
+        content: content.into(),
+        image: job.image.clone(),
+        project: job.project.clone(),
+        queue: job.queue.clone(),
+        constraints: job.constraints.clone(),
+        gpus: job.gpus.is_some_and(|count| count > 0),
+    };
+    let call = session.api.post(&["environments"]).body(&request);
+    Ok(call.json::<Upload>().await?.id)
+}
+
+/// The attachments, and the controls with which `assets/js/attachments.js` adds more.
+pub(super) async fn fieldset(session: &Session, attachments: &[Attachment]) -> Markup {
+    let policy: SoftwarePolicy = or_empty(session.api.get(&["policy", "software"])).await;
+    let choices = [
+        ("files", "Files", policy.upload_quota_bytes),
+        ("folder", "Folder", policy.upload_quota_bytes),
+        ("sheet", "Sample sheet", Some(SHEET_BYTES_MAX as u64)),
+        (
+            "environment",
+            "Environment file",
+            Some(PACKAGE_FILE_BYTES_MAX as u64),
+        ),
+    ];
+    html! {
+        fieldset #attachments data-uploads-max=(JOB_UPLOADS_MAX) {
+            legend { "Attach from this computer" }
+            div .row.needs-script {
+                @for (kind, label, bytes_max) in choices {
+                    label .button {
+                        (label)
+                        input .hidden-label type="file" data-kind=(kind) data-bytes-max=[bytes_max]
+                            multiple[kind == "files"] webkitdirectory[kind == "folder"];
+                    }
+                }
+            }
+            small .needs-script {
+                "Files and the content of a folder go into the working directory. A sheet runs "
+                "one task for each row. An environment file, such as requirements.txt, installs "
+                "packages."
+            }
+            small .without-script { "Attaching needs JavaScript." }
+            ul { @for attachment in attachments { (attachment.item(session, &[]).await) } }
+            div #transfer .row hidden {
+                progress aria-label="Upload" {}
+                span .muted {}
+                button .small type="button" { "Stop" }
+            }
+            div #attachment-error {}
+        }
+    }
+}
+
+impl Attachment {
+    pub(super) fn encode(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+
+    pub(super) fn apply(&self, request: &mut JobRequest) {
+        match self {
+            Attachment::Files(id) => request.uploads.push(id.clone()),
+            Attachment::Sheet(sheet) => {
+                request.columns.clone_from(&sheet.columns);
+                request.rows.clone_from(&sheet.rows);
+                request.entries_upload.clone_from(&sheet.upload);
+                if sheet.upload.is_some() && sheet.count > 0 {
+                    request
+                        .array
+                        .get_or_insert(format!("0-{}", sheet.count - 1));
+                }
+            }
+            Attachment::Environment(id) => request.environment = Some(id.clone()),
+            Attachment::PackageFile { .. } => request.environment = None,
+        }
+    }
+
+    /// An item of the list, with notes on how its file was read.
+    pub(super) async fn item(&self, session: &Session, notes: &[String]) -> Markup {
+        let (kind, text) = match self {
+            Attachment::Files(id) => ("files", stored(session, id).await),
+            Attachment::Sheet(sheet) => ("sheet", sheet.summary()),
+            Attachment::Environment(id) => ("environment", stored(session, id).await),
+            Attachment::PackageFile { name, .. } => {
+                let text = html! { strong { (ui::line(name)) } " is installed before the job" };
+                ("environment", text)
+            }
+        };
+        html! {
+            li data-kind=(kind) {
+                label .checkbox {
+                    input type="checkbox" name=(FIELD) value=(self.encode()) checked;
+                    span { (text) }
+                }
+                @for note in notes { small .sentence { (note) } }
+            }
+        }
+    }
+}
+
+impl Sheet {
+    fn summary(&self) -> Markup {
+        let variables = Vec::from_iter(self.columns.iter().map(|name| format!("${name:.64}")));
+        html! {
+            strong { @if self.name.is_empty() { "Sample sheet" } @else { (ui::line(&self.name)) } }
+            @match self.count {
+                0 => {},
+                1 => " 1 row",
+                count => { " " (format::grouped(count as u64)) " rows" },
+            }
+            @if !variables.is_empty() { " with " code { (resources::names(&variables)) } }
+        }
+    }
+}
+
+async fn stored(session: &Session, id: &str) -> Markup {
+    ui::upload::summary(id, &session.api.get(&["uploads", id]).json().await)
+}
