@@ -267,6 +267,17 @@ test("every setting of the policy has a field, and saving changes only it", asyn
   await checkPage(page);
 });
 
+test("the policy for software is changed", async ({ page, admin }) => {
+  const before = await admin.api("GET", "/policy/software");
+  await page.goto("/admin/policy/software");
+  await page.getByLabel("Quota of each user").fill("1G");
+  await page.getByLabel("Conda channels").fill("bioconda");
+  await page.getByRole("button", { name: "Save" }).click();
+  await expect(page.getByRole("status")).toHaveText("Saved the policy.");
+  const changes = { upload_quota_bytes: 1 << 30, conda_channels: ["bioconda"] };
+  expect(await admin.api("GET", "/policy/software")).toEqual({ ...before, ...changes });
+});
+
 test("the policy keeps the mail password, and changes of others", async ({ page, admin }) => {
   const smtp = async () => (await admin.api("GET", "/policy")).notifications.smtp;
   await page.goto("/admin/policy/notifications");
@@ -310,7 +321,7 @@ test("users are offered no changes, and cannot make any", async ({ page, user })
     await page.goto(path);
     await expect(page.locator("main form[method=post]")).toHaveCount(0);
   }
-  for (const path of ["/admin/heads", "/admin/policy"]) {
+  for (const path of ["/admin/heads", "/admin/policy", "/queues/default/edit"]) {
     expect((await page.request.get(path)).status()).toBe(403);
   }
   const post = (path) => fetch(path, { method: "POST", headers: { "HX-Request": "true" } });
@@ -326,18 +337,18 @@ test("heads change their roles, and a node is removed", async ({ page, admin }) 
     (await admin.api("GET", "/raft")).members.find(({ node }) => node === third.id)?.voter;
   await page.goto(`${next.url}/admin/heads`);
   await link(page, `Open this page on ${leader.name}`).click();
-  await expect(page.getByText("1 head may fail")).toBeVisible();
+  await expect(page.getByText("survives the loss of 1 head")).toBeVisible();
   await checkPage(page);
   const change = (head, opener, submit = `${opener} ${head.name}`) =>
     send(page, button(row(page, head.name), opener), {}, submit);
   await change(third, "Demote");
-  await expect(page.getByText("no head may fail")).toBeVisible();
+  await expect(page.getByText("stops if a head fails")).toBeVisible();
   await expect.poll(isVoter).toBe(false);
   await change(third, "Remove");
   await expect(page.getByRole("table", { name: "Removed heads" })).toContainText(third.name);
   await expect.poll(isVoter).toBeUndefined();
   await change(third, "Promote");
-  await expect(page.getByText("1 head may fail")).toBeVisible();
+  await expect(page.getByText("survives the loss of 1 head")).toBeVisible();
   await expect.poll(isVoter).toBe(true);
   await change(next, "Make leader", "Transfer leadership");
   await expect(link(page, `Open this page on ${next.name}`)).toBeVisible();

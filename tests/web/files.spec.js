@@ -41,7 +41,6 @@ test("hostile names and content are shown as they are, and downloaded @short", a
     cd many; touch $(seq 100 200)`;
   const id = await finishedJob(user, script, "--env", `X=${ATTACK}`, "--env", `N=${NAME}`);
   await page.goto(`/jobs/${id}/files`);
-  await link(page, "work/").click();
   await expect(row(page, "link →")).toContainText(ATTACK);
   await checkPage(page);
   const odd = row(page, "a\\x0ab\\xff").getByRole("link", { name: "Download" });
@@ -85,7 +84,7 @@ test("hostile names and content are shown as they are, and downloaded @short", a
 
 test("files are uploaded and previewed", async ({ page, user, cluster }) => {
   const id = await user.submit("true", "--hold");
-  await page.goto(`/jobs/${id}/files`);
+  await page.goto(`/jobs/${id}/files?path=`);
   await expect(page.getByText("A job has files once it has started")).toBeVisible();
   await user.goctl("release", `${id}`);
   await expect(link(page, "summary.json")).toBeVisible();

@@ -98,7 +98,7 @@ test("a running job shows its usage, and is controlled", async ({ page, user, br
   await page.goto(`/jobs/${id}/usage`);
   await expect(page.getByText("The charts appear")).toBeVisible();
   await user.goctl("release", `${id}`);
-  await expect(page.locator("#status")).toContainText(`42%${ATTACK}`);
+  await expect(page.locator("#status")).toContainText(`42% done${ATTACK}`);
   const memory = page.locator("#charts figure", { hasText: "Memory" });
   await expect(memory).toContainText("limit 64M");
   const time = memory.getByText(/^at /);
@@ -187,11 +187,60 @@ test("tasks are a grid, and failed ones run again", async ({ page, user }) => {
   }
 });
 
+test("the first screen of a failure has its cause, also on a phone", async ({ page, user }) => {
+  const script = `case $GO_ENTRY in
+    l*) seq 5000 >&2; printf '\\033[31m%s\\n' "$X" >&2; exit 3;;
+    skin) echo no reads; exit 4;;
+  esac`;
+  const entries = ["liver", "bone", "lung", "skin"];
+  const request = { image: IMAGE, cpu: 0.1, script, entries, env: { X: ATTACK } };
+  const { id } = await user.api("POST", "/jobs", request);
+  await page.setViewportSize({ width: 390, height: 700 });
+  await page.goto(`/jobs/${id}`);
+  await expect(page.locator("#outcome")).toHaveText("3 of 4 tasks failed");
+  const cells = card(page, "Failed tasks").locator("td");
+  await expect(cells).toHaveText([
+    "2 failed", "3", "liver, lung", ATTACK,
+    "1 failed", "4", "skin", "no reads",
+  ]);
+  await expect(cells.last()).toBeInViewport({ ratio: 1 });
+  await checkPage(page);
+
+  await page.getByRole("link", { name: "List all failed tasks" }).click();
+  const rows = page.getByRole("table", { name: "List of tasks" }).locator("tbody tr");
+  await expect(rows).toHaveText([/liver.*alert/, /lung.*alert/, /skin.*no reads/]);
+  await page.getByRole("link", { name: `${id}_2` }).click();
+  await expect(page.locator("h1")).toContainText("lung");
+  await expect(page.getByLabel("End of stderr")).toContainText(`4999 5000 ${ATTACK}`);
+  await expect(page.getByLabel("End of stderr")).toBeInViewport({ ratio: 1 });
+  await checkPage(page);
+});
+
+test("a running job opens with its command, usage and output", async ({ page, user }) => {
+  const script = "for n in $(seq 600); do echo step $n; sleep 1; done";
+  const id = await user.submit(script, "--mem", "64M", "--grace", "1s");
+  await page.goto("/");
+  await page.getByRole("list", { name: "Running" }).getByRole("link", { name: `${id}` }).click();
+  await expect(card(page, "Command")).toContainText(script);
+  await expect(card(page, "In use")).toContainText("of 64M");
+  const output = page.getByLabel("End of stdout");
+  // The first updates come from the start of the event stream.
+  for (let update = 0; update < 3; update++) {
+    await expect(output).not.toHaveText(await output.textContent());
+  }
+  await expect(output).toBeInViewport({ ratio: 1 });
+});
+
 test("a million tasks fit on a page, and one is cancelled", async ({ page, user }) => {
   const id = await user.submit("true", "--array", "0-999999", "--hold");
   const response = await page.goto(`/jobs/${id}/tasks`);
   expect((await response.request().sizes()).responseBodySize).toBeLessThan(50_000);
+  const listed = page.getByRole("table", { name: "List of tasks" }).getByRole("link");
+  await page.getByRole("link", { name: "Next page" }).click();
+  await expect(listed.first()).toHaveText(`${id}_100`);
+  await expect(listed).toHaveCount(100);
   await page.getByTitle("Tasks 777000 to 777999: 1000 held").click();
+  await expect(listed.first()).toHaveText(`${id}_777000`);
   await page.getByTitle("Task 777123: held").click();
   await openDialog(page, "Cancel");
   await press(page, "Cancel task");
@@ -224,11 +273,12 @@ test("dependencies are a live graph", async ({ page, user }) => {
     `${align} align`,
     `${report} report`,
   ]);
-  await expect(page.locator(".conditions")).toHaveText(`job ${first} has succeeded`);
+  await expect(page.locator(".conditions")).toHaveText(`job ${first} must succeed not yet`);
   await checkPage(page);
   await user.goctl("cancel", `${first}`);
   const failed = "dependency failed";
   await expect(page.locator(".graph .state")).toHaveText(["cancelled", failed, failed]);
+  await expect(page.locator(".conditions .badge")).toHaveText("cannot be met");
 });
 
 test("others see only shared jobs", async ({ page, user, cluster, expectedErrors }) => {

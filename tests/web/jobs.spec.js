@@ -43,16 +43,24 @@ test("the overview shows jobs, failures, quotas and reasons, live @short", async
 
   const fails = { name: ATTACK, argv: ["sh", "-c", "exit 3"], hold: false };
   const [failed] = await submit(user, fails, {}, {});
-  await expect(page.locator(".failures li")).toContainText(`${failed} ${ATTACK}`);
-  await expect(page.locator(".failures li")).toContainText("failed: exit code 3");
+  await expect(page.getByLabel("Recent failures")).toContainText(`${failed} ${ATTACK}`);
+  await expect(page.getByLabel("Recent failures")).toContainText("failed: exit code 3");
   await expect(stateLink(page, "unsuccessful")).toHaveText("unsuccessful 1");
-  await expect(page.getByRole("img", { name: /attempts per hour: highest/ })).toBeVisible();
-  const waiting = page.getByRole("table", { name: "Waiting jobs" }).locator("tbody td");
-  await expect(waiting).toHaveText(["2", /held/, "default", `${failed + 1}`, /ago/]);
+  await expect(page.getByRole("img", { name: /Finished per hour: highest/ })).toBeVisible();
+  await expect(page.getByLabel("Waiting jobs")).toHaveText(/2 jobs in queue default.*ago.*held/);
   await checkPage(page);
   expect(await user.goctl("overview")).toMatch(new RegExp(`2 +${user.name} +default`));
   await stateLink(page, "held").click();
   await expect(rows(page)).toHaveCount(2);
+});
+
+test("the list says which jobs cannot start, also on a phone", async ({ page, user }) => {
+  const [never] = await submit(user, { hold: false, constraints: ["never"] });
+  await submit(user, { hold: false, dependency: `afterok:${never}` });
+  await page.setViewportSize({ width: 390, height: 700 });
+  await page.goto("/jobs");
+  await expect(rows(page).locator(".badge")).toHaveText(["pending", "pending, cannot start"]);
+  await expect(page.getByText(`depends on job ${never}`)).toBeInViewport({ ratio: 1 });
 });
 
 test("filters, columns, groups and pages are in the address", async ({ page, user }) => {

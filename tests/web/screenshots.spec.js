@@ -1,5 +1,6 @@
 // Pictures of all pages of a small cluster at work, for `make screenshots`.
 
+import { IMAGE } from "./support/cluster.js";
 import { expect, logIn, test } from "./support/test.js";
 
 const ALIGN = `
@@ -9,6 +10,12 @@ for n in $(seq 400); do
   printf '\\033[32mok\\033[0m  batch %s aligned\\n' $n | tee -a align.log
   echo "$n/400 batches" >>$GO_PROGRESS
 done`;
+
+const TRIM = `case $GO_TASK_ID in
+  2|11|17) echo "gzip: unexpected end of file" >&2; exit 1;;
+  5) echo "error: the reads have no quality scores" >&2; exit 2;;
+esac
+echo "kept $((9000 + GO_TASK_ID * 37)) of 10000 reads"`;
 
 /** Creates users and a project, and runs jobs in all states. */
 async function populate(cluster) {
@@ -21,7 +28,9 @@ async function populate(cluster) {
   const submit = (user, name, script, ...options) =>
     user.submit(script, "--name", name, "--project", "genomics", "--time", "1h", ...options);
   const align = await submit(ada, "align", ALIGN, "--cpus", "2", "--mem", "1G");
-  const trim = await submit(ada, "trim", "test $((GO_TASK_ID % 23)) != 0", "--array", "1-96");
+  const entries = Array.from({ length: 24 }, (_, index) => `liver-${index + 1}`);
+  const request = { name: "trim", project: "genomics", image: IMAGE, script: TRIM, entries };
+  const { id: trim } = await ada.api("POST", "/jobs", { ...request, time_limit_seconds: 600 });
   await submit(ada, "assemble", "tail /dev/zero", "--mem", "64M");
   await submit(ada, "check-reads", "echo ok");
   await submit(bob, "fold", "sleep 600", "--cpus", "8", "--mem", "4G", "--array", "1-4");
@@ -37,6 +46,8 @@ function pages({ align, trim, call }) {
   return [
     ["overview", "/"],
     ["job", `/jobs/${align}`],
+    ["failed-array", `/jobs/${trim}`],
+    ["failed-task", `/jobs/${trim}_5`],
     ["job-usage", `/jobs/${align}/usage`],
     ...named(`/jobs/${align}`, "log files terminal events spec"),
     ...named(`/jobs/${trim}`, "tasks"),
@@ -46,7 +57,7 @@ function pages({ align, trim, call }) {
     ["project", "/projects/genomics"],
     ["user", "/admin/users/bob"],
     ...named("", "jobs nodes queues projects fair-share usage account tokens keys secrets"),
-    ...named("", "login docs download"),
+    ...named("", "schedules login docs download"),
     ...named("/admin", "heads join-tokens users policy identity-providers announcement audit"),
   ];
 }
@@ -61,7 +72,7 @@ test("screenshots", async ({ page, context, cluster }) => {
     if (name === "job-usage") await expect(page.locator("canvas").first()).toBeVisible();
     if (name === "submit") await expect(page.getByText(/fits \d/i)).toBeVisible();
     for (const [dir, colorScheme, width] of [
-      ["phone", "light", 390], ["dark", "dark", 1280], ["light", "light", 1280],
+      ["phone", "light", 390], ["dark", "dark", 1440], ["light", "light", 1280],
     ]) {
       await page.emulateMedia({ colorScheme });
       await page.setViewportSize({ width, height: 800 });

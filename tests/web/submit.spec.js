@@ -259,6 +259,17 @@ test("a field that cannot be read does not empty the others", async ({ page, use
   expect(await countJobs(user)).toBe(0);
 });
 
+test("a new user is led to an example that runs", async ({ page, user }) => {
+  await page.goto("/");
+  await page.getByRole("link", { name: "Run an example" }).click();
+  await fill(page, { Image: IMAGE });
+  await submit(page, user);
+  await expect(page.getByLabel("End of stdout")).toHaveText("Hello from the cluster");
+  await user.api("POST", "/jobs", { image: "misspelt:1", argv: ["true"], hold: true });
+  await page.goto("/submit");
+  await expect(page.locator("#image-values option")).toHaveAttribute("value", IMAGE);
+});
+
 test("a double click submits one job", async ({ page, user }) => {
   await page.goto("/submit");
   await fill(page, { Image: IMAGE, Script: "echo hello", CPUs: "0.1" });
