@@ -170,7 +170,7 @@ impl Default for Admission {
             ),
             scans: Semaphore::new(limits::SCANS_MAX),
             overviews: Pool::new(
-                "requests of top in progress",
+                "requests of top and images in progress",
                 limits::TOP_REQUESTS_MAX,
                 limits::TOP_REQUESTS_PER_USER_MAX,
             ),

@@ -80,6 +80,13 @@ pub trait Backend: Send + Sync {
     /// See [`BackendError`].
     fn diagnostics(&self, node: NodeId) -> BoxFuture<'_, Result<NodeDiagnostics, BackendError>>;
 
+    /// The normalized reference and the bytes of each public image on a node; `None` if the node
+    /// does not list them.
+    fn images(&self, node: NodeId) -> BoxFuture<'_, Option<Vec<(String, u64)>>>;
+
+    /// Compares the clocks of the heads. True if a majority agrees with [`Backend::now`].
+    fn check_clock(&self) -> BoxFuture<'_, bool>;
+
     /// Status of the Raft group, as this head sees it. Does not block.
     fn raft_status(&self) -> RaftStatus;
 

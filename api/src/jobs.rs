@@ -2,11 +2,13 @@
 
 pub(crate) mod control;
 pub(crate) mod counts;
+pub(crate) mod images;
 pub(crate) mod list;
 pub(crate) mod overview;
 pub(crate) mod pagination;
 pub(crate) mod record;
 pub(crate) mod request;
+pub(crate) mod schedules;
 pub(crate) mod submit;
 pub(crate) mod tasks;
 pub(crate) mod templates;

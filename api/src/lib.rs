@@ -47,6 +47,7 @@ pub use admission::pages::{PageMemory, PageMemoryFull, PagePermit};
 pub use admission::rate::RateLimit;
 pub use backend::{Backend, BackendError};
 pub use error::ServeError;
+pub use jobs::schedules::runner::run_due_schedules;
 pub use nodes::status_name;
 pub use router::router;
 pub use server::serve;

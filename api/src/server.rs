@@ -16,6 +16,7 @@ use crate::app::AppState;
 use crate::backend::Backend;
 use crate::denied_requests::log_unauthenticated;
 use crate::error::ServeError;
+use crate::jobs::schedules;
 use crate::limits::{
     CONNECTION_WINDOW_BYTES, FIRST_REQUEST_TIMEOUT, HANDSHAKE_TIMEOUT, HEADER_BUFFER_BYTES,
     PING_INTERVAL, PING_TIMEOUT, REQUEST_HEADER_TIMEOUT, SHUTDOWN_TIMEOUT, STREAM_WINDOW_BYTES,
@@ -77,6 +78,7 @@ pub async fn serve(
         ended = &mut serving => return Ok(ended?),
         () = log_unauthenticated(&app.unauthenticated) => {}
         () = service.flush_audit_periodically() => {}
+        () = schedules::runner::run_periodically(&service) => {}
         () = shutdown => {}
     }
     stopping.cancel();

@@ -20,7 +20,7 @@ use crate::cluster::{self, ca, health, policy, raft, snapshots, software, upgrad
 use crate::files::{self, changes, download, logs, results, tasks, uploads, volume_files, volumes};
 use crate::front_end::auth;
 use crate::history::{audit, import, usage};
-use crate::jobs::{self, control, counts, list, overview, submit, templates, top};
+use crate::jobs::{self, control, counts, list, overview, schedules, submit, templates, top};
 use crate::metrics;
 use crate::nodes::{self, join_tokens};
 use crate::notifications::events;
@@ -131,6 +131,16 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(why::check_job))
         .routes(routes!(priority::job_priority))
         .routes(routes!(priority::fair_share))
+        .routes(routes!(schedules::list_schedules))
+        .routes(routes!(
+            schedules::show_schedule,
+            schedules::put_schedule,
+            schedules::remove_schedule
+        ))
+        .routes(routes!(
+            schedules::pause_schedule,
+            schedules::resume_schedule
+        ))
         .routes(routes!(nodes::list_nodes))
         .routes(routes!(nodes::show_node, nodes::remove_node))
         .routes(routes!(nodes::drain_node, nodes::resume_node))
@@ -138,6 +148,7 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(uploads::list_uploads, uploads::create_upload))
         .routes(routes!(uploads::show_upload, uploads::remove_upload))
         .routes(routes!(uploads::put_upload_part))
+        .routes(routes!(files::environments::create_environment))
         .routes(routes!(volumes::list_volumes))
         .routes(routes!(
             volumes::show_volume,
@@ -249,6 +260,7 @@ fn long_running_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(jobs::usage::usage_series))
         .routes(routes!(jobs::usage::follow_usage))
         .routes(routes!(top::show_top))
+        .routes(routes!(jobs::images::list_images))
         .routes(routes!(results::job_progress))
         .routes(routes!(results::job_summary))
         .routes(routes!(logs::job_logs))

@@ -9,6 +9,7 @@ pub mod interactive;
 pub mod job;
 pub mod jobs;
 pub mod project;
+pub mod schedule;
 pub mod simulate;
 pub mod ssh;
 pub mod usage;
@@ -37,6 +38,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
         &[
             "submit", "run", "ps", "show", "why", "logs", "files", "wait", "watch", "cancel",
             "hold", "release", "suspend", "resume", "requeue", "update", "rerun", "template",
+            "schedule", "uploads",
         ],
     ),
     (
@@ -65,6 +67,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "reservations",
             "licenses",
             "volumes",
+            "images",
             "events",
             "admin",
         ],
@@ -242,6 +245,9 @@ pub enum Command {
     /// Manage templates: saved jobs, which the web UI offers too
     #[command(visible_alias = "templates")]
     Template(job::Template),
+    /// Manage schedules: jobs that the cluster submits at set times
+    #[command(visible_alias = "schedules")]
+    Schedule(schedule::Schedule),
     /// Submit an interactive job, and open its shell when it starts
     Shell(interactive::Shell),
     /// Run a command in a running job
@@ -267,6 +273,8 @@ pub enum Command {
     Uploads(files::Uploads),
     /// List volumes that jobs can mount
     Volumes,
+    /// List the container images that nodes have
+    Images,
     /// Print or follow cluster events
     Events(jobs::Events),
     /// List your projects; operators see all
@@ -390,6 +398,9 @@ pub fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
     if let Command::Submit(job::Submit { job, .. })
     | Command::Run(job::Run { job, .. })
+    | Command::Schedule(schedule::Schedule {
+        action: Some(schedule::ScheduleAction::Set(schedule::Set { job, .. })),
+    })
     | Command::Template(job::Template {
         action: Some(job::TemplateAction::Set { job, .. }),
     }) = &mut cli.command

@@ -94,6 +94,8 @@ pub async fn run(session: &Session, command: Command) -> Result<u8, CliError> {
         Command::SshProxy(args) => sessions::ssh_proxy::run(session, &args).await,
         Command::Secret(args) => users::secret::run(session, args.action).await,
         Command::Template(args) => jobs::template::run(session, args.action).await,
+        Command::Schedule(args) => Box::pin(jobs::schedule::run(session, args.action)).await,
+        Command::Images => nodes::images::list(session).await,
         Command::Context(args) => context::context(session, args),
         Command::Config(args) => context::config(session, &args),
         Command::Simulate(args) => Box::pin(scheduling::simulate::simulate(session, &args)).await,

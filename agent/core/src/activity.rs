@@ -54,6 +54,7 @@ pub fn node_request(
         StreamRequest::Diagnostics => ("diagnostics", None, None),
         StreamRequest::Samples(SamplesRequest::Series { .. } | SamplesRequest::Latest(_))
         | StreamRequest::Usage { .. }
+        | StreamRequest::Images
         | StreamRequest::Session(_)
         | StreamRequest::Secrets(_)
         | StreamRequest::RequestId(_) => return,

@@ -152,6 +152,18 @@ impl Backend for ApiBackend {
         })
     }
 
+    fn images(&self, node: NodeId) -> BoxFuture<'_, Option<Vec<(String, u64)>>> {
+        Box::pin(async move {
+            let call = worker_client::call(&self.sessions, node, StreamRequest::Images);
+            let (images, _): (Option<transport::message::NodeImages>, _) = call.await.ok()?;
+            Some(images?.0)
+        })
+    }
+
+    fn check_clock(&self) -> BoxFuture<'_, bool> {
+        Box::pin(self.raft.check_clock())
+    }
+
     fn raft_status(&self) -> RaftStatus {
         to_api_status(self.raft.status())
     }

@@ -19,6 +19,7 @@ mod image_accounts;
 mod image_container;
 mod image_gc;
 mod image_inspections;
+mod image_list;
 mod inspect;
 mod lifecycle;
 mod mount_points;
@@ -294,6 +295,10 @@ impl Runtime for DockerRuntime {
 
     fn prepare_containers(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.start_spare_containers())
+    }
+
+    fn public_images(&self) -> BoxFuture<'_, Result<Vec<(String, u64)>, RuntimeError>> {
+        Box::pin(self.list_public_images())
     }
 
     fn gc_images(&self) -> BoxFuture<'_, Result<usize, RuntimeError>> {

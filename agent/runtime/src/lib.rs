@@ -177,6 +177,11 @@ pub trait Runtime: Send + Sync {
         Box::pin(std::future::pending())
     }
 
+    /// The normalized reference and the bytes of each image that was not pulled with credentials.
+    fn public_images(&self) -> BoxFuture<'_, Result<Vec<(String, u64)>, RuntimeError>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// Removes unused images while the engine's disk is nearly full. Returns how many.
     fn gc_images(&self) -> BoxFuture<'_, Result<usize, RuntimeError>> {
         Box::pin(async { Ok(0) })

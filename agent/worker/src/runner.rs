@@ -269,6 +269,16 @@ impl Runner {
         last.into_iter().chain(now).reduce(runtime::usage::merge)
     }
 
+    /// The public images of this node; `None` if the runtime cannot list them.
+    pub(crate) async fn images(&self) -> Option<transport::message::NodeImages> {
+        let images = self.shared.runtime.public_images().await;
+        let mut images = images
+            .inspect_err(|error| tracing::debug!(%error, "cannot list images"))
+            .ok()?;
+        images.truncate(transport::limits::NODE_IMAGES_MAX);
+        Some(transport::message::NodeImages(images))
+    }
+
     /// The recorded usage of the attempts.
     pub(crate) fn samples(&self) -> &UsageTable {
         &self.shared.usage

@@ -33,9 +33,9 @@ use super::request;
 use crate::convert;
 use crate::front_end::extract::Json;
 use crate::limits::{BATCH_BYTES_MAX, FIELD_ERRORS_MAX, SPEC_BYTES_MAX, SUBMISSION_BYTES_MAX};
-use crate::service::blocking;
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
+use crate::service::{Service, blocking};
 
 /// Minimum number of jobs in a batch that is converted on a blocking thread.
 const LARGE_BATCH_JOBS: usize = 100;
@@ -186,7 +186,7 @@ impl Caller {
         let mut command = self.submission(key, specs);
         command.by = owner.clone();
         for spec in &mut command.specs {
-            self.encrypt_env(owner, spec)?;
+            self.service.encrypt_env(owner, spec)?;
         }
         let committed = if command
             .specs
@@ -200,28 +200,9 @@ impl Caller {
         fields.response(committed.reply)
     }
 
-    fn encrypt_env(&self, owner: &UserName, spec: &mut JobSpec) -> Result<(), Error> {
-        let is_copied =
-            spec.compat == Some(model::jobs::spec::Compat::Slurm) && !spec.env.is_empty();
-        if is_copied && self.service.state().meta().version >= 2 {
-            let encoded = model::format::encode(&std::mem::take(&mut spec.env));
-            let encrypted = self
-                .service
-                .backend()
-                .encrypt_for(&JobSpec::env_aad(owner), &encoded);
-            let encrypted =
-                encrypted.ok_or_else(|| Error::internal("cannot encrypt the environment"))?;
-            spec.encrypted_env = Some(encrypted.into());
-        }
-        Ok(())
-    }
-
-    /// Validates and converts the request for one job.
+    /// See [`Service::single_spec`].
     pub(crate) fn single_spec(&self, request: JobRequest) -> Result<JobSpec, Error> {
-        let spec = to_spec(request, "", &self.service.state(), self.service.now());
-        let spec = spec.map_err(Error::invalid_fields)?;
-        check_sizes(std::slice::from_ref(&spec), no_prefix)?;
-        Ok(spec)
+        self.service.single_spec(request)
     }
 
     /// The command that submits jobs, without their finished parents.
@@ -322,6 +303,32 @@ impl Caller {
             return Err(Error::invalid("dependency", message, "use afterok"));
         }
         Ok(Some((Arc::new(job.spec()), job.parent)))
+    }
+}
+
+impl Service {
+    /// Encrypts the variables that sbatch has copied.
+    pub(crate) fn encrypt_env(&self, owner: &UserName, spec: &mut JobSpec) -> Result<(), Error> {
+        let is_copied =
+            spec.compat == Some(model::jobs::spec::Compat::Slurm) && !spec.env.is_empty();
+        if is_copied && self.state().meta().version >= 2 {
+            let encoded = model::format::encode(&std::mem::take(&mut spec.env));
+            let encrypted = self
+                .backend()
+                .encrypt_for(&JobSpec::env_aad(owner), &encoded);
+            let encrypted =
+                encrypted.ok_or_else(|| Error::internal("cannot encrypt the environment"))?;
+            spec.encrypted_env = Some(encrypted.into());
+        }
+        Ok(())
+    }
+
+    /// Validates and converts the request for one job.
+    pub(crate) fn single_spec(&self, request: JobRequest) -> Result<JobSpec, Error> {
+        let spec = to_spec(request, "", &self.state(), self.now());
+        let spec = spec.map_err(Error::invalid_fields)?;
+        check_sizes(std::slice::from_ref(&spec), no_prefix)?;
+        Ok(spec)
     }
 }
 

@@ -83,7 +83,7 @@ pub(crate) async fn put_template(
     Ok(Stored { is_new, object })
 }
 
-/// Delete a template of the caller.
+/// Delete a template of the caller, unless a schedule uses it.
 #[utoipa::path(
     delete, path = "/templates/{name}", tag = "jobs",
     params(("name" = String, Path, description = "Template name")),

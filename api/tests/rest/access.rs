@@ -30,7 +30,7 @@ enum Access {
 use Access::{Admins, Operators, Public, Users};
 
 /// Alice has the pending job 1 and the finished job 2, bob the pending jobs 3 and 4.
-const ROWS: [Row; 117] = [
+const ROWS: &[Row] = &[
     ("GET", "/cluster", "/cluster", "", Public),
     ("GET", "/livez", "/livez", "", Public),
     ("GET", "/readyz", "/readyz", "", Public),
@@ -186,10 +186,31 @@ const ROWS: [Row; 117] = [
         "PUT",
         "/volumes/{name}",
         "/volumes/v",
-        r#"{"host_path":"/a","mount_path":"/b"}"#,
+        r#"{"host_path":"/a","mount_path":"/b","writable":true}"#,
         Admins,
     ),
     ("GET", "/volumes/{name}", "/volumes/v", "", Users),
+    (
+        "GET",
+        "/volumes/{name}/files",
+        "/volumes/v/files",
+        "",
+        Users,
+    ),
+    (
+        "GET",
+        "/volumes/{name}/files/content",
+        "/volumes/v/files/content",
+        "",
+        Users,
+    ),
+    (
+        "PUT",
+        "/volumes/{name}/files/content",
+        "/volumes/v/files/content?path=a",
+        "tar",
+        Users,
+    ),
     ("DELETE", "/volumes/{name}", "/volumes/v", "", Admins),
     ("GET", "/users", "/users", "", Admins),
     ("GET", "/users/{name}", "/users/bob", "", Admins),
@@ -321,7 +342,59 @@ const ROWS: [Row; 117] = [
     ("GET", "/keys", "/keys", "", Users),
     ("POST", "/keys", "/keys", KEY, Users),
     ("GET", "/templates", "/templates", "", Users),
-    ("PUT", "/templates/{name}", "/templates/align", "{}", Users),
+    (
+        "PUT",
+        "/templates/{name}",
+        "/templates/align",
+        r#"{"argv":["true"]}"#,
+        Users,
+    ),
+    ("PUT", "/schedules/{name}", "/schedules/s", SCHEDULE, Users),
+    ("GET", "/schedules", "/schedules", "", Users),
+    ("GET", "/schedules/{name}", "/schedules/s", "", Users),
+    (
+        "PUT",
+        "/schedules/{name}/pause",
+        "/schedules/s/pause",
+        "",
+        Users,
+    ),
+    (
+        "DELETE",
+        "/schedules/{name}/pause",
+        "/schedules/s/pause",
+        "",
+        Users,
+    ),
+    ("DELETE", "/schedules/{name}", "/schedules/s", "", Users),
+    ("GET", "/images", "/images", "", Users),
+    ("GET", "/uploads", "/uploads", "", Users),
+    ("POST", "/uploads", "/uploads", UPLOAD, Users),
+    ("GET", "/policy/software", "/policy/software", "", Users),
+    (
+        "PUT",
+        "/policy/software",
+        "/policy/software",
+        r#"{"build_network":"bridge"}"#,
+        Admins,
+    ),
+    ("POST", "/environments", "/environments", ENVIRONMENT, Users),
+    ("GET", "/jobs/{id}/tasks", "/jobs/2/tasks", "", Users),
+    ("GET", "/jobs/{id}/tasks", "/jobs/3/tasks", "", Operators),
+    (
+        "GET",
+        "/jobs/{id}/tasks/files",
+        "/jobs/2/tasks/files",
+        "",
+        Users,
+    ),
+    (
+        "GET",
+        "/jobs/{id}/tasks/files",
+        "/jobs/3/tasks/files",
+        "",
+        Operators,
+    ),
     ("GET", "/secrets", "/secrets", "", Users),
     (
         "PUT",
@@ -372,6 +445,12 @@ const ROWS: [Row; 117] = [
     ("PUT", "/policy", "/policy", TIMEOUTS, Admins),
 ];
 
+const SCHEDULE: &str = r#"{"template":"align","cron":"0 2 * * *","time_zone":"UTC"}"#;
+const ENVIRONMENT: &str = r#"{"name":"requirements.txt","content":"six"}"#;
+const UPLOAD: &str = concat!(
+    r#"{"parts":[{"size_bytes":1,"digest":"sha256:"#,
+    r#"0707070707070707070707070707070707070707070707070707070707070707"}]}"#
+);
 const PASSPHRASE: &str = r#"{"passphrase":"correct horse battery"}"#;
 const KEY: &str = concat!(
     r#"{"key":"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAILM+rvN+ot98qgEN796jTiQfZfG1KaT0PtFDJ/XF"#,
@@ -385,7 +464,10 @@ const TIMEOUTS: &str = concat!(
 );
 
 /// Operations that succeed only once or need other setup. They are tested elsewhere.
-const ONCE: [(&str, &str); 13] = [
+const ONCE: [(&str, &str); 16] = [
+    ("GET", "/uploads/{id}"),
+    ("DELETE", "/uploads/{id}"),
+    ("PUT", "/upload-parts/{digest}"),
     ("GET", "/templates/{name}"),
     ("DELETE", "/templates/{name}"),
     ("POST", "/login:code"),
@@ -404,6 +486,8 @@ const ONCE: [(&str, &str); 13] = [
 pub(crate) async fn prepare() -> TestHead {
     let head = TestHead::new().await;
     head.join("n2", NodeRole::Worker).await;
+    head.join("n3", NodeRole::Worker).await;
+    head.apply(model::Command::SetClusterVersion(2)).await;
     head.request("admin", "PUT", "/projects/secret", "{}")
         .await
         .expect(201);
@@ -423,7 +507,7 @@ pub(crate) async fn prepare() -> TestHead {
 #[tokio::test]
 async fn operation_is_allowed_for_its_roles_only() {
     let head = prepare().await;
-    for (method, _, path, body, access) in ROWS {
+    for &(method, _, path, body, access) in ROWS {
         for (user, allowed) in [
             ("alice", access <= Users),
             ("op", access <= Operators),
@@ -480,7 +564,7 @@ async fn table_covers_every_operation() {
 #[tokio::test]
 async fn only_public_operations_work_without_a_token() {
     let head = prepare().await;
-    for (method, _, path, body, access) in ROWS {
+    for &(method, _, path, body, access) in ROWS {
         let request = request(method, path).body(body.into()).unwrap();
         let response = head.send(request).await;
         assert_eq!(

@@ -116,6 +116,32 @@ fn valid_bodies() -> Vec<(&'static str, &'static str, Value)> {
     ]
 }
 
+fn bodies_of_version_2() -> [(&'static str, &'static str, Value); 5] {
+    let digest = format!("sha256:{}", "07".repeat(32));
+    let part = json!({"digest": digest, "size_bytes": 9, "entries": 2});
+    let schedule = json!({
+        "template": "t", "cron": "*/5 1-3,7 L JAN-MAY 1#2", "time_zone": "Europe/Paris",
+        "overlap": "allow",
+    });
+    let policy = json!({
+        "default_image": "debian:12", "upload_quota_bytes": 100, "build_network": "bridge",
+        "upload_retention_seconds": 7200, "conda_channels": ["conda-forge"],
+    });
+    let environment = json!({"name": "requirements.txt", "content": "six[a]>=1", "image": "a"});
+    let sheet = json!({"argv": ["true"], "columns": ["a", "b"], "rows": [["1", "2"]]});
+    [
+        ("PUT", "/schedules/s", schedule),
+        ("PUT", "/policy/software", policy),
+        (
+            "POST",
+            "/uploads",
+            json!({"name": "n", "kind": "entries", "parts": [part]}),
+        ),
+        ("POST", "/environments", environment),
+        ("POST", "/jobs", sheet),
+    ]
+}
+
 fn random_value(rng: &mut Rng) -> Value {
     let texts = [
         "",
@@ -205,10 +231,15 @@ fn serialize(body: &Value, rng: &mut Rng) -> Vec<u8> {
 #[tokio::test(start_paused = true)]
 async fn mutated_body_causes_no_server_error() {
     let head = TestHead::new().await;
+    head.apply(model::Command::SetClusterVersion(2)).await;
     let job = head.submit("alice").await;
     head.run(job, 0).await;
     let mut rng = Rng::new("mutated_body_causes_no_server_error");
-    let templates = valid_bodies();
+    head.request("admin", "PUT", "/templates/t", r#"{"argv":["true"]}"#)
+        .await
+        .expect(201);
+    let mut templates = valid_bodies();
+    templates.extend(bodies_of_version_2());
     let mut status_counts = std::collections::BTreeMap::new();
     for _ in 0..CASES {
         let (method, path, template) = rng.pick(&templates);
@@ -311,6 +342,7 @@ fn random_path(path: &str, operation: &Value, rng: &mut Rng) -> String {
 #[tokio::test(start_paused = true)]
 async fn random_path_or_query_causes_no_server_error() {
     let head = TestHead::new().await;
+    head.apply(model::Command::SetClusterVersion(2)).await;
     let job = head.submit("alice").await;
     head.run(job, 0).await;
     head.submit("alice").await;

@@ -10,6 +10,8 @@ async fn job_of_another_user_is_not_found() {
         ("GET", ""),
         ("GET", "/wait?timeout=1"),
         ("GET", "/logs"),
+        ("GET", "/tasks"),
+        ("GET", "/tasks/files"),
         ("GET", "/session"),
         ("GET", "/files"),
         ("GET", "/files/archive"),

@@ -299,3 +299,32 @@ async fn guessing_is_throttled_while_a_later_provider_is_unavailable() {
     }
     panic!("no login was throttled");
 }
+
+#[tokio::test]
+async fn schedule_waits_for_the_provider_and_ends_with_the_account() {
+    let fixture = Fixture::new().await;
+    let head = &fixture.head;
+    fixture.login("ada", "enigma").await.expect(200);
+    crate::schedules::create(head, "ada", "0 2 * * *", "UTC", "allow").await;
+    let runs_after = async |mode, time| {
+        fixture.set_mode(mode);
+        crate::schedules::tick(head, time).await;
+        fixture.set_mode("ok");
+        head.request("ada", "GET", "/schedules/s", "")
+            .await
+            .expect(200)["runs"]
+            .clone()
+    };
+    let runs = runs_after("broken", "2025-11-25T02:00Z").await;
+    assert_eq!(
+        runs[0]["reason"],
+        "postponed: identity provider site is unavailable"
+    );
+    let late = json!([{"due_at": "2025-11-25T02:00:00.000Z", "job": 1, "state": "pending"}]);
+    assert_eq!(runs_after("ok", "2025-11-25T02:01Z").await, late);
+    let runs = runs_after("removed", "2025-11-26T02:00Z").await;
+    assert_eq!(
+        runs[0]["reason"],
+        "skipped: the identity provider no longer has the account"
+    );
+}

@@ -2,6 +2,7 @@
 
 pub mod overview;
 pub mod request;
+pub mod schedule;
 mod state;
 pub mod step;
 pub mod tasks;

@@ -1,5 +1,6 @@
 //! Nodes of the cluster.
 
+pub mod image;
 pub mod join_token;
 
 use std::collections::BTreeMap;

@@ -1,6 +1,7 @@
 //! `nodes`: list the nodes of the cluster, or show the details of one.
 
 pub mod admin;
+pub mod images;
 pub mod join_token;
 
 use api_types::nodes::{Alarm, Amount, DesiredRaftRole, Node, NodeList, NodeRole, NodeStatus};

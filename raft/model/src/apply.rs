@@ -145,6 +145,8 @@ impl ApplyContext<'_> {
             Command::SetAlarm(set) => self.set_alarm(set),
             Command::PutTemplate(template) => self.put_template(template),
             Command::RemoveTemplate(remove) => self.remove_template(remove),
+            Command::ChangeSchedule(change) => self.change_schedule(*change),
+            Command::AdvanceSchedule(advance) => self.advance_schedule(*advance),
             Command::ChangeCa(change) => self.change_ca(change),
             Command::ReportCertificate(report) => self.report_certificate(report),
             Command::AuthorizeBackup => Ok(Reply::Done),

@@ -5,6 +5,7 @@
 mod audit;
 mod jobs;
 mod reply;
+mod schedule;
 mod upload;
 
 use alloc::boxed::Box;
@@ -21,6 +22,7 @@ pub use jobs::{
     Preemption, SubmitJobs, UpdateAttempts, UpdateJobs,
 };
 pub use reply::{CancelResult, ObjectKind, PlacementError, Rejection, Reply, UpdateResult};
+pub use schedule::{AdvanceSchedule, ChangeSchedule, RunAction, ScheduleChange};
 pub use upload::{ChangeUpload, UploadChange};
 
 use crate::cluster::certificate::{CaChange, ReportCertificate};
@@ -181,6 +183,10 @@ pub enum Command {
     ChangeUpload(#[serde(with = "versioned::VariantSince::<2>")] Box<ChangeUpload>),
     /// Sets the policy for uploads, environments and the default image.
     SetSoftwarePolicy(#[serde(with = "versioned::VariantSince::<2>")] Box<SoftwarePolicy>),
+    /// Creates, updates, pauses, resumes or removes a schedule.
+    ChangeSchedule(#[serde(with = "versioned::VariantSince::<2>")] Box<ChangeSchedule>),
+    /// Submits the job of a schedule and sets its next run, in one entry.
+    AdvanceSchedule(#[serde(with = "versioned::VariantSince::<2>")] Box<AdvanceSchedule>),
 }
 
 impl Command {
@@ -196,7 +202,10 @@ impl Command {
                 UploadChange::Create { .. } | UploadChange::Build { .. }
             );
         }
-        matches!(self, Command::SubmitJobs(_) | Command::ImportJobs(_))
+        matches!(
+            self,
+            Command::SubmitJobs(_) | Command::ImportJobs(_) | Command::AdvanceSchedule(_)
+        )
     }
 }
 

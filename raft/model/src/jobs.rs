@@ -15,6 +15,7 @@ pub mod image;
 pub mod index_set;
 pub mod query;
 pub mod retry;
+pub mod schedule;
 pub mod signal;
 pub mod spec;
 pub mod task;

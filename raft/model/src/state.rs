@@ -21,6 +21,7 @@ mod journal;
 mod notifications;
 mod quotas;
 mod records;
+mod schedules;
 mod scheduling;
 mod secrets;
 mod staging;
@@ -41,6 +42,7 @@ use crate::history::PurgePoints;
 use crate::id::{ClusterId, JobId, NodeId, TaskId};
 use crate::jobs::Job;
 use crate::jobs::dependency::{FinishedParent, Trigger};
+use crate::jobs::schedule::Schedule;
 use crate::jobs::spec::JobSpec;
 use crate::jobs::template::Template;
 use crate::limits;
@@ -101,6 +103,7 @@ pub struct State {
     pub(crate) associations: Map<UserName, Map<String, Association>>,
     pub(crate) alarms: Map<String, Alarm>,
     pub(crate) templates: Map<(UserName, String), Template>,
+    pub(crate) schedules: Map<(UserName, String), Schedule>,
     pub(crate) authority: Arc<Authority>,
     pub(crate) uploads: Uploads,
     /// Specs that were loaded before their jobs; empty once loading is complete.

@@ -138,6 +138,9 @@ tables! {
     /// Uploads by user and id.
     Upload(#[serde(with = "versioned::VariantSince::<2>")] user: UserName, id: Digest)
         = b'U', "upload";
+    /// Schedules by user and name.
+    Schedule(#[serde(with = "versioned::VariantSince::<2>")] user: UserName, name: String)
+        = b'c', "schedule";
 }
 
 fn join(parts: &[&dyn KeyPart]) -> Vec<u8> {

@@ -16,6 +16,18 @@ pub enum Compat {
     Legacy,
 }
 
+/// What a schedule does if its previous job has not finished.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Overlap {
+    /// Submits no job at this time.
+    #[default]
+    Skip,
+    /// Submits another job.
+    Allow,
+}
+
 /// Container network.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(ToSchema))]

@@ -325,6 +325,14 @@ pub const TEMPLATES_MAX: usize = 10_000;
 pub const TEMPLATES_PER_USER_MAX: usize = 50;
 /// Bytes of the job request in a template.
 pub const TEMPLATE_BYTES_MAX: usize = 64 << 10;
+/// Schedules in the whole cluster.
+pub const SCHEDULES_MAX: usize = 10_000;
+/// Schedules of one user.
+pub const SCHEDULES_PER_USER_MAX: usize = 20;
+/// Runs that a schedule remembers.
+pub const SCHEDULE_RUNS_MAX: usize = 10;
+/// Bytes of a cron expression.
+pub const CRON_BYTES_MAX: usize = 256;
 /// Shortest password, in bytes.
 pub const PASSWORD_BYTES_MIN: usize = 8;
 /// Longest password, in bytes.

@@ -117,6 +117,7 @@ impl Authorize for StreamRequest {
             StreamRequest::Files(_)
             | StreamRequest::JobSession(_)
             | StreamRequest::Diagnostics
+            | StreamRequest::Images
             | StreamRequest::RequestId(_)
             | StreamRequest::Log { .. }
             | StreamRequest::Usage { .. }

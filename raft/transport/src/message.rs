@@ -75,6 +75,10 @@ pub enum StreamRequest {
     /// Head to worker: the ID of the API request that is the cause of this stream, for the log. The
     /// actual request follows.
     RequestId(String),
+    /// Head to worker: requests the public images of the node. The response is one
+    /// `Option<`[`NodeImages`]`>`, `None` if its engine fails.
+    #[serde(with = "versioned::UnitVariantSince::<2>")]
+    Images,
 }
 
 /// What a worker sends when it opens a session.
@@ -248,6 +252,10 @@ pub struct Diagnostics {
     /// The latest lines of the log, oldest first.
     pub log: String,
 }
+
+/// The images on a node that every user may run: the normalized reference and the bytes of each.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct NodeImages(#[serde(deserialize_with = "bounded::images")] pub Vec<(String, u64)>);
 
 /// What a joining node sends on the join protocol.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -47,6 +47,7 @@ async fn serve_secret(
             | StreamRequest::Files(_)
             | StreamRequest::JobSession(_)
             | StreamRequest::Diagnostics
+            | StreamRequest::Images
             | StreamRequest::RequestId(_)
             | StreamRequest::Log { .. }
             | StreamRequest::Usage { .. }

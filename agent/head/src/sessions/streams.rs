@@ -21,6 +21,7 @@ pub(super) async fn open(
             | StreamRequest::Files(_)
             | StreamRequest::JobSession(_)
             | StreamRequest::Diagnostics
+            | StreamRequest::Images
             | StreamRequest::RequestId(_)
             | StreamRequest::Log { .. }
             | StreamRequest::Usage { .. }

@@ -15,7 +15,9 @@ use agent_core::runtime_error::{RuntimeError, first_line};
 use bollard::Docker;
 use bollard::auth::DockerCredentials;
 use bollard::errors::Error;
-use bollard::models::{ContainerCreateBody, ContainerInspectResponse, NetworkCreateRequest};
+use bollard::models::{
+    ContainerCreateBody, ContainerInspectResponse, ImageSummary, NetworkCreateRequest,
+};
 use bollard::query_parameters as query;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt};
@@ -220,6 +222,14 @@ impl Engine {
             Err(ApiError::Status { status: 404, .. }) => Ok(None),
             Err(error) => Err(error.into_runtime_error("inspect image")),
         }
+    }
+
+    /// All images on this node.
+    pub(super) async fn images(&self) -> Result<Vec<ImageSummary>, RuntimeError> {
+        let request = self.docker.list_images(None::<query::ListImagesOptions>);
+        with_timeout("list images", self.timeouts.call, request)
+            .await
+            .map_err(|error| error.into_runtime_error("list images"))
     }
 
     /// Gives an image another reference, which must have a tag.

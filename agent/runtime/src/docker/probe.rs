@@ -20,7 +20,7 @@ use super::{DockerRuntime, container};
 use crate::shim::container::executable;
 
 /// The empty image.
-const IMAGE: &str = "godocker/probe:1";
+pub(super) const IMAGE: &str = "godocker/probe:1";
 /// Subdirectory of the shims that the container mounts.
 const MOUNT_SOURCE: &str = "probe";
 /// Memory limit in bytes: more than the smallest that the engine allows.

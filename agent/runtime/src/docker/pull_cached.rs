@@ -26,7 +26,7 @@ const TEMPORARY_PUBLIC: &str = "godocker-public-";
 /// The same for a pull with credentials.
 const TEMPORARY_PRIVATE: &str = "godocker-private-";
 /// Beginning of the tag that stands for a digest.
-const DIGEST_TAG: &str = "godocker-sha256-";
+pub(super) const DIGEST_TAG: &str = "godocker-sha256-";
 
 /// True for the name that a private image of another repository than `requested` has until its
 /// pull is complete.

@@ -79,6 +79,7 @@ async fn try_handle(
             drop(permit);
             return super::job_session::serve(client, request, stream).await;
         }
+        Some(StreamRequest::Images) => stream.sender.send(&client.runner.images().await).await?,
         Some(StreamRequest::Diagnostics) => stream.sender.send(&(client.diagnostics)()).await?,
         Some(
             StreamRequest::Session(_) | StreamRequest::Secrets(_) | StreamRequest::RequestId(_),

@@ -1,5 +1,6 @@
 //! A mock backend whose responses are set by the test.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -36,6 +37,8 @@ pub const CA_EXPIRES_AT: Timestamp = Timestamp(NOW.0 + 365 * 86_400_000);
 /// The request with its input, and the output.
 pub type MockSession = (OpenSession, mpsc::Sender<Output>);
 
+pub type ImageSizes = Vec<(String, u64)>;
+
 pub struct MockBackend {
     store: Arc<MemoryStore>,
     /// The stdout of every attempt, or the error of reading it.
@@ -58,6 +61,9 @@ pub struct MockBackend {
     pub mode: Mutex<BackendMode>,
     /// The current time. Changes only if a test sets it.
     pub now: Mutex<Timestamp>,
+    pub is_clock_confirmed: Mutex<bool>,
+    /// The images of the nodes that respond.
+    pub images: Mutex<BTreeMap<NodeId, ImageSizes>>,
     /// The log requests received.
     pub requested: Mutex<Vec<LogRequest>>,
     /// The job owners of the usage requests received.
@@ -98,6 +104,8 @@ impl MockBackend {
             sessions: Mutex::default(),
             mode: Mutex::default(),
             now: Mutex::new(NOW),
+            is_clock_confirmed: Mutex::new(true),
+            images: Mutex::default(),
             requested: Mutex::default(),
             usage_requests: Mutex::default(),
         }
@@ -193,6 +201,17 @@ impl Backend for MockBackend {
 
     fn diagnostics(&self, _: NodeId) -> BoxFuture<'_, Result<NodeDiagnostics, BackendError>> {
         Box::pin(async { Ok(NodeDiagnostics::default()) })
+    }
+
+    fn images(&self, node: NodeId) -> BoxFuture<'_, Option<ImageSizes>> {
+        Box::pin(async move {
+            self.hang_or_panic().await;
+            self.images.lock().unwrap().get(&node).cloned()
+        })
+    }
+
+    fn check_clock(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async { *self.is_clock_confirmed.lock().unwrap() })
     }
 
     fn counters(&self) -> Counters {

@@ -11,6 +11,7 @@ pub(super) mod finish;
 pub(super) mod idle;
 pub(super) mod outcome;
 pub(super) mod retry;
+pub(super) mod schedule;
 pub(super) mod submit;
 pub(super) mod template;
 pub(super) mod update;

@@ -169,6 +169,9 @@ pub enum ObjectKind {
     Reservation,
     /// A template.
     Template,
+    /// A schedule.
+    #[serde(with = "versioned::UnitVariantSince::<2>")]
+    Schedule,
 }
 
 impl fmt::Display for ObjectKind {
@@ -188,6 +191,7 @@ impl fmt::Display for ObjectKind {
             ObjectKind::Volume => "volume",
             ObjectKind::Reservation => "reservation",
             ObjectKind::Template => "template",
+            ObjectKind::Schedule => "schedule",
         })
     }
 }

@@ -54,6 +54,7 @@ impl State {
             RecordKey::Template(user, name) => self.template(user, name).map(encode),
             RecordKey::UnneededJobs(word) => self.unneeded_jobs.get(word).map(encode),
             RecordKey::Upload(user, id) => self.uploads.get(user, *id).map(encode),
+            RecordKey::Schedule(user, name) => self.schedule(user, name).map(encode),
             RecordKey::Authority => self.stored_authority().map(encode),
         }
     }
@@ -121,6 +122,9 @@ impl State {
             }
             RecordKey::UnneededJobs(word) => self.unneeded_jobs.insert_mut(word, decode(bytes)?),
             RecordKey::Upload(user, id) => self.uploads.put(&user, id, decode(bytes)?),
+            RecordKey::Schedule(user, name) => {
+                self.schedules.insert_mut((user, name), decode(bytes)?)
+            }
             RecordKey::Authority => self.authority = Arc::new(decode(bytes)?),
         }
         Ok(())
@@ -183,6 +187,9 @@ impl State {
                     .of(user)
                     .map(|(id, _)| RecordKey::Upload(user.clone(), id))
             })),
+            Table::Schedule => keys(&self.schedules, |(user, name)| {
+                RecordKey::Schedule(user, name)
+            }),
             Table::Authority => {
                 Box::new((self.stored_authority().into_iter()).map(|_| RecordKey::Authority))
             }

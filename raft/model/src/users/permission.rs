@@ -36,6 +36,7 @@ impl Command {
             Command::UpdateJobs(update) => own(Scope::Jobs, &update.by),
             Command::ControlJobs(control) => own(Scope::Jobs, &control.by),
             Command::ChangeUpload(change) => own(Scope::Jobs, &change.user),
+            Command::ChangeSchedule(change) => own(Scope::Jobs, &change.user),
             Command::PutTemplate(template) => own(Scope::Jobs, &template.user),
             Command::RemoveTemplate(remove) => own(Scope::Jobs, &remove.user),
             Command::MarkJobLost(mark) => as_role(Role::Operator, Subject::Caller(&mark.by)),
@@ -87,6 +88,7 @@ impl Command {
             | Command::RegisterNode(_)
             | Command::UpdateNodeStatus(_)
             | Command::RedeemJoinToken(_)
+            | Command::AdvanceSchedule(_)
             | Command::Expire
             | Command::SetAlarm(_)
             | Command::RecordBackup(_)

@@ -43,7 +43,8 @@ pub(crate) fn commands(samples: &mut Samples) {
         SetAnnouncement,
         PutTemplate, RemoveTemplate,
         ChangeCa, ReportCertificate,
-        AuthorizeBackup, RecordBackup, Recover, ImportJobs, ChangeUpload, SetSoftwarePolicy);
+        AuthorizeBackup, RecordBackup, Recover, ImportJobs, ChangeUpload, SetSoftwarePolicy,
+        ChangeSchedule, AdvanceSchedule);
     samples.put_all(all, &values(), &form());
 }
 
@@ -53,6 +54,7 @@ pub(crate) fn values() -> Vec<Command> {
         jobs(),
         nodes(),
         crate::upload_fixtures::commands(),
+        crate::schedule_fixtures::commands(),
         accounts(),
         projects_and_identities(),
         requests(),
@@ -365,7 +367,7 @@ fn accounts() -> Vec<Command> {
 
 fn object_kinds(samples: &mut Samples) {
     let all = variants!(ObjectKind: Attempt, IdentityProvider, Job, JoinToken, SshKey, Node,
-        Project, Queue, Secret, Token, User, Volume, Reservation, Template);
+        Project, Queue, Secret, Token, User, Volume, Reservation, Template, Schedule);
     let kinds = [
         ObjectKind::Attempt,
         ObjectKind::IdentityProvider,
@@ -381,6 +383,7 @@ fn object_kinds(samples: &mut Samples) {
         ObjectKind::Volume,
         ObjectKind::Reservation,
         ObjectKind::Template,
+        ObjectKind::Schedule,
     ];
     samples.put_all(all, &kinds, &form());
 }

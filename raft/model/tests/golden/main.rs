@@ -10,6 +10,7 @@ mod notification_fixtures;
 mod permissions;
 mod policy_fixtures;
 mod records;
+mod schedule_fixtures;
 mod scheduling_fixtures;
 mod upload_fixtures;
 

@@ -19,6 +19,8 @@ const TABLE: &str = "
     ControlJobs jobs user
     PutTemplate jobs user
     ChangeUpload jobs user
+    ChangeSchedule jobs user
+    AdvanceSchedule - -
     RemoveTemplate jobs user
     MarkJobLost admin operator
     DrainNode admin operator

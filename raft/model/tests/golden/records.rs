@@ -169,6 +169,7 @@ fn record(samples: &mut Samples, table: Table) {
         Table::IdentityProvider => samples.put(name, &identity_provider(), &form()),
         Table::SshKey => samples.put(name, &ssh_key(), &form()),
         Table::Secret => samples.put(name, &secret(), &form()),
+        Table::Schedule => samples.put(name, &crate::schedule_fixtures::schedule(), &form()),
         Table::Upload => crate::upload_fixtures::records(samples, name),
         Table::Task => tasks(samples, name),
         Table::UnsuccessfulJobs | Table::UnneededJobs => samples.put(name, &0x8001_u64, &form()),
@@ -335,7 +336,7 @@ pub(crate) fn keys(samples: &mut Samples) {
     let all = variants!(RecordKey: Meta, Policy, User, Token, JoinToken, Volume, Node, Spec, Job,
         IdempotencyKey, NodeCondition, Project, Queue, UsageHistory, IdentityProvider, SshKey,
         Secret, Task, UnsuccessfulJobs, FinishedParent, DiskUsage, Outbox, Reservation, Association,
-        Alarm, Template, Authority, UnneededJobs, Upload);
+        Alarm, Template, Authority, UnneededJobs, Upload, Schedule);
     let keys = [
         RecordKey::Meta,
         RecordKey::Policy,
@@ -368,6 +369,7 @@ pub(crate) fn keys(samples: &mut Samples) {
         RecordKey::Authority,
         RecordKey::UnneededJobs(4),
         RecordKey::Upload("alice".into(), crate::upload_fixtures::ID),
+        RecordKey::Schedule("alice".into(), "nightly".into()),
     ];
     let form = Codec {
         encode: |key: &RecordKey| [key.table().name().as_bytes(), b"=", &key.bytes()].concat(),

@@ -26,6 +26,10 @@ pub(super) fn attempts<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Attempt
     list(from, limits::ATTEMPTS_MAX)
 }
 
+pub(super) fn images<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<(String, u64)>, D::Error> {
+    list(from, limits::NODE_IMAGES_MAX)
+}
+
 pub(super) fn usage_points<'de, D: Deserializer<'de>>(
     from: D,
 ) -> Result<Vec<UsagePoint>, D::Error> {

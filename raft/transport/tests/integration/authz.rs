@@ -111,6 +111,7 @@ impl Message {
             Message::ToWorker(ToWorker::ConnectData),
             Message::Stream(StreamRequest::Samples(SamplesRequest::Latest(Vec::new()))),
             Message::Stream(StreamRequest::Diagnostics),
+            Message::Stream(StreamRequest::Images),
             Message::Stream(StreamRequest::RequestId("7f3a".into())),
         ]
     }
@@ -165,6 +166,7 @@ impl Message {
             Message::Stream(StreamRequest::Usage { .. }) => "usage",
             Message::Stream(StreamRequest::Samples(_)) => "samples",
             Message::Stream(StreamRequest::Diagnostics) => "diagnostics",
+            Message::Stream(StreamRequest::Images) => "node images",
             Message::Stream(StreamRequest::RequestId(_)) => "request id",
             Message::ToHead(ToHead::Heartbeat(_)) => "heartbeat",
             Message::ToHead(ToHead::Attempts { .. }) => "attempts",
@@ -379,6 +381,7 @@ async fn node_accepts_only_messages_head_messages() {
         "usage on data",
         "samples on data",
         "diagnostics on data",
+        "node images on data",
         "request id on data",
     ];
     assert_eq!(accepted, set(&expected));

@@ -100,11 +100,12 @@ fn stream_requests(samples: &mut Samples) {
         StreamRequest::JobSession(job_session::request()),
         StreamRequest::Diagnostics,
         StreamRequest::RequestId("7f3a".into()),
+        StreamRequest::Images,
     ];
     samples.put_all(
         variants!(
             StreamRequest: Session, Secrets, Files, Log, Usage, Samples, JobSession, Diagnostics,
-            RequestId
+            RequestId, Images
         ),
         &stream_requests,
         &framed(),
@@ -126,6 +127,8 @@ fn stream_requests(samples: &mut Samples) {
         log: "starting".into(),
     };
     samples.put("diagnostics", &diagnostics, &framed());
+    let images = transport::message::NodeImages(vec![("quay.io/a/b:1".into(), 70_000)]);
+    samples.put("node_images", &Some(images), &framed());
 }
 
 fn usage_samples(samples: &mut Samples) {

@@ -166,6 +166,7 @@ impl ApplyContext<'_> {
         };
         self.record_for_dependents(&finished);
         self.notify_of_end(&finished);
+        self.record_for_schedule(&finished);
         self.changes.finished_jobs.push(finished);
         self.emit(Event::JobFinished {
             job: id,

@@ -42,6 +42,17 @@ impl ApplyContext<'_> {
         &mut self,
         remove: RemoveTemplate,
     ) -> Result<Reply, Rejection> {
+        let using = self
+            .state
+            .schedules_of(&remove.user)
+            .find(|schedule| schedule.spec.template == remove.name);
+        if let Some(schedule) = using {
+            let what = format!(
+                "schedule {} uses this template: remove the schedule first",
+                schedule.name
+            );
+            return Err(Rejection::Conflict { what });
+        }
         let key = (remove.user, remove.name);
         if !self.state.templates.remove_mut(&key) {
             return Err(not_found(ObjectKind::Template, key.1));

@@ -1,0 +1,72 @@
+//! Schedules: templates that the cluster submits at the times of a cron expression.
+
+pub use primitives::Overlap;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::state::JobState;
+
+/// Request body of `PUT /schedules/{name}`.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ScheduleRequest {
+    /// The name of one of the caller's templates. Each run reads it again.
+    pub template: String,
+    /// Minute, hour, day of the month, month and day of the week, for example `0 2 * * *`.
+    pub cron: String,
+    /// The IANA name of a time zone, for example `Europe/Paris` or `UTC`.
+    pub time_zone: String,
+    /// What happens if the previous job has not finished. Default: `skip`.
+    #[serde(default)]
+    pub overlap: Overlap,
+}
+
+/// A schedule. Only its owner can see it.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct Schedule {
+    /// Schedule name.
+    pub name: String,
+    /// The template that it submits.
+    pub template: String,
+    /// The cron expression.
+    pub cron: String,
+    /// The time zone of the expression.
+    pub time_zone: String,
+    /// What happens if the previous job has not finished.
+    pub overlap: Overlap,
+    /// True if it submits nothing until it is resumed.
+    pub paused: bool,
+    /// Time of the next run. Absent while it is paused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_run_at: Option<String>,
+    /// The last 10 runs, newest first.
+    pub runs: Vec<ScheduleRun>,
+}
+
+/// What a schedule did when it was due.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ScheduleRun {
+    /// Time at which it was due.
+    pub due_at: String,
+    /// The job that it submitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<u64>,
+    /// The state of that job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<JobState>,
+    /// Why it has submitted no job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+/// Response of `GET /schedules`.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ScheduleList {
+    /// The caller's schedules, ordered by name.
+    pub items: Vec<Schedule>,
+}
+
+/// The name of the template that belongs to a schedule, and is removed with it.
+pub fn own_template(schedule: &str) -> String {
+    format!("schedule.{schedule}")
+}
