@@ -6,9 +6,8 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fs::{File, TryLockError};
+use std::fs::{File, OpenOptions, TryLockError};
 use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -18,6 +17,9 @@ use serde::{Deserialize, Serialize};
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::limits::{CONFIG_BYTES_MAX, LOCK_RETRY_INTERVAL, LOCK_TIMEOUT};
+
+/// The variable with the user's home directory.
+pub const HOME_VARIABLE: &str = if cfg!(windows) { "USERPROFILE" } else { "HOME" };
 
 /// Contents of `config.toml`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -82,25 +84,32 @@ impl ConfigFiles {
     /// Uses `GOCTL_CONFIG`, or `goctl/config.toml` in the user's configuration directory.
     ///
     /// # Errors
-    /// Returns an error if none of `GOCTL_CONFIG`, `XDG_CONFIG_HOME` and `HOME` is set.
+    /// Returns an error if no variable names the file or that directory.
     pub fn of(environment: &Environment) -> Result<ConfigFiles, CliError> {
         if let Some(path) = environment.get("GOCTL_CONFIG") {
             return Ok(ConfigFiles {
                 config: path.into(),
             });
         }
+        // Unlike APPDATA, this directory is not copied to a server with a roaming profile.
+        let (variable, below) = if cfg!(windows) {
+            ("LOCALAPPDATA", "")
+        } else {
+            ("HOME", ".config")
+        };
         let home = environment
-            .get("HOME")
-            .map(|home| Path::new(home).join(".config"));
+            .get(variable)
+            .map(|home| Path::new(home).join(below));
         let base = environment
             .get("XDG_CONFIG_HOME")
             .map(PathBuf::from)
             .or(home);
         match base {
             Some(base) => Ok(ConfigFiles {
-                config: base.join("goctl/config.toml"),
+                config: base.join("goctl").join("config.toml"),
             }),
-            None => Err(CliError::failed("HOME is not set").hint("set GOCTL_CONFIG to a path")),
+            None => Err(CliError::failed(format!("{variable} is not set"))
+                .hint("set GOCTL_CONFIG to a path")),
         }
     }
 
@@ -164,9 +173,7 @@ impl ConfigFiles {
         let invalid =
             |error: std::io::Error| CliError::failed(format!("{}: {error}", path.display()));
         create_parent_dir(&path).map_err(invalid)?;
-        let mut options = std::fs::OpenOptions::new();
-        let options = options.write(true).create(true).truncate(false).mode(0o600);
-        let file = options.open(&path).map_err(invalid)?;
+        let file = private_file().open(&path).map_err(invalid)?;
         let deadline = Instant::now() + LOCK_TIMEOUT;
         loop {
             match file.try_lock() {
@@ -264,13 +271,7 @@ pub fn write_text(path: &Path, text: &str) -> Result<(), CliError> {
     }
     let temp = path.with_extension(format!("new-{}", std::process::id()));
     let result = (|| {
-        let mut options = std::fs::OpenOptions::new();
-        let mut file = options
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&temp)?;
+        let mut file = private_file().truncate(true).open(&temp)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
         std::fs::rename(&temp, path)
@@ -279,6 +280,16 @@ pub fn write_text(path: &Path, text: &str) -> Result<(), CliError> {
         drop(std::fs::remove_file(&temp));
         invalid(error.to_string())
     })
+}
+
+/// Options that create a file for the user alone. On Windows it inherits the access control list of
+/// its directory, which is private within the user's profile.
+fn private_file() -> OpenOptions {
+    let mut options = File::options();
+    options.write(true).create(true).truncate(false);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options
 }
 
 /// Creates the parent directory of a file.

@@ -9,6 +9,7 @@ pub mod progress;
 pub mod table;
 
 use std::io::Write;
+#[cfg(unix)]
 use std::os::unix::fs::MetadataExt;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +25,7 @@ use table::{Column, Layout};
 static IS_MID_LINE: AtomicBool = AtomicBool::new(false);
 
 /// True if standard output and standard error are the same terminal, file or pipe.
+#[cfg(unix)]
 static IS_SAME_FILE: LazyLock<bool> = LazyLock::new(|| {
     let id = |path| {
         let file = std::fs::metadata(path).ok()?;
@@ -31,6 +33,11 @@ static IS_SAME_FILE: LazyLock<bool> = LazyLock::new(|| {
     };
     let stdout = id("/dev/stdout");
     stdout.is_some() && stdout == id("/dev/stderr")
+});
+#[cfg(windows)]
+static IS_SAME_FILE: LazyLock<bool> = LazyLock::new(|| {
+    use std::io::IsTerminal;
+    std::io::stdout().is_terminal() && std::io::stderr().is_terminal()
 });
 
 /// Output format.

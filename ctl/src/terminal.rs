@@ -1,13 +1,13 @@
 //! Connects the standard streams and the terminal of goctl to a session in a job.
 
 pub mod detach_keys;
+mod signals;
 
 use std::io::{self, Read};
 
 use api_types::sessions::terminal::{DEFAULT_COLUMNS, DEFAULT_ROWS};
 use api_types::sessions::{Channel, ClientMessage, DATA_BYTES_MAX, SessionEnd, WindowSize};
 use ratatui::crossterm::terminal::{disable_raw_mode, enable_raw_mode};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
 use crate::client::socket::{Received, Sender, Socket};
@@ -15,13 +15,15 @@ use crate::environment::Environment;
 use crate::error::CliError;
 use crate::output::{write_stderr, write_stdout};
 use detach_keys::DetachKeys;
+pub use signals::{SIGINT, Signals};
 
 /// Undoes what a program may have left behind if its session ends early: colors, alternate screen,
 /// hidden cursor, mouse and focus reports, bracketed paste, and application keys.
 const RESET_MODES: &[u8] =
     b"\x1b[0m\x1b[?1047l\x1b[?25h\x1b[?1000;1002;1003;1004;1006;2004l\x1b[?1l\x1b>";
-/// The number of SIGINT.
-pub const SIGINT: u8 = 2;
+/// How often the size of the terminal is read. Windows has no signal for a change.
+#[cfg(windows)]
+const SIZE_POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(250);
 
 /// The standard streams of goctl, for one session after the other.
 pub struct Console {
@@ -38,12 +40,12 @@ pub struct Console {
 /// Keeps the terminal in raw mode until it is dropped.
 struct RawMode;
 
-/// The signals that would terminate goctl before it has restored the terminal.
-pub struct Signals([Signal; 4]);
-
 impl Console {
     /// Reads no input until [`Console::read_input`].
     pub fn new(environment: &Environment, detach_keys: DetachKeys) -> Console {
+        // This makes the console interpret the escape sequences of the job.
+        #[cfg(windows)]
+        ratatui::crossterm::ansi_support::supports_ansi();
         Console {
             written: (0, 0),
             input: None,
@@ -116,32 +118,6 @@ impl Drop for RawMode {
     }
 }
 
-impl Signals {
-    /// Handles SIGHUP, SIGINT, SIGQUIT and SIGTERM from now on.
-    ///
-    /// # Errors
-    /// Returns the error of the system.
-    pub fn new() -> io::Result<Signals> {
-        Ok(Signals([
-            signal(SignalKind::hangup())?,
-            signal(SignalKind::interrupt())?,
-            signal(SignalKind::quit())?,
-            signal(SignalKind::terminate())?,
-        ]))
-    }
-
-    /// Waits for a signal and returns its number. Cancel safe.
-    pub async fn next(&mut self) -> u8 {
-        let [hangup, interrupt, quit, terminate] = &mut self.0;
-        tokio::select! {
-            _ = hangup.recv() => 1,
-            _ = interrupt.recv() => SIGINT,
-            _ = quit.recv() => 3,
-            _ = terminate.recv() => 15,
-        }
-    }
-}
-
 /// The size of the terminal; the default if there is none, or if it has no size.
 pub fn window_size() -> WindowSize {
     let size = terminal_size::terminal_size().map(|(width, height)| (height.0, width.0));
@@ -166,10 +142,18 @@ fn read_stdin(sender: &mpsc::Sender<io::Result<Vec<u8>>>) {
 
 /// Sends the size of the terminal, now and after each change. Returns only an error.
 async fn send_sizes(sender: &Sender) -> Result<(), CliError> {
-    let mut changes = signal(SignalKind::window_change())?;
+    #[cfg(unix)]
+    let mut changes =
+        tokio::signal::unix::signal(tokio::signal::unix::SignalKind::window_change())?;
     loop {
-        sender.message(ClientMessage::Resize(window_size())).await;
+        let size = window_size();
+        sender.message(ClientMessage::Resize(size)).await;
+        #[cfg(unix)]
         changes.recv().await;
+        #[cfg(windows)]
+        while window_size() == size {
+            tokio::time::sleep(SIZE_POLL_INTERVAL).await;
+        }
     }
 }
 

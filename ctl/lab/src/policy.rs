@@ -41,6 +41,9 @@ impl Policy {
             settings.kind = PolicyKind::Fifo;
             (settings.backfill_depth, settings.max_wait) = (1, TIME_LIMIT_MAX);
         } else if let Some(path) = kind.strip_prefix("exec:") {
+            if cfg!(windows) {
+                return Err("exec: needs Linux or macOS; on Windows, run goctl in WSL".into());
+            }
             let path = std::path::absolute(path).map_err(|error| format!("exec: {error}"))?;
             settings.kind = format!("exec:{}", path.display()).parse()?;
         } else {

@@ -8,7 +8,10 @@ use model::command::SubmitJobs;
 use model::jobs::dependency::{After, Condition, Dependency, Parent};
 use model::jobs::spec::JobSpec;
 use model::{Command, JobId, Millis, Reply, Timestamp};
+#[cfg(unix)]
 use plugin::{Planner, Programs};
+#[cfg(windows)]
+use scheduler::Scheduler as Planner;
 use scheduler::estimate::{self, StartEstimate};
 use scheduler::simulation::Simulation;
 
@@ -50,7 +53,10 @@ pub fn replay(
     let mut replay = Replay {
         trace,
         simulation: cluster.start(trace, &policy.settings, START)?,
+        #[cfg(unix)]
         planner: Planner::new(Programs::Any),
+        #[cfg(windows)]
+        planner: Planner::default(),
         schedule: Schedule::default(),
         ids: vec![None; trace.jobs.len()],
         indices: BTreeMap::new(),
@@ -165,6 +171,7 @@ impl Replay<'_> {
             if state.pending_classes().next().is_some() {
                 (self.schedule.plan_seconds).push(began.elapsed().as_secs_f64());
             }
+            #[cfg(unix)]
             if let Some(failure) = self.planner.failure() {
                 return Err(failure.into());
             }

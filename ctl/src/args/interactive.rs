@@ -93,7 +93,8 @@ pub struct Detach {
 #[derive(Args, Debug)]
 #[command(
     after_help = "The job's server may listen on localhost, and the job needs no network. goctl \
-    forwards until Ctrl-C or the end of the job. Other users of this machine can connect too."
+    waits for the job to start, and forwards until Ctrl-C or the end of the job. Other users of \
+    this machine can connect too."
 )]
 pub struct PortForward {
     /// Local IP addresses to listen on [default: 127.0.0.1 and ::1]
@@ -119,11 +120,17 @@ pub struct Ports {
 /// `goctl cp`.
 #[derive(Args, Debug)]
 #[command(override_usage = "goctl cp [OPTIONS] JOB:PATH LOCAL_PATH
-       goctl cp [OPTIONS] LOCAL_PATH JOB:PATH")]
+       goctl cp [OPTIONS] LOCAL_PATH JOB:PATH
+       goctl cp [OPTIONS] VOLUME:PATH LOCAL_PATH
+       goctl cp [OPTIONS] LOCAL_PATH VOLUME:PATH")]
 #[command(
-    after_help = "PATH is a path as the running job sees it; a relative one starts in its working \
-    directory. Directories are copied with their contents, and DIR/. copies only the contents. \
-    Existing files are overwritten. For the directory of a finished job, use goctl files."
+    after_help = "JOB:PATH, such as 42:out.txt, is a path as the running job sees it; a relative \
+    one starts in its working directory. goctl waits for a job that has not started. For a \
+    finished job, use goctl files get.\n\n\
+    VOLUME:PATH, such as data:reads/a.fastq, starts at the top of a volume (see goctl volumes). It \
+    is read and written with your permissions, and needs no job.\n\n\
+    Directories are copied with their contents, and DIR/. copies only the contents. Existing files \
+    are overwritten."
 )]
 pub struct Cp {
     /// File or directory to copy; write a local name with a colon as ./NAME

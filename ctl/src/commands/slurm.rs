@@ -28,6 +28,7 @@ mod sinfo;
 mod squeue;
 mod srun;
 
+use std::env::consts::EXE_SUFFIX;
 use std::ffi::OsString;
 use std::path::Path;
 
@@ -68,6 +69,8 @@ const COMMANDS: [(&str, Command, &Syntax); 9] = [
 /// Turns the command line `sbatch …` into `goctl slurm -- sbatch …`. Others stay unchanged.
 pub fn as_subcommand(mut args: Vec<OsString>) -> Vec<OsString> {
     let program = args.first().and_then(|path| Path::new(path).file_name());
+    let program = program.and_then(|name| name.to_str());
+    let program = program.map(|name| name.strip_suffix(EXE_SUFFIX).unwrap_or(name));
     let mut names = COMMANDS.iter().map(|(name, ..)| *name);
     if let Some(name) = names.find(|name| program.is_some_and(|program| program == *name)) {
         args.splice(..1, ["goctl", "slurm", "--", name].map(OsString::from));
@@ -139,8 +142,8 @@ async fn execute(
 /// Creates a link to this program for each command. Replaces no file.
 fn link(session: &Session, dir: &Path) -> Result<(), CliError> {
     let failed = |path: &Path, error| CliError::failed(format!("{}: {error}", path.display()));
-    let program = std::env::current_exe()?;
-    let mut links = Vec::from(COMMANDS.map(|(name, ..)| dir.join(name)));
+    let program = std::env::current_exe()?.canonicalize()?;
+    let mut links = Vec::from(COMMANDS.map(|(name, ..)| dir.join(format!("{name}{EXE_SUFFIX}"))));
     links.retain(|link| !link.canonicalize().is_ok_and(|target| target == program));
     if let Some(other) = links.iter().find(|link| link.symlink_metadata().is_ok()) {
         let message = format!("{} exists and is another program", other.display());
@@ -149,7 +152,12 @@ fn link(session: &Session, dir: &Path) -> Result<(), CliError> {
     }
     std::fs::create_dir_all(dir).map_err(|error| failed(dir, error))?;
     for link in &links {
+        #[cfg(unix)]
         std::os::unix::fs::symlink(&program, link).map_err(|error| failed(link, error))?;
+        #[cfg(windows)]
+        std::os::windows::fs::symlink_file(&program, link).map_err(|error| {
+            failed(link, error).hint("links need Developer Mode; or use goctl slurm COMMAND")
+        })?;
     }
     let text = format!("Slurm's commands are in {}: add it to PATH", dir.display());
     session.output.status(&text);

@@ -94,11 +94,17 @@ pub async fn submit_request(
     let finished = Box::pin(wait::or_interrupt(wait, || wait::detached(id))).await;
     let finished = finished.map_err(|error| wait::timed_out_following(error, id))?;
     session.output.status(&outcome::describe(&finished));
-    finish(session, &finished, downloads).await
+    finish(session, &finished, downloads, false).await
 }
 
 /// Downloads the results of a finished job, and returns its exit code.
-async fn finish(session: &Session, job: &Job, downloads: &[String]) -> Result<u8, CliError> {
+async fn finish(
+    session: &Session,
+    job: &Job,
+    downloads: &[String],
+    has_printed_output: bool,
+) -> Result<u8, CliError> {
+    Box::pin(super::failures::report(session, job, has_printed_output)).await;
     let exit_code = outcome::exit_code(job, session.environment.cli_error_code());
     match Box::pin(download::results(session, job.reference(), downloads)).await {
         Err(error) if exit_code == 0 || error.kind == ErrorKind::Interrupted => return Err(error),
@@ -134,6 +140,7 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
         ));
     }
     let follow = client.with_timeout(async {
+        Box::pin(crate::commands::files::build::follow(session, &request)).await?;
         if request.is_array() {
             return Box::pin(follow_array(session, id)).await;
         }
@@ -151,7 +158,7 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
     if exit_code != 0 || finished.oom_killed || request.is_array() {
         session.output.status(&outcome::describe(&finished));
     }
-    finish(session, &finished, downloads).await
+    finish(session, &finished, downloads, true).await
 }
 
 /// Shows how far an array is until it has finished, and then prints the output of its tasks.
@@ -216,10 +223,17 @@ pub(crate) async fn cancel(client: &Client, id: JobRef) -> CliError {
 }
 
 /// True if data waits in a pipe or a file. Reads nothing: a loop in a shell may share the input.
+#[cfg(unix)]
 fn has_unread_input() -> bool {
     let stdin = std::io::stdin();
     !std::io::IsTerminal::is_terminal(&stdin)
         && rustix::io::ioctl_fionread(stdin).is_ok_and(|bytes| bytes > 0)
+}
+
+/// On Windows, the standard library cannot look into a pipe without reading it.
+#[cfg(windows)]
+fn has_unread_input() -> bool {
+    false
 }
 
 /// Loads the program and applies the options.

@@ -7,13 +7,14 @@ use std::cell::Cell;
 use std::fmt::Display;
 use std::io;
 
+use api_types::jobs::JobRef;
 use api_types::sessions::{DATA_BYTES_MAX, ExecRequest, Program, SessionRequest};
 use russh_sftp::client::error::Error;
 use russh_sftp::client::{Config, RawSftpSession, SftpSession};
 use tokio::io::DuplexStream;
 
 use super::enter;
-use crate::args::files::VolumePath;
+use crate::args::files::{VolumePath, without_dots};
 use crate::args::interactive::{Cp, Location};
 use crate::client::socket::ended;
 use crate::commands::files::volume_files;
@@ -42,7 +43,7 @@ struct Transfer<S> {
 /// `goctl cp`.
 ///
 /// # Errors
-/// Returns an error if the job is not running, or if any file was not copied.
+/// Returns an error if the job has finished, or if any file was not copied.
 pub async fn cp(session: &Session, args: &Cp) -> Result<(), CliError> {
     match (&args.source, &args.destination) {
         (Location::Job(job, from), Location::Local(to)) => {
@@ -50,11 +51,15 @@ pub async fn cp(session: &Session, args: &Cp) -> Result<(), CliError> {
                 let sftp = RawSftpSession::new_with_config(stream, config);
                 sftp.init().await.map(|_| sftp)
             };
-            run(session, job, open, async |it| it.download(from, to).await).await
+            let id = running(session, job, |id| get_command(id, from)).await?;
+            run(session, id, open, async |it| it.download(from, to).await).await
         }
         (Location::Local(from), Location::Job(job, to)) => {
             let open = SftpSession::new_with_config;
-            run(session, job, open, async |it| it.upload(from, to).await).await
+            // A mistyped name is reported before the wait for the job.
+            from.metadata().map_err(local_error(from))?;
+            let id = running(session, job, enter::list_command).await?;
+            run(session, id, open, async |it| it.upload(from, to).await).await
         }
         (Location::Local(from), Location::Local(to)) => {
             let in_volume = |path: &std::path::Path| VolumePath::parse(path.to_str()?);
@@ -78,20 +83,38 @@ pub async fn cp(session: &Session, args: &Cp) -> Result<(), CliError> {
     }
 }
 
-async fn run<S>(
+async fn running(
     session: &Session,
     job: &Selector,
+    files_command: impl FnOnce(JobRef) -> String,
+) -> Result<JobRef, CliError> {
+    let id = resolve::one(session.client()?, job).await?;
+    Box::pin(enter::wait_running(session, id, &files_command(id))).await?;
+    Ok(id)
+}
+
+/// The command that downloads a path from a finished job, of which only the job directory is left.
+fn get_command(id: JobRef, path: &str) -> String {
+    let is_in_work = !path.starts_with('/') && !path.split('/').any(|part| part == "..");
+    let path = without_dots(&join("work", if is_in_work { path } else { "" }));
+    format!(
+        "goctl files get {id} {}",
+        shlex::try_quote(&path).unwrap_or_default()
+    )
+}
+
+async fn run<S>(
+    session: &Session,
+    id: JobRef,
     open: impl AsyncFnOnce(DuplexStream, Config) -> Result<S, Error>,
     copy: impl AsyncFnOnce(&Transfer<S>) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
     let client = session.client()?;
-    let id = resolve::one(client, job).await?;
     let request = SessionRequest::Exec(ExecRequest {
         program: Program::Sftp,
         env: [].into(),
         terminal: None,
     });
-    enter::check(client, id).await?;
     let socket = client.open_session(id, None, &request).await?;
     // The pipe outlives the session, so that its end is reported once and not for every file.
     let (near, mut far) = tokio::io::duplex(DATA_BYTES_MAX);
@@ -142,7 +165,9 @@ fn join(directory: &str, name: &str) -> String {
 
 /// True if the name, joined to a directory, is an entry of that directory.
 fn is_file_name(name: &str) -> bool {
-    !matches!(name, "" | "." | "..") && !name.contains(['/', '\0'])
+    // Windows drops dots and spaces from the end of a name.
+    let is_special = cfg!(windows) && (name.contains(['\\', ':']) || name.ends_with(['.', ' ']));
+    !matches!(name, "" | "." | "..") && !name.contains(['/', '\0']) && !is_special
 }
 
 /// The job chooses the paths and texts in errors, so they may have control characters.

@@ -31,13 +31,13 @@ const LOOPBACK: [IpAddr; 2] = [
 pub async fn port_forward(session: &Session, args: &PortForward) -> Result<(), CliError> {
     let client = session.client()?;
     let id = resolve::one(client, &args.job).await?;
-    enter::check(client, id).await?;
     let mut listeners = Vec::new();
     for ports in &args.ports {
         for listener in listen(&args.address, *ports).await? {
             listeners.push((listener, ports.remote));
         }
     }
+    Box::pin(enter::wait_running(session, id, &enter::list_command(id))).await?;
     for (listener, port) in &listeners {
         let line = format!("Forwarding from {} -> {port}\n", listener.local_addr()?);
         session.output.stdout(&line)?;

@@ -1,26 +1,21 @@
 //! `shell`: submit an interactive job, wait until it runs, and attach to it.
 
+use api_types::jobs::JobRef;
 use api_types::jobs::request::JobRequest;
-use api_types::jobs::{Job, JobRef, JobState};
 use api_types::sessions::AttachRequest;
 use api_types::sessions::terminal::JobTerminal;
 use notation::job::{Program, build_request};
-use tokio::time::sleep;
 
 use super::attach::Attachment;
+use super::enter::until_started;
 use crate::args::interactive::Shell;
 use crate::args::job::JobArgs;
-use crate::client::Client;
-use crate::commands::jobs::{submit, wait};
+use crate::commands::jobs::submit;
 use crate::commands::scheduling::pending;
 use crate::error::CliError;
-use crate::limits::{POLL_INTERVAL_MAX, POLL_INTERVAL_MIN};
 use crate::session::Session;
 use crate::terminal::detach_keys::DetachKeys;
 use crate::terminal::{Signals, window_size};
-
-/// The interval between polls is this part of the time that the job has waited.
-const POLL_INTERVAL_DIVISOR: u32 = 20;
 
 /// `goctl shell`. Returns the exit code of the shell, or 0 after the detach keys.
 ///
@@ -78,18 +73,4 @@ pub(crate) async fn enter(
     };
     let attachment = Attachment::new(session, &job, from_start)?;
     Box::pin(attachment.run(None, detach_keys, &mut signals)).await
-}
-
-/// Waits until a job runs or has finished.
-async fn until_started(client: &Client, id: JobRef) -> Result<Job, CliError> {
-    let started = tokio::time::Instant::now();
-    loop {
-        let job = wait::poll_job(client, id, 0).await?;
-        let waiting = [JobState::Pending, JobState::Held, JobState::Starting];
-        if !waiting.contains(&job.state) {
-            return Ok(job);
-        }
-        let pause = started.elapsed() / POLL_INTERVAL_DIVISOR;
-        sleep(pause.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
-    }
 }

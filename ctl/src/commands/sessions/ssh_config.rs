@@ -1,13 +1,13 @@
 //! `ssh-config`: the OpenSSH configuration with which `ssh 42.go` reaches job 42.
 
-use std::path::Path;
+use std::path::{MAIN_SEPARATOR, Path};
 
 use api_types::cluster::ClusterInfo;
 use api_types::users::key::SshKeyList;
 
 use crate::args::ssh::SshConfig;
 use crate::client::Request;
-use crate::config::{read_text, write_text};
+use crate::config::{HOME_VARIABLE, read_text, write_text};
 use crate::error::CliError;
 use crate::limits::CONFIG_BYTES_MAX;
 use crate::output::{format, print_stderr};
@@ -15,6 +15,8 @@ use crate::session::Session;
 
 /// Name of the cluster in its `known_hosts` file, whichever head responds.
 const HOST_KEY_ALIAS: &str = "godocker";
+/// The host name in `ProxyCommand`. Only on Windows no shell reads that line.
+const HOST_ARGUMENT: &str = if cfg!(windows) { "%h" } else { "'%h'" };
 /// The variables that select a cluster, and whether their value is a path.
 const VARIABLES: [(&str, bool); 3] = [
     ("GOCTL_CONFIG", true),
@@ -28,8 +30,8 @@ const VARIABLES: [(&str, bool); 3] = [
 /// Returns an error if the cluster has no gateway, or a file cannot be written.
 pub async fn run(session: &Session, args: &SshConfig) -> Result<(), CliError> {
     let cluster = cluster_with_gateway(session).await?;
-    let home = session.environment.get("HOME");
-    let home = home.ok_or_else(|| CliError::failed("HOME is not set"))?;
+    let home = session.environment.get(HOME_VARIABLE);
+    let home = home.ok_or_else(|| CliError::failed(format!("{HOME_VARIABLE} is not set")))?;
     let (ssh_dir, suffix) = (std::path::absolute(home)?.join(".ssh"), &args.suffix);
     let config_file = ssh_dir.join(format!("goctl/{suffix}.conf"));
     let known_hosts_file = config_file.with_extension("known_hosts");
@@ -41,7 +43,7 @@ pub async fn run(session: &Session, args: &SshConfig) -> Result<(), CliError> {
         "# Jobs of the cluster {name}. Created by `goctl ssh-config`.\n\
          # Host key: {fingerprint}\n\
          Host *.{suffix}\n    \
-         ProxyCommand {proxy_command} '%h'\n    \
+         ProxyCommand {proxy_command} {HOST_ARGUMENT}\n    \
          HostKeyAlias {HOST_KEY_ALIAS}\n    \
          UserKnownHostsFile {known_hosts_file}\n    \
          StrictHostKeyChecking yes\n    \
@@ -96,6 +98,10 @@ fn proxy_command(session: &Session) -> Result<String, CliError> {
             value => value.map(|value| format!("{name}={value}")),
         });
     }
+    if cfg!(windows) && !words.is_empty() {
+        let message = format!("ssh on Windows cannot pass on {}", words.join(", "));
+        return Err(CliError::failed(message).hint("unset that, and run goctl login URL"));
+    }
     if !words.is_empty() {
         words.insert(0, "env".into());
     }
@@ -104,7 +110,11 @@ fn proxy_command(session: &Session) -> Result<String, CliError> {
         words.extend(["--context".into(), context]);
     }
     words.push("ssh-proxy".into());
-    let line = shlex::try_join(words.iter().map(String::as_str)).ok();
+    let line = if cfg!(windows) {
+        Some(format!("\"{}\"", words.join("\" \"")))
+    } else {
+        shlex::try_join(words.iter().map(String::as_str)).ok()
+    };
     let line = line.filter(|line| !line.contains(char::is_control));
     line.ok_or_else(|| CliError::failed("a path of goctl contains a control character"))
 }
@@ -112,7 +122,8 @@ fn proxy_command(session: &Session) -> Result<String, CliError> {
 /// A path as an argument in the configuration of OpenSSH.
 fn quoted(path: &Path) -> Result<String, CliError> {
     let is_special = |c: char| c.is_control() || matches!(c, '"' | '\\');
-    let text = path.to_str().filter(|text| !text.contains(is_special));
+    let text = path.to_str().map(|text| text.replace(MAIN_SEPARATOR, "/"));
+    let text = text.filter(|text| !text.contains(is_special));
     let invalid = || CliError::failed(format!("ssh cannot use the path {}", path.display()));
     text.map(|text| format!("\"{text}\"")).ok_or_else(invalid)
 }

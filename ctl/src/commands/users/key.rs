@@ -7,6 +7,7 @@ use reqwest::Method;
 
 use crate::args::account::KeyAction;
 use crate::client::{Request, percent_encode};
+use crate::config::HOME_VARIABLE;
 use crate::error::CliError;
 use crate::limits::KEY_BYTES_MAX;
 use crate::output::format;
@@ -75,7 +76,7 @@ async fn add(
 }
 
 fn default_key(session: &Session) -> Result<PathBuf, CliError> {
-    let home = session.environment.get("HOME").unwrap_or("/");
+    let home = session.environment.get(HOME_VARIABLE).unwrap_or("/");
     let path = Path::new(home).join(DEFAULT_KEY);
     if path.exists() {
         return Ok(path);

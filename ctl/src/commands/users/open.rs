@@ -39,7 +39,12 @@ pub async fn open(session: &Session, args: &Open) -> Result<(), CliError> {
 /// The program that opens a page; `None` without a display, as in an SSH session.
 fn browser(environment: &Environment) -> Option<&str> {
     let display = (environment.get("DISPLAY")).or(environment.get("WAYLAND_DISPLAY"));
-    (environment.get("BROWSER")).or(display.map(|_| "xdg-open"))
+    let is_local = environment.get("SSH_CONNECTION").is_none();
+    environment.get("BROWSER").or(match std::env::consts::OS {
+        "macos" => is_local.then_some("open"),
+        "windows" => is_local.then_some("explorer"),
+        _ => display.map(|_| "xdg-open"),
+    })
 }
 
 /// Other users can read the arguments of a process, so the link is passed in a private file.

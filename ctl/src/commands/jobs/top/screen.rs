@@ -10,7 +10,10 @@ use ratatui::style::Stylize;
 use ratatui::text::{Line, Text};
 use ratatui::widgets::Tabs;
 use ratatui::{DefaultTerminal, Frame};
+#[cfg(unix)]
 use tokio::signal::unix::{SignalKind, signal};
+#[cfg(windows)]
+use tokio::signal::windows::{ctrl_break, ctrl_c};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
@@ -57,8 +60,13 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     let mut screen = Screen::new(top, query, table);
     let (client, output) = (session.client()?, &session.output);
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    #[cfg(unix)]
+    let (mut terminate, mut interrupt) = (
+        signal(SignalKind::terminate())?,
+        signal(SignalKind::interrupt())?,
+    );
+    #[cfg(windows)]
+    let (mut terminate, mut interrupt) = (ctrl_break()?, ctrl_c()?);
     let result = match ratatui::try_init() {
         Ok(mut terminal) => tokio::select! {
             result = client.with_timeout(screen.show(&mut terminal, client, output)) => result,

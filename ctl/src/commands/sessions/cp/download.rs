@@ -6,10 +6,13 @@
 //! Uses the requests of SFTP directly: `SftpSession` of `russh-sftp` 3.0 reads a directory into
 //! memory, in quadratic time.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
+#[cfg(unix)]
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, symlink};
-use std::path::{Component, Path};
+#[cfg(windows)]
+use std::os::windows::fs::symlink_file as symlink;
+use std::path::{Component, MAIN_SEPARATOR_STR, Path};
 
 use futures_util::future::{FutureExt, join_all};
 use russh_sftp::client::RawSftpSession;
@@ -17,9 +20,10 @@ use russh_sftp::client::error::Error;
 use russh_sftp::protocol::{FileAttributes, FileType, OpenFlags, StatusCode};
 
 use super::{
-    BUFFER_BYTES, OWNER_BITS, PERMISSION_BITS, Transfer, base_name, file_error, is_file_name, join,
-    local_error, remote_error,
+    BUFFER_BYTES, Transfer, base_name, file_error, is_file_name, join, local_error, remote_error,
 };
+#[cfg(unix)]
+use super::{OWNER_BITS, PERMISSION_BITS};
 use crate::error::CliError;
 
 /// Maximum depth of directories.
@@ -73,7 +77,8 @@ impl Transfer<RawSftpSession> {
                     let reason = format_args!("the link to {target} leaves the copied directory");
                     return Err(file_error(from, reason));
                 }
-                let created = remove_file(to).and_then(|()| symlink(target, to));
+                let created = remove_file(to)
+                    .and_then(|()| symlink(target.replace('/', MAIN_SEPARATOR_STR), to));
                 created.map_err(local_error(to))
             }
             FileType::Other => Err(file_error(from, "not a file, directory or link")),
@@ -186,12 +191,16 @@ fn stays_inside(target: &Path, depth: usize) -> bool {
     ups < depth && rest.all(|component| matches!(component, Component::Normal(_)))
 }
 
+#[cfg_attr(windows, expect(unused_variables, reason = "Windows has no modes"))]
 fn file_options(attrs: &FileAttributes) -> fs::OpenOptions {
     let mut options = File::options();
-    options.write(true).mode(mode(attrs));
+    options.write(true);
+    #[cfg(unix)]
+    options.mode(mode(attrs));
     options
 }
 
+#[cfg(unix)]
 fn mode(attrs: &FileAttributes) -> u32 {
     attrs.permissions.unwrap_or_default() & PERMISSION_BITS
 }
@@ -203,11 +212,15 @@ fn create_file(path: &Path, attrs: &FileAttributes) -> io::Result<File> {
 }
 
 /// Accepts an existing directory, but not a link to one.
+#[cfg_attr(windows, expect(unused_variables, reason = "Windows has no modes"))]
 fn create_directory(path: &Path, attrs: &FileAttributes) -> io::Result<()> {
     if fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_dir()) {
         return Ok(());
     }
-    DirBuilder::new()
+    #[cfg(windows)]
+    return fs::create_dir(path);
+    #[cfg(unix)]
+    fs::DirBuilder::new()
         .mode(mode(attrs) | OWNER_BITS)
         .create(path)
 }

@@ -2,8 +2,8 @@
 
 use std::fs::{self, File, Metadata};
 use std::io::Read;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{MAIN_SEPARATOR, Path};
+use std::time::UNIX_EPOCH;
 
 use russh_sftp::client::SftpSession;
 use russh_sftp::protocol::{FileAttributes, OpenFlags};
@@ -19,7 +19,7 @@ impl Transfer<SftpSession> {
     /// Copies a file or directory. If `from` itself is a link, it copies the target.
     pub(super) async fn upload(&self, from: &Path, to: &str) -> Result<(), CliError> {
         let metadata = fs::metadata(from).map_err(local_error(from))?;
-        let to = match base_name(&from.to_string_lossy()) {
+        let to = match base_name(&from.to_string_lossy().replace(MAIN_SEPARATOR, "/")) {
             Some(name) if self.is_directory(to).await => join(to, name),
             Some(_) if to.ends_with('/') && !metadata.is_dir() => {
                 return Err(file_error(
@@ -49,6 +49,7 @@ impl Transfer<SftpSession> {
         }
         let target = fs::read_link(from).map_err(local_error(from))?;
         let target = target.to_str().ok_or_else(|| not_utf8(from))?;
+        let target = target.replace(MAIN_SEPARATOR, "/");
         // If something else is in the way, the next request fails.
         let _ = self.sftp.remove_file(to).await;
         // The target comes first, as in OpenSSH.
@@ -66,7 +67,7 @@ impl Transfer<SftpSession> {
         if !self.is_directory(to).await {
             let failed = |error| remote_error(to, error);
             self.sftp.create_dir(to).await.map_err(failed)?;
-            let attrs = with_mode(metadata.mode() | OWNER_BITS);
+            let attrs = with_mode(mode(metadata) | OWNER_BITS);
             self.sftp.set_metadata(to, attrs).await.map_err(failed)?;
         }
         for entry in entries {
@@ -90,7 +91,7 @@ impl Transfer<SftpSession> {
     ) -> Result<(), CliError> {
         let mut source = File::open(from).map_err(local_error(from))?;
         let flags = OpenFlags::WRITE | OpenFlags::CREATE | OpenFlags::TRUNCATE;
-        let attrs = with_mode(metadata.mode());
+        let attrs = with_mode(mode(metadata));
         let file = self.sftp.open_with_flags_and_attributes(to, flags, attrs);
         let mut file = file.await.map_err(|error| remote_error(to, error))?;
         let failed = |error: std::io::Error| remote_error(to, error.into());
@@ -99,7 +100,10 @@ impl Transfer<SftpSession> {
         while let length @ 1.. = source.read(&mut buffer).map_err(local_error(from))? {
             file.write_all(&buffer[..length]).await.map_err(failed)?;
         }
-        let time = u32::try_from(metadata.mtime()).ok();
+        let time = metadata
+            .modified()
+            .ok()
+            .and_then(|time| u32::try_from(time.duration_since(UNIX_EPOCH).ok()?.as_secs()).ok());
         let times = FileAttributes {
             atime: time,
             mtime: time,
@@ -114,6 +118,17 @@ impl Transfer<SftpSession> {
         let attrs = self.sftp.metadata(path).await;
         attrs.is_ok_and(|attrs| attrs.file_type().is_dir())
     }
+}
+
+#[cfg(unix)]
+fn mode(metadata: &Metadata) -> u32 {
+    std::os::unix::fs::MetadataExt::mode(metadata)
+}
+
+/// Windows does not say which files are programs.
+#[cfg(windows)]
+fn mode(_: &Metadata) -> u32 {
+    0o755
 }
 
 fn with_mode(mode: u32) -> FileAttributes {
