@@ -2,7 +2,7 @@
 
 use api_types::history::usage::UsageRow;
 use api_types::jobs::overview::{Overview, WaitingJobs};
-use api_types::jobs::{Job, JobPage};
+use api_types::jobs::{Job, JobPage, ReasonCode};
 use api_types::projects::{Project, ProjectList, Quota, QuotaStatus};
 use api_types::query::JobQuery;
 use api_types::users::Role;
@@ -251,7 +251,13 @@ fn waiting(session: &Session, groups: &[WaitingJobs]) -> Markup {
                     " in queue " (group.queue)
                 }
                 span .muted { (ui::ago(&group.submitted_at)) }
-                p .sentence.muted { (with_code(&ui::line(&group.reason))) }
+                p .sentence.muted {
+                    @if group.reason_code == ReasonCode::Dependency {
+                        "waiting for other jobs"
+                    } @else {
+                        (with_code(&ui::line(&group.reason)))
+                    }
+                }
             }
         }
     };

@@ -50,7 +50,7 @@ pub(super) fn table(tasks: &[Job]) -> Markup {
                 @if has_samples { td .clip { (ui::line(task.entry.as_deref().unwrap_or(""))) } }
                 td { (ui::job_state(task.state)) }
                 (exit_code(task))
-                td .number { (run_time(task).unwrap_or_default()) }
+                td .number data-label="ran" { (run_time(task).unwrap_or_default()) }
                 (last_line(task))
             }
         }
