@@ -13,14 +13,14 @@ WITHOUT_VARIABLES = {"GOCTL_SERVER": None, "GOCTL_TOKEN": None, "GOCTL_CA_FILE":
 
 
 @pytest.fixture
-def python(cluster, venv):
+def python(cluster, venv, request):
     """Starts Python with the package, in a directory of its own."""
 
     def start(program, *args, env=None):
         # SSL_CERT_FILE would hide that the package ignores the configured CA.
         env = {"PYTHONPATH": packages.installed(), "SSL_CERT_FILE": None, **(env or {})}
         argv = [venv("tools") / "bin/python", "-", *args]
-        return cluster.start(argv, input=program, env=env, cwd=cluster.directory("python"))
+        return cluster.start(argv, input=program, env=env, cwd=cluster.directory(request.node.name))
 
     return start
 
@@ -32,6 +32,36 @@ def test_examples_of_the_handbook(cluster, python):
 
 def test_jobs_files_and_errors(cluster, python):
     python((PROGRAMS / "jobs.py").read_text(), cluster.image).wait()
+
+
+def test_uploads_and_rows(cluster, python):
+    python((PROGRAMS / "uploads.py").read_text(), cluster.image).wait()
+
+
+def test_tasks_logs_and_downloads_of_arrays(cluster, python):
+    with faulty_proxy.running(cluster.head_urls[0], cluster.ca) as (url, faults):
+        python((PROGRAMS / "downloads.py").read_text(), url, cluster.image).wait()
+    # Two streams of 458 kB, and one of 240 kB.
+    assert faults["interrupted"] == 2 * 6 + 3
+
+
+def test_goctl_copies_and_forwards_once_a_job_starts(cluster):
+    script = "exec sleep 600"
+    job = cluster.api("POST", "/jobs", {"image": cluster.image, "script": script, "hold": True})
+    job = str(job["id"])
+    copy = cluster.start(["goctl", "cp", cluster.write("early", "text"), f"{job}:"])
+    forward = cluster.start(["goctl", "port-forward", job, ":80"])
+    copy.wait_until(lambda: "waiting for job" in copy.stderr)
+    forward.wait_until(lambda: "waiting for job" in forward.stderr)
+    assert not forward.stdout
+    cluster.run(["goctl", "release", job])
+    copy.wait()
+    forward.wait_until(lambda: "Forwarding from" in forward.stdout)
+    cluster.run(["goctl", "cancel", job])
+    forward.wait(check=False)
+    refused = cluster.run(["goctl", "cp", f"{job}:./early", "."], check=False)
+    [command] = re.findall("goctl files get .*", refused.stderr)
+    assert cluster.run([*command.split(), "-"]).stdout == "text"
 
 
 def test_lost_responses_and_interrupted_bodies(cluster, python):
@@ -83,13 +113,21 @@ except godocker.ConfigError as error:
 
 
 def test_types(venv, tmp_path):
-    def mypy(*args):
-        cache = environments.CACHE / "mypy"
-        argv = [venv("tools") / "bin/mypy", "--strict", "--cache-dir", cache, *args]
+    def mypy(*args, platform="linux"):
+        cache = environments.CACHE / "mypy" / platform
+        argv = [
+            venv("tools") / "bin/mypy",
+            "--strict",
+            f"--platform={platform}",
+            "--cache-dir",
+            cache,
+            *args,
+        ]
         env = {"PYTHONPATH": str(packages.installed())}
         return subprocess.run(argv, env=env, cwd=tmp_path, capture_output=True, text=True).stdout
 
-    assert mypy("--package", "godocker").startswith("Success")
+    for platform in ("linux", "darwin", "win32"):
+        assert mypy("--package", "godocker", platform=platform).startswith("Success")
     (tmp_path / "handbook.py").write_text("\n".join(packages.examples("python")))
     assert mypy("handbook.py", *PROGRAMS.glob("*.py")).startswith("Success")
     mistakes = """import godocker

@@ -13,6 +13,8 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 # The generator supports neither WebSockets nor server-sent events.
 STREAM_PATHS = ("/api/v1/jobs/{id}/session", "/api/v1/jobs/{id}/usage/stream", "/api/v1/events")
 SESSION_SCHEMAS = ("ClientMessage", "ServerMessage", "SessionRequest")
+# `submit` has parameters of its own for these fields, with wider types.
+SUBMIT_PARAMETERS = ("uploads", "environment", "rows")
 REST_SETTINGS = {"literal_enums": True, "post_hooks": []}
 FIELDS_OPTIONS = """
     --input-file-type openapi --output-model-type typing.TypedDict --no-use-closed-typed-dict
@@ -26,9 +28,12 @@ SYNC_NAMES = {
     "AsyncJob": "Job",
     "aclose": "close",
     "aiter_bytes": "iter_bytes",
+    "anext": "next",
     "aread": "read",
     "asyncio": "time",
     "asyncio_detailed": "sync_detailed",
+    "call_in_thread": "call",
+    "for_each_in_tasks": "for_each_in_threads",
     "handle_async_request": "handle_request",
     "set_async_httpx_client": "set_httpx_client",
 }
@@ -68,6 +73,9 @@ def generate_rest(document: Path, work: Path, package: Path) -> None:
     settings.write_text(json.dumps(REST_SETTINGS))
     options = ["--path", source, "--config", settings, "--output-path", package / "rest"]
     run("openapi_python_client", "generate", "--meta", "none", "--fail-on-warning", *options)
+    for name in SUBMIT_PARAMETERS:
+        del api["components"]["schemas"]["JobRequest"]["properties"][name]
+    source.write_text(json.dumps(api))
     options = ["--input", source, "--output", package / "fields.py"]
     run("datamodel_code_generator", *FIELDS_OPTIONS.split(), *options)
 

@@ -3,10 +3,20 @@
 from ._async.cluster import AsyncCluster
 from ._async.job import AsyncJob
 from ._config import Config
+from ._records import LogPart
 from ._responses import is_finished, parsed
 from ._sync.cluster import Cluster
 from ._sync.job import Job
-from .errors import ApiError, ConfigError, Error, JobFailedError, UnavailableError
+from .errors import (
+    ApiError,
+    ConfigError,
+    Error,
+    IncompleteError,
+    InputError,
+    JobFailedError,
+    Missing,
+    UnavailableError,
+)
 from .rest.models import Job as JobStatus
 
 __all__ = [
@@ -17,9 +27,13 @@ __all__ = [
     "Config",
     "ConfigError",
     "Error",
+    "IncompleteError",
+    "InputError",
     "Job",
     "JobFailedError",
     "JobStatus",
+    "LogPart",
+    "Missing",
     "UnavailableError",
     "is_finished",
     "parsed",

@@ -117,6 +117,11 @@ def _config_path() -> Path:
     if path := _variable("GOCTL_CONFIG"):
         return Path(path)
     base = _variable("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
+    if os.name == "nt" and not _variable("XDG_CONFIG_HOME"):
+        # That of goctl. Without it, a file that was copied to ~/.config is used.
+        native = Path(_variable("LOCALAPPDATA") or base, "goctl/config.toml")
+        if native.exists():
+            return native
     return Path(base, "goctl/config.toml")
 
 

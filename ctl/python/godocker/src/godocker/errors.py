@@ -1,6 +1,12 @@
 """Exceptions of this package."""
 
+from collections.abc import Iterable
+from typing import NamedTuple
+
 from .rest.models import FieldError, Job, Problem
+
+# Reasons in one message, and tasks for each reason.
+NAMED_MAX = 20
 
 
 class Error(Exception):
@@ -13,6 +19,38 @@ class ConfigError(Error):
 
 class UnavailableError(Error):
     """No head has handled the request in time. A change may have taken effect nevertheless."""
+
+
+class InputError(Error):
+    """A local file or a row cannot be sent. The job was not submitted."""
+
+
+class Missing(NamedTuple):
+    """Something that was not delivered. `path` is empty if the whole task is concerned."""
+
+    task: int | None
+    path: str
+    reason: str
+
+
+class IncompleteError(Error):
+    """Logs or files were delivered, except for those in `missing`."""
+
+    def __init__(self, missing: Iterable[Missing]) -> None:
+        self.missing = list(dict.fromkeys(missing))
+        super().__init__(self.missing)
+
+    def __str__(self) -> str:
+        reasons: dict[str, list[str]] = {}
+        for task, path, reason in self.missing:
+            tasks = reasons.setdefault(_describe(path, reason, None), [])
+            tasks += [] if task is None else [str(task)]
+        lines = []
+        for reason, tasks in reasons.items():
+            # A job chooses its file names, which may have control characters.
+            text = reason if reason.isprintable() else repr(reason)
+            lines.append(f"task {', '.join(_shorten(tasks))}: {text}" if tasks else text)
+        return "\n  ".join(["not everything was delivered:", *_shorten(lines)])
 
 
 class ApiError(Error):
@@ -64,6 +102,11 @@ class JobFailedError(Error):
             text += f" with exit code {job.exit_code}"
         detail = job.message or (job.cancel and job.cancel.reason)
         return f"{text}: {detail}" if detail else text
+
+
+def _shorten(items: list[str]) -> list[str]:
+    more = len(items) - NAMED_MAX
+    return [*items[:NAMED_MAX], f"and {more} more"] if more > 0 else items
 
 
 def _describe(field: str | None, message: str, hint: str | None) -> str:

@@ -80,8 +80,10 @@ class Executor(RemoteExecutor):
             async with self.status_rate_limiter:
                 listed = {job.id for job in self._watcher.jobs(tag=self._tag)}
             # A list may be stale, so a job that is not in it need not have finished.
-            for id in sorted(waiting.keys() - listed):
-                if self._report_if_finished(id, waiting[id]):
+            unlisted = sorted(waiting.keys() - listed)
+            statuses = {job.id: job for job in self._watcher.statuses(unlisted)}
+            for id in unlisted:
+                if self._report_if_finished(statuses.get(id), waiting[id]):
                     del waiting[id]
                     self._submitted.discard(id)
         except godocker.UnavailableError as error:
@@ -97,13 +99,11 @@ class Executor(RemoteExecutor):
         except godocker.Error as error:
             self.logger.error(f"Cannot cancel the jobs with the tag {self._tag}: {error}")
 
-    def _report_if_finished(self, id: int, info: SubmittedJobInfo) -> bool:
-        try:
-            status = self._watcher.job(id).status()
-        except godocker.ApiError as error:
-            if error.status != 404:
-                raise
-            self.report_job_error(info, msg=f"GO-Docker: {error}\n")
+    def _report_if_finished(
+        self, status: godocker.JobStatus | None, info: SubmittedJobInfo
+    ) -> bool:
+        if status is None:
+            self.report_job_error(info, msg=f"GO-Docker: job {info.external_jobid} not found\n")
             return True
         if status.state == "succeeded":
             self.report_job_success(info)

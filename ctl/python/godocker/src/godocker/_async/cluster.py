@@ -9,16 +9,19 @@ import httpx
 from .. import fields
 from .._config import Config
 from .._responses import parsed
+from .._rows import Row, add_rows
 from ..rest import AuthenticatedClient, models
 from ..rest.api.jobs import cancel_jobs, list_jobs
 from ..rest.types import UNSET, Unset
 from .job import AsyncJob
 from .transport import Failover
+from .upload import PathName, attach
 
 RETRY_SECONDS = 120.0
 TIMEOUT = httpx.Timeout(30, connect=5)
 # Limits of the REST API.
 PAGE_JOBS_MAX = 1000
+IDS_MAX = 300
 CANCEL_JOBS_MAX = 10_000
 
 
@@ -61,16 +64,29 @@ class AsyncCluster:
         await self._http.aclose()
 
     async def submit(
-        self, *, idempotency_key: str | None = None, **request: Unpack[fields.JobRequest]
+        self,
+        *,
+        uploads: PathName | Iterable[PathName] = (),
+        environment: PathName | None = None,
+        rows: Iterable[Row] | None = None,
+        idempotency_key: str | None = None,
+        **request: Unpack[fields.JobRequest],
     ) -> AsyncJob:
         """Submits one job, even if the request has to be repeated.
 
         Args:
+            uploads: files and folders for the working directory, as with `goctl --upload`
+            environment: a file that lists packages, such as `requirements.txt`
+            rows: the variables of each task: dictionaries, or lists in the order of `columns`
             idempotency_key: with the same key and request, returns the same job for 24 hours
             request: the fields of `JobRequest` in the REST API, such as `image`, `argv` and `cpu`
         """
+        body = dict(request)
+        if rows is not None:
+            add_rows(body, rows)
+        await attach(self._http, body, uploads, environment)
         headers = {"Idempotency-Key": idempotency_key or str(uuid.uuid4())}
-        response = await self._http.post("/api/v1/jobs", json=request, headers=headers)
+        response = await self._http.post("/api/v1/jobs", json=body, headers=headers)
         return self.job(models.SubmitResponse.from_dict(response.json()).id)
 
     def job(self, id: int, task: int | None = None) -> AsyncJob:
@@ -112,6 +128,15 @@ class AsyncCluster:
             if not page.next_cursor:
                 return
             cursor = page.next_cursor
+
+    async def statuses(self, ids: Iterable[int]) -> AsyncIterator[models.Job]:
+        """Yields the current status of many jobs, as in lists. Omits those that do not exist."""
+        remaining = list(map(str, ids))
+        while remaining:
+            batch = ",".join(remaining[:IDS_MAX])
+            for job in parsed(await list_jobs.asyncio_detailed(client=self.rest, ids=batch)).items:
+                yield job
+            del remaining[:IDS_MAX]
 
     async def cancel(
         self, ids: Iterable[int], *, reason: str | None = None

@@ -3,18 +3,21 @@
 import math
 import os
 from asyncio import sleep
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
+from contextlib import closing, suppress
 from pathlib import Path
 from time import monotonic
 from typing import Literal
 
 import httpx
 
+from .._records import Decoder, LogPart, Record
 from .._responses import is_finished, parsed
-from ..errors import ApiError, Error, JobFailedError, UnavailableError
+from .._writer import Writer
+from ..errors import ApiError, Error, IncompleteError, JobFailedError, UnavailableError
 from ..rest import AuthenticatedClient, models
 from ..rest.api.files import list_files
-from ..rest.api.jobs import cancel_job, show_job, wait_job
+from ..rest.api.jobs import cancel_job, list_tasks, show_job, wait_job
 from ..rest.types import UNSET, Unset
 from .transport import STREAM
 
@@ -25,6 +28,10 @@ STREAM_TIMEOUT = httpx.Timeout(75, connect=5)
 RESUME_DELAY_SECONDS = 0.5
 # Interruptions in a row without a new byte.
 RESUMES_MAX = 20
+PAGE_TASKS_MAX = 5000
+
+# `any_failure` stands for all final states but `succeeded` and `cancelled`.
+States = Iterable[models.JobState | Literal["any_failure"]]
 
 
 class AsyncJob:
@@ -73,6 +80,70 @@ class AsyncJob:
         body = models.CancelRequest(reason=reason)
         await cancel_job.asyncio_detailed(str(self), client=self._rest, body=body)
 
+    async def tasks(
+        self,
+        *,
+        indices: str | None = None,
+        states: States = (),
+        last_line: bool = False,
+        full: bool = False,
+    ) -> AsyncIterator[models.Job]:
+        """Yields the status of each task, by index. A job that is no array is its only task.
+
+        Args:
+            indices: only these tasks, such as `1-5,9`
+            states: only tasks in these states
+            last_line: set `last_line` to the end of the error output, or else of the output
+            full: include the fields that lists omit, such as `spec`
+        """
+        state = ",".join(states)
+        cursor: str | Unset = UNSET
+        while True:
+            response = await list_tasks.asyncio_detailed(
+                str(self),
+                client=self._rest,
+                tasks=UNSET if indices is None else indices,
+                state=state or UNSET,
+                last_line=last_line,
+                full=full,
+                limit=PAGE_TASKS_MAX,
+                cursor=cursor,
+            )
+            page = parsed(response)
+            for task in page.items:
+                yield task
+            if not page.next_cursor:
+                return
+            cursor = page.next_cursor
+
+    async def task_logs(
+        self,
+        *,
+        stream: Literal["stdout", "stderr"] = "stdout",
+        tail: int | None = None,
+        indices: str | None = None,
+        states: States = (),
+    ) -> AsyncIterator[LogPart]:
+        """Yields the output so far of all tasks, by index, in parts of any size.
+
+        `tail` is a number of lines at the end of each log. For the selection, see `tasks`.
+
+        Raises:
+            IncompleteError: after all other output, if that of some tasks cannot be read
+        """
+        task = Record("task")
+        missing = []
+        state = ",".join(states) or None
+        async for record in self._records(logs=stream, tail=tail, tasks=indices, state=state):
+            if record.kind == "task":
+                task = record
+            elif record.kind != "file":
+                missing.append(record.missing(task))
+            elif record.content:
+                yield LogPart(task.task, task.entry, record.content)
+        if missing:
+            raise IncompleteError(missing)
+
     async def logs(
         self,
         *,
@@ -88,7 +159,7 @@ class AsyncJob:
         """
         status = await self.status()
         if status.array and self.task is None:
-            raise Error(f"job {self} is an array: read the logs of cluster.job({self}, task)")
+            raise Error(f"job {self} is an array: use task_logs(), or cluster.job({self}, task)")
         number = status.attempts[-1].number if status.attempts else 1
         while True:
             attempt = next((it for it in status.attempts or [] if it.number >= number), None)
@@ -140,17 +211,84 @@ class AsyncJob:
             content=content,
         )
 
-    async def download(self, path: str, target: str | os.PathLike[str]) -> None:
-        """Saves a file of any size, and resumes if interrupted. `target` appears when complete."""
-        partial = Path(f"{os.fspath(target)}.part")
+    async def download(
+        self,
+        path: str,
+        target: str | os.PathLike[str],
+        *,
+        indices: str | None = None,
+        states: States = (),
+        force: bool = False,
+    ) -> None:
+        """Saves a file or folder as `target`, and resumes if interrupted.
+
+        For an array, `target` is a folder with an entry for each task, such as `0_liver`; for the
+        selection, see `tasks`. Each file appears when it is complete. Within a folder, a local
+        file that is newer is replaced only with `force`.
+
+        Raises:
+            IncompleteError: after all else was saved, if something of a folder or array is missing
+        """
+        state = ",".join(states) or None
+        path = "/".join(part for part in path.split("/") if part not in ("", "."))
+        if path and indices is None and not state and await self._download_file(path, target):
+            return
+        writer = Writer(path, Path(target), labels_tasks=self.task is None, force=force)
+        with closing(writer):
+            async for record in self._records(path=path, tasks=indices, state=state):
+                writer.write(record)
+        if writer.missing:
+            raise IncompleteError(writer.missing)
+
+    async def _download_file(self, path: str, target: str | os.PathLike[str]) -> bool:
+        """Returns False for a folder or an array. Also works with heads that have no records."""
         file = _File(self._http, f"{self._url}/files/content", httpx.QueryParams(path=path), 0)
+        parts = file.read()
         try:
-            with partial.open("wb") as output:
-                async for part in file.read():
+            first = await anext(parts, b"")
+        except ApiError as error:
+            if error.code == "IS_A_DIRECTORY" or (error.code, error.field) == ("INVALID", "id"):
+                return False
+            raise
+        partial = Path(f"{os.fspath(target)}.part")
+        try:
+            # An earlier download may have left a link with this name.
+            partial.unlink(missing_ok=True)
+            with partial.open("xb") as output:
+                output.write(first)
+                async for part in parts:
                     output.write(part)
             partial.replace(target)
         finally:
             partial.unlink(missing_ok=True)
+        return True
+
+    async def _records(self, **options: str | int | None) -> AsyncIterator[Record]:
+        """Reads a stream of file records to its end, from any head."""
+        url = f"{self._url}/tasks/files"
+        query = {name: value for name, value in options.items() if value is not None}
+        decoder = Decoder()
+        position = decoder.resume()
+        resumes = 0
+        while resumes <= RESUMES_MAX:
+            with suppress(httpx.TransportError):
+                async with self._http.stream(
+                    "GET",
+                    url,
+                    params=query | position,
+                    timeout=STREAM_TIMEOUT,
+                    extensions={STREAM: True},
+                ) as response:
+                    async for part in response.aiter_bytes():
+                        for record in decoder.feed(part):
+                            if record.kind == "end":
+                                return
+                            yield record
+            previous, position = position, decoder.resume()
+            resumes = resumes + 1 if position == previous else 0
+            if resumes:
+                await sleep(RESUME_DELAY_SECONDS)
+        raise UnavailableError(f"{url} is interrupted again and again")
 
     async def _poll(self, seconds: int) -> models.Job:
         return parsed(

@@ -15,6 +15,8 @@ BACKOFF_MIN_SECONDS = 0.1
 BACKOFF_MAX_SECONDS = 2.0
 # Extension of a request whose response the caller reads in parts.
 STREAM = "godocker.stream"
+# Extension of a request that has no further effect when it is sent again.
+REPEATABLE = "godocker.repeatable"
 # The request has changed nothing.
 REFUSED_STATUSES = (429, 503)
 # The request may have taken effect.
@@ -82,6 +84,7 @@ class Failover(httpx.AsyncBaseTransport):
 def _can_retry(request: httpx.Request, error: Exception) -> bool:
     is_repeatable = (
         request.method == "GET"
+        or REPEATABLE in request.extensions
         or "Idempotency-Key" in request.headers
         or request.url.path.endswith(("/cancel", ":cancel"))
         or (request.method == "PUT" and request.url.path.endswith("/files/content"))

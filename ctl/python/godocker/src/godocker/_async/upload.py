@@ -1,0 +1,151 @@
+"""Sends what a job request names on this computer, and puts the IDs of uploads in its place."""
+
+import hashlib
+import logging
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+import httpx
+
+from .._archive import Archive
+from .._concurrency import call_in_thread, for_each_in_tasks
+from .._environment import read_environment
+from .._folder import Folder
+from .._rows import take_long_entries
+from ..errors import ApiError, InputError, UnavailableError
+from .transport import REPEATABLE
+
+DIGEST_PREFIX = "sha256:"
+PARTS_MAX = 32_768
+# How often the missing parts are sent. Each further round follows the loss of a head.
+ROUNDS_MAX = 5
+# A head responds once a majority has the content on disk.
+TIMEOUT = httpx.Timeout(120, connect=5)
+# The fields of a job that the build of its environment needs.
+BUILD_FIELDS = ("image", "project", "queue", "constraints")
+
+PathName = str | os.PathLike[str]
+
+log = logging.getLogger("godocker")
+
+
+async def attach(
+    http: httpx.AsyncClient,
+    request: dict[str, Any],
+    uploads: PathName | Iterable[PathName],
+    environment: PathName | None,
+) -> None:
+    """Completes a request. Lists the files and checks the entries before it sends anything."""
+    names = [uploads] if isinstance(uploads, str | os.PathLike) else list(uploads)
+    if "" in names:
+        raise InputError('uploads: a path is empty: the current directory is "."')
+    ids = [name for name in names if _is_id(name)]
+    paths = [Path(name) for name in names if not _is_id(name)]
+    entries = await call_in_thread(lambda: take_long_entries(request))
+    try:
+        folder = await call_in_thread(lambda: Folder(paths)) if paths else None
+        if folder and request.get("script") and ("cmd.sh",) in folder.items:
+            raise InputError(
+                "uploads: the script of the job would replace the file cmd.sh: "
+                "rename it, or name it in .goignore"
+            )
+        if folder:
+            await _check_quota(http, folder)
+        if environment is not None:
+            request["environment"] = await _environment(http, request, environment)
+        if folder:
+            ids.append(await _send_folder(http, folder))
+    except OSError as error:
+        raise InputError(f"cannot read {error.filename or 'a file'}: {error.strerror}") from error
+    if ids:
+        request["uploads"] = ids
+    if entries:
+        count = sum(part.count(0) for part in entries)
+        request["entries_upload"] = await _send(http, f"{count} entries", "entries", entries)
+
+
+def _is_id(name: PathName) -> bool:
+    return isinstance(name, str) and name.startswith(DIGEST_PREFIX)
+
+
+async def _check_quota(http: httpx.AsyncClient, folder: Folder) -> None:
+    """The cluster checks that too, but only after all files were read for their digests."""
+    try:
+        quota = (await http.get("/api/v1/policy/software")).json().get("upload_quota_bytes")
+    except ApiError:
+        # The token may not read the policy.
+        return
+    if quota is not None and folder.size > quota:
+        message = f"{folder.size:,} bytes exceed the upload quota of {quota:,}"
+        raise InputError(f"uploads: {message}; {folder.remedy()}")
+
+
+async def _environment(http: httpx.AsyncClient, request: dict[str, Any], file: PathName) -> str:
+    if _is_id(file):
+        return str(file)
+    body = {field: request[field] for field in BUILD_FIELDS if request.get(field)}
+    content = await call_in_thread(lambda: read_environment(Path(file)))
+    body.update(name=Path(file).name, content=content, gpus=bool(request.get("gpus")))
+    return str((await _post(http, "/api/v1/environments", body))["id"])
+
+
+async def _send_folder(http: httpx.AsyncClient, folder: Folder) -> str:
+    archive = await call_in_thread(lambda: Archive(folder))
+    if len(archive) > PARTS_MAX:
+        raise InputError(f"uploads: this is too much for one upload; {folder.remedy()}")
+    try:
+        return await _send(http, folder.label, "files", archive)
+    except ApiError as error:
+        if error.code == "QUOTA_EXCEEDED":
+            error.hint = folder.remedy()
+        raise
+
+
+async def _send(
+    http: httpx.AsyncClient, name: str, kind: str, source: Archive | list[bytes]
+) -> str:
+    """Computes the digests of all parts, and sends those that the cluster lacks."""
+    parts: list[dict[str, Any]] = [{} for _ in range(len(source))]
+
+    async def describe(index: int) -> None:
+        parts[index] = await call_in_thread(lambda: _describe(source[index], kind))
+
+    async def put(index: int) -> None:
+        response = await http.put(
+            f"/api/v1/upload-parts/{parts[index]['digest']}",
+            content=await call_in_thread(lambda: source[index]),
+            headers={"Content-Type": "application/octet-stream"},
+            timeout=TIMEOUT,
+            extensions={REPEATABLE: True},
+        )
+        # httpx has a reference cycle here, which keeps the part until a garbage collection.
+        response.stream = httpx.ByteStream(b"")
+
+    await for_each_in_tasks(describe, range(len(parts)))
+    index_of = {part["digest"]: index for index, part in enumerate(parts)}
+    sent = 0
+    for _ in range(ROUNDS_MAX):
+        upload = await _post(http, "/api/v1/uploads", {"name": name, "kind": kind, "parts": parts})
+        missing = sorted({index_of[digest] for digest in upload["missing"]})
+        if not missing:
+            log.info("upload of %s: sent %d bytes", name, sent)
+            return str(upload["id"])
+        await for_each_in_tasks(put, missing)
+        sent += sum(parts[index]["size_bytes"] for index in missing)
+    raise UnavailableError(
+        "the heads do not keep the upload: ask an administrator to run goctl admin health"
+    )
+
+
+def _describe(content: bytes, kind: str) -> dict[str, Any]:
+    return {
+        "digest": DIGEST_PREFIX + hashlib.sha256(content).hexdigest(),
+        "size_bytes": len(content),
+        "entries": content.count(0) if kind == "entries" else 0,
+    }
+
+
+async def _post(http: httpx.AsyncClient, url: str, body: dict[str, Any]) -> Any:
+    return (await http.post(url, json=body, timeout=TIMEOUT, extensions={REPEATABLE: True})).json()

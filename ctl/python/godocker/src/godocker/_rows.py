@@ -1,0 +1,80 @@
+"""The rows and entries of an array, as a request or an upload has them."""
+
+import math
+import os
+from collections.abc import Iterable, Mapping, Sequence
+from numbers import Real
+from typing import Any
+
+from .errors import InputError
+
+SEPARATOR = "\x1f"
+# Entries up to this size stay in the request, and with it in the history.
+INLINE_BYTES_MAX = 2_000_000
+# Limits of the REST API.
+ENTRY_BYTES_MAX = 64 << 10
+PART_BYTES_MAX = 256 << 10
+
+Row = Mapping[str, object] | Sequence[object]
+
+
+def add_rows(request: dict[str, Any], rows: Iterable[Row]) -> None:
+    """Sets `columns` and `rows`. Given columns select from dictionaries."""
+    if isinstance(rows, str | os.PathLike):
+        raise InputError("rows: this is not a list: read a file with csv.DictReader")
+    if request.get("entries"):
+        raise InputError("rows and entries exclude each other: make the entries a column")
+    given = columns = request.get("columns") or []
+    table = []
+    for index, row in enumerate(rows):
+        place = f"rows[{index}]"
+        if isinstance(row, Mapping):
+            columns = columns or list(row)
+            if odd := set(columns) - row.keys() if given else set(columns) ^ row.keys():
+                key = min(map(repr, odd))
+                raise InputError(f"{place} differs in the key {key}: give all rows the same keys")
+            row = [row[column] for column in columns]
+        if isinstance(row, str | bytes) or not hasattr(row, "__len__") or not columns:
+            raise InputError(f"{place} has no columns: use dictionaries, or lists and columns=")
+        if len(row) != len(columns):
+            raise InputError(f"{place} has {len(row)} values: give one for each of {columns}")
+        table.append([_text(place, *cell) for cell in zip(columns, row, strict=True)])
+    if not table:
+        raise InputError("rows is empty: an array needs at least one task")
+    request.update(columns=columns, rows=table)
+
+
+def take_long_entries(request: dict[str, Any]) -> list[bytes]:
+    """Moves entries or rows that do not fit into the request to the parts of an upload."""
+    field = "rows" if "rows" in request else "entries"
+    rows = request.get("rows") or [[entry] for entry in request.get("entries") or []]
+    size = len(str(request.get("script", "")).encode())
+    size += sum(len(str(value).encode()) + 2 for row in rows for value in row)
+    if size <= INLINE_BYTES_MAX or not rows:
+        return []
+    parts = [bytearray()]
+    for index, row in enumerate(rows):
+        entry = SEPARATOR.join(row).encode()
+        if len(entry) > ENTRY_BYTES_MAX or 0 in entry:
+            raise InputError(
+                f"{field}[{index}] must have at most {ENTRY_BYTES_MAX} bytes and no NUL: "
+                "put the data into a file, and pass its name"
+            )
+        if len(parts[-1]) + len(entry) >= PART_BYTES_MAX:
+            parts.append(bytearray())
+        parts[-1] += entry + b"\0"
+    del request[field]
+    request["array"] = request.get("array") or f"0-{len(rows) - 1}"
+    return list(map(bytes, parts))
+
+
+def _text(place: str, column: str, value: object) -> str:
+    # None and NaN are how csv and pandas mark a missing value.
+    if isinstance(value, Real) and not math.isnan(value):
+        return str(value)
+    text = os.fspath(value) if isinstance(value, os.PathLike) else value
+    if not isinstance(text, str):
+        raise InputError(f"{place}[{column!r}] is {value!r:.50}: use text, a number or a path")
+    if SEPARATOR in text or "\0" in text:
+        raise InputError(f"{place}[{column!r}] contains NUL or U+001F: remove that character")
+    return text
