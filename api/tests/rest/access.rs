@@ -446,7 +446,7 @@ const ROWS: &[Row] = &[
 ];
 
 const SCHEDULE: &str = r#"{"template":"align","cron":"0 2 * * *","time_zone":"UTC"}"#;
-const ENVIRONMENT: &str = r#"{"name":"requirements.txt","content":"six"}"#;
+const ENVIRONMENT: &str = r#"{"name":"requirements.txt","content":"six","image":"python:3"}"#;
 const UPLOAD: &str = concat!(
     r#"{"parts":[{"size_bytes":1,"digest":"sha256:"#,
     r#"0707070707070707070707070707070707070707070707070707070707070707"}]}"#

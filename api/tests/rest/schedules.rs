@@ -235,7 +235,7 @@ async fn run_is_checked_like_a_submission() {
         (
             "alice",
             "/templates/t",
-            r#"{"argv":["a"],"run_as_root":true}"#,
+            r#"{"argv":["a"],"image":"a","run_as_root":true}"#,
             "as root",
         ),
     ] {

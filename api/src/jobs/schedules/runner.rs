@@ -32,6 +32,11 @@ pub async fn run_due_schedules(backend: Arc<dyn Backend>) {
 /// Runs schedules whenever this head is the leader. Never returns.
 pub(crate) async fn run_periodically(service: &Service) {
     loop {
+        // An idle head without schedules needs no timer.
+        let applied = service.store().applied();
+        if service.state().schedules().next().is_none() {
+            service.store().wait_applied(applied).await;
+        }
         tokio::time::sleep(CHECK_INTERVAL).await;
         Box::pin(run_due(service)).await;
     }
