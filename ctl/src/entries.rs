@@ -1,12 +1,14 @@
-//! Reads the entries of an array: `--each-line` and `--from-json`.
+//! Reads the entries of an array: `--each-row`, `--each-line` and `--from-json`.
 
 use std::path::Path;
 
 use notation::job::EntriesFormat;
+use notation::sheet::{self, Sheet};
 use serde_json::value::RawValue;
 
 use crate::error::CliError;
 use crate::limits::ENTRIES_BYTES_MAX;
+use crate::output::{format, print_stderr};
 use crate::text;
 
 /// What separates the columns of a table.
@@ -24,10 +26,11 @@ pub fn read(path: &Path, format: EntriesFormat) -> Result<Vec<String>, CliError>
     let text = text.trim_start_matches('\u{feff}');
     let entries = match format {
         EntriesFormat::Lines => {
-            for mistake in mistakes(path, text) {
+            let entries = lines(text);
+            for mistake in mistakes(path, text, &entries) {
                 crate::output::warn_once(&format!("{}: {mistake}", text::display_name(path)));
             }
-            Ok(lines(text))
+            Ok(entries)
         }
         EntriesFormat::Json => json_elements(text),
     };
@@ -39,6 +42,33 @@ pub fn read(path: &Path, format: EntriesFormat) -> Result<Vec<String>, CliError>
     Err(CliError::usage(format!("{} {problem}", text::display_name(path))).field(option))
 }
 
+/// Reads a sample sheet. Unless `quiet`, says what it has found and skipped.
+///
+/// # Errors
+/// Returns a usage error if the file cannot be read, or is no valid sheet.
+pub fn read_sheet(path: &Path, quiet: bool) -> Result<Sheet, CliError> {
+    let bytes = text::read_bytes(path, ENTRIES_BYTES_MAX, SIZE_HINT, &mut std::io::stdin());
+    let bytes = bytes.map_err(|error| error.field("--each-row"))?;
+    let name = format::sanitize(&text::display_name(path));
+    let sheet = sheet::read(
+        &name,
+        &bytes,
+        ENTRIES_BYTES_MAX.try_into().unwrap_or(usize::MAX),
+    )?;
+    if !quiet {
+        let count = notation::format::grouped(sheet.rows.len() as u64);
+        let plural = if sheet.rows.len() == 1 { "" } else { "s" };
+        print_stderr(&format!(
+            "{name}: {count} row{plural} with ${}",
+            sheet.columns.join(", $")
+        ));
+        for note in &sheet.notes {
+            print_stderr(&format!("  {note}"));
+        }
+    }
+    Ok(sheet)
+}
+
 /// The lines that are not blank.
 fn lines(text: &str) -> Vec<String> {
     let lines = text.split(['\n', '\r']);
@@ -47,13 +77,12 @@ fn lines(text: &str) -> Vec<String> {
 }
 
 /// What suggests that the lines of a file are not the entries that the user means.
-fn mistakes(path: &Path, text: &str) -> Vec<String> {
+fn mistakes(path: &Path, text: &str, entries: &[String]) -> Vec<String> {
     let mut mistakes = Vec::new();
-    let entries = lines(text);
-    if has_header(path, &entries) {
+    if has_header(path, entries) {
         mistakes.push(format!(
             "this looks like a table with a header, but each of its {} lines becomes a task, also \
-             `{:.40}`: remove the header, empty rows and line breaks in cells",
+             `{:.40}`: use --each-row, which passes the columns as variables",
             entries.len(),
             entries[0]
         ));

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::num::NonZeroU8;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use jiff::tz::TimeZone;
 use notation::job::{Client, EntriesFormat};
+use notation::sheet::Sheet;
 use notation::usage_error::UsageError;
 
 use crate::limits::{CONFIG_BYTES_MAX, EXIT_CLI_ERROR};
@@ -28,6 +28,8 @@ pub struct Environment {
     pub width: Option<usize>,
     /// The process runs as root.
     pub is_root: bool,
+    /// `--quiet`: options do not describe the files that they read.
+    pub quiet: bool,
 }
 
 impl Environment {
@@ -42,7 +44,8 @@ impl Environment {
             stdout_tty: std::io::stdout().is_terminal(),
             stderr_tty: std::io::stderr().is_terminal(),
             width: terminal_size::terminal_size().map(|(width, _)| usize::from(width.0)),
-            is_root: std::fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0),
+            is_root: is_root(),
+            quiet: false,
         }
     }
 
@@ -84,6 +87,10 @@ impl Client for Environment {
         entries::read(path, format).map_err(UsageError::from)
     }
 
+    fn sheet(&self, path: &Path) -> Result<Sheet, UsageError> {
+        Ok(entries::read_sheet(path, self.quiet)?)
+    }
+
     fn read(&self, path: &Path, hint: &str) -> Result<String, UsageError> {
         Ok(text::read_limited(
             path,
@@ -100,6 +107,17 @@ impl Client for Environment {
     fn time_zone(&self) -> TimeZone {
         TimeZone::system()
     }
+}
+
+#[cfg(unix)]
+fn is_root() -> bool {
+    use std::os::unix::fs::MetadataExt;
+    std::fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0)
+}
+
+#[cfg(not(unix))]
+fn is_root() -> bool {
+    false
 }
 
 #[cfg(test)]

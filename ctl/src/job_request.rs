@@ -157,6 +157,16 @@ pub fn run_in_place(request: &mut JobRequest, path: &str, warnings: &mut Vec<Str
     });
 }
 
+/// The name of the uploaded script, if `script` is what [`run_in_place`] writes to start one.
+pub fn name_in_place(script: &str) -> Option<String> {
+    let line = script
+        .strip_prefix("#!/bin/sh\nexec ")?
+        .strip_suffix(" \"$@\"\n")?;
+    let (_, name) = line.split_once(" \"$GO_JOBDIR\"/")?;
+    let [name] = shlex::split(name)?.try_into().ok()?;
+    Some(name)
+}
+
 /// Loads a script. Appends `warnings` about probable mistakes, also in `#GO` lines if `directives`
 /// is set.
 ///
@@ -265,7 +275,7 @@ fn script(
 }
 
 /// Returns a warning if an option follows the script, where it is an argument of the script.
-fn misplaced(path: &str, args: &[String]) -> Option<String> {
+pub fn misplaced(path: &str, args: &[String]) -> Option<String> {
     let line = Submit::augment_args(clap::Command::new("submit"));
     // Other global options, such as --verbose, are as likely to be meant for the script.
     let line = line.arg(clap::Arg::new("context").long("context"));
@@ -293,8 +303,7 @@ pub fn read_job_file<T>(
 ) -> Result<T, CliError> {
     let text = text::read_limited(path, JOB_FILE_BYTES_MAX, INPUT_HINT, stdin)?;
     let name = path.display();
-    // JSON is valid YAML.
-    let of_stdin = (path == Path::new("-")).then_some(FileFormat::Yaml);
+    let of_stdin = (path == Path::new("-")).then(|| FileFormat::of_text(&text));
     let format = FileFormat::of(path).or(of_stdin).ok_or_else(|| {
         CliError::usage(format!("{name}: unknown file type"))
             .hint("use the extension .toml, .yaml or .json; for a script omit -f")
@@ -306,7 +315,10 @@ pub fn read_job_file<T>(
 }
 
 /// Replaces fields of a job request in an error response with the options that set them.
-pub fn name_options(error: CliError) -> CliError {
+pub fn name_options(mut error: CliError) -> CliError {
+    if error.message.starts_with("inputs") && error.message.contains("does not exist") {
+        error = error.hint("see goctl volumes; send files of this computer with --upload");
+    }
     rename_fields(error, option_of)
 }
 

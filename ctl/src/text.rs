@@ -26,16 +26,7 @@ pub fn read_limited(
     stdin: &mut dyn Read,
 ) -> Result<String, CliError> {
     let invalid = |what: String| CliError::usage(format!("{}: {what}", display_name(path)));
-    let mut bytes = Vec::new();
-    let read = if path == Path::new("-") {
-        stdin.take(max + 1).read_to_end(&mut bytes)
-    } else {
-        std::fs::File::open(path).and_then(|file| file.take(max + 1).read_to_end(&mut bytes))
-    };
-    read.map_err(|error| invalid(error.to_string()))?;
-    if bytes.len() as u64 > max {
-        return Err(invalid(format!("larger than {} KiB", max >> 10)).hint(hint));
-    }
+    let bytes = read_bytes(path, max, hint, stdin)?;
     if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
         return Err(invalid("the text is encoded in UTF-16".into()).hint("save it as UTF-8"));
     }
@@ -47,9 +38,33 @@ pub fn read_limited(
         }
         let line = error.as_bytes()[..at].split(|byte| *byte == b'\n').count();
         invalid(format!("line {line} is not UTF-8, perhaps Windows-1252"))
-            .hint("save the file as UTF-8, or a table as CSV UTF-8")
+            .hint("save the file as UTF-8, or use --each-row for a table")
     })?;
     Ok(strip_bom(text))
+}
+
+/// Like [`read_limited`], in any encoding.
+///
+/// # Errors
+/// Returns a usage error if the file cannot be read or is too large.
+pub fn read_bytes(
+    path: &Path,
+    max: u64,
+    hint: &str,
+    stdin: &mut dyn Read,
+) -> Result<Vec<u8>, CliError> {
+    let invalid = |what: String| CliError::usage(format!("{}: {what}", display_name(path)));
+    let mut bytes = Vec::new();
+    let read = if path == Path::new("-") {
+        stdin.take(max + 1).read_to_end(&mut bytes)
+    } else {
+        std::fs::File::open(path).and_then(|file| file.take(max + 1).read_to_end(&mut bytes))
+    };
+    read.map_err(|error| invalid(error.to_string()))?;
+    if bytes.len() as u64 > max {
+        return Err(invalid(format!("larger than {} KiB", max >> 10)).hint(hint));
+    }
+    Ok(bytes)
 }
 
 /// Reads a password from the first line of standard input.

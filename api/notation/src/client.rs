@@ -4,6 +4,7 @@ use std::path::Path;
 
 use jiff::tz::TimeZone;
 
+use crate::sheet::Sheet;
 use crate::usage_error::UsageError;
 
 /// The computer of the user, which some options refer to. They can reach nothing else.
@@ -19,6 +20,16 @@ pub trait Client {
     /// # Errors
     /// Returns an error if the file is not available or has no entries.
     fn entries(&self, path: &Path, format: EntriesFormat) -> Result<Vec<String>, UsageError>;
+
+    /// The sample sheet in a file.
+    ///
+    /// # Errors
+    /// Returns an error if the file is not available or not a valid sheet.
+    fn sheet(&self, _path: &Path) -> Result<Sheet, UsageError> {
+        let message = "--each-row: only goctl can read a file of your computer";
+        let hint = "remove the option, and attach the sheet to the form";
+        Err(UsageError::new(message).field("--each-row").hint(hint))
+    }
 
     /// The text of a small file. The hint is for a file that is too large or not text.
     ///

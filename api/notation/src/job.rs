@@ -138,6 +138,7 @@ pub fn option_of(field: &str) -> String {
     let (name, part) = field.split_at(field.find(['.', '[']).unwrap_or(field.len()));
     let option = match name {
         IDEMPOTENCY_KEY => Some("idempotency-key"),
+        "columns" => Some("each-row"),
         "begin_delay_seconds" => Some("begin"),
         _ => options::of_field(name).map(|option| option.name),
     };

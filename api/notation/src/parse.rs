@@ -253,8 +253,8 @@ pub fn volume(text: &str) -> Result<VolumeMount, String> {
     let read_only = mode == "ro";
     if text.starts_with(['.', '/', '~']) {
         return Err(format!(
-            "`{what}` is a path of this computer, which a job cannot mount: use the NAME of a \
-             volume (see goctl volumes)"
+            "`{what}` is a path of this computer, which a job cannot mount: send it with \
+             --upload {what}, or use the NAME of a volume (see goctl volumes)"
         ));
     }
     if mode.starts_with('/') {

@@ -1,5 +1,7 @@
 //! The request that runs a job, or some of its tasks, again as a new job.
 
+pub mod rows;
+
 use api_types::jobs::request::JobRequest;
 use api_types::jobs::{Job, JobRef, JobState};
 

@@ -76,14 +76,20 @@ pub struct Run {
 #[command(
     after_help = "Tasks keep their indices, and the results of the old job stay. Omitted options \
     have the values of the old job. That includes its dependency and begin time, but not its \
-    hold. Repeatable options such as --tag and --input add to the old list; -d and --output \
-    replace it. Without --output, the old outputs are written again. The value none restores the \
-    default, as in -d none, --input none or --time none. --gpus replaces the model too."
+    hold. Repeatable options such as --tag and --input add to the old list; -d, --output and \
+    --upload replace it. Without --output, the old outputs are written again. The value none \
+    empties a list other than --env, and removes optional values such as -d, --time or --retry; \
+    for others, such as --mem, give the value. --gpus replaces the model too. With --each-row, \
+    --each-line or --from-json, each task finds its corrected row by its sample."
 )]
+#[command(mut_arg("array", |option| option.hide(true)))]
 pub struct Rerun {
     /// Job or tasks: 42, 42_7, '42_[1-5,9]', last, name:NAME or tag:TAG
     #[arg(value_parser = parse_single)]
     pub job: Selector,
+    /// Corrected script, and its arguments if they change; its #GO lines are ignored
+    #[arg(value_name = "SCRIPT", trailing_var_arg = true)]
+    pub script: Vec<String>,
     /// Run the finished tasks that neither succeeded nor were cancelled
     #[arg(long)]
     pub failed: bool,

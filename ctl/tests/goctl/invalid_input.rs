@@ -80,7 +80,12 @@ fn invalid_directives_are_rejected() {
 }
 
 /// A file for `submit -f`, and expected parts of the message.
-const FILES: [(&str, &str, &[&str]); 8] = [
+const FILES: [(&str, &str, &[&str]); 9] = [
+    (
+        "job.yaml",
+        "hold: later\n",
+        &["line 1: hold: use true or false"],
+    ),
     (
         "job.toml",
         "argv = [\"a\"]\nmemroy_bytes = 1\n",
@@ -122,7 +127,7 @@ fn binary_large_and_empty_scripts_are_rejected() {
         home.run("submit job.sh")
     };
     submit(b"\x7fELF\xff").assert_rejected(&["byte 4", "after --"]);
-    submit(&b"# x\n".repeat(300_000)).assert_rejected(&["larger than 1024 KiB", "volume"]);
+    submit(&b"# x\n".repeat(300_000)).assert_rejected(&["larger than 1024 KiB", "--upload"]);
     submit(b"\n \n").assert_rejected(&["is empty"]);
 }
 
@@ -133,4 +138,24 @@ fn cancel_all_needs_confirmation() {
     let output = cluster.run("cancel all");
     output.assert_exit(2, &["Cancel 1 job", "--yes"]);
     assert_eq!(cluster.state_of(1), "pending");
+}
+
+#[test]
+fn paths_of_this_computer_point_to_upload() {
+    let cluster = Cluster::new();
+    for option in ["--input helpers.py", "--input data/x", "-v .:/work"] {
+        let output = cluster.run(&format!("submit {option} -- true"));
+        assert_contains(&output.stderr, "with --upload");
+    }
+}
+
+#[test]
+fn none_is_a_valid_idle_time() {
+    let cluster = Cluster::logged_in_as("admin");
+    cluster.ok("admin policy set --idle-timeout 2h");
+    let sent = cluster
+        .run("admin policy set --idle-timeout none --idle-warning none")
+        .accepted();
+    assert_eq!(sent["idle_timeout_seconds"], 0);
+    assert_eq!(sent["idle_warning_seconds"], 0);
 }

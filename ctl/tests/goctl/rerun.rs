@@ -1,4 +1,4 @@
-//! `rerun`: options that are inherited from the old job, and their removal.
+//! `rerun`: options that are inherited from the old job, their removal, and corrections.
 
 use model::command::{Command, CommitPlan, Placement};
 use model::jobs::attempt::Outcome;
@@ -6,6 +6,7 @@ use model::nodes::NodeRole;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, task};
+use crate::home::Output;
 
 /// Options, and the fields that they remove.
 const REMOVALS: [(&str, &str); 20] = [
@@ -127,4 +128,102 @@ fn gang_runs_again_as_a_whole() {
     assert_eq!(spec(3), spec(4));
     let rank = cluster.run("rerun 1_1");
     rank.assert_exit(2, &["run only together"]);
+}
+
+/// A cluster whose job 1 has the list in `file`, with spaces for line ends. Task 1 has failed.
+fn with_failed_row(option: &str, file: &str) -> Cluster {
+    let cluster = Cluster::new();
+    cluster.write("list", file.replace(' ', "\n"));
+    cluster.submit(&format!("{option} list"));
+    cluster.complete(task(1, 0), 0);
+    cluster.complete(task(1, 1), 1);
+    cluster
+}
+
+fn correct(cluster: &Cluster, option: &str, file: &str) -> Output {
+    cluster.write("list", file.replace(' ', "\n"));
+    cluster.run(&format!("rerun 1 --failed {option} list"))
+}
+
+#[test]
+fn failed_task_finds_its_corrected_row() {
+    let cluster = with_failed_row("--each-row", "id,x a,1 b,bad c,3");
+    for (file, sample, warning) in [
+        ("id,x a,1 b,2 c,4", "b", "changed, but not run again: `c`"),
+        ("id,x c,3 a,1 b,2", "b", "under their old indices: `b`"),
+        ("id,x b,2 d,4", "b", "and not run: `d`"),
+        ("id,x a,1 B,2 c,3", "B", "run in place of `b`: `B`"),
+    ] {
+        let output = correct(&cluster, "--each-row", file);
+        output.assert_exit(0, &[warning]);
+        assert_eq!(output.body()["only_tasks"], "1");
+        assert_eq!(output.body()["rows"][1], json!([sample, "2"]), "{file}");
+    }
+    for (file, cause) in [
+        ("id,x a,1 c,3", "lacks `b` of task 1"),
+        ("id,x a,1 c,3 d,4", "lacks `b` of task 1"),
+        ("id,x a,1 b,2 b,3", "not certain which row with `b`"),
+    ] {
+        correct(&cluster, "--each-row", file).assert_exit(2, &[cause]);
+    }
+    let sent = correct(&cluster, "--each-row", "y,id 2,b").accepted();
+    assert_eq!(sent["array"], "1");
+    assert_eq!(sent["rows"][1], json!(["2", "b"]));
+}
+
+#[test]
+fn repeated_samples_and_lines_are_corrected_only_in_place() {
+    let cluster = with_failed_row("--each-row", "id,lane a,1 a,bad");
+    let sent = correct(&cluster, "--each-row", "id,lane a,1 a,2").accepted();
+    assert_eq!(sent["rows"][1], json!(["a", "2"]));
+    for file in ["id,lane a,2 a,1", "id,lane a,1"] {
+        correct(&cluster, "--each-row", file).assert_exit(2, &["not certain"]);
+    }
+    let cluster = with_failed_row("--each-line", "liver lnug");
+    let sent = correct(&cluster, "--each-line", "liver lung").accepted();
+    assert_eq!(sent["entries"], json!(["liver", "lung"]));
+    correct(&cluster, "--each-line", "lung liver").assert_exit(2, &["lacks `lnug`"]);
+}
+
+#[test]
+fn rows_in_an_upload_are_matched_by_sample() {
+    let rows = (0..40).map(|index| format!(" s{index},{}", "x".repeat(60_000)));
+    let cluster = with_failed_row("--each-row", &format!("id,text{}", String::from_iter(rows)));
+    assert!(cluster.json("show 1")["request"]["entries_upload"].is_string());
+    let sent = correct(&cluster, "--each-row", "id,text s1,new s0,other").accepted();
+    assert_eq!(sent["array"], "1");
+    assert_eq!(sent["rows"][1], json!(["s1", "new"]));
+    assert_eq!(sent["entries_upload"], Value::Null);
+}
+
+#[test]
+fn corrected_script_runs_with_and_without_a_new_upload() {
+    let cluster = Cluster::new();
+    cluster.write("a.py", "old\n");
+    let old = cluster.run("submit --upload a.py a.py x").accepted();
+    cluster.ok("cancel 1");
+    cluster.write("a.py", "new\n");
+    let sent = cluster.run("rerun 1 a.py").accepted();
+    assert_eq!(sent["script"], "#!/usr/bin/env python3\nnew\n");
+    assert_eq!(sent["uploads"], old["uploads"]);
+    assert_eq!(sent["args"], json!(["x"]));
+    for (script, arg) in [("", "x"), ("a.py -y", "-y")] {
+        let sent = cluster
+            .run(&format!("rerun --upload a.py 1 {script}"))
+            .accepted();
+        assert_eq!(sent["script"], old["script"]);
+        assert_ne!(sent["uploads"][0], old["uploads"][0]);
+        assert_eq!(sent["args"], json!([arg]));
+    }
+    cluster.write("b.sh", "#GO --mem 9G\n");
+    for (words, code, message) in [
+        ("b.sh", 0, "ignores the #GO lines"),
+        ("--upload b.sh", 2, "which the new upload lacks"),
+        ("a.py --failed", 2, "follows the script"),
+        ("--each-line a.py", 2, "no rows or entries"),
+    ] {
+        cluster
+            .run(&format!("rerun 1 {words}"))
+            .assert_exit(code, &[message]);
+    }
 }

@@ -1,9 +1,11 @@
 //! Scripts from Windows editors and other batch systems, and misspelled directives.
 
+mod sheets;
+
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::home::Output;
+use crate::home::{Home, Output};
 
 fn submit(cluster: &Cluster, script: impl AsRef<[u8]>) -> Output {
     cluster.write("job.sh", script);
@@ -91,4 +93,20 @@ fn equivalent_slurm_and_docker_options_are_accepted() {
     let expected = json!({"name": "a", "cpu": 2.0, "memory_bytes": 2_u64 << 30, "queue": "short",
         "time_limit_seconds": 172_800, "image": "x", "argv": ["true"]});
     assert_eq!(Cluster::permissive().run(line).accepted(), expected);
+}
+
+#[test]
+fn job_files_on_standard_input_keep_their_flags_and_limits() {
+    let home = Home::offline();
+    for file in [
+        "# a job\narray = '1-9%1'\nrequeue = false\nroot = true",
+        "array: 1-9%1\nhold: no\nrequeue: No\nroot: yes",
+    ] {
+        let output = home.run_with_stdin("submit --dry-run -o json --array 2-3 -f -", file);
+        let request: serde_json::Value = serde_json::from_str(output.success()).unwrap();
+        assert_eq!(
+            request,
+            json!({"array": "2-3%1", "requeue": false, "run_as_root": true})
+        );
+    }
 }

@@ -40,6 +40,20 @@ impl FileFormat {
         }
     }
 
+    /// The format of a text without a name: TOML if it begins with `key =` or `[table]`, else
+    /// YAML, which includes JSON.
+    pub fn of_text(text: &str) -> FileFormat {
+        let mut lines = text.lines().map(str::trim);
+        let first = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
+        let is_in_key = |letter: char| letter.is_alphanumeric() || "[_-.\"' \t".contains(letter);
+        let rest = first.unwrap_or_default().trim_start_matches(is_in_key);
+        if rest.starts_with(['=', ']']) {
+            FileFormat::Toml
+        } else {
+            FileFormat::Yaml
+        }
+    }
+
     /// The usual extension, without the dot.
     pub fn extension(self) -> &'static str {
         match self {

@@ -418,11 +418,20 @@ const OPTIONS: &[Declaration] = &[
         .merged(merge_array)
         .field(ARRAY, 1, "Indices")
         .hint("0-99 or 1,4,7; see $GO_TASK_ID"),
+    option("each-row", "rows", Lines)
+        .help(
+            "Run one task per row of this sample sheet (CSV, TSV or xlsx), with its columns as \
+             variables",
+        )
+        .value_name("FILE")
+        .conflicts(&["each-line", "from-json"])
+        .file()
+        .merged(merge_rows),
     option("each-line", "entries", Lines)
         .help("Run one task per line of this file; the task finds its line in $GO_ENTRY")
         .value_name("FILE")
         .file()
-        .merged(|merge| merge.set(merge.client.entries(&merge.file(), EntriesFormat::Lines)?)),
+        .merged(|merge| merge_entries(merge, EntriesFormat::Lines)),
     option("from-json", "entries", Lines)
         .help(
             "Run one task per element of the JSON array in this file; the task finds it in \
@@ -431,7 +440,7 @@ const OPTIONS: &[Declaration] = &[
         .value_name("FILE")
         .conflicts(&["each-line"])
         .file()
-        .merged(|merge| merge.set(merge.client.entries(&merge.file(), EntriesFormat::Json)?)),
+        .merged(|merge| merge_entries(merge, EntriesFormat::Json)),
     option("max-running", "max_running", NUMBER)
         .help("Maximum number of tasks of the array that run at once [default: 0, no limit]")
         .value_name("COUNT")
@@ -501,7 +510,17 @@ impl JobOptions {
     /// Returns an error if `client` lacks a variable or file that an option refers to.
     pub fn apply(&self, request: &mut JobRequest, client: &dyn Client) -> Result<(), UsageError> {
         if !self.is_empty() {
-            *request = self.applied(json!(request), client)?;
+            // Long lists are not copied.
+            let entries = std::mem::take(&mut request.entries);
+            let rows = std::mem::take(&mut request.rows);
+            let mut object = json!(request);
+            if !entries.is_empty() {
+                object["entries"] = entries.into();
+            }
+            if !rows.is_empty() {
+                object["rows"] = rows.into();
+            }
+            *request = self.applied(object, client)?;
         }
         remove_neutral_values(request);
         Ok(())
@@ -691,11 +710,43 @@ fn merge_webhook(merge: &mut Merge<'_>) -> Merged {
 }
 
 fn merge_array(merge: &mut Merge<'_>) -> Merged {
-    if merge.typed.to_string_lossy().contains('%') {
+    let mut indices = merge.typed.to_string_lossy().into_owned();
+    let old = merge.object["array"].as_str().unwrap_or_default();
+    if indices.contains('%') {
         merge.remove("max_running");
+    } else if let Some(limit) = old.find('%') {
+        indices.push_str(&old[limit..]);
     }
     merge.remove("only_tasks");
-    merge.store()
+    merge.set(indices)
+}
+
+fn merge_rows(merge: &mut Merge<'_>) -> Merged {
+    remove_entries(merge);
+    let sheet = merge.client.sheet(&merge.file())?;
+    merge.object["columns"] = sheet.columns.into();
+    merge.set(sheet.rows)
+}
+
+fn merge_entries(merge: &mut Merge<'_>, format: EntriesFormat) -> Merged {
+    remove_entries(merge);
+    merge.set(merge.client.entries(&merge.file(), format)?)
+}
+
+fn remove_entries(merge: &mut Merge<'_>) {
+    let fields = ["entries", "columns", "rows", "entries_upload"];
+    let has_entries = fields.iter().any(|field| !merge.object[field].is_null());
+    let indices = merge.object["only_tasks"]
+        .as_str()
+        .or(merge.object["array"].as_str());
+    if let Some(indices) = indices.filter(|_| has_entries && !merge.has("array")) {
+        merge.client.warn(&format!(
+            "the indices {indices:.40} of the old list apply to the new one: --array changes them"
+        ));
+    }
+    for field in fields {
+        merge.remove(field);
+    }
 }
 
 /// The conditions after the last `none` of a line replace those of earlier lines.

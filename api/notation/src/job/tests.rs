@@ -176,6 +176,9 @@ fn fields_in_errors_are_replaced_with_options() {
         ("tags[3]", "--tag"),
         ("begin_delay_seconds", "--begin"),
         (IDEMPOTENCY_KEY, "--idempotency-key"),
+        ("rows[2]", "--each-row"),
+        ("columns", "--each-row"),
+        ("uploads[0]", "--upload"),
         ("argv", "argv"),
     ];
     for (field, expected) in cases {
@@ -210,7 +213,12 @@ fn scripts_of_a_remote_client_reach_nothing_on_this_computer() {
         );
         build_request(program, &JobOptions::default(), true, &client).unwrap_err()
     };
-    for line in ["--env PATH", "--each-line /etc/passwd", "--from-json -"] {
+    for line in [
+        "--env PATH",
+        "--each-line /etc/passwd",
+        "--from-json -",
+        "--each-row a.csv",
+    ] {
         assert!(remote(line).message.contains("only goctl can"), "{line}");
     }
     for line in [

@@ -113,7 +113,7 @@ mod tests {
 #GO --project p --queue q --network host --root --output-limit 7B --secret s=f -p 80 --nice -1
 #GO --disk-limit 1G --input https://h/1:2: --output a:d/b --notify end,time50 --mail-user a@b
 #GO --webhook w -a 1-9%2 --max-running 1 --max-failures 2 -d afterok:1 --begin +1h --hold
-#GO --workdir /w --stdin i --stdout o --stderr e --append-output
+#GO --workdir /w --stdin i --stdout o --stderr e --append-output --upload u --environment e.yml
 true
 ";
 

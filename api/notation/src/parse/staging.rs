@@ -25,7 +25,7 @@ pub fn input(text: &str) -> Result<Input, String> {
     if after_host.is_none() || source.starts_with(['/', '.', '~']) {
         return Err(format!(
             "`{text}` is not an input: use https://HOST/PATH, s3+https://HOST/BUCKET/KEY or \
-             VOLUME/PATH; the files of this computer are not available"
+             VOLUME/PATH; send files of this computer with --upload"
         ));
     }
     if let Some((volume, "")) = source.split_once('/') {

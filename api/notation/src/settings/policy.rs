@@ -131,6 +131,7 @@ const JOBS: &[Declaration] = &[
         .or("0")
         .hint("Time that it may add to its limit."),
     option("idle-warning", "idle_warning_seconds", Seconds)
+        .parsed(seconds_or_never)
         .help(
             "Time with idle CPUs or GPUs after which a task is reported; 0: never [initially: 1h]",
         )
@@ -139,6 +140,7 @@ const JOBS: &[Declaration] = &[
         .or("1h")
         .hint("0: never."),
     option("idle-timeout", "idle_timeout_seconds", Seconds)
+        .parsed(seconds_or_never)
         .help(
             "Time with idle CPUs or GPUs after which a task is cancelled; 0: never [initially: 0]",
         )
@@ -434,4 +436,9 @@ fn user_priority(text: &str) -> Parsed {
         Some((name, number)) => Ok(json!({name: number.parse::<u8>().map_err(|_| invalid)?})),
         None => Err(invalid.into()),
     }
+}
+
+/// `none` is the same as 0. Without a value, the initial one would apply.
+fn seconds_or_never(text: &str) -> Result<Value, String> {
+    Seconds.parse(if text == "none" { "0" } else { text })
 }

@@ -62,12 +62,15 @@ fn check<T: Table<Object: ToSchema>>(undeclared: &str) {
 
 #[test]
 fn declared_paths_are_the_fields_of_the_api() {
-    // `--gpus` and `--begin` also set `gpu_model` and `begin_delay_seconds`.
+    // `--gpus` and `--begin` also set `gpu_model` and `begin_delay_seconds`, and `--each-row`
+    // `columns`. Long lists become `entries_upload`.
     check::<JobTable>(
         "gpu_model begin_delay_seconds script args argv only_tasks annotations compat mounts \
-         init_steps terminal.rows terminal.columns terminal.detach_timeout_seconds",
+         init_steps terminal.rows terminal.columns terminal.detach_timeout_seconds columns \
+         entries_upload",
     );
     check::<JobPolicyTable>("");
+    check::<SoftwareTable>("");
     check::<TimeoutTable>("");
     check::<RetentionTable>("");
     check::<SchedulerTable>("");

@@ -1,15 +1,23 @@
 //! `rerun`: submit a job, or some of its tasks, again as a new job.
 
-use api_types::jobs::{JobRef, JobState};
+use std::path::Path;
+
+use api_types::jobs::request::JobRequest;
+use api_types::jobs::tasks::{TASK_PAGE_MAX, TaskQuery};
+use api_types::jobs::{JobPage, JobRef, JobState};
+use notation::job::{Program, directive};
+use notation::rerun::rows::{self, Rows};
 use notation::rerun::{self, Refusal, Selection};
 
 use super::submit;
 use crate::args::job::{JobArgs, Rerun};
+use crate::client::{Client, Request};
 use crate::error::{CliError, ErrorKind};
-use crate::output::print_stderr;
+use crate::output::{print_stderr, warn_once};
 use crate::parse::selector::ALL_INDICES;
-use crate::resolve;
 use crate::session::Session;
+use crate::upload::{self, folder::Folder};
+use crate::{job_request, resolve};
 
 /// `goctl rerun`.
 ///
@@ -17,9 +25,19 @@ use crate::session::Session;
 /// Returns an error if the job does not exist, a selected task has not finished, or none matches.
 pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     let options = &args.options;
-    if options.has("array") || options.touches("entries") {
+    if options.has("array") {
         let hint = "select tasks as in '42_[1-5]', or use goctl submit";
-        return Err(CliError::usage("a rerun cannot change the indices or entries").hint(hint));
+        return Err(CliError::usage("a rerun cannot change the indices").hint(hint));
+    }
+    if let Some(word) = args
+        .script
+        .iter()
+        .find(|word| matches!(word.as_str(), "--failed" | "--cancelled"))
+    {
+        let message = format!("{word} follows the script, so it would not select tasks");
+        return Err(CliError::usage(message)
+            .field("SCRIPT")
+            .hint("put options before the script"));
     }
     let client = session.client()?;
     let (id, selected) = match args.job.tasks() {
@@ -53,7 +71,24 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     if is_partial && rerun::has_tasks(&job, JobState::Cancelled, ALL_INDICES) {
         print_stderr("warning: cancelled tasks are left out; to run them, use --cancelled");
     }
-    args.options.apply(&mut request, &session.environment)?;
+    let old_rows = if options.touches("entries") || options.touches("rows") {
+        Some(Box::pin(take_rows(client, id, &mut request)).await?)
+    } else {
+        None
+    };
+    options.apply(&mut request, &session.environment)?;
+    let mut warnings = match old_rows {
+        Some(old) => rows::align(&old, &mut request)?,
+        None => Vec::new(),
+    };
+    if let [path, script_args @ ..] = &args.script[..] {
+        replace_script(&mut request, path, script_args, &mut warnings)?;
+    } else if options.has("upload") {
+        check_script(session, &request)?;
+    }
+    for warning in warnings {
+        warn_once(&warning);
+    }
     let submission = JobArgs {
         idempotency_key: args.idempotency_key,
         ..JobArgs::default()
@@ -66,6 +101,98 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
         &args.results.download,
     ))
     .await
+}
+
+/// Moves the rows out of the request of a job, or lists their samples if they are in an upload.
+async fn take_rows(
+    client: &Client,
+    id: JobRef,
+    request: &mut JobRequest,
+) -> Result<Rows, CliError> {
+    let is_uploaded = request.entries_upload.is_some();
+    if !is_uploaded && request.entries.is_empty() && request.rows.is_empty() {
+        let message = format!("job {id} has no rows or entries to correct");
+        return Err(CliError::usage(message).hint("use goctl submit"));
+    }
+    let mut rows = Rows::take(request);
+    let mut cursor = is_uploaded.then(|| "0".to_owned());
+    while cursor.is_some() {
+        let query = TaskQuery {
+            cursor,
+            limit: Some(TASK_PAGE_MAX),
+            ..TaskQuery::default()
+        };
+        let list = Request::get(format!("/jobs/{id}/tasks")).query(&query)?;
+        let page: JobPage = client.request_json(&list).await?;
+        for task in page.items {
+            rows.set_sample(task.task.unwrap_or_default(), task.entry);
+        }
+        cursor = page.next_cursor;
+    }
+    Ok(rows)
+}
+
+/// Without a new upload, the job runs the text of the script, and not the copy in its old upload.
+fn replace_script(
+    request: &mut JobRequest,
+    path: &str,
+    args: &[String],
+    warnings: &mut Vec<String>,
+) -> Result<(), CliError> {
+    let program = job_request::load_script(path, args, false, &mut std::io::stdin(), warnings)
+        .map_err(|error| error.hint("goctl rerun takes one job, and then the file of a script"))?;
+    let Program::Script { text, .. } = program else {
+        unreachable!("load_script returns a script");
+    };
+    let old = request.script.take().unwrap_or_default();
+    let options = |script: &str| {
+        let lines = directive::parse(script).unwrap_or_default();
+        Vec::from_iter(lines.into_iter().flat_map(|line| line.words))
+    };
+    // They would undo what was typed for the old job.
+    if options(&text) != options(&old) {
+        warnings.push(format!(
+            "a rerun ignores the #GO lines of {path}: type changed options before it"
+        ));
+    }
+    let was_in_folder = job_request::name_in_place(&old).is_some_and(|name| name.contains('/'));
+    if was_in_folder && upload::local_paths(request).is_empty() {
+        warnings.push(format!(
+            "{path} finds the files beside it only with a new --upload"
+        ));
+    }
+    warnings.extend(job_request::misplaced(path, args));
+    request.script = Some(text);
+    request.argv.clear();
+    if !args.is_empty() {
+        request.args = args.to_vec();
+    }
+    job_request::run_in_place(request, path, warnings);
+    Ok(())
+}
+
+/// Checks that a new upload has the script that the job runs in place.
+fn check_script(session: &Session, request: &JobRequest) -> Result<(), CliError> {
+    let Some(script) = &request.script else {
+        return Ok(());
+    };
+    let Some(name) = job_request::name_in_place(script) else {
+        session
+            .output
+            .status("the script stays as it was; to change it, name it after the job");
+        return Ok(());
+    };
+    let paths = upload::local_paths(request);
+    let has_ids = paths.len() < request.uploads.len();
+    // The upload itself reports a folder that cannot be read.
+    if !has_ids && Folder::for_job(&paths, &[]).is_ok_and(|new| !new.contains(Path::new(&name))) {
+        return Err(
+            CliError::usage(format!("the job runs {name:?}, which the new upload lacks"))
+                .field("--upload")
+                .hint("--upload replaces all old files: name them all, or another script"),
+        );
+    }
+    Ok(())
 }
 
 fn refused(refusal: Refusal, id: JobRef) -> CliError {

@@ -34,7 +34,7 @@ pub(super) fn request(
     };
     let (mut fields, mut options) = (Vec::new(), Vec::new());
     let mut keys_by_field = BTreeMap::new();
-    for entry @ (key, value) in entries {
+    for (key, value) in entries {
         let option = option_of_key(key);
         let field = option.map_or(key.as_str(), canonical_key);
         if let Some(other) = keys_by_field.insert(field, key) {
@@ -43,12 +43,19 @@ pub(super) fn request(
                 format!("`{key}` repeats `{other}`: remove one of them"),
             ));
         }
+        let value = match option.and_then(|option| option.kind.flag_value()) {
+            Some(_) => {
+                flag(value).ok_or_else(|| invalid(key, format!("{key}: use true or false")))?
+            }
+            None => value.clone(),
+        };
+        let entry = (key.clone(), value);
         let Err(error) = from_fields(vec![entry.clone()]) else {
-            fields.push(entry.clone());
+            fields.push(entry);
             continue;
         };
         let is_unknown = error.contains(&format!("unknown field `{key}`"));
-        let words = match option.map(|option| words(option, value)) {
+        let words = match option.map(|option| words(option, &entry.1)) {
             Some(Some(words)) => words,
             Some(None) if is_unknown => {
                 return Err(invalid(
@@ -81,8 +88,8 @@ pub(super) fn request(
 /// The option that a key names: by its name, or by the field that it sets.
 fn option_of_key(key: &str) -> Option<&'static Declaration> {
     let name = key.replace('_', "-");
-    // The field `entries` has the lines, and its option names a file.
-    let by_field = options::of_field(key).filter(|_| key != "entries");
+    // The fields `entries` and `rows` have the values, and their options name a file.
+    let by_field = options::of_field(key).filter(|_| !matches!(key, "entries" | "rows"));
     by_field.or_else(|| {
         JobTable::options().find(|option| option.name == name || option.aliases.contains(&&*name))
     })
@@ -94,6 +101,20 @@ fn canonical_key(option: &Declaration) -> &str {
         Some(first) if first.name == option.name => option.path,
         Some(_) | None => option.name,
     }
+}
+
+/// The value of an option that takes none. YAML 1.1 has more words for it than the parser knows.
+fn flag(value: &Node) -> Option<Node> {
+    let is_set = match value {
+        Node::Scalar(Value::String(word), _) => match word.to_ascii_lowercase().as_str() {
+            "true" | "yes" | "on" => true,
+            "false" | "no" | "off" => false,
+            _ => return None,
+        },
+        Node::Scalar(Value::Bool(_) | Value::Null, _) => return Some(value.clone()),
+        Node::Scalar(..) | Node::List(_) | Node::Map(_) => return None,
+    };
+    Some(Node::Scalar(is_set.into(), None))
 }
 
 fn from_fields(fields: Vec<(String, Node)>) -> Result<JobRequest, String> {

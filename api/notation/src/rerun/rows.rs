@@ -1,0 +1,273 @@
+//! Finds the tasks of a rerun in a corrected sheet or list.
+//!
+//! Tasks keep their indices, because results are stored by index: a row that has moved in the file
+//! returns to its old position.
+
+use std::collections::{BTreeSet, HashMap};
+use std::mem::take;
+
+use api_types::jobs::request::JobRequest;
+use api_types::row::sample_column;
+
+use crate::format::sanitize;
+use crate::parse::indices;
+use crate::usage_error::UsageError;
+
+/// Most samples that a message names.
+const NAMED_MAX: usize = 5;
+
+/// The rows or entries of a job. An entry is a row with one value.
+#[derive(Default)]
+pub struct Rows {
+    columns: Vec<String>,
+    /// An empty row is unknown.
+    rows: Vec<Vec<String>>,
+    /// The position of the sample in a row.
+    key: usize,
+    /// Of rows in an upload, the cluster returns only the samples.
+    has_samples_only: bool,
+}
+
+/// Compares the rows of a job with those of a file.
+struct Comparison<'a> {
+    old: &'a Rows,
+    new: &'a Rows,
+    /// The position of each sample and of each whole row; `None` if it occurs several times.
+    old_positions: Positions<'a>,
+    new_positions: Positions<'a>,
+    is_old_known: bool,
+}
+
+type Positions<'a> = HashMap<&'a [String], Option<usize>>;
+
+impl Rows {
+    /// Moves the rows out of a request. For those in an upload, call [`Rows::set_sample`].
+    pub fn take(request: &mut JobRequest) -> Rows {
+        let columns = take(&mut request.columns);
+        let has_samples_only = request.entries_upload.take().is_some() && columns.len() > 1;
+        let mut rows = take(&mut request.rows);
+        rows.extend(
+            take(&mut request.entries)
+                .into_iter()
+                .map(|entry| vec![entry]),
+        );
+        let key = if has_samples_only {
+            0
+        } else {
+            sample_column(&columns)
+        };
+        Rows {
+            columns,
+            rows,
+            key,
+            has_samples_only,
+        }
+    }
+
+    /// Records the sample of a task.
+    pub fn set_sample(&mut self, index: u32, sample: Option<String>) {
+        let index = index as usize;
+        self.rows.resize(self.rows.len().max(index + 1), Vec::new());
+        self.rows[index] = Vec::from_iter(sample);
+    }
+
+    /// The sample as a row of one value; empty if it is unknown.
+    fn sample(&self, index: usize) -> &[String] {
+        self.rows
+            .get(index)
+            .and_then(|row| row.get(self.key..=self.key))
+            .unwrap_or_default()
+    }
+
+    fn positions(&self) -> Positions<'_> {
+        let mut positions = Positions::new();
+        for (index, row) in self.rows.iter().enumerate() {
+            let whole = (row.len() > 1).then_some(&row[..]);
+            for key in whole.into_iter().chain([self.sample(index)]) {
+                positions
+                    .entry(key)
+                    .and_modify(|known| *known = None)
+                    .or_insert(Some(index));
+            }
+        }
+        positions
+    }
+
+    fn names(&self, indices: impl IntoIterator<Item = usize>) -> String {
+        let mut indices = indices.into_iter();
+        let first = indices.by_ref().take(NAMED_MAX);
+        let names =
+            Vec::from_iter(first.map(|index| format!("`{:.40}`", self.sample(index).concat())));
+        sanitize(&match indices.count() {
+            0 => names.join(", "),
+            more => format!("{} and {more} more", names.join(", ")),
+        })
+    }
+}
+
+/// Puts the corrected rows in `request` at the indices that they have in `old`. Returns warnings.
+///
+/// # Errors
+/// Returns an error if the row of a task that runs again is missing, or not certain.
+pub fn align(old: &Rows, request: &mut JobRequest) -> Result<Vec<String>, UsageError> {
+    let mut new = Rows::take(request);
+    let key_name = old.columns.get(sample_column(&old.columns));
+    new.key = new
+        .columns
+        .iter()
+        .position(|name| Some(name) == key_name)
+        .unwrap_or(new.key);
+    let selected = selected(request);
+    let sources = Comparison::new(old, &new).sources(&selected)?;
+    let warnings = warnings(old, &new, &sources, &selected);
+    let mut rows = Vec::with_capacity(sources.len());
+    for (index, source) in sources.into_iter().enumerate() {
+        let is_usable =
+            old.columns == new.columns && !old.has_samples_only && !old.sample(index).is_empty();
+        rows.push(match source {
+            Some(source) => take(&mut new.rows[source]),
+            None if is_usable => old.rows[index].clone(),
+            None => {
+                // This row only keeps its place, so no later rerun may select it.
+                if request.only_tasks.take().is_some() {
+                    request.array =
+                        Some(Vec::from_iter(selected.iter().map(usize::to_string)).join(","));
+                }
+                let mut row = vec![String::new(); new.columns.len().max(1)];
+                row[new.key] = old.sample(index).concat();
+                row
+            }
+        });
+    }
+    if new.columns.is_empty() {
+        request.entries = rows.into_iter().flatten().collect();
+    } else {
+        request.columns = new.columns;
+        request.rows = rows;
+    }
+    Ok(warnings)
+}
+
+/// The tasks that a request runs.
+fn selected(request: &JobRequest) -> BTreeSet<usize> {
+    let array = request
+        .array
+        .as_deref()
+        .and_then(indices::parse)
+        .unwrap_or_default();
+    let all = array.iter().flat_map(|range| range.intersection(*range));
+    let all = BTreeSet::from_iter(all.map(|index| index as usize));
+    let Some(only) = request.only_tasks.as_deref().and_then(indices::parse) else {
+        return all;
+    };
+    let in_range = |range: indices::IndexRange| {
+        let first = range.first as usize;
+        let within = all.range(first..=range.last as usize).copied();
+        within.filter(move |index| (index - first).is_multiple_of(range.step as usize))
+    };
+    only.into_iter().flat_map(in_range).collect()
+}
+
+impl<'a> Comparison<'a> {
+    fn new(old: &'a Rows, new: &'a Rows) -> Self {
+        Comparison {
+            old,
+            new,
+            old_positions: old.positions(),
+            new_positions: new.positions(),
+            is_old_known: old.rows.iter().all(|row| !row.is_empty()),
+        }
+    }
+
+    /// For each old row, the position of the new one.
+    fn sources(&self, selected: &BTreeSet<usize>) -> Result<Vec<Option<usize>>, UsageError> {
+        let all = 0..self.old.rows.len();
+        let by_sample = Vec::from_iter(all.clone().map(|index| self.find(index)));
+        let is_lost = |index: &&usize| by_sample.get(**index).is_none_or(Option::is_none);
+        let Some(&lost) = selected.iter().find(is_lost) else {
+            return Ok(by_sample);
+        };
+        let has_stayed = |index: usize| match by_sample[index] {
+            Some(position) => position == index,
+            None => selected.contains(&index) || self.old.rows[index] == self.new.rows[index],
+        };
+        if self.is_old_known && all.len() == self.new.rows.len() && all.clone().all(has_stayed) {
+            return Ok(all.map(Some).collect());
+        }
+        let name = self.old.names([lost]);
+        let message = match self.old.sample(lost) {
+            [] => format!("the cluster no longer has the row of task {lost}"),
+            sample if self.new_positions.contains_key(sample) => {
+                format!("it is not certain which row with {name} belongs to task {lost}")
+            }
+            _ => {
+                format!("the file lacks {name} of task {lost}, and its rows have moved or changed")
+            }
+        };
+        Err(UsageError::new(message).hint(
+            "correct only the rows that run again, and keep their order; or use goctl submit",
+        ))
+    }
+
+    /// The new row with the same sample or the same values, if it is the only one on both sides.
+    fn find(&self, index: usize) -> Option<usize> {
+        let keys = [self.old.sample(index), &self.old.rows[index]];
+        let position = keys.into_iter().find_map(|key| {
+            self.old_positions
+                .get(key)?
+                .and(*self.new_positions.get(key)?)
+        })?;
+        // An unknown row may have had the same sample.
+        let is_certain = self.is_old_known || position == index;
+        (is_certain && self.old.sample(index) == self.new.sample(position)).then_some(position)
+    }
+}
+
+fn warnings(
+    old: &Rows,
+    new: &Rows,
+    sources: &[Option<usize>],
+    selected: &BTreeSet<usize>,
+) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let mut warn = |what: &str, names: String| {
+        warnings.extend((!names.is_empty()).then(|| format!("{what}: {names}")));
+    };
+    let (mut renamed, mut moved, mut changed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut unmatched = BTreeSet::from_iter(0..new.rows.len());
+    let is_comparable = old.columns == new.columns && !old.has_samples_only;
+    for (index, source) in sources.iter().enumerate() {
+        let Some(source) = *source else { continue };
+        unmatched.remove(&source);
+        if !selected.contains(&index) {
+            changed
+                .extend((is_comparable && old.rows[index] != new.rows[source]).then_some(source));
+        } else if old.sample(index) != new.sample(source) {
+            renamed.push(index);
+        } else if index != source {
+            moved.push(source);
+        }
+    }
+    warn(
+        &format!("run in place of {}", old.names(renamed.clone())),
+        new.names(renamed),
+    );
+    warn(
+        "moved in the file, and run under their old indices",
+        new.names(moved),
+    );
+    warn("changed, but not run again", new.names(changed));
+    warn(
+        "not among the tasks of the old job, and not run",
+        new.names(unmatched),
+    );
+    let missing = old
+        .columns
+        .iter()
+        .filter(|name| !new.columns.contains(name));
+    warn(
+        "columns that the file no longer has",
+        Vec::from_iter(missing.cloned()).join(", "),
+    );
+    warnings
+}

@@ -1,0 +1,199 @@
+//! Writes numbers and dates as their format in a workbook shows them, in an English locale.
+
+use calamine::{ExcelDateTime, NumberFormat};
+use jiff::SignedDuration;
+use jiff::civil::date;
+
+/// Excel's limit for the code of a format.
+const CODE_CHARS_MAX: usize = 255;
+const DAY_SECONDS: f64 = 86_400.0;
+const ROUNDED: &str = "numbers are rounded as their format shows them";
+const UNSUPPORTED: &str = "its number format is not applied";
+
+/// A part of the code of a format.
+#[derive(Clone, Copy, PartialEq)]
+enum Token {
+    Literal(char),
+    /// Units of time and the exponent are in lower case.
+    Code(char),
+}
+use Token::{Code, Literal};
+
+/// Sets `note` if digits are hidden, or the format is not supported.
+pub(super) fn number(
+    value: f64,
+    format: Option<&NumberFormat>,
+    note: &mut Option<&'static str>,
+) -> String {
+    let code = format.map_or("@", |format| &format.format_code);
+    if code == "@" || code.eq_ignore_ascii_case("general") {
+        return general(value);
+    }
+    let tokens = tokens(code);
+    let is_digit = |token: &Token| matches!(token, Code('0' | '#'));
+    let point = tokens.iter().position(|token| *token == Code('.'));
+    let (left, right) = tokens.split_at(point.unwrap_or(tokens.len()));
+    let is_special = |token: &Token| matches!(token, Code('e' | '?' | '/' | '<'));
+    // A comma after the last digit divides by 1,000.
+    let is_scaled = tokens
+        .iter()
+        .rev()
+        .take_while(|token| !is_digit(token))
+        .any(|token| *token == Code(','));
+    let first_digit = left.iter().position(is_digit);
+    let Some(first_digit) = first_digit.filter(|_| !is_scaled && !tokens.iter().any(is_special))
+    else {
+        *note = Some(UNSUPPORTED);
+        return general(value);
+    };
+    let zeros = |part: &[Token]| part.iter().filter(|token| **token == Code('0')).count();
+    let size = significant(
+        value.abs()
+            * if tokens.contains(&Code('%')) {
+                100.0
+            } else {
+                1.0
+            },
+    );
+    let places = right.iter().filter(|token| is_digit(token)).count();
+    // Spreadsheets round a half up, and Rust to the even digit.
+    let digits = format!("{:.places$}", size.next_up());
+    if digits.parse().map(significant) != Ok(size) {
+        *note = Some(ROUNDED);
+    }
+    let (whole, fraction) = digits.split_once('.').unwrap_or((&digits, ""));
+    let mut whole = format!("{:0>1$}", whole.trim_start_matches('0'), zeros(left));
+    if left.contains(&Code(',')) {
+        for index in (1..whole.len().saturating_sub(2)).rev().step_by(3) {
+            whole.insert(index, ',');
+        }
+    }
+    let mut reversed = Vec::new();
+    for (index, token) in left.iter().enumerate().rev() {
+        match token {
+            _ if index == first_digit => reversed.extend(whole.chars().rev()),
+            Code('0' | '#') => reversed.extend(whole.pop()),
+            Code(',') => {}
+            Code(other) | Literal(other) => reversed.push(*other),
+        }
+    }
+    let mut text = String::from_iter(reversed.iter().rev());
+    let fraction = format!("{:0<1$}", fraction.trim_end_matches('0'), zeros(right));
+    let mut fraction = fraction.chars();
+    text.extend(right.iter().filter_map(|token| match token {
+        Code('0' | '#') => fraction.next(),
+        Code(other) | Literal(other) => Some(*other),
+    }));
+    if value < 0.0 {
+        format!("-{text}")
+    } else {
+        text
+    }
+}
+
+/// The formats that follow the computer's locale give ISO 8601. `None` if it is out of range.
+pub(super) fn time(
+    time: &ExcelDateTime,
+    is_1904: bool,
+    format: Option<&NumberFormat>,
+) -> Option<String> {
+    let days = time.as_f64();
+    let span = SignedDuration::try_from_secs_f64(days * DAY_SECONDS + 0.0005).ok()?;
+    let epoch = match days {
+        ..0.0 => return None,
+        _ if is_1904 => date(1904, 1, 1),
+        // Excel counts a 29 February 1900.
+        ..60.0 => date(1899, 12, 31),
+        _ => date(1899, 12, 30),
+    };
+    let at = epoch.at(0, 0, 0, 0).checked_add(span).ok()?;
+    let format = format?;
+    let code = match (format.format_id, format.format_code.as_str()) {
+        (Some(14), _) | (_, "General") => "yyyy-mm-dd",
+        (Some(22), _) => "yyyy-mm-dd hh:mm",
+        (_, code) => code,
+    };
+    let code = format!("{code:.CODE_CHARS_MAX$}")
+        .replace("AM/PM", "p")
+        .replace("am/pm", "p");
+    let tokens = tokens(&code);
+    let runs = Vec::from_iter(tokens.chunk_by(|left, right| left == right));
+    let unit = |run: &&[Token]| match run[0] {
+        Code(unit @ ('y' | 'm' | 'd' | 'h' | 's')) => Some(unit),
+        Code(_) | Literal(_) => None,
+    };
+    let mut text = String::new();
+    for (index, run) in runs.iter().enumerate() {
+        let previous = runs[..index].iter().rev().find_map(unit);
+        let is_minute =
+            previous == Some('h') || runs[index + 1..].iter().find_map(unit) == Some('s');
+        let is_elapsed = time.is_duration() && previous.is_none();
+        let padded = |value: i64| format!("{value:00$}", run.len());
+        let named = |pattern: &str| at.strftime(pattern).to_string();
+        text += &match (run[0], run.len()) {
+            (Code('h'), _) if is_elapsed => padded(span.as_hours()),
+            (Code('m'), _) if is_elapsed => padded(span.as_mins()),
+            (Code('s'), _) if is_elapsed => padded(span.as_secs()),
+            (Code('y'), ..=2) => named("%y"),
+            (Code('y'), _) => named("%Y"),
+            (Code('m'), ..=2) if is_minute => padded(at.minute().into()),
+            (Code('m'), ..=2) => padded(at.month().into()),
+            (Code('m'), 3) => named("%b"),
+            (Code('m'), _) => named("%B"),
+            (Code('d'), ..=2) => padded(at.day().into()),
+            (Code('d'), 3) => named("%a"),
+            (Code('d'), _) => named("%A"),
+            (Code('h'), _) if tokens.contains(&Code('p')) => {
+                padded(((at.hour() + 11) % 12 + 1).into())
+            }
+            (Code('h'), _) => padded(at.hour().into()),
+            (Code('s'), _) => padded(at.second().into()),
+            (Code('0'), count) => format!("{:.count$}", named("%3f")),
+            (Code('p'), _) => named("%p"),
+            (Code(other) | Literal(other), count) => other.to_string().repeat(count),
+        };
+    }
+    Some(text)
+}
+
+fn general(value: f64) -> String {
+    let value = significant(value);
+    if value != 0.0 && value.abs() < 1e-9 {
+        format!("{value:E}")
+    } else {
+        value.to_string()
+    }
+}
+
+/// Rounds to the 15 digits that spreadsheets show.
+fn significant(value: f64) -> f64 {
+    format!("{value:.14e}").parse().unwrap_or(value)
+}
+
+/// The first section of a format, without colours and padding. A condition becomes `<`.
+fn tokens(code: &str) -> Vec<Token> {
+    let mut rest = code.chars().take(CODE_CHARS_MAX);
+    let mut tokens = Vec::new();
+    while let Some(next) = rest.next() {
+        match next {
+            ';' => break,
+            '"' => tokens.extend(rest.by_ref().take_while(|end| *end != '"').map(Literal)),
+            '\\' => tokens.extend(rest.next().map(Literal)),
+            '_' | '*' => _ = rest.next(),
+            '[' => {
+                let inner = String::from_iter(rest.by_ref().take_while(|end| *end != ']'));
+                let lower = inner.to_ascii_lowercase();
+                if let Some(currency) = inner.strip_prefix('$') {
+                    tokens.extend(currency.chars().take_while(|end| *end != '-').map(Literal));
+                } else if inner.starts_with(['<', '>', '=']) {
+                    tokens.push(Code('<'));
+                } else if lower.trim_matches(['h', 'm', 's']).is_empty() {
+                    tokens.extend(lower.chars().map(Code));
+                }
+            }
+            'Y' | 'M' | 'D' | 'H' | 'S' | 'E' => tokens.push(Code(next.to_ascii_lowercase())),
+            other => tokens.push(Code(other)),
+        }
+    }
+    tokens
+}

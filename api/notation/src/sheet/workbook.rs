@@ -1,0 +1,255 @@
+//! Reads xlsx cell by cell, so that the dimensions that a worksheet declares cost nothing.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::io::{Cursor, Read};
+
+use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx};
+
+use super::{Budget, Grid, Row, SAVE_AS, cell_format, letters, trim};
+use crate::usage_error::UsageError;
+
+const WORKSHEETS_MAX: usize = 32;
+const PARTS_MAX: usize = 2_000;
+/// The memory of a style without its texts.
+const STYLE_BYTES: usize = 256;
+/// What the styles, theme and other fixed parts may take under any limit.
+const FIXED_BYTES: usize = 4 << 20;
+/// Spreadsheets keep 15 digits of a number.
+const EXACT_MAX: f64 = 1e15;
+
+type Workbook<'a> = Xlsx<Cursor<&'a [u8]>>;
+
+pub(super) fn read(bytes: &[u8], budget: &mut Budget) -> Result<Grid, UsageError> {
+    check_unpacked_size(bytes, budget)?;
+    let read = std::panic::AssertUnwindSafe(|| only_worksheet(bytes, budget));
+    std::panic::catch_unwind(read).unwrap_or_else(|_| Err(damaged("invalid content")))
+}
+
+/// calamine has no limits, and the sizes that an archive declares can be false.
+fn check_unpacked_size(bytes: &[u8], budget: &Budget) -> Result<(), UsageError> {
+    let mut archive = zip::ZipArchive::new(Cursor::new(bytes)).map_err(damaged)?;
+    if archive.len() > PARTS_MAX {
+        return Err(budget.exceeded());
+    }
+    let mut left = budget.expanded_max().max(FIXED_BYTES);
+    let mut tags = Tags::default();
+    let mut buffer = vec![0; 64 << 10];
+    for index in 0..archive.len() {
+        let mut part = archive.by_index(index).map_err(damaged)?;
+        tags.start_part();
+        while let count @ 1.. = part.read(&mut buffer).map_err(damaged)? {
+            left = left.checked_sub(count).ok_or_else(|| budget.exceeded())?;
+            tags.scan(&buffer[..count]);
+        }
+    }
+    if tags.copying.saturating_mul(tags.longest + STYLE_BYTES) > left.max(FIXED_BYTES) {
+        return Err(budget.exceeded());
+    }
+    Ok(())
+}
+
+/// Bounds what calamine copies: a font and a format for each style, and a path for each worksheet.
+/// Each is an attribute of one tag.
+#[derive(Default)]
+struct Tags {
+    /// The number of styles, their parts, and worksheets.
+    copying: usize,
+    /// The length of the longest tag that may be copied.
+    longest: usize,
+    /// The start of the name that follows the last `<`, until it ends.
+    name: Option<Vec<u8>>,
+    /// The tags that may be copied and have not ended, with their lengths. A `<` in a comment or
+    /// a value counts too, so there is one for each state: outside quotes, in `"` and in `'`.
+    open: [usize; 3],
+}
+
+impl Tags {
+    fn start_part(&mut self) {
+        self.name = None;
+        self.open = [0; 3];
+    }
+
+    fn scan(&mut self, bytes: &[u8]) {
+        for &byte in bytes {
+            match (byte, &mut self.name) {
+                (b'<' | b':', _) => self.name = Some(Vec::new()),
+                (b'a'..=b'z' | b'A'..=b'Z', Some(name)) if name.len() < 16 => name.push(byte),
+                (_, Some(name)) => {
+                    match &name[..] {
+                        b"xf" | b"font" | b"fill" | b"border" | b"sheet" => self.copying += 1,
+                        b"name" | b"numFmt" | b"Relationship" => {
+                            self.open[0] = self.open[0].max(1);
+                        }
+                        _ => {}
+                    }
+                    self.name = None;
+                }
+                (_, None) => {}
+            }
+            if matches!(self.open, [0, 0, 0]) {
+                continue;
+            }
+            match byte {
+                b'>' => self.open[0] = 0,
+                b'"' => self.open.swap(0, 1),
+                b'\'' => self.open.swap(0, 2),
+                _ => {}
+            }
+            for length in self.open.iter_mut().filter(|length| **length > 0) {
+                *length += 1;
+                self.longest = self.longest.max(*length);
+            }
+        }
+    }
+}
+
+/// Reads the one visible worksheet that has values.
+fn only_worksheet(bytes: &[u8], budget: &mut Budget) -> Result<Grid, UsageError> {
+    let remedy = "hide or delete the others, or save the one with the samples as CSV";
+    let mut workbook = Workbook::new(Cursor::new(bytes)).map_err(damaged)?;
+    let sheets = workbook
+        .sheets_metadata()
+        .iter()
+        .filter(|sheet| sheet.typ == SheetType::WorkSheet);
+    let (visible, hidden): (Vec<_>, Vec<_>) = sheets
+        .cloned()
+        .partition(|sheet| sheet.visible == SheetVisible::Visible);
+    if visible.len() > WORKSHEETS_MAX {
+        return Err(UsageError::new(format!("it has {} worksheets", visible.len())).hint(remedy));
+    }
+    let mut found: Option<(&str, Grid)> = None;
+    for name in visible.iter().map(|sheet| sheet.name.as_str()) {
+        let grid = worksheet(&mut workbook, name, budget)?;
+        if !grid.rows.is_empty()
+            && let Some((other, _)) = found.replace((name, grid))
+        {
+            let message = format!("the worksheets `{other:.40}` and `{name:.40}` both have data");
+            return Err(UsageError::new(message).hint(remedy));
+        }
+    }
+    let Some((name, mut grid)) = found else {
+        return Ok(Grid::default());
+    };
+    check_formulas(&mut workbook, name)?;
+    let last_row = grid.rows.last().map_or(0, |row| row.number);
+    let merged = workbook.merge_cells_by_sheet_name(name).map_err(damaged)?;
+    let tall = merged.iter().filter(|range| range.end.0 > range.start.0);
+    let second_rows = tall.map(|range| range.start.0 as usize + 2);
+    grid.last_merged = second_rows
+        .filter(|row| *row <= last_row)
+        .max()
+        .unwrap_or_default();
+    if !hidden.is_empty() {
+        grid.notes.push(format!(
+            "read the worksheet `{name:.40}`, and skipped the hidden ones"
+        ));
+    }
+    Ok(grid)
+}
+
+fn worksheet(
+    workbook: &mut Workbook<'_>,
+    name: &str,
+    budget: &mut Budget,
+) -> Result<Grid, UsageError> {
+    let mut grid = Grid {
+        is_workbook: true,
+        ..Grid::default()
+    };
+    let is_1904 = workbook.has_1904_epoch();
+    let mut cells = workbook.worksheet_cells_reader(name).map_err(damaged)?;
+    let mut noted = BTreeSet::new();
+    while let Some((cell, style)) = cells.next_cell_with_style_id().map_err(damaged)? {
+        let position = cell.get_position();
+        let invalid = |cause: &str, remedy| invalid_cell(name, position, cause, remedy);
+        let format = cells
+            .styles()
+            .get(style)
+            .and_then(|style| style.number_format.as_ref());
+        let mut note = None;
+        let text = match cell.get_value() {
+            DataRef::Empty => continue,
+            DataRef::SharedString(text) => (*text).to_owned(),
+            DataRef::String(text) | DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => {
+                text.clone()
+            }
+            DataRef::Bool(value) => value.to_string().to_uppercase(),
+            DataRef::Int(value) => value.to_string(),
+            DataRef::Float(value) if value.abs() >= EXACT_MAX || value.is_nan() => {
+                let cause = "has a number of more than 15 digits, which spreadsheets round";
+                return Err(invalid(
+                    cause,
+                    "format the column as text, and enter it again",
+                ));
+            }
+            DataRef::Float(value) => cell_format::number(*value, format, &mut note),
+            DataRef::DateTime(time) => cell_format::time(time, is_1904, format)
+                .ok_or_else(|| invalid("has no valid date", "format the column as text"))?,
+            DataRef::Error(error) => {
+                return Err(invalid(
+                    &format!("has the error {:.40}", error.to_string()),
+                    "correct or empty it",
+                ));
+            }
+        };
+        budget.charge(0, text.len())?;
+        let text = trim(&text);
+        if text.is_empty() {
+            continue;
+        }
+        let (number, column) = (position.0 as usize + 1, position.1 as usize);
+        if let Some(note) = note.filter(|note| noted.insert(*note)) {
+            grid.notes.push(format!(
+                "cell {}{number} is `{text:.40}`: {note}",
+                letters(column)
+            ));
+        }
+        if grid.rows.last().is_none_or(|row| row.number < number) {
+            budget.charge(1, 0)?;
+            grid.rows.push(Row {
+                number,
+                cells: Vec::new(),
+            });
+        }
+        let row = grid
+            .rows
+            .last_mut()
+            .filter(|row| row.number == number && row.cells.len() <= column);
+        let row = row.ok_or_else(|| invalid("is out of order", SAVE_AS))?;
+        budget.charge(column + 1 - row.cells.len(), 0)?;
+        row.cells.resize(column, String::new());
+        row.cells.push(text.replace("\r\n", "\n"));
+    }
+    Ok(grid)
+}
+
+/// Libraries such as openpyxl write formulas without their results.
+fn check_formulas(workbook: &mut Workbook<'_>, name: &str) -> Result<(), UsageError> {
+    let mut cells = workbook.worksheet_cells_reader(name).map_err(damaged)?;
+    while let Some(cell) = cells.next_cell_with_formula_metadata().map_err(damaged)? {
+        if cell.formula.is_some() && cell.value == DataRef::Empty {
+            let remedy = "open the file in a spreadsheet program, and save it";
+            return Err(invalid_cell(
+                name,
+                cell.pos,
+                "has a formula without a result",
+                remedy,
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn invalid_cell(sheet: &str, (row, column): (u32, u32), cause: &str, remedy: &str) -> UsageError {
+    let cell = format!("{}{}", letters(column as usize), u64::from(row) + 1);
+    UsageError::new(format!("cell {cell} of `{sheet:.40}` {cause}")).hint(remedy)
+}
+
+fn damaged(error: impl Display) -> UsageError {
+    UsageError::new(format!(
+        "it is damaged, or not xlsx ({:.100})",
+        error.to_string()
+    ))
+    .hint(SAVE_AS)
+}

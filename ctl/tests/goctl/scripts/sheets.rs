@@ -1,0 +1,189 @@
+//! Sample sheets as people and programs save them. `sheets/write.py` writes the workbooks.
+
+use serde_json::{Value, json};
+
+use crate::cluster::Cluster;
+use crate::home::{Home, assert_contains};
+
+const BYTES_MAX: usize = 200_000;
+
+/// Files with the same table.
+const EQUAL: [&[u8]; 12] = [
+    b"Sample ID,depth\n007,1.10\nb,\n",
+    b"\xef\xbb\xbfSample ID;depth\r\n007;1.10\r\n;\r\nb;",
+    b"Sample ID\tdepth\r007\t1.10\rb\t\r",
+    b"sep=:\nSample ID:depth\n007:1.10\nb:\n",
+    b"Sample ID | depth\n--- | ---\n007 | 1.10\nb |\n",
+    b"Run 5, March;;;\n;;;\n;Sample ID;;depth\n;007;;1.10\n;b;;\n",
+    b"# by Ada, today\n#Sample ID,depth\n007,1.10\n# later\nb,\n",
+    b"\"Sample\nID\", \"depth\"\n=\"007\", 1.10\nb,\n",
+    b",Sample ID,depth\n0,007,1.10\n1,b,\n",
+    b"Sample ID,depth\n007,1.10,\nb,,\n",
+    b"[Header],\nDate,today\n[Data],\nSample_ID,depth\n007,1.10\nb,\n",
+    b"[Header]\n[BCLConvert_Data]\nSample_ID,depth\n007,1.10\nb,\n[Cloud_Data]\na,b,c\n",
+];
+
+/// Files, and their tables or the start of their errors.
+const OTHERS: [(&[u8], &str); 20] = [
+    (b"id;x\nM\xfcller;1,5\n", "id|x/Müller|1,5"),
+    (b"id,x\r\na,\"b,\r\n\"\"c\"\"\"\r\n", "id|x/a|b,\n\"c\""),
+    (b"file\na b.fq\n", "file/a b.fq"),
+    (b"By,Ada\n\ntissue,x,y\na,1,2\n", "tissue|x|y/a|1|2"),
+    (
+        b"id,PATH,path,GO_term,16S,Gr\xf6\xdfe,%\na,,,,,,\n",
+        "id|ROW_PATH|path|ROW_GO_term|ROW_16S|Grosse|ROW_G/a||||||",
+    ),
+    (b"", "f: it has no rows"),
+    (b"id,x\n", "f: line 1 is the header, and no row"),
+    (b"a,b;c\nd,e;f\n", "f: both `,` and `;`"),
+    (b"S1,liver\nS2,lung\n", "f: line 1 seems to be no header"),
+    (
+        b"liver,a.fq\nlung,b.fq\n",
+        "f: line 1 seems to be no header",
+    ),
+    (
+        b"By,Ada\nsample,x\na,1\n",
+        "f: line 1 and line 2 could both",
+    ),
+    (b"id,a b,a-b\n1,2,3\n", "f: line 1 gives columns B and C"),
+    (b"id,x\n\na,\"1\n2\"\n\nb\n", "f: line 6 has 1 value,"),
+    (b"tissue,x\na,1\nb,c,d\ne,f,g\n", "f: line 3 has 3 values"),
+    (b"person\nSmith, J\nDoe, K\n", "f: line 2 has 2 values"),
+    (b"id,,x\na,b,c\n", "f: line 2 has `b` in column B"),
+    (b"id,x\na,\"1\nb,2\n", "f: line 2 has a quote"),
+    (b"id,x\na,1\nid,x\nb,2\n", "f: line 3 repeats the header"),
+    (b"id,x\na,1\nTotal,1\n", "f: line 3 looks like a total"),
+    (b"id\n\xef\xf0\xee\xe1\xe0\n", "f: line 2 is not UTF-8"),
+];
+
+const WORKBOOKS: [(&str, &str); 11] = [
+    (
+        "formats",
+        "sample|value/a|1/b|/c|007/c|007/c|123456789012345/c|0.3/c|1.10/c|13%/c|-1,234,567.5 ng\
+         /c|S012-345/c|TRUE/c|2026-03-01/c|01.03.2026 14:05/c|1-Mar 2:05 PM/c|30:00:00",
+    ),
+    ("pandas", "Sample_ID|day/007|2026-03-01/b|"),
+    ("two", "f: the worksheets `Sheet` and `Sheet Copy`"),
+    ("formula", "f: cell B5 of `Sheet` has a formula"),
+    ("error", "f: cell B5 of `Sheet` has the error #N/A"),
+    (
+        "digits",
+        "f: cell B5 of `Sheet` has a number of more than 15",
+    ),
+    ("merged", "f: row 5 has a cell that is merged"),
+    ("corner", "f: row 1048576 has `x` in column XFD"),
+    ("wide", "f: its content is too large"),
+    ("styles", "f: its content is too large"),
+    ("bomb", "f: its content is too large"),
+];
+
+fn check(file: &[u8], expected: &str) {
+    let start = file[..file.len().min(100)].escape_ascii();
+    match notation::sheet::read("f", file, BYTES_MAX) {
+        Ok(sheet) => {
+            let rows = [sheet.columns].into_iter().chain(sheet.rows);
+            assert_eq!(
+                Vec::from_iter(rows.map(|row| row.join("|"))).join("/"),
+                expected,
+                "{start}"
+            );
+        }
+        Err(error) => assert!(
+            error.message.starts_with(expected) && error.hint.is_some(),
+            "{start}: {error:?}, not {expected}"
+        ),
+    }
+}
+
+#[test]
+fn form_of_a_file_does_not_change_its_table() {
+    let text = "\u{feff}Sample ID\tdepth\r\n007\t1.10\r\nb\t\r\n";
+    let utf16 = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    for file in EQUAL.into_iter().chain([&utf16[..], &utf16[2..]]) {
+        check(file, "Sample_ID|depth/007|1.10/b|");
+    }
+}
+
+#[test]
+fn text_is_read_or_refused_with_its_place() {
+    for (file, expected) in OTHERS {
+        check(file, expected);
+    }
+    check(
+        &b"a,,,,,,,,\n".repeat(BYTES_MAX / 10),
+        "f: its content is too large",
+    );
+}
+
+#[test]
+fn workbooks_are_read_as_shown_or_refused() {
+    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/goctl/scripts/sheets");
+    for (name, expected) in WORKBOOKS {
+        let file = std::fs::read(format!("{dir}/{name}.xlsx")).unwrap();
+        check(&file, expected);
+        check(&file[..file.len() / 2], "f: it is damaged");
+    }
+}
+
+#[test]
+fn damaged_text_gives_an_error_or_complete_rows() {
+    for file in EQUAL {
+        for (index, byte) in (0..file.len()).zip(b"\n,\"\xff\0#;".iter().cycle()) {
+            let mut file = file.to_vec();
+            file[index] = *byte;
+            for part in [&file[..], &file[index..]] {
+                let sheet = notation::sheet::read("f", part, BYTES_MAX).unwrap_or_default();
+                assert!(
+                    sheet
+                        .rows
+                        .iter()
+                        .all(|row| row.len() == sheet.columns.len())
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn sheet_is_described_and_submitted() {
+    let cluster = Cluster::new();
+    cluster.write("s.csv", "March;\nUID;sample\n1;liver\n;\n2;lung\n");
+    let output = cluster.run("submit --each-row s.csv -- true");
+    output.assert_exit(
+        0,
+        &[
+            "s.csv: 2 rows with $ROW_UID, $sample\n",
+            "from `March`",
+            "skipped 1 empty row\n",
+        ],
+    );
+    assert_eq!(
+        output.body()["rows"],
+        json!([["1", "liver"], ["2", "lung"]])
+    );
+    assert_eq!(cluster.json("show 1_1")["entry"], "lung");
+}
+
+#[test]
+fn each_kind_of_list_replaces_the_others() {
+    let home = Home::offline();
+    home.write("s.csv", "id\na\n");
+    home.write("s.json", "[1]");
+    home.write(
+        "job.yaml",
+        "{entries: [e], columns: [c], rows: [[r]], entries_upload: u}",
+    );
+    let request =
+        |option| -> Value { home.json(&format!("submit --dry-run -f job.yaml {option}")) };
+    assert_eq!(
+        request("--each-row s.csv"),
+        json!({"columns": ["id"], "rows": [["a"]]})
+    );
+    assert_eq!(
+        request("--each-line s.csv"),
+        json!({"entries": ["id", "a"]})
+    );
+    assert_eq!(request("--from-json s.json"), json!({"entries": ["1"]}));
+    let output = home.run("submit --dry-run --each-line s.csv -- true");
+    assert_contains(&output.stderr, "use --each-row");
+}
