@@ -108,9 +108,9 @@ impl MemoryStore {
         inner.stale = Some((Arc::new(inner.state.clone()), inner.index));
     }
 
-    /// Waits until two readers wait for new entries.
+    /// Waits until two requests and the loop of the schedules wait for new entries.
     pub async fn wait_for_readers(&self) {
-        while self.applied_tx.receiver_count() < 2 {
+        while self.applied_tx.receiver_count() < 3 {
             tokio::task::yield_now().await;
         }
     }
