@@ -156,6 +156,6 @@ fn none_is_a_valid_idle_time() {
     let sent = cluster
         .run("admin policy set --idle-timeout none --idle-warning none")
         .accepted();
-    assert_eq!(sent["idle_timeout_seconds"], 0);
-    assert_eq!(sent["idle_warning_seconds"], 0);
+    assert_eq!(sent["jobs"]["idle_timeout_seconds"], 0);
+    assert_eq!(sent["jobs"]["idle_warning_seconds"], 0);
 }

@@ -133,6 +133,7 @@ fn gang_runs_again_as_a_whole() {
 /// A cluster whose job 1 has the list in `file`, with spaces for line ends. Task 1 has failed.
 fn with_failed_row(option: &str, file: &str) -> Cluster {
     let cluster = Cluster::new();
+    cluster.apply(Command::SetClusterVersion(2));
     cluster.write("list", file.replace(' ', "\n"));
     cluster.submit(&format!("{option} list"));
     cluster.complete(task(1, 0), 0);
@@ -199,6 +200,7 @@ fn rows_in_an_upload_are_matched_by_sample() {
 #[test]
 fn corrected_script_runs_with_and_without_a_new_upload() {
     let cluster = Cluster::new();
+    cluster.apply(Command::SetClusterVersion(2));
     cluster.write("a.py", "old\n");
     let old = cluster.run("submit --upload a.py a.py x").accepted();
     cluster.ok("cancel 1");

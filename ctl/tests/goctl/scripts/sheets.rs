@@ -147,6 +147,7 @@ fn damaged_text_gives_an_error_or_complete_rows() {
 #[test]
 fn sheet_is_described_and_submitted() {
     let cluster = Cluster::new();
+    cluster.apply(model::Command::SetClusterVersion(2));
     cluster.write("s.csv", "March;\nUID;sample\n1;liver\n;\n2;lung\n");
     let output = cluster.run("submit --each-row s.csv -- true");
     output.assert_exit(
