@@ -3,6 +3,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod download;
+pub(crate) mod environments;
 pub(crate) mod logs;
 pub(crate) mod records;
 pub(crate) mod results;

@@ -256,7 +256,7 @@ pub enum Command {
     Attach(interactive::Attach),
     /// Forward local TCP ports to a running job
     PortForward(interactive::PortForward),
-    /// Copy files and directories to or from a running job
+    /// Copy files and directories to or from a running job or a volume
     Cp(interactive::Cp),
     /// List nodes
     #[command(alias = "node")]

@@ -138,7 +138,7 @@ impl CliError {
             Some(_) | None => message,
         };
         let mut hint = problem.hint.clone();
-        if hint.is_none() && problem.code == code::UNAUTHENTICATED {
+        if problem.code == code::UNAUTHENTICATED {
             hint = Some("goctl login".into());
         }
         // goctl sends only the fields of its own release.

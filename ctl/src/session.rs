@@ -70,7 +70,8 @@ fn checked_token(token: &str) -> Result<String, CliError> {
 
 impl Session {
     /// Creates a session. Files are read and connections opened on first use.
-    pub fn new(environment: Environment, global: &Global) -> Session {
+    pub fn new(mut environment: Environment, global: &Global) -> Session {
+        environment.quiet = global.quiet;
         let view = View {
             now: Timestamp::now(),
             interactive: environment.stdout_tty,

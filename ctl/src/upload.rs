@@ -1,6 +1,7 @@
 //! Sends what a job request names on this computer, and replaces it by the IDs of uploads.
 
 pub mod archive;
+pub mod environment;
 pub mod folder;
 
 use std::collections::BTreeSet;
@@ -57,6 +58,7 @@ pub async fn attach(
 ) -> Result<(), CliError> {
     let folder = scan(session, request, downloads)?;
     let entries = long_entries(request)?;
+    Box::pin(environment::attach(session, request)).await?;
     if let Some(folder) = folder {
         let paths = Vec::from_iter(request.uploads.extract_if(.., |path| is_local(path)));
         request

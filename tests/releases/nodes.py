@@ -133,7 +133,7 @@ class Site:
         done = self.run_goctl(user, *args, code=code, **options)
         return (done.stderr if code else done.stdout).strip()
 
-    def run_goctl(self, user, *args, input="", code=0, programs=None):
+    def run_goctl(self, user, *args, input="", code=0, programs=None, cwd=None):
         env = self.env | {
             "HOME": str(self.root),
             "GOCTL_SERVER": ",".join(
@@ -146,7 +146,7 @@ class Site:
         done = subprocess.run(
             argv,
             env=env,
-            cwd=self.root,
+            cwd=cwd or self.root,
             input=input,
             capture_output=True,
             text=True,

@@ -55,7 +55,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 28] = [
         ],
     ),
     (&["rustix"], &["safepath", "shim", "runtime", "ctl"]),
-    (&["tar", "zip"], &["safepath", "ctl", "web"]),
+    (&["tar", "zip"], &["safepath", "ctl", "notation"]),
     // In `web` only its build script.
     (&["flate2"], &["safepath", "web", "ctl"]),
     (&["clap"], &["ctl", "notation", "agent"]),

@@ -102,6 +102,8 @@ impl Store {
             Ok(content) if blob_of(&content) == blob => return Some(content.into()),
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 tracing::warn!(path = %path.display(), %error, "cannot read a blob");
+                // The file stays until a new copy replaces it: the error may not last.
+                self.index().get_mut(user)?.remove(&blob);
             }
             Ok(_) | Err(_) => {
                 tracing::warn!(path = %path.display(), "a blob is damaged");

@@ -196,13 +196,16 @@ impl Prepared {
         }
         let runtime = tokio::runtime::Handle::current();
         for (user, blob) in needed_blobs(&self.export.state) {
-            match runtime.block_on(uploads.read_any(user, blob)) {
-                Ok(content) => {
+            match runtime
+                .block_on(uploads.read_unless_lost(user, blob))
+                .map_err(io::Error::other)?
+            {
+                Some(content) => {
                     write([BLOB_PREFIX, user.0.as_bytes()].concat())?;
                     write(content.into())?;
                 }
                 // It was removed meanwhile, or is lost. That must not prevent all backups.
-                Err(error) => tracing::warn!(%user, %error, "the backup lacks a blob"),
+                None => tracing::warn!(%user, "no head has a blob of an upload"),
             }
         }
         writer.finish()

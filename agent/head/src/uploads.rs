@@ -8,13 +8,16 @@ mod serve;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use api::BackendError;
 use api::backend::files::{FileError, UploadBackend};
 use blobs::{Client, Response, Store};
 use bytes::Bytes;
+use futures_util::StreamExt;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use model::files::upload::{Blob, Digest};
 use model::store::{BoxFuture, ReplicatedStore};
 use model::users::UserName;
@@ -40,6 +43,8 @@ pub struct Uploads {
     client: Arc<Client>,
     store: Arc<Store>,
     worker_requests: Semaphore,
+    /// The head that has last failed to store a blob. It is asked after the others.
+    last_failed: AtomicU64,
 }
 
 impl Uploads {
@@ -55,6 +60,7 @@ impl Uploads {
             sessions,
             client,
             store: Arc::new(store),
+            last_failed: AtomicU64::new(0),
             worker_requests: Semaphore::new(WORKER_REQUESTS_MAX),
         })
     }
@@ -116,18 +122,18 @@ impl Uploads {
         spawn_blocking(list).await.unwrap_or_default()
     }
 
-    /// True if a head responds, and lacks fewer blobs than half of the other voters.
+    /// True if a head responds, and no majority of the other voters has all blobs.
     pub(crate) async fn is_source(&self, node: NodeId) -> bool {
-        let Some(own) = self.backlog_of(node).await else {
+        if self.backlog_of(node).await.is_none() {
             return false;
-        };
+        }
         let mut voters = self.voters();
         voters.remove(&node);
         let backlogs = join_all(voters.iter().map(|voter| self.backlog_of(*voter))).await;
         let caught_up = backlogs
             .into_iter()
             .flatten()
-            .filter(|backlog| *backlog <= own)
+            .filter(|backlog| *backlog == 0)
             .count();
         self.raft.read().uploads().users().next().is_some() && caught_up <= voters.len() / 2
     }
@@ -148,8 +154,35 @@ impl Uploads {
         }
     }
 
+    /// Like [`Uploads::read_any`]. `None` if the blob is no longer needed, or all other voters
+    /// respond and it still cannot be read.
+    pub(crate) async fn read_unless_lost(
+        &self,
+        user: &UserName,
+        blob: Blob,
+    ) -> Result<Option<Bytes>, UploadError> {
+        let error = match self.read_any(user, blob).await {
+            Ok(content) => return Ok(Some(content)),
+            Err(error) => error,
+        };
+        if !self.raft.read().uploads().has_blob(user, blob) {
+            return Ok(None);
+        }
+        let backlogs = join_all(
+            self.voters()
+                .into_iter()
+                .map(|voter| self.backlog_of(voter)),
+        )
+        .await;
+        match self.read_any(user, blob).await {
+            Ok(content) => Ok(Some(content)),
+            Err(_) if backlogs.iter().all(|backlog| *backlog > Some(0)) => Ok(None),
+            Err(_) => Err(error),
+        }
+    }
+
     /// Reads a blob here, or else from another head.
-    pub(crate) async fn read_any(&self, user: &UserName, blob: Blob) -> Result<Bytes, UploadError> {
+    async fn read_any(&self, user: &UserName, blob: Blob) -> Result<Bytes, UploadError> {
         let mut result = self.read_local(user, blob).await;
         for head in self.peers() {
             if result.is_ok() {
@@ -175,7 +208,7 @@ impl Uploads {
         })
     }
 
-    /// Verifies a blob, and writes it here and to as many voters as make a majority.
+    /// Verifies a blob, and writes it to a majority of the voters.
     async fn write_majority(
         &self,
         user: &UserName,
@@ -191,26 +224,44 @@ impl Uploads {
         let voters = self.voters();
         let mut heads = self.peers();
         heads.retain(|head| voters.contains(&head.node));
-        let mut needed =
-            voters.len() / 2 + 1 - usize::from(voters.contains(&self.raft.status().node));
-        let remote = async {
-            let mut error = UploadError::unavailable("no majority of the heads responds");
-            for head in &heads {
-                if needed == 0 {
-                    break;
-                }
-                match self
-                    .call(head, user, UploadOperation::Write(blob), &content)
-                    .await
-                {
-                    Ok(_) => needed -= 1,
-                    Err(failure) => error = failure,
+        heads.sort_by_key(|head| head.node.0 == self.last_failed.load(Ordering::Relaxed));
+        let is_voter = voters.contains(&self.raft.status().node);
+        // `None` is this head.
+        let own = is_voter.then_some(None);
+        let mut targets =
+            Vec::from_iter(own.into_iter().chain(heads.into_iter().map(Some))).into_iter();
+        let write = |target| self.write_to(target, user, blob, content.clone());
+        let mut needed = voters.len() / 2 + 1;
+        let mut writes = FuturesUnordered::from_iter(targets.by_ref().take(needed).map(write));
+        let mut error = UploadError::unavailable("no majority of the heads responds");
+        while let Some(result) = writes.next().await {
+            match result {
+                Ok(()) => needed -= 1,
+                Err(failure) => {
+                    error = failure;
+                    writes.extend(targets.next().map(write));
                 }
             }
-            if needed == 0 { Ok(()) } else { Err(error) }
+        }
+        if needed == 0 { Ok(()) } else { Err(error) }
+    }
+
+    async fn write_to(
+        &self,
+        head: Option<HeadAddr>,
+        user: &UserName,
+        blob: Blob,
+        content: Bytes,
+    ) -> Result<(), UploadError> {
+        let Some(head) = head else {
+            return self.write_local(user, blob, content).await;
         };
-        let (local, remote) = tokio::join!(self.write_local(user, blob, content.clone()), remote);
-        local.and(remote)
+        let written = self
+            .call(&head, user, UploadOperation::Write(blob), &content)
+            .await;
+        written
+            .map(drop)
+            .inspect_err(|_| self.last_failed.store(head.node.0, Ordering::Relaxed))
     }
 
     async fn write_local(

@@ -110,7 +110,7 @@ pub(crate) async fn run<T: Send + 'static>(
 }
 
 impl Transfer {
-    /// Fetches the environment, the uploads and the inputs; stops at the first error. Blocks.
+    /// Fetches the uploads and the inputs; stops at the first error. Blocks.
     pub(crate) fn fetch_inputs(
         &self,
         secrets: &[SecretFile],
@@ -140,11 +140,6 @@ impl Transfer {
             reserve: &mut reserve,
         };
         let attachments = self.assignment.spec.attachments();
-        if attachments.build.is_some() {
-            self.uploads(cache)?
-                .prepare_environment(&self.ids)
-                .map_err(about("environment"))?;
-        }
         for id in &attachments.files {
             let uploads = self.uploads(cache)?;
             let upload = uploads
@@ -172,6 +167,16 @@ impl Transfer {
             })?;
         }
         Ok(())
+    }
+
+    /// Unpacks the environment, unless the node has it. Blocks.
+    pub(crate) fn prepare_environment(
+        &self,
+        cache: Option<&Arc<UploadCache>>,
+    ) -> Result<(), TransferError> {
+        self.uploads(cache)?
+            .prepare_environment(&self.ids)
+            .map_err(about("environment"))
     }
 
     /// Sends the environment that a build job has installed to the heads. Blocks.
@@ -377,10 +382,12 @@ fn node_fault(message: String) -> TransferError {
 /// Describes an error, and says what it is about.
 fn about(subject: &str) -> impl Fn(PathError) -> TransferError {
     move |error| {
+        let is_outage = matches!(&error, PathError::Reader(cause)
+            if cause.kind() == ErrorKind::HostUnreachable);
         let cause = describe(error);
         TransferError {
             message: format!("{subject}: {}", cause.message),
-            ..cause
+            is_node_fault: cause.is_node_fault || is_outage,
         }
     }
 }

@@ -229,7 +229,7 @@ impl AttemptUploads {
 
     fn call(&self, operation: UploadOperation, content: &[u8]) -> io::Result<UploadResponse> {
         let response = self.block_on(self.cache.call(&self.assignment, operation, content))?;
-        Ok(response.map_err(io::Error::other)?.message)
+        Ok(response.map_err(to_io)?.message)
     }
 
     fn block_on<T>(&self, work: impl Future<Output = T>) -> io::Result<T> {
@@ -252,7 +252,7 @@ impl Read for UploadReader {
                 .blobs
                 .blocking_recv()
                 .ok_or_else(aborted)?
-                .map_err(io::Error::other)?;
+                .map_err(to_io)?;
             self.remaining -= 1;
         }
         let count = self.current.len().min(buffer.len());
@@ -263,4 +263,12 @@ impl Read for UploadReader {
 
 fn aborted() -> io::Error {
     io::Error::other("not complete within the time limit, which includes this transfer")
+}
+
+/// An outage has a kind of its own, because it is not the fault of the job.
+fn to_io(error: UploadError) -> io::Error {
+    match error {
+        UploadError::Unavailable(_) => io::Error::new(io::ErrorKind::HostUnreachable, error),
+        UploadError::NoSpace | UploadError::Rejected(_) => io::Error::other(error),
+    }
 }

@@ -1,6 +1,7 @@
 //! Receives the records of nodes, and writes them to the body of a response.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use api_types::files::record::{FileRecord, FileRecordKind};
 use axum::body::Body;
@@ -13,18 +14,24 @@ use model::files::record::{Record, RecordKind, RecordQuery};
 use model::users::{FileRoot, UserName};
 use model::{JobId, NodeId};
 use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::stream::{JobStream, from_node};
 use crate::BackendError;
 use crate::admission::pool::Permit;
-use crate::backend::files::{Content, FileRef};
+use crate::backend::files::{Content, FileError, FileRef};
 use crate::jobs::record::AttemptInfo;
+use crate::limits::NODE_TIMEOUT;
 use crate::service::caller::Caller;
 use crate::service::error::Error;
 
 /// Bytes of a response that are collected before they are sent.
 const CHUNK_BYTES_MIN: usize = 32 << 10;
+/// Delay before a busy node is asked again.
+const BUSY_INTERVAL: Duration = Duration::from_millis(200);
+/// How long failed nodes are not asked for further batches. Each try may cost a timeout.
+const FAILED_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The records of one request to one node.
 pub(super) struct NodeRecords {
@@ -38,8 +45,10 @@ pub(super) struct Nodes<'a> {
     owner: UserName,
     path: String,
     query: RecordQuery,
-    /// The streams of the current batch, and why nodes have failed. Those are not asked again.
+    /// The streams of the current batch, and why nodes have failed.
     streams: BTreeMap<NodeId, Result<NodeRecords, BackendError>>,
+    /// When the failures were last forgotten.
+    retried_at: Instant,
 }
 
 /// The body of a response.
@@ -54,7 +63,23 @@ impl NodeRecords {
         file: FileRef,
         query: RecordQuery,
     ) -> Result<NodeRecords, BackendError> {
-        let frames = from_node(caller.service.backend().files().records(file, query)).await?;
+        let deadline = Instant::now() + NODE_TIMEOUT;
+        let frames = loop {
+            match from_node(
+                caller
+                    .service
+                    .backend()
+                    .files()
+                    .records(file.clone(), query.clone()),
+            )
+            .await
+            {
+                Err(BackendError::File(FileError::Retry, _)) if Instant::now() < deadline => {
+                    sleep(BUSY_INTERVAL).await
+                }
+                opened => break opened?,
+            }
+        };
         Ok(NodeRecords {
             frames,
             frame: Bytes::new(),
@@ -88,6 +113,7 @@ impl<'a> Nodes<'a> {
             path,
             query,
             streams: BTreeMap::new(),
+            retried_at: Instant::now(),
         }
     }
 
@@ -95,6 +121,10 @@ impl<'a> Nodes<'a> {
     /// the query is in the first of them.
     pub(super) async fn request(&mut self, attempts: &[&AttemptInfo], resumes: bool) {
         self.streams.retain(|_, stream| stream.is_err());
+        if self.retried_at.elapsed() > FAILED_INTERVAL {
+            self.streams.clear();
+            self.retried_at = Instant::now();
+        }
         let mut resume = self.query.resume.take().filter(|_| resumes);
         let mut requests = BTreeMap::<NodeId, (FileRef, RecordQuery)>::new();
         for attempt in attempts

@@ -128,7 +128,9 @@ pub(crate) async fn put_volume_files(
     let unpack = async {
         let target = find(&caller, &name, &query, Access::Write).await?;
         let unpacked = tokio::select! {
-            unpacked = caller.service.backend().files().unpack(target.file, limit_rate(body)) => unpacked,
+            unpacked = caller.service.backend().files().unpack(target.file, limit_rate(body)) => {
+                unpacked
+            }
             error = caller.access_revoked(None) => Err(error),
         };
         unpacked
@@ -172,10 +174,7 @@ async fn find(
         };
         // Opening a directory as a file fails at once, with an error that tells whether it exists.
         let probe = from_node(caller.service.backend().files().open(top.clone())).await;
-        if !matches!(
-            probe,
-            Err(BackendError::File(FileError::NoDirectory, _) | BackendError::Unreachable(_))
-        ) {
+        if !matches!(probe, Err(BackendError::File(FileError::NoDirectory, _))) {
             return Ok(FileTarget {
                 file: FileRef {
                     path: query.path.clone().unwrap_or_default(),

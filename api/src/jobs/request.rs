@@ -398,6 +398,10 @@ fn default_name(request: &JobRequest) -> String {
         .map(str::trim)
         .find(|line| !line.is_empty() && !line.starts_with('#'));
     let word = line.and_then(|line| line.split_whitespace().next());
+    let word = word.map(|word| match word {
+        "for" | "while" | "until" | "if" | "case" => "script",
+        program => program,
+    });
     let word = word.or(request.argv.first().map(String::as_str));
     let word = word.or(request.terminal.map(|_| "shell"));
     let word = word.or(request.image.as_deref()).unwrap_or("job");

@@ -125,6 +125,8 @@ pub struct VolumePath {
     pub path: String,
     /// True if it was typed with a slash at the end.
     pub is_directory: bool,
+    /// True if it ends with `/.`: what is in the directory, without its name.
+    pub is_contents: bool,
 }
 
 /// Options for volumes whose files differ between projects or nodes.
@@ -178,6 +180,7 @@ impl VolumePath {
             volume: volume.into(),
             path: without_dots(path),
             is_directory: path.ends_with('/'),
+            is_contents: path.ends_with("/."),
         })
     }
 }

@@ -1,5 +1,6 @@
 //! `files`: list, download, upload and remove files in job directories.
 
+pub mod build;
 pub mod download;
 mod fetch;
 pub mod logs;
@@ -182,6 +183,7 @@ async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
                 .hint("name a directory"),
         );
     }
+    let is_outside_work = !args.path.starts_with("work");
     let overwrite = if args.force {
         Overwrite::Always
     } else {
@@ -199,6 +201,13 @@ async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
     }
     .of_tasks(session, job, query)
     .await
+    .map_err(|error| {
+        if is_outside_work && error.kind == ErrorKind::NotFound && error.problem.is_none() {
+            error.hint("files written by the job are in work/")
+        } else {
+            error
+        }
+    })
 }
 
 fn is_folder_or_array(error: &CliError) -> bool {

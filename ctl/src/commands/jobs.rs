@@ -2,10 +2,12 @@
 
 pub mod cancel;
 pub mod eff;
+pub mod failures;
 pub mod outcome;
 pub mod overview;
 pub mod ps;
 pub mod rerun;
+pub mod schedule;
 pub mod show;
 pub mod submit;
 pub mod template;

@@ -168,7 +168,8 @@ fn header(name: &Path, item: &Item) -> Result<Vec<u8>, CliError> {
             );
             builder.append_data(&mut header, name, io::empty())
         }
-        Item::Directory => {
+        Item::Directory(mode) => {
+            header.set_mode(*mode);
             header.set_entry_type(EntryType::Directory);
             builder.append_data(&mut header, name, io::empty())
         }

@@ -47,7 +47,8 @@ pub struct Folder {
 #[derive(PartialEq, Eq)]
 pub(super) enum Item {
     File(File),
-    Directory,
+    /// With these permissions.
+    Directory(u32),
     /// With a relative target inside the folder.
     Link(PathBuf),
 }
@@ -180,7 +181,7 @@ impl Folder {
     fn files(&self) -> impl Iterator<Item = (&Path, &File)> {
         self.items.iter().filter_map(|(name, item)| match item {
             Item::File(file) => Some((name.as_path(), file)),
-            Item::Directory | Item::Link(_) => None,
+            Item::Directory(_) | Item::Link(_) => None,
         })
     }
 
@@ -217,6 +218,10 @@ impl Walk<'_> {
 
     fn visit(&mut self, path: PathBuf, name: PathBuf, metadata: &Metadata) -> Result<(), CliError> {
         if metadata.is_dir() {
+            if name != Path::new("") {
+                self.folder
+                    .add(name.clone(), Item::Directory(mode(metadata)))?;
+            }
             self.directory(&path, &name)
         } else if metadata.is_symlink() {
             self.link(&path, name)
@@ -240,9 +245,6 @@ impl Walk<'_> {
     }
 
     fn directory(&mut self, dir: &Path, name: &Path) -> Result<(), CliError> {
-        if name != "" {
-            self.folder.add(name.into(), Item::Directory)?;
-        }
         if let Some(rules) = &mut self.rules {
             rules.push(rules_of(dir)?);
         }
@@ -261,7 +263,8 @@ impl Walk<'_> {
             };
             // The script may expect the directory for its results to exist.
             if metadata.is_dir() && self.is_download(&name) {
-                self.folder.add(name.clone(), Item::Directory)?;
+                self.folder
+                    .add(name.clone(), Item::Directory(mode(&metadata)))?;
             }
             self.folder.omitted.insert(
                 if metadata.is_dir() {
@@ -293,7 +296,7 @@ impl Walk<'_> {
         let is_ignored = rule.is_some_and(|rule| !rule.is_whitelist());
         if is_own {
             is_ignored.then_some("by .goignore")
-        } else if self.is_download(name) {
+        } else if is_dir && self.is_download(name) {
             Some("as a target of --download")
         } else if is_ignored {
             Some("by .gitignore")

@@ -86,7 +86,7 @@ fn expired_token_suggests_a_login() {
     cluster.advance(61);
     cluster
         .run("whoami")
-        .assert_exit(4, &["has expired", "goctl login"]);
+        .assert_exit(4, &["has expired", "hint: goctl login"]);
     let nowhere = Home::new().run("whoami");
     nowhere.assert_exit(4, &["goctl login https://"]);
 }

@@ -128,6 +128,7 @@ fn show_prints_all_details() {
 job        1  align
 state      OUT_OF_MEMORY, 03:10 on n1
 exit       exit code 137, out of memory
+advice     it needs more memory, for example: goctl rerun --mem 4096M 1
 owner      alice
 project    lab
 queue      short

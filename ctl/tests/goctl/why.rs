@@ -116,7 +116,7 @@ see also   goctl why 1
 ";
     let text = cluster.ok("show 1");
     assert_eq!(&text[text.find("requires").unwrap()..], expected);
-    cluster.complete(job, 1);
+    cluster.complete(job, 0);
     assert_eq!(cluster.run("show 1").routes(), ["GET /jobs/1"]);
 }
 

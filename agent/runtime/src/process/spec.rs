@@ -5,6 +5,7 @@ use std::path::{Component, Path};
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::runtime_error::RuntimeError;
 use model::cluster::policy::Network;
+use model::files::upload::ENVIRONMENT_PATH;
 use model::jobs::assignment::{Assignment, Mount};
 use model::jobs::attempt::StartInfo;
 use model::jobs::spec::Program;
@@ -51,14 +52,15 @@ pub(super) fn check(assignment: &Assignment) -> Result<(), RuntimeError> {
     {
         return invalid_request("the job has no command, and no image that has one".into());
     }
-    let secrets = assignment
-        .mounts
-        .iter()
-        .find(|mount| mount.mount_path == SECRETS_DIR);
-    if secrets.is_some() {
-        // An empty mount point; each attempt mounts its own secrets there in its mount namespace.
-        let created = std::fs::create_dir_all(SECRETS_DIR);
-        created.map_err(|error| io_error(Path::new(SECRETS_DIR), error))?;
+    for dir in [SECRETS_DIR, ENVIRONMENT_PATH] {
+        if assignment
+            .mounts
+            .iter()
+            .any(|mount| mount.mount_path == dir)
+        {
+            // An empty mount point; each attempt mounts its own files there in its mount namespace.
+            std::fs::create_dir_all(dir).map_err(|error| io_error(Path::new(dir), error))?;
+        }
     }
     let writable = assignment.mounts.iter().filter(|mount| mount.writable);
     let writable = writable.map(|mount| Path::new(&mount.mount_path));

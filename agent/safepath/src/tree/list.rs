@@ -42,9 +42,22 @@ impl Root {
         after: Option<&OsStr>,
         limit: usize,
     ) -> Result<Page, PathError> {
+        self.list_many(path, after, limit.min(PAGE_MAX))
+    }
+
+    /// Like [`Root::list`], for a caller that limits the memory itself.
+    ///
+    /// # Errors
+    /// As [`Root::list`].
+    pub fn list_many(
+        &self,
+        path: &Path,
+        after: Option<&OsStr>,
+        limit: usize,
+    ) -> Result<Page, PathError> {
         let path = RelativePath::parse(path.as_os_str().as_bytes())?;
         let after = after.map(OsStr::as_bytes);
-        let limit = limit.clamp(1, PAGE_MAX);
+        let limit = limit.clamp(1, SCAN_MAX);
         self.as_user(|| {
             let dir = open_with_error(self.fd(), path, READ_DIR_FLAGS, self.crossing)?;
             let dir = Dir::new(dir)

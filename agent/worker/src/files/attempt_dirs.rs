@@ -100,9 +100,13 @@ impl AttemptDirs {
         }
     }
 
-    /// Returns the directory that any node's attempt has on the shared storage.
+    /// Returns the directory that any node's attempt has on the shared storage, if that is mounted.
     pub(crate) fn shared_dir(&self, attempt: AttemptId) -> Option<PathBuf> {
-        Some(self.shared.as_ref()?.dir(attempt))
+        let shared = self
+            .shared
+            .as_ref()
+            .filter(|shared| shared.verify().is_ok())?;
+        Some(shared.dir(attempt))
     }
 
     /// Returns the local path of an attempt for runtimes without job directories.

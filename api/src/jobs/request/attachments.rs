@@ -3,7 +3,7 @@
 use std::mem;
 use std::sync::Arc;
 
-use api_types::jobs::request::JobRequest;
+use api_types::jobs::request::{INCOMPLETE, JobRequest};
 use api_types::problem::FieldError;
 use model::files::upload::{Attachments, Digest};
 use model::jobs::dependency::Condition;
@@ -14,6 +14,14 @@ use super::field_error;
 
 /// Takes the attachments out of a request, and turns its rows into entries.
 pub(super) fn take(request: &mut JobRequest) -> Result<Option<Arc<Attachments>>, FieldError> {
+    if request.annotations.contains_key(INCOMPLETE) {
+        let message = "this copy of a job lacks its uploads, environment or rows";
+        return Err(field_error(
+            "annotations",
+            message,
+            "use a newer client, or the field `request` of the job",
+        ));
+    }
     let has_rows = !request.rows.is_empty();
     let has_upload = request.entries_upload.is_some();
     if [has_rows, has_upload, !request.entries.is_empty()]

@@ -267,6 +267,8 @@ impl JobRequest {
         self.columns.clear();
         self.rows.clear();
         self.entries_upload = None;
+        self.annotations
+            .insert(INCOMPLETE.into(), "see `request`".into());
         Some(complete)
     }
 
@@ -297,6 +299,8 @@ fn deserialize_entries<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<String>
     Ok(entries)
 }
 
+/// The annotation of a `spec` that lacks fields. It would be another job, so it is not accepted.
+pub const INCOMPLETE: &str = "godocker/incomplete";
 /// Default CPU cores of a job.
 pub const DEFAULT_CPU: f64 = 1.0;
 /// Default memory of a job in bytes.

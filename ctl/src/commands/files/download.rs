@@ -27,8 +27,8 @@ const SAMPLE_CHARS_MAX: usize = 50;
 pub enum Overwrite {
     /// It stays.
     Never,
-    /// It stays if it is newer: the user may have edited it while the job ran.
-    IfOlder,
+    /// It stays if it is newer, or was changed after this time, at which the job was submitted.
+    UnlessEdited(SystemTime),
     /// It is replaced.
     Always,
 }
@@ -55,6 +55,7 @@ struct Writer<'a> {
     /// The file whose further sections are not written.
     skipped: Option<String>,
     files: usize,
+    replaced: usize,
     bytes: u64,
     missing: Missing,
 }
@@ -83,7 +84,12 @@ pub async fn results(session: &Session, job: JobRef, paths: &[String]) -> Result
         let download = Download {
             from,
             to: path.into(),
-            overwrite: Overwrite::IfOlder,
+            overwrite: Overwrite::UnlessEdited(
+                UNIX_EPOCH
+                    + Duration::from_millis(
+                        session.output.view.now.as_millisecond().unsigned_abs(),
+                    ),
+            ),
         };
         match download
             .of_tasks(session, job, TaskFilesQuery::default())
@@ -152,7 +158,10 @@ impl Download {
         .await?;
         drop(progress);
         writer.abandon();
-        let amount = format::files_and_size(writer.files, writer.bytes);
+        let mut amount = format::files_and_size(writer.files, writer.bytes);
+        if writer.replaced > 0 {
+            amount += &format!("; {} replaced", writer.replaced);
+        }
         session
             .output
             .status(&format!("{}: {amount}", writer.top.display()));
@@ -170,6 +179,7 @@ impl<'a> Writer<'a> {
             open: None,
             skipped: None,
             files: 0,
+            replaced: 0,
             bytes: 0,
             missing: Missing::new(job),
         }
@@ -188,6 +198,12 @@ impl<'a> Writer<'a> {
                 }
                 self.task = record;
                 return Ok(());
+            }
+            // The cluster has written that script, and it would prevent the next upload.
+            FileRecordKind::File
+                if record.path == "work/cmd.sh" && self.download.to == Path::new(".") =>
+            {
+                Ok(())
             }
             FileRecordKind::File => self.section(&record, content),
             FileRecordKind::Directory => self
@@ -250,13 +266,14 @@ impl<'a> Writer<'a> {
     /// Begins a file; `None` if it is the one from an earlier download, and must not be replaced.
     fn create(&mut self, record: &FileRecord) -> io::Result<Option<Unfinished>> {
         let path = self.place_in_directory(record)?;
-        if let Ok(local) = path.symlink_metadata() {
-            // Uploads and some file systems round times.
-            let lead = local.modified()?.duration_since(modified(record));
-            let is_newer = lead
-                .as_ref()
-                .is_ok_and(|lead| *lead > Duration::from_secs(2));
-            let is_same = lead.is_ok_and(|lead| lead.is_zero()) && local.len() == record.size_bytes;
+        let replaced = path.symlink_metadata().ok();
+        if let Some(local) = &replaced {
+            let changed_at = local.modified()?;
+            // Uploads round times down to seconds.
+            let lead = changed_at.duration_since(modified(record));
+            let is_newer = lead.is_ok_and(|lead| lead >= Duration::from_secs(1));
+            let is_same = changed_at == modified(record) && local.len() == record.size_bytes;
+            let is_edited = |since| !is_same && (since..=SystemTime::now()).contains(&changed_at);
             match self.download.overwrite {
                 _ if !local.is_file() && !local.is_symlink() => {
                     return Err(io::Error::other("it exists here, and is not a file"));
@@ -269,10 +286,10 @@ impl<'a> Writer<'a> {
                 Overwrite::Never => {
                     return Err(io::Error::other("it exists here; --force overwrites it"));
                 }
-                Overwrite::IfOlder if is_newer => {
-                    return Err(io::Error::other("the file here is newer, and was kept"));
+                Overwrite::UnlessEdited(since) if is_newer || is_edited(since) => {
+                    return Err(io::Error::other("it was changed here, and was kept"));
                 }
-                Overwrite::IfOlder | Overwrite::Always => {}
+                Overwrite::UnlessEdited(_) | Overwrite::Always => self.replaced += 1,
             }
         }
         let temporary = path.with_file_name(format!(".goctl-{}.part", std::process::id()));
@@ -283,6 +300,10 @@ impl<'a> Writer<'a> {
             if record.executable { 0o777 } else { 0o666 },
         );
         let file = options.write(true).create_new(true).open(&temporary)?;
+        if let Some(local) = replaced.filter(fs::Metadata::is_file) {
+            // File systems without permissions refuse this.
+            let _ = file.set_permissions(local.permissions());
+        }
         Ok(Some(Unfinished {
             file,
             temporary,
@@ -387,6 +408,12 @@ impl<'a> Writer<'a> {
             return Err(io::Error::other(format!(
                 "{} is a link here",
                 link.display()
+            )));
+        }
+        if let Some(file) = dir.ancestors().find(|path| path.is_file()) {
+            return Err(io::Error::other(format!(
+                "{} is a file here, not a folder",
+                file.display()
             )));
         }
         fs::create_dir_all(dir)?;

@@ -77,6 +77,9 @@ fn description(volume: &ApiVolume) -> String {
     let limited = volume.access.as_ref().filter(|access| !access.everyone);
     match limited {
         None => format!("jobs may {mode} {name} at {mount}\n"),
+        Some(access) if access.users.is_empty() && access.projects.is_empty() => {
+            format!("no job may use {name} yet\n")
+        }
         Some(access) => format!(
             "jobs of {} may {mode} {name} at {mount}\n",
             format::access(access)

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use api_types::files::FilePage;
 use api_types::files::record::VolumeFilesQuery;
 use api_types::problem::code;
 use futures_util::{StreamExt, stream};
@@ -33,6 +34,25 @@ pub(super) fn listing(at: &VolumePath, args: &VolumeArgs) -> (String, VolumeFile
     )
 }
 
+/// Like [`listing`], with the node that the cluster chooses. A volume may differ between nodes, so
+/// a repeated request must not go to another one.
+async fn on_one_node(
+    session: &Session,
+    at: &VolumePath,
+    args: &VolumeArgs,
+) -> Result<(String, VolumeFilesQuery), CliError> {
+    let (route, mut query) = listing(at, args);
+    let top = Request::get(&route).query(&VolumeFilesQuery {
+        path: None,
+        ..query.clone()
+    })?;
+    // A user may lack the permission to list the top. Other errors show in the next request.
+    if let Ok(page) = session.client()?.request_json::<FilePage>(&top).await {
+        query.node = Some(page.node);
+    }
+    Ok((route, query))
+}
+
 /// Copies a file or folder of a volume to this computer.
 ///
 /// # Errors
@@ -43,11 +63,11 @@ pub async fn download(
     to: &Path,
     args: &VolumeArgs,
 ) -> Result<(), CliError> {
-    let (route, query) = listing(from, args);
+    let (route, query) = on_one_node(session, from, args).await?;
     let stream = RecordStream::open(session.client()?, format!("{route}/content"), &query).await?;
     let is_directory = to.is_dir() || to.to_string_lossy().ends_with(std::path::is_separator);
     let to = match Path::new(&from.path).file_name() {
-        Some(name) if is_directory => to.join(name),
+        Some(name) if is_directory && !from.is_contents => to.join(name),
         Some(_) | None => to.into(),
     };
     let download = Download {
@@ -69,7 +89,7 @@ pub async fn upload(
     args: &VolumeArgs,
 ) -> Result<(), CliError> {
     let client = session.client()?;
-    let (route, mut query) = listing(to, args);
+    let (route, mut query) = on_one_node(session, to, args).await?;
     let is_directory = match client.execute(&Request::get(&route).query(&query)?).await {
         Err(error)
             if error.has_code(code::FILE_NOT_FOUND) || error.has_code(code::NOT_A_DIRECTORY) =>
@@ -91,7 +111,12 @@ pub async fn upload(
     for line in folder.left_out() {
         session.output.status(&line);
     }
-    let summary = folder.summary();
+    let summary = folder.summary()
+        + &query
+            .node
+            .as_ref()
+            .map(|node| format!(", through {node}"))
+            .unwrap_or_default();
     let archive = Arc::new(Archive::new(folder)?);
     let (failed, mut failures) = tokio::sync::mpsc::channel(1);
     let shows_progress = !session.output.quiet;

@@ -1,7 +1,5 @@
 //! `srun` outside of a job: submit a program, print its output, and return its exit code.
 
-use std::os::unix::fs::FileTypeExt;
-
 use api_types::jobs::JobRef;
 use futures_util::future::try_join_all;
 
@@ -81,7 +79,11 @@ pub(super) async fn run(session: &Session, command_line: Options) -> Result<u8, 
 
 fn has_unread_input(options: &Options) -> bool {
     let stdin = std::fs::metadata("/dev/stdin").map(|stdin| stdin.file_type());
-    let has_data = stdin.is_ok_and(|kind| kind.is_file() || kind.is_fifo());
+    #[cfg(unix)]
+    let is_pipe = std::os::unix::fs::FileTypeExt::is_fifo;
+    #[cfg(not(unix))]
+    let is_pipe = |_: &std::fs::FileType| false;
+    let has_data = stdin.is_ok_and(|kind| kind.is_file() || is_pipe(&kind));
     has_data && !options.has("input") && !options.has("pty")
 }
 

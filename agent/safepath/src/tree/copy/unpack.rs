@@ -2,11 +2,12 @@
 
 use std::cell::Cell;
 use std::io::{self, ErrorKind, Read};
+use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use rustix::fs::{renameat, symlinkat};
+use rustix::fs::{Mode, mkdirat, renameat, symlinkat};
 use tar::{Archive, Entry, EntryType};
 
 use super::attributes::MODE_MASK;
@@ -71,8 +72,15 @@ impl Root {
         let path = RelativePath::parse(&path)?;
         let header = entry.header();
         match header.entry_type() {
+            EntryType::Directory if path.bytes().is_empty() => Ok(()),
             EntryType::Directory => {
-                options.reserve(0)?;
+                options.reserve(ENTRY_BYTES)?;
+                let mode = Mode::from(header.mode().map_err(PathError::Reader)? & MODE_MASK);
+                let Target { dir, name, .. } = Target::create_parents(self.fd(), path, options)?;
+                // The next call reports why this fails, unless the directory exists.
+                if mkdirat(&dir, name, mode | Mode::RWXU).is_ok() {
+                    options.sync_directory(dir.as_fd(), path.bytes())?;
+                }
                 create_directories(self.fd(), path, options).map(drop)
             }
             EntryType::Regular => {
@@ -81,7 +89,8 @@ impl Root {
                 let modified = UNIX_EPOCH.checked_add(Duration::from_secs(seconds));
                 let size = entry.size();
                 let target = Target::create_parents(self.fd(), path, options)?;
-                target.write_file(Exact(entry.take(size)), Some(mode), modified, options)
+                target.write_file(Exact(entry.take(size)), Some(mode), modified, options)?;
+                options.sync_directory(target.dir.as_fd(), path.bytes())
             }
             EntryType::Symlink => {
                 options.reserve(ENTRY_BYTES)?;

@@ -29,6 +29,8 @@ use crate::runner::{Runner, RunnerOptions};
 const SECTION_BYTES_MAX: usize = FILE_FRAME_MAX - (32 << 10);
 /// A frame that is not full is sent after this time, so that slow storage does not look dead.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
+/// Entries of the top directory that one scan keeps. Deeper levels keep fewer, since all are open.
+const LISTED_MAX: usize = 100_000;
 /// Bytes that are searched for line ends at once.
 const TAIL_BLOCK_BYTES: usize = 16 << 10;
 
@@ -149,9 +151,10 @@ impl Writer {
     /// The depth is limited, because `root` rejects paths with too many components.
     fn directory(&mut self, root: &Root, dir: &Path) -> Result<(), Closed> {
         self.push(dir, RecordKind::Directory)?;
+        let limit = (LISTED_MAX / dir.components().count().max(1).pow(2)).max(PAGE_MAX);
         let mut after = None;
         loop {
-            let mut page = match root.list(dir, after.as_deref(), PAGE_MAX) {
+            let mut page = match root.list_many(dir, after.as_deref(), limit) {
                 Ok(page) => page,
                 Err(error) => return self.unreadable(dir, &error),
             };
@@ -178,6 +181,8 @@ impl Writer {
             if !page.more {
                 return Ok(());
             }
+            // A resumed read may have skipped the whole page.
+            self.flush()?;
             after = page.entries.pop().map(|last| last.name).or(after);
         }
     }

@@ -124,7 +124,16 @@ pub(super) fn locate(
                 .ok_or_else(no_directory)?;
             return Ok((options.storage.dir_of(attempt, &meta), meta.ids()?));
         }
-        FileRoot::Shared(ids) => (options.storage.shared_dir(attempt), ids),
+        FileRoot::Shared(ids) => {
+            let dir = options
+                .storage
+                .shared_dir(attempt)
+                .ok_or_else(|| FileErrorResponse {
+                    code: FileError::Failed,
+                    message: "its node is down, and the shared storage is not available".into(),
+                })?;
+            (Some(dir), ids)
+        }
         FileRoot::Volume { host_path, ids } => (
             denied_host_path(host_path)
                 .is_none()

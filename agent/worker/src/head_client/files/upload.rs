@@ -123,7 +123,7 @@ pub(super) async fn unpack(target: FileTarget, stream: &mut Stream) -> Result<()
     let unpacked = blocking(move || {
         let mut options = CopyOptions {
             temporary_name: &format!(".go-copy-{:x}", getrandom::u64().unwrap_or_default()),
-            is_durable: false,
+            is_durable: true,
             reserve: &mut |_| Ok(()),
         };
         target

@@ -64,6 +64,16 @@ impl AttemptRunner {
             }
             Err(error) => return self.handle_start_error("prepare inputs", Err(error)).await,
         };
+        if self.assignment.spec.attachments().build.is_some() {
+            // Like the pull of an image, it serves later jobs too, and is outside the time limit.
+            let uploads = self.shared.options.uploads.clone();
+            let prepare = move |transfer: &Transfer| transfer.prepare_environment(uploads.as_ref());
+            match self.transfer(TRANSFER_TIMEOUT, prepare).await {
+                Some(Ok(())) => {}
+                Some(Err(error)) => return self.fail_inputs(error).await,
+                None => return Ok(()),
+            }
+        }
         let access = self.assignment.staging.as_ref();
         let quotas = access.map(|access| access.disk_quotas.clone());
         let mut quota = self
@@ -85,13 +95,19 @@ impl AttemptRunner {
                 self.inputs = Some(FetchedInputs { duration, _quota });
                 Ok(())
             }
-            // There is no container yet, so the task can be requeued.
-            Some(Err(error)) if error.is_node_fault => {
-                self.finalize(not_started(&error.message)).await
-            }
-            Some(Err(error)) => self.finalize(input_failed(error.message)).await,
+            Some(Err(error)) => self.fail_inputs(error).await,
             None => Ok(()),
         }
+    }
+
+    async fn fail_inputs(&mut self, error: TransferError) -> Result<(), StateDbError> {
+        // There is no container yet, so the task can be requeued.
+        let result = if error.is_node_fault {
+            not_started(&error.message)
+        } else {
+            input_failed(error.message)
+        };
+        self.finalize(result).await
     }
 
     /// Copies the outputs, and changes the outcome if that fails. Returns `None` if a stop request

@@ -315,8 +315,8 @@ impl ApplyContext<'_> {
         self.put_upload(user, id, upload.name.clone(), content, parts)
     }
 
-    /// Stores an incomplete upload. To make room, removes those that nothing needs: environments
-    /// last, and otherwise the least recently used first.
+    /// Stores an incomplete upload. To make room, removes those that nothing needs: the least
+    /// recently used first, but environments after files, and last those that may await their job.
     fn put_upload(
         &mut self,
         user: &UserName,
@@ -350,7 +350,10 @@ impl ApplyContext<'_> {
                 .of(user)
                 .filter(|(other, _)| *other != id),
         );
-        others.sort_by_key(|(_, upload)| (upload.environment().is_some(), upload.used_at));
+        others.sort_by_key(|(_, upload)| {
+            let is_fresh = self.now().since(upload.used_at) < RETENTION_MIN;
+            (is_fresh, upload.environment().is_some(), upload.used_at)
+        });
         let others = others.into_iter().map(|(other, _)| other);
         let mut unneeded =
             others.filter(|other| self.state.upload_needed_by(user, *other).is_none());

@@ -35,7 +35,7 @@ impl JobSpec {
     fn execution_conflict(&self) -> Option<FieldError> {
         let execution = self.execution();
         let conflict = |field, message: &str, hint| Some(field_error(field, message.into(), hint));
-        if !execution.mounts.is_empty() && self.image.is_empty() {
+        if !execution.mounts.is_empty() && self.image.is_empty() && !self.attachments().is_build {
             let hint = "set an image, or leave it out";
             return conflict("mounts", "not allowed without a container", hint);
         }
