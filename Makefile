@@ -7,7 +7,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .PHONY: help setup build demo check test test-vm mutants fuzz-api test-robustness bench package docs \
-    compare-policies screenshots reference lint advisories fmt images engine stop clean
+    compare-policies screenshots reference lint check-clients advisories fmt images engine stop clean
 
 # Arguments for the script, e.g. make test ARGS='-E "package(raft)"', or make demo ARGS=--keep
 ARGS ?=
@@ -98,6 +98,9 @@ lint: ## check format, clippy and code structure; changes nothing
 	@# Checked one by one: in a workspace build, a package also gets the features that others enable.
 	@$(ENV); for manifest in $$(git ls-files '*/Cargo.toml'); do \
 	    echo "$$manifest"; cargo check --locked --manifest-path "$$manifest" || exit 1; done
+
+check-clients: ## check that goctl compiles for macOS and Windows; needs micromamba
+	@packaging/check-clients.sh $(ARGS)
 
 advisories: ## check the dependencies for known vulnerabilities; needs the network
 	@packaging/deny.sh advisories

@@ -119,6 +119,8 @@ has_time_zones             | tzdata
 '
 
 BENCH='
+test -x /usr/sbin/nginx    | nginx
+test -x /usr/bin/time      | time
 has_venv                   | python3-venv
 '
 
@@ -193,7 +195,7 @@ apt_install() {
 disable_servers() {
     local package
     for package in "$@"; do
-        if [[ $package =~ ^(haproxy|slapd|docker-registry)$ ]] && has_command systemctl; then
+        if [[ $package =~ ^(haproxy|nginx|slapd|docker-registry)$ ]] && has_command systemctl; then
             as_root systemctl --quiet disable "$package" || log "cannot disable $package.service"
         fi
     done
@@ -306,7 +308,7 @@ main() {
         { has_command promtool && has_command prometheus; } || install_promtool
         tests/clients/support/environments.py
         packaging/current-engine.sh install
-        packaging/conda.sh minio-server
+        for package in minio-server uv micromamba pixi; do packaging/conda.sh "$package"; done
     fi
     [ "${1:-all}" != bench ] || install_hyperqueue
     packaging/rocksdb.sh

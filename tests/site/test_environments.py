@@ -3,6 +3,7 @@
 import contextlib
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import threading
@@ -130,6 +131,38 @@ def test_environment_is_built_once_for_each_user(lab, packages):
 
     lab.goctl("alice", "uploads", "rm", built["id"])
     assert run(lab, file, "plot").stdout == "plot 2.0\n"
+
+
+def test_everyday_work_runs_as_the_manual_shows(lab, packages):
+    """Types the commands of the page. Each line below a command is among those that it prints."""
+    packages.add_wheel("tabulate", "1.0")
+    script = "import os, helpers\nos.makedirs('results', exist_ok=True)\n"
+    script += "count = helpers.count(os.environ.get('fasta', 'data/liver.fa'))\n"
+    sheet = "sample;fasta\r\nliver;data/liver.fa\r\nlung;data/lung.fa\r\n"
+    for name, text in {
+        "analyse.py": script + "open('results/count', 'w').write(str(count))\n",
+        "helpers.py": "def count(path):\n    return open(path).read().count('>')\n",
+        "data/liver.fa": ">a\nAC\n",
+        "data/lung.fa": ">a\nAC\n>b\nGT\n",
+        "requirements.txt": "tabulate\n",
+        "samples.csv": sheet.replace("lung.fa", "lnug.fa"),
+        "fixed.csv": sheet,
+    }.items():
+        write(lab, f"laptop/{name}", text)
+    folder = lab.root / "laptop"
+    page = (Path(__file__).parents[2] / "docs/src/everyday.md").read_text()
+    for command, shown in re.findall(r"^\$ (.*)\n((?:[^$`].*\n)*)", page, re.M):
+        program, *args = shlex.split(command)
+        if program == "goctl":
+            done = lab.run_goctl("alice", *args, cwd=folder, code=int("lnug" in shown))
+        else:
+            done = subprocess.run(command, shell=True, cwd=folder, capture_output=True, text=True)
+        output = done.stdout + done.stderr
+        print(f"$ {command}\n{output}")
+        for line in shown.splitlines():
+            assert re.search(f"^{re.escape(line).replace('…', '.*')}$", output, re.M), line
+    counts = [(folder / "results" / task / "count").read_text() for task in ("0_liver", "1_lung")]
+    assert counts == ["1", "2"]
 
 
 def test_exported_conda_file_with_pip_list(lab):
@@ -280,7 +313,6 @@ def test_bad_file_is_refused_before_anything_is_submitted(lab, name):
 def test_jobs_without_an_image(lab, request):
     """Comes last: a node with the runtime `process` turns the default image off."""
     if not MOUNT_POINT.exists():
-        MOUNT_POINT.mkdir()
         request.addfinalizer(MOUNT_POINT.rmdir)
     lab.join("process1", PATH="/usr/bin:/bin")
     lab.wait_ready()

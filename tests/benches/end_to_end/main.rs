@@ -8,13 +8,16 @@
 //!     make bench PROFILE=dev                  the profile that tests use
 //!     BENCH=submit,failover make bench        only these benchmarks, without a report
 //!     HISTORY_TASKS=100000 make bench         a smaller history than 5,000,000 tasks
+//!     READ_TASKS=500 make bench               arrays of 500 and 5,000 tasks, not ten times that
 //!     WORKERS=1000 make bench                 fewer simulated workers than 10,000
 //!     WEB_JOBS=10000 make bench               fewer jobs than 1,000,000 behind the web pages
-//!     WEB_PAGES=40 WEB_SECONDS=10 make bench  fewer open pages than 1,000, for less than 120 s
+//!     WEB_PAGES=40 WEB_SECONDS=10 make bench  fewer open pages than 1,000, for less than 300 s
 //!
 //! The results are printed. A full run also writes them to `target/bench/report.json`.
 
+mod array_reads;
 mod arrays;
+mod command;
 mod engine;
 mod failover;
 mod history;
@@ -28,6 +31,7 @@ mod short_tasks;
 mod sizing;
 mod start_latency;
 mod submissions;
+mod transfers;
 mod web;
 mod workers;
 
@@ -36,7 +40,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 13] = [
+const PARTS: [&str; 15] = [
     "plan",
     "start",
     "throughput",
@@ -48,6 +52,8 @@ const PARTS: [&str; 13] = [
     "web",
     "engine",
     "tasks",
+    "transfers",
+    "reads",
     "workers",
     "sizing",
 ];
@@ -101,6 +107,12 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("tasks") {
         short_tasks::measure(&mut bench)?;
+    }
+    if is_selected("transfers") {
+        transfers::measure(&mut bench.report)?;
+    }
+    if is_selected("reads") {
+        array_reads::measure(&mut bench.report)?;
     }
     if is_selected("workers") {
         workers::measure(&mut bench)?;

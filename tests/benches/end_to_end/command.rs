@@ -1,0 +1,57 @@
+//! Measures the time and the memory of whole commands.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Instant;
+
+use anyhow::ensure;
+use tests::cluster::{Cluster, Layout, binary};
+
+/// What a command has used.
+#[derive(Clone, Copy)]
+pub(crate) struct Cost {
+    pub(crate) seconds: f64,
+    pub(crate) peak_mib: f64,
+}
+
+/// Starts heads, and one worker that runs processes.
+pub(crate) fn start_cluster(heads: u32) -> anyhow::Result<Cluster> {
+    let extra_args = ["--cpus", "32", "--log", "warn"]
+        .map(str::to_owned)
+        .to_vec();
+    Cluster::start(&Layout {
+        heads,
+        workers: 1,
+        runtime: "process",
+        extra_args,
+    })
+}
+
+/// Runs a shell line in `dir`, with `$GOCTL` for this cluster. Its output goes to the files `stdout`
+/// and `stderr` there. Earlier writes are flushed first, so that it does not pay for them.
+pub(crate) fn measure(cluster: &Cluster, dir: &Path, line: &str) -> anyhow::Result<Cost> {
+    nix::unistd::sync();
+    let began = Instant::now();
+    let status = Command::new("/usr/bin/time")
+        .args([
+            "-o",
+            "peak",
+            "-f",
+            "%M",
+            "sh",
+            "-ec",
+            &format!("exec >stdout 2>stderr; {line}"),
+        ])
+        .env("GOCTL", binary("goctl")?)
+        .env("GOCTL_CONFIG", cluster.path().join("goctl.toml"))
+        .current_dir(dir)
+        .stdin(Stdio::null())
+        .status()?;
+    let seconds = began.elapsed().as_secs_f64();
+    let read = |name| std::fs::read_to_string(dir.join(name));
+    ensure!(status.success(), "{line}: {}", read("stderr")?);
+    Ok(Cost {
+        seconds,
+        peak_mib: read("peak")?.trim().parse::<f64>()? / 1024.0,
+    })
+}
