@@ -1,19 +1,17 @@
 #!/bin/sh
 #GO --tag lambda
 #GO --image godocker/bowtie2:1 --pull never --cpu 0.25 --mem 256M --time 10m
-#GO -v demo
-# Aligns one chunk of paired reads, sorts the result by position, and prints alignment statistics.
+# Aligns the paired reads of one row of the sample sheet, and writes them with their statistics.
 set -eu
-chunk=$1
-cd /data
+: "${sample:?}" "${fastq_1:?}" "${fastq_2:?}"
+echo "started $sample"
 mkdir -p aligned
-# One line per started attempt. The demo compares them with the job table.
-echo "$GO_JOB_ID $GO_ATTEMPT" >>starts
+bowtie2-build --quiet genome.fa /tmp/genome
 # Short seeds with one mismatch find more reads, but take twice as long.
-bowtie2 --very-sensitive -N 1 -L 16 --threads 1 --rg-id "chunk$chunk" --rg SM:lambda \
-    -x index/genome -1 "chunks/${chunk}_1.fq" -2 "chunks/${chunk}_2.fq" -S "/tmp/chunk$chunk.sam"
-samtools sort -o "aligned/part$chunk.bam" "/tmp/chunk$chunk.sam"
-samtools flagstat -O tsv "aligned/part$chunk.bam"
-samtools coverage "aligned/part$chunk.bam"
-# Renames only the complete file, so that a second attempt never reads a partial one.
-mv "aligned/part$chunk.bam" "aligned/chunk$chunk.bam"
+bowtie2 --very-sensitive -N 1 -L 16 --threads 1 --rg-id "$sample" --rg SM:lambda \
+    -x /tmp/genome -1 "$fastq_1" -2 "$fastq_2" -S /tmp/reads.sam
+samtools sort -o aligned/reads.bam /tmp/reads.sam
+{
+    samtools flagstat -O tsv aligned/reads.bam
+    samtools coverage aligned/reads.bam
+} >aligned/statistics.tsv

@@ -6,94 +6,73 @@
 # Verification compares the acknowledged job ids, the job table, the lines that the jobs wrote when
 # they started, and the number of reads in the input and the output.
 
-CHUNKS=8
-EARLY_CHUNKS=6
+LANES=8
 RUNNING_MIN=3
 JOB_SECONDS=300
 TAG=lambda
-
-acknowledged=()
-chunk_job=()
+# The cluster is new, so these are its first jobs.
+ALIGN_JOB=1
+MERGE_JOB=2
 
 goctl() { "$GOCTL" "$@"; }
 
 # Prints a goctl command, then runs it and prints its output.
 show() {
     printf '   $ goctl %s\n' "$*"
-    goctl "$@" | sed 's/^./     &/'
+    goctl "$@" 2>&1 | sed -u 's/^./     &/'
 }
 
-# Submits script $1 under the name $2; further arguments go to the script. Sets `job` to the id, and
-# appends it to `acknowledged`.
-submit() {
-    local script=$here/$1 name=$2
-    shift 2
-    job=$(goctl submit --quiet --name "$name" "$script" "$@")
-    acknowledged+=("$job")
+# Makes RUN/data the folder of a user: a genome, reads by lane, a sample sheet and two scripts.
+prepare() {
+    local mate lane
+    cd "$RUN/data" || fail "the input data is missing"
+    mkdir lanes
+    for mate in 1 2; do
+        awk -v lanes="$LANES" -v mate="$mate" '
+            { print > ("lanes/L" (int((NR - 1) / 4) % lanes + 1) "_" mate ".fq") }
+        ' "reads_$mate.fq"
+    done
+    echo sample,fastq_1,fastq_2 >samples.csv
+    for ((lane = 1; lane <= LANES; lane++)); do
+        echo "L$lane,lanes/L${lane}_1.fq,lanes/L${lane}_2.fq" >>samples.csv
+    done
+    echo 'reads_*.fq' >.gitignore
+    cp "$here/align.sh" "$here/merge.sh" .
+    log "\$ ls" "  $(echo *)" "\$ head -3 samples.csv"
+    head -3 samples.csv | sed 's/^/     /'
 }
 
-submit_chunk() {
-    submit align.sh "align-$1" "$1"
-    chunk_job[$1]=$job
-}
-
-# Waits until all these jobs have succeeded, and prints how each finished.
-wait_for() {
-    goctl wait --timeout "${JOB_SECONDS}s" "$@" 2>&1 | sed 's/^/   /' && return
-    goctl ps --finished --tag "$TAG" >&2
-    fail "at least one of these jobs did not succeed: $*"
-}
-
-# True if enough jobs are running. Writes the output of `goctl ps` to RUN/running.
+# True if enough tasks are running. Writes the output of `goctl ps` to RUN/running.
 enough_running() {
-    goctl ps --tag "$TAG" >"$RUN/running"
+    goctl ps "${ALIGN_JOB}_*" >"$RUN/running" 2>/dev/null
     [ "$(grep -c ' RUNNING ' "$RUN/running")" -ge "$RUNNING_MIN" ]
 }
 
-prepare() {
-    log "volume \`demo\`: a directory of this machine, mounted in the jobs as /data"
-    show admin volume set demo --path "$RUN/data" --mount /data --rw
-    submit index.sh index
-    log "job $job: build the index of the genome"
-    submit split.sh split "$CHUNKS"
-    log "job $job: split the reads into $CHUNKS chunks"
-    wait_for "${acknowledged[@]}"
-}
-
 align_and_kill() {
-    local chunk leader pid next seen_at
-    for ((chunk = 1; chunk <= EARLY_CHUNKS; chunk++)); do
-        submit_chunk "$chunk"
-    done
-    log "jobs ${chunk_job[1]} to $job: align chunks 1 to $EARLY_CHUNKS"
+    local leader pid next seen_at
+    show submit --timeout "${JOB_SECONDS}s" --upload . --each-row samples.csv --download aligned \
+        align.sh &
+    aligning=$!
     leader=$(leader_except none)
     pid=$(pid_of "$leader")
     wait_until "$JOB_SECONDS" enough_running ||
-        fail "fewer than $RUNNING_MIN jobs are running after $JOB_SECONDS s"
-    log "\$ goctl ps --tag $TAG"
+        fail "fewer than $RUNNING_MIN tasks are running after $JOB_SECONDS s"
+    log "\$ goctl ps '${ALIGN_JOB}_*'"
     sed 's/^./     &/' "$RUN/running"
-    log "$leader is the leader: run kill -9 $pid, and submit the next chunk immediately"
+    log "$leader is the leader: run kill -9 $pid"
     wait_for_leader_except "$leader" >"$RUN/next-leader" &
     killed_at=$(now_us)
     kill -KILL "$pid"
-    submit_chunk $((EARLY_CHUNKS + 1))
-    log "job $job: acknowledged $(seconds_between "$killed_at" "$(now_us)") s after the kill"
     wait $! || fail "no new leader within $LEADER_SECONDS s"
     read -r next seen_at <"$RUN/next-leader"
     log "$next is the new leader, $(seconds_between "$killed_at" "$seen_at") s after the kill"
-    for ((chunk = EARLY_CHUNKS + 2; chunk <= CHUNKS; chunk++)); do
-        submit_chunk "$chunk"
-        log "job $job: acknowledged, aligns chunk $chunk"
-    done
     killed=$leader
 }
 
-merge_chunks() {
-    wait_for "${chunk_job[@]}"
-    submit merge.sh merge
-    merge_job=$job
-    log "job $job: merge the chunks and print statistics"
-    wait_for "$job"
+merge_lanes() {
+    wait "$aligning" || fail "the alignment did not succeed"
+    show submit --timeout "${JOB_SECONDS}s" --upload aligned --download all.bam merge.sh ||
+        fail "the merge did not succeed"
 }
 
 # --- Verification ---
@@ -101,42 +80,29 @@ merge_chunks() {
 # Converts an RFC 3339 time to microseconds since 1970.
 to_microseconds() { date --date "$1" +%s%6N; }
 
-# Saves the job table's entry of each acknowledged job as RUN/jobs/ID.json.
-fetch_jobs() {
-    local id
-    mkdir -p "$RUN/jobs"
-    for id in "${acknowledged[@]}"; do
-        goctl show "$id" -o json >"$RUN/jobs/$id.json" ||
-            fail "job $id was acknowledged, but is not in the job table"
-    done
-}
-
-# Prints field $2 (a jq expression) of job $1.
-field() { jq --raw-output "$2" "$RUN/jobs/$1.json"; }
+# Prints field $2 (a jq expression) of job or task $1.
+field() { goctl show "$1" -o json | jq --raw-output "$2"; }
 
 check_jobs() {
-    local id chunk count survived=0 listed
-    fetch_jobs
-    for id in "${acknowledged[@]}"; do
-        [ "$(field "$id" .state)" = succeeded ] || fail "job $id is $(field "$id" .state)"
-        [ "$(field "$id" '.attempts | length')" = 1 ] || fail "job $id had more than one attempt"
-    done
+    local lane id count survived=0 listed
     show ps --finished --tag "$TAG"
-    for ((chunk = 1; chunk <= CHUNKS; chunk++)); do
-        id=${chunk_job[chunk]}
-        count=$(grep -c "^$id " "$RUN/data/starts" || true)
-        [ "$count" = 1 ] || fail "job $id was started $count times"
+    goctl logs --quiet --stdout "$ALIGN_JOB" >"$RUN/starts"
+    for ((lane = 1; lane <= LANES; lane++)); do
+        id=${ALIGN_JOB}_$((lane - 1))
+        [ "$(field "$id" '[.attempts[].state] | join(",")')" = succeeded ] ||
+            fail "task $id did not succeed in one attempt"
+        count=$(grep -cx "started L$lane" "$RUN/starts" || true)
+        [ "$count" = 1 ] || fail "lane $lane was started $count times"
         if [ "$(to_microseconds "$(field "$id" .started_at)")" -lt "$killed_at" ] &&
             [ "$(to_microseconds "$(field "$id" .finished_at)")" -gt "$killed_at" ]; then
             survived=$((survived + 1))
         fi
     done
     listed=$(goctl ps --finished --all-users --limit 0 -o name | wc -l)
-    [ "$listed" = "${#acknowledged[@]}" ] ||
-        fail "${#acknowledged[@]} jobs were acknowledged, but the job table has $listed"
-    log "$listed jobs acknowledged, $listed in the job table; each succeeded in one attempt"
-    log "$survived jobs were running when $killed was killed, and continued; each chunk ran once"
-    [ "$survived" -gt 0 ] || fail "no job was running when the leader was killed: nothing tested"
+    [ "$listed" = 2 ] || fail "2 jobs were acknowledged, but the job table has $listed"
+    log "each of the $LANES tasks succeeded in one attempt"
+    log "$survived were running when $killed was killed, and continued"
+    [ "$survived" -gt 0 ] || fail "no task was running when the leader was killed: nothing tested"
 }
 
 restart_killed_head() {
@@ -149,14 +115,14 @@ restart_killed_head() {
 # --- Results ---
 
 print_results() {
-    local chunk id file input_reads output_reads
+    local lane id file input_reads output_reads
     mkdir -p "$RUN/printed"
-    for ((chunk = 1; chunk <= CHUNKS; chunk++)); do
-        id=${chunk_job[chunk]}
-        file=$(printf '%02d' "$chunk"),$chunk,$id,$(field "$id" .node)
-        goctl logs --stdout "$id" >"$RUN/printed/$file"
+    for ((lane = 1; lane <= LANES; lane++)); do
+        id=${ALIGN_JOB}_$((lane - 1))
+        file=$(printf '%02d' "$lane"),L$lane,$id,$(field "$id" .node)
+        cp aligned/*_"L$lane/statistics.tsv" "$RUN/printed/$file"
     done
-    goctl logs --stdout "$merge_job" >"$RUN/printed/99,all,$merge_job,$(field "$merge_job" .node)"
+    goctl logs --stdout "$MERGE_JOB" >"$RUN/printed/99,all,$MERGE_JOB,$(field "$MERGE_JOB" .node)"
     log "$(cat "$RUN/data/SOURCE")"
     log "depth: mean number of reads per base; breadth: bases covered by at least one read" ""
     awk -f "$here/table.awk" "$RUN"/printed/* | sed 's/^/   /'

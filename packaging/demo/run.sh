@@ -15,8 +15,6 @@ cd "$here/../.."
 export PATH=$PATH:/usr/sbin:/sbin
 
 STEPS=9
-# uid:gid of jobs whose owner has none; see docs/src/admin/users.md.
-JOB_IDS=65534:65534
 
 step=0
 start_step() {
@@ -82,8 +80,6 @@ create_run_dir() {
         rm -rf --one-file-system "$stale"
     done
     RUN=$(mktemp --directory "$GODOCKER_CACHE/demo/run.XXXXXX")
-    # Jobs access their data below this directory, and run as other users.
-    chmod 755 "$RUN"
     export GOCTL_CONFIG=$RUN/cluster/goctl.toml
 }
 
@@ -91,6 +87,7 @@ create_run_dir() {
 clean_up() {
     local status=$? background
     set +e
+    cd "$here/../.."
     trap '' INT TERM HUP
     printf '\n-- cleaning up\n'
     mapfile -t background < <(jobs -p)
@@ -124,7 +121,6 @@ remove_run_dir() {
 prepare_machine() {
     packaging/images.sh godocker/bowtie2:1 | sed 's/^/   /'
     packaging/demo/data.sh "$RUN/data" | sed 's/^/   /'
-    chown -R "$JOB_IDS" "$RUN/data"
 }
 
 # Prints commands to try next, on this cluster if it keeps running.
@@ -137,8 +133,8 @@ print_next_steps() {
         printf '   %s\n' "make demo ARGS=--keep        # keeps the cluster running; then:"
     fi
     printf '   %s\n' "goctl open                   # the web UI" \
-        "goctl nodes" "goctl ps --finished" "goctl show $merge_job" \
-        "goctl logs ${chunk_job[1]}" \
+        "goctl nodes" "goctl ps --finished" "goctl show $MERGE_JOB" \
+        "goctl logs $ALIGN_JOB" \
         "goctl run --image godocker/bowtie2:1 --pull never -- samtools --version" "" \
         "goctl help                   # all commands" \
         "make test                    # all tests, including those with containers"
@@ -169,12 +165,12 @@ main() {
     start_step "start the cluster: three heads and two workers, one process each"
     start_cluster
     show nodes
-    start_step "prepare: build the index, split the reads"
+    start_step "a folder with reads, a sample sheet and scripts"
     prepare
-    start_step "align, and kill the leader while the jobs run"
+    start_step "upload it, align each row, and kill the leader meanwhile"
     align_and_kill
-    start_step "finish the jobs under the new leader"
-    merge_chunks
+    start_step "download and merge the results under the new leader"
+    merge_lanes
     start_step "verify that no job was lost or ran twice"
     check_jobs
     restart_killed_head

@@ -1,4 +1,4 @@
-# Prints a table of the job results: one line per chunk, and one for the merged file.
+# Prints a table of the job results: one line per lane, and one for the merged file.
 #
 #   awk -f table.awk FILE…     FILE: output of one job, named ORDER,LABEL,JOB,NODE
 #
@@ -7,7 +7,7 @@
 
 BEGIN {
     FS = "\t"
-    print "chunk   job  node      reads  aligned      %  proper %  depth  breadth %"
+    print "lane   job  node      reads  aligned      %  proper %  depth  breadth %"
 }
 
 FNR == 1 && NR > 1 { print_line() }
