@@ -44,6 +44,7 @@ impl Rows {
     /// Moves the rows out of a request. For those in an upload, call [`Rows::set_sample`].
     pub fn take(request: &mut JobRequest) -> Rows {
         let columns = take(&mut request.columns);
+        let is_uploaded = request.entries_upload.is_some();
         let has_samples_only = request.entries_upload.take().is_some() && columns.len() > 1;
         let mut rows = take(&mut request.rows);
         rows.extend(
@@ -51,6 +52,16 @@ impl Rows {
                 .into_iter()
                 .map(|entry| vec![entry]),
         );
+        if is_uploaded {
+            // A rerun has only some of the tasks, but needs a row for each index.
+            let ranges = request
+                .array
+                .as_deref()
+                .and_then(indices::parse)
+                .unwrap_or_default();
+            let count = ranges.iter().map(|range| range.last as usize + 1).max();
+            rows.resize(count.unwrap_or(0), Vec::new());
+        }
         let key = if has_samples_only {
             0
         } else {

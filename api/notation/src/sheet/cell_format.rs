@@ -56,13 +56,22 @@ pub(super) fn number(
             },
     );
     let places = right.iter().filter(|token| is_digit(token)).count();
-    // Spreadsheets round a half up, and Rust to the even digit.
-    let digits = format!("{:.places$}", size.next_up());
+    let mut digits = size.to_string();
+    if digits
+        .split_once('.')
+        .is_some_and(|(_, fraction)| fraction.len() > places)
+    {
+        // Spreadsheets round a half up, and Rust to the even digit.
+        digits = format!("{:.places$}", size.next_up());
+    }
     if digits.parse().map(significant) != Ok(size) {
         *note = Some(ROUNDED);
     }
     let (whole, fraction) = digits.split_once('.').unwrap_or((&digits, ""));
     let mut whole = format!("{:0>1$}", whole.trim_start_matches('0'), zeros(left));
+    if whole.is_empty() && zeros(right) == 0 && fraction.trim_matches('0').is_empty() {
+        whole.push('0');
+    }
     if left.contains(&Code(',')) {
         for index in (1..whole.len().saturating_sub(2)).rev().step_by(3) {
             whole.insert(index, ',');
@@ -196,4 +205,22 @@ fn tokens(code: &str) -> Vec<Token> {
         }
     }
     tokens
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn format_neither_invents_nor_hides_digits() {
+        for (value, code, text) in [
+            (1_234_567.1, "0.0000000000", "1234567.1000000000"),
+            (0.125, "0.00", "0.13"),
+            (0.0, "#,###;-#,###;0", "0"),
+        ] {
+            let mut format = NumberFormat::default();
+            format.format_code = code.into();
+            assert_eq!(number(value, Some(&format), &mut None), text);
+        }
+    }
 }

@@ -53,7 +53,11 @@ pub(super) fn read(bytes: &[u8], budget: &mut Budget) -> Result<Grid, UsageError
         let number = lines_before + offset(start.line()) + empty_lines;
         if !has_closed_quotes(&record, source) {
             let remedy = "close it; write a quote inside a quoted value as \"\"";
-            return Err(grid.invalid(number, "has a quote that is not closed", remedy));
+            return Err(grid.invalid(
+                number,
+                "has a quote that is not closed at the end of its value",
+                remedy,
+            ));
         }
         if record.iter().any(|field| !trim(field).is_empty()) {
             budget.charge(record.len() + 1, record.as_slice().len())?;
@@ -136,11 +140,19 @@ fn reader(text: &str, separator: u8) -> csv::Reader<&[u8]> {
 
 /// The parser accepts a stray quote, and joins the following rows into one value.
 fn has_closed_quotes(record: &csv::StringRecord, source: &str) -> bool {
-    let mut long_fields = record.iter().filter(|field| field.contains('\n'));
-    let rest = long_fields.try_fold(source, |rest, field| {
-        let (_, rest) = rest.split_once(&format!("\"{}\"", field.replace('"', "\"\"")))?;
-        Some(rest)
-    });
+    let rest = record
+        .iter()
+        .try_fold(source.trim_start_matches('\n'), |rest, field| {
+            let length = if let Some(quoted) = rest.strip_prefix('"') {
+                // Spaces may stand on either side of the closing quote.
+                let text = field.trim_end().replace('"', "\"\"");
+                quoted.strip_prefix(&text)?.trim_start().strip_prefix('"')?;
+                field.len() + field.matches('"').count() + 2
+            } else {
+                field.len()
+            };
+            Some(rest.get(length + 1..).unwrap_or_default())
+        });
     rest.is_some()
 }
 

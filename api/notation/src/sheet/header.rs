@@ -8,6 +8,8 @@ use crate::usage_error::UsageError;
 
 /// The sections with the samples, in versions 1 and 2 of Illumina's format.
 const DATA_SECTIONS: [&str; 2] = ["[Data]", "[BCLConvert_Data]"];
+/// A text with more words is a title.
+const NAME_WORDS_MAX: usize = 3;
 const NAME_HINT: &str =
     "begin with a row of names; if that is the row of names, call one column `sample` or `id`";
 
@@ -20,6 +22,14 @@ pub(super) fn take(grid: &mut Grid) -> Result<Row, UsageError> {
         );
     }
     let titles = position(&grid.rows[..grid.rows.len().min(PROBE_ROWS_MAX)]);
+    if titles == 1 && may_be_single_column(grid) {
+        let remedy = "remove it if it is a title; otherwise put the values into \"quotes\"";
+        return Err(grid.invalid(
+            grid.rows[0].number,
+            "could be a title, or the header of one column",
+            remedy,
+        ));
+    }
     let header = grid.rows.remove(titles);
     if titles > 0 {
         let title = grid.rows[0].first_value();
@@ -27,9 +37,7 @@ pub(super) fn take(grid: &mut Grid) -> Result<Row, UsageError> {
         grid.note(header.number, &what);
         grid.rows.drain(..titles);
     }
-    if !names_sample(&header) {
-        check(grid, &header)?;
-    }
+    check(grid, &header)?;
     Ok(header)
 }
 
@@ -88,44 +96,86 @@ fn position(rows: &[Row]) -> usize {
         .position(|row| width(row) == widest)
         .unwrap_or_default();
     let is_set_off = follows_gap(full) && !names_sample(&rows[first]) && width(&rows[first]) <= 2;
-    if names_sample(&rows[full]) && !names_sample(&rows[first]) || is_set_off {
-        return full;
+    let is_filled = rows.iter().skip(full + 1).any(|row| width(row) == widest);
+    let is_named = names_sample(&rows[full]) && !names_sample(&rows[first]);
+    let begins_with_name = is_sample_name(rows[full].first_value());
+    if (is_named || is_set_off) && (is_filled || begins_with_name) {
+        full
+    } else {
+        first
     }
-    // One word directly above may be the header of one column whose values contain a separator.
-    let is_doubtful = first == 1
-        && !follows_gap(first)
-        && !names_sample(&rows[first])
-        && !rows[0].first_value().contains([' ', '#']);
-    if is_doubtful { 0 } else { first }
 }
 
-/// Refuses a header that looks like the rows below it.
+/// A few words directly above the other lines may name one column whose values have a separator.
+fn may_be_single_column(grid: &Grid) -> bool {
+    let [first, second, ..] = &grid.rows[..] else {
+        return false;
+    };
+    !grid.is_workbook
+        && first.cells.len() == 1
+        && second.cells.len() > 1
+        && second.number == first.number + 1
+        && !names_sample(second)
+        && !first.cell(0).starts_with('#')
+        && first.cell(0).split(' ').count() <= NAME_WORDS_MAX
+}
+
+/// Refuses a header that looks like the rows below it, or is followed by another.
 fn check(grid: &Grid, header: &Row) -> Result<(), UsageError> {
     let below = &grid.rows[..grid.rows.len().min(PROBE_ROWS_MAX)];
-    if let Some(row) = below.iter().find(|row| is_sample_name(row.first_value())) {
+    let named = below
+        .iter()
+        .find(|row| is_sample_name(row.first_value()) && row.cells != header.cells);
+    // A key with its value, an empty row, and then a table.
+    let set_off = match below {
+        [next, data, ..]
+            if !names_sample(header)
+                && header.values().count() == 2
+                && next.number > header.number + 1
+                && data.number == next.number + 1
+                && value_in(next, &below[1..]).is_none() =>
+        {
+            Some(next)
+        }
+        _ => None,
+    };
+    if let Some(row) = named.or(set_off) {
         let cause = format!(
             "and {} {} could both be the header",
             grid.unit(),
             row.number
         );
-        return Err(grid.invalid(header.number, &cause, "remove all above the row of names"));
+        return Err(grid.invalid(
+            header.number,
+            &cause,
+            "remove all above the row of names, and empty rows below it",
+        ));
     }
-    for (column, name) in header
+    if !names_sample(header)
+        && let Some(name) = value_in(header, below)
+    {
+        let cause = format!("seems to be no header: `{name:.40}` looks like a value");
+        return Err(grid.invalid(header.number, &cause, NAME_HINT));
+    }
+    Ok(())
+}
+
+/// The first cell of a row that looks like a value, and not like the name of a column.
+fn value_in<'a>(row: &'a Row, below: &[Row]) -> Option<&'a str> {
+    let cells = row
         .cells
         .iter()
         .enumerate()
-        .filter(|(_, name)| !name.is_empty())
-        .take(COLUMNS_MAX)
-    {
+        .filter(|(_, name)| !name.is_empty());
+    cells.take(COLUMNS_MAX).find_map(|(column, name)| {
         let is_number = name.contains(char::is_numeric) && !name.contains(char::is_alphabetic);
         let is_path = name.starts_with('/') || name.contains("://");
         let own_shape = shape(name);
-        if is_number || is_path || below.iter().any(|row| shape(row.cell(column)) == own_shape) {
-            let cause = format!("seems to be no header: `{name:.40}` looks like a value");
-            return Err(grid.invalid(header.number, &cause, NAME_HINT));
-        }
-    }
-    Ok(())
+        let is_like_others = below
+            .iter()
+            .any(|other| shape(other.cell(column)) == own_shape);
+        (is_number || is_path || is_like_others).then_some(name.as_str())
+    })
 }
 
 /// What the values of a column often share: the extension of a file, or all but their numbers.

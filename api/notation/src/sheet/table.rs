@@ -80,7 +80,9 @@ fn skip_rows(grid: &mut Grid, header: &Row) {
     let count = grid.rows.len();
     grid.rows.retain(|row| {
         let first = row.cell(0);
-        let is_comment = first.starts_with("# ") || has_columns && first.starts_with('#');
+        let is_comment = first.strip_prefix('#').is_some_and(|rest| {
+            rest.starts_with(' ') || has_columns && !rest.starts_with(char::is_numeric)
+        });
         let is_rule = row
             .values()
             .all(|cell| cell.len() > 2 && cell.trim_matches(['-', '=']).is_empty());

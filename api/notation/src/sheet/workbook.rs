@@ -10,6 +10,8 @@ use super::{Budget, Grid, Row, SAVE_AS, cell_format, letters, trim};
 use crate::usage_error::UsageError;
 
 const WORKSHEETS_MAX: usize = 32;
+/// How often a workbook of the largest size may be read. Excel used to create three worksheets.
+const PASSES_MAX: usize = 3;
 const PARTS_MAX: usize = 2_000;
 /// The memory of a style without its texts.
 const STYLE_BYTES: usize = 256;
@@ -21,18 +23,19 @@ const EXACT_MAX: f64 = 1e15;
 type Workbook<'a> = Xlsx<Cursor<&'a [u8]>>;
 
 pub(super) fn read(bytes: &[u8], budget: &mut Budget) -> Result<Grid, UsageError> {
-    check_unpacked_size(bytes, budget)?;
-    let read = std::panic::AssertUnwindSafe(|| only_worksheet(bytes, budget));
+    let unpacked = check_unpacked_size(bytes, budget)?;
+    let read = std::panic::AssertUnwindSafe(|| only_worksheet(bytes, unpacked, budget));
     std::panic::catch_unwind(read).unwrap_or_else(|_| Err(damaged("invalid content")))
 }
 
 /// calamine has no limits, and the sizes that an archive declares can be false.
-fn check_unpacked_size(bytes: &[u8], budget: &Budget) -> Result<(), UsageError> {
+fn check_unpacked_size(bytes: &[u8], budget: &Budget) -> Result<usize, UsageError> {
     let mut archive = zip::ZipArchive::new(Cursor::new(bytes)).map_err(damaged)?;
     if archive.len() > PARTS_MAX {
         return Err(budget.exceeded());
     }
-    let mut left = budget.expanded_max().max(FIXED_BYTES);
+    let limit = budget.expanded_max().max(FIXED_BYTES);
+    let mut left = limit;
     let mut tags = Tags::default();
     let mut buffer = vec![0; 64 << 10];
     for index in 0..archive.len() {
@@ -46,7 +49,7 @@ fn check_unpacked_size(bytes: &[u8], budget: &Budget) -> Result<(), UsageError> 
     if tags.copying.saturating_mul(tags.longest + STYLE_BYTES) > left.max(FIXED_BYTES) {
         return Err(budget.exceeded());
     }
-    Ok(())
+    Ok(limit - left)
 }
 
 /// Bounds what calamine copies: a font and a format for each style, and a path for each worksheet.
@@ -105,7 +108,7 @@ impl Tags {
 }
 
 /// Reads the one visible worksheet that has values.
-fn only_worksheet(bytes: &[u8], budget: &mut Budget) -> Result<Grid, UsageError> {
+fn only_worksheet(bytes: &[u8], unpacked: usize, budget: &mut Budget) -> Result<Grid, UsageError> {
     let remedy = "hide or delete the others, or save the one with the samples as CSV";
     let mut workbook = Workbook::new(Cursor::new(bytes)).map_err(damaged)?;
     let sheets = workbook
@@ -115,7 +118,11 @@ fn only_worksheet(bytes: &[u8], budget: &mut Budget) -> Result<Grid, UsageError>
     let (visible, hidden): (Vec<_>, Vec<_>) = sheets
         .cloned()
         .partition(|sheet| sheet.visible == SheetVisible::Visible);
-    if visible.len() > WORKSHEETS_MAX {
+    // All worksheets may name the same part.
+    let read_bytes = unpacked.saturating_mul(visible.len());
+    if visible.len() > WORKSHEETS_MAX
+        || read_bytes / PASSES_MAX > budget.expanded_max().max(FIXED_BYTES)
+    {
         return Err(UsageError::new(format!("it has {} worksheets", visible.len())).hint(remedy));
     }
     let mut found: Option<(&str, Grid)> = None;
@@ -196,6 +203,7 @@ fn worksheet(
         budget.charge(0, text.len())?;
         let text = trim(&text);
         if text.is_empty() {
+            budget.charge(1, 0)?;
             continue;
         }
         let (number, column) = (position.0 as usize + 1, position.1 as usize);

@@ -24,7 +24,7 @@ const EQUAL: [&[u8]; 12] = [
 ];
 
 /// Files, and their tables or the start of their errors.
-const OTHERS: [(&[u8], &str); 20] = [
+const OTHERS: [(&[u8], &str); 30] = [
     (b"id;x\nM\xfcller;1,5\n", "id|x/Müller|1,5"),
     (b"id,x\r\na,\"b,\r\n\"\"c\"\"\"\r\n", "id|x/a|b,\n\"c\""),
     (b"file\na b.fq\n", "file/a b.fq"),
@@ -48,7 +48,35 @@ const OTHERS: [(&[u8], &str); 20] = [
     (b"id,a b,a-b\n1,2,3\n", "f: line 1 gives columns B and C"),
     (b"id,x\n\na,\"1\n2\"\n\nb\n", "f: line 6 has 1 value,"),
     (b"tissue,x\na,1\nb,c,d\ne,f,g\n", "f: line 3 has 3 values"),
-    (b"person\nSmith, J\nDoe, K\n", "f: line 2 has 2 values"),
+    (b"person\nSmith, J\nDoe, K\n", "f: line 1 could be a title"),
+    (
+        b"gene id\nsp|P1|ALBU\ntr|Q2|INS",
+        "f: line 1 could be a title",
+    ),
+    (b"March,\ntissue,x\na,1", "tissue|x/a|1"),
+    (
+        b"well,type,\nA1,blank,\nA2,sample,redo\nA3,sample,",
+        "f: line 3 has `redo`",
+    ),
+    (
+        b"organ,type,\nliver,a,\n,,\nlung,b,redo\nheart,c,",
+        "f: line 4 has `redo`",
+    ),
+    (
+        b"Name,Ada\n,\nsample,r1\na,1",
+        "f: line 1 and line 3 could both",
+    ),
+    (
+        b"Run,RNA\n,\ntissue,file\nliver,a.fq",
+        "f: line 1 and line 3 could both",
+    ),
+    (b"id,x\n#1,\n#2,b", "id|x/#1|/#2|b"),
+    (b"id,x\na,\"1", "f: line 2 has a quote"),
+    (b"id,x\na,\"big\" one\n", "f: line 2 has a quote"),
+    (
+        b"id,x\n\"a\" ,\"\"\n5\" disk,\"b \"\n",
+        "id|x/a|/5\" disk|b",
+    ),
     (b"id,,x\na,b,c\n", "f: line 2 has `b` in column B"),
     (b"id,x\na,\"1\nb,2\n", "f: line 2 has a quote"),
     (b"id,x\na,1\nid,x\nb,2\n", "f: line 3 repeats the header"),
@@ -127,21 +155,28 @@ fn workbooks_are_read_as_shown_or_refused() {
 
 #[test]
 fn damaged_text_gives_an_error_or_complete_rows() {
+    let mut rows = 0;
     for file in EQUAL {
         for (index, byte) in (0..file.len()).zip(b"\n,\"\xff\0#;".iter().cycle()) {
             let mut file = file.to_vec();
             file[index] = *byte;
             for part in [&file[..], &file[index..]] {
-                let sheet = notation::sheet::read("f", part, BYTES_MAX).unwrap_or_default();
-                assert!(
-                    sheet
-                        .rows
-                        .iter()
-                        .all(|row| row.len() == sheet.columns.len())
-                );
+                match notation::sheet::read("f", part, BYTES_MAX) {
+                    Ok(sheet) => {
+                        rows += sheet.rows.len();
+                        assert!(
+                            sheet
+                                .rows
+                                .iter()
+                                .all(|row| row.len() == sheet.columns.len())
+                        );
+                    }
+                    Err(error) => assert!(error.hint.is_some(), "{error:?}"),
+                }
             }
         }
     }
+    assert!(rows > 100, "{rows}");
 }
 
 #[test]

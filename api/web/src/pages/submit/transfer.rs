@@ -3,7 +3,9 @@
 //! The browser packs files itself and sends them part by part, so their size does not matter to the
 //! head.
 
+use std::collections::BTreeSet;
 use std::mem;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use api_types::files::upload::{
@@ -21,10 +23,10 @@ use axum::routing::{post, put};
 use bytes::Bytes;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::attachment::{Attachment, PACKAGE_FILE_BYTES_MAX, SHEET_BYTES_MAX, Sheet};
 use super::blocking;
-use super::posted::LARGE_FORMS;
 use crate::error::{Error, Result};
 use crate::form::{Query, read_limited};
 use crate::page::Fragment;
@@ -36,6 +38,47 @@ const FILE_TIMEOUT: Duration = Duration::from_secs(60);
 const INLINE_ROWS_BYTES_MAX: usize = 256 << 10;
 /// How often the missing parts are requested.
 const ROUNDS_MAX: usize = 3;
+
+/// One sheet is read at a time.
+static READER: Semaphore = Semaphore::const_new(1);
+/// The users whose sheet is read, or waits for that.
+static READING: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// The turn of a user to have a sheet read. It outlasts a browser that leaves.
+struct Turn {
+    user: String,
+    permit: Option<SemaphorePermit<'static>>,
+}
+
+impl Turn {
+    async fn wait(user: &str) -> Result<Turn> {
+        if !READING
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(user.into())
+        {
+            return Err(
+                Error::invalid("Sample sheet", "your last one is still being read")
+                    .hint("try again in a moment"),
+            );
+        }
+        let mut turn = Turn {
+            user: user.into(),
+            permit: None,
+        };
+        turn.permit = READER.acquire().await.ok();
+        Ok(turn)
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        READING
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(&self.user);
+    }
+}
 
 pub(super) fn routes() -> Router {
     Router::new()
@@ -93,10 +136,16 @@ async fn attach_sheet(
     request: Request,
 ) -> Result<Fragment> {
     let bytes = read_limited(request, SHEET_BYTES_MAX, FILE_TIMEOUT).await?;
-    let _permit = LARGE_FORMS.acquire().await;
+    let turn = Turn::wait(session.name()).await?;
     let file_name = name.clone();
-    let read = move || notation::sheet::read(&file_name, &bytes, SHEET_BYTES_MAX);
-    let read = blocking(read).await??;
+    let read = move || {
+        (
+            notation::sheet::read(&file_name, &bytes, SHEET_BYTES_MAX),
+            turn,
+        )
+    };
+    let (read, _turn) = blocking(read).await?;
+    let read = read?;
     let mut sheet = Sheet {
         name,
         count: read.rows.len(),

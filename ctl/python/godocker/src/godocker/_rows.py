@@ -2,6 +2,7 @@
 
 import math
 import os
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from numbers import Real
 from typing import Any
@@ -41,7 +42,7 @@ def add_rows(request: dict[str, Any], rows: Iterable[Row]) -> None:
         table.append([_text(place, *cell) for cell in zip(columns, row, strict=True)])
     if not table:
         raise InputError("rows is empty: an array needs at least one task")
-    request.update(columns=columns, rows=table)
+    request.update(columns=list(map(_variable, columns)), rows=table)
 
 
 def take_long_entries(request: dict[str, Any]) -> list[bytes]:
@@ -66,6 +67,14 @@ def take_long_entries(request: dict[str, Any]) -> list[bytes]:
     del request[field]
     request["array"] = request.get("array") or f"0-{len(rows) - 1}"
     return list(map(bytes, parts))
+
+
+def _variable(column: object) -> str:
+    """`Sample ID` becomes `Sample_ID`, also after a byte order mark."""
+    name = "_".join(re.findall(r"\w+", str(column)))
+    if not (name.isascii() and name.isidentifier()):
+        raise InputError(f"the column {column!r:.50} cannot name a variable: rename it")
+    return name
 
 
 def _text(place: str, column: str, value: object) -> str:
