@@ -58,6 +58,8 @@ pub struct ArrayUsage {
     memory_gib_hours_unused: f64,
     cpu_ratio_max: f64,
     memory_peak_bytes: f64,
+    /// The highest limit, which retries may have raised.
+    memory_bytes: u64,
     oom_killed: bool,
     timed_out: bool,
 }
@@ -78,6 +80,7 @@ impl ArrayUsage {
         self.memory_peak_bytes = self
             .memory_peak_bytes
             .max(used.memory_peak_ratio * number(used.memory_bytes));
+        self.memory_bytes = self.memory_bytes.max(task.memory_bytes);
         self.oom_killed |= task.oom_killed;
         self.timed_out |= task.state == JobState::TimedOut;
     }
@@ -92,8 +95,8 @@ impl ArrayUsage {
             elapsed_seconds: share(self.seconds, self.tasks.into()),
             cpu: array.cpu,
             cpu_used_ratio: self.cpu_ratio_max,
-            memory_bytes: array.memory_bytes,
-            memory_peak_ratio: share(self.memory_peak_bytes, number(array.memory_bytes)),
+            memory_bytes: self.memory_bytes,
+            memory_peak_ratio: share(self.memory_peak_bytes, number(self.memory_bytes)),
             suggested: Vec::new(),
             owner: array.owner.clone(),
             memory_gib_hours_unused: self.memory_gib_hours_unused,
@@ -108,10 +111,21 @@ impl ArrayUsage {
             &Job {
                 state,
                 oom_killed: self.oom_killed,
+                memory_bytes: self.memory_bytes,
                 ..array.clone()
             },
             &row,
         );
+        let has_memory = row
+            .suggested
+            .iter()
+            .any(|option| option.starts_with("--mem"));
+        if !has_memory && self.memory_peak_bytes > number(array.memory_bytes) {
+            row.suggested.push(format!(
+                "--mem {}",
+                memory(self.memory_peak_bytes * HEADROOM)
+            ));
+        }
         row.cpu_used_ratio = share(self.busy_seconds, self.seconds);
         (self.tasks > 0).then_some(row)
     }

@@ -84,11 +84,7 @@ impl Caller {
             .fold(UsageTotals::default(), |total, sum| total.plus(sum));
         let mut items: Vec<UsageRow> = sums.iter().map(|(key, sum)| row(by, key, sum)).collect();
         items.sort_by(|one, other| other.core_hours.total_cmp(&one.core_hours));
-        let unused = items.iter().filter_map(|row| row.memory_gib_hours_unused);
-        let total = UsageRow {
-            memory_gib_hours_unused: unused.reduce(|sum, hours| sum + hours),
-            ..row(UsageBy::User, "total", &total)
-        };
+        let total = row(UsageBy::User, "total", &total);
         Ok(UsageReport {
             since: convert::time(since),
             until: convert::time(until),
@@ -246,21 +242,11 @@ pub(crate) fn row(by: UsageBy, key: &str, sum: &UsageTotals) -> UsageRow {
         memory_gib_hours_unused: (sum.memory_peak.0 > 0).then(|| {
             quota::resource_time(&ResourceTime {
                 cpu: 0,
-                memory: unused_memory(sum),
+                memory: sum.memory_unused,
             })
             .1
         }),
     }
-}
-
-/// MiB-milliseconds that stay unused even if each attempt had the highest peak all the time.
-fn unused_memory(sum: &UsageTotals) -> u64 {
-    let used = sum
-        .memory_peak
-        .0
-        .div_ceil(1 << 20)
-        .saturating_mul(sum.elapsed.0);
-    sum.charged.memory.saturating_sub(used)
 }
 
 /// Formats a day number as a date.

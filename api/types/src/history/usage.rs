@@ -78,7 +78,7 @@ pub struct UsageRow {
     pub wait_hours: f64,
     /// Total run time, in hours.
     pub elapsed_hours: f64,
-    /// GiB-hours that were requested above the peak memory. A lower bound of the unused memory.
+    /// GiB-hours that were requested above the peak memory of each attempt.
     /// Absent if no memory was measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_gib_hours_unused: Option<f64>,

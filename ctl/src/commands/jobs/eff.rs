@@ -8,6 +8,7 @@ use api_types::projects::ProjectList;
 use api_types::query::JobQuery;
 use api_types::users::Role;
 use api_types::users::login::WhoAmI;
+use futures_util::{StreamExt, stream};
 use notation::efficiency::{ArrayUsage, Efficiency, efficiency_of};
 
 use crate::args::jobs::Eff;
@@ -24,6 +25,8 @@ use crate::session::Session;
 const MEASURED_SECONDS_MIN: f64 = 1.0;
 /// Users whose unused memory is named below the table.
 const USERS_MAX: usize = 10;
+/// Arrays whose tasks are read at once.
+const ARRAYS_AT_ONCE: usize = 3;
 
 /// `goctl eff`.
 ///
@@ -122,8 +125,11 @@ async fn listed(session: &Session, args: &Eff) -> Result<Vec<Efficiency>, CliErr
             let page: JobPage = client
                 .request_json(&Request::get("/jobs").query(&query)?)
                 .await?;
-            for job in page.items.iter().filter(|job| known.insert(job.id)) {
-                rows.extend(measure(client, job).await?);
+            let new = page.items.iter().filter(|job| known.insert(job.id));
+            let reads = Vec::from_iter(new.map(|job| measure(client, job)));
+            let mut measured = stream::iter(reads).buffered(ARRAYS_AT_ONCE);
+            while let Some(row) = measured.next().await {
+                rows.extend(row?);
             }
             query.cursor = page.next_cursor;
             if query.cursor.is_none() {

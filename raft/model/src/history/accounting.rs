@@ -167,6 +167,10 @@ pub struct UsageTotals {
     pub wait_time: Millis,
     /// Total runtime.
     pub elapsed: Millis,
+    /// MiB-milliseconds that were charged above the peak of each attempt. Not stored: for a
+    /// [`UsageSum`], the highest peak of its attempts counts.
+    #[serde(skip)]
+    pub memory_unused: u64,
 }
 
 impl UsageSum {
@@ -192,7 +196,10 @@ impl UsageSum {
             .map(|((_, labels), (at, totals))| UsageSum {
                 at,
                 labels: labels.into_owned(),
-                totals,
+                totals: UsageTotals {
+                    memory_unused: 0,
+                    ..totals
+                },
             });
         sums.collect()
     }
@@ -245,7 +252,9 @@ impl UsageQuery {
 
     /// Like [`UsageQuery::add`], for a sum of records.
     pub fn add_sum(&self, totals: &mut BTreeMap<String, UsageTotals>, sum: &UsageSum) {
-        self.update_row(totals, &sum.labels, |row| *row = row.plus(&sum.totals));
+        let mut added = sum.totals.clone();
+        added.memory_unused = unused_memory(&added.charged, added.memory_peak, added.elapsed);
+        self.update_row(totals, &sum.labels, |row| *row = row.plus(&added));
     }
 
     fn update_row(
@@ -301,6 +310,8 @@ impl UsageTotals {
         self.io_written = Bytes(self.io_written.0.saturating_add(usage.io_written.0));
         self.wait_time = self.wait_time.plus(wait_time);
         self.elapsed = self.elapsed.plus(result.elapsed());
+        let unused = unused_memory(&record.charged, usage.memory_peak, result.elapsed());
+        self.memory_unused = self.memory_unused.saturating_add(unused);
     }
 
     /// The sum of both rows.
@@ -316,10 +327,20 @@ impl UsageTotals {
             io_written: Bytes(self.io_written.0.saturating_add(other.io_written.0)),
             wait_time: self.wait_time.plus(other.wait_time),
             elapsed: self.elapsed.plus(other.elapsed),
+            memory_unused: self.memory_unused.saturating_add(other.memory_unused),
         }
     }
 }
 
+/// Charged MiB-milliseconds above a peak; 0 if none was measured.
+fn unused_memory(charged: &ResourceTime, peak: Bytes, elapsed: Millis) -> u64 {
+    if peak.0 == 0 {
+        return 0;
+    }
+    charged
+        .memory
+        .saturating_sub(peak.0.div_ceil(1 << 20).saturating_mul(elapsed.0))
+}
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -373,6 +394,20 @@ mod tests {
         }
         let ada = &totals["ada"];
         assert_eq!((ada.attempts, ada.failed), (4, 1));
+    }
+
+    #[test]
+    fn one_high_peak_does_not_hide_the_unused_memory_of_others() {
+        let mut totals = UsageTotals::default();
+        for (charged_mib, peak_mib) in [(64, 1), (64, 0), (700, 700)] {
+            let mut record = record(Outcome::Succeeded);
+            record.result.started = Some(Default::default());
+            record.result.finished_at = Timestamp(1_000);
+            record.result.usage.memory_peak = Bytes(peak_mib << 20);
+            record.charged.memory = charged_mib * 1_000;
+            totals.add(&record);
+        }
+        assert_eq!(totals.memory_unused, 63_000);
     }
 
     #[test]
