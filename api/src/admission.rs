@@ -278,7 +278,8 @@ impl Admission {
         let burst = limits::SIMULATION_MILLIS_BURST / 1000;
         let interval = limits::SIMULATION_MILLI_INTERVAL.as_millis();
         let detail = format!(
-            "too many explanations: those of {user} may take {burst} s, then 1 s in {interval} s"
+            "too many explanations, environments and schedules: those of {user} may take \
+             {burst} s, then 1 s in {interval} s"
         );
         Err(Error::slow_down(detail, wait.as_secs() + 1))
     }

@@ -191,6 +191,8 @@ pub const BARRIER_TIMEOUT: Duration = Duration::from_secs(3);
 pub const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a node to start its response.
 pub const NODE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a list of tasks waits for the last lines of a node. Pages wait 2 s for the list.
+pub const LAST_LINE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Timeout of the quorum check for readiness probes.
 pub const READY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which the result of the quorum check is cached.

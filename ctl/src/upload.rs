@@ -12,6 +12,7 @@ use api_types::files::upload::{
     DIGEST_PREFIX, SoftwarePolicy, UploadKind, UploadPart, UploadRequest, UploadResponse,
 };
 use api_types::jobs::request::JobRequest;
+use api_types::limits::TEMPLATE_BYTES_MAX;
 use api_types::limits::{ENTRIES_PART_BYTES_MAX, ENTRY_BYTES_MAX, UPLOAD_PARTS_MAX};
 use api_types::problem::code;
 use api_types::row::SEPARATOR;
@@ -56,8 +57,29 @@ pub async fn attach(
     request: &mut JobRequest,
     downloads: &[String],
 ) -> Result<(), CliError> {
+    attach_with_limit(session, request, downloads, INLINE_ENTRIES_BYTES_MAX).await
+}
+
+/// Like [`attach`], for the smaller size of a template.
+///
+/// # Errors
+/// As [`attach`].
+pub async fn attach_to_template(
+    session: &Session,
+    request: &mut JobRequest,
+) -> Result<(), CliError> {
+    let fits = serde_json::to_vec(request).is_ok_and(|json| json.len() <= TEMPLATE_BYTES_MAX / 2);
+    attach_with_limit(session, request, &[], if fits { usize::MAX } else { 0 }).await
+}
+
+async fn attach_with_limit(
+    session: &Session,
+    request: &mut JobRequest,
+    downloads: &[String],
+    inline_bytes_max: usize,
+) -> Result<(), CliError> {
     let folder = scan(session, request, downloads)?;
-    let entries = long_entries(request)?;
+    let entries = long_entries(request, inline_bytes_max)?;
     Box::pin(environment::attach(session, request)).await?;
     if let Some(folder) = folder {
         let paths = Vec::from_iter(request.uploads.extract_if(.., |path| is_local(path)));
@@ -97,7 +119,7 @@ pub async fn attach(
 pub fn omit_local(request: &mut JobRequest) -> Result<(), CliError> {
     request.uploads.retain(|path| !is_local(path));
     request.environment.take_if(|file| is_local(file));
-    if !long_entries(request)?.is_empty() {
+    if !long_entries(request, INLINE_ENTRIES_BYTES_MAX)?.is_empty() {
         let count = request.entries.len() + request.rows.len();
         request
             .array
@@ -321,13 +343,13 @@ fn describe(content: &[u8], has_entries: bool) -> UploadPart {
 }
 
 /// The parts of an upload with the entries or rows; none if they fit into the request.
-fn long_entries(request: &JobRequest) -> Result<Vec<Bytes>, CliError> {
+fn long_entries(request: &JobRequest, inline_bytes_max: usize) -> Result<Vec<Bytes>, CliError> {
     let values = request.entries.iter().chain(request.rows.iter().flatten());
     let size: usize = values
         .chain(&request.script)
         .map(|value| value.len() + 2)
         .sum();
-    if size <= INLINE_ENTRIES_BYTES_MAX {
+    if size <= inline_bytes_max {
         return Ok(Vec::new());
     }
     let separator = SEPARATOR.to_string();

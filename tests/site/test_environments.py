@@ -129,8 +129,29 @@ def test_environment_is_built_once_for_each_user(lab, packages):
     assert run(lab, file, "plot", user="bob").stdout == "plot 2.0\n"
     assert run(lab, file, "plot").stdout == "plot 1.0\n"
 
+    lab.goctl("alice", "rerun", "--wait", built["build"] + 1)
     lab.goctl("alice", "uploads", "rm", built["id"])
     assert run(lab, file, "plot").stdout == "plot 2.0\n"
+    refused = lab.run_goctl("alice", "rerun", built["build"] + 1, code=9)
+    assert "its versions may differ" in refused.stderr
+
+
+def test_activation_scripts_run_before_the_job(lab, packages):
+    script = b'set -- other; echo active; export JAVA_HOME="$CONDA_PREFIX/jvm"\n'
+    packages.add_conda("jdk", "1.0", files={"etc/conda/activate.d/jdk.sh": script})
+    done = run(lab, write(lab, "jdk.yml", "dependencies: [jdk]"), "echo $JAVA_HOME")
+    assert done.stdout == "/mnt/environment/jvm\n"
+
+
+def test_schedule_waits_for_its_environment(lab):
+    rows = write(lab, "rows.csv", "id\n" + "".join(f"sample{n}\n" for n in range(9_000)))
+    for package, code in [("missing", 1), ("base==1.0", 0)]:
+        options = ["--environment", write(lab, "night.txt", package), "--each-row", rows]
+        args = ["night", "--cron", "0 0 29 2 *", "--time-zone", "UTC", *SMALL, *options]
+        lab.run_goctl("alice", "schedule", "set", *args, "--wrap", "base", code=code)
+        assert len(lab.api("alice", "GET", "/schedules")["items"]) == 1 - code
+    assert lab.api("alice", "GET", "/templates/schedule.night")["request"]["image"] == IMAGE
+    lab.goctl("alice", "schedule", "rm", "night")
 
 
 def test_everyday_work_runs_as_the_manual_shows(lab, packages):

@@ -37,6 +37,8 @@ const OPEN_TIMEOUT: Timespec = Timespec {
 };
 /// The search path if the environment has none.
 const DEFAULT_PATH: &str = "/usr/bin:/bin";
+/// The program of a conda environment that sets its variables, and executes its arguments.
+const ACTIVATION_FILE: &str = ".go-activate";
 /// Shells to try after `$SHELL`.
 const SHELLS: [&str; 4] = ["/bin/bash", "/usr/bin/bash", "/bin/sh", "/usr/bin/sh"];
 
@@ -309,7 +311,11 @@ fn execute(entrypoint: &[String], program: &Program, env: &Environment) -> (u8, 
         Program::Shell | Program::Sftp => shell_with(&[]),
     };
     let entrypoint = entrypoint.iter().map(OsString::from);
-    let argv = argv.map(|argv| Vec::from_iter(entrypoint.chain(argv)));
+    let environment = env.get(OsStr::new("GO_ENVIRONMENT"));
+    let activation = environment.map(|dir| Path::new(dir).join(ACTIVATION_FILE));
+    let activation = activation.filter(|file| file.is_file()).map(OsString::from);
+    let argv =
+        argv.map(|argv| Vec::from_iter(activation.into_iter().chain(entrypoint).chain(argv)));
     let Some((program, args)) = argv.as_ref().and_then(|argv| argv.split_first()) else {
         let reason = "the image has no shell (bash or sh): name a program to run instead";
         return (exec_error::NOT_FOUND, reason.into());

@@ -34,8 +34,9 @@ use crate::service::error::Error;
 
 const SCRIPT: &str = include_str!("environments/build.sh");
 /// What a build job requests, unless its queue, quotas or nodes allow less.
-const BUILD_MEMORY_BYTES: u64 = 4 << 30;
-const BUILD_TIME_LIMIT: Millis = Millis::seconds(3_600);
+const BUILD_MEMORY_BYTES_MIN: u64 = 4 << 30;
+const BUILD_MEMORY_BYTES_MAX: u64 = 32 << 30;
+const BUILD_TIME_LIMIT: Millis = Millis::seconds(4 * 3_600);
 /// The driver that the conda solver assumes for jobs with GPUs. The build job has none.
 const CUDA_VERSION: &str = "12";
 const FILE_NAME_BYTES_MAX: usize = 255;
@@ -165,7 +166,12 @@ fn build_request(state: &State, request: EnvironmentRequest, recipe: Recipe) -> 
             ..VolumeMount::default()
         })),
         network: Some(policy.build_network),
-        memory_bytes: Some(BUILD_MEMORY_BYTES),
+        memory_bytes: Some(
+            request
+                .memory_bytes
+                .unwrap_or(0)
+                .clamp(BUILD_MEMORY_BYTES_MIN, BUILD_MEMORY_BYTES_MAX),
+        ),
         requeue: Some(true),
         image: request.image,
         project: request.project,

@@ -49,6 +49,8 @@ pub(super) struct Nodes<'a> {
     streams: BTreeMap<NodeId, Result<NodeRecords, BackendError>>,
     /// When the failures were last forgotten.
     retried_at: Instant,
+    /// How long a node may take to accept a request.
+    pub(super) open_timeout: Duration,
 }
 
 /// The body of a response.
@@ -114,6 +116,7 @@ impl<'a> Nodes<'a> {
             query,
             streams: BTreeMap::new(),
             retried_at: Instant::now(),
+            open_timeout: 2 * NODE_TIMEOUT,
         }
     }
 
@@ -155,10 +158,15 @@ impl<'a> Nodes<'a> {
             );
         }
         let caller = self.caller;
+        let open_timeout = self.open_timeout;
         let opened = requests
             .into_iter()
             .map(|(node, (file, query))| async move {
-                (node, NodeRecords::open(caller, file, query).await)
+                let opened =
+                    tokio::time::timeout(open_timeout, NodeRecords::open(caller, file, query))
+                        .await;
+                let timed_out = |_| Err(BackendError::Unreachable("request timed out".into()));
+                (node, opened.unwrap_or_else(timed_out))
             });
         self.streams.extend(join_all(opened).await);
     }

@@ -295,6 +295,7 @@ async fn send_task(task: Planned, nodes: &mut Nodes<'_>, output: &mut Output) {
 }
 
 async fn add_last_lines(mut nodes: Nodes<'_>, tasks: &mut [Job], attempts: &[Option<AttemptInfo>]) {
+    nodes.open_timeout = crate::limits::LAST_LINE_TIMEOUT;
     let used_nodes = Vec::from_iter(BTreeSet::from_iter(
         attempts.iter().flatten().map(|attempt| attempt.node),
     ));

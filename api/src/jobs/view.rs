@@ -327,7 +327,11 @@ fn from_spec(
             .as_mut()
             .and_then(|request| request.split_off_additions()),
         spec: request,
-        environment_build: spec.attachments().build.map(|job| job.0),
+        environment_build: spec
+            .attachments()
+            .build
+            .map(|job| job.0)
+            .or(spec.attachments().is_build.then_some(id.job.0)),
         last_line: None,
     }
 }

@@ -142,7 +142,7 @@ pub struct Job {
     /// marked as write-only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<Box<JobRequest>>,
-    /// The job that builds or has built its environment.
+    /// The job that builds or has built its environment. A build job names itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub environment_build: Option<u64>,
     /// The last line of its error output, or else of its output. Only set on request, in lists of

@@ -42,6 +42,7 @@ pub async fn attach(session: &Session, request: &mut JobRequest) -> Result<(), C
         project: request.project.clone(),
         queue: request.queue.clone(),
         constraints: request.constraints.clone(),
+        memory_bytes: request.memory_bytes,
         gpus: request.gpus.is_some_and(|count| count > 0),
     };
     let create = Request::new(Method::POST, "/environments")
@@ -62,6 +63,8 @@ pub async fn attach(session: &Session, request: &mut JobRequest) -> Result<(), C
         .output
         .status(&format!("environment {id:.12} ({}): {state}", body.name));
     request.environment = Some(upload.id);
+    // A template must keep the image of its environment when the default changes.
+    request.image = request.image.take().or(upload.image);
     Ok(())
 }
 

@@ -27,8 +27,8 @@ pub(crate) fn start_cluster(heads: u32) -> anyhow::Result<Cluster> {
     })
 }
 
-/// Runs a shell line in `dir`, with `$GOCTL` for this cluster. Its output goes to the files `stdout`
-/// and `stderr` there. Earlier writes are flushed first, so that it does not pay for them.
+/// Runs a shell line in `dir`, with `$GOCTL` for this cluster. Its output goes to the files
+/// `stdout` and `stderr` there. Earlier writes are flushed first, so that it does not pay for them.
 pub(crate) fn measure(cluster: &Cluster, dir: &Path, line: &str) -> anyhow::Result<Cost> {
     nix::unistd::sync();
     let began = Instant::now();

@@ -21,6 +21,7 @@ fail() {
 
 clean_up() {
     status=$?
+    [ "$status" != 143 ] || cat "$cache/messages" >&2 || :
     rm -rf "$cache" || :
     [ "$status" = 0 ] || rm -rf "${prefix:?}"/*
     exit "$status"
@@ -63,6 +64,23 @@ install_conda() {
     for record in "$prefix"/conda-meta/*.json; do
         echo "${record##*/}"
     done | sed 's/-\([^-]*\)-\([^-]*\)\.json$/=\1=\2/' >>packages.txt
+    write_activation
+}
+
+# The shim starts the programs of jobs through this file, which does what `conda activate` would.
+write_activation() {
+    echo "#!$(command -v bash || echo /bin/sh)" >"$prefix/.go-activate"
+    cat >>"$prefix/.go-activate" <<'END'
+export CONDA_PREFIX="$GO_ENVIRONMENT"
+go_activate() {
+    for go_script in "$CONDA_PREFIX"/etc/conda/activate.d/*.sh; do
+        [ ! -e "$go_script" ] || . "$go_script"
+    done
+}
+go_activate </dev/null >&2
+exec "$@"
+END
+    chmod 755 "$prefix/.go-activate"
 }
 
 install_python() {

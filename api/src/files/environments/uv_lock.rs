@@ -42,10 +42,11 @@ pub(super) fn read(text: &str, policy: &SoftwarePolicy) -> Result<Recipe, FileEr
     }
     let mut recipe = Recipe::default();
     indexes.write("locked.txt", &mut recipe)?;
-    recipe.add(
-        "project/uv.lock",
-        toml::to_string(&lock).map_err(|_| malformed("package"))?,
-    );
+    // Inline values, because the headers of tables would repeat keys of any length.
+    let entries = lock
+        .into_iter()
+        .map(|(key, value)| format!("{} = {value}\n", Value::from(key)));
+    recipe.add("project/uv.lock", String::from_iter(entries));
     recipe.add("project/pyproject.toml", project);
     recipe.add(
         "pyproject.toml",

@@ -126,6 +126,9 @@ pub struct EnvironmentRequest {
     /// True if those jobs have GPUs.
     #[serde(default)]
     pub gpus: bool,
+    /// The memory of those jobs. The build job requests as much, between 4 and 32 GiB.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
 }
 
 /// The policy for what users bring: uploads, environments and images. Absent fields are reset to

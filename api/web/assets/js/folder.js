@@ -16,8 +16,13 @@ export async function select(files) {
 
   async function rulesOf(directory, inherited) {
     if (!rulesByDirectory.has(directory)) {
-      const texts = await Promise.all(RULE_FILES.map((name) => all.get(directory + name)?.text()));
-      const own = texts.join("\n").split(/\r?\n/).flatMap((line) => parse(directory, line));
+      const own = [];
+      for (const name of RULE_FILES) {
+        const lines = (await decode(all.get(directory + name))).split(/\r?\n/);
+        for (const rule of lines.flatMap((line) => parse(directory, line))) {
+          own.push({ ...rule, isFinal: name === ".goignore" || !rule.isNegated });
+        }
+      }
       rulesByDirectory.set(directory, [...inherited, ...own]);
     }
     return rulesByDirectory.get(directory);
@@ -32,7 +37,7 @@ export async function select(files) {
       part += name;
       const rule = rules.findLast(({ pattern, offset }) => pattern.test(part.slice(offset)));
       const isOfTool = TOOL_FILES.includes(name.replace("/", "")) || environments.has(part);
-      if (rule ? !rule.isNegated : isOfTool) return part;
+      if (rule?.isFinal ? !rule.isNegated : isOfTool) return part;
     }
   }
 
@@ -44,6 +49,12 @@ export async function select(files) {
     else entries.push({ path, file });
   }
   return { entries, leftOut: [...leftOut].sort() };
+}
+
+/** The text of a file, if there is one. PowerShell writes UTF-16. */
+async function decode(file) {
+  const bytes = new Uint8Array(file ? await file.arrayBuffer() : 0);
+  return new TextDecoder({ 0xff: "utf-16le", 0xfe: "utf-16be" }[bytes[0]]).decode(bytes);
 }
 
 /** The rule in a line of a `.gitignore`, as a list of one or none. */

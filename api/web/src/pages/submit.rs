@@ -226,8 +226,7 @@ impl Parsed {
         if let Some(file) = attachment::package_file(&self.attachments) {
             // An invalid job must not start a build.
             self.verdict(session).await?;
-            request.environment =
-                Some(attachment::create_environment(session, file, &request).await?);
+            attachment::create_environment(session, file, &mut request).await?;
         }
         let call = session.api.post(&["jobs"]).body(&request);
         let call = call.header(IDEMPOTENCY_KEY, self.draft.get("key"));
@@ -261,8 +260,7 @@ impl Parsed {
             }
         }
         if let Some(file) = attachment::package_file(&self.attachments) {
-            request.environment =
-                Some(attachment::create_environment(session, file, &request).await?);
+            attachment::create_environment(session, file, &mut request).await?;
         }
         let call = session.api.put(&["templates", name]);
         match call.body(&request).send().await {

@@ -56,12 +56,16 @@ pub(super) async fn explain(client: &Client, job: &Job, view: View) -> Vec<Field
         Some(build) => of_build(client, &build).await,
         None if job.array.is_some() => of_array(client, job, view).await,
         None if has_failed(job.state) || job.oom_killed => {
-            let rerun = larger_limit(job).map(|(what, option)| {
-                format!(
-                    "it needs more {what}, for example: goctl rerun {option} {}",
-                    job.reference()
-                )
-            });
+            // A copy of a build job would store no environment.
+            let is_build = job.environment_build == Some(job.id);
+            let rerun = larger_limit(job)
+                .filter(|_| !is_build)
+                .map(|(what, option)| {
+                    format!(
+                        "it needs more {what}, for example: goctl rerun {option} {}",
+                        job.reference()
+                    )
+                });
             vec![
                 end_of_output(client, job, TAIL_LINES_MAX).await,
                 ("advice", rerun),
@@ -96,6 +100,12 @@ async fn of_build(client: &Client, build: &Job) -> Vec<Field> {
     vec![
         ("cause", Some(cause)),
         end_of_output(client, build, BUILD_LINES_MAX).await,
+        (
+            "advice",
+            build
+                .oom_killed
+                .then(|| "a build gets the --mem of its job, up to 32G".into()),
+        ),
     ]
 }
 

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use api_types::files::upload::Upload;
 use api_types::jobs::request::JobRequest;
 use api_types::jobs::tasks::{TASK_PAGE_MAX, TaskQuery};
 use api_types::jobs::{JobPage, JobRef, JobState};
@@ -18,6 +19,8 @@ use crate::parse::selector::ALL_INDICES;
 use crate::session::Session;
 use crate::upload::{self, folder::Folder};
 use crate::{job_request, resolve};
+
+const BUILD_AGAIN: &str = "to run with today's versions, name its file with --environment";
 
 /// `goctl rerun`.
 ///
@@ -70,6 +73,19 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     let is_partial = request.only_tasks.is_some() && args.failed && !args.cancelled;
     if is_partial && rerun::has_tasks(&job, JobState::Cancelled, ALL_INDICES) {
         print_stderr("warning: cancelled tasks are left out; to run them, use --cancelled");
+    }
+    if !options.has("environment")
+        && let Some(environment) = &request.environment
+    {
+        let upload: Upload = client
+            .request_json(&Request::get(format!("/uploads/{environment}")))
+            .await
+            .map_err(|error| error.hint(BUILD_AGAIN))?;
+        if job.started_at.is_some() && upload.build != job.environment_build {
+            let message =
+                format!("the environment of job {id} was built again, and its versions may differ");
+            return Err(CliError::new(ErrorKind::Conflict, message).hint(BUILD_AGAIN));
+        }
     }
     let old_rows = if options.touches("entries") || options.touches("rows") {
         Some(Box::pin(take_rows(client, id, &mut request)).await?)

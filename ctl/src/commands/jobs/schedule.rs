@@ -1,5 +1,7 @@
 //! `schedule`: manage the jobs that the cluster submits at set times.
 
+use api_types::files::upload::Upload;
+use api_types::jobs::JobState;
 use api_types::jobs::request::JobRequest;
 use api_types::jobs::schedule::{
     Overlap, Schedule, ScheduleList, ScheduleRequest, ScheduleRun, own_template,
@@ -162,11 +164,37 @@ async fn save_template(
         Err(error) if error.has_code(code::NOT_FOUND) => Request::new(Method::DELETE, &path),
         Err(error) => return Err(error),
     };
-    crate::upload::attach(session, &mut job, &[]).await?;
+    crate::upload::attach_to_template(session, &mut job).await?;
+    if let Some(id) = &job.environment {
+        Box::pin(wait_for_build(session, id)).await?;
+    }
     client
         .execute(&Request::new(Method::PUT, path).body(&job)?)
         .await?;
     Ok(undo)
+}
+
+/// Nothing builds an environment again for a schedule, so its user must learn of a failure now.
+async fn wait_for_build(session: &Session, id: &str) -> Result<(), CliError> {
+    let client = session.client()?;
+    let upload: Upload = client
+        .request_json(&Request::get(format!("/uploads/{}", percent_encode(id))))
+        .await?;
+    let Some(build) = upload.build.filter(|_| !upload.complete) else {
+        return Ok(());
+    };
+    session.output.status(&format!("waiting for job {build}"));
+    if super::wait::until_finished(client, build.into())
+        .await?
+        .state
+        == JobState::Succeeded
+    {
+        return Ok(());
+    }
+    Err(
+        CliError::failed("the environment was not built, so the schedule was not saved")
+            .hint(format!("see goctl show {build}")),
+    )
 }
 
 fn path(name: &str) -> String {

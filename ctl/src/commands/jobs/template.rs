@@ -29,7 +29,7 @@ pub async fn run(session: &Session, action: Option<TemplateAction>) -> Result<()
         }
         TemplateAction::Set { template, job } => {
             let mut spec = submit::build_request(session, &job)?;
-            crate::upload::attach(session, &mut spec, &[]).await?;
+            crate::upload::attach_to_template(session, &mut spec).await?;
             let request = Request::new(Method::PUT, path(&template)).body(&spec)?;
             let template: Template = session.client()?.request_json(&request).await?;
             session.output.print_one(&template, |_| {

@@ -128,6 +128,9 @@ fn status(kind: &str, parent: &Job) -> Markup {
         "aftercorr" if !has_succeeded => return ui::badge(Tone::Neutral, "depends on the task"),
         _ if !parent.state.is_finished() => return ui::badge(Tone::Warn, "not yet"),
         "afterok" => has_succeeded,
+        "afternotok" if parent.state == JobState::DependencyFailed => {
+            return ui::badge(Tone::Neutral, "did not run");
+        }
         "afternotok" => !has_succeeded,
         _ => true,
     };

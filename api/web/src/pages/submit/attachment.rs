@@ -107,12 +107,12 @@ pub(super) fn package_file(attachments: &[Attachment]) -> Option<(&str, &str)> {
     })
 }
 
-/// Returns the ID of the environment for a job. Starts its build, unless the cluster has it.
+/// Gives a job its environment, with the image. Starts its build, unless the cluster has it.
 pub(super) async fn create_environment(
     session: &Session,
     (name, content): (&str, &str),
-    job: &JobRequest,
-) -> Result<String> {
+    job: &mut JobRequest,
+) -> Result<()> {
     let request = EnvironmentRequest {
         name: name.into(),
         content: content.into(),
@@ -120,10 +120,14 @@ pub(super) async fn create_environment(
         project: job.project.clone(),
         queue: job.queue.clone(),
         constraints: job.constraints.clone(),
+        memory_bytes: job.memory_bytes,
         gpus: job.gpus.is_some_and(|count| count > 0),
     };
     let call = session.api.post(&["environments"]).body(&request);
-    Ok(call.json::<Upload>().await?.id)
+    let upload: Upload = call.json().await?;
+    job.environment = Some(upload.id);
+    job.image = job.image.take().or(upload.image);
+    Ok(())
 }
 
 /// The attachments, and the controls with which `assets/js/attachments.js` adds more.

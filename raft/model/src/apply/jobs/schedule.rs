@@ -49,13 +49,11 @@ impl ApplyContext<'_> {
             ScheduleChange::Remove { template } => {
                 self.mark_dirty(RecordKey::Schedule(user.clone(), name.clone()));
                 self.state.schedules.remove_mut(&(user.clone(), name));
-                if template == schedule.spec.template {
-                    // Rejected if another schedule uses the template.
-                    let _ = self.remove_template(RemoveTemplate {
-                        user,
-                        name: template,
-                    });
-                }
+                // Rejected if it does not exist, or another schedule uses it.
+                let _ = self.remove_template(RemoveTemplate {
+                    user,
+                    name: template,
+                });
                 return Ok(Reply::Done);
             }
         }

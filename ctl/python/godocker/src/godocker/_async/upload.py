@@ -24,7 +24,7 @@ ROUNDS_MAX = 5
 # A head responds once a majority has the content on disk.
 TIMEOUT = httpx.Timeout(120, connect=5)
 # The fields of a job that the build of its environment needs.
-BUILD_FIELDS = ("image", "project", "queue", "constraints")
+BUILD_FIELDS = ("image", "project", "queue", "constraints", "memory_bytes")
 
 PathName = str | os.PathLike[str]
 
