@@ -71,12 +71,16 @@ fn keep_data_section(grid: &mut Grid) -> Result<(), UsageError> {
 /// A title has one value. Rows with more are skipped only above a wider row that is plainly a
 /// header; otherwise a stray value would turn a row of data into the header.
 fn position(rows: &[Row]) -> usize {
+    let has_two_columns = rows.last().is_some_and(|row| row.values().count() == 2)
+        && !rows.iter().any(|row| is_sample_name(row.cell(0)));
     let width = |row: &Row| {
         let is_comment = row.cell(0).starts_with("# ") || row.cell(0).starts_with("##");
+        // R and pandas leave the name of the first column empty.
+        let has_row_names = matches!(&row.cells[..], [first, _] if first.is_empty());
         if is_comment && !names_sample(row) {
             0
         } else {
-            row.values().count()
+            row.values().count() + usize::from(has_row_names && has_two_columns)
         }
     };
     let widest = rows.iter().map(width).max().unwrap_or_default();
@@ -99,7 +103,9 @@ fn position(rows: &[Row]) -> usize {
     let is_filled = rows.iter().skip(full + 1).any(|row| width(row) == widest);
     let is_named = names_sample(&rows[full]) && !names_sample(&rows[first]);
     let begins_with_name = is_sample_name(rows[full].first_value());
-    if (is_named || is_set_off) && (is_filled || begins_with_name) {
+    // Rows of data between both show that the first is a header with an unnamed column.
+    let is_apart = full <= first + 1 || follows_gap(full);
+    if is_named && begins_with_name || (is_named || is_set_off) && is_filled && is_apart {
         full
     } else {
         first
@@ -173,7 +179,7 @@ fn value_in<'a>(row: &'a Row, below: &[Row]) -> Option<&'a str> {
         let own_shape = shape(name);
         let is_like_others = below
             .iter()
-            .any(|other| shape(other.cell(column)) == own_shape);
+            .any(|other| other.cells != row.cells && shape(other.cell(column)) == own_shape);
         (is_number || is_path || is_like_others).then_some(name.as_str())
     })
 }

@@ -83,9 +83,10 @@ fn skip_rows(grid: &mut Grid, header: &Row) {
         let is_comment = first.strip_prefix('#').is_some_and(|rest| {
             rest.starts_with(' ') || has_columns && !rest.starts_with(char::is_numeric)
         });
-        let is_rule = row
-            .values()
-            .all(|cell| cell.len() > 2 && cell.trim_matches(['-', '=']).is_empty());
+        let is_rule = row.values().all(|cell| {
+            (cell.len() > 2 || row.values().nth(1).is_some())
+                && cell.trim_matches(['-', '=']).is_empty()
+        });
         // QIIME 2 declares the types of its columns in a row.
         !(is_comment && row.values().count() == 1 || is_rule || first.starts_with("#q2:"))
     });
@@ -203,6 +204,13 @@ fn check_row(grid: &Grid, header: &Row, width: usize, row: &Row) -> Result<(), U
 
 fn note_doubtful_rows(grid: &mut Grid, columns: &[String]) {
     let sample = sample_column(columns);
+    if let Some(row) = grid
+        .rows
+        .iter()
+        .find(|row| row.values().any(|cell| cell.contains('\n')))
+    {
+        grid.note(row.number, "has a value of several lines");
+    }
     if let Some(row) = grid.rows.iter().find(|row| row.cell(sample).is_empty()) {
         grid.note(
             row.number,

@@ -24,7 +24,21 @@ const EQUAL: [&[u8]; 12] = [
 ];
 
 /// Files, and their tables or the start of their errors.
-const OTHERS: [(&[u8], &str); 30] = [
+const OTHERS: [(&[u8], &str); 35] = [
+    (
+        b",type\nliver,treated\nbrain,mock",
+        "ROW_A|type/liver|treated/brain|mock",
+    ),
+    (
+        b"\"\",\"tissue\"\n\"1\",\"liver\"\n\"2\",\"brain\"",
+        "tissue/liver/brain",
+    ),
+    (b"tissue,fq,\na,b,\nc,d,name\ne,f,g", "f: line 3 has `name`"),
+    (b"alpha,seed\n-,-\n1,2", "alpha|seed/1|2"),
+    (
+        b"tissue,fq\na,b\ntissue,fq\nc,d",
+        "f: line 3 repeats the header",
+    ),
     (b"id;x\nM\xfcller;1,5\n", "id|x/Müller|1,5"),
     (b"id,x\r\na,\"b,\r\n\"\"c\"\"\"\r\n", "id|x/a|b,\n\"c\""),
     (b"file\na b.fq\n", "file/a b.fq"),
