@@ -228,9 +228,19 @@ async fn pause_survives_a_change_and_is_not_made_up_for() {
 }
 
 #[tokio::test]
+async fn schedule_stays_paused_when_its_account_is_enabled_again() {
+    let head = nightly("allow").await;
+    for body in [r#"{"disabled":true}"#, r#"{"disabled":false}"#] {
+        head.request("admin", "PUT", "/users/alice", body)
+            .await
+            .expect(200);
+    }
+    assert!(stored(&head).next.is_none());
+}
+
+#[tokio::test]
 async fn run_is_checked_like_a_submission() {
     for (user, path, body, reason) in [
-        ("admin", "/users/alice", r#"{"disabled":true}"#, "disabled"),
         ("alice", "/templates/t", r#"{"argv":["a"],"cpu":-1}"#, "cpu"),
         (
             "alice",
@@ -288,6 +298,7 @@ async fn mistake_is_named_when_the_schedule_is_saved() {
         ("cron", "* * * * * *", "5 fields, not 6"),
         ("cron", "0 24 * * *", "`24` is not a valid hour"),
         ("cron", "*/0 * * * *", "valid minute"),
+        ("cron", "*/90 * * * *", "begins again every hour"),
         ("cron", "0 0 30 2 *", "matches no date"),
         ("cron", "0 0 * * é", "ASCII"),
         ("time_zone", "Paris", "`Paris`"),

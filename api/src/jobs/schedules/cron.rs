@@ -44,6 +44,16 @@ fn parse(text: &str) -> Result<Cron, Error> {
             "must have at most {CRON_BYTES_MAX} characters, all ASCII"
         )));
     }
+    for (field, (step_max, period)) in text.split_whitespace().zip([(60, "hour"), (24, "day")]) {
+        let step = field
+            .rsplit_once('/')
+            .and_then(|(_, step)| step.parse::<u32>().ok());
+        if step.is_some_and(|step| step > step_max) {
+            return Err(invalid(format!(
+                "`{field}` is too long a step: it begins again every {period}"
+            )));
+        }
+    }
     let parser = CronParser::builder()
         .seconds(Seconds::Disallowed)
         .fixed_time_rule(FixedTimeRule::NoWildcard)

@@ -53,7 +53,7 @@ async fn list(session: Session) -> Result<Page> {
             "A schedule submits one of your templates at set times. See "
             a href="/docs/user/automation.md#schedules" { "the handbook" } "."
         }
-        (ui::live("schedules", table))
+        div .stacked { (ui::live("schedules", table)) }
     };
     let dialog = ui::dialog(
         "set",

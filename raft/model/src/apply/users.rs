@@ -52,6 +52,7 @@ impl ApplyContext<'_> {
         };
         if user.disabled {
             self.revoke_credentials(&put.name, None);
+            self.pause_schedules(&put.name);
         }
         self.state.users.insert_mut(put.name.clone(), user);
         self.mark_dirty(RecordKey::User(put.name));

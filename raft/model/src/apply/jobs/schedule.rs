@@ -3,6 +3,7 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::vec;
+use alloc::vec::Vec;
 
 use crate::apply::history::audit::rejection_message;
 use crate::apply::{ApplyContext, check_name, limit_exceeded, not_found};
@@ -41,10 +42,7 @@ impl ApplyContext<'_> {
                 }
                 schedule.spec = spec;
             }
-            ScheduleChange::Pause => {
-                schedule.next = None;
-                schedule.runs.retain(|run| !run.is_postponed());
-            }
+            ScheduleChange::Pause => pause(&mut schedule),
             ScheduleChange::Resume(next) => schedule.next = schedule.next.or(Some(next)),
             ScheduleChange::Remove { template } => {
                 self.mark_dirty(RecordKey::Schedule(user.clone(), name.clone()));
@@ -60,6 +58,15 @@ impl ApplyContext<'_> {
         schedule.revision = self.at.index;
         self.put_schedule(schedule);
         Ok(Reply::Done)
+    }
+
+    /// Pauses the schedules of a disabled account. A thief may have created them.
+    pub(in crate::apply) fn pause_schedules(&mut self, user: &UserName) {
+        for mut schedule in Vec::from_iter(self.state.schedules_of(user).cloned()) {
+            pause(&mut schedule);
+            schedule.revision = self.at.index;
+            self.put_schedule(schedule);
+        }
     }
 
     pub(in crate::apply) fn advance_schedule(
@@ -188,4 +195,9 @@ impl ApplyContext<'_> {
         self.mark_dirty(RecordKey::Schedule(key.0.clone(), key.1.clone()));
         self.state.schedules.insert_mut(key, schedule);
     }
+}
+
+fn pause(schedule: &mut Schedule) {
+    schedule.next = None;
+    schedule.runs.retain(|run| !run.is_postponed());
 }
