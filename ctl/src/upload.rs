@@ -234,8 +234,8 @@ async fn send_folder(
         }
     })?;
     session.output.status(&match sent.bytes {
-        0 => "  sent nothing: the cluster has all of it".into(),
-        bytes => format!("  sent {}", format::size(bytes)),
+        0 => "upload: sent nothing: the cluster has all of it".into(),
+        bytes => format!("upload: sent {}", format::size(bytes)),
     });
     Ok(sent.id)
 }

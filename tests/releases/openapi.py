@@ -58,9 +58,14 @@ class Comparison:
                 yield f"{place} {name}: removed"
         if not is_request and old.get("additionalProperties") is False:
             for name in children.keys() - parts(old).keys():
-                forms = [children[name], *children[name].get("oneOf", [])]
-                if not any(form.get("writeOnly") for form in forms):
+                if not is_write_only(children[name]):
                     yield f"{place} {name}: released clients reject an unknown field here"
+
+
+def is_write_only(schema):
+    """The generator marks the items of a list, and the variants of an optional object."""
+    inner = [*schema.get("oneOf", []), *([schema["items"]] if "items" in schema else [])]
+    return schema.get("writeOnly") or any(map(is_write_only, inner))
 
 
 def value_breaks(old, new, place, is_request):

@@ -32,7 +32,7 @@ def differences(old, new, place=""):
     elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
         for index, pair in enumerate(zip(old, new, strict=True)):
             yield from differences(*pair, f"{place}/{index}")
-    elif old != new:
+    elif old != new and not (place.endswith("/required values") and new < old):
         yield f"{place}: was {old!r}, is {new!r}"
 
 

@@ -136,6 +136,14 @@ def test_environment_is_built_once_for_each_user(lab, packages):
     assert "its versions may differ" in refused.stderr
 
 
+def test_rerun_takes_corrected_packages(lab):
+    failed = run(lab, write(lab, "typo.txt", "bsae"), "base", "--array", "1-2", code=125)
+    assert "==>" not in failed.stderr
+    job = re.search(r'job (\d+) ".*" submitted', failed.stderr)[1]
+    fixed = write(lab, "typo.txt", "base==1.0")
+    lab.goctl("alice", "rerun", "--wait", "--failed", "--environment", fixed, job)
+
+
 def test_activation_scripts_run_before_the_job(lab, packages):
     script = b'set -- other; echo active; export JAVA_HOME="$CONDA_PREFIX/jvm"\n'
     packages.add_conda("jdk", "1.0", files={"etc/conda/activate.d/jdk.sh": script})

@@ -50,6 +50,7 @@ def write(folder, files):
 
 def tree(folder):
     files = [path for path in folder.rglob("*") if path.is_file()]
+    files = [path for path in files if path.name != ".goctl-download"]
     return {str(path.relative_to(folder)): path.read_bytes() for path in files}
 
 
@@ -166,6 +167,9 @@ def test_volume_is_copied_with_the_permissions_of_the_user(site, tmp_path):
     assert tree(site.data / "project") == tree(folder)
     assert (site.data / "project/a/b").stat().st_uid == UID
     assert "large" in site.goctl("alice", "files", "ls", "data:project")
+    goctl(site, tmp_path, "cp", "project/a/b", "project/empty", "data:both", code=2)
+    goctl(site, tmp_path, "cp", "project/a/b", "project/empty", "data:both/")
+    assert tree(site.data / "both") == {"b": b"b", "empty": b""}
 
     write(site.data, {"project/private": "root"})
     (site.data / "project/private").chmod(0o600)

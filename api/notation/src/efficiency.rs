@@ -184,6 +184,10 @@ fn share(used: f64, requested: f64) -> f64 {
 
 fn suggested(job: &Job, row: &Efficiency) -> Vec<String> {
     let mut suggested = Vec::new();
+    // The cluster chooses what the build of an environment requests.
+    if job.environment_build == Some(job.id) {
+        return suggested;
+    }
     if row.elapsed_seconds >= SECONDS_MIN && row.cpu > 1.0 && row.cpu_used_ratio < LOW_USAGE {
         let cpus = (row.cpu * row.cpu_used_ratio * HEADROOM).ceil().max(1.0);
         suggested.push(format!("--cpu {cpus}"));

@@ -104,10 +104,11 @@ pub fn remove_implied_requeue(request: &mut JobRequest) {
 /// The dependency of a selected task has failed.
 pub fn check_dependency(job: &Job, request: &JobRequest) -> Result<(), Refusal> {
     let selected = request.only_tasks.as_deref().unwrap_or(ALL_INDICES);
-    match has_tasks(job, JobState::DependencyFailed, selected) {
-        true => Err(Refusal::DependencyFailed),
-        false => Ok(()),
+    // Without a dependency of its own, it has waited for the build of its environment.
+    if request.dependency.is_some() && has_tasks(job, JobState::DependencyFailed, selected) {
+        return Err(Refusal::DependencyFailed);
     }
+    Ok(())
 }
 
 /// Whether one of the listed tasks is in a state. For a plain job, whether the job is.

@@ -325,6 +325,7 @@ async fn add_last_lines(mut nodes: Nodes<'_>, tasks: &mut [Job], attempts: &[Opt
 /// The last line that says something. R ends each error with the same lines.
 fn last_line(end: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(end);
+    let text = anstream::adapter::strip_str(&text).to_string();
     let mut lines = text.rsplit(['\n', '\r']).map(str::trim);
     let line = lines
         .find(|line| !matches!(*line, "" | "Execution halted") && !line.starts_with("Calls: "))?;

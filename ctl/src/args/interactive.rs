@@ -133,9 +133,9 @@ pub struct Ports {
     are overwritten."
 )]
 pub struct Cp {
-    /// File or directory to copy; write a local name with a colon as ./NAME
-    #[arg(value_parser = location)]
-    pub source: Location,
+    /// Files or directories to copy; write a local name with a colon as ./NAME
+    #[arg(value_parser = location, required = true)]
+    pub source: Vec<Location>,
     /// Its new path, or an existing directory to copy it into
     #[arg(value_parser = location)]
     pub destination: Location,

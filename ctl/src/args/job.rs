@@ -82,7 +82,7 @@ pub struct Run {
     for others, such as --mem, give the value. --gpus replaces the model too. With --each-row, \
     --each-line or --from-json, each task finds its corrected row by its sample."
 )]
-#[command(mut_arg("array", |option| option.hide(true)))]
+#[command(mut_arg("array", |option| option.help("Refused here: select tasks as in '42_[1-5]'")))]
 pub struct Rerun {
     /// Job or tasks: 42, 42_7, '42_[1-5,9]', last, name:NAME or tag:TAG
     #[arg(value_parser = parse_single)]

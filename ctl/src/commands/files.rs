@@ -171,9 +171,10 @@ async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
         None => name.into(),
     };
     let is_stdout = to.as_os_str() == "-";
+    let mut not_a_file = None;
     if tasks.is_none() && !to.is_dir() {
         match Box::pin(get_file(session, job, &args)).await {
-            Err(error) if !is_stdout && is_folder_or_array(&error) => {}
+            Err(error) if !is_stdout && is_folder_or_array(&error) => not_a_file = Some(error),
             done => return done,
         }
     }
@@ -202,7 +203,12 @@ async fn get(session: &Session, mut args: Get) -> Result<(), CliError> {
     .of_tasks(session, job, query)
     .await
     .map_err(|error| {
-        if is_outside_work && error.kind == ErrorKind::NotFound && error.problem.is_none() {
+        // A cluster before version 2 has no streams of files, and the first error names the remedy.
+        if let Some(first) =
+            not_a_file.filter(|_| error.has_code(code::CONFLICT) || error.has_code(code::NOT_FOUND))
+        {
+            first
+        } else if is_outside_work && error.kind == ErrorKind::NotFound && error.problem.is_none() {
             error.hint("files written by the job are in work/")
         } else {
             error

@@ -68,6 +68,24 @@ pub async fn attach(session: &Session, request: &mut JobRequest) -> Result<(), C
     Ok(())
 }
 
+/// Reads the file of an environment, without sending it.
+///
+/// # Errors
+/// Returns an error if it or an included file cannot be read.
+pub fn check(session: &Session, request: &JobRequest) -> Result<(), CliError> {
+    if let Some(path) = request
+        .environment
+        .as_deref()
+        .filter(|path| super::is_local(path))
+    {
+        append(Path::new(path), "", 0, &mut String::new()).map_err(|error| error.field(OPTION))?;
+        session
+            .output
+            .status("the packages of the environment are checked only by a submission");
+    }
+    Ok(())
+}
+
 /// Removes the name of a field that the user has not typed, and recognizes an old head.
 fn explain(mut error: CliError) -> CliError {
     if let Some(message) = error.message.strip_prefix("content: ") {

@@ -25,6 +25,10 @@ const TOOL_FILES: [&str; 8] = [
 ];
 /// A directory with one of these is an environment of Python or conda, which works only in place.
 const ENVIRONMENT_MARKERS: [&str; 2] = ["pyvenv.cfg", "conda-meta"];
+/// The file in a folder that `--download` has filled. Later jobs must not begin with old results.
+pub const DOWNLOAD_MARKER: &str = ".goctl-download";
+/// The content of the marker if the user had created the folder.
+pub const EXISTED: &str = "This folder existed before the download.\n";
 /// Files, directories and links of one transfer.
 const ITEMS_MAX: usize = 2_000_000;
 /// Components of a path, as nodes limit them.
@@ -261,8 +265,9 @@ impl Walk<'_> {
                 self.visit(path, name, &metadata)?;
                 continue;
             };
-            // The script may expect the directory for its results to exist.
-            if metadata.is_dir() && self.is_download(&name) {
+            // The script may expect the directory for its results to exist, or not to exist.
+            let marker = fs::read_to_string(path.join(DOWNLOAD_MARKER));
+            if metadata.is_dir() && marker.map_or(self.is_download(&name), |text| text == EXISTED) {
                 self.folder
                     .add(name.clone(), Item::Directory(mode(&metadata)))?;
             }
@@ -298,6 +303,8 @@ impl Walk<'_> {
             is_ignored.then_some("by .goignore")
         } else if is_dir && self.is_download(name) {
             Some("as a target of --download")
+        } else if is_dir && path.join(DOWNLOAD_MARKER).exists() {
+            Some("as earlier downloads")
         } else if is_ignored {
             Some("by .gitignore")
         } else if TOOL_FILES.iter().any(|tool_file| name.ends_with(tool_file)) {

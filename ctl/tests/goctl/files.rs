@@ -181,7 +181,6 @@ fn permanent_errors_are_not_retried() {
         (FileError::Denied, 403, "FORBIDDEN", 5),
         (FileError::NotFile, 409, "NOT_A_FILE", 2),
         (FileError::InvalidPath, 422, "INVALID", 2),
-        (FileError::IsDirectory, 409, "IS_A_DIRECTORY", 2),
     ] {
         fail(&cluster, BackendError::File(error, "because".into()));
         let output = cluster.run(&format!("{GET} -o json"));
@@ -189,6 +188,11 @@ fn permanent_errors_are_not_retried() {
         assert_eq!(output.error()["message"], "because");
         assert_eq!(left(&cluster), [""; 0]);
     }
+    // At cluster version 1, which has no streams of files.
+    fail(
+        &cluster,
+        BackendError::File(FileError::IsDirectory, "because".into()),
+    );
     let hint = "hint: download it as an archive: goctl files archive 1 work";
     cluster.run("files get 1 work").assert_exit(2, &[hint]);
 }

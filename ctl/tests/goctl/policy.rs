@@ -63,6 +63,12 @@ backfill-depth     8
 max-wait           1d
 assumed-time       1d
 placement          pack
+upload-quota       20G
+upload-retention   7d
+env-retention      180d
+build-network      none
+package-indexes    https://pypi.org/simple
+conda-channels     conda-forge, bioconda
 ";
     assert_eq!(cluster.ok("admin policy show"), expected);
     assert_eq!(cluster.ok("admin policy"), expected);

@@ -202,7 +202,16 @@ impl<'a> Comparison<'a> {
             Some(position) => position == index,
             None => selected.contains(&index) || self.old.rows[index] == self.new.rows[index],
         };
-        if self.is_old_known && all.len() == self.new.rows.len() && all.clone().all(has_stayed) {
+        // If all samples have changed, nothing shows that the rows have kept their order.
+        let has_anchor = all.len() == 1
+            || all
+                .clone()
+                .any(|index| self.old.sample(index) == self.new.sample(index));
+        if has_anchor
+            && self.is_old_known
+            && all.len() == self.new.rows.len()
+            && all.clone().all(has_stayed)
+        {
             return Ok(all.map(Some).collect());
         }
         let name = self.old.names([lost]);
@@ -216,7 +225,7 @@ impl<'a> Comparison<'a> {
             }
         };
         Err(UsageError::new(message).hint(
-            "correct only the rows that run again, and keep their order; or use goctl submit",
+            "correct only the rows that run again, and leave all in place; or use goctl submit",
         ))
     }
 

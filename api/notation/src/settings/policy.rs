@@ -186,6 +186,7 @@ const SOFTWARE: &[Declaration] = &[
         .hint("Every head stores all uploads and environments."),
     option("upload-retention", "upload_retention_seconds", Seconds)
         .help("How long an upload is kept after its last use [initially: 7d]")
+        .shown(days)
         .field(UPLOADS, 2, "Keep unused uploads for")
         .or("7d"),
     option("default-image", "default_image", Name)
@@ -193,14 +194,11 @@ const SOFTWARE: &[Declaration] = &[
         .value_name("IMAGE")
         .clearable()
         .field(ENVIRONMENTS, 1, "Default image"),
-    option(
-        "environment-retention",
-        "environment_retention_seconds",
-        Seconds,
-    )
-    .help("How long an environment is kept after its last use [initially: 180d]")
-    .field(ENVIRONMENTS, 2, "Keep unused environments for")
-    .or("180d"),
+    option("env-retention", "environment_retention_seconds", Seconds)
+        .help("How long an environment is kept after its last use [initially: 180d]")
+        .shown(days)
+        .field(ENVIRONMENTS, 2, "Keep unused environments for")
+        .or("180d"),
     option(
         "build-network",
         "build_network",

@@ -5,8 +5,8 @@ const RULE_FILES = [".gitignore", ".goignore"];
 const TOOL_FILES = [
   ".git", ".hg", ".svn", ".pixi", "__pycache__", ".ipynb_checkpoints", ".Rproj.user", ".DS_Store",
 ];
-/** Captures the directory of an environment of Python or conda, which works only in place. */
-const ENVIRONMENT = /^(.+\/)(?:pyvenv\.cfg$|conda-meta\/)/;
+/** Captures the directory of downloaded results, or of an environment, which works only in place. */
+const ENVIRONMENT = /^(.+\/)(?:pyvenv\.cfg$|\.goctl-download$|conda-meta\/)/;
 
 /** Returns the `{ path, file }` to upload, and the paths that are left out. */
 export async function select(files) {

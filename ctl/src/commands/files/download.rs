@@ -18,6 +18,7 @@ use crate::error::{CliError, ErrorKind};
 use crate::output::format;
 use crate::output::progress::Progress;
 use crate::session::Session;
+use crate::upload::folder::{DOWNLOAD_MARKER, EXISTED};
 
 /// Characters of a sample in the name of a task's directory.
 const SAMPLE_CHARS_MAX: usize = 50;
@@ -91,10 +92,23 @@ pub async fn results(session: &Session, job: JobRef, paths: &[String]) -> Result
                     ),
             ),
         };
-        match download
+        let entries = fs::read_dir(path).map(Iterator::count).ok();
+        let downloaded = download
             .of_tasks(session, job, TaskFilesQuery::default())
-            .await
-        {
+            .await;
+        let is_filled = fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some());
+        if is_filled && path != "." && entries.is_none_or(|count| count == 0) {
+            // Without the marker, later uploads only list and send more.
+            let _ = File::create_new(download.to.join(DOWNLOAD_MARKER)).and_then(|mut marker| {
+                marker.write_all(entries.map_or("", |_| EXISTED).as_bytes())
+            });
+        }
+        match downloaded {
+            Err(error) if error.kind == ErrorKind::NotFound => {
+                result = Err(error.hint(format!(
+                    "goctl files get {job} work fetches all that exists"
+                )));
+            }
             Err(error) if error.kind == ErrorKind::Interrupted => return Err(error),
             Err(error) => {
                 result = Err(error.hint(format!(

@@ -146,6 +146,6 @@ pub async fn upload(
     }
     session
         .output
-        .status(&format!("{}:{}: {summary}", to.volume, to.path));
+        .status(&format!("{}:/{}: {summary}", to.volume, to.path));
     Ok(())
 }

@@ -56,16 +56,12 @@ pub(super) async fn explain(client: &Client, job: &Job, view: View) -> Vec<Field
         Some(build) => of_build(client, &build).await,
         None if job.array.is_some() => of_array(client, job, view).await,
         None if has_failed(job.state) || job.oom_killed => {
-            // A copy of a build job would store no environment.
-            let is_build = job.environment_build == Some(job.id);
-            let rerun = larger_limit(job)
-                .filter(|_| !is_build)
-                .map(|(what, option)| {
-                    format!(
-                        "it needs more {what}, for example: goctl rerun {option} {}",
-                        job.reference()
-                    )
-                });
+            let rerun = larger_limit(job).map(|(what, option)| {
+                format!(
+                    "it needs more {what}, for example: goctl rerun {option} {}",
+                    job.reference()
+                )
+            });
             vec![
                 end_of_output(client, job, TAIL_LINES_MAX).await,
                 ("advice", rerun),

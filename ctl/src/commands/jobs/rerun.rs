@@ -67,7 +67,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
     request.retry_memory_max_bytes = request
         .retry_memory_max_bytes
         .map(|max| max.max(raised.unwrap_or(0)));
-    if !options.has("dependency") {
+    if !options.has("dependency") && !options.has("environment") {
         rerun::check_dependency(&job, &request).map_err(refused)?;
     }
     let is_partial = request.only_tasks.is_some() && args.failed && !args.cancelled;
@@ -85,6 +85,17 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
             let message =
                 format!("the environment of job {id} was built again, and its versions may differ");
             return Err(CliError::new(ErrorKind::Conflict, message).hint(BUILD_AGAIN));
+        }
+    }
+    let kept = [
+        ("upload", "files", !request.uploads.is_empty()),
+        ("each-row", "rows", !request.columns.is_empty()),
+    ];
+    for (option, what, exists) in kept {
+        if exists && !options.has(option) {
+            session.output.status(&format!(
+                "the {what} stay as they were; to correct them, add --{option}"
+            ));
         }
     }
     let old_rows = if options.touches("entries") || options.touches("rows") {

@@ -330,7 +330,10 @@ fn command(spec: &JobRequest) -> String {
             };
             let lines = script.lines().count();
             let plural = if lines == 1 { "line" } else { "lines" };
-            format!("script with {lines} {plural}{args}{}", quoted(&spec.args))
+            let name =
+                crate::job_request::name_in_place(script).map(|name| format::sanitize(&name));
+            let name = name.unwrap_or_else(|| format!("script with {lines} {plural}"));
+            format!("{name}{args}{}", quoted(&spec.args))
         }
         None => {
             let entrypoint = spec.entrypoint.as_deref().unwrap_or_default();

@@ -47,6 +47,7 @@ pub async fn submit(session: &Session, args: Submit) -> Result<u8, CliError> {
         return session.output.print_document(&request).map(|()| 0);
     }
     if args.check {
+        upload::environment::check(session, &request)?;
         upload::omit_local(&mut request)?;
         let check = Request::new(Method::POST, "/jobs:check").body(&request)?;
         let checked = session.client()?.request_json(&check.idempotent()).await;
@@ -178,6 +179,11 @@ async fn follow_array(session: &Session, id: JobRef) -> Result<Job, CliError> {
         }
         reported = counts;
     };
+    if finished.started_at.is_none()
+        && finished.state == api_types::jobs::JobState::DependencyFailed
+    {
+        return Ok(finished);
+    }
     let all = Logs {
         job: Selector::Tasks(id.job, ALL_INDICES.into()),
         follow: false,

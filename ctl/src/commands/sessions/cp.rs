@@ -45,7 +45,29 @@ struct Transfer<S> {
 /// # Errors
 /// Returns an error if the job has finished, or if any file was not copied.
 pub async fn cp(session: &Session, args: &Cp) -> Result<(), CliError> {
-    match (&args.source, &args.destination) {
+    let is_directory = match &args.destination {
+        Location::Local(path) => {
+            path.is_dir()
+                || path.to_str().is_some_and(|text| {
+                    VolumePath::parse(text).is_some() && text.ends_with(['/', ':'])
+                })
+        }
+        Location::Job(_, path) => matches!(path.as_str(), "" | ".") || path.ends_with('/'),
+    };
+    if args.source.len() > 1 && !is_directory {
+        return Err(
+            CliError::usage("several sources need a directory as their destination")
+                .hint("create a local one first, and end a remote one with /"),
+        );
+    }
+    for source in &args.source {
+        Box::pin(copy(session, source, args)).await?;
+    }
+    Ok(())
+}
+
+async fn copy(session: &Session, source: &Location, args: &Cp) -> Result<(), CliError> {
+    match (source, &args.destination) {
         (Location::Job(job, from), Location::Local(to)) => {
             let open = async |stream, config| {
                 let sftp = RawSftpSession::new_with_config(stream, config);

@@ -184,13 +184,13 @@ impl Message {
 
     fn frame(&self) -> codec::Frame {
         match self {
-            Message::Join(message) => codec::encode(1, message),
-            Message::Renew(message) => codec::encode(1, message),
-            Message::Image(message) => codec::encode(1, message),
-            Message::Stream(message) => codec::encode(1, message),
-            Message::ToHead(message) => codec::encode(1, message),
-            Message::ToWorker(message) => codec::encode(1, message),
-            Message::RaftMessage(message) => codec::encode(1, message),
+            Message::Join(message) => codec::encode(versioned::NEWEST, message),
+            Message::Renew(message) => codec::encode(versioned::NEWEST, message),
+            Message::Image(message) => codec::encode(versioned::NEWEST, message),
+            Message::Stream(message) => codec::encode(versioned::NEWEST, message),
+            Message::ToHead(message) => codec::encode(versioned::NEWEST, message),
+            Message::ToWorker(message) => codec::encode(versioned::NEWEST, message),
+            Message::RaftMessage(message) => codec::encode(versioned::NEWEST, message),
         }
         .unwrap()
     }
@@ -279,7 +279,8 @@ async fn accepted_by_head(
             };
             // On a data connection, the client gets the one stream of a joining node at most.
             let (mut send, _receive) = timeout(dialer.open_bi()).await.unwrap();
-            let frame = codec::frame(1, &message.frame().body, usize::MAX).unwrap();
+            let frame =
+                codec::frame(message.frame().version, &message.frame().body, usize::MAX).unwrap();
             timeout(send.write_all(&frame)).await.unwrap();
             let mut stream = timeout(connection.accept()).await.unwrap();
             if timeout(message.is_accepted(&mut stream.receiver)).await {
@@ -361,9 +362,12 @@ async fn node_accepts_only_messages_head_messages() {
                 .unwrap();
             let server = timeout(head.accept()).await.unwrap();
             let mut stream = timeout(server.open()).await.unwrap();
-            timeout(stream.sender.send_bytes(&message.frame().body))
-                .await
-                .unwrap();
+            match &message {
+                // Raw bytes would have the first version.
+                Message::Stream(request) => timeout(stream.sender.send(request)).await,
+                other => timeout(stream.sender.send_bytes(&other.frame().body)).await,
+            }
+            .unwrap();
             let mut incoming = timeout(client.accept()).await.unwrap();
             if timeout(message.is_accepted(&mut incoming.receiver)).await {
                 accepted.insert(format!("{} on {name}", message.name()));

@@ -147,6 +147,8 @@ def _reason_to_omit(path: Path, is_directory: bool, rules: list[Rule]) -> str | 
         return None
     if path.name in TOOL_FILES:
         return "as files of local tools"
+    if is_directory and (path / ".goctl-download").exists():
+        return "as earlier downloads"
     if is_directory and any((path / marker).exists() for marker in ENVIRONMENT_MARKERS):
         return "as local environments"
     return None

@@ -186,7 +186,9 @@ impl ApplyContext<'_> {
             return Ok(());
         }
         if self.state.job(*build).is_none() {
-            return refuse(format!("its build has failed: see goctl logs {build}"));
+            return refuse(format!(
+                "its build, job {build}, has failed: name its file again"
+            ));
         }
         let mut conditions = Vec::from([Condition::succeeded(*build)]);
         if let Some(own) = &spec.dependency {
