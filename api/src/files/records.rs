@@ -233,11 +233,15 @@ impl Output {
         (headers, Body::from_stream(content)).into_response()
     }
 
-    pub(super) async fn write(&mut self, record: &FileRecord, content: &[u8]) {
+    pub(super) async fn write(&mut self, record: &FileRecord, content: Bytes) {
         // Records have only strings as keys, so this cannot fail.
         let _ = serde_json::to_writer(&mut self.buffer, record);
         self.buffer.push(b'\n');
-        self.buffer.extend_from_slice(content);
+        if content.len() >= CHUNK_BYTES_MIN {
+            self.flush().await;
+            return self.send(content).await;
+        }
+        self.buffer.extend_from_slice(&content);
         if self.buffer.len() >= CHUNK_BYTES_MIN {
             self.flush().await;
         }
@@ -245,16 +249,19 @@ impl Output {
 
     pub(super) async fn flush(&mut self) {
         if !self.buffer.is_empty() {
-            // Without a receiver, this task is being aborted.
-            let _ = self
-                .chunks
-                .send(Ok(std::mem::take(&mut self.buffer).into()))
-                .await;
+            let chunk = std::mem::take(&mut self.buffer);
+            self.send(chunk.into()).await;
         }
     }
 
+    async fn send(&self, chunk: Bytes) {
+        // Without a receiver, this task is being aborted.
+        let _ = self.chunks.send(Ok(chunk)).await;
+    }
+
     pub(super) async fn finish(mut self) {
-        self.write(&of_kind(FileRecordKind::End), &[]).await;
+        self.write(&of_kind(FileRecordKind::End), Bytes::new())
+            .await;
         self.flush().await;
     }
 }

@@ -7,6 +7,7 @@ use api_types::files::record::{FileRecord, FileRecordKind, TaskFilesQuery};
 use api_types::jobs::tasks::{TASK_PAGE_MAX, TaskQuery};
 use api_types::jobs::{Job, JobPage};
 use axum::response::Response;
+use bytes::Bytes;
 use model::JobRef;
 use model::files::record::{Position, RecordQuery, Tail};
 use model::users::{Role, Scope};
@@ -260,7 +261,7 @@ async fn send_tasks(
 }
 
 async fn send_task(task: Planned, nodes: &mut Nodes<'_>, output: &mut Output) {
-    output.write(&task.header, &[]).await;
+    output.write(&task.header, Bytes::new()).await;
     let attempt = match task.attempt {
         Ok(Some(attempt)) => attempt,
         Ok(None) => return,
@@ -271,7 +272,7 @@ async fn send_task(task: Planned, nodes: &mut Nodes<'_>, output: &mut Output) {
                 FileRecordKind::Removed
             };
             return output
-                .write(&failure(kind, error.detail.clone()), &[])
+                .write(&failure(kind, error.detail.clone()), Bytes::new())
                 .await;
         }
     };
@@ -283,10 +284,10 @@ async fn send_task(task: Planned, nodes: &mut Nodes<'_>, output: &mut Output) {
         match nodes.next(attempt.node).await {
             Ok(Some((record, _))) if record.kind == FileRecordKind::Removed && !attempt.started => {
             }
-            Ok(Some((record, content))) => output.write(&record, &content).await,
+            Ok(Some((record, content))) => output.write(&record, content).await,
             Err(message) if attempt.started => {
                 return output
-                    .write(&failure(FileRecordKind::Unavailable, message), &[])
+                    .write(&failure(FileRecordKind::Unavailable, message), Bytes::new())
                     .await;
             }
             Ok(None) | Err(_) => return,

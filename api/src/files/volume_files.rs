@@ -91,13 +91,13 @@ pub(crate) async fn read_volume_files(
         |mut output| async move {
             loop {
                 match records.next().await {
-                    Ok(Some((record, content))) => output.write(&record, &content).await,
+                    Ok(Some((record, content))) => output.write(&record, content).await,
                     Ok(None) => break,
                     Err(error) => {
                         break output
                             .write(
                                 &failure(FileRecordKind::Unavailable, error.to_string()),
-                                &[],
+                                bytes::Bytes::new(),
                             )
                             .await;
                     }

@@ -49,6 +49,9 @@ pub const HANDSHAKES_PER_NETWORK_MAX: usize = HANDSHAKES_MAX / 2;
 pub const HANDSHAKES_UNVALIDATED_MAX: usize = HANDSHAKES_MAX / 4;
 /// Authenticated connections waiting to be accepted.
 pub const ACCEPTED_MAX: usize = 64;
+/// Largest datagram with which a node sends files to a head, where the network has jumbo frames.
+/// quinn passes ten at once to the kernel, which accepts 64 KiB.
+pub const DATAGRAM_BYTES_MAX: u16 = 6_500;
 /// Flow control window of a stream, in bytes.
 pub const STREAM_WINDOW: u32 = 8 << 20;
 /// Flow control window of a connection, in bytes, in each direction.

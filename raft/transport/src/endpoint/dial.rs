@@ -50,6 +50,11 @@ pub(crate) async fn dial(
         transport.stream_receive_window(limits::DATA_STREAM_WINDOW.into());
         transport.receive_window(limits::DATA_CONNECTION_WINDOW.into());
     }
+    if matches!(protocol, Protocol::Data | Protocol::Uploads) {
+        let mut discovery = quinn::MtuDiscoveryConfig::default();
+        discovery.upper_bound(limits::DATAGRAM_BYTES_MAX);
+        transport.mtu_discovery_config(Some(discovery));
+    }
     config.transport_config(Arc::new(transport));
     let connected = async {
         let targets = resolve(quic, addr).await.map_err(&unreachable)?;

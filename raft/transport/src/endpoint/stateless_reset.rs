@@ -26,6 +26,8 @@ pub(super) fn config(identity: &Identity) -> EndpointConfig {
     // quinn's default generator marks its ids with a per-process key and ignores packets with
     // other ids, so a restarted node would never answer them with a reset.
     config.cid_generator(|| Box::new(RandomIds));
+    // Fails only for a size that UDP cannot carry.
+    let _ = config.max_udp_payload_size(crate::limits::DATAGRAM_BYTES_MAX);
     config
 }
 
