@@ -1,6 +1,7 @@
 //! Sets up a [`Sandbox`]: its namespaces and mounts once for PID 1, and its restrictions for each
 //! process that PID 1 starts.
 
+use std::cell::Cell;
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -29,6 +30,8 @@ use crate::{FAILED, kernel};
 pub(crate) struct Isolation {
     sandbox: Sandbox,
     cgroup_files: Vec<File>,
+    /// With v2, the directory of its only cgroup, until the program is started.
+    pub(crate) cgroup: Cell<Option<File>>,
 }
 
 impl Isolation {
@@ -48,6 +51,10 @@ impl Isolation {
         };
         let cgroup_files = sandbox.cgroup_files.iter().map(AsRef::as_ref).map(open);
         let cgroup_files = cgroup_files.collect::<io::Result<_>>()?;
+        let cgroup = match &sandbox.cgroup_files[..] {
+            [file] if file.ends_with("cgroup.procs") => File::open(file.with_file_name("")).ok(),
+            _ => None,
+        };
         let host_mounts = sandbox.mounts.iter().map(|mount| match &mount.source {
             MountSource::Host(path) => clone_mount(path, mount).map(Some),
             MountSource::Sandbox(_) | MountSource::New { .. } => Ok(None),
@@ -60,6 +67,7 @@ impl Isolation {
         Ok(Isolation {
             sandbox,
             cgroup_files,
+            cgroup: Cell::new(cgroup),
         })
     }
 
@@ -70,9 +78,9 @@ impl Isolation {
     }
 
     /// Makes this process, a child of PID 1, a process of the job.
-    pub(crate) fn restrict(&self) -> io::Result<()> {
+    pub(crate) fn restrict(&self, is_in_cgroup: bool) -> io::Result<()> {
         let sandbox = &self.sandbox;
-        for mut file in &self.cgroup_files {
+        for mut file in self.cgroup_files.iter().filter(|_| !is_in_cgroup) {
             file.write_all(b"0").context("cannot join the cgroup")?;
         }
         if sandbox.namespaces == Namespaces::Container {

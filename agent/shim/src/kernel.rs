@@ -36,6 +36,30 @@ pub(crate) fn fork(child: impl FnOnce() -> u8) -> io::Result<Pid> {
     }
 }
 
+/// Like [`fork`], but starts the child in a cgroup of v2: moving it there takes a lock of the whole
+/// host. `child` receives false if it must still move, as when a seccomp filter denies the call.
+pub(crate) fn fork_into(cgroup: Option<File>, child: impl FnOnce(bool) -> u8) -> io::Result<Pid> {
+    const CLONE_INTO_CGROUP: u64 = 1 << 33;
+    // Closed in both processes: through `/proc/self/fd`, a job would reach the files of the host.
+    let pid = cgroup.map_or(-1, |cgroup| {
+        // SAFETY: all bytes zero is a valid structure.
+        let mut args: libc::clone_args = unsafe { std::mem::zeroed() };
+        args.flags = CLONE_INTO_CGROUP;
+        args.exit_signal = libc::SIGCHLD.unsigned_abs().into();
+        args.cgroup = cgroup.as_raw_fd().unsigned_abs().into();
+        // SAFETY: as in `fork`. With one thread, the C library holds no lock that it would reset.
+        unsafe { libc::syscall(libc::SYS_clone3, &raw const args, size_of_val(&args)) }
+    });
+    let Ok(pid @ 0..) = i32::try_from(pid) else {
+        return fork(|| child(false));
+    };
+    match Pid::from_raw(pid) {
+        Some(pid) => Ok(pid),
+        // SAFETY: does not return, and runs no destructors of the parent.
+        None => unsafe { libc::_exit(child(true).into()) },
+    }
+}
+
 /// Moves this process into new namespaces.
 pub(crate) fn unshare(namespaces: UnshareFlags) -> io::Result<()> {
     // SAFETY: there is no other thread that could share the table of descriptors.

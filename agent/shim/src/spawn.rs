@@ -124,7 +124,7 @@ impl Spawner {
             is_terminal: false,
         };
         let pid = kernel::fork(move || {
-            let copied = self.prepare(streams).and_then(|()| {
+            let copied = self.prepare(streams, false).and_then(|()| {
                 kernel::close_other_files();
                 redirect::copier::run()
             });
@@ -184,8 +184,12 @@ impl Spawner {
         redirection: Option<&Redirection>,
     ) -> Result<Pid, Record> {
         let (parent, child) = UnixStream::pair()?;
-        let pid = kernel::fork(move || {
-            let record = match self.prepare(streams) {
+        let cgroup = self
+            .isolation
+            .as_ref()
+            .and_then(|isolation| isolation.cgroup.take());
+        let pid = kernel::fork_into(cgroup, move |is_in_cgroup| {
+            let record = match self.prepare(streams, is_in_cgroup) {
                 Ok(()) => {
                     let (code, reason) = match redirection.map_or(Ok(()), |it| it.apply(&child)) {
                         Ok(()) => self.execute_program(argv),
@@ -246,7 +250,7 @@ impl Spawner {
     /// it has joined the job's cgroup.
     pub(crate) fn start_session(&self, exec: Exec, streams: Streams) -> io::Result<Pid> {
         kernel::fork(move || {
-            let result = self.prepare(streams).and_then(|()| {
+            let result = self.prepare(streams, false).and_then(|()| {
                 kernel::close_other_files();
                 if exec.program == Program::Sftp {
                     return sftp::serve().map(|()| (0, String::new()));
@@ -265,7 +269,7 @@ impl Spawner {
     }
 
     /// Turns a child of the shim into a process of the job.
-    fn prepare(&self, streams: Streams) -> io::Result<()> {
+    fn prepare(&self, streams: Streams, is_in_cgroup: bool) -> io::Result<()> {
         // In its own session, a signal that it sends to its process group does not reach the shim,
         // which would forward it back.
         rustix::process::setsid()?;
@@ -277,7 +281,7 @@ impl Spawner {
         dup2_stdout(stdout)?;
         dup2_stderr(stderr)?;
         if let Some(isolation) = &self.isolation {
-            isolation.restrict()?;
+            isolation.restrict(is_in_cgroup)?;
         }
         let maximum = getrlimit(Resource::Nofile).maximum;
         let current = Some(maximum.map_or(OPEN_FILES, |maximum| maximum.min(OPEN_FILES)));
