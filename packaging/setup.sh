@@ -121,6 +121,9 @@ has_time_zones             | tzdata
 BENCH='
 test -x /usr/sbin/nginx    | nginx
 test -x /usr/bin/time      | time
+has_command etcd           | etcd-server
+has_command h2load         | nghttp2-client
+has_command perf           | linux-perf
 has_venv                   | python3-venv
 '
 
@@ -194,8 +197,9 @@ apt_install() {
 # The tests start their own servers, so those among the packages $@ must not start at boot.
 disable_servers() {
     local package
-    for package in "$@"; do
-        if [[ $package =~ ^(haproxy|nginx|slapd|docker-registry)$ ]] && has_command systemctl; then
+    for package in "${@%-server}"; do
+        if [[ $package =~ ^(etcd|haproxy|nginx|slapd|docker-registry)$ ]] &&
+            has_command systemctl; then
             as_root systemctl --quiet disable "$package" || log "cannot disable $package.service"
         fi
     done

@@ -19,6 +19,7 @@ mod array_reads;
 mod arrays;
 mod command;
 mod engine;
+mod etcd;
 mod failover;
 mod history;
 mod host;
@@ -160,6 +161,7 @@ fn run_on_three_heads(bench: &mut Bench, is_selected: impl Fn(&str) -> bool) -> 
     if is_selected("submit") {
         job_throughput::drain_nodes(&cluster)?;
         submissions::measure(bench, &cluster)?;
+        etcd::measure(&mut bench.report, &cluster)?;
     }
     Ok(())
 }

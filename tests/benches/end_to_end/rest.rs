@@ -26,8 +26,8 @@ static NEXT_KEY: AtomicU64 = AtomicU64::new(0);
 #[derive(Clone)]
 pub(crate) struct HeadClient {
     http: reqwest::Client,
-    url: String,
-    token: String,
+    pub(crate) url: String,
+    pub(crate) token: String,
 }
 
 impl HeadClient {

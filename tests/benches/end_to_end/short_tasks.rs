@@ -1,6 +1,6 @@
 //! Throughput of short tasks that really run: an array of `true` on one worker with three heads, in
-//! warm containers and with the `process` runtime. HyperQueue runs the same program for comparison,
-//! without replication and isolation.
+//! warm containers and with the `process` runtime. `xargs` and HyperQueue run the same program for
+//! comparison, without replication and isolation.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -13,6 +13,7 @@ use tests::cluster::{Cluster, Layout};
 
 use crate::Bench;
 use crate::arrays::{cpu_times, print_cpu_per_task};
+use crate::command;
 use crate::engine::{IMAGE, socket};
 use crate::job_throughput::wait_idle;
 use crate::report::{Better, rate};
@@ -26,10 +27,12 @@ const TASK_MIB: u64 = 64;
 
 pub(crate) fn measure(bench: &mut Bench) -> anyhow::Result<()> {
     let tasks = std::env::var("SHORT_TASKS").map_or(Ok(TASKS), |text| text.parse())?;
+    let xargs = run_xargs(tasks)?;
     let process = run_array(bench, "process", None, tasks)?;
     let hyperqueue = run_hyperqueue(tasks)?;
     let docker = run_array(bench, "docker", Some(IMAGE), tasks)?;
     for (metric, elapsed) in [
+        ("xargs_tasks_per_s", xargs),
         ("process_tasks_per_s", process),
         ("hyperqueue_tasks_per_s", hyperqueue),
         ("array_tasks_docker_per_s", docker),
@@ -37,7 +40,15 @@ pub(crate) fn measure(bench: &mut Bench) -> anyhow::Result<()> {
         let report = &mut bench.report;
         report.add(metric, rate(tasks, elapsed), "1/s", Better::Higher);
     }
-    Ok(())
+    for (metric, elapsed) in [
+        ("process_tasks_to_xargs", process),
+        ("docker_tasks_to_xargs", docker),
+    ] {
+        bench
+            .report
+            .add(metric, xargs.div_duration_f64(elapsed), "", Better::Higher);
+    }
+    count_system_calls(bench, tasks)
 }
 
 /// Returns the time from the submission to the end of the last task.
@@ -74,6 +85,37 @@ fn run_array(
         ensure!(job["state"] == "succeeded", "{job}");
         Ok(elapsed)
     })
+}
+
+fn run_xargs(tasks: usize) -> anyhow::Result<Duration> {
+    let began = Instant::now();
+    let status = Command::new("sh")
+        .arg("-c")
+        .arg(format!("seq {tasks} | xargs -n1 -P{SLOTS} /bin/true"))
+        .status()?;
+    ensure!(status.success(), "xargs: {status}");
+    Ok(began.elapsed())
+}
+
+/// Counts on the whole host. That takes time, so it has an array of its own.
+fn count_system_calls(bench: &mut Bench, tasks: usize) -> anyhow::Result<()> {
+    let cluster = command::start_cluster(3)?;
+    let dir = tempfile::tempdir()?;
+    let submit = format!("$GOCTL submit --wait --mem {TASK_MIB}M --array 1-{tasks} -- /bin/true");
+    command::measure(
+        &cluster,
+        dir.path(),
+        &format!("perf stat -a -x, -e raw_syscalls:sys_enter -o counts -- {submit}"),
+    )?;
+    let counts = std::fs::read_to_string(dir.path().join("counts"))?;
+    let calls = counts
+        .lines()
+        .find_map(|line| line.split_once(',')?.0.parse::<f64>().ok());
+    let each = calls.with_context(|| format!("perf: {counts}"))? / f64::from(u32::try_from(tasks)?);
+    bench
+        .report
+        .add("process_task_system_calls", each, "", Better::Lower);
+    Ok(())
 }
 
 fn run_hyperqueue(tasks: usize) -> anyhow::Result<Duration> {
