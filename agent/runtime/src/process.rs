@@ -19,6 +19,7 @@ use model::nodes::RuntimeKind;
 use model::store::BoxFuture;
 
 use crate::sandbox::Sandboxes;
+use crate::sandbox::cgroup::Cgroup;
 use crate::shim::{Shims, io_error};
 use crate::usage::CgroupPaths;
 use crate::{Runtime, blocking, script};
@@ -137,7 +138,10 @@ impl Runtime for ProcessRuntime {
     }
 
     fn remove_stale(&self) -> BoxFuture<'_, Result<Vec<String>, RuntimeError>> {
-        Box::pin(self.sandboxes.kill_orphaned())
+        Box::pin(
+            self.sandboxes
+                .remove_stale(Some(Cgroup(self.config.parent_cgroup()))),
+        )
     }
 
     fn usage<'a>(

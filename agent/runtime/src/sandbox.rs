@@ -7,13 +7,14 @@
 
 pub(crate) mod cgroup;
 mod fork_server;
+mod slot;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, Permissions};
+use std::fs;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::PermissionsExt;
+
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
@@ -25,6 +26,7 @@ use model::resource::Resources;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use self::slot::{Slot, Slots};
 use crate::blocking;
 use crate::shim::{LaunchSpec, STATUS, ShimState, ShimStatus, Shims, io_error, older_attempts};
 use crate::usage::{CgroupPaths, UsageSamples};
@@ -35,16 +37,23 @@ use fork_server::ForkServer;
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Extension of the directory that is an attempt's `/tmp`.
 const TMP: &str = "tmp";
-/// Permissions of `/tmp`: writable for everybody, with the sticky bit.
-const TMP_MODE: u32 = 0o1777;
 
 /// The sandboxed attempts of a node.
 pub(crate) struct Sandboxes {
     pub(crate) shims: Shims,
     server: ForkServer,
     /// The attempts that this process has created.
-    created: Mutex<BTreeMap<AttemptRef, Arc<SandboxSpec>>>,
+    created: Mutex<BTreeMap<AttemptRef, Arc<Created>>>,
     samples: UsageSamples,
+    slots: Arc<Slots>,
+}
+
+/// An attempt that this process has created.
+struct Created {
+    spec: SandboxSpec,
+    slot: Slot,
+    /// Its status, once that cannot change.
+    exited: OnceLock<ShimStatus>,
 }
 
 /// How to start a sandboxed attempt.
@@ -54,6 +63,8 @@ pub(crate) struct SandboxSpec {
     pub(crate) limits: Resources,
     /// Maximum number of processes and threads.
     pub(crate) pids_max: u32,
+    /// Further tasks of its job may follow.
+    pub(crate) is_of_array: bool,
     /// A pidfd of the container whose namespaces it joins.
     pub(crate) container: Option<Arc<OwnedFd>>,
 }
@@ -75,6 +86,7 @@ impl Sandboxes {
             shims,
             created: Mutex::default(),
             samples: UsageSamples::default(),
+            slots: Arc::default(),
         }
     }
 
@@ -89,8 +101,8 @@ impl Sandboxes {
 
     /// The cgroup and start of a sandboxed attempt; `None` for any other.
     pub(crate) fn info(&self, attempt_dir: &AttemptDir) -> Option<SandboxInfo> {
-        if let Some(spec) = self.spec(attempt_dir) {
-            return Some(spec.info.clone());
+        if let Some(created) = self.find(attempt_dir) {
+            return Some(created.spec.info.clone());
         }
         let status = self.shims.shim(attempt_dir).launched().ok()??;
         serde_json::from_slice(&status.metadata).ok()
@@ -112,7 +124,13 @@ impl Sandboxes {
     /// # Errors
     /// [`RuntimeError::InvalidRequest`] if there is one with a newer token.
     pub(crate) async fn remove_older(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
-        for older in older_attempts(&self.attempts()?, attempt_dir)? {
+        let mut same = self.shims.launched_as(attempt_dir.attempt);
+        same.extend(
+            self.created()
+                .keys()
+                .filter(|key| key.attempt == attempt_dir.attempt),
+        );
+        for older in older_attempts(&same, attempt_dir)? {
             self.remove(&older).await?;
         }
         Ok(())
@@ -128,13 +146,21 @@ impl Sandboxes {
         spec.launch.metadata = metadata.map_err(|error| unavailable("create", &error))?;
         let oom_counter = spec.info.cgroup.oom_counter();
         spec.launch.launch.oom_counters = oom_counter.into_iter().collect();
-        let tmp = self.tmp_dir(attempt_dir);
-        let created = fs::create_dir_all(&tmp);
-        let created =
-            created.and_then(|()| fs::set_permissions(&tmp, Permissions::from_mode(TMP_MODE)));
-        created.map_err(|error| io_error(&tmp, error))?;
-        self.created()
-            .insert(attempt_dir.attempt_ref(), Arc::new(spec));
+        let slot = Slot {
+            job: attempt_dir.attempt.task.job,
+            limits: spec.limits,
+            pids_max: spec.pids_max,
+            cgroup: spec.info.cgroup.clone(),
+            tmp: self.tmp_dir(attempt_dir),
+        };
+        self.created().insert(
+            attempt_dir.attempt_ref(),
+            Arc::new(Created {
+                spec,
+                slot,
+                exited: OnceLock::new(),
+            }),
+        );
         Ok(())
     }
 
@@ -149,25 +175,41 @@ impl Sandboxes {
         if let Some(status) = shim.wait_launched().await? {
             return Ok(status);
         }
-        let spec = self.spec(attempt_dir).ok_or(RuntimeError::NotFound)?;
+        let created = self.find(attempt_dir).ok_or(RuntimeError::NotFound)?;
         // First, because the server's scope contains the cgroup.
         let connection = self.server.fork().await?;
-        let shared_spec = spec.clone();
-        let container = blocking("start", move || {
-            let spec = shared_spec;
-            let created = spec.info.cgroup.create(&spec.limits, spec.pids_max);
-            let container = spec.container.as_deref().map(OwnedFd::try_clone);
-            let result = created.and(container.transpose());
-            result.map_err(|error| unavailable("start", &error))
-        });
-        let container = container.await?;
-        shim.launch(connection, &spec.launch, attempt_dir, container)
-            .await
+        let container = created
+            .spec
+            .container
+            .as_deref()
+            .map(OwnedFd::try_clone)
+            .transpose();
+        let container = container.map_err(|error| unavailable("start", &error))?;
+        let slots = self.slots.clone();
+        let shared = created.clone();
+        let prepare = move || {
+            slots
+                .create(&shared.slot)
+                .map_err(|error| unavailable("start", &error))
+        };
+        let status = shim
+            .launch_after(
+                prepare,
+                connection,
+                &created.spec.launch,
+                attempt_dir,
+                container,
+            )
+            .await?;
+        created.remember(&status);
+        Ok(status)
     }
 
     /// Waits for the attempt to exit. Cancel safe.
     pub(crate) async fn wait(&self, attempt_dir: &AttemptDir) -> Result<ExitStatus, RuntimeError> {
-        self.shims.shim(attempt_dir).wait().await?;
+        if self.exited(attempt_dir).is_none() {
+            self.shims.shim(attempt_dir).wait().await?;
+        }
         match self.inspect(attempt_dir).await?.map(|status| status.state) {
             Some(ContainerState::Exited { exit, .. }) => Ok(exit),
             Some(_) => Err(unavailable("wait", &"the attempt was never started")),
@@ -180,8 +222,7 @@ impl Sandboxes {
         &self,
         attempt_dir: &AttemptDir,
     ) -> Result<Option<ContainerStatus>, RuntimeError> {
-        let shim = self.shims.shim(attempt_dir);
-        let state = match shim.wait_launched().await? {
+        let state = match self.wait_launched(attempt_dir).await? {
             Some(status) => {
                 if status.state == ShimState::Crashed {
                     // The kernel is killing the job, and may not have finished.
@@ -189,7 +230,7 @@ impl Sandboxes {
                 }
                 status.container_state(start_info(&status))
             }
-            None if self.spec(attempt_dir).is_some() => ContainerState::Created,
+            None if self.find(attempt_dir).is_some() => ContainerState::Created,
             None => return Ok(None),
         };
         Ok(Some(ContainerStatus {
@@ -222,7 +263,7 @@ impl Sandboxes {
         &self,
         attempt_dir: &AttemptDir,
     ) -> Result<Option<String>, RuntimeError> {
-        let status = self.shims.shim(attempt_dir).status()?;
+        let status = self.status(attempt_dir)?;
         Ok(status.and_then(ShimStatus::missing_output))
     }
 
@@ -238,7 +279,7 @@ impl Sandboxes {
             Ok(sample) => self.samples.add(attempt_dir.attempt, sample),
             Err(_) => self.samples.last(attempt_dir.attempt),
         };
-        let status = self.shims.shim(attempt_dir).status()?;
+        let status = self.status(attempt_dir)?;
         if let Some(ShimState::Exited(exit)) = status.map(|status| status.state) {
             usage.cpu_micros = usage.cpu_micros.saturating_add(exit.shim_cpu_micros);
         }
@@ -248,13 +289,23 @@ impl Sandboxes {
     /// Kills the attempt, and removes its cgroup and files. Succeeds if it does not exist.
     pub(crate) async fn remove(&self, attempt_dir: &AttemptDir) -> Result<(), RuntimeError> {
         let shim = self.shims.shim(attempt_dir);
-        let status = shim.wait_launched().await?;
+        let status = self.wait_launched(attempt_dir).await?;
+        let is_reusable = status.as_ref().is_some_and(
+            |status| matches!(&status.state, ShimState::Exited(exit) if !exit.oom_killed),
+        );
+        let reusable = self
+            .find(attempt_dir)
+            .filter(|created| is_reusable && created.spec.is_of_array);
+        let slots = self.slots.clone();
         if status.is_some_and(|it| !matches!(it.state, ShimState::Exited(_))) {
             self.force_kill(attempt_dir).await?;
             with_timeout("remove", shim.wait()).await?;
         }
         let info = self.info(attempt_dir);
         blocking("remove", move || {
+            if reusable.is_some_and(|created| slots.release(&created.slot)) {
+                return shim.remove();
+            }
             let deleted = info.map_or(Ok(()), |info| info.cgroup.delete());
             deleted.map_err(|error| unavailable("remove", &error))?;
             let tmp = shim.path(TMP);
@@ -272,9 +323,19 @@ impl Sandboxes {
     }
 
     /// Kills the attempts of an earlier node that lost this data directory. Returns their names.
-    pub(crate) async fn kill_orphaned(&self) -> Result<Vec<String>, RuntimeError> {
+    /// Also deletes idle slots, with their cgroups below `parent`.
+    pub(crate) async fn remove_stale(
+        &self,
+        parent: Option<Cgroup>,
+    ) -> Result<Vec<String>, RuntimeError> {
         let dir = self.shims.attempts_dir();
-        blocking("list", move || fork_server::kill_orphaned(&dir)).await
+        blocking("list", move || {
+            for parent in parent.iter().flat_map(Cgroup::dirs).chain([dir.clone()]) {
+                slot::remove_idle(&parent);
+            }
+            fork_server::kill_orphaned(&dir)
+        })
+        .await
     }
 
     /// Kills the job without its shim. Also kills a shim that is stuck in the start.
@@ -302,12 +363,47 @@ impl Sandboxes {
         Ok(all)
     }
 
-    fn spec(&self, attempt_dir: &AttemptDir) -> Option<Arc<SandboxSpec>> {
+    async fn wait_launched(
+        &self,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Option<ShimStatus>, RuntimeError> {
+        if let Some(status) = self.exited(attempt_dir) {
+            return Ok(Some(status));
+        }
+        // Found first, so that the status of a step is never remembered for the next one.
+        let created = self.find(attempt_dir);
+        let status = self.shims.shim(attempt_dir).wait_launched().await?;
+        if let Some((created, status)) = created.zip(status.as_ref()) {
+            created.remember(status);
+        }
+        Ok(status)
+    }
+
+    fn status(&self, attempt_dir: &AttemptDir) -> Result<Option<ShimStatus>, RuntimeError> {
+        match self.exited(attempt_dir) {
+            None => self.shims.shim(attempt_dir).status(),
+            exited => Ok(exited),
+        }
+    }
+
+    fn exited(&self, attempt_dir: &AttemptDir) -> Option<ShimStatus> {
+        self.find(attempt_dir)?.exited.get().cloned()
+    }
+
+    fn find(&self, attempt_dir: &AttemptDir) -> Option<Arc<Created>> {
         self.created().get(&attempt_dir.attempt_ref()).cloned()
     }
 
-    fn created(&self) -> MutexGuard<'_, BTreeMap<AttemptRef, Arc<SandboxSpec>>> {
+    fn created(&self) -> MutexGuard<'_, BTreeMap<AttemptRef, Arc<Created>>> {
         self.created.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Created {
+    fn remember(&self, status: &ShimStatus) {
+        if matches!(status.state, ShimState::Exited(_)) {
+            self.exited.get_or_init(|| status.clone());
+        }
     }
 }
 

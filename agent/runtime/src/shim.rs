@@ -4,6 +4,7 @@
 
 mod connection;
 pub(crate) mod container;
+mod group_sync;
 mod launch;
 pub mod session;
 mod state;
@@ -20,6 +21,7 @@ use std::time::Duration;
 use agent_core::attempt_dir::{self, AttemptDir};
 use agent_core::container::Signal;
 use agent_core::runtime_error::RuntimeError;
+use model::AttemptId;
 use model::jobs::assignment::AttemptRef;
 use model::{FencingToken, Millis};
 use shim::deadline::{self, Deadlines};
@@ -57,12 +59,17 @@ struct ShimsDir {
     /// path of a socket may have only 107 bytes.
     attempts: File,
     lease: File,
+    /// The attempts that have a status file.
+    launched: Mutex<BTreeSet<AttemptRef>>,
+    /// Makes new status files durable.
+    syncs: group_sync::GroupSync,
 }
 
 /// The shim of one attempt, which may not exist yet.
 #[derive(Clone, Debug)]
 pub struct Shim {
     shims: Shims,
+    attempt: AttemptRef,
     /// Name of its files, without extension.
     name: String,
 }
@@ -88,10 +95,14 @@ impl Shims {
                 path: path.canonicalize()?,
                 attempts: File::open(attempts)?,
                 lease,
+                launched: Mutex::default(),
+                syncs: Default::default(),
             })
         };
         let dir = open().map_err(|error| io_error(path, error))?;
-        Ok(Shims(Arc::new(dir)))
+        let shims = Shims(Arc::new(dir));
+        shims.launched().extend(shims.list()?);
+        Ok(shims)
     }
 
     /// The absolute path of the directory.
@@ -150,8 +161,28 @@ impl Shims {
         let name = attempt_dir::name(attempt_ref.attempt);
         Shim {
             shims: self.clone(),
+            attempt: attempt_ref,
             name: format!("{name}-{}", attempt_ref.fencing_token),
         }
+    }
+
+    /// The fencing tokens with which an attempt was launched and not removed. Reads no directory.
+    pub(crate) fn launched_as(&self, attempt: AttemptId) -> BTreeSet<AttemptRef> {
+        let with_token = |token| AttemptRef {
+            attempt,
+            fencing_token: FencingToken(token),
+        };
+        self.launched()
+            .range(with_token(0)..=with_token(u64::MAX))
+            .copied()
+            .collect()
+    }
+
+    fn launched(&self) -> std::sync::MutexGuard<'_, BTreeSet<AttemptRef>> {
+        self.0
+            .launched
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The attempts that were launched and not removed. Blocking.
@@ -233,6 +264,7 @@ impl Shim {
             let path = self.path(extension);
             ignore_missing(fs::remove_file(&path)).map_err(|error| io_error(&path, error))?;
         }
+        self.shims.launched().remove(&self.attempt);
         Ok(())
     }
 }

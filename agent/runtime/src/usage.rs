@@ -4,7 +4,7 @@
 //! the few that it needs, because every task is sampled at its end. Reading a deleted cgroup is an
 //! error, never a sample of zeros.
 
-mod files;
+pub(crate) mod files;
 pub mod gpus;
 mod network;
 pub(crate) mod oom;

@@ -35,11 +35,15 @@ pub struct Fixture {
 
 impl Fixture {
     pub fn new() -> Fixture {
+        Fixture::below(std::env::temp_dir())
+    }
+
+    pub fn below(parent: impl AsRef<Path>) -> Fixture {
         assert!(
             nix::unistd::geteuid().is_root(),
             "these tests create namespaces: run them as root"
         );
-        let dir = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir_in(parent).unwrap();
         let node =
             NODES.fetch_add(1, Ordering::Relaxed) * 1_000_000 + u64::from(std::process::id());
         let config = ProcessConfig::new(dir.path(), ClusterId([0x7e; 16]), NodeId(node));

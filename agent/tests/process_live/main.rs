@@ -8,6 +8,7 @@ mod inheritance;
 mod nested_volumes;
 mod orphans;
 mod recovery;
+mod slots;
 mod temporary_files;
 
 use std::time::{Duration, Instant};

@@ -126,7 +126,7 @@ impl DockerRuntime {
             let labels: Vec<String> = labels.iter().map(|(k, v)| format!("{k}={v}")).collect();
             own_labels.iter().all(|label| labels.contains(label))
         };
-        let mut removed = self.warm.sandboxes.kill_orphaned().await?;
+        let mut removed = self.warm.sandboxes.remove_stale(None).await?;
         for (name, labels) in self.engine.list_by_label(data_dir_labels).await? {
             let is_stale = if is_own(&labels) {
                 Box::pin(self.warm.remove_if_stale(&name)).await;

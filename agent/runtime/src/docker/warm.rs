@@ -230,6 +230,7 @@ impl DockerRuntime {
             info: SandboxInfo { cgroup, start_info },
             limits,
             pids_max: self.config.pids_max,
+            is_of_array: assignment.array.is_some(),
             container: Some(container.pidfd.clone()),
         })
     }

@@ -46,10 +46,15 @@ impl ProcessConfig {
 
     /// The attempt's cgroup, relative to the root of every hierarchy.
     pub fn cgroup_path(&self, attempt_dir: &AttemptDir) -> String {
-        let in_scope = |scope| format!("{}/{scope}", systemd::PARENT_SLICE);
-        let parent = self.scope().map_or_else(|| self.cgroup.clone(), in_scope);
+        let parent = self.parent_cgroup();
         let (name, token) = (attempt_dir.name(), attempt_dir.fencing_token);
         format!("{parent}/{name}-{token}")
+    }
+
+    /// The parent of the cgroups of all attempts.
+    pub(super) fn parent_cgroup(&self) -> String {
+        let in_scope = |scope| format!("{}/{scope}", systemd::PARENT_SLICE);
+        self.scope().map_or_else(|| self.cgroup.clone(), in_scope)
     }
 
     /// The systemd scope of all attempts; `None` without scopes.

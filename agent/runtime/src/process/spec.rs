@@ -165,6 +165,7 @@ pub(super) fn sandbox_spec(
         info: SandboxInfo { cgroup, start_info },
         limits: assignment.spec.resources,
         pids_max: config.pids_max,
+        is_of_array: assignment.array.is_some(),
         container: None,
     })
 }

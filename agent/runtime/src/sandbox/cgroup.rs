@@ -20,6 +20,7 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
 use crate::shim::ignore_missing;
+use crate::usage::files;
 use crate::usage::{CgroupPaths, UsageError, cgroup_error};
 
 /// The kernel's default period of the CPU quota, in microseconds.
@@ -32,6 +33,8 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 const CONTROLLERS_V1: [&str; 6] = ["cpu", "cpuacct", "memory", "pids", "blkio", "freezer"];
 /// The controllers of v2 that are enabled for an attempt.
 const CONTROLLERS_V2: [&str; 4] = ["cpu", "memory", "pids", "io"];
+/// What may stay charged to a cgroup that is used again. The kernel charges 256 KiB at a time.
+const LEFT_BYTES_MAX: u64 = 1 << 20;
 /// The child of a cgroup that holds the processes that belong to no attempt.
 const SUPERVISOR: &str = "supervisor";
 
@@ -55,19 +58,55 @@ impl Cgroup {
     }
 
     /// Creates the cgroup with a CPU quota, memory without swap, and a number of processes.
-    pub(crate) fn create(&self, limits: &Resources, processes: u32) -> io::Result<()> {
-        for dir in self.dirs() {
-            create_readable_dir(&dir).map_err(|error| with_path(&dir, &error))?;
+    /// Takes the directories of `idle`, which has the same limits, as far as they can be reset.
+    /// Returns true if it has taken all.
+    pub(crate) fn create(
+        &self,
+        limits: &Resources,
+        processes: u32,
+        idle: Option<&Cgroup>,
+    ) -> io::Result<bool> {
+        let mut created = Vec::new();
+        for hierarchy in HIERARCHIES
+            .iter()
+            .filter(|hierarchy| hierarchy.has_attempt_cgroups())
+        {
+            let dir = hierarchy.root.join(&self.0);
+            let old = idle.map(|idle| hierarchy.root.join(&idle.0));
+            if !old.is_some_and(|old| hierarchy.reset(&old) && fs::rename(old, &dir).is_ok()) {
+                create_readable_dir(&dir).map_err(|error| with_path(&dir, &error))?;
+                created.push(hierarchy);
+            }
         }
         if is_unified() {
             self.enable_controllers();
         }
-        let signed = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
+        // This also gives back what an earlier task has used of the current period.
         let quota = signed(limits.cpu.0.saturating_mul(PERIOD_MICROS / 1_000));
         let cpu = self.controller("cpu", CpuController::new)?;
         cpu.set_cfs_quota(quota).map_err(cgroup_error)?;
 
-        let bytes = signed(limits.memory.0);
+        if created.iter().any(|hierarchy| hierarchy.has("memory")) {
+            self.limit_memory(signed(limits.memory.0))?;
+        }
+        if created.iter().any(|hierarchy| hierarchy.has("pids")) {
+            self.controller("pids", PidController::new)?
+                .set_pid_max(MaxValue::Value(processes.into()))
+                .map_err(cgroup_error)?;
+        }
+        Ok(created.is_empty())
+    }
+
+    /// Renames it within its parent, which only v1 can. Returns true on success.
+    pub(crate) fn rename(&self, to: &Cgroup) -> bool {
+        !is_unified()
+            && self
+                .dirs()
+                .zip(to.dirs())
+                .all(|(old, new)| fs::rename(old, new).is_ok())
+    }
+
+    fn limit_memory(&self, bytes: i64) -> io::Result<()> {
         let memory = self.controller("memory", MemController::new)?;
         memory.set_limit(bytes).map_err(cgroup_error)?;
         // v2 limits swap alone, and v1 the sum of memory and swap.
@@ -83,9 +122,7 @@ impl Cgroup {
             return Err(cgroup_error(error));
         }
 
-        let pids = self.controller("pids", PidController::new)?;
-        pids.set_pid_max(MaxValue::Value(processes.into()))
-            .map_err(cgroup_error)
+        Ok(())
     }
 
     /// Its directories, one for each hierarchy in which attempts have their own cgroup.
@@ -193,18 +230,51 @@ impl Cgroup {
 
     /// Opens a controller without reading the mount table, which `Cgroup::load` would do.
     fn controller<C>(&self, name: &str, new: fn(PathBuf, PathBuf, bool) -> C) -> io::Result<C> {
-        let has_controller = |hierarchy: &&Hierarchy| {
-            is_unified() || hierarchy.controllers.iter().any(|own| own == name)
-        };
-        let Hierarchy { root, .. } = HIERARCHIES.iter().find(has_controller).ok_or_else(|| {
-            let reason = format!("the kernel has no cgroup controller `{name}`");
-            io::Error::new(ErrorKind::NotFound, reason)
-        })?;
+        let Hierarchy { root, .. } = HIERARCHIES
+            .iter()
+            .find(|hierarchy| hierarchy.has(name))
+            .ok_or_else(|| {
+                let reason = format!("the kernel has no cgroup controller `{name}`");
+                io::Error::new(ErrorKind::NotFound, reason)
+            })?;
         Ok(new(root.join(&self.0), root.clone(), is_unified()))
     }
 }
 
 impl Hierarchy {
+    fn has(&self, controller: &str) -> bool {
+        self.controllers.is_empty() || self.controllers.iter().any(|own| own == controller)
+    }
+
+    /// Makes an empty cgroup of v1 count like a new one. Returns false if that is not possible.
+    fn reset(&self, dir: &Path) -> bool {
+        let clear = |name| fs::write(dir.join(name), "0").is_ok();
+        let text = |name| {
+            files::text(&dir.join(name))
+                .ok()
+                .flatten()
+                .unwrap_or_default()
+        };
+        let number = |name| files::number(&dir.join(name));
+        !is_unified()
+            && self
+                .controllers
+                .iter()
+                .all(|controller| match controller.as_str() {
+                    "cpu" => true,
+                    "cpuacct" => clear("cpuacct.usage"),
+                    "memory" => {
+                        matches!(number("memory.usage_in_bytes"), Ok(Some(..=LEFT_BYTES_MAX)))
+                            && clear("memory.max_usage_in_bytes")
+                    }
+                    // The peak cannot be reset, but every task reaches 1. Older kernels have none.
+                    "pids" => matches!(number("pids.peak"), Ok(None | Some(..=1))),
+                    "blkio" => matches!(files::service_bytes(dir), Ok((0, 0))),
+                    "freezer" => text("freezer.state").trim() == "THAWED",
+                    _ => false,
+                })
+    }
+
     fn has_attempt_cgroups(&self) -> bool {
         let is_own = |controller: &String| CONTROLLERS_V1.contains(&controller.as_str());
         self.controllers.is_empty() || self.controllers.iter().any(is_own)
@@ -263,4 +333,8 @@ fn retry(mut attempt: impl FnMut() -> io::Result<()>) -> io::Result<()> {
 
 fn with_path(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
+fn signed(value: u64) -> i64 {
+    i64::try_from(value).unwrap_or(i64::MAX)
 }

@@ -120,6 +120,19 @@ impl Shim {
     /// [`RuntimeError::Io`], [`RuntimeError::TimedOut`]. Errors of the shim are in the status.
     pub async fn launch(
         &self,
+        connection: Connection,
+        spec: &LaunchSpec,
+        attempt_dir: &AttemptDir,
+        namespaces: Option<OwnedFd>,
+    ) -> Result<ShimStatus, RuntimeError> {
+        self.launch_after(|| Ok(()), connection, spec, attempt_dir, namespaces)
+            .await
+    }
+
+    /// Like [`Shim::launch`], but first calls `prepare` on the thread that creates the files.
+    pub(crate) async fn launch_after(
+        &self,
+        prepare: impl FnOnce() -> Result<(), RuntimeError> + Send + 'static,
         mut connection: Connection,
         spec: &LaunchSpec,
         attempt_dir: &AttemptDir,
@@ -128,9 +141,16 @@ impl Shim {
         let (shim, attempt_dir) = (self.clone(), attempt_dir.clone());
         let (deadlines, metadata) = (spec.deadlines(), spec.metadata.clone());
         let files = blocking("start", move || {
+            prepare()?;
             shim.create_files(&attempt_dir, deadlines, metadata)
         });
         let files = files.await?;
+        let shims = self.shims.clone();
+        self.shims
+            .0
+            .syncs
+            .run(blocking("start", move || shims.sync()))
+            .await?;
         let launch = async {
             if let Some(files) = files {
                 let files = LaunchFiles {
@@ -192,6 +212,7 @@ impl Shim {
         else {
             return Ok(None);
         };
+        self.shims.launched().insert(self.attempt);
         let dir = &self.shims.0;
         let output = |path: PathBuf| create_output(&path).map_err(|error| io_error(&path, error));
         let files = LaunchFiles {
@@ -204,7 +225,7 @@ impl Shim {
             stderr: output(attempt_dir.stderr())?,
             namespaces: None,
         };
-        dir.attempts.sync_all().map_err(state_error)?;
+
         Ok(Some(files))
     }
 

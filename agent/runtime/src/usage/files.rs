@@ -47,7 +47,7 @@ pub(super) fn check_exists(dir: &Path) -> Result<(), UsageError> {
 }
 
 /// Reads a file; `None` if the kernel does not provide it.
-pub(super) fn text(path: &Path) -> Result<Option<String>, UsageError> {
+pub(crate) fn text(path: &Path) -> Result<Option<String>, UsageError> {
     match read(path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -73,7 +73,7 @@ fn read(path: &Path) -> io::Result<String> {
 }
 
 /// Reads a file with one number; `None` if it is missing or contains `max`.
-pub(super) fn number(path: &Path) -> Result<Option<u64>, UsageError> {
+pub(crate) fn number(path: &Path) -> Result<Option<u64>, UsageError> {
     Ok(text(path)?.and_then(|text| text.trim().parse().ok()))
 }
 
@@ -122,7 +122,7 @@ pub(super) fn io_stat(path: &Path) -> Result<(u64, u64), UsageError> {
 
 /// Bytes read and written with v1, from lines of `8:0 Read 1` per device and operation. Uses the
 /// throttling layer's files, because the I/O scheduler's are empty with most schedulers.
-pub(super) fn service_bytes(dir: &Path) -> Result<(u64, u64), UsageError> {
+pub(crate) fn service_bytes(dir: &Path) -> Result<(u64, u64), UsageError> {
     let name = "blkio.throttle.io_service_bytes_recursive";
     let fallback_name = "blkio.throttle.io_service_bytes";
     let text = match text(&dir.join(name))? {

@@ -30,14 +30,18 @@ pub(crate) struct ResultFiles {
 pub(crate) fn read(attempt_dir: &AttemptDir, meta: &AttemptMeta) -> ResultFiles {
     let work = attempt_dir.work();
     let mut files = ResultFiles::default();
+    // Most jobs write none, and each read as the user starts a thread.
+    let exists = |name: &str| work.join(name).symlink_metadata().is_ok();
+    if ![SUMMARY_FILE, ERROR_FILE, RESULT_FILE]
+        .into_iter()
+        .any(exists)
+    {
+        return files;
+    }
     let Ok(root) = meta.ids().and_then(|ids| Root::open(&work, ids)) else {
         return files;
     };
-    // Most jobs write none, and each read as the user starts a thread.
-    let read = |name: &str| {
-        let exists = work.join(name).symlink_metadata().is_ok();
-        exists.then(|| read_start(&root, name))
-    };
+    let read = |name: &str| exists(name).then(|| read_start(&root, name));
     let content = |name| read(name)?.ok().filter(|bytes| !bytes.is_empty());
     files.results.has_summary = content(SUMMARY_FILE).is_some();
     files.error = content(ERROR_FILE).map(|bytes| first_line(&String::from_utf8_lossy(&bytes)));

@@ -374,8 +374,14 @@ impl AttemptRunner {
             if let Some(requested_at) = requested_at {
                 self.keep_launch_deadlines(requested_at);
             }
-            self.save().await?;
-            self.report_start(started);
+            // If a task has exited already, the record of that follows, and includes the start.
+            let spec = &self.assignment.spec;
+            let is_plain_task =
+                self.assignment.array.is_some() && spec.staging.is_none() && spec.main_step() == 0;
+            if !is_plain_task || !self.has_shim_exited() {
+                self.save().await?;
+                self.report_start(started);
+            }
         }
         if !self.assignment.spec.secrets.is_empty() {
             // The running container has a mount of its own, and is never started again.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::mpsc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use agent_core::lease_deadline::PersistedLease;
 use agent_core::progress::PersistedAttempt;
@@ -17,6 +17,9 @@ use super::record::{ASSIGNMENTS, META, PROGRESS, encode_record};
 
 /// Maximum number of writes per commit.
 const BATCH_MAX: usize = 1_024;
+/// After a commit with this many writes, the next one waits at least this long.
+const BUSY_WRITES: usize = 3;
+const BUSY_PAUSE: Duration = Duration::from_millis(4);
 
 /// A change of one record.
 pub(super) enum Write {
@@ -54,6 +57,11 @@ impl DbWriter {
             let result = self.commit(&batch);
             let duration = started.elapsed();
             let is_single = batch.len() == 1;
+            let pause = if batch.len() >= BUSY_WRITES {
+                duration.max(BUSY_PAUSE)
+            } else {
+                duration
+            };
             let failed = result.is_err();
             for (_, reply) in batch {
                 let result = match &result {
@@ -68,7 +76,7 @@ impl DbWriter {
             }
             if !is_single {
                 // Under load, wait as long as the last commit took, to collect a larger batch.
-                std::thread::sleep(duration);
+                std::thread::sleep(pause);
             }
         }
     }

@@ -1,0 +1,159 @@
+//! Slots: the cgroups and the directory for temporary files, which a task passes on to the next
+//! task of its array.
+//!
+//! They are renamed, so each path still belongs to one attempt, and a late signal cannot reach the
+//! next one. What cannot be reset is created again. Idle slots may be deleted at any time.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use model::JobId;
+use model::resource::Resources;
+
+use super::cgroup::Cgroup;
+
+/// How long a slot waits for the next task.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The extension of the directories of idle slots.
+const IDLE: &str = "idle";
+/// Permissions of `/tmp`: writable for everybody, with the sticky bit.
+const TMP_MODE: u32 = 0o1777;
+/// A larger directory once had many files, and would count against the next disk limit.
+const EMPTY_DIRECTORY_BYTES_MAX: u64 = 4 << 10;
+
+/// The idle slots of a node.
+#[derive(Default)]
+pub(super) struct Slots(Mutex<State>);
+
+/// The slot of an attempt.
+pub(super) struct Slot {
+    pub(super) job: JobId,
+    pub(super) limits: Resources,
+    pub(super) pids_max: u32,
+    pub(super) cgroup: Cgroup,
+    pub(super) tmp: PathBuf,
+}
+
+#[derive(Default)]
+struct State {
+    idle: Vec<Idle>,
+    is_expiring: bool,
+}
+
+/// A slot without an attempt. Dropping it deletes what the next task has not taken.
+struct Idle {
+    slot: Slot,
+    since: Instant,
+    is_used_up: bool,
+}
+
+impl Slots {
+    /// Creates a slot, from an idle one if possible. Blocking.
+    pub(super) fn create(&self, slot: &Slot) -> io::Result<()> {
+        let mut idle = {
+            let all = &mut self.state().idle;
+            all.iter()
+                .position(|idle| idle.slot.is_like(slot))
+                .map(|index| all.remove(index))
+        };
+        let old = idle.as_ref().map(|idle| &idle.slot);
+        let has_tmp = old.is_some_and(|old| fs::rename(&old.tmp, &slot.tmp).is_ok());
+        if !has_tmp {
+            fs::create_dir_all(&slot.tmp)?;
+            fs::set_permissions(&slot.tmp, Permissions::from_mode(TMP_MODE))?;
+        }
+        let has_cgroup =
+            slot.cgroup
+                .create(&slot.limits, slot.pids_max, old.map(|old| &old.cgroup))?;
+        if let Some(idle) = &mut idle {
+            idle.is_used_up = has_tmp && has_cgroup;
+        }
+        Ok(())
+    }
+
+    /// Keeps the slot of a task whose processes have all exited. Returns false if the caller must
+    /// delete a part that has kept its name. Blocking.
+    pub(super) fn release(self: &Arc<Self>, slot: &Slot) -> bool {
+        let renamed = Slot {
+            cgroup: Cgroup(format!("{}.{IDLE}", slot.cgroup.0)),
+            tmp: slot.tmp.with_extension(IDLE),
+            ..*slot
+        };
+        let has_tmp = is_empty(&slot.tmp) && fs::rename(&slot.tmp, &renamed.tmp).is_ok();
+        let has_cgroup = slot.cgroup.rename(&renamed.cgroup);
+        let mut state = self.state();
+        state.idle.push(Idle {
+            slot: renamed,
+            since: Instant::now(),
+            is_used_up: false,
+        });
+        if !std::mem::replace(&mut state.is_expiring, true) {
+            let slots = self.clone();
+            tokio::task::spawn_blocking(move || slots.expire());
+        }
+        has_tmp && has_cgroup
+    }
+
+    /// Runs as long as there are idle slots.
+    fn expire(&self) {
+        let mut is_expiring = true;
+        while is_expiring {
+            std::thread::sleep(IDLE_TIMEOUT);
+            let mut state = self.state();
+            let expired = Vec::from_iter(
+                state
+                    .idle
+                    .extract_if(.., |idle| idle.since.elapsed() >= IDLE_TIMEOUT),
+            );
+            is_expiring = !state.idle.is_empty();
+            state.is_expiring = is_expiring;
+            drop(state);
+            drop(expired);
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Slot {
+    fn is_like(&self, other: &Slot) -> bool {
+        self.job == other.job
+            && self.limits == other.limits
+            && self.pids_max == other.pids_max
+            && Path::new(&self.cgroup.0).parent() == Path::new(&other.cgroup.0).parent()
+    }
+}
+
+impl Drop for Idle {
+    fn drop(&mut self) {
+        if !self.is_used_up {
+            for dir in self.slot.cgroup.dirs().chain([self.slot.tmp.clone()]) {
+                // What remains is found by `remove_idle`.
+                let _ = fs::remove_dir(dir);
+            }
+        }
+    }
+}
+
+/// Deletes the idle slots in a directory, which a killed `goagent` may have left. Blocking.
+pub(super) fn remove_idle(parent: &Path) {
+    for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
+        if entry.path().extension().is_some_and(|end| end == IDLE) {
+            // A task may have taken it meanwhile.
+            let _ = fs::remove_dir(entry.path());
+        }
+    }
+}
+
+fn is_empty(dir: &Path) -> bool {
+    fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_none())
+        && dir
+            .metadata()
+            .is_ok_and(|dir| dir.len() <= EMPTY_DIRECTORY_BYTES_MAX)
+}

@@ -1,0 +1,135 @@
+//! Tasks of an array that follow each other in one slot.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use model::FencingToken;
+use model::jobs::attempt::{ExitStatus, Usage};
+use model::unit::Bytes;
+use runtime::Runtime;
+
+use crate::fixture::{Fixture, TEST_TIMEOUT, argv, with_spec};
+
+/// Tries to begin a task before the slot of the last one expires.
+const TRIES: u64 = 20;
+
+struct Ran {
+    exit: ExitStatus,
+    usage: Usage,
+    output: String,
+    cgroups: Vec<PathBuf>,
+    inodes: Vec<u64>,
+}
+
+async fn run(fixture: &Fixture, token: u64, mib: u64, line: &str) -> Ran {
+    let mut task = with_spec(argv(1, &["sh", "-c", line]), |spec| {
+        spec.resources.memory = Bytes::mebi(mib)
+    });
+    task.array = Some(Default::default());
+    task.fencing_token = FencingToken(token);
+    let dir = fixture.start(&task).await;
+    let exit = fixture.wait_exit(&dir).await;
+    let cgroups = fixture.cgroups(&dir);
+    let ran = Ran {
+        exit,
+        usage: fixture.runtime.usage(&dir).await.unwrap(),
+        output: std::fs::read_to_string(dir.stdout()).unwrap(),
+        inodes: cgroups
+            .iter()
+            .map(|dir| dir.metadata().unwrap().ino())
+            .collect(),
+        cgroups,
+    };
+    fixture.remove_and_verify(&dir).await;
+    ran
+}
+
+fn allocate(mib: u64) -> String {
+    format!("exec dd if=/dev/zero of=/dev/null bs={mib}M count=50")
+}
+
+#[tokio::test]
+async fn task_inherits_no_usage_and_no_files() {
+    let fixture = Fixture::new();
+    let is_v2 = Path::new("/sys/fs/cgroup/cgroup.controllers").exists();
+    let heavy = format!("echo >/tmp/left | cat | cat; {}", allocate(60));
+    for round in 0..TRIES {
+        let first = run(&fixture, 2 * round, 128, &heavy).await;
+        let second = run(&fixture, 2 * round + 1, 128, "exec ls /tmp").await;
+        assert!(
+            first.usage.memory_peak > Bytes::mebi(50),
+            "{:?}",
+            first.usage
+        );
+        assert!(
+            second.usage.memory_peak < Bytes::mebi(10),
+            "{:?}",
+            second.usage
+        );
+        assert!(second.usage.cpu_micros < first.usage.cpu_micros);
+        assert!(second.usage.processes_peak <= 1);
+        assert!(!second.output.contains("left"));
+        let memory = first
+            .cgroups
+            .iter()
+            .position(|dir| dir.starts_with("/sys/fs/cgroup/memory"));
+        if is_v2 || memory.is_some_and(|index| first.inodes[index] == second.inodes[index]) {
+            return;
+        }
+    }
+    panic!("no cgroup was used again");
+}
+
+#[tokio::test]
+async fn empty_tmp_is_passed_on() {
+    // In `/tmp`, the path of the job directory would leave directories there.
+    let fixture = Fixture::below("/var/lib");
+    let mut earlier = String::new();
+    for token in 1..TRIES {
+        let ran = run(
+            &fixture,
+            token,
+            32,
+            "touch /tmp/a && rm /tmp/a && stat -c '%a %i %w' /tmp",
+        )
+        .await;
+        assert!(ran.output.starts_with("1777 "), "{}", ran.output);
+        if ran.output == earlier {
+            return;
+        }
+        earlier = ran.output;
+    }
+    panic!("no directory was used again");
+}
+
+#[tokio::test]
+async fn task_has_its_own_limit_and_the_last_leaves_nothing() {
+    let fixture = Fixture::new();
+    let steps = [
+        (32, 1, false),
+        (32, 60, true),
+        (32, 1, false),
+        (128, 60, false),
+    ];
+    let mut idle = Vec::new();
+    for (token, (limit, used, is_killed)) in (1..).zip(steps) {
+        let ran = run(&fixture, token, limit, &allocate(used)).await;
+        assert_eq!(ran.exit.oom_killed, is_killed, "task {token}");
+        idle.extend(ran.cgroups.iter().map(|dir| dir.with_extension("idle")));
+    }
+    let began = Instant::now();
+    while let Some(dir) = idle.iter().find(|dir| dir.exists()) {
+        assert!(began.elapsed() < TEST_TIMEOUT, "{dir:?} stays");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    // As a killed agent leaves them.
+    let left = [
+        idle.remove(0),
+        fixture.config.shims.join("attempts/1-0-1-1.idle"),
+    ];
+    left.iter()
+        .for_each(|dir| std::fs::create_dir(dir).unwrap());
+    fixture.restarted().remove_stale().await.unwrap();
+    assert!(!left.iter().any(|dir| dir.exists()));
+}
