@@ -2,6 +2,7 @@
 
 pub mod rows;
 
+use api_types::files::upload::Upload;
 use api_types::jobs::request::JobRequest;
 use api_types::jobs::{Job, JobRef, JobState};
 
@@ -37,12 +38,17 @@ pub enum Refusal {
     NoTasks(&'static str),
     /// See [`check_dependency`].
     DependencyFailed,
+    /// The environment with which the job has run was removed, and built again.
+    EnvironmentRebuilt,
 }
 
 impl Refusal {
     /// The reason in words.
     pub fn message(self, id: JobRef) -> String {
         match self {
+            Refusal::EnvironmentRebuilt => {
+                format!("the environment of job {id} was built again, and its versions may differ")
+            }
             Refusal::NoRequest => "the response contains no job request".into(),
             Refusal::PartOfGang => format!("the tasks of job {id} run only together"),
             Refusal::IndicesAndStates => "--failed and --cancelled apply to a whole job".into(),
@@ -138,4 +144,15 @@ fn tasks_by_state(job: &Job, selection: &Selection) -> Result<Option<String>, Re
         Some(_) | None if selection.failed => Err(Refusal::NoTasks("failed")),
         Some(_) | None => Err(Refusal::NoTasks("cancelled")),
     }
+}
+
+/// Checks that a rerun gets the packages with which the job has run.
+///
+/// # Errors
+/// [`Refusal::EnvironmentRebuilt`].
+pub fn check_environment(job: &Job, environment: &Upload) -> Result<(), Refusal> {
+    if job.started_at.is_some() && environment.build != job.environment_build {
+        return Err(Refusal::EnvironmentRebuilt);
+    }
+    Ok(())
 }

@@ -81,11 +81,7 @@ pub async fn rerun(session: &Session, args: Rerun) -> Result<u8, CliError> {
             .request_json(&Request::get(format!("/uploads/{environment}")))
             .await
             .map_err(|error| error.hint(BUILD_AGAIN))?;
-        if job.started_at.is_some() && upload.build != job.environment_build {
-            let message =
-                format!("the environment of job {id} was built again, and its versions may differ");
-            return Err(CliError::new(ErrorKind::Conflict, message).hint(BUILD_AGAIN));
-        }
+        rerun::check_environment(&job, &upload).map_err(refused)?;
     }
     let kept = [
         ("upload", "files", !request.uploads.is_empty()),
@@ -225,6 +221,9 @@ fn check_script(session: &Session, request: &JobRequest) -> Result<(), CliError>
 fn refused(refusal: Refusal, id: JobRef) -> CliError {
     let message = refusal.message(id);
     match refusal {
+        Refusal::EnvironmentRebuilt => {
+            CliError::new(ErrorKind::Conflict, message).hint(BUILD_AGAIN)
+        }
         Refusal::NoRequest => CliError::failed(message),
         Refusal::PartOfGang => CliError::usage(message)
             .field("JOB")

@@ -203,12 +203,17 @@ async fn run_again(
     let refused = |refusal: Refusal| {
         let error = conflict(refusal.message(whole.into()));
         match refusal {
+            Refusal::EnvironmentRebuilt => error.hint("to run it anyway, copy it to a new job"),
             Refusal::DependencyFailed => error.hint("copy it to a new job, and change that there"),
             _ => error,
         }
     };
     let mut request = rerun::request(&job, &selection).map_err(refused)?;
     rerun::check_dependency(&job, &request).map_err(refused)?;
+    if let Some(id) = &request.environment {
+        let environment = session.api.get(&["uploads", id]).json().await?;
+        rerun::check_environment(&job, &environment).map_err(refused)?;
+    }
     let memory = parse_field("Memory", form.memory.as_deref(), parse::memory)?;
     let time = parse_field("Time limit", form.time.as_deref(), parse::positive_seconds)?;
     request.memory_bytes = memory.or(request.memory_bytes);

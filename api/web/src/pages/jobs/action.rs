@@ -226,6 +226,10 @@ async fn run_again(session: &Session, id: u64, options: &Options) -> Result<Outc
     let refused = |refusal: Refusal| Error::bad_request(refusal.message(id.into()));
     let request = rerun::request(&job, &selection).map_err(refused)?;
     rerun::check_dependency(&job, &request).map_err(refused)?;
+    if let Some(id) = &request.environment {
+        let environment = session.api.get(&["uploads", id]).json().await?;
+        rerun::check_environment(&job, &environment).map_err(refused)?;
+    }
     let call = session.api.post(&["jobs"]).body(&request);
     let call = call.header(IDEMPOTENCY_KEY, format!("rerun-{id}-{}", options.key));
     let submitted: SubmitResponse = call.json().await?;
