@@ -133,8 +133,8 @@ class Site:
         done = self.run_goctl(user, *args, code=code, **options)
         return (done.stderr if code else done.stdout).strip()
 
-    def run_goctl(self, user, *args, input="", code=0, programs=None, cwd=None):
-        env = self.env | {
+    def goctl_env(self, user):
+        return self.env | {
             "HOME": str(self.root),
             "GOCTL_SERVER": ",".join(
                 f"https://127.0.0.1:{self.ports[head]}" for head in self.heads
@@ -142,10 +142,12 @@ class Site:
             "GOCTL_TOKEN": self.tokens[user],
             "GOCTL_CA_FILE": str(self.root / "head1/tls/ca.crt"),
         }
+
+    def run_goctl(self, user, *args, input="", code=0, programs=None, cwd=None):
         argv = [(programs or self.programs) / "goctl", *map(str, args)]
         done = subprocess.run(
             argv,
-            env=env,
+            env=self.goctl_env(user),
             cwd=cwd or self.root,
             input=input,
             capture_output=True,

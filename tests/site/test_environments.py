@@ -14,6 +14,7 @@ import pytest
 from lab import PROGRAMS, SMALL, Lab, docker
 from nodes import PASSWORD
 from package_server import CHANNEL, INDEX, PackageServer
+from support.processes import wait_until
 
 IMAGE = "godocker/python:3"
 CONDA = Path(os.environ["GODOCKER_CACHE"], "conda")
@@ -337,6 +338,15 @@ def test_bad_file_is_refused_before_anything_is_submitted(lab, name):
     before = lab.goctl("alice", "ps", "--all", "-o", "name")
     assert message in run_refused(lab, write(lab, name, text))
     assert lab.goctl("alice", "ps", "--all", "-o", "name") == before
+
+
+def test_long_key_of_a_lock_file_is_not_repeated(lab):
+    """As headers of tables, these keys would take 100 MB on the head, and be refused."""
+    text = 'version = 1\nrequires-python = ">=3"\npackage = []\n'
+    text += "k" * 10_000 + " = [" + "{}," * 10_000 + "]"
+    build = lab.api("alice", "POST", "/environments", {"name": "uv.lock", "content": text})["build"]
+    assert len(str(lab.job(build))) < 1_000_000
+    wait_until(lambda: lab.job(build).get("finished_at"), "the build has ended")
 
 
 def test_jobs_without_an_image(lab, request):

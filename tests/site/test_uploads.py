@@ -6,13 +6,16 @@ import io
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import socket
 import ssl
+import subprocess
 import tarfile
 import threading
 import urllib.request
+from pathlib import Path
 
 import pytest
 
@@ -22,6 +25,7 @@ from support.processes import wait_until
 
 SMALL = ["--cpu", "0.2", "--mem", "64M"]
 HEADS = ["head1", "head2", "head3"]
+READERS = 6
 
 
 @contextlib.contextmanager
@@ -39,6 +43,10 @@ def site():
         site.join("process1")
         site.wait_ready()
         yield site
+
+
+def voters(site):
+    return sum(member["voter"] for member in site.api("admin", "GET", "/raft")["members"])
 
 
 def write(folder, files):
@@ -240,11 +248,7 @@ def test_upload_survives_its_head_and_a_restore(tmp_path):
     with cluster(8321) as site:
         for name in ["head2", "head3", "process1"]:
             site.join(name)
-
-        def voters():
-            return sum(member["voter"] for member in site.api("admin", "GET", "/raft")["members"])
-
-        wait_until(lambda: voters() == 3, "three voters", 60)
+        wait_until(lambda: voters(site) == 3, "three voters", 60)
         write(tmp_path, {"reads": data})
         job = submit(site, tmp_path, "--hold", "--upload", "reads", "--", "sha256sum", "reads")
         kill(site, "head1")
@@ -304,3 +308,33 @@ def test_tasks_of_a_dead_node_are_read_from_shared_storage_or_named(tmp_path):
         assert f"missing: {job}_[{lost}]: process3" in done.stderr
         goctl(site, tmp_path, "files", "get", job, "work/out.txt", code=1)
         assert sorted(tree(tmp_path / "out")) == [f"{task}.txt" for task in delivered]
+
+
+def resident_mib(node):
+    status = Path(f"/proc/{node.pid}/status").read_text()
+    return int(re.search(r"RssAnon:\s*(\d+)", status)[1]) >> 10
+
+
+def test_stopped_readers_hold_little_and_go_on_at_another_head(tmp_path):
+    with cluster(8341) as site, contextlib.ExitStack() as readers:
+        for name in ["head2", "head3", "process1"]:
+            site.join(name)
+        wait_until(lambda: voters(site) == 3, "three voters", 60)
+        site.heads = HEADS
+        job = submit(site, tmp_path, "--wait", "--array", "1-4", "--", "seq", "2000000")
+        expected = subprocess.check_output(["seq", "2000000"]) * 4
+        nodes = [site.nodes["head1"], site.nodes["process1"]]
+        before = sum(map(resident_mib, nodes))
+        for _ in range(READERS):
+            argv = [PROGRAMS / "goctl", "-q", "logs", f"{job}_*"]
+            reader = subprocess.Popen(argv, env=site.goctl_env("alice"), stdout=subprocess.PIPE)
+            readers.enter_context(reader)
+            readers.callback(reader.kill)
+            first = reader.stdout.read(100)
+
+        # Without flow control, the stopped readers would be served as far as this one.
+        assert site.run_goctl("admin", "logs", f"{job}_*").stdout.encode() == expected
+        assert sum(map(resident_mib, nodes)) - before < READERS * (len(expected) >> 20) / 3
+        kill(site, "head1")
+        assert first + reader.stdout.read() == expected
+        assert reader.wait() == 0
