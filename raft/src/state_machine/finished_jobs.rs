@@ -69,7 +69,7 @@ pub(crate) fn task(view: &StateView, id: TaskId) -> io::Result<Option<FinishedTa
     Ok(tasks(view, &[id])?.pop().flatten())
 }
 
-/// Reads finished tasks, with one pass over the open segment.
+/// Reads finished tasks, with one pass over each segment that has any.
 pub(crate) fn tasks(view: &StateView, ids: &[TaskId]) -> io::Result<Vec<Option<FinishedTask>>> {
     let wanted = BTreeSet::from_iter(ids);
     let open = view
@@ -79,11 +79,16 @@ pub(crate) fn tasks(view: &StateView, ids: &[TaskId]) -> io::Result<Vec<Option<F
         .filter(|task| wanted.contains(&task.id));
     let open: BTreeMap<_, _> = open.map(|task| (task.id, task)).collect();
     let (db, missing) = view.segments.database(view.catalog.open().number);
-    let read = |id: &TaskId| match open.get(id) {
-        Some(&task) => Ok(Some(task.clone())),
-        None => db.read(|reader| segment_layout::task(reader, *id)),
-    };
-    let tasks = ids.iter().map(read).collect::<io::Result<Vec<_>>>()?;
+    let others = ids
+        .iter()
+        .filter(|id| !open.contains_key(id))
+        .copied()
+        .collect();
+    let sealed = db.read(|reader| segment_layout::tasks(reader, others))?;
+    let tasks = Vec::from_iter(
+        ids.iter()
+            .map(|id| open.get(id).copied().or(sealed.get(id)).cloned()),
+    );
     match missing {
         Some(number) if tasks.contains(&None) && number >= view.catalog.first_retained().number => {
             Err(MissingSegment(number).into())

@@ -4,7 +4,7 @@
 //! records and its audit events; RocksDB compresses what they have in common. Each array has one
 //! more key for each segment, which says which of its tasks are there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use model::history::PurgedJob;
@@ -185,19 +185,35 @@ pub(super) fn block<T: DeserializeOwned>(
     get(reader, &keys::block(number, block))?.ok_or_else(|| MissingSegment(number).into())
 }
 
-/// Finds a task. Tasks finish roughly in the order of their indices, so the first key that is read
-/// usually names its segment.
-pub(super) fn task(reader: &Reader<'_>, id: TaskId) -> io::Result<Option<FinishedTask>> {
+/// Finds tasks, and reads the block of each segment once.
+pub(super) fn tasks(
+    reader: &Reader<'_>,
+    mut wanted: BTreeSet<TaskId>,
+) -> io::Result<BTreeMap<TaskId, FinishedTask>> {
+    let mut found = BTreeMap::new();
+    while let Some(first) = wanted.pop_first() {
+        let Some(number) = segment_of(reader, first)? else {
+            continue;
+        };
+        let key = keys::block(number, Block::Tasks);
+        for (id, task) in block::<(TaskId, Blob)>(reader, number, Block::Tasks)? {
+            if id == first || wanted.remove(&id) {
+                found.insert(id, decode(&key, &task.0)?);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Tasks finish roughly in the order of their indices, so the first key that is read usually names
+/// the segment.
+fn segment_of(reader: &Reader<'_>, id: TaskId) -> io::Result<Option<u64>> {
     let mut cursor = reader.cursor(&keys::task_ranges(id.job.task_at(u32::MAX), u64::MAX));
     cursor.seek(&keys::task_ranges(id, 0))?;
     while let Some((key, value)) = cursor.key().zip(cursor.value()) {
         let contains = |(first, last): (u32, u32)| (first..=last).contains(&id.index);
-        if decode::<Ranges>(key, value)?.into_iter().any(contains)
-            && let Some(number) = keys::parse_segment(key)
-        {
-            let tasks = block::<(TaskId, Blob)>(reader, number, Block::Tasks)?;
-            let task = tasks.iter().find(|(other, _)| *other == id);
-            return task.map(|(_, task)| decode(key, &task.0)).transpose();
+        if decode::<Ranges>(key, value)?.into_iter().any(contains) {
+            return Ok(keys::parse_segment(key));
         }
         cursor.next()?;
     }

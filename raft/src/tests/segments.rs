@@ -169,6 +169,11 @@ impl Log {
             let found = finished_jobs::task(view, task.id);
             check(found.map(|it| assert_eq!(it.as_ref(), Some(task))));
         }
+        let ids = Vec::from_iter(expected.finished_tasks.iter().map(|task| task.id));
+        check(
+            finished_jobs::tasks(view, &ids)
+                .map(|all| assert!(all.iter().flatten().eq(&expected.finished_tasks))),
+        );
         for limit in [1, 5, 1_000] {
             check(self.check_jobs(view, limit));
             check(self.check_audit(view, limit));
