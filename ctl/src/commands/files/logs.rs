@@ -78,7 +78,28 @@ pub async fn logs(session: &Session, args: &Logs) -> Result<(), CliError> {
         return Ok(());
     }
     let mut first_purged = None;
-    for task in resolve::tasks(client, job, indices).await? {
+    let all = resolve::tasks(client, job, indices).await?;
+    let mut rest = all.as_slice();
+    let mut has_stream = args.follow && args.offset.is_none();
+    while let Some(&task) = rest.first() {
+        let ended = if has_stream {
+            tasks::ended_prefix(client, job, rest).await?
+        } else {
+            Vec::new()
+        };
+        if !ended.is_empty() {
+            match Box::pin(tasks::print(session, job, &ended.join(","), args)).await {
+                Err(error) if error.has_code(code::PURGED) => {
+                    first_purged = first_purged.or(Some(error))
+                }
+                printed => has_stream = printed?,
+            }
+            if has_stream {
+                rest = &rest[ended.len()..];
+            }
+            continue;
+        }
+        rest = &rest[1..];
         session.output.status(&format!("==> {task} <=="));
         match Box::pin(print(session, task, args)).await {
             Err(error) if error.has_code(code::PURGED) => {

@@ -3,13 +3,15 @@
 use std::io::IsTerminal;
 
 use api_types::files::record::{FileRecord, FileRecordKind, TaskFilesQuery};
+use api_types::jobs::JobRef;
 use api_types::problem::{Problem, code};
 
 use super::Stream;
 use crate::args::jobs::Logs;
+use crate::client::Client;
 use crate::client::records::RecordStream;
 use crate::commands::files::missing::Missing;
-use crate::commands::jobs::outcome;
+use crate::commands::jobs::{outcome, wait};
 use crate::error::{CliError, ErrorKind};
 use crate::output::progress::Progress;
 use crate::output::{format, print_stderr};
@@ -102,4 +104,33 @@ pub(super) async fn print(
     first_purged.map_or(Ok(task.task.is_some()), |problem| {
         Err(CliError::from_response(problem))
     })
+}
+
+/// The indices of the first of these tasks, as far as they have ended and need not be followed.
+pub(super) async fn ended_prefix(
+    client: &Client,
+    job: u64,
+    tasks: &[JobRef],
+) -> Result<Vec<String>, CliError> {
+    /// Keeps the list short enough for a URL.
+    const TASKS_MAX: usize = 300;
+    let array = wait::poll_job(client, job.into(), 0).await?.array;
+    let groups = array
+        .iter()
+        .flat_map(|array| &array.states)
+        .filter(|group| group.state.is_finished());
+    let parts = groups
+        .filter_map(|group| group.indices.as_ref())
+        .flat_map(|indices| indices.split(','));
+    let ended = Vec::from_iter(parts.filter_map(|part| {
+        // The step is that of the whole array.
+        let range = part.split(':').next()?;
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        Some(first.parse::<u32>().ok()?..=last.parse().ok()?)
+    }));
+    let indices = tasks.iter().map_while(|task| task.task).take(TASKS_MAX);
+    Ok(indices
+        .take_while(|index| ended.iter().any(|range| range.contains(index)))
+        .map(|index| index.to_string())
+        .collect())
 }
