@@ -243,3 +243,12 @@ impl FromStr for AttemptId {
         }
     }
 }
+
+/// An attempt with its fencing token, as a node lists them when it connects.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct AttemptRef {
+    /// The attempt.
+    pub attempt: AttemptId,
+    /// The log index of the entry that placed it.
+    pub fencing_token: FencingToken,
+}

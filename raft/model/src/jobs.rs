@@ -6,6 +6,7 @@
 pub mod array;
 pub mod assignment;
 pub mod attempt;
+mod cancel;
 pub mod control;
 pub mod dependency;
 pub mod execution;
@@ -13,6 +14,7 @@ pub mod gang;
 pub mod idle;
 pub mod image;
 pub mod index_set;
+pub mod prefetch;
 pub mod query;
 pub mod retry;
 pub mod schedule;
@@ -168,7 +170,10 @@ impl Job {
 
     /// True if the task exists and has not finished.
     pub fn is_unfinished(&self, index: u32) -> bool {
-        self.tasks.contains_key(&index) || self.is_eligible(index) || self.is_waiting(index)
+        self.tasks.contains_key(&index)
+            || self.is_eligible(index)
+            || self.is_waiting(index)
+            || self.is_prefetched(index)
     }
 
     /// All unfinished tasks.
@@ -179,6 +184,7 @@ impl Job {
         let mut tasks = spec.indices.subset(self.tasks.keys().copied());
         tasks.extend(&array.eligible);
         tasks.extend(&array.waiting);
+        tasks.extend(&array.prefetched);
         tasks
     }
 

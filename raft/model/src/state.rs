@@ -19,6 +19,7 @@ mod job_invariants;
 mod jobs;
 mod journal;
 mod notifications;
+mod prefetch;
 mod quotas;
 mod records;
 mod schedules;

@@ -21,6 +21,7 @@ pub mod pending_reason;
 pub mod plan;
 pub mod policy;
 mod position;
+pub mod prefetch;
 mod quota_tracker;
 pub mod reconcile;
 mod request;

@@ -127,6 +127,7 @@ pub(crate) fn pending_index(state: &State, job: &Job, index: Option<u32>) -> Opt
     // A requeued task has reasons of its own, so it represents an array only if no other can.
     let index = index.or_else(|| job.eligible().next());
     let index = index.or_else(|| Some(state.placeable_tasks(job).next()?.index));
+    let index = index.or_else(|| job.array.as_ref()?.prefetched.iter().next());
     let first_waiting = || job.array.as_ref()?.waiting.iter().next();
     let index = index.or_else(first_waiting).unwrap_or_default();
     let is_placed = job.tasks.get(&index).and_then(Task::attempt).is_some();

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use model::jobs::array::ArrayTask;
 
 use model::jobs::Job;
 use model::jobs::assignment::{Assignment, AttemptRef, Mount, StopCause, StopRequest};
@@ -22,6 +23,8 @@ pub struct NodeActions {
     pub stop: Vec<StopRequest>,
     /// Attempts that were changed since their placement.
     pub control: Vec<(AttemptRef, DesiredState)>,
+    /// Prefetched tasks to give back, unless they have started.
+    pub recall: Vec<AttemptRef>,
 }
 
 /// Returns the actions that bring a node to its desired state. Both sides are ordered by id, so
@@ -30,6 +33,9 @@ pub fn reconcile(state: &State, node: NodeId, running: &BTreeSet<AttemptRef>) ->
     let mut actions = NodeActions::default();
     // The tasks of an array share one copy of its spec.
     let mut specs = BTreeMap::new();
+    let mut prefetched = BTreeSet::new();
+    let mut may_continue = BTreeMap::new();
+    let known = running;
     let mut running = running.iter().peekable();
     for (job, task) in state.tasks_on(node) {
         let Some(attempt) = task.attempt() else {
@@ -41,6 +47,29 @@ pub fn reconcile(state: &State, node: NodeId, running: &BTreeSet<AttemptRef>) ->
         };
         while let Some(orphan) = running.next_if(|orphan| **orphan < expected) {
             actions.stop.push(stop_orphan(orphan));
+        }
+        let chain = attempt.chain.as_ref().map(|chain| chain.first);
+        for next in task.prefetched() {
+            let next_ref = next.attempt_ref(job.id);
+            prefetched.insert(next_ref);
+            if !known.contains(&next_ref) && !state.predates_recovery(next.fencing_token) {
+                let spec = specs.entry(job.id).or_insert_with(|| job.spec.for_task());
+                actions.assign.push(assignment(
+                    state,
+                    job,
+                    node,
+                    Arc::clone(spec),
+                    next_ref,
+                    chain,
+                ));
+            }
+            let check = || crate::prefetch::may_continue(state, job, node, state.now());
+            if next.cancel.is_some()
+                || !attempt.may_be_followed()
+                || !*may_continue.entry(job.id).or_insert_with(check)
+            {
+                actions.recall.push(next_ref);
+            }
         }
         if running.next_if_eq(&&expected).is_none() {
             if state.predates_recovery(attempt.fencing_token) {
@@ -56,7 +85,7 @@ pub fn reconcile(state: &State, node: NodeId, running: &BTreeSet<AttemptRef>) ->
             }
             actions.assign.push(Assignment {
                 gpus: attempt.gpus.clone(),
-                ..assignment(state, job, node, spec, expected)
+                ..assignment(state, job, node, spec, expected, chain)
             });
         }
         let desired = attempt.desired_state(&job.spec);
@@ -84,6 +113,16 @@ pub fn reconcile(state: &State, node: NodeId, running: &BTreeSet<AttemptRef>) ->
         }
     }
     actions.stop.extend(running.map(stop_orphan));
+    actions.stop.retain(|stop| {
+        !prefetched.contains(&AttemptRef {
+            attempt: stop.attempt,
+            fencing_token: stop.fencing_token,
+        })
+    });
+    // A node must learn of the tasks of a chain in their order.
+    actions
+        .assign
+        .sort_by_key(|new| new.chain().map(|_| (new.fencing_token, new.attempt)));
     actions
 }
 
@@ -105,6 +144,7 @@ fn assignment(
     node: NodeId,
     spec: Arc<JobSpec>,
     placed: AttemptRef,
+    chain: Option<AttemptRef>,
 ) -> Assignment {
     let owner = state.user(&job.owner.0);
     let mounts = job.spec.volumes.iter().filter_map(|mount| {
@@ -133,8 +173,10 @@ fn assignment(
         mounts: mounts.collect(),
         staging: state.staging_access(job, node).map(Box::new),
         stop_on_lease_expiry: job.spec.requeue,
-        array: (job.spec.array.as_ref().zip(job.array.as_ref()))
-            .map(|(spec, array)| spec.task(placed.attempt.task.index, array)),
+        array: (job.spec.array.as_ref().zip(job.array.as_ref())).map(|(spec, array)| ArrayTask {
+            chain: chain.filter(|first| *first != placed),
+            ..spec.task(placed.attempt.task.index, array)
+        }),
         gpus: Vec::new(),
     }
 }

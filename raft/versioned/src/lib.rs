@@ -30,6 +30,7 @@ pub const FIRST: u8 = 1;
 /// | | longer commands and more inputs; scripts with an entry point; settings of images in shims |
 /// | | instances, clocks and warnings of nodes; recorded promotions; removing the keys of others |
 /// | | uploads, environments and sample sheets; schedules; files of many tasks and of volumes |
+/// | | prefetched tasks; slots of shims; tasks without a directory |
 pub const NEWEST: u8 = 2;
 
 /// A value needs this version, which its reader does not support.

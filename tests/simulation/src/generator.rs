@@ -253,6 +253,7 @@ impl CommandGenerator {
             resume: vec![self.job(state).task()],
             preemptions: Vec::new(),
             promoted: vec![self.job(state)],
+            prefetches: Vec::new(),
             new_promotions: Vec::new(),
         }
     }

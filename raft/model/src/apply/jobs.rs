@@ -10,6 +10,7 @@ pub(super) mod extend;
 pub(super) mod finish;
 pub(super) mod idle;
 pub(super) mod outcome;
+mod prefetch;
 pub(super) mod retry;
 pub(super) mod schedule;
 pub(super) mod submit;

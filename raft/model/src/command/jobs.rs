@@ -76,6 +76,9 @@ pub struct CommitPlan {
     /// Jobs that are promoted from now on, and must still wait for resources.
     #[serde(default, with = "versioned::Since::<2>")]
     pub new_promotions: Vec<JobId>,
+    /// Tasks to give to nodes before their resources are free.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub prefetches: Vec<crate::jobs::prefetch::Prefetch>,
 }
 
 impl CommitPlan {
@@ -86,6 +89,7 @@ impl CommitPlan {
             && self.evaluate.is_empty()
             && self.new_promotions.is_empty()
             && self.resume.is_empty()
+            && self.prefetches.is_empty()
             && self.preemptions.is_empty()
     }
 

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::attempt::Outcome;
 use super::gang::GangNode;
 use super::index_set::IndexSet;
+use crate::id::AttemptRef;
 use crate::limits;
 use crate::unit::Timestamp;
 use crate::users::JobRole;
@@ -58,6 +59,12 @@ pub struct Array {
     pub suspended_by: Option<JobRole>,
     /// The nodes of a gang's last placement, by index of the task. Empty for other arrays.
     pub hosts: Arc<Vec<GangNode>>,
+    /// Tasks that wait in a [`super::prefetch::Chain`].
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub prefetched: IndexSet,
+    /// How many short tasks have ended in a row, up to [`super::prefetch::SHORT_TASKS_MIN`].
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub short_tasks: u8,
 }
 
 /// What a task knows about its array.
@@ -75,6 +82,9 @@ pub struct ArrayTask {
     pub entry: Option<String>,
     /// See [`Array::hosts`].
     pub hosts: Arc<Vec<GangNode>>,
+    /// Set for a prefetched task: [`super::prefetch::Chain::first`].
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub chain: Option<AttemptRef>,
 }
 
 impl ArraySpec {
@@ -101,6 +111,7 @@ impl ArraySpec {
             step: self.indices.step(),
             entry: self.entries.get(index as usize).cloned(),
             hosts: array.hosts.clone(),
+            chain: None,
         }
     }
 

@@ -17,6 +17,7 @@ use super::spec::JobSpec;
 use crate::files::mount;
 use crate::files::results::Results;
 use crate::files::staging::StagingAccess;
+pub use crate::id::AttemptRef;
 use crate::id::{AttemptId, FencingToken};
 use crate::limits;
 use crate::nodes::gpu;
@@ -54,6 +55,19 @@ pub struct Assignment {
 }
 
 impl Assignment {
+    /// The attempt with its fencing token.
+    pub fn attempt_ref(&self) -> AttemptRef {
+        AttemptRef {
+            attempt: self.attempt,
+            fencing_token: self.fencing_token,
+        }
+    }
+
+    /// See [`ArrayTask::chain`].
+    pub fn chain(&self) -> Option<AttemptRef> {
+        self.array.as_ref()?.chain
+    }
+
     /// The Unix ids to run as, given the node's unprivileged user and group.
     pub fn runs_as(&self, (uid, gid): (u32, u32)) -> UnixIds {
         let default_ids = || UnixIds {
@@ -187,15 +201,6 @@ pub enum StopCause {
     Requeue,
 }
 
-/// An attempt with its fencing token, as a node lists them when it connects.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct AttemptRef {
-    /// The attempt.
-    pub attempt: AttemptId,
-    /// The log index of the entry that placed it.
-    pub fencing_token: FencingToken,
-}
-
 /// What a node reports about an attempt. Repeated until acknowledged, which happens after commit.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StatusUpdate {
@@ -208,6 +213,14 @@ pub struct StatusUpdate {
 }
 
 impl StatusUpdate {
+    /// The attempt with its fencing token.
+    pub fn attempt_ref(&self) -> AttemptRef {
+        AttemptRef {
+            attempt: self.attempt,
+            fencing_token: self.fencing_token,
+        }
+    }
+
     /// Truncates all texts and lists to their limits.
     #[must_use]
     pub fn bounded(mut self) -> StatusUpdate {
@@ -263,6 +276,29 @@ pub struct ExitReport {
 }
 
 impl ExitReport {
+    /// The end of an attempt whose start is not known.
+    pub fn without_start(exited_at: Timestamp, outcome: Outcome, message: &str) -> ExitReport {
+        ExitReport {
+            start_info: None,
+            exited_at,
+            outcome,
+            status: ExitStatus::default(),
+            usage: Usage::default(),
+            message: message.into(),
+            results: None,
+        }
+    }
+
+    /// Gives a prefetched task back. Unlike an attempt that could not start, it has no reason.
+    pub fn given_back(at: Timestamp) -> ExitReport {
+        ExitReport::without_start(at, Outcome::NotStarted, "")
+    }
+
+    /// See [`ExitReport::given_back`].
+    pub fn is_given_back(&self) -> bool {
+        *self == ExitReport::given_back(self.exited_at)
+    }
+
     /// Truncates its texts to their limits: the message may quote an engine or registry.
     pub fn truncate(&mut self) {
         if let Some(start) = &mut self.start_info {

@@ -11,6 +11,7 @@ pub use self::result::{AttemptResult, ContainerUse, ExitStatus, Outcome, StartIn
 use super::control::{Control, ControlEvent, DesiredState, Stop, Suspension};
 use super::execution::StepResult;
 use super::idle::{IdlePolicy, IdleStatus};
+use super::prefetch::Chain;
 use super::spec::JobSpec;
 use crate::id::{FencingToken, NodeId};
 use crate::resource::Resources;
@@ -42,6 +43,9 @@ pub struct Attempt {
     pub whole_node: Option<Resources>,
     /// See [`crate::command::Placement::deadline`].
     pub deadline: Option<Timestamp>,
+    /// Set if it was prefetched, or tasks were prefetched behind it.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub chain: Option<Box<Chain>>,
 }
 
 /// The phase of an attempt, as its node reported it.
@@ -54,6 +58,11 @@ pub enum Phase {
 }
 
 impl Attempt {
+    /// True if tasks may be prefetched behind it: nobody has changed it, or waits for its node.
+    pub fn may_be_followed(&self) -> bool {
+        self.control.is_none() && self.deadline.is_none()
+    }
+
     /// What the node reported at the start; `None` if it has not started.
     pub fn started(&self) -> Option<&StartInfo> {
         match &self.phase {

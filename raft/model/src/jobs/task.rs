@@ -3,15 +3,14 @@
 //! A requeue ends the attempt and makes the task pending again, with the next attempt number.
 
 use alloc::boxed::Box;
-use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::attempt::{Attempt, AttemptResult};
-use super::signal::Signal;
-use crate::id::{AttemptId, TaskId};
-use crate::unit::{Bytes, Millis, Timestamp};
-use crate::users::UserName;
+pub use super::cancel::Cancel;
+use super::prefetch::Prefetched;
+use crate::id::{AttemptId, AttemptRef, TaskId};
+use crate::unit::{Bytes, Timestamp};
 
 /// An unfinished task that has been placed at least once.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -58,21 +57,6 @@ pub struct FinishedTask {
     pub cancel: Option<Box<Cancel>>,
 }
 
-/// A committed cancellation request. It cannot be withdrawn.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Cancel {
-    /// The user who requested it; `None` if an array has reached a limit, or the task is idle.
-    pub by: Option<UserName>,
-    /// When it was committed.
-    pub at: Timestamp,
-    /// The reason that the user gave, or the limit; may be empty.
-    pub reason: String,
-    /// Overrides the grace period of the job.
-    pub grace: Option<Millis>,
-    /// Sent at the beginning of the grace period.
-    pub signal: Signal,
-}
-
 impl Task {
     /// The current attempt, if the task is placed on a node.
     pub fn attempt(&self) -> Option<&Attempt> {
@@ -104,5 +88,21 @@ impl Task {
             .map_or(0, |result| result.number);
         last.max(self.attempt().map_or(0, |attempt| attempt.number))
             .saturating_add(1)
+    }
+
+    /// The first attempt of the chain that its attempt is in, or would begin.
+    pub fn chain(&self) -> Option<AttemptRef> {
+        let attempt = self.attempt()?;
+        let own = AttemptRef {
+            attempt: self.id.attempt(attempt.number),
+            fencing_token: attempt.fencing_token,
+        };
+        Some(attempt.chain.as_ref().map_or(own, |chain| chain.first))
+    }
+
+    /// The tasks that wait behind its attempt.
+    pub fn prefetched(&self) -> &[Prefetched] {
+        let chain = self.attempt().and_then(|attempt| attempt.chain.as_ref());
+        chain.map_or(&[], |chain| &chain.tasks)
     }
 }

@@ -25,6 +25,7 @@ impl State {
                 return Err(format!("job {id} is stored under a wrong id"));
             }
             check_tasks(job)?;
+            super::prefetch::check_chains(job)?;
             let index = self
                 .user_indexes
                 .get(&job.owner)
@@ -222,7 +223,7 @@ impl State {
 /// Every task of a job is in one state, and the counts match.
 fn check_tasks(job: &Job) -> Result<(), String> {
     let id = job.id;
-    if job.cancel.is_some() && job.pending_count() > 0 {
+    if job.cancel.is_some() && job.pending_count() > job.prefetched_count() {
         return Err(format!("job {id} is pending although it is cancelled"));
     }
     if job.tasks.values().filter_map(Task::attempt).count() != job.placed_count as usize {
@@ -230,7 +231,10 @@ fn check_tasks(job: &Job) -> Result<(), String> {
     }
     if let Some(array) = &job.array {
         let unfinished = job.unfinished();
-        let sum = array.waiting.len() + array.eligible.len() + job.tasks.size() as u64;
+        let sum = array.waiting.len()
+            + array.eligible.len()
+            + array.prefetched.len()
+            + job.tasks.size() as u64;
         if [sum, unfinished.len()] != [array.unfinished; 2]
             || sum == 0
             || array.waiting.is_empty() != job.wait.is_none()

@@ -59,6 +59,9 @@ impl State {
     /// Returns the job of an attempt if it is placed on this node. A node has no access to the jobs
     /// of other nodes.
     pub fn job_of_attempt(&self, node: NodeId, attempt_ref: AttemptRef) -> Option<&Job> {
+        if self.find_prefetched(node, attempt_ref).is_some() {
+            return self.job(attempt_ref.attempt.task.job);
+        }
         let (job, task) = self.task(attempt_ref.attempt.task)?;
         let attempt = task.attempt()?;
         let matches = attempt.node == node

@@ -257,6 +257,7 @@ fn jobs() -> Vec<Command> {
                 by: Some(JobId(306)),
             }],
             promoted: vec![JobId(300)],
+            prefetches: Vec::new(),
             new_promotions: Vec::new(),
         }),
         Command::UpdateAttempts(UpdateAttempts {

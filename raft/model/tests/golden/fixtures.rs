@@ -47,6 +47,8 @@ fn array_spec() -> ArraySpec {
 
 pub(crate) fn array() -> Array {
     Array {
+        prefetched: Default::default(),
+        short_tasks: 0,
         unfinished: 48,
         waiting: "51-99:2".parse().unwrap(),
         eligible: "7-49:2".parse().unwrap(),
@@ -374,6 +376,7 @@ pub(crate) fn cancel() -> Cancel {
 
 pub(crate) fn attempt() -> Attempt {
     Attempt {
+        chain: None,
         number: 2,
         node: NodeId(17),
         fencing_token: FencingToken(412),

@@ -99,6 +99,7 @@ pub(crate) fn records(samples: &mut Samples) {
         ..Default::default()
     };
     samples.put("plan.new_promotions", &plan, &form());
+    put_prefetches(samples);
     let finished_job = FinishedJob {
         id: JobId(300),
         owner: "alice".into(),
@@ -481,4 +482,39 @@ fn node_events() -> Vec<Event> {
             name: "node17".into(),
         },
     ]
+}
+
+fn put_prefetches(samples: &mut Samples) {
+    use model::jobs::prefetch::{Chain, Prefetch, Prefetched};
+    let first = crate::fixtures::attempt_ref();
+    let plan = model::command::CommitPlan {
+        prefetches: vec![Prefetch {
+            node: model::NodeId(8),
+            chain: first,
+            count: 9,
+        }],
+        ..Default::default()
+    };
+    samples.put("plan.prefetches", &plan, &form());
+    let mut array = array();
+    (array.prefetched, array.short_tasks) = (301.into(), 31);
+    samples.put("array.prefetched", &array, &form());
+    let next = Prefetched {
+        index: 301,
+        fencing_token: model::FencingToken(302),
+        at: Timestamp(303),
+        time_limit: Some(model::Millis(304)),
+        cancel: Some(cancel().into()),
+    };
+    let mut attempt = crate::fixtures::attempt();
+    attempt.chain = Some(Box::new(Chain {
+        first,
+        tasks: vec![next],
+    }));
+    samples.put("attempt.chain", &attempt, &form());
+    let task = model::jobs::array::ArrayTask {
+        chain: Some(first),
+        ..Default::default()
+    };
+    samples.put("array_task.chain", &task, &form());
 }

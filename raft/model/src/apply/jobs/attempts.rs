@@ -15,7 +15,7 @@ use crate::history::accounting::UsageRecord;
 use crate::id::{AttemptId, JobId, NodeId, TaskId};
 use crate::jobs::Job;
 use crate::jobs::assignment::{AttemptEvent, ExitReport, StatusUpdate};
-use crate::jobs::attempt::{Attempt, AttemptResult, ExitStatus, Outcome, Phase, StartInfo, Usage};
+use crate::jobs::attempt::{Attempt, AttemptResult, Outcome, Phase, StartInfo};
 use crate::jobs::control::StopReason;
 use crate::jobs::dependency::Trigger;
 use crate::jobs::task::{Task, TaskState};
@@ -46,7 +46,8 @@ impl State {
     /// True if a status update changes anything. Others can be acknowledged without a log entry.
     pub fn is_new_status(&self, node: NodeId, update: &StatusUpdate) -> bool {
         let Some((job, attempt)) = self.attempt_of_update(node, update) else {
-            return false;
+            return !matches!(update.event, AttemptEvent::Control(_))
+                && self.find_prefetched(node, update.attempt_ref()).is_some();
         };
         match &update.event {
             AttemptEvent::Running(_) => attempt.started().is_none(),
@@ -84,6 +85,12 @@ impl ApplyContext<'_> {
         if !self.state.is_new_status(node, &update) {
             return;
         }
+        if matches!(&update.event, AttemptEvent::Exited(report) if report.is_given_back())
+            && self.take_back(node, update.attempt_ref()).is_some()
+        {
+            return;
+        }
+        self.split_chain(node, update.attempt_ref());
         let id = update.attempt.task;
         match update.event {
             AttemptEvent::Running(started) => self.record_running(id, started, Vec::new()),
@@ -190,7 +197,14 @@ impl ApplyContext<'_> {
             message: report.message,
             results: report.results,
         };
+        let previous = attempt.chain.is_some().then(|| attempt.clone());
+        self.count_short_task(id.job, &result);
         self.finish_attempt(task, result);
+        if let Some(previous) = previous
+            && let Some(chain) = &previous.chain
+        {
+            self.continue_chain(id.job, &previous, &chain.tasks);
+        }
     }
 
     /// Corrects the start and finish times, which come from the node's clock: the attempt started
@@ -244,7 +258,16 @@ impl ApplyContext<'_> {
             requeued: backoff.is_some(),
         });
         self.count_node_failure(&record);
-        self.release_share(&record, time_limit);
+        // A prefetched task has had no resources before its start.
+        let is_prefetched = task
+            .chain()
+            .is_some_and(|first| first.attempt != record.attempt);
+        let since = result
+            .started
+            .as_ref()
+            .filter(|_| is_prefetched)
+            .map_or(result.placed_at, |started| started.at);
+        self.release_share(&record, since, time_limit);
         self.record_usage(record);
         task.finished_attempts.push(result);
         if let Some(backoff) = backoff {
@@ -287,7 +310,12 @@ impl ApplyContext<'_> {
     }
 
     /// Ends the usage of an attempt in fair share, and keeps its runtime if it ran to its end.
-    fn release_share(&mut self, record: &UsageRecord, time_limit: Option<Millis>) {
+    fn release_share(
+        &mut self,
+        record: &UsageRecord,
+        since: Timestamp,
+        time_limit: Option<Millis>,
+    ) {
         let (key, result) = (
             (record.owner.clone(), record.project.clone()),
             &record.result,
@@ -297,7 +325,7 @@ impl ApplyContext<'_> {
             result.outcome,
             Outcome::Succeeded | Outcome::Failed | Outcome::TimedOut
         ) {
-            let elapsed = result.finished_at.since(result.placed_at);
+            let elapsed = result.finished_at.since(since);
             association.record_runtime(RuntimeSample {
                 time_limit,
                 elapsed: elapsed.minus(result.suspended_for),
@@ -413,26 +441,25 @@ impl ApplyContext<'_> {
         Ok(Reply::Done)
     }
 
-    /// Finishes an attempt without a report from its node.
+    /// Finishes an attempt without a report from its node, and the tasks behind it, which may have
+    /// run too.
     fn fail_lost_attempt(&mut self, id: TaskId, message: &str) {
         let Some((job, task)) = self.state.task(id) else {
             return;
         };
+        let next = task
+            .prefetched()
+            .first()
+            .map(|next| id.job.task_at(next.index));
         let outcome = if job.is_stopping(task) {
             Outcome::Cancelled
         } else {
             Outcome::NodeFailed
         };
-        let report = ExitReport {
-            start_info: None,
-            exited_at: self.now(),
-            outcome,
-            status: ExitStatus::default(),
-            usage: Usage::default(),
-            message: message.into(),
-            results: None,
-        };
-        self.record_exit(id, report);
+        self.record_exit(id, ExitReport::without_start(self.now(), outcome, message));
+        if let Some(next) = next {
+            self.fail_lost_attempt(next, message);
+        }
     }
 }
 

@@ -122,6 +122,21 @@ impl ApplyContext<'_> {
                 result = CancelResult::Stopping;
             }
         }
+        for placed in job.tasks.values() {
+            if placed
+                .prefetched()
+                .iter()
+                .any(|next| tasks.contains(next.index))
+            {
+                result = CancelResult::Stopping;
+                self.update_chain(placed.id, |chain| {
+                    for next in chain.iter_mut().filter(|next| tasks.contains(next.index)) {
+                        next.cancel = updated_cancel(job, next.cancel.as_deref(), cancel)
+                            .or(next.cancel.take());
+                    }
+                });
+            }
+        }
         self.finish_pending_tasks(job.id, Some(&tasks), Outcome::Cancelled, String::new());
         Ok(result)
     }

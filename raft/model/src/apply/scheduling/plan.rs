@@ -59,6 +59,12 @@ impl ApplyContext<'_> {
             }
             rest = others;
         }
+        let mut room = limits::PLAN_MAX;
+        for prefetch in plan.prefetches.iter().take(limits::PLAN_MAX) {
+            let added = self.prefetch(prefetch, room).unwrap_or(0);
+            room -= added;
+            accepted += u32::try_from(added).unwrap_or(0);
+        }
         Ok(Reply::Planned { accepted, rejected })
     }
 
@@ -142,6 +148,7 @@ impl ApplyContext<'_> {
                 gpus: gpus.iter().map(|gpu| gpu.id.clone()).collect(),
                 whole_node,
                 deadline: placement.deadline,
+                chain: None,
             }),
             finished_attempts: requeued
                 .map(|task| task.finished_attempts.clone())
@@ -152,7 +159,7 @@ impl ApplyContext<'_> {
         })
     }
 
-    fn start_attempt(&mut self, task: Task, is_promoted: bool) {
+    pub(in crate::apply) fn start_attempt(&mut self, task: Task, is_promoted: bool) {
         let (id, now) = (task.id, self.now());
         let Some((job, attempt)) = self.state.job(id.job).zip(task.attempt()) else {
             return;
