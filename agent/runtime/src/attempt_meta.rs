@@ -6,6 +6,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use model::jobs::assignment::Assignment;
@@ -83,13 +84,16 @@ impl AttemptMeta {
         replace_file(path, &serde_json::to_vec(self)?, 0o600)
     }
 
-    /// Appends this version to the existing file. That needs no new file and no sync, but a power
-    /// failure may undo it.
+    /// Appends this version to the file. That needs no sync, but a power failure may undo it.
     ///
     /// # Errors
     /// If it cannot be written.
     pub fn append(&self, path: &Path) -> io::Result<()> {
-        let mut file = fs::File::options().append(true).open(path)?;
+        let mut file = fs::File::options()
+            .append(true)
+            .create(true)
+            .mode(0o600)
+            .open(path)?;
         file.write_all(&serde_json::to_vec(self)?)
     }
 

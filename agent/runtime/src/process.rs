@@ -8,6 +8,7 @@ mod mounts;
 mod spec;
 
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerStatus, Signal};
@@ -18,6 +19,7 @@ use model::jobs::spec::Compat;
 use model::nodes::RuntimeKind;
 use model::store::BoxFuture;
 
+use self::mounts::HostPaths;
 use crate::sandbox::Sandboxes;
 use crate::sandbox::cgroup::Cgroup;
 use crate::shim::{Shims, io_error};
@@ -30,6 +32,8 @@ pub use config::ProcessConfig;
 pub struct ProcessRuntime {
     config: ProcessConfig,
     sandboxes: Sandboxes,
+    /// Those of the last attempt.
+    paths: Mutex<Option<Arc<HostPaths>>>,
 }
 
 impl ProcessRuntime {
@@ -39,7 +43,11 @@ impl ProcessRuntime {
     /// [`RuntimeError::Io`] if the directory of the shims cannot be created.
     pub fn new(config: ProcessConfig) -> Result<ProcessRuntime, RuntimeError> {
         let sandboxes = Sandboxes::new(Shims::open(&config.shims)?, config.scope());
-        Ok(ProcessRuntime { config, sandboxes })
+        Ok(ProcessRuntime {
+            config,
+            sandboxes,
+            paths: Mutex::default(),
+        })
     }
 
     async fn create_attempt(
@@ -54,17 +62,37 @@ impl ProcessRuntime {
         }
         let ids = assignment.runs_as(self.config.default_ids);
         script::write_files(attempt_dir, assignment, (ids.uid, ids.gid)).await?;
-        let (config, assignment) = (self.config.clone(), assignment.clone());
-        let (dir, tmp) = (attempt_dir.clone(), self.sandboxes.tmp_dir(attempt_dir));
-        let shims = self.sandboxes.shims.clone();
-        let spec = blocking("create", move || {
-            if assignment.spec.compat == Some(Compat::Slurm) {
+        let paths = self.host_paths(assignment, attempt_dir).await?;
+        let tmp = self.sandboxes.tmp_dir(attempt_dir);
+        let spec = spec::sandbox_spec(&self.config, assignment, attempt_dir, &tmp, &paths);
+        self.sandboxes.create(
+            attempt_dir,
+            spec.map_err(|error| io_error(&attempt_dir.work(), error))?,
+        )
+    }
+
+    async fn host_paths(
+        &self,
+        assignment: &Assignment,
+        attempt_dir: &AttemptDir,
+    ) -> Result<Arc<HostPaths>, RuntimeError> {
+        let last = || self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(paths) = last()
+            .clone()
+            .filter(|paths| assignment.array.is_some() && paths.are_valid_for(attempt_dir))
+        {
+            return Ok(paths);
+        }
+        let (config, dir) = (self.config.clone(), attempt_dir.clone());
+        let (shims, compat) = (self.sandboxes.shims.clone(), assignment.spec.compat);
+        let paths = blocking("create", move || {
+            if compat == Some(Compat::Slurm) {
                 shims.create_mount_source(&config.shims.join(mounts::COMMANDS_DIR))?;
             }
-            let spec = spec::sandbox_spec(&config, &assignment, &dir, &tmp);
-            spec.map_err(|error| io_error(&dir.work(), error))
-        });
-        self.sandboxes.create(attempt_dir, spec.await?)
+            HostPaths::resolve(&config, &dir).map_err(|error| io_error(&dir.work(), error))
+        })
+        .await?;
+        Ok(last().insert(Arc::new(paths)).clone())
     }
 }
 

@@ -26,9 +26,11 @@ use model::resource::Resources;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use self::slot::{Slot, Slots};
+use self::slot::{IDLE_TIMEOUT, Slot, Slots};
 use crate::blocking;
-use crate::shim::{LaunchSpec, STATUS, ShimState, ShimStatus, Shims, io_error, older_attempts};
+use crate::shim::{
+    Connection, LaunchSpec, STATUS, ShimState, ShimStatus, Shims, io_error, older_attempts,
+};
 use crate::usage::{CgroupPaths, UsageSamples};
 use cgroup::Cgroup;
 use fork_server::ForkServer;
@@ -54,6 +56,8 @@ struct Created {
     slot: Slot,
     /// Its status, once that cannot change.
     exited: OnceLock<ShimStatus>,
+    /// The connection to the shim of its slot, and whether that was seen to be idle.
+    shim: Mutex<Option<(Connection, bool)>>,
 }
 
 /// How to start a sandboxed attempt.
@@ -63,8 +67,7 @@ pub(crate) struct SandboxSpec {
     pub(crate) limits: Resources,
     /// Maximum number of processes and threads.
     pub(crate) pids_max: u32,
-    /// Further tasks of its job may follow.
-    pub(crate) is_of_array: bool,
+
     /// A pidfd of the container whose namespaces it joins.
     pub(crate) container: Option<Arc<OwnedFd>>,
 }
@@ -146,7 +149,24 @@ impl Sandboxes {
         spec.launch.metadata = metadata.map_err(|error| unavailable("create", &error))?;
         let oom_counter = spec.info.cgroup.oom_counter();
         spec.launch.launch.oom_counters = oom_counter.into_iter().collect();
+        let launch = &spec.launch.launch;
+        let sandbox = launch
+            .sandbox
+            .as_ref()
+            .zip(launch.shared_mounts)
+            .map(|(sandbox, count)| {
+                (
+                    sandbox.uid,
+                    sandbox
+                        .mounts
+                        .iter()
+                        .take(count)
+                        .map(|mount| mount.target.clone())
+                        .collect(),
+                )
+            });
         let slot = Slot {
+            sandbox,
             job: attempt_dir.attempt.task.job,
             limits: spec.limits,
             pids_max: spec.pids_max,
@@ -159,6 +179,7 @@ impl Sandboxes {
                 spec,
                 slot,
                 exited: OnceLock::new(),
+                shim: Mutex::default(),
             }),
         );
         Ok(())
@@ -176,8 +197,16 @@ impl Sandboxes {
             return Ok(status);
         }
         let created = self.find(attempt_dir).ok_or(RuntimeError::NotFound)?;
-        // First, because the server's scope contains the cgroup.
-        let connection = self.server.fork().await?;
+        let mut idle = self.slots.take(&created.slot);
+        let mut connection = match idle
+            .as_mut()
+            .and_then(|idle| idle.shim.take())
+            .filter(Connection::is_open)
+        {
+            Some(connection) => connection,
+            // First, because the server's scope contains the cgroup.
+            None => self.server.fork().await?,
+        };
         let container = created
             .spec
             .container
@@ -185,23 +214,22 @@ impl Sandboxes {
             .map(OwnedFd::try_clone)
             .transpose();
         let container = container.map_err(|error| unavailable("start", &error))?;
-        let slots = self.slots.clone();
         let shared = created.clone();
-        let prepare = move || {
-            slots
-                .create(&shared.slot)
-                .map_err(|error| unavailable("start", &error))
-        };
-        let status = shim
+        let prepare =
+            move || Slots::create(&shared.slot, idle).map_err(|error| unavailable("start", &error));
+        let (status, is_idle) = shim
             .launch_after(
                 prepare,
-                connection,
+                &mut connection,
                 &created.spec.launch,
                 attempt_dir,
                 container,
             )
             .await?;
         created.remember(&status);
+        if created.slot.sandbox.is_some() {
+            *created.shim() = Some((connection, is_idle));
+        }
         Ok(status)
     }
 
@@ -295,7 +323,14 @@ impl Sandboxes {
         );
         let reusable = self
             .find(attempt_dir)
-            .filter(|created| is_reusable && created.spec.is_of_array);
+            .filter(|created| is_reusable && created.slot.sandbox.is_some());
+        let idle_shim = match self
+            .find(attempt_dir)
+            .filter(|created| created.exited.get().is_some())
+        {
+            Some(created) => created.idle_shim().await,
+            None => None,
+        };
         let slots = self.slots.clone();
         if status.is_some_and(|it| !matches!(it.state, ShimState::Exited(_))) {
             self.force_kill(attempt_dir).await?;
@@ -303,7 +338,7 @@ impl Sandboxes {
         }
         let info = self.info(attempt_dir);
         blocking("remove", move || {
-            if reusable.is_some_and(|created| slots.release(&created.slot)) {
+            if reusable.is_some_and(|created| slots.release(&created.slot, idle_shim)) {
                 return shim.remove();
             }
             let deleted = info.map_or(Ok(()), |info| info.cgroup.delete());
@@ -400,6 +435,17 @@ impl Sandboxes {
 }
 
 impl Created {
+    fn shim(&self) -> MutexGuard<'_, Option<(Connection, bool)>> {
+        self.shim.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The shim of an attempt that has exited, if it can run another.
+    async fn idle_shim(&self) -> Option<Connection> {
+        let (mut connection, is_idle) = self.shim().take()?;
+        (is_idle || timeout(IDLE_TIMEOUT, connection.wait_idle()).await == Ok(true))
+            .then_some(connection)
+    }
+
     fn remember(&self, status: &ShimStatus) {
         if matches!(status.state, ShimState::Exited(_)) {
             self.exited.get_or_init(|| status.clone());

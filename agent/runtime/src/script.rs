@@ -17,7 +17,7 @@ use crate::blocking::blocking;
 use crate::gang;
 
 /// File name of the script in the job directory.
-const SCRIPT: &str = "cmd.sh";
+pub const SCRIPT: &str = "cmd.sh";
 
 /// Writes the script and the host file, if the job has them. For the first step, removes the output
 /// of an earlier container. The script belongs to `ids`; the host file to the agent, and is
@@ -51,8 +51,15 @@ pub(crate) async fn write_files(
             }
             Err(_) | Ok(()) => {}
         }
+        let is_empty = |log: &Path| {
+            log.symlink_metadata()
+                .is_ok_and(|log| log.is_file() && log.len() == 0)
+        };
         let outputs = [attempt_dir.stdout(), attempt_dir.stderr()];
-        for output in outputs.into_iter().filter(|_| is_first_step) {
+        for output in outputs
+            .into_iter()
+            .filter(|log| is_first_step && !is_empty(log))
+        {
             remove_if_exists(&output).map_err(|error| disk_error(&output, error))?;
         }
         for (name, text, mode, owner) in files {

@@ -4,7 +4,7 @@
 
 mod connection;
 pub(crate) mod container;
-mod group_sync;
+
 mod launch;
 pub mod session;
 mod state;
@@ -62,7 +62,7 @@ struct ShimsDir {
     /// The attempts that have a status file.
     launched: Mutex<BTreeSet<AttemptRef>>,
     /// Makes new status files durable.
-    syncs: group_sync::GroupSync,
+    syncs: crate::group_sync::GroupSync,
 }
 
 /// The shim of one attempt, which may not exist yet.

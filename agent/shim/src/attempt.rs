@@ -19,11 +19,10 @@ use shim::request::ProcessExit;
 use shim::status::{self, Exit, Record, StopReason};
 
 use crate::attempt_timer::{Action, AttemptTimer, Limits, Next};
-use crate::isolation::Isolation;
-use crate::network::SpareNetworks;
 use crate::output::{self, Output};
 use crate::redirect::Redirection;
 use crate::sessions::Sessions;
+use crate::slot::Slot;
 use crate::spawn::Spawner;
 use crate::{FAILED, kernel, slurm};
 
@@ -75,44 +74,43 @@ pub(crate) fn receive(agent: UnixStream) -> io::Result<Launched> {
     Ok(Launched(launch, files, agent))
 }
 
-/// Runs the attempt, and returns the exit code of its program. Only a shim of the fork server has
-/// `networks`, and can set up a sandbox.
+/// Runs the attempt. Returns the exit code of its program, and the connection if another task may
+/// follow. Only a shim of the fork server has a `slot`, and can set up a sandbox.
 pub(crate) fn run(
     Launched(mut launch, files, agent): Launched,
-    networks: Option<&SpareNetworks>,
-) -> io::Result<u8> {
+    mut slot: Option<&mut Slot<'_>>,
+) -> io::Result<(u8, Option<UnixStream>)> {
     slurm::add_commands(&mut launch);
     let status = File::from(files.status.try_clone()?);
-    let sandbox = launch.sandbox.as_ref();
-    let network_owner = sandbox.filter(|it| it.has_own_network()).map(|it| it.uid);
-    let mut attempt = match Attempt::start(launch, files, networks) {
+    let keeps_connection = launch.shared_mounts.is_some();
+    let mut attempt = match Attempt::start(launch, files, slot.as_deref_mut()) {
         Ok(attempt) => attempt,
         Err(failure) => {
             status::append(&status, &failure)?;
             return Ok(match failure {
-                Record::StartFailed { code, .. } => code,
-                _ => FAILED,
+                Record::StartFailed { code, .. } => (code, None),
+                _ => (FAILED, None),
             });
         }
     };
     let (started_at, setup_micros) = (boot_millis(), cpu_micros());
     let result = status::append(&status, &Record::Started { at: unix_millis() });
-    drop(agent);
+    let mut agent = keeps_connection.then_some(agent);
     if result.and_then(|()| attempt.supervise()).is_err() {
         attempt.stopped.get_or_insert(StopReason::ShimFailed);
     }
     // Closed after the record is written, because `goagent` reads it when its connection ends.
     let (exit, _sessions) = attempt.finish(setup_micros);
     let code = exit.program.code;
-    if let Some((networks, uid)) = networks.zip(network_owner) {
-        // The offer is refused while enough spare network namespaces are waiting.
-        let _ = networks.offer(uid);
+    agent.take_if(|_| exit.stopped.is_some());
+    if let Some(slot) = slot.filter(|_| agent.is_none()) {
+        slot.close();
     }
     status::append(&status, &Record::Exited(exit))?;
     if boot_millis() - started_at > SYNC_AFTER_MS {
         status.sync_data()?;
     }
-    Ok(code)
+    Ok((code, agent))
 }
 
 impl Attempt {
@@ -120,7 +118,7 @@ impl Attempt {
     fn start(
         launch: Launch,
         files: LaunchFiles,
-        networks: Option<&SpareNetworks>,
+        slot: Option<&mut Slot<'_>>,
     ) -> Result<Attempt, Record> {
         if std::process::id() != 1 {
             return Err(io::Error::other("the shim is not PID 1").into());
@@ -128,8 +126,8 @@ impl Attempt {
         let signals = kernel::Signals::block_all()?;
         let oom_counter = launch.oom_counters.iter().flat_map(File::open).next();
         let enter = |sandbox| {
-            let networks = networks.ok_or(io::Error::from(io::ErrorKind::Unsupported))?;
-            Isolation::enter(sandbox, files.namespaces.as_ref(), networks)
+            let slot = slot.ok_or(io::Error::from(io::ErrorKind::Unsupported))?;
+            slot.enter(sandbox, launch.shared_mounts, files.namespaces.as_ref())
         };
         let isolation = launch.sandbox.map(enter).transpose()?;
         let spawner = Spawner::new(launch.env, &launch.workdir, isolation, launch.image)?;
@@ -322,9 +320,9 @@ pub(crate) fn process_exit(status: WaitStatus) -> ProcessExit {
     }
 }
 
-fn has_oom_kills(mut counter: File) -> bool {
-    let mut text = String::new();
-    let _ = counter.read_to_string(&mut text);
+fn has_oom_kills(counter: File) -> bool {
+    let mut text = String::with_capacity(1 << 10);
+    let _ = counter.take(u64::MAX).read_to_string(&mut text);
     let mut counts = text.lines().filter_map(|it| it.strip_prefix("oom_kill "));
     counts.any(|count| count != "0")
 }

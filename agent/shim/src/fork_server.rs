@@ -4,8 +4,8 @@
 //! The shims do not depend on it, and continue when it exits together with `goagent`.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
-use std::os::fd::{AsFd, OwnedFd};
+use std::io::{self, ErrorKind, Write};
+use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use rustix::process::{WaitOptions, wait};
 use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space};
 
 use crate::network::SpareNetworks;
+use crate::slot::Slot;
 use crate::{FAILED, attempt, kernel};
 
 /// Interval at which the server checks for remaining attempts after `goagent` has exited.
@@ -67,7 +68,7 @@ fn serve(agent: UnixStream) -> io::Result<()> {
             let _ = kernel::unshare(UnshareFlags::NEWPID).and_then(|()| {
                 kernel::fork(|| {
                     own_files = None;
-                    run_attempt(connection, &networks)
+                    run_slot(connection.into(), &networks)
                 })
             });
             if let Some((_, pid_namespace, _)) = &own_files {
@@ -83,10 +84,22 @@ fn readable(source: std::os::fd::BorrowedFd<'_>) -> PollFd<'_> {
     PollFd::from_borrowed_fd(source, PollFlags::IN)
 }
 
-fn run_attempt(connection: OwnedFd, networks: &SpareNetworks) -> u8 {
-    let launched = attempt::receive(connection.into());
-    let result = launched.and_then(|launched| attempt::run(launched, Some(networks)));
-    result.unwrap_or(FAILED)
+/// Runs attempts until `goagent` closes the connection, or one leaves something in the slot.
+fn run_slot(mut agent: UnixStream, networks: &SpareNetworks) -> u8 {
+    let mut slot = Slot::new(networks);
+    while let Ok(launched) = attempt::receive(agent) {
+        agent = match attempt::run(launched, Some(&mut slot)) {
+            Ok((_, Some(agent))) => agent,
+            Ok((code, None)) => return code,
+            Err(_) => return FAILED,
+        };
+        // After the exit is recorded, because a volume may hang.
+        if !slot.leave() || agent.write_all(&[0]).is_err() {
+            break;
+        }
+    }
+    slot.close();
+    0
 }
 
 fn reap() {

@@ -35,6 +35,10 @@ pub struct Launch {
     /// What the shim needs of the image's configuration.
     #[serde(default, with = "versioned::Since::<2>")]
     pub image: ImageSettings,
+    /// Set if further tasks may follow in this sandbox: how many of its first mounts they share.
+    /// The shim then keeps the connection, and sends a byte when it waits for the next launch.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub shared_mounts: Option<usize>,
 }
 
 /// The parts of an image's configuration that apply to a job.

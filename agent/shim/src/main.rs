@@ -6,16 +6,19 @@
 
 mod attempt;
 mod attempt_timer;
+mod context;
 mod exec_error;
 mod fork_server;
 mod isolation;
 mod kernel;
+mod mounts;
 mod network;
 mod output;
 mod redirect;
 mod seccomp;
 mod sessions;
 mod sftp;
+mod slot;
 mod slurm;
 mod spawn;
 
@@ -68,7 +71,7 @@ fn run_in_container(program: &Path) -> io::Result<u8> {
     loop {
         let received = UnixStream::connect(&socket).and_then(attempt::receive);
         if let Ok(launched) = received {
-            return attempt::run(launched, None);
+            return attempt::run(launched, None).map(|(code, _)| code);
         }
         std::thread::sleep(interval);
         interval = (interval * 2).min(CONNECT_INTERVAL_MAX);

@@ -4,8 +4,8 @@
 //! it. So a namespace that has carried no packet and has no socket is passed on to a later attempt
 //! of the same user. A job has no privileges to change anything else in it.
 
-use std::fs::{self, File};
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixDatagram;
 
@@ -49,8 +49,7 @@ impl SpareNetworks {
 
     /// Offers the namespace of this process, if it is unused, after the job has exited.
     pub(crate) fn offer(&self, uid: u32) -> io::Result<()> {
-        let read = |name| fs::read_to_string(format!("/proc/self/net/{name}"));
-        if is_unused(&read("sockstat")?, &read("dev")?) {
+        if is_unused() {
             let namespace = File::open("/proc/self/ns/net")?;
             send_with_files(self.sender.as_fd(), &uid.to_le_bytes(), &[namespace.into()])?;
         }
@@ -58,7 +57,19 @@ impl SpareNetworks {
     }
 }
 
-fn is_unused(socket_counters: &str, devices: &str) -> bool {
+/// True if the namespace of this process has no socket, and has carried no packet.
+pub(crate) fn is_unused() -> bool {
+    let read = |name| {
+        // These files have no size, and would be read in small steps.
+        let mut text = String::with_capacity(4 << 10);
+        File::open(format!("/proc/self/net/{name}"))?
+            .take(u64::MAX)
+            .read_to_string(&mut text)
+            .map(|_| text)
+    };
+    let (Ok(socket_counters), Ok(devices)) = (read("sockstat"), read("dev")) else {
+        return false;
+    };
     let mut devices = devices.lines().filter_map(|line| line.split_once(':'));
     socket_counters.starts_with("sockets: used 0\n")
         && devices.all(|(_, counters)| counters.split_whitespace().all(|count| count == "0"))

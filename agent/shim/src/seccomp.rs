@@ -1,6 +1,8 @@
 //! Reads the seccomp filters that the engine has given a warm container, so that its tasks get the
 //! same. The kernel shows them only to a tracer.
 
+mod split;
+
 use std::io::{self, Write};
 
 use rustix::process::Pid;
@@ -21,4 +23,15 @@ pub(crate) fn print_filters(pid: &str) -> io::Result<u8> {
     stdout.write_all(&shim::message::encode(&filters)?)?;
     stdout.flush()?;
     Ok(0)
+}
+
+/// Installs in this process what all tasks of its slot can inherit. Returns the rest.
+pub(crate) fn install_shared(filters: &[Vec<u8>]) -> io::Result<Vec<Vec<u8>>> {
+    if let [filter] = filters
+        && let Some((shared, rest)) = split::split(filter)
+    {
+        kernel::install_seccomp_filter(&shared)?;
+        return Ok(vec![rest]);
+    }
+    Ok(filters.into())
 }

@@ -135,11 +135,17 @@ fn messages_match_the_golden_file() {
         needed_files: vec!["main.sh".into()],
     };
     samples.put("launch.image", &of_image, &framed());
+    let in_slot = Launch {
+        shared_mounts: Some(2),
+        ..launch()
+    };
+    samples.put("launch.shared_mounts", &in_slot, &framed());
     check(&samples, "messages");
 }
 
 fn launch() -> Launch {
     Launch {
+        shared_mounts: None,
         argv: vec!["bwa".into()],
         env: vec![("A".into(), "b".into())],
         workdir: "/job/cwd".into(),

@@ -133,3 +133,28 @@ async fn task_has_its_own_limit_and_the_last_leaves_nothing() {
     fixture.restarted().remove_stale().await.unwrap();
     assert!(!left.iter().any(|dir| dir.exists()));
 }
+
+#[tokio::test]
+async fn shim_is_passed_on_without_what_a_task_has_left() {
+    let fixture = Fixture::below("/var/lib");
+    let view = "cut -d' ' -f22 /proc/1/stat; echo $$ /proc/[0-9]*; ls -A /tmp /dev/shm; ipcs; \
+        cat /proc/net/dev; wc -l </proc/mounts; ls /proc/self/fd";
+    let clean = run(&fixture, 1, 64, view).await.output;
+    let (mut tokens, mut same_shim) = (2.., 0);
+    for leave in [
+        "setsid sleep 600 &",
+        "touch /tmp/a",
+        "touch /dev/shm/a",
+        "ipcmk -Q -M 4096 -S 1",
+        "bash -c 'echo >/dev/udp/127.0.0.1/9'",
+    ] {
+        let line = format!("cut -d' ' -f22 /proc/1/stat; sleep 0.02; {leave}");
+        let first = run(&fixture, tokens.next().unwrap(), 64, &line).await;
+        assert_eq!(first.exit.code, Some(0), "{leave}");
+        let next = run(&fixture, tokens.next().unwrap(), 64, view).await.output;
+        let (shim, seen) = next.split_once('\n').unwrap();
+        assert_eq!(seen, clean.split_once('\n').unwrap().1, "{leave}");
+        same_shim += usize::from(first.output.lines().next() == Some(shim));
+    }
+    assert!(same_shim > 0);
+}

@@ -43,6 +43,11 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long it is remembered that a container cannot be reused.
 const UNSUPPORTED_TTL: Duration = Duration::from_secs(600);
 
+/// While tasks need a container for less time than this, waiting for one is faster than a start.
+const SHORT_USE: Duration = Duration::from_millis(100);
+/// Such tasks keep a CPU busy with this many containers.
+const CONTAINERS_PER_CPU: u64 = 4;
+
 /// The warm containers of a node and their tasks.
 pub(super) struct WarmContainers {
     pub(super) sandboxes: Sandboxes,
@@ -52,6 +57,8 @@ pub(super) struct WarmContainers {
     changed: Notify,
     /// Notified when [`Pool::start_spare`] may have another result.
     wants_spare: Notify,
+    /// Short tasks get their containers in order.
+    queue: tokio::sync::Mutex<()>,
 }
 
 struct State {
@@ -62,10 +69,13 @@ struct State {
     unsupported: HashMap<Key, (Unsupported, Instant)>,
     /// [`WarmContainers::remove_unused`] is running.
     is_expiring: bool,
+    /// The key and the end of the last task, if that was short and has left nothing.
+    short_use: Option<(Key, Instant)>,
 }
 
 /// A task and its container.
 struct Task {
+    since: Instant,
     key: Key,
     pooled: Pooled<Arc<WarmContainer>>,
     /// Describes spare containers for the next tasks.
@@ -114,6 +124,7 @@ impl DockerRuntime {
         };
         let container = pooled.container.clone();
         let task = Task {
+            since: Instant::now(),
             key,
             pooled,
             template: Arc::new((assignment.clone(), image.clone())),
@@ -139,6 +150,8 @@ impl DockerRuntime {
     ) -> Result<Result<Pooled<Arc<WarmContainer>>, Unsupported>, RuntimeError> {
         let warm = &self.warm;
         loop {
+            warm.wait_while_enough(key, CONTAINERS_PER_CPU * self.info.cpus.0.div_ceil(1_000))
+                .await;
             let mut changed = std::pin::pin!(warm.changed.notified());
             changed.as_mut().enable();
             match warm.try_acquire(key) {
@@ -212,7 +225,9 @@ impl DockerRuntime {
         let cgroup = container.profile.cgroup.child(name.name());
         let (work, tmp) = (attempt_dir.work(), self.warm.sandboxes.tmp_dir(attempt_dir));
         let work = std::path::absolute(&work).unwrap_or(work);
-        let mut sandbox = container.profile.sandbox(assignment, &cgroup, work, tmp);
+        let (mut sandbox, shared_mounts) =
+            container.profile.sandbox(assignment, &cgroup, work, tmp);
+        launch.share_mounts(assignment, shared_mounts);
         if has_own_name {
             container.hostname.replace(hostname, &mut sandbox, &name)?;
         }
@@ -230,7 +245,7 @@ impl DockerRuntime {
             info: SandboxInfo { cgroup, start_info },
             limits,
             pids_max: self.config.pids_max,
-            is_of_array: assignment.array.is_some(),
+
             container: Some(container.pidfd.clone()),
         })
     }
@@ -307,15 +322,39 @@ impl WarmContainers {
                 names: HashSet::new(),
                 unsupported: HashMap::new(),
                 is_expiring: false,
+                short_use: None,
             }),
             changed: Notify::new(),
             wants_spare: Notify::new(),
+            queue: Default::default(),
         })
     }
 
     /// The runner of the attempt, if it is a task of a warm container.
     pub(super) fn sandboxes_with(&self, attempt_dir: &AttemptDir) -> Option<&Sandboxes> {
         self.sandboxes.info(attempt_dir).map(|_| &self.sandboxes)
+    }
+
+    /// Waits for an idle container as long as `enough` containers run short tasks.
+    async fn wait_while_enough(&self, key: &Key, enough: u64) {
+        let are_short = || {
+            self.state()
+                .short_use
+                .as_ref()
+                .is_some_and(|(last, at)| last == key && at.elapsed() < SHORT_USE)
+        };
+        if !are_short() {
+            return;
+        }
+        let _turn = self.queue.lock().await;
+        loop {
+            let changed = self.changed.notified();
+            if !are_short() || !self.state().pool.are_all_taken(key, enough) {
+                return;
+            }
+            // After the timeout, the tasks are no longer short.
+            let _ = tokio::time::timeout(SHORT_USE, changed).await;
+        }
     }
 
     fn try_acquire(
@@ -361,7 +400,12 @@ impl WarmContainers {
 
     fn release(&self, attempt_dir: &AttemptDir, is_clean: bool) {
         let entry = self.state().in_use.remove(&attempt_dir.attempt_ref());
-        if let Some(Task { key, pooled, .. }) = entry {
+        if let Some(Task {
+            key, pooled, since, ..
+        }) = entry
+        {
+            self.state().short_use =
+                (is_clean && since.elapsed() < SHORT_USE).then(|| (key.clone(), Instant::now()));
             self.put_back(&key, pooled, is_clean);
         }
     }

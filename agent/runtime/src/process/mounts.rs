@@ -2,10 +2,13 @@
 //! `/proc`, `/tmp` and `/dev/shm`. The data directory and the shared storage are hidden, except for
 //! the job's own directory.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use agent_core::attempt_dir::AttemptDir;
+use model::JobId;
 use model::jobs::assignment::Assignment;
 use model::jobs::spec::Compat;
 use shim::sandbox::{Mount, NODEV, NOEXEC, NOSUID, READ_ONLY};
@@ -24,39 +27,90 @@ pub(super) const COMMANDS_DIR: &str = "commands";
 /// Options of the tmpfs that masks a directory. Large enough for the parents of the job directory.
 const MASK_OPTIONS: [(&str, &str); 3] = [("size", "256k"), ("nr_inodes", "64"), ("mode", "0711")];
 
-/// The mounts of an attempt with the job directory `work`, a canonical path, and the directory
-/// `tmp` for its temporary files.
-pub(super) fn mounts(
+/// Attributes of all mounts.
+const RESTRICTED: u32 = NOSUID | NODEV;
+
+/// The resolved paths of the host, which are the same for the tasks of an array.
+pub(super) struct HostPaths {
+    job: JobId,
+    /// The parent of the job directories as it is configured, and without links.
+    parent: (PathBuf, PathBuf),
+    masked: Vec<PathBuf>,
+    tmp_dirs: BTreeSet<PathBuf>,
+    shared_memory: Option<PathBuf>,
+    user_runtime_dirs: Option<PathBuf>,
+}
+
+impl HostPaths {
+    /// Blocking.
+    pub(super) fn resolve(
+        config: &ProcessConfig,
+        attempt_dir: &AttemptDir,
+    ) -> io::Result<HostPaths> {
+        let parent = attempt_dir.dir.parent().ok_or(io::ErrorKind::NotFound)?;
+        let system_dir = |dir| Path::new(dir).canonicalize().ok();
+        Ok(HostPaths {
+            job: attempt_dir.attempt.task.job,
+            parent: (parent.into(), parent.canonicalize()?),
+            masked: masked_dirs(config, &attempt_dir.work().canonicalize()?)?,
+            tmp_dirs: TMP_DIRS.into_iter().filter_map(system_dir).collect(),
+            shared_memory: system_dir(SHARED_MEMORY),
+            user_runtime_dirs: system_dir(USER_RUNTIME_DIRS),
+        })
+    }
+
+    /// True if they apply to this attempt too.
+    pub(super) fn are_valid_for(&self, attempt_dir: &AttemptDir) -> bool {
+        self.job == attempt_dir.attempt.task.job
+            && attempt_dir.dir.parent() == Some(&self.parent.0)
+            && self.masked.iter().any(|dir| self.parent.1.starts_with(dir))
+    }
+
+    /// The working directory of an attempt, without links.
+    pub(super) fn work(&self, attempt_dir: &AttemptDir) -> PathBuf {
+        let work = attempt_dir.work();
+        self.parent
+            .1
+            .join(work.strip_prefix(&self.parent.0).unwrap_or(&work))
+    }
+
+    /// The mounts that can stay for the next task. `tmp` is the directory for temporary files.
+    pub(super) fn shared_mounts(&self, assignment: &Assignment, tmp: &Path) -> Vec<Mount> {
+        let mask = |dir| Mount::new("tmpfs", &MASK_OPTIONS, dir, RESTRICTED);
+        let mut mounts = Vec::from_iter(self.masked.iter().map(mask));
+        mounts.extend(
+            self.tmp_dirs
+                .iter()
+                .map(|dir| Mount::bind(tmp, dir, RESTRICTED)),
+        );
+        if let Some(dir) = &self.shared_memory {
+            // It counts as the job's memory, so it needs no lower limit.
+            let size = assignment.spec.resources.memory.0.to_string();
+            let options = [("size", size.as_str()), ("mode", "1777")];
+            mounts.push(Mount::new("tmpfs", &options, dir, RESTRICTED));
+        }
+        mounts.extend(self.user_runtime_dirs.iter().map(mask));
+        mounts.push(Mount::new("proc", &[], "/proc", RESTRICTED | NOEXEC));
+        mounts
+    }
+}
+
+/// The other mounts of an attempt with the job directory `work`, a canonical path.
+pub(super) fn own_mounts(
     config: &ProcessConfig,
     assignment: &Assignment,
     work: &Path,
-    tmp: &Path,
 ) -> io::Result<Vec<Mount>> {
-    let restricted = NOSUID | NODEV;
-    let mask = |dir: &Path| Mount::new("tmpfs", &MASK_OPTIONS, dir, restricted);
-    let system_dir = |dir| Path::new(dir).canonicalize().ok();
-    let mut mounts: Vec<Mount> = masked_dirs(config, work)?
-        .iter()
-        .map(|it| mask(it))
-        .collect();
-    let tmp_dirs = TMP_DIRS.into_iter().filter_map(system_dir);
-    mounts.extend(tmp_dirs.map(|dir| Mount::bind(tmp, dir, restricted)));
-    if let Some(dir) = system_dir(SHARED_MEMORY) {
-        // It counts as the job's memory, so it needs no lower limit.
-        let size = assignment.spec.resources.memory.0.to_string();
-        let options = [("size", size.as_str()), ("mode", "1777")];
-        mounts.push(Mount::new("tmpfs", &options, dir, restricted));
-    }
-    mounts.extend(system_dir(USER_RUNTIME_DIRS).as_deref().map(mask));
+    let mut mounts = Vec::new();
     mounts.push(Mount {
         create_target: true,
-        ..Mount::bind(work, work, restricted)
+        ..Mount::bind(work, work, RESTRICTED)
     });
     if assignment.spec.compat == Some(Compat::Slurm) {
         let commands = commands_dir(config)?;
         mounts.push(Mount {
             create_target: true,
-            ..Mount::bind(&commands, &commands, restricted | READ_ONLY)
+            ..Mount::bind(&commands, &commands, RESTRICTED | READ_ONLY)
         });
     }
     for volume in &assignment.mounts {
@@ -66,10 +120,10 @@ pub(super) fn mounts(
         mounts.push(Mount {
             // The job's own temporary directory is still empty.
             create_target: TMP_DIRS.iter().any(|dir| target.starts_with(dir)),
-            ..Mount::bind(&volume.host_path, target, restricted | read_only | noexec)
+            ..Mount::bind(&volume.host_path, target, RESTRICTED | read_only | noexec)
         });
     }
-    mounts.push(Mount::new("proc", &[], "/proc", restricted | NOEXEC));
+
     Ok(mounts)
 }
 

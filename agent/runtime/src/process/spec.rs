@@ -14,7 +14,7 @@ use nix::sys::resource::{Resource, getrlimit};
 use shim::sandbox::{Namespaces, Rlimit, Sandbox};
 
 use super::config::ProcessConfig;
-use super::mounts::{commands_dir, mounts};
+use super::mounts::{HostPaths, commands_dir, own_mounts};
 use crate::nesting::check_nesting;
 use crate::sandbox::cgroup::Cgroup;
 use crate::sandbox::{SandboxInfo, SandboxSpec};
@@ -84,9 +84,13 @@ fn check_mount(mount: &Mount) -> Result<(), RuntimeError> {
         ));
     }
     // Compares parsed paths, so that `/proc/`, `//` and `/./` do not bypass the check.
-    let forbidden = ["/", "/proc", "/dev", "/sys"].map(Path::new);
+    let forbidden = ["/", "/dev", "/sys"].map(Path::new);
     let has_parent_dir = target.components().any(|part| part == Component::ParentDir);
-    if !target.is_absolute() || has_parent_dir || forbidden.contains(&target) {
+    if !target.is_absolute()
+        || has_parent_dir
+        || forbidden.contains(&target)
+        || target.starts_with("/proc")
+    {
         return invalid_request(format!(
             "cannot mount a volume at `{mount_path}` without an image"
         ));
@@ -113,14 +117,15 @@ fn invalid_request(reason: String) -> Result<(), RuntimeError> {
     Err(RuntimeError::InvalidRequest { reason })
 }
 
-/// Describes the sandbox of an attempt whose temporary files are in `tmp`. Blocking.
+/// Describes the sandbox of an attempt whose temporary files are in `tmp`.
 pub(super) fn sandbox_spec(
     config: &ProcessConfig,
     assignment: &Assignment,
     attempt_dir: &AttemptDir,
     tmp: &Path,
+    paths: &HostPaths,
 ) -> std::io::Result<SandboxSpec> {
-    let work = attempt_dir.work().canonicalize()?;
+    let work = paths.work(attempt_dir);
     let (host_network, hostname) = match assignment.spec.network.unwrap_or_default() {
         Network::None => (false, attempt_dir.name()),
         Network::Bridge => (config.host_network, attempt_dir.name()),
@@ -141,12 +146,15 @@ pub(super) fn sandbox_spec(
     if let Some(slurm) = &mut launch.launch.slurm {
         slurm.commands = commands_dir(config)?;
     }
+    let mut mounts = paths.shared_mounts(assignment, tmp);
+    launch.share_mounts(assignment, mounts.len());
+    mounts.extend(own_mounts(config, assignment, &work)?);
     launch.launch.sandbox = Some(Sandbox {
         namespaces: Namespaces::Host {
             hostname,
             host_network,
         },
-        mounts: mounts(config, assignment, &work, tmp)?,
+        mounts,
         cgroup_files: cgroup.join_files(),
         uid,
         gid,
@@ -165,7 +173,7 @@ pub(super) fn sandbox_spec(
         info: SandboxInfo { cgroup, start_info },
         limits: assignment.spec.resources,
         pids_max: config.pids_max,
-        is_of_array: assignment.array.is_some(),
+
         container: None,
     })
 }

@@ -1,8 +1,9 @@
-//! Slots: the cgroups and the directory for temporary files, which a task passes on to the next
-//! task of its array.
+//! Slots: the shim, the cgroups and the directory for temporary files, which a task passes on to
+//! the next task of its array.
 //!
-//! They are renamed, so each path still belongs to one attempt, and a late signal cannot reach the
-//! next one. What cannot be reset is created again. Idle slots may be deleted at any time.
+//! Directories are renamed, so each path still belongs to one attempt, and a late signal cannot
+//! reach the next one. What cannot be reset is created again. Idle slots may be deleted at any
+//! time.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -15,9 +16,10 @@ use model::JobId;
 use model::resource::Resources;
 
 use super::cgroup::Cgroup;
+use crate::shim::Connection;
 
 /// How long a slot waits for the next task.
-const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The extension of the directories of idle slots.
 const IDLE: &str = "idle";
 /// Permissions of `/tmp`: writable for everybody, with the sticky bit.
@@ -36,6 +38,8 @@ pub(super) struct Slot {
     pub(super) pids_max: u32,
     pub(super) cgroup: Cgroup,
     pub(super) tmp: PathBuf,
+    /// The user and the targets of the shared mounts.
+    pub(super) sandbox: Option<(u32, Vec<PathBuf>)>,
 }
 
 #[derive(Default)]
@@ -45,21 +49,24 @@ struct State {
 }
 
 /// A slot without an attempt. Dropping it deletes what the next task has not taken.
-struct Idle {
+pub(super) struct Idle {
+    pub(super) shim: Option<Connection>,
     slot: Slot,
     since: Instant,
     is_used_up: bool,
 }
 
 impl Slots {
-    /// Creates a slot, from an idle one if possible. Blocking.
-    pub(super) fn create(&self, slot: &Slot) -> io::Result<()> {
-        let mut idle = {
-            let all = &mut self.state().idle;
-            all.iter()
-                .position(|idle| idle.slot.is_like(slot))
-                .map(|index| all.remove(index))
-        };
+    /// Takes an idle slot from which this one can be created.
+    pub(super) fn take(&self, slot: &Slot) -> Option<Idle> {
+        let all = &mut self.state().idle;
+        all.iter()
+            .position(|idle| idle.slot.is_like(slot))
+            .map(|index| all.remove(index))
+    }
+
+    /// Creates the directories of a slot. Blocking.
+    pub(super) fn create(slot: &Slot, mut idle: Option<Idle>) -> io::Result<()> {
         let old = idle.as_ref().map(|idle| &idle.slot);
         let has_tmp = old.is_some_and(|old| fs::rename(&old.tmp, &slot.tmp).is_ok());
         if !has_tmp {
@@ -77,16 +84,18 @@ impl Slots {
 
     /// Keeps the slot of a task whose processes have all exited. Returns false if the caller must
     /// delete a part that has kept its name. Blocking.
-    pub(super) fn release(self: &Arc<Self>, slot: &Slot) -> bool {
+    pub(super) fn release(self: &Arc<Self>, slot: &Slot, shim: Option<Connection>) -> bool {
         let renamed = Slot {
             cgroup: Cgroup(format!("{}.{IDLE}", slot.cgroup.0)),
             tmp: slot.tmp.with_extension(IDLE),
+            sandbox: slot.sandbox.clone(),
             ..*slot
         };
         let has_tmp = is_empty(&slot.tmp) && fs::rename(&slot.tmp, &renamed.tmp).is_ok();
         let has_cgroup = slot.cgroup.rename(&renamed.cgroup);
         let mut state = self.state();
         state.idle.push(Idle {
+            shim,
             slot: renamed,
             since: Instant::now(),
             is_used_up: false,
@@ -125,6 +134,7 @@ impl Slot {
     fn is_like(&self, other: &Slot) -> bool {
         self.job == other.job
             && self.limits == other.limits
+            && self.sandbox == other.sandbox
             && self.pids_max == other.pids_max
             && Path::new(&self.cgroup.0).parent() == Path::new(&other.cgroup.0).parent()
     }

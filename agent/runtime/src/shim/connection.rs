@@ -90,8 +90,23 @@ impl Connection {
         Ok((message::decode(header, &body)?, files))
     }
 
+    /// Waits until the shim of a slot is ready for the next task; false if it exits. Cancel safe.
+    pub(crate) async fn wait_idle(&mut self) -> bool {
+        self.0
+            .read(&mut [0; 2])
+            .await
+            .is_ok_and(|length| length > 0)
+    }
+
+    /// False if an idle shim is known to have exited.
+    pub(crate) fn is_open(&self) -> bool {
+        self.0
+            .try_read(&mut [0])
+            .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    }
+
     /// Waits until the peer closes the connection.
     pub async fn closed(mut self) {
-        while self.0.read(&mut [0]).await.is_ok_and(|length| length > 0) {}
+        while self.wait_idle().await {}
     }
 }

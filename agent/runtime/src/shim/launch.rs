@@ -2,6 +2,7 @@
 //!
 //! Invariant: the status file exists on disk before the program is executed, and is replaced only
 //! if it proves that the program was not. So an attempt runs once, also across a power failure.
+//! A prefetched task needs no sync, because the worker never starts it after a reboot.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -35,6 +36,8 @@ use crate::{blocking, output_bytes};
 /// How long a shim may take to execute the program. Then the attempt counts as running, so that
 /// limits and stop requests apply to it.
 const EXEC_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the launch of a task waits for its exit. A shorter one needs no record of its start.
+const EXIT_WAIT: Duration = Duration::from_millis(100);
 /// Permissions of the output files.
 const OUTPUT_MODE: u32 = 0o640;
 
@@ -47,6 +50,8 @@ pub struct LaunchSpec {
     pub metadata: Vec<u8>,
     time_limit: Option<Millis>,
     grace_period: Millis,
+    /// Its assignment is the durable record of its start.
+    is_prefetched: bool,
 }
 
 impl LaunchSpec {
@@ -75,7 +80,14 @@ impl LaunchSpec {
             metadata: Vec::new(),
             time_limit: spec.time_limit,
             grace_period: spec.grace_period,
+            is_prefetched: assignment.chain().is_some(),
         }
+    }
+
+    /// Lets the next task of an array use the sandbox with its first `count` mounts.
+    pub(crate) fn share_mounts(&mut self, assignment: &Assignment, count: usize) {
+        let may_be_followed = assignment.array.is_some() && assignment.hosts().is_empty();
+        self.launch.shared_mounts = may_be_followed.then_some(count);
     }
 
     /// The deadlines until the worker sets them.
@@ -120,24 +132,26 @@ impl Shim {
     /// [`RuntimeError::Io`], [`RuntimeError::TimedOut`]. Errors of the shim are in the status.
     pub async fn launch(
         &self,
-        connection: Connection,
-        spec: &LaunchSpec,
-        attempt_dir: &AttemptDir,
-        namespaces: Option<OwnedFd>,
-    ) -> Result<ShimStatus, RuntimeError> {
-        self.launch_after(|| Ok(()), connection, spec, attempt_dir, namespaces)
-            .await
-    }
-
-    /// Like [`Shim::launch`], but first calls `prepare` on the thread that creates the files.
-    pub(crate) async fn launch_after(
-        &self,
-        prepare: impl FnOnce() -> Result<(), RuntimeError> + Send + 'static,
         mut connection: Connection,
         spec: &LaunchSpec,
         attempt_dir: &AttemptDir,
         namespaces: Option<OwnedFd>,
     ) -> Result<ShimStatus, RuntimeError> {
+        self.launch_after(|| Ok(()), &mut connection, spec, attempt_dir, namespaces)
+            .await
+            .map(|(status, _)| status)
+    }
+
+    /// Like [`Shim::launch`], but first calls `prepare` on the thread that creates the files. Also
+    /// returns whether the shim waits for the next task already.
+    pub(crate) async fn launch_after(
+        &self,
+        prepare: impl FnOnce() -> Result<(), RuntimeError> + Send + 'static,
+        connection: &mut Connection,
+        spec: &LaunchSpec,
+        attempt_dir: &AttemptDir,
+        namespaces: Option<OwnedFd>,
+    ) -> Result<(ShimStatus, bool), RuntimeError> {
         let (shim, attempt_dir) = (self.clone(), attempt_dir.clone());
         let (deadlines, metadata) = (spec.deadlines(), spec.metadata.clone());
         let files = blocking("start", move || {
@@ -145,13 +159,16 @@ impl Shim {
             shim.create_files(&attempt_dir, deadlines, metadata)
         });
         let files = files.await?;
-        let shims = self.shims.clone();
-        self.shims
-            .0
-            .syncs
-            .run(blocking("start", move || shims.sync()))
-            .await?;
+        if !spec.is_prefetched {
+            let shims = self.shims.clone();
+            self.shims
+                .0
+                .syncs
+                .run(blocking("start", move || shims.sync()))
+                .await?;
+        }
         let launch = async {
+            let mut is_idle = false;
             if let Some(files) = files {
                 let files = LaunchFiles {
                     namespaces,
@@ -161,10 +178,17 @@ impl Shim {
                 // If this fails, the status shows that the shim has not started the program.
                 let sent = connection.send(&message, &files.into_vec()).await;
                 if sent.is_ok() {
-                    connection.closed().await;
+                    let limit = spec
+                        .launch
+                        .shared_mounts
+                        .map_or(EXEC_TIMEOUT, |_| EXIT_WAIT);
+                    is_idle = timeout(limit, connection.wait_idle()).await == Ok(true);
                 }
             }
-            self.wait_started().await?.ok_or(RuntimeError::NotFound)
+            Ok((
+                self.wait_started().await?.ok_or(RuntimeError::NotFound)?,
+                is_idle,
+            ))
         };
         let timed_out = RuntimeError::TimedOut {
             call: "execute the program",

@@ -9,8 +9,8 @@ use model::jobs::attempt::ContainerUse;
 use model::jobs::spec::{ContainerReuse, JobSpec};
 use runtime::Runtime;
 
-use crate::built_image::{BuiltImage, ImageBuilder, rows};
-use crate::fixture::{Fixture, TEST_TIMEOUT, docker, read_text, run, script, socket};
+use crate::built_image::{BuiltImage, Finished, ImageBuilder, rows};
+use crate::fixture::{Fixture, TEST_TIMEOUT, assignment, docker, read_text, run, script, socket};
 
 /// Fills an image with BusyBox and with files that the job's user may change.
 const IMAGE_FILES: &str = "shell; mkdir -p etc tmp var/tmp volume open/dir; chmod 1777 tmp var/tmp
@@ -201,4 +201,75 @@ async fn task_that_can_write_to_dev_gets_its_own_container() {
     let finished = fixture.run_task(1, spec).await;
     let is_warm = finished.started.reuse == Some(ContainerUse::Warm);
     assert_eq!(finished.stdout, if is_warm { "" } else { "written\n" });
+}
+
+/// Runs a task of an array. Also returns the start time of its shim.
+async fn run_in_slot(
+    fixture: &Fixture,
+    image: &BuiltImage,
+    index: u32,
+    command: &str,
+) -> (Finished, String) {
+    let mut dir = fixture.writable_dir(index.into());
+    dir.attempt = model::JobId(1).task_at(index).attempt(1);
+    std::fs::write(dir.work().join("command"), command).unwrap();
+    let text = format!("{CGROUP_FUNCTION}\ncut -d' ' -f22 /proc/1/stat > shim\n. ./command");
+    let mut assignment = assignment(&dir, task(image, ContainerReuse::Warm, &text));
+    assignment.array = Some(Default::default());
+    fixture.runtime.create(&assignment, &dir).await.unwrap();
+    let started = fixture.runtime.start(&dir).await.unwrap();
+    assert_eq!(started.reuse, Some(ContainerUse::Warm));
+    (
+        fixture.finish(&dir, started).await,
+        read_text(&dir.work().join("shim")),
+    )
+}
+
+#[tokio::test]
+async fn next_task_of_a_slot_finds_nothing_that_a_task_has_left() {
+    let image = ImageBuilder::new().build("slot", IMAGE_FILES, &["VOLUME /volume"]);
+    let fixture = Fixture::new().await;
+    let mut same_shim = 0;
+    for (case, [container, leave, find]) in (1..).zip(rows(include_str!("data/leftovers.txt"))) {
+        let command = format!("{{ {leave}; }} || exit 100\n{find}");
+        let (first, shim) = run_in_slot(&fixture, &image, 2 * case, &command).await;
+        let (next, next_shim) = run_in_slot(&fixture, &image, 2 * case + 1, find).await;
+        let code = if container == "denied" { 100 } else { 0 };
+        assert_eq!(
+            (first.exit.code, next.exit.code),
+            (Some(code), Some(1)),
+            "{leave}: {}",
+            first.stderr
+        );
+        same_shim += usize::from(shim == next_shim);
+    }
+    assert!(same_shim >= 15, "{same_shim}");
+}
+
+#[tokio::test]
+async fn tasks_of_a_slot_have_the_restrictions_of_a_single_container() {
+    let image = ImageBuilder::new().build("slot-profile", IMAGE_FILES, &[]);
+    let fixture = Fixture::new().await;
+    let profile = include_str!("data/profile.sh");
+    let lines = |task: Finished| {
+        // The filter is split in two, and tasks of arrays have more variables.
+        let is_compared =
+            |line: &&str| !line.starts_with("Seccomp_filters") && !line.starts_with("variable");
+        Vec::from_iter(task.stdout.lines().filter(is_compared).map(String::from))
+    };
+    let single = lines(
+        fixture
+            .run_task(9, task(&image, ContainerReuse::Fresh, profile))
+            .await,
+    );
+    let mut last_shim = String::new();
+    for index in 10..30 {
+        let (task, shim) = run_in_slot(&fixture, &image, index, profile).await;
+        assert_eq!(lines(task), single);
+        if shim == last_shim {
+            return;
+        }
+        last_shim = shim;
+    }
+    panic!("no shim has run two tasks");
 }

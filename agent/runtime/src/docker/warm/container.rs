@@ -98,11 +98,13 @@ impl DockerRuntime {
                 .to_string_lossy()
                 .into(),
         };
+        let hosts = container::hosts(&self.config, assignment);
         let hostname = Hostname {
             name: hostname,
             has_file: false,
             is_shared: body.hostname.is_none(),
-            hosts: container::hosts(&self.config, assignment),
+            has_own_hosts: hosts.is_some(),
+            hosts,
         };
         let id = self.create_container(&name.name, body, assignment).await?;
         let id = id.ok_or_else(|| unavailable("create", &"the container's name is in use"))?;

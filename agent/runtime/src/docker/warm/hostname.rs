@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use agent_core::runtime_error::RuntimeError;
-use shim::sandbox::{Mount, Sandbox};
+use shim::sandbox::{Mount, READ_ONLY, Sandbox};
 
 use super::profile::Unsupported;
 use crate::shim::{ETC_FILES, Shim, io_error};
@@ -21,6 +21,8 @@ pub(super) struct Hostname {
     pub(super) has_file: bool,
     /// The content of `/etc/hosts`, once it is known.
     pub(super) hosts: Option<String>,
+    /// `goagent` provides `/etc/hosts`, read-only.
+    pub(super) has_own_hosts: bool,
 }
 
 impl Hostname {
@@ -79,9 +81,14 @@ impl Hostname {
             fs::write(&path, content)
                 .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o644)))
                 .map_err(|error| io_error(&path, error))?;
+            let attributes = if file == "hosts" && self.has_own_hosts {
+                READ_ONLY
+            } else {
+                0
+            };
             sandbox
                 .mounts
-                .push(Mount::bind(path, Path::new("/etc").join(file), 0));
+                .push(Mount::bind(path, Path::new("/etc").join(file), attributes));
         }
         sandbox.hostname = Some(name.into());
         Ok(())

@@ -77,6 +77,13 @@ impl<K: Clone + Eq + Hash, C> Pool<K, C> {
         Acquired::Start
     }
 
+    /// True if none is idle, and at least `count` are in use or being started.
+    pub(super) fn are_all_taken(&self, key: &K, count: u64) -> bool {
+        self.groups.get(key).is_some_and(|group| {
+            group.idle.is_empty() && (group.busy + group.starting) as u64 >= count
+        })
+    }
+
     /// Ends a start, also a failed one. The container is in use by the attempt that started it.
     pub(super) fn on_started(&mut self, key: &K, succeeded: bool) {
         if let Some(group) = self.groups.get_mut(key) {

@@ -96,13 +96,14 @@ impl Profile {
     }
 
     /// The sandbox of a task with this cgroup, job directory and directory for temporary files.
+    /// Also returns how many of its first mounts can stay for the next task.
     pub(super) fn sandbox(
         &self,
         assignment: &Assignment,
         cgroup: &Cgroup,
         work: PathBuf,
         tmp: PathBuf,
-    ) -> Sandbox {
+    ) -> (Sandbox, usize) {
         let mut sandbox = self.sandbox.clone();
         sandbox.cgroup_files.extend(cgroup.join_files());
         let mounts = &mut sandbox.mounts;
@@ -117,15 +118,19 @@ impl Profile {
             }
         }
         mounts.extend(self.has_empty_tmp.then(|| Mount::bind(tmp, "/tmp", 0)));
-        let first_volume = mounts.len();
+        // The message queues belong to the IPC namespace, which is new for each task.
+        let queues =
+            Vec::from_iter(mounts.extract_if(.., |mount| mount.target.starts_with("/dev/mqueue")));
+        let shared = mounts.len();
+        mounts.extend(queues);
         mounts.push(Mount::bind(work, JOB_DIR, 0));
         mounts.extend(assignment.mounts.iter().map(|volume| {
             let attributes = if volume.writable { 0 } else { READ_ONLY };
             Mount::bind(&volume.host_path, &volume.mount_path, attributes)
         }));
         // Parents first.
-        mounts[first_volume..].sort_by(|one, other| one.target.cmp(&other.target));
-        sandbox
+        mounts[shared..].sort_by(|one, other| one.target.cmp(&other.target));
+        (sandbox, shared)
     }
 }
 

@@ -1,11 +1,12 @@
-//! Group commit for a directory: those who arrive during a sync share the next one.
+//! Group commit: those who arrive during a sync share the next one.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Mutex;
 
+/// The syncs of one file or directory.
 #[derive(Debug, Default)]
-pub(super) struct GroupSync {
+pub struct GroupSync {
     /// The number of syncs that have begun.
     begun: AtomicU64,
     /// The number of the last one that has succeeded. Locked during a sync.
@@ -14,7 +15,10 @@ pub(super) struct GroupSync {
 
 impl GroupSync {
     /// Returns once a sync that began after this call has succeeded. Cancel safe.
-    pub(super) async fn run<E>(&self, sync: impl Future<Output = Result<(), E>>) -> Result<(), E> {
+    ///
+    /// # Errors
+    /// That of `sync`.
+    pub async fn run<E>(&self, sync: impl Future<Output = Result<(), E>>) -> Result<(), E> {
         let earlier = self.begun.load(Ordering::SeqCst);
         let mut completed = self.completed.lock().await;
         if *completed <= earlier {
