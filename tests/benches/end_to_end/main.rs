@@ -41,7 +41,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 15] = [
+const PARTS: [&str; 16] = [
     "plan",
     "start",
     "throughput",
@@ -53,6 +53,7 @@ const PARTS: [&str; 15] = [
     "web",
     "engine",
     "tasks",
+    "scale",
     "transfers",
     "reads",
     "workers",
@@ -108,6 +109,10 @@ fn main() -> anyhow::Result<()> {
     }
     if is_selected("tasks") {
         short_tasks::measure(&mut bench)?;
+    }
+    // Only on request, because it takes as long as all others together.
+    if selected.contains(&"scale") {
+        short_tasks::measure_scale(&mut bench)?;
     }
     if is_selected("transfers") {
         transfers::measure(&mut bench.report)?;

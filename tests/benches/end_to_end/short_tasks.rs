@@ -15,8 +15,8 @@ use crate::Bench;
 use crate::arrays::{cpu_times, print_cpu_per_task};
 use crate::command;
 use crate::engine::{IMAGE, socket};
-use crate::job_throughput::wait_idle;
-use crate::report::{Better, rate};
+
+use crate::report::{Better, print_line, rate};
 use crate::rest::HeadClient;
 
 /// Tasks of each array, unless `SHORT_TASKS` is set.
@@ -24,13 +24,15 @@ const TASKS: usize = 10_000;
 /// Tasks that fit on the worker at once.
 const SLOTS: &str = "32";
 const TASK_MIB: u64 = 64;
+const TASK_TIMEOUT: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) fn measure(bench: &mut Bench) -> anyhow::Result<()> {
     let tasks = std::env::var("SHORT_TASKS").map_or(Ok(TASKS), |text| text.parse())?;
     let xargs = run_xargs(tasks)?;
-    let process = run_array(bench, "process", None, tasks)?;
+    let (process, _) = run_array(bench, "process", None, tasks)?;
     let hyperqueue = run_hyperqueue(tasks)?;
-    let docker = run_array(bench, "docker", Some(IMAGE), tasks)?;
+    let (docker, _) = run_array(bench, "docker", Some(IMAGE), tasks)?;
     for (metric, elapsed) in [
         ("xargs_tasks_per_s", xargs),
         ("process_tasks_per_s", process),
@@ -51,13 +53,30 @@ pub(crate) fn measure(bench: &mut Bench) -> anyhow::Result<()> {
     count_system_calls(bench, tasks)
 }
 
-/// Returns the time from the submission to the end of the last task.
+/// Compares an array with one of ten times its size.
+pub(crate) fn measure_scale(bench: &mut Bench) -> anyhow::Result<()> {
+    let tasks = std::env::var("SHORT_TASKS").map_or(Ok(10 * TASKS), |text| text.parse())?;
+    let small = run_array(bench, "process", None, tasks)?;
+    let large = run_array(bench, "process", None, 10 * tasks)?;
+    for (metric, ratio) in [
+        (
+            "process_tasks_time_tenfold",
+            large.0.div_duration_f64(small.0),
+        ),
+        ("process_tasks_memory_tenfold", large.1 / small.1),
+    ] {
+        bench.report.add(metric, ratio, "", Better::Lower);
+    }
+    Ok(())
+}
+
+/// Returns the time from the submission to the end of the last task, and the worker's MiB then.
 fn run_array(
     bench: &Bench,
     runtime: &'static str,
     image: Option<&str>,
     tasks: usize,
-) -> anyhow::Result<Duration> {
+) -> anyhow::Result<(Duration, f64)> {
     let socket = socket()?;
     let extra_args = ["--cpus", SLOTS, "--log", "warn", "--docker-socket", &socket];
     let cluster = Cluster::start(&Layout {
@@ -78,12 +97,23 @@ fn run_array(
     bench.runtime.block_on(async {
         let (before, began) = (cpu_times(&cluster)?, Instant::now());
         let id = client.submit(&job).await?;
-        wait_idle(&client).await?;
+        let limit = Duration::from_secs(60) + TASK_TIMEOUT * u32::try_from(tasks)?;
+        while client.has_active_jobs().await? {
+            ensure!(
+                began.elapsed() < limit,
+                "the array has not ended after {limit:?}"
+            );
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
         let elapsed = began.elapsed();
         print_cpu_per_task(&cluster, before, tasks)?;
         let job: Value = client.get(&format!("/jobs/{id}")).await?;
         ensure!(job["state"] == "succeeded", "{job}");
-        Ok(elapsed)
+        let mib = crate::memory::resident_mib(&cluster, "worker-1")?;
+        print_line(&format!(
+            "{tasks} tasks: {elapsed:.1?}, worker {mib:.0} MiB"
+        ));
+        Ok((elapsed, mib))
     })
 }
 
