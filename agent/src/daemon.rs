@@ -208,6 +208,9 @@ impl Node<'_> {
             result.map_err(|error| disk_pressure::classify_enospc(error, &config.node.data_dir));
         tracing::info!("shutting down");
         self.supervision.enter(Phase::Stopping);
+        if result.is_ok() {
+            worker.prepare_stop().await;
+        }
         if let Some(head) = &head {
             let graceful = matches!(result, Ok(()) | Err(AgentError::Detected(_)));
             close_head(&head.raft, &api_stop_tx, graceful).await?;

@@ -19,6 +19,7 @@ use model::unit::Millis;
 use model::users::UserName;
 use tokio::sync::watch;
 
+use crate::chain::{self, Chains, Position, Turn};
 use crate::progress::{AttemptProgress, PersistedAttempt, StopCondition};
 
 /// The attempts of one node.
@@ -30,6 +31,7 @@ pub struct AttemptTable {
     last_sequence: u64,
     /// Attempts that have had no status update yet.
     starting: BTreeSet<AttemptId>,
+    chains: Chains,
 }
 
 #[derive(Debug)]
@@ -46,6 +48,7 @@ struct Entry {
     exit_acked: watch::Sender<bool>,
     removed: watch::Sender<bool>,
     usage: Option<Usage>,
+    position: Option<Position>,
 }
 
 /// Everything that is needed to run one attempt.
@@ -64,20 +67,26 @@ pub struct AttemptHandle {
     /// For each previous attempt of the same task on this node, true once its container is removed.
     /// This attempt must not start before all are true.
     pub previous_attempts: Vec<watch::Receiver<bool>>,
+    /// Set for a prefetched task that is not known to have started.
+    pub turn: Option<watch::Receiver<Turn>>,
 }
 
 impl AttemptTable {
     /// Creates the table from the persisted attempts, and returns a handle for each.
     pub fn resume(
-        restored: Vec<(Assignment, PersistedAttempt)>,
+        mut restored: Vec<(Assignment, PersistedAttempt)>,
         lease_valid: bool,
     ) -> (AttemptTable, Vec<AttemptHandle>) {
         let mut table = AttemptTable::default();
+        // Chains need this order. Attempts of a task are in it too.
+        restored.sort_by_key(|(assignment, _)| (assignment.fencing_token, assignment.attempt));
         let handles = restored.into_iter().filter_map(|(assignment, persisted)| {
             let assignment = Arc::new(assignment);
             table.insert(assignment, persisted, lease_valid)
         });
         let handles = handles.collect();
+        // Their job may have been cancelled meanwhile.
+        table.recall(&table.attempts());
         (table, handles)
     }
 
@@ -116,10 +125,7 @@ impl AttemptTable {
         if !self.is_new(assignment.attempt) {
             return None;
         }
-        let attempt_ref = AttemptRef {
-            attempt: assignment.attempt,
-            fencing_token: assignment.fencing_token,
-        };
+        let attempt_ref = assignment.attempt_ref();
         let (stop, stops) = watch::channel(persisted.stop);
         let (desired, desired_receiver) = watch::channel(None);
         let (exit_acked, exit_acked_receiver) = watch::channel(false);
@@ -134,7 +140,14 @@ impl AttemptTable {
                 superseded = true;
             }
         }
+        let position = chain::position(&assignment);
+        let turn = position
+            .map(|position| self.chains.insert(position))
+            .filter(|_| {
+                assignment.chain().is_some() && persisted.progress == AttemptProgress::Accepted
+            });
         let entry = Entry {
+            position,
             attempt_ref,
             owner: assignment.owner.clone(),
             stop_on_lease_expiry: assignment.stop_on_lease_expiry,
@@ -158,6 +171,7 @@ impl AttemptTable {
             self.set_update(attempt_ref, event);
         }
         Some(AttemptHandle {
+            turn,
             assignment,
             state: persisted,
             stop_request: stops,
@@ -181,6 +195,47 @@ impl AttemptTable {
             };
             self.request_stop(attempt_ref, condition);
         }
+    }
+
+    /// Requests that prefetched tasks are given back.
+    pub fn recall(&self, attempts: &[AttemptRef]) {
+        for position in attempts
+            .iter()
+            .filter_map(|attempt| self.get(*attempt)?.position)
+        {
+            self.chains.recall(&position);
+        }
+    }
+
+    /// True while a prefetched task waits, or the leader does not know that it was given back.
+    pub fn has_prefetched(&self) -> bool {
+        self.entries.iter().any(|(attempt, entry)| {
+            let is_prefetched = entry
+                .position
+                .is_some_and(|(first, ..)| first != entry.attempt_ref);
+            is_prefetched && (self.starting.contains(attempt) || entry.report.is_some())
+        })
+    }
+
+    /// Lets the next task of the chain start, because nothing of this attempt runs any more.
+    pub fn end_turn(&mut self, attempt: AttemptId) {
+        if let Some(position) = self.entries.get(&attempt).and_then(|entry| entry.position) {
+            self.chains.remove(&position);
+        }
+    }
+
+    /// A task that was given back can be assigned again under the same id, which acknowledges that.
+    /// Returns a receiver that is closed once the old entry is removed.
+    pub fn make_room(&self, new: AttemptRef) -> Option<watch::Receiver<bool>> {
+        let entry = self
+            .entries
+            .get(&new.attempt)
+            .filter(|entry| entry.attempt_ref < new)?;
+        let (_, update) = entry.report.as_ref()?;
+        matches!(&update.event, AttemptEvent::Exited(report) if report.is_given_back()).then(|| {
+            entry.exit_acked.send_replace(true);
+            entry.removed.subscribe()
+        })
     }
 
     /// Requests that one attempt stops.
@@ -285,6 +340,9 @@ impl AttemptTable {
 
     /// Puts an event into the outbox. It replaces the attempt's previous one.
     pub fn set_update(&mut self, attempt_ref: AttemptRef, event: AttemptEvent) {
+        if matches!(event, AttemptEvent::Exited(_)) {
+            self.end_turn(attempt_ref.attempt);
+        }
         let Some(entry) = self.entries.get_mut(&attempt_ref.attempt) else {
             return;
         };

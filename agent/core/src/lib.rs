@@ -8,6 +8,7 @@ pub mod activity;
 pub mod attempt_dir;
 pub mod attempt_table;
 pub mod backoff;
+pub mod chain;
 pub mod clock;
 pub mod container;
 pub mod control;

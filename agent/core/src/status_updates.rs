@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::jobs::assignment::{AttemptEvent, AttemptRef, StatusUpdate};
+use model::jobs::assignment::{AttemptEvent, StatusUpdate};
 use model::{NodeId, State};
 
 use crate::worker_view::Acks;
@@ -21,10 +21,7 @@ pub fn split(state: &State, updates: Updates) -> (Updates, Updates) {
 pub fn acks_by_node(updates: &[(NodeId, StatusUpdate)]) -> BTreeMap<NodeId, Acks> {
     let mut by_node: BTreeMap<NodeId, Acks> = BTreeMap::new();
     for (node, update) in updates {
-        let attempt = AttemptRef {
-            attempt: update.attempt,
-            fencing_token: update.fencing_token,
-        };
+        let attempt = update.attempt_ref();
         let acks = by_node.entry(*node).or_default();
         match update.event {
             AttemptEvent::Running(_) | AttemptEvent::PortsBound(..) => acks.running.push(attempt),

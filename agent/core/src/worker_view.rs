@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::jobs::assignment::{
     Assignment, AttemptEvent, AttemptRef, ExitReport, StatusUpdate, StopRequest,
 };
-use model::jobs::attempt::{ExitStatus, Outcome, Usage};
+use model::jobs::attempt::Outcome;
 use model::unit::Millis;
 use model::{NodeId, State};
 use transport::message::WorkerCommand;
@@ -29,6 +29,8 @@ pub struct WorkerView {
     stopping: BTreeMap<AttemptRef, Millis>,
     /// The revisions of the desired states that it was sent.
     revisions: BTreeMap<AttemptRef, u64>,
+    /// Prefetched tasks that it was requested to give back.
+    recalled: BTreeSet<AttemptRef>,
 }
 
 /// Committed status updates of one node, to be acknowledged.
@@ -46,8 +48,7 @@ impl WorkerView {
         *self = WorkerView {
             term,
             attempts: attempts.into_iter().collect(),
-            stopping: BTreeMap::new(),
-            revisions: BTreeMap::new(),
+            ..WorkerView::default()
         };
     }
 
@@ -73,16 +74,20 @@ impl WorkerView {
         }
         let mut diff = scheduler::reconcile::reconcile(state, node, &self.attempts);
         self.attempts
-            .extend(diff.assign.iter().map(|new| AttemptRef {
-                attempt: new.attempt,
-                fencing_token: new.fencing_token,
-            }));
+            .extend(diff.assign.iter().map(Assignment::attempt_ref));
         diff.stop.retain(|stop| self.needs_sending(stop));
         let stop = diff.stop.chunks(COMMANDS_PER_MESSAGE);
         let stop: Vec<WorkerCommand> = stop
             .map(|chunk| WorkerCommand::Stop(chunk.to_vec()))
             .collect();
         let mut commands = to_messages(diff.assign);
+        diff.recall.retain(|attempt| self.recalled.insert(*attempt));
+        // Before the stops, which would let the next tasks start.
+        commands.extend(
+            diff.recall
+                .chunks(COMMANDS_PER_MESSAGE)
+                .map(|chunk| WorkerCommand::Recall(chunk.to_vec())),
+        );
         commands.extend(stop);
         diff.control.retain(|(attempt, desired)| {
             self.revisions.insert(*attempt, desired.revision) != Some(desired.revision)
@@ -109,15 +114,11 @@ impl WorkerView {
         let exit = |lost: AttemptRef| StatusUpdate {
             attempt: lost.attempt,
             fencing_token: lost.fencing_token,
-            event: AttemptEvent::Exited(ExitReport {
-                start_info: None,
-                exited_at: state.now(),
-                outcome: Outcome::NodeFailed,
-                status: ExitStatus::default(),
-                usage: Usage::default(),
-                message: "its result was lost in a recovery of the cluster".into(),
-                results: None,
-            }),
+            event: AttemptEvent::Exited(ExitReport::without_start(
+                state.now(),
+                Outcome::NodeFailed,
+                "its result was lost in a recovery of the cluster",
+            )),
         };
         lost.map(exit).collect()
     }
@@ -142,6 +143,7 @@ impl WorkerView {
             self.attempts.remove(attempt);
             self.stopping.remove(attempt);
             self.revisions.remove(attempt);
+            self.recalled.remove(attempt);
         }
         let running = (!acks.running.is_empty()).then_some(WorkerCommand::AckRunning(acks.running));
         let exited = (!acks.exited.is_empty()).then_some(WorkerCommand::AckExited(acks.exited));

@@ -30,7 +30,7 @@ pub(super) async fn start(
     blobs: Arc<blobs::Client>,
     failed: mpsc::Sender<StateDbError>,
 ) -> Result<Arc<HeadClient>, AgentError> {
-    let (state_db, restored) = StateDb::open(&dir.state_db())?;
+    let (state_db, mut restored) = StateDb::open(&dir.state_db())?;
     let owner = runtime_detection::NodeIdentity::of(&file, dir)?;
     let secrets_client = SecretsClient::new();
     let cached = config.image_cache.domains().map(|(domain, _)| domain);
@@ -62,6 +62,14 @@ pub(super) async fn start(
         false => storage.with_shared(None).with_min_free(0),
     };
     let options = options(config, dir, storage, secrets_client.clone(), blobs)?;
+    let is_launched = |attempt| {
+        runtime
+            .shims()
+            .is_some_and(|shims| matches!(shims.shim_of(attempt).launched(), Ok(Some(_))))
+    };
+    state_db
+        .fail_prefetched_after_reboot(&mut restored, is_launched)
+        .await?;
     let runner = Arc::new(Runner::start(
         runtime,
         state_db.clone(),

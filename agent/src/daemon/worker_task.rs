@@ -73,6 +73,13 @@ impl WorkerTask {
         Ok(head_client)
     }
 
+    /// Must be called while the sessions with the heads still run.
+    pub(super) async fn prepare_stop(&self) {
+        if let Some(started) = &self.started {
+            started.head_client.give_back_prefetched().await;
+        }
+    }
+
     /// Waits until a failed node can restart: until its disk has free space, or until no attempt
     /// with an expired lease is running.
     pub(super) async fn enforce_leases(mut self, error: &AgentError, dir: &Path) {

@@ -6,6 +6,7 @@
 //! replace files that `goagent` writes. The owner is recorded outside of it
 //! ([`runtime::attempt_meta`]); its path is decided by [`attempt_dirs`].
 
+pub(crate) mod arrays;
 pub(crate) mod attempt_dirs;
 pub(crate) mod disk_limit;
 pub(crate) mod disk_usage;
@@ -16,15 +17,16 @@ pub(crate) mod retention;
 pub(crate) mod shared;
 pub(crate) mod summary;
 
-use std::fs::OpenOptions;
+use std::fs::{DirBuilder, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, chown};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
 use model::Bytes;
 use nix::fcntl::OFlag;
+use runtime::attempt_meta::AttemptMeta;
 use transport::message::LogStream;
 
 /// Mode of an attempt's directory: set-group-ID, so that the job's group can read new files.
@@ -125,6 +127,42 @@ pub(crate) fn log_path(attempt_dir: &AttemptDir, stream: LogStream) -> PathBuf {
 pub(crate) async fn open_log(path: &Path) -> io::Result<tokio::fs::File> {
     let mut options = tokio::fs::OpenOptions::from(log_options());
     options.read(true).open(path).await
+}
+
+/// File names of the original GO-Docker, which its clients read, and the files that they link to.
+const ORIGINAL_NAMES: [(&str, &str); 2] = [("god.log", "stdout.log"), ("god.err", "stderr.log")];
+
+/// Creates a directory and its parents with mode 0700.
+fn make_private(dir: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)
+}
+
+/// Creates the links of [`ORIGINAL_NAMES`]. They may exist from an earlier try.
+fn link_original_names(dir: &Path) -> io::Result<()> {
+    for (name, target) in ORIGINAL_NAMES {
+        match symlink(target, dir.join(name)) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+            Err(_) | Ok(()) => {}
+        }
+    }
+    Ok(())
+}
+
+/// Creates a job directory, with `work` for the job inside. It may exist from an earlier try.
+fn create_job_dir(attempt_dir: &AttemptDir, meta: &AttemptMeta) -> io::Result<()> {
+    make_private(&attempt_dir.dir)?;
+    link_original_names(&attempt_dir.dir)?;
+    chown_if_root(&attempt_dir.dir, None, meta.gid)?;
+    // After chown, which clears the set-group-ID bit.
+    set_mode(&attempt_dir.dir, DIRECTORY_MODE)?;
+    create_work_dir(attempt_dir, meta)
+}
+
+fn create_work_dir(attempt_dir: &AttemptDir, meta: &AttemptMeta) -> io::Result<()> {
+    let work = attempt_dir.work();
+    make_private(&work)?;
+    set_mode(&work, WORK_MODE)?;
+    chown_if_root(&work, Some(meta.uid), meta.gid)
 }
 
 #[cfg(test)]

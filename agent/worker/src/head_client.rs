@@ -133,6 +133,11 @@ impl HeadClient {
         }
     }
 
+    /// See [`crate::Runner::give_back_prefetched`].
+    pub async fn give_back_prefetched(&self) {
+        self.runner.give_back_prefetched().await;
+    }
+
     /// Waits until no attempt is running whose lease has expired.
     pub async fn wait_expired_stopped(&self) {
         if !self.lease.is_valid() {

@@ -30,6 +30,7 @@ use runtime::attempt_meta::AttemptMeta;
 use runtime::{Runtime, blocking};
 use tokio::sync::{mpsc, watch};
 
+use crate::files::arrays::ArrayFiles;
 use crate::files::disk_usage::{DiskUsageTable, QuotaReservation, REPORT_INTERVAL};
 use crate::health::Health;
 use crate::state_db::{RestoredState, StateDb, StateDbError};
@@ -37,6 +38,10 @@ use crate::usage::UsageTable;
 use shared::Shared;
 
 pub use shared::RunnerOptions;
+
+/// How long a stopping node waits until the leader has taken its prefetched tasks back.
+const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(2);
+const GIVE_BACK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Runs the attempts of one node.
 pub struct Runner {
@@ -91,7 +96,7 @@ impl Runner {
         });
         shared.extend_shim_lease(lease.until());
         for handle in handles {
-            shared.clone().run(handle);
+            shared.clone().run(handle, None);
         }
         let reader = shared.clone();
         tokio::task::spawn_blocking(move || {
@@ -110,6 +115,17 @@ impl Runner {
         mut assignments: Vec<Assignment>,
         lease_valid: impl Fn() -> bool + Send,
     ) -> Result<(), StateDbError> {
+        let given_back = {
+            let table = self.shared.table();
+            Vec::from_iter(
+                assignments
+                    .iter()
+                    .filter_map(|new| table.make_room(new.attempt_ref())),
+            )
+        };
+        for mut entry in given_back {
+            while entry.changed().await.is_ok() {}
+        }
         {
             let table = self.shared.table();
             assignments.retain(|new| table.is_new(new.attempt));
@@ -123,6 +139,19 @@ impl Runner {
             .await?;
         for assignment in assignments {
             agent_core::activity::assignment("attempt accepted", None, &assignment);
+            // Before it is in the table, where a request for its files could find it.
+            let options = &self.shared.options;
+            let array_files = self
+                .shared
+                .runtime
+                .shims()
+                .filter(|_| !options.storage.is_shared())
+                .and_then(|_| {
+                    options
+                        .storage
+                        .arrays
+                        .join(&assignment, options.default_ids)
+                });
             let persisted = PersistedAttempt {
                 progress: AttemptProgress::Accepted,
                 stop: None,
@@ -135,7 +164,7 @@ impl Runner {
                 table.insert(Arc::new(assignment), persisted, lease_valid)
             };
             if let Some(handle) = handle {
-                self.shared.clone().run(handle);
+                self.shared.clone().run(handle, array_files);
             }
         }
         Ok(())
@@ -144,6 +173,20 @@ impl Runner {
     /// Requests that attempts stop.
     pub fn stop(&self, stops: &[StopRequest]) {
         self.shared.table().stop(stops);
+    }
+
+    /// Gives prefetched tasks back, unless they have started.
+    pub fn recall(&self, attempts: &[AttemptRef]) {
+        self.shared.table().recall(attempts);
+    }
+
+    /// Gives all prefetched tasks back before the node stops. They would fail after a reboot.
+    pub async fn give_back_prefetched(&self) {
+        let deadline = tokio::time::Instant::now() + GIVE_BACK_TIMEOUT;
+        while self.shared.table().has_prefetched() && tokio::time::Instant::now() < deadline {
+            self.recall(&self.attempts());
+            tokio::time::sleep(GIVE_BACK_INTERVAL).await;
+        }
     }
 
     /// Suspends or resumes attempts, or changes their time limits.
@@ -306,6 +349,18 @@ impl Runner {
         matches!(meta, Ok(Ok(Some(owner))) if owner.is_owned_by(user))
     }
 
+    /// Must be called before the files of an attempt are opened: a task that has written nothing
+    /// has a directory only once somebody asks for it. Blocks.
+    pub(crate) fn provide_dir(&self, attempt: AttemptId) {
+        let storage = &self.shared.options.storage;
+        let local = storage.without_directory(attempt, model::FencingToken(0));
+        match storage.arrays.restore(&local) {
+            Ok(true) => self.shared.disk_usage.measure(&local),
+            Ok(false) => {}
+            Err(error) => tracing::warn!(%attempt, %error, "cannot create a job directory"),
+        }
+    }
+
     /// Returns the metadata of an attempt's directory.
     ///
     /// # Errors
@@ -345,11 +400,13 @@ impl Runner {
         Some(self.shared.runtime.shims()?.shim(attempt_dir))
     }
 
-    /// Returns a predicate that is true for the directory names of attempts on this node.
+    /// Returns a predicate that is true for the directory names of active attempts and jobs.
     fn is_active_name(&self) -> impl Fn(&str) -> bool + use<> {
         let attempts = self.attempts().into_iter();
         let names: BTreeSet<String> = attempts
-            .map(|attempt_ref| attempt_dir::name(attempt_ref.attempt))
+            .flat_map(|AttemptRef { attempt, .. }| {
+                [attempt_dir::name(attempt), attempt.task.job.to_string()]
+            })
             .collect();
         move |name: &str| names.contains(name)
     }
@@ -396,8 +453,10 @@ impl Runner {
 
 impl Shared {
     /// Spawns the task of an attempt. It ends when the attempt is removed.
-    fn run(self: Arc<Self>, handle: AttemptHandle) {
+    fn run(self: Arc<Self>, handle: AttemptHandle, array_files: Option<Arc<ArrayFiles>>) {
         // The future has some KiB: boxed, so that it is moved only once.
-        tokio::spawn(Box::pin(attempt::AttemptRunner::new(self, handle).run()));
+        tokio::spawn(Box::pin(
+            attempt::AttemptRunner::new(self, handle, array_files).run(),
+        ));
     }
 }

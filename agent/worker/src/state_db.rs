@@ -15,10 +15,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
+use agent_core::clock;
 use agent_core::lease_deadline::PersistedLease;
 use agent_core::progress::{AttemptProgress, PersistedAttempt};
 use model::AttemptId;
-use model::jobs::assignment::Assignment;
+use model::jobs::assignment::{Assignment, AttemptRef, ExitReport};
+use model::jobs::attempt::Outcome;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
@@ -116,6 +118,41 @@ impl StateDb {
     ) -> Result<(), StateDbError> {
         self.write(vec![Write::PutState(attempt, Box::new(now))])
             .await
+    }
+
+    /// After a reboot, finishes the prefetched tasks that may have run without a trace. Must be
+    /// called before a lease of this boot is persisted.
+    ///
+    /// # Errors
+    /// [`StateDbError`].
+    pub async fn fail_prefetched_after_reboot(
+        &self,
+        restored: &mut RestoredState,
+        is_launched: impl Fn(AttemptRef) -> bool,
+    ) -> Result<(), StateDbError> {
+        let has_rebooted = restored.lease.boot_id != clock::boot_id();
+        let mut writes = Vec::new();
+        for (assignment, state) in restored.attempts.iter_mut().filter(|_| has_rebooted) {
+            if assignment.chain().is_some()
+                && !is_launched(assignment.attempt_ref())
+                && !matches!(state.progress, AttemptProgress::Finished(_))
+            {
+                let message = "its node has restarted; it may have run";
+                let report = ExitReport {
+                    start_info: state
+                        .progress
+                        .running()
+                        .map(|running| running.started.clone()),
+                    ..ExitReport::without_start(clock::now(), Outcome::NodeFailed, message)
+                };
+                state.progress = AttemptProgress::Finished(report);
+                writes.push(Write::PutState(assignment.attempt, Box::new(state.clone())));
+            }
+        }
+        if writes.is_empty() {
+            return Ok(());
+        }
+        self.write(writes).await
     }
 
     /// Removes an attempt.
@@ -258,6 +295,40 @@ mod tests {
             stop_on_lease_expiry: false,
             array: None,
             gpus: Vec::new(),
+        }
+    }
+
+    #[tokio::test]
+    async fn prefetched_task_never_starts_after_a_reboot() {
+        let dir = tempfile::tempdir().unwrap();
+        let (state_db, mut restored) = StateDb::open(&dir.path().join("state.redb")).unwrap();
+        for job in 1..=3 {
+            let mut task = assignment(job);
+            task.array.get_or_insert_default().chain =
+                (job > 1).then_some(assignment(1).attempt_ref());
+            restored.attempts.push((
+                task,
+                PersistedAttempt {
+                    progress: AttemptProgress::Accepted,
+                    stop: None,
+                },
+            ));
+        }
+        for (boot_id, expected) in [(clock::boot_id(), [true; 3]), (7, [true, true, false])] {
+            restored.lease.boot_id = boot_id;
+            state_db
+                .fail_prefetched_after_reboot(&mut restored, |attempt| {
+                    attempt == assignment(2).attempt_ref()
+                })
+                .await
+                .unwrap();
+            assert!(
+                restored
+                    .attempts
+                    .iter()
+                    .map(|(_, state)| state.progress == AttemptProgress::Accepted)
+                    .eq(expected)
+            );
         }
     }
 

@@ -158,6 +158,8 @@ pub enum WorkerCommand {
     AckExited(Vec<AttemptRef>),
     /// Suspend or resume these attempts, or change their time limits.
     Control(Vec<(AttemptRef, DesiredState)>),
+    /// Give these prefetched tasks back, unless they have started.
+    Recall(#[serde(with = "versioned::VariantSince::<2>")] Vec<AttemptRef>),
 }
 
 /// Response to a heartbeat.

@@ -40,7 +40,9 @@ pub(super) async fn run(ctx: LeaderContext, programs: PathBuf) {
         // Blocks: very many kinds of jobs may be pending, or a program may be slow.
         let pass = tokio::task::spawn_blocking(move || {
             let waiting = backoff.in_backoff(&state, clock::monotonic(), now);
-            (planner.plan(&state, &waiting, now), planner, backoff)
+            let mut plan = planner.plan(&state, &waiting, now);
+            plan.prefetches = scheduler::prefetch::plan(&state, now);
+            (plan, planner, backoff)
         });
         let Ok(result) = pass.await else {
             tracing::error!("scheduler panicked");

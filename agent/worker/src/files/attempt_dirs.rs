@@ -4,9 +4,9 @@
 //! write. It contains the location of the directory, so that a change of the configuration moves
 //! nothing, and each node removes only directories that it has created.
 
-use std::fs::{self, DirBuilder};
+use std::fs::{self};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, symlink};
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +22,9 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::arrays::Arrays;
 use super::shared::{self, SharedStorage};
-use super::{DIRECTORY_MODE, WORK_MODE, chown_if_root, set_mode};
+use super::{create_job_dir, make_private};
 
 /// With fewer free inodes, a file system counts as full.
 const FREE_FILES_MIN: u64 = 10_000;
@@ -31,14 +32,12 @@ const FREE_FILES_MIN: u64 = 10_000;
 /// Timeout for the probe of the storage.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// File names of the original GO-Docker, which its clients read, and the files that they link to.
-const ORIGINAL_NAMES: [(&str, &str); 2] = [("god.log", "stdout.log"), ("god.err", "stderr.log")];
-
 /// Job directories of one node.
 #[derive(Clone, Debug)]
 pub struct AttemptDirs {
     /// Local directories, and the metadata of all attempts.
     pub(super) attempts: PathBuf,
+    pub(crate) arrays: Arc<Arrays>,
     cluster: ClusterId,
     /// Shared storage for new attempts; `None`: they are stored locally.
     shared: Option<SharedStorage>,
@@ -52,6 +51,7 @@ impl AttemptDirs {
     /// Creates job directories on the local disk, below `attempts`.
     pub fn new(attempts: PathBuf, cluster: ClusterId) -> AttemptDirs {
         AttemptDirs {
+            arrays: Arc::new(Arrays::new(&attempts)),
             attempts,
             cluster,
             shared: None,
@@ -109,7 +109,7 @@ impl AttemptDirs {
         Some(shared.dir(attempt))
     }
 
-    /// Returns the local path of an attempt for runtimes without job directories.
+    /// Returns the local path of an attempt, without a look at the disk.
     pub fn without_directory(&self, attempt: AttemptId, fencing_token: FencingToken) -> AttemptDir {
         AttemptDir {
             attempt,
@@ -123,7 +123,16 @@ impl AttemptDirs {
     /// # Errors
     /// If it cannot be read.
     pub fn read_meta(&self, attempt: AttemptId) -> io::Result<Option<AttemptMeta>> {
-        AttemptMeta::read(&meta_path(&self.local_dir(attempt)))
+        let dir = self.local_dir(attempt);
+        let own = AttemptMeta::read(&meta_path(&dir));
+        // A task of a large array gets its own at its end, and without a sync.
+        if !matches!(own, Ok(Some(_)))
+            && (dir.exists() || self.arrays.is_silent(attempt))
+            && let Some(meta) = self.arrays.meta(attempt)?
+        {
+            return Ok(Some(meta));
+        }
+        own
     }
 
     /// Writes the metadata of an attempt.
@@ -148,13 +157,15 @@ impl AttemptDirs {
         }
     }
 
-    /// Returns all attempts with metadata.
+    /// Returns all attempts with metadata or a local directory.
     pub fn list_meta(&self) -> impl Iterator<Item = AttemptId> + use<> {
         let entries = fs::read_dir(&self.attempts).into_iter().flatten().flatten();
         entries.filter_map(|entry| {
             let path = entry.path();
             let name = path.file_stem()?.to_string_lossy().into_owned();
-            (path == meta_path(&path)).then(|| parse_name(&name))?
+            let meta = meta_path(&path);
+            (path == meta || path.extension().is_none() && !meta.exists())
+                .then(|| parse_name(&name))?
         })
     }
 
@@ -231,10 +242,8 @@ impl AttemptDirs {
     ) -> Result<(), RuntimeError> {
         let mut meta = AttemptMeta::of(assignment, ids);
         let Some(shared) = self.shared_storage_of(attempt_dir.attempt) else {
-            let created = make_private(&attempt_dir.work());
-            let created = created
-                .and_then(|()| link_original_names(&attempt_dir.dir))
-                .and_then(|()| self.set_ownership(attempt_dir, &meta));
+            let created = create_job_dir(attempt_dir, &meta)
+                .and_then(|()| self.write_meta(attempt_dir.attempt, &meta));
             return created.map_err(|source| RuntimeError::Io {
                 path: attempt_dir.work(),
                 source,
@@ -248,9 +257,7 @@ impl AttemptDirs {
             // Before the directory is created: without metadata it would never be removed.
             .and_then(|()| self.write_meta(attempt_dir.attempt, &meta))
             .and_then(|()| shared.create_root(attempt_dir.attempt, meta.closed))
-            .and_then(|()| make_private(&attempt_dir.work()))
-            .and_then(|()| link_original_names(&attempt_dir.dir))
-            .and_then(|()| self.set_ownership(attempt_dir, &meta));
+            .and_then(|()| create_job_dir(attempt_dir, &meta));
         created.map_err(|error| {
             shared.unavailable(&format!("{}: {error}", attempt_dir.work().display()))
         })?;
@@ -266,17 +273,6 @@ impl AttemptDirs {
             safepath::remove_all(&attempt_dir.dir).map_err(io::Error::other)?;
         }
         Ok(())
-    }
-
-    /// Writes the metadata and sets owner and mode of the directories.
-    fn set_ownership(&self, attempt_dir: &AttemptDir, meta: &AttemptMeta) -> io::Result<()> {
-        let work = attempt_dir.work();
-        self.write_meta(attempt_dir.attempt, meta)?;
-        chown_if_root(&attempt_dir.dir, None, meta.gid)?;
-        // After chown, which clears the set-group-ID bit.
-        set_mode(&attempt_dir.dir, DIRECTORY_MODE)?;
-        set_mode(&work, WORK_MODE)?;
-        chown_if_root(&work, Some(meta.uid), meta.gid)
     }
 
     /// Changes the owner of all files that a container's root has written to the job's user, who
@@ -336,22 +332,6 @@ pub enum ChownError {
     /// The metadata or the mode of the directory cannot be changed.
     #[error(transparent)]
     Disk(#[from] io::Error),
-}
-
-/// Creates a directory and its parents with mode 0700.
-fn make_private(dir: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir)
-}
-
-/// Creates the links of [`ORIGINAL_NAMES`]. They may exist from an earlier try.
-fn link_original_names(dir: &Path) -> io::Result<()> {
-    for (name, target) in ORIGINAL_NAMES {
-        match symlink(target, dir.join(name)) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-            Err(_) | Ok(()) => {}
-        }
-    }
-    Ok(())
 }
 
 /// Returns the free bytes of a file system; 0 if it has almost no free inodes, `None` if unknown.

@@ -42,7 +42,8 @@ struct UsageTable {
 
 /// Disk usage of a finished attempt.
 struct FinishedAttempt {
-    subjects: Vec<QuotaSubject>,
+    /// Shared by neighbouring attempts, such as the tasks of an array.
+    subjects: Arc<[QuotaSubject]>,
     bytes: u64,
 }
 
@@ -185,11 +186,16 @@ impl DiskUsageTable {
         let user = std::iter::once(QuotaSubject::User(meta.owner.as_str().into()));
         let project =
             (!meta.project.is_empty()).then(|| QuotaSubject::Project(meta.project.clone()));
-        let finished = FinishedAttempt {
+        let mut finished = FinishedAttempt {
             subjects: user.chain(project).collect(),
             bytes: meta.bytes.unwrap_or(0),
         };
         let mut table = self.table();
+        if let Some((_, neighbour)) = table.attempts.range(..attempt).next_back()
+            && neighbour.subjects == finished.subjects
+        {
+            finished.subjects = neighbour.subjects.clone();
+        }
         table.add(&finished);
         if let Some(previous) = table.attempts.insert(attempt, finished) {
             table.subtract(&previous);
@@ -249,7 +255,7 @@ impl UsageTable {
 
     fn add(&mut self, finished: &FinishedAttempt) {
         self.changed_bytes = self.changed_bytes.saturating_add(finished.bytes);
-        for subject in &finished.subjects {
+        for subject in &*finished.subjects {
             let total = self.totals.entry(subject.clone()).or_default();
             *total = total.saturating_add(finished.bytes);
         }
@@ -257,7 +263,7 @@ impl UsageTable {
 
     fn subtract(&mut self, finished: &FinishedAttempt) {
         self.changed_bytes = self.changed_bytes.saturating_add(finished.bytes);
-        for subject in &finished.subjects {
+        for subject in &*finished.subjects {
             decrease(&mut self.totals, subject, finished.bytes);
         }
     }

@@ -32,7 +32,9 @@ impl AttemptDirs {
         for entry in fs::read_dir(&self.attempts)? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            if let Some((attempt, _)) = name.split_once('.') {
+            if name == super::arrays::DIRECTORY {
+                self.arrays.gc(|records| is_expired(records, age), &in_use);
+            } else if let Some((attempt, _)) = name.split_once('.') {
                 if !in_use(attempt) && !self.attempts.join(attempt).exists() {
                     removed += usize::from(self.gc_shared(&path, attempt, age)?);
                 }

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
+use std::mem::swap;
 use std::os::unix::fs::{OpenOptionsExt, fchown};
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use model::jobs::assignment::{Assignment, ExitReport};
 use model::jobs::spec::{Compat, Program};
 use nix::fcntl::OFlag;
 use runtime::attempt_meta::AttemptMeta;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// Mode of the summary and the logs.
 const MODE: u32 = 0o640;
@@ -19,26 +20,36 @@ const MODE: u32 = 0o640;
 const TIMES: &str = "god.info";
 
 /// Content of the summary. Times are in milliseconds since 1970.
-#[derive(Serialize)]
-struct Summary<'a> {
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(crate) struct Summary {
     attempt: String,
-    owner: &'a str,
-    name: &'a str,
-    tags: &'a [String],
-    project: &'a str,
-    queue: &'a str,
-    image: &'a str,
-    image_digest: Option<&'a str>,
-    argv: Option<&'a [String]>,
+    owner: String,
+    name: String,
+    tags: Vec<String>,
+    project: String,
+    queue: String,
+    image: String,
+    image_digest: Option<String>,
+    argv: Option<Vec<String>>,
     cpu_millis: u64,
     memory_bytes: u64,
     started_ms: Option<u64>,
     finished_ms: u64,
-    outcome: &'a str,
+    outcome: String,
     exit_code: Option<i32>,
     signal: Option<u8>,
     oom_killed: bool,
-    message: &'a str,
+    message: String,
+    cpu_micros: u64,
+    memory_peak_bytes: u64,
+}
+
+/// What differs between the summaries of tasks that have succeeded.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Details {
+    image_digest: Option<String>,
+    started_ms: Option<u64>,
+    pub(super) finished_ms: u64,
     cpu_micros: u64,
     memory_peak_bytes: u64,
 }
@@ -75,18 +86,16 @@ fn write(
     report: &ExitReport,
     meta: &AttemptMeta,
 ) -> io::Result<()> {
-    write_file(&attempt_dir.summary(), &text(assignment, report)?, meta)?;
+    Summary::of(assignment, report).write(attempt_dir, meta)?;
     if let (Some(Compat::Legacy), Some(started)) = (assignment.spec.compat, &report.start_info) {
         let times = format!("{}\n{}\n", started.at.0 / 1_000, report.exited_at.0 / 1_000);
         write_file(&attempt_dir.dir.join(TIMES), times.as_bytes(), meta)?;
     }
-    for log in [attempt_dir.stdout(), attempt_dir.stderr()] {
-        chown_log(&log, meta)?;
-    }
+
     Ok(())
 }
 
-fn write_file(path: &Path, content: &[u8], meta: &AttemptMeta) -> io::Result<()> {
+pub(super) fn write_file(path: &Path, content: &[u8], meta: &AttemptMeta) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         Err(_) | Ok(()) => {}
@@ -100,38 +109,61 @@ fn write_file(path: &Path, content: &[u8], meta: &AttemptMeta) -> io::Result<()>
     chown_if_root(&file, meta)
 }
 
-fn text(assignment: &Assignment, report: &ExitReport) -> io::Result<Vec<u8>> {
-    let (spec, started) = (&assignment.spec, report.start_info.as_ref());
-    let info = Summary {
-        attempt: assignment.attempt.to_string(),
-        owner: &assignment.owner.0,
-        name: &spec.name,
-        tags: &spec.tags,
-        project: &spec.project,
-        queue: &spec.queue,
-        image: &model::jobs::image::familiar(&spec.image),
-        image_digest: started
-            .map(|started| &*started.image_digest)
-            .filter(|digest| !digest.is_empty()),
-        argv: match &spec.program {
-            Program::Script { .. } => None,
-            Program::Exec(argv) => Some(argv),
-        },
-        cpu_millis: spec.resources.cpu.0,
-        memory_bytes: spec.resources.memory.0,
-        started_ms: started.map(|started| started.at.0),
-        finished_ms: report.exited_at.0,
-        outcome: report.outcome.as_str(),
-        exit_code: report.status.code,
-        signal: report.status.signal,
-        oom_killed: report.status.oom_killed,
-        message: &report.message,
-        cpu_micros: report.usage.cpu_micros,
-        memory_peak_bytes: report.usage.memory_peak.0,
-    };
-    let mut text = serde_json::to_vec_pretty(&info)?;
-    text.push(b'\n');
-    Ok(text)
+impl Summary {
+    pub(crate) fn of(assignment: &Assignment, report: &ExitReport) -> Summary {
+        let (spec, started) = (&assignment.spec, report.start_info.as_ref());
+        Summary {
+            attempt: assignment.attempt.to_string(),
+            owner: assignment.owner.0.clone(),
+            name: spec.name.clone(),
+            tags: spec.tags.clone(),
+            project: spec.project.clone(),
+            queue: spec.queue.clone(),
+            image: model::jobs::image::familiar(&spec.image).to_string(),
+            image_digest: started
+                .map(|started| started.image_digest.clone())
+                .filter(|digest| !digest.is_empty()),
+            argv: match &spec.program {
+                Program::Script { .. } => None,
+                Program::Exec(argv) => Some(argv.clone()),
+            },
+            cpu_millis: spec.resources.cpu.0,
+            memory_bytes: spec.resources.memory.0,
+            started_ms: started.map(|started| started.at.0),
+            finished_ms: report.exited_at.0,
+            outcome: report.outcome.as_str().into(),
+            exit_code: report.status.code,
+            signal: report.status.signal,
+            oom_killed: report.status.oom_killed,
+            message: report.message.clone(),
+            cpu_micros: report.usage.cpu_micros,
+            memory_peak_bytes: report.usage.memory_peak.0,
+        }
+    }
+
+    /// Returns this summary for another attempt, and the details that it had.
+    pub(super) fn replace(&self, attempt: String, mut details: Details) -> (Summary, Details) {
+        let mut new = Summary {
+            attempt,
+            ..self.clone()
+        };
+        swap(&mut new.image_digest, &mut details.image_digest);
+        swap(&mut new.started_ms, &mut details.started_ms);
+        swap(&mut new.finished_ms, &mut details.finished_ms);
+        swap(&mut new.cpu_micros, &mut details.cpu_micros);
+        swap(&mut new.memory_peak_bytes, &mut details.memory_peak_bytes);
+        (new, details)
+    }
+
+    /// Writes the file, and gives it and the logs to the job's user.
+    pub(super) fn write(&self, attempt_dir: &AttemptDir, meta: &AttemptMeta) -> io::Result<()> {
+        let mut text = serde_json::to_vec_pretty(self)?;
+        text.push(b'\n');
+        write_file(&attempt_dir.summary(), &text, meta)?;
+        [attempt_dir.stdout(), attempt_dir.stderr()]
+            .iter()
+            .try_for_each(|log| chown_log(log, meta))
+    }
 }
 
 fn chown_log(path: &Path, meta: &AttemptMeta) -> io::Result<()> {

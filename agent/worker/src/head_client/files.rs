@@ -68,6 +68,7 @@ pub(super) async fn serve(
     };
     let (metadata, shared) = (runner.clone(), free_space.clone());
     let opened = blocking(move || {
+        metadata.provide_dir(attempt_dir.attempt);
         // Read while the free space is shared, so that concurrent changes are counted.
         let free = || {
             let owner = metadata.attempt_meta(attempt_dir.attempt).ok().flatten();

@@ -49,6 +49,9 @@ async fn try_handle(
     match request? {
         Some(StreamRequest::Log { owner, request }) => {
             if is_owned_by(client, request.attempt, &owner).await {
+                let (runner, attempt) = (client.runner.clone(), request.attempt);
+                // After a panic, the log is reported as missing.
+                let _ = tokio::task::spawn_blocking(move || runner.provide_dir(attempt)).await;
                 match client.logs.acquire(&request.requester) {
                     Ok(_log_permit) => {
                         drop(permit);

@@ -67,6 +67,8 @@ struct Session<'a> {
     last_heartbeat: Instant,
     /// When the collected status updates are due, if there are any.
     updates_due: Option<Instant>,
+    /// How often the outbox has changed since updates were sent.
+    collected: usize,
     /// The offset of the clock that was last reported to this head, in seconds.
     reported_offset: Option<i64>,
 }
@@ -108,6 +110,7 @@ pub(super) async fn run(
         state: SessionState::default(),
         last_heartbeat: Instant::now(),
         updates_due: None,
+        collected: 0,
         reported_offset: None,
     };
     let result = session.run(&mut receiver).await;
@@ -160,7 +163,9 @@ impl Session<'_> {
                 },
                 _ = outbox.changed(), if self.state.is_leader() => {
                     outbox.borrow_and_update();
-                    if self.client.runner.starting() < BUSY_STARTS {
+                    self.collected += 1;
+                    // Half of its work must be left for the time of the round trip.
+                    if self.client.runner.starting() < BUSY_STARTS.max(self.collected) {
                         self.send_updates().await?;
                     } else {
                         self.updates_due.get_or_insert_with(|| Instant::now() + COLLECT_TIME);
@@ -233,6 +238,12 @@ impl Session<'_> {
         }
         self.client.update_heads(&ack.heads, true);
         (self.client.cluster_version).send_replace(ack.cluster_version);
+        self.client
+            .runner
+            .options()
+            .storage
+            .arrays
+            .set_cluster_version(ack.cluster_version.unwrap_or(versioned::FIRST));
         (self.client.runner.samples().idle_policy).send_replace(Some(ack.idle));
         let own = self.client.endpoint.certificate().borrow().profile;
         if ack.certificate.supersedes(&own) {
@@ -288,6 +299,7 @@ impl Session<'_> {
         let runner = &self.client.runner;
         match command {
             WorkerCommand::Assign(assignments) => self.assign(assignments).await?,
+            WorkerCommand::Recall(attempts) => runner.recall(&attempts),
             WorkerCommand::Stop(stops) => runner.stop(&stops),
             WorkerCommand::AckRunning(attempts) => runner.ack_running(&attempts),
             WorkerCommand::AckExited(attempts) => runner.ack_exited(&attempts),
@@ -306,6 +318,7 @@ impl Session<'_> {
     /// long list must not let the lease expire.
     async fn send_updates(&mut self) -> Result<(), SessionError> {
         self.updates_due = None;
+        self.collected = 0;
         let updates = self.client.runner.pending_updates(&mut self.state);
         for chunk in updates.chunks(UPDATES_PER_MESSAGE) {
             self.sender

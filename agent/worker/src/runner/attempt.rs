@@ -11,6 +11,7 @@ mod limits;
 mod running;
 mod staging;
 mod steps;
+mod turn;
 mod usage;
 
 use std::sync::Arc;
@@ -38,6 +39,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::prestart::{ask_heads, create_dirs, ensure_closed, mount_secrets, mount_volumes};
 use super::shared::Shared;
+use crate::files::arrays::ArrayFiles;
 use crate::files::disk_limit::DiskLimitExcess;
 use crate::state_db::StateDbError;
 
@@ -58,6 +60,12 @@ pub(super) struct AttemptRunner {
     exit_acked: watch::Receiver<bool>,
     /// See [`AttemptHandle::previous_attempts`].
     previous_attempts: Vec<watch::Receiver<bool>>,
+    /// See [`AttemptHandle::turn`].
+    turn: Option<watch::Receiver<agent_core::chain::Turn>>,
+    /// Set if the attempt may share files with the other tasks of its array.
+    array_files: Option<Arc<ArrayFiles>>,
+    /// Its directory was replaced by a record.
+    is_silent: bool,
     attempt_dir: AttemptDir,
     attempt_ref: AttemptRef,
     failures: u32,
@@ -85,21 +93,23 @@ pub(super) struct AttemptRunner {
 }
 
 impl AttemptRunner {
-    pub(super) fn new(shared: Arc<Shared>, handle: AttemptHandle) -> AttemptRunner {
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        handle: AttemptHandle,
+        array_files: Option<Arc<ArrayFiles>>,
+    ) -> AttemptRunner {
         let AttemptHandle {
             assignment,
             state: persisted,
             stop_request: stops,
             desired,
             exit_acked,
+            turn,
             previous_attempts,
         } = handle;
-        let attempt_ref = AttemptRef {
-            attempt: assignment.attempt,
-            fencing_token: assignment.fencing_token,
-        };
+        let attempt_ref = assignment.attempt_ref();
         let storage = &shared.options.storage;
-        let attempt_dir = if shared.runtime.uses_workdir() {
+        let attempt_dir = if shared.runtime.uses_workdir() && array_files.is_none() {
             storage.attempt_dir(attempt_ref.attempt, attempt_ref.fencing_token)
         } else {
             storage.without_directory(attempt_ref.attempt, attempt_ref.fencing_token)
@@ -112,6 +122,9 @@ impl AttemptRunner {
             persisted,
             stops,
             exit_acked,
+            turn,
+            array_files,
+            is_silent: false,
             previous_attempts,
             attempt_dir,
             attempt_ref,
@@ -151,6 +164,7 @@ impl AttemptRunner {
     }
 
     async fn run_actions(&mut self) -> Result<(), StateDbError> {
+        self.wait_for_turn().await?;
         loop {
             let stop = self.apply_stop_request().await?;
             let state = match &self.persisted.progress {
@@ -259,7 +273,8 @@ impl AttemptRunner {
                 if must_be_closed {
                     ensure_closed(shared.clone(), dir()).await?;
                 }
-                create_dirs(shared.clone(), dir(), assignment.clone()).await?;
+                let array = self.array_files.clone();
+                create_dirs(shared.clone(), dir(), assignment.clone(), array).await?;
                 let mounted = mount_volumes(shared.clone(), dir(), assignment.clone()).await?;
                 let mounted = ask_heads(&shared, attempt_dir.attempt_ref(), mounted).await?;
                 let mounted = mount_secrets(shared.clone(), dir(), mounted).await?;
@@ -370,7 +385,14 @@ impl AttemptRunner {
             self.stop_time = None;
             self.save().await?;
         } else {
-            self.set_running(started.clone(), model::Millis(0));
+            // The start of a task returns late, because it waits for a quick exit.
+            let waited = requested_at
+                .filter(|_| self.assignment.array.is_some())
+                .and_then(|at| u64::try_from(at.elapsed().as_millis()).ok());
+            let age = clock::now()
+                .since(started.at)
+                .min(model::Millis(waited.unwrap_or(0)));
+            self.set_running(started.clone(), age);
             if let Some(requested_at) = requested_at {
                 self.keep_launch_deadlines(requested_at);
             }

@@ -8,12 +8,14 @@ use model::jobs::assignment::{Assignment, AttemptRef};
 use runtime::blocking;
 
 use super::shared::{RunnerOptions, Shared};
+use crate::files::arrays::ArrayFiles;
 
 /// Creates the attempt's directory.
 pub(super) async fn create_dirs(
     shared: Arc<Shared>,
     attempt_dir: AttemptDir,
     assignment: Arc<Assignment>,
+    array: Option<Arc<ArrayFiles>>,
 ) -> Result<(), RuntimeError> {
     blocking("create directory", move || {
         let RunnerOptions {
@@ -21,6 +23,10 @@ pub(super) async fn create_dirs(
             default_ids,
             ..
         } = &shared.options;
+        // After an error, the usual way reports what is wrong with the disk.
+        if array.is_some_and(|array| array.create_dir(&attempt_dir).is_ok()) {
+            return Ok(());
+        }
         storage.create(&attempt_dir, &assignment, *default_ids)
     })
     .await

@@ -36,9 +36,15 @@ impl Shared {
             ),
             Err(error) => tracing::debug!(%error, "cannot remove stale containers"),
         }
+        // These may end while they are listed.
+        let known = self.table().attempts();
         for status in self.runtime.list().await? {
             // Checked after listing: a new attempt is in the table before its container exists.
-            if !self.table().is_new(status.attempt) {
+            if !self.table().is_new(status.attempt)
+                || known
+                    .binary_search_by_key(&status.attempt, |known| known.attempt)
+                    .is_ok()
+            {
                 continue;
             }
             let attempt = status.attempt;

@@ -350,8 +350,9 @@ fn session_messages(samples: &mut Samples) {
         WorkerCommand::AckRunning(vec![fixtures::attempt_ref()]),
         WorkerCommand::AckExited(vec![fixtures::attempt_ref()]),
         WorkerCommand::Control(vec![(fixtures::attempt_ref(), fixtures::desired_state())]),
+        WorkerCommand::Recall(vec![fixtures::attempt_ref()]),
     ];
-    let all = variants!(WorkerCommand: Assign, Stop, AckRunning, AckExited, Control);
+    let all = variants!(WorkerCommand: Assign, Stop, AckRunning, AckExited, Control, Recall);
     samples.put_all(all, &commands, &framed());
     let ack = HeartbeatAck {
         time: None,

@@ -405,6 +405,7 @@ impl World {
                     self.cover("an assignment arrived without a lease");
                 }
             }
+            WorkerCommand::Recall(attempt_refs) => process.attempts.recall(&attempt_refs),
             WorkerCommand::Stop(stops) => process.attempts.stop(&stops),
             WorkerCommand::Control(states) => process.attempts.set_desired(&states),
             WorkerCommand::AckRunning(attempt_refs) => process.attempts.ack_running(&attempt_refs),

@@ -10,6 +10,7 @@ mod fair_share;
 mod original;
 mod plans;
 mod preemption;
+mod prefetch;
 mod scenario;
 mod starvation;
 mod why;

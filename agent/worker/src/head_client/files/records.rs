@@ -21,9 +21,10 @@ use transport::{Stream, TransportError};
 
 use super::error::FileErrorResponse;
 use super::target::{locate, no_directory, open_root, parse_path, requested_path};
+use crate::files::arrays::is_written_by_job;
 use crate::files::log_options;
 use crate::head_client::credit_sender::CreditSender;
-use crate::runner::{Runner, RunnerOptions};
+use crate::runner::Runner;
 
 /// Bytes of a file in one record. The rest of a frame has room for the longest escaped path.
 const SECTION_BYTES_MAX: usize = FILE_FRAME_MAX - (32 << 10);
@@ -66,7 +67,7 @@ pub(super) async fn send(
             resume,
         };
         for attempt in [request.attempt].iter().chain(&query.further) {
-            match writer.attempt(runner.options(), &request, &query, *attempt) {
+            match writer.attempt(&runner, &request, &query, *attempt) {
                 Ok(sent) => sent?,
                 Err(error) if error.code == FileError::NoDirectory => {
                     writer.push(Path::new(""), RecordKind::Removed)?
@@ -92,12 +93,26 @@ impl Writer {
     /// Sends one attempt, unless its directory cannot be opened.
     fn attempt(
         &mut self,
-        options: &RunnerOptions,
+        runner: &Runner,
         request: &FilesRequest,
         query: &RecordQuery,
         attempt: AttemptId,
     ) -> Result<Result<(), Closed>, FileErrorResponse> {
-        let (dir, ids) = locate(options, request, attempt)?;
+        let (dir, ids) = locate(runner.options(), request, attempt)?;
+        if request.root == FileRoot::Attempt {
+            let arrays = &runner.options().storage.arrays;
+            arrays.keep(attempt);
+            if !dir.exists() && arrays.is_silent(attempt) {
+                if !query.logs.is_empty() {
+                    return Ok(Ok(()));
+                }
+                let path = requested_path(&request.path)?;
+                if is_written_by_job(&path) {
+                    return Ok(self.push(&path, RecordKind::Absent));
+                }
+                runner.provide_dir(attempt);
+            }
+        }
         // Logs are opened as root, which is safe only in a directory that root owns.
         if !query.logs.is_empty() && !matches!(request.root, FileRoot::Volume { .. }) {
             return self.logs(&dir, query).ok_or_else(no_directory);

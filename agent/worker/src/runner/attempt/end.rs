@@ -8,15 +8,18 @@ use agent_core::clock;
 use agent_core::outcome::{AttemptOutcome, exit_report, output_limit_exceeded};
 use agent_core::progress::AttemptProgress;
 use agent_core::runtime_error::RuntimeError;
+use model::Timestamp;
 use model::files::results::Results;
-use model::jobs::assignment::AttemptEvent;
+use model::jobs::assignment::{AttemptEvent, ExitReport};
 use model::jobs::attempt::Outcome;
 use runtime::attempt_meta::AttemptMeta;
 use runtime::blocking;
+use tokio::task::spawn_blocking;
 
 use super::AttemptRunner;
 use super::limits::exceeded_limit;
 use crate::files;
+use crate::files::summary::Summary;
 use crate::state_db::StateDbError;
 
 /// Tries to change the owner of a job directory.
@@ -33,6 +36,9 @@ impl AttemptRunner {
         self.include_earlier_steps(&mut result);
         if let Some(started) = &result.started {
             self.sample_final_usage(started).await;
+            if let Some(report) = self.end_silently(&result, at).await {
+                return self.report_exit(report).await;
+            }
             result = self.finalize_output(result).await;
         }
         let spec = &self.assignment.spec;
@@ -60,6 +66,33 @@ impl AttemptRunner {
         if self.shared.runtime.uses_workdir() {
             let ids = self.shared.options.default_ids;
             files::summary::write_summary(&self.attempt_dir, &self.assignment, &report, ids).await;
+        }
+        self.report_exit(report).await
+    }
+
+    /// Replaces the directory by a record, if the task has succeeded and written nothing.
+    async fn end_silently(&mut self, result: &AttemptOutcome, at: Timestamp) -> Option<ExitReport> {
+        let array = self.array_files.clone()?;
+        if result.outcome != Outcome::Succeeded || self.missing_output().await.is_some() {
+            return None;
+        }
+        let report = exit_report(result.clone(), &self.persisted.progress, at, self.usage);
+        let (dir, summary) = (
+            self.attempt_dir.clone(),
+            Summary::of(&self.assignment, &report),
+        );
+        self.is_silent = spawn_blocking(move || array.replace_dir(&dir, &summary))
+            .await
+            .ok()?
+            .ok()?;
+        self.is_silent.then_some(report)
+    }
+
+    /// Persists and reports the exit. The next task of its chain need not wait for that.
+    pub(super) async fn report_exit(&mut self, report: ExitReport) -> Result<(), StateDbError> {
+        // One that has not started would do so after a crash.
+        if report.start_info.is_some() {
+            self.shared.table().end_turn(self.attempt_ref.attempt);
         }
         self.persisted.progress = AttemptProgress::Finished(report.clone());
         self.save().await?;
@@ -202,7 +235,18 @@ impl AttemptRunner {
     /// Measures the attempt's directory. After the report, because a large directory takes long.
     async fn measure(&self) {
         let (shared, attempt_dir) = (self.shared.clone(), self.attempt_dir.clone());
+        let (assignment, progress) = (self.assignment.clone(), self.persisted.progress.clone());
         let measured = blocking("measure disk usage", move || {
+            if let AttemptProgress::Finished(report) = progress
+                && assignment.array.is_some()
+                && let Err(error) = shared
+                    .options
+                    .storage
+                    .arrays
+                    .recover(&attempt_dir, &Summary::of(&assignment, &report))
+            {
+                tracing::warn!(%error, "cannot write the record of a task");
+            }
             shared.disk_usage.measure(&attempt_dir);
             if let Some(time) = clock::read_with(shared.time_of_head()).corrected_time() {
                 let time = UNIX_EPOCH + Duration::from_millis(time.0);
@@ -220,7 +264,12 @@ impl AttemptRunner {
     }
 
     pub(super) async fn clean_up(&mut self) -> Result<(), StateDbError> {
-        while let Err(error) = self.shared.runtime.remove(&self.attempt_dir).await {
+        let is_given_back = match &self.persisted.progress {
+            AttemptProgress::Finished(report) => report.is_given_back(),
+            AttemptProgress::Accepted | AttemptProgress::Running(_) => false,
+        };
+        while !is_given_back && let Err(error) = self.shared.runtime.remove(&self.attempt_dir).await
+        {
             self.wait_before_retry("remove", &error).await;
         }
         let has_directory = self.shared.runtime.uses_workdir();
@@ -228,13 +277,21 @@ impl AttemptRunner {
             self.unmount_volumes().await;
         }
         self.shared.table().mark_removed(self.attempt_ref.attempt);
-        if has_directory {
+        if has_directory && !self.is_silent && !is_given_back {
             self.measure().await;
         }
         // The measurement includes the inputs.
         self.inputs = None;
         // Cannot fail: the entry that owns the sender is removed below.
         let _ = self.exit_acked.wait_for(|acked| *acked).await;
+        if let Some(array) = self.array_files.take() {
+            array.leave(self.attempt_ref.attempt);
+            if self.is_silent
+                && let Err(error) = array.sync().await
+            {
+                tracing::warn!(%error, "cannot sync the records of an array");
+            }
+        }
         self.shared
             .state_db
             .remove(self.attempt_ref.attempt)

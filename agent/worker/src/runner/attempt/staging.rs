@@ -195,7 +195,7 @@ impl AttemptRunner {
             return Err(RuntimeError::InvalidRequest { reason });
         }
         let (attempt_dir, assignment) = (self.attempt_dir.clone(), self.assignment.clone());
-        create_dirs(self.shared.clone(), attempt_dir, assignment).await?;
+        create_dirs(self.shared.clone(), attempt_dir, assignment, None).await?;
         if self
             .staging()
             .is_none_or(|staging| staging.secrets.is_empty())

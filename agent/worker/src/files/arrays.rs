@@ -1,0 +1,341 @@
+//! The directories of the tasks of large arrays (ADR 46).
+//!
+//! A *silent* task has succeeded and written nothing. It leaves only a record, and passes its
+//! directory on to the next task. A request for its files creates them from the record. A directory
+//! that was asked for is never passed on, because its logs may be open.
+
+mod records;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{HashMap, HashSet};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::FileExt;
+use std::path::{Component, Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::{Duration, UNIX_EPOCH};
+
+use agent_core::attempt_dir::AttemptDir;
+use model::jobs::assignment::Assignment;
+use model::jobs::spec::Compat;
+use model::{AttemptId, JobId};
+use runtime::attempt_meta::AttemptMeta;
+use runtime::group_sync::GroupSync;
+use runtime::script::SCRIPT;
+
+use self::records::{ArrayDir, Template, offset};
+use super::summary::{Summary, write_file};
+use super::{create_job_dir, create_work_dir, log_options, set_mode};
+
+/// The directory of the arrays, in that of the attempts.
+pub(super) const DIRECTORY: &str = "arrays";
+/// Smaller arrays would save less than their own files cost.
+const TASKS_MIN: u64 = 64;
+/// Each unused index is a hole in the file of the records.
+const UNUSED_INDICES_MAX: u64 = 100_000;
+const SCRIPT_MODE: u32 = 0o755;
+/// `work`, the two logs and their links.
+const ENTRIES: usize = 5;
+
+/// The arrays of a node.
+#[derive(Debug, Default)]
+pub(crate) struct Arrays {
+    dir: PathBuf,
+    /// False while the node could be downgraded to a release that knows no records.
+    is_enabled: AtomicBool,
+    active: Mutex<HashMap<JobId, Weak<ArrayFiles>>>,
+    /// Locked while a directory is created from its record.
+    restoring: Mutex<()>,
+}
+
+/// An array that has attempts on this node.
+#[derive(Debug)]
+pub(crate) struct ArrayFiles {
+    dir: ArrayDir,
+    meta: AttemptMeta,
+    template: Template,
+    /// `None` if the files cannot be used.
+    records: OnceLock<Option<File>>,
+    syncs: GroupSync,
+    /// The tasks for whose files nobody has asked.
+    unseen: Mutex<HashSet<AttemptId>>,
+    /// Read while a directory is being replaced.
+    replacing: std::sync::RwLock<()>,
+    /// Directories without `work`.
+    spare: Mutex<Vec<PathBuf>>,
+}
+
+impl Arrays {
+    pub(super) fn new(attempts: &Path) -> Arrays {
+        Arrays {
+            dir: attempts.join(DIRECTORY),
+            ..Arrays::default()
+        }
+    }
+
+    pub(crate) fn set_cluster_version(&self, version: u8) {
+        self.is_enabled.store(version >= 2, Ordering::Relaxed);
+    }
+
+    /// Adds a new attempt to its array, if it could be silent.
+    pub(crate) fn join(&self, assignment: &Assignment, ids: (u32, u32)) -> Option<Arc<ArrayFiles>> {
+        let (spec, attempt) = (&assignment.spec, assignment.attempt);
+        let size = assignment.array.as_ref()?;
+        let is_plain = size.count >= TASKS_MIN
+            && u64::from(size.max) < size.count + UNUSED_INDICES_MAX
+            && attempt.number == 1
+            && !spec.run_as_root
+            && spec.compat != Some(Compat::Legacy)
+            && spec.staging.is_none()
+            && spec.attachments().files.is_empty()
+            && spec.attachments().build.is_none()
+            && spec.execution().mounts.is_empty()
+            && spec.main_step() == 0;
+        if !is_plain || !self.is_enabled.load(Ordering::Relaxed) {
+            return None;
+        }
+        let meta = AttemptMeta::of(assignment, ids);
+        let mut active = lock(&self.active);
+        let array = active
+            .get(&attempt.task.job)
+            .and_then(Weak::upgrade)
+            .unwrap_or_else(|| {
+                let array = Arc::new(ArrayFiles {
+                    dir: self.dir_of(attempt),
+                    meta: meta.clone(),
+                    template: Template::of(assignment),
+                    records: OnceLock::new(),
+                    syncs: GroupSync::default(),
+                    unseen: Mutex::default(),
+                    replacing: Default::default(),
+                    spare: Mutex::default(),
+                });
+                active.retain(|_, array| array.strong_count() > 0);
+                active.insert(attempt.task.job, Arc::downgrade(&array));
+                array
+            });
+        let is_joined = array.meta == meta && lock(&array.unseen).insert(attempt);
+        is_joined.then_some(array)
+    }
+
+    /// From now on, the attempt keeps its directory if it has one. Blocks.
+    pub(crate) fn keep(&self, attempt: AttemptId) {
+        let array = lock(&self.active)
+            .get(&attempt.task.job)
+            .and_then(Weak::upgrade);
+        if let Some(array) = array {
+            array.leave(attempt);
+            drop(array.replacing.write());
+        }
+    }
+
+    /// True if the attempt has a record.
+    pub(crate) fn is_silent(&self, attempt: AttemptId) -> bool {
+        matches!(self.dir_of(attempt).read(attempt), Ok(Some(_)))
+    }
+
+    /// The metadata of a task that has none of its own.
+    pub(super) fn meta(&self, attempt: AttemptId) -> io::Result<Option<AttemptMeta>> {
+        self.dir_of(attempt).meta()
+    }
+
+    /// Creates the directory of a silent task. Returns false if there is nothing to do.
+    pub(crate) fn restore(&self, attempt_dir: &AttemptDir) -> io::Result<bool> {
+        let attempt = attempt_dir.attempt;
+        self.keep(attempt);
+        let array = self.dir_of(attempt);
+        let Some(details) = array.read(attempt)? else {
+            return Ok(false);
+        };
+        let _restoring = lock(&self.restoring);
+        if attempt_dir.dir.exists() {
+            return Ok(false);
+        }
+        let (meta, template) = (array.meta()?.ok_or(ErrorKind::NotFound)?, array.template()?);
+        let new = AttemptDir {
+            dir: array.0.join("new"),
+            ..attempt_dir.clone()
+        };
+        let finished = UNIX_EPOCH + Duration::from_millis(details.finished_ms);
+        let set_time = |path: &Path| File::open(path)?.set_modified(finished);
+        create_job_dir(&new, &meta)?;
+        for log in [new.stdout(), new.stderr()] {
+            write_file(&log, b"", &meta)?;
+        }
+        if let Some(script) = template.script {
+            let path = new.work().join(SCRIPT);
+            write_file(&path, script.as_bytes(), &meta)?;
+            set_mode(&path, SCRIPT_MODE)?;
+            set_time(&path)?;
+        }
+
+        template
+            .summary
+            .replace(attempt.to_string(), details)
+            .0
+            .write(&new, &meta)?;
+        for path in [new.stdout(), new.stderr(), new.summary(), new.work()] {
+            set_time(&path)?;
+        }
+        fs::rename(&new.dir, &attempt_dir.dir)?;
+        set_time(&attempt_dir.dir)?;
+        Ok(true)
+    }
+
+    /// Writes the record of a task again, if a power failure has undone it.
+    pub(crate) fn recover(&self, attempt_dir: &AttemptDir, summary: &Summary) -> io::Result<()> {
+        let (attempt, array) = (attempt_dir.attempt, self.dir_of(attempt_dir.attempt));
+        if attempt.number == 1
+            && !attempt_dir.dir.exists()
+            && array.meta()?.is_some()
+            && let Some(record) = array.template()?.record(summary)
+        {
+            let records = File::options().write(true).open(array.records())?;
+            records.write_all_at(&record, offset(attempt))?;
+            records.sync_data()?;
+        }
+        Ok(())
+    }
+
+    /// Removes the arrays that are not in use, and whose file of records has expired.
+    pub(super) fn gc(&self, is_expired: impl Fn(&Path) -> bool, in_use: impl Fn(&str) -> bool) {
+        for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
+            let (array, name) = (
+                ArrayDir(entry.path()),
+                entry.file_name().to_string_lossy().into_owned(),
+            );
+            // Locked, so that no task joins it meanwhile.
+            let active = lock(&self.active);
+            let has_tasks = name
+                .parse()
+                .ok()
+                .and_then(|job| active.get(&JobId(job)))
+                .is_some_and(|array| array.strong_count() > 0);
+            let is_old = is_expired(&array.records()) || !array.records().exists();
+            if is_old
+                && !has_tasks
+                && !in_use(&name)
+                && let Err(error) = safepath::remove_all(&array.0)
+            {
+                tracing::warn!(dir = %array.0.display(), %error, "cannot remove an array's files");
+            }
+        }
+    }
+
+    fn dir_of(&self, attempt: AttemptId) -> ArrayDir {
+        ArrayDir(self.dir.join(attempt.task.job.to_string()))
+    }
+}
+
+impl ArrayFiles {
+    /// Creates the directory of a task, from a spare one if possible. Blocks.
+    pub(crate) fn create_dir(&self, attempt_dir: &AttemptDir) -> io::Result<()> {
+        let created = self.records().and_then(|_| {
+            let spare = lock(&self.spare).pop();
+            match spare {
+                Some(spare) => fs::rename(spare, &attempt_dir.dir)
+                    .and_then(|()| create_work_dir(attempt_dir, &self.meta)),
+                None => create_job_dir(attempt_dir, &self.meta),
+            }
+        });
+        created.inspect_err(|_| self.leave(attempt_dir.attempt))
+    }
+
+    /// Replaces the directory of a task that has exited by a record, if it is silent. Blocks.
+    pub(crate) fn replace_dir(
+        &self,
+        attempt_dir: &AttemptDir,
+        summary: &Summary,
+    ) -> io::Result<bool> {
+        let _replacing = self.replacing.read();
+        let is_unseen = lock(&self.unseen).remove(&attempt_dir.attempt);
+        let Some(record) = self.template.record(summary).filter(|_| is_unseen) else {
+            return Ok(false);
+        };
+        if !self.is_unchanged(attempt_dir)? {
+            return Ok(false);
+        }
+        self.records()?
+            .write_all_at(&record, offset(attempt_dir.attempt))?;
+        let spare = AttemptDir {
+            dir: self.dir.0.join(attempt_dir.name()),
+            ..attempt_dir.clone()
+        };
+        fs::rename(&attempt_dir.dir, &spare.dir)?;
+        // `work` is not passed on: the job may have changed its attributes.
+        let is_empty =
+            self.template.script.is_none() || fs::remove_file(spare.work().join(SCRIPT)).is_ok();
+        if is_empty && fs::remove_dir(spare.work()).is_ok() {
+            lock(&self.spare).push(spare.dir);
+        }
+        Ok(true)
+    }
+
+    /// Makes the records durable, with one sync for all who wait.
+    pub(crate) async fn sync(self: &Arc<Self>) -> io::Result<()> {
+        let array = self.clone();
+        self.syncs
+            .run(async { tokio::task::spawn_blocking(move || array.records()?.sync_data()).await? })
+            .await
+    }
+
+    /// The directory of this task is not replaced, unless that has begun.
+    pub(crate) fn leave(&self, attempt: AttemptId) {
+        lock(&self.unseen).remove(&attempt);
+    }
+
+    fn is_unchanged(&self, attempt_dir: &AttemptDir) -> io::Result<bool> {
+        let has = |dir: &Path, count| {
+            fs::read_dir(dir).map(|entries| entries.take(count + 1).count() == count)
+        };
+        let script = self.template.script.as_deref();
+        Ok(attempt_dir.stdout().metadata()?.len() == 0
+            && attempt_dir.stderr().metadata()?.len() == 0
+            && has(&attempt_dir.work(), script.iter().len())?
+            && has(&attempt_dir.dir, ENTRIES)?
+            && script.map_or(Ok(true), |text| {
+                has_content(&attempt_dir.work().join(SCRIPT), text)
+            })?)
+    }
+
+    fn records(&self) -> io::Result<&File> {
+        let records = self
+            .records
+            .get_or_init(|| self.dir.create(&self.meta, &self.template).ok());
+        records.as_ref().ok_or(ErrorKind::NotFound.into())
+    }
+}
+
+impl Drop for ArrayFiles {
+    fn drop(&mut self) {
+        for dir in lock(&self.spare).drain(..) {
+            // What remains is removed with the array.
+            let _ = fs::remove_dir_all(dir);
+        }
+    }
+}
+
+/// True if the directory of a silent task cannot have this path.
+pub(crate) fn is_written_by_job(path: &Path) -> bool {
+    let first = path
+        .strip_prefix("work")
+        .ok()
+        .and_then(|rest| rest.components().next());
+    matches!(first, Some(Component::Normal(name)) if name != SCRIPT)
+}
+
+fn has_content(path: &Path, text: &str) -> io::Result<bool> {
+    let mut content = Vec::with_capacity(text.len() + 1);
+    log_options()
+        .read(true)
+        .open(path)?
+        .take(text.len() as u64 + 1)
+        .read_to_end(&mut content)?;
+    Ok(content == text.as_bytes())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

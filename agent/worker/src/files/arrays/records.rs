@@ -1,0 +1,128 @@
+//! The files of an array on a node: what its tasks have in common, and a record for each silent
+//! one.
+//!
+//! A record is at an offset that follows from the index of its task, in a sparse file. So nothing
+//! about them is held in memory.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use model::jobs::assignment::{Assignment, ExitReport};
+use model::jobs::attempt::Outcome;
+use model::jobs::spec::Program;
+use model::{AttemptId, Timestamp};
+use runtime::attempt_meta::AttemptMeta;
+use runtime::write_atomically;
+use serde::{Deserialize, Serialize};
+
+use crate::files::make_private;
+use crate::files::summary::{Details, Summary};
+
+/// A record is its version, its [`Details`] and zeros. It never spans two sectors.
+const RECORD_BYTES: usize = 128;
+
+/// The directory of an array.
+#[derive(Debug)]
+pub(super) struct ArrayDir(pub(super) PathBuf);
+
+/// What the directories of silent tasks contain.
+#[derive(PartialEq, Debug, Serialize, Deserialize)]
+pub(super) struct Template {
+    pub(super) summary: Summary,
+    pub(super) script: Option<String>,
+}
+
+impl Template {
+    pub(super) fn of(assignment: &Assignment) -> Template {
+        let mut report = ExitReport::without_start(Timestamp(0), Outcome::Succeeded, "");
+        report.status.code = Some(0);
+        Template {
+            summary: Summary::of(assignment, &report)
+                .replace(String::new(), Details::default())
+                .0,
+            script: match &assignment.spec.program {
+                Program::Script { text, .. } => Some(text.clone()),
+                Program::Exec(_) => None,
+            },
+        }
+    }
+
+    /// `None` if a record cannot express the summary.
+    pub(super) fn record(&self, summary: &Summary) -> Option<[u8; RECORD_BYTES]> {
+        let (common, details) = summary.replace(String::new(), Details::default());
+        let mut bytes = vec![0];
+        bytes[0] = versioned::encode(&details, &mut bytes);
+        bytes.resize(RECORD_BYTES.max(bytes.len()), 0);
+        bytes.try_into().ok().filter(|_| common == self.summary)
+    }
+}
+
+impl ArrayDir {
+    /// Creates the files durably, and opens that of the records. Fails if they exist with other
+    /// content, because the job was changed.
+    pub(super) fn create(&self, meta: &AttemptMeta, template: &Template) -> io::Result<File> {
+        make_private(&self.0)?;
+        let records = File::options()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(self.records())?;
+        records.set_modified(SystemTime::now())?;
+        match self.meta()? {
+            Some(stored) if stored == *meta && self.template()? == *template => {}
+            Some(_) => return Err(ErrorKind::AlreadyExists.into()),
+            None => {
+                write_atomically(
+                    &self.0.join("template"),
+                    &serde_json::to_vec(template)?,
+                    0o600,
+                )?;
+                meta.write(&self.0.join("meta"))?;
+                self.0
+                    .ancestors()
+                    .take(3)
+                    .try_for_each(|dir: &Path| File::open(dir)?.sync_all())?;
+            }
+        }
+        Ok(records)
+    }
+
+    pub(super) fn records(&self) -> PathBuf {
+        self.0.join("records")
+    }
+
+    pub(super) fn meta(&self) -> io::Result<Option<AttemptMeta>> {
+        AttemptMeta::read(&self.0.join("meta"))
+    }
+
+    pub(super) fn template(&self) -> io::Result<Template> {
+        Ok(serde_json::from_slice(&fs::read(self.0.join("template"))?)?)
+    }
+
+    /// `None` if the attempt has no record. Only first attempts have one.
+    pub(super) fn read(&self, attempt: AttemptId) -> io::Result<Option<Details>> {
+        let mut record = [0; RECORD_BYTES];
+        match File::open(self.records())
+            .and_then(|file| file.read_exact_at(&mut record, offset(attempt)))
+        {
+            Err(error)
+                if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) =>
+            {
+                return Err(error);
+            }
+            Ok(()) if attempt.number == 1 && record[0] != 0 => {}
+            Ok(()) | Err(_) => return Ok(None),
+        }
+        let (details, _) =
+            versioned::decode_prefix(record[0], &record[1..]).map_err(io::Error::other)?;
+        Ok(Some(details))
+    }
+}
+
+/// The position of an attempt's record.
+pub(super) fn offset(attempt: AttemptId) -> u64 {
+    u64::from(attempt.task.index) * RECORD_BYTES as u64
+}

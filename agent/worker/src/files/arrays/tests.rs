@@ -1,0 +1,140 @@
+//! Tests of the records and directories of silent tasks.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use model::jobs::array::ArrayTask;
+use model::jobs::assignment::ExitReport;
+use model::jobs::attempt::Outcome;
+use model::jobs::spec::{JobSpec, Program};
+use model::{ClusterId, FencingToken, Timestamp};
+
+use super::*;
+use crate::files::attempt_dirs::AttemptDirs;
+
+const IDS: (u32, u32) = (65_534, 65_534);
+
+/// A task that has exited.
+struct Task {
+    array: Arc<ArrayFiles>,
+    dir: AttemptDir,
+    summary: Summary,
+}
+
+fn assignment(index: u32) -> Assignment {
+    let program = Program::Script {
+        text: "true".into(),
+        args: Vec::new(),
+    };
+    Assignment {
+        attempt: JobId(1).task_at(index).attempt(1),
+        fencing_token: FencingToken(1),
+        node: "n1".into(),
+        owner: "ada".into(),
+        ids: None,
+        spec: Arc::new(JobSpec {
+            program,
+            ..JobSpec::default()
+        }),
+        mounts: Vec::new(),
+        staging: None,
+        gpus: Vec::new(),
+        stop_on_lease_expiry: false,
+        array: Some(ArrayTask {
+            count: TASKS_MIN,
+            ..ArrayTask::default()
+        }),
+    }
+}
+
+fn storage(root: &tempfile::TempDir) -> AttemptDirs {
+    let storage = AttemptDirs::new(root.path().into(), ClusterId([7; 16]));
+    assert!(
+        storage.arrays.join(&assignment(0), IDS).is_none(),
+        "it could be downgraded"
+    );
+    storage.arrays.set_cluster_version(2);
+    storage
+}
+
+fn run(storage: &AttemptDirs, index: u32) -> Task {
+    let assignment = assignment(index);
+    let array = storage.arrays.join(&assignment, IDS).unwrap();
+    let dir = storage.attempt_dir(assignment.attempt, assignment.fencing_token);
+    array.create_dir(&dir).unwrap();
+    for (path, text) in [
+        (dir.stdout(), ""),
+        (dir.stderr(), ""),
+        (dir.work().join(SCRIPT), "true"),
+    ] {
+        fs::write(path, text).unwrap();
+    }
+    let mut report =
+        ExitReport::without_start(Timestamp(1_700_000_000_000), Outcome::Succeeded, "");
+    (report.status.code, report.usage.cpu_micros) = (Some(0), index.into());
+    Task {
+        array,
+        dir,
+        summary: Summary::of(&assignment, &report),
+    }
+}
+
+impl Task {
+    fn is_replaced(&self) -> bool {
+        self.array
+            .replace_dir(&self.dir, &self.summary)
+            .unwrap_or(false)
+    }
+}
+
+#[test]
+fn directory_stays_if_it_was_written_to_or_asked_for() {
+    let root = tempfile::tempdir().unwrap();
+    let storage = storage(&root);
+    for (index, file) in (1..).zip([
+        "stdout.log",
+        "stderr.log",
+        "usage.json",
+        "work/.a",
+        "work/cmd.sh",
+    ]) {
+        let task = run(&storage, index);
+        fs::write(task.dir.dir.join(file), "text").unwrap();
+        assert!(
+            !task.is_replaced() && task.dir.dir.join(file).exists(),
+            "{file}"
+        );
+    }
+    let task = run(&storage, 0);
+    storage.arrays.keep(task.dir.attempt);
+    assert!(!task.is_replaced());
+}
+
+#[test]
+fn record_outlasts_a_power_failure_until_it_expires() {
+    let root = tempfile::tempdir().unwrap();
+    let task = run(&storage(&root), 1_000_000);
+    assert!(task.is_replaced());
+    task.array.records().unwrap().set_len(0).unwrap();
+    let restarted = storage(&root);
+    restarted.arrays.recover(&task.dir, &task.summary).unwrap();
+    assert_eq!(restarted.read_meta(assignment(7).attempt).unwrap(), None);
+    restarted.gc(Duration::ZERO, |name| name == "1").unwrap();
+    assert!(restarted.arrays.restore(&task.dir).unwrap());
+    assert_eq!(
+        serde_json::from_slice::<Summary>(&fs::read(task.dir.summary()).unwrap()).unwrap(),
+        task.summary
+    );
+    restarted.gc(Duration::ZERO, |_| false).unwrap();
+    assert_eq!(restarted.read_meta(task.dir.attempt).unwrap(), None);
+}
+
+#[test]
+fn stored_record_does_not_change() {
+    let root = tempfile::tempdir().unwrap();
+    let task = run(&storage(&root), 1);
+    assert!(task.is_replaced());
+    let bytes = fs::read(root.path().join("arrays/1/records")).unwrap();
+    assert_eq!(
+        bytes[128..139],
+        [1, 0, 0, 0x80, 0xd0, 0x95, 0xff, 0xbc, 0x31, 1, 0]
+    );
+}

@@ -1,0 +1,138 @@
+"""Arrays of short tasks: prefetched, run in slots, and without a directory if they are silent."""
+
+import json
+import os
+import signal
+
+import pytest
+
+from lab import IMAGE, PROGRAMS, Lab
+from support.processes import wait_until
+
+# Two tasks at a time.
+HALF = ["--cpu", "8", "--mem", "64M", "--network", "none"]
+NOTE = "echo $GO_TASK_ID >> /srv/$GO_JOB_ID"
+
+
+@pytest.fixture(scope="module", params=["process1", "docker1"])
+def site(request, lab):
+    with Lab.create(PROGRAMS, is_isolated=True) as site:
+        site.ports["head1"] = 8391
+        site.worker = request.param
+        site.init()
+        site.add_alice()
+        site.admin("volume", "set", "notes", "--path", site.data, "--mount", "/srv", "--rw")
+        site.join(site.worker)
+        site.wait_ready()
+        wait_until(lambda: site.cluster_version() > 1, "the cluster has its version")
+        yield site
+        warm = site.root / site.worker / "shims/warm"
+        wait_until(lambda: not list(warm.glob("*")), "the warm containers are removed")
+
+
+def submit(site, text, *options):
+    (site.root / "task.sh").write_text(text)
+    image = ["--image", IMAGE] if site.worker == "docker1" else []
+    options = [*image, *HALF, "--volume", "notes", *options]
+    return site.goctl("alice", "submit", "-q", *options, "task.sh")
+
+
+def notes(site, job):
+    file = site.data / job
+    return [int(line) for line in file.read_text().split()] if file.exists() else []
+
+
+def wait_for_notes(site, job, count):
+    wait_until(lambda: len(notes(site, job)) >= count, f"{count} tasks have run", 60)
+
+
+def counts(site, job):
+    return {group["state"]: group["count"] for group in site.job(job)["array"]["states"]}
+
+
+def restart(site, name):
+    site.nodes[name].send_signal(signal.SIGKILL)
+    site.stop(name)
+    site.start(name)
+
+
+def test_each_task_runs_once_with_its_result_while_nodes_are_killed(site):
+    text = f"{NOTE}; [ $((GO_TASK_ID % 10)) != 0 ] || {{ echo $GO_TASK_ID; exit 3; }}"
+    job = submit(site, text, "--array", "1-600")
+    for count, name in [(100, site.worker), (250, "head1"), (350, site.worker)]:
+        wait_for_notes(site, job, count)
+        restart(site, name)
+    wait_for_notes(site, job, 450)
+    site.stop(site.worker)
+    site.start(site.worker)
+    site.goctl("alice", "wait", job, code=3)
+    assert sorted(notes(site, job)) == list(range(1, 601))
+    assert counts(site, job) == {"succeeded": 540, "failed": 60}
+    lines = site.goctl("alice", "logs", f"{job}_*").splitlines()
+    assert [int(line) for line in lines] == list(range(10, 601, 10))
+
+
+def test_node_continues_without_a_head_and_yields_to_another_job(site):
+    job = submit(site, f"{NOTE}; sleep 0.02", "--array", "1-5000")
+
+    def runs_without_head():
+        wait_for_notes(site, job, len(notes(site, job)) + 50)
+        site.nodes["head1"].send_signal(signal.SIGSTOP)
+        try:
+            # More than the two that have resources.
+            goal = len(notes(site, job)) + 6
+            return wait_until(lambda: len(notes(site, job)) >= goal, timeout=1)
+        except AssertionError:
+            return False
+        finally:
+            site.nodes["head1"].send_signal(signal.SIGCONT)
+
+    wait_until(runs_without_head, "tasks are prefetched", 30)
+    site.goctl("alice", "update", job, "--nice", "100")
+    site.goctl("alice", "wait", submit(site, "true"))
+    site.goctl("alice", "cancel", job)
+    wait_until(lambda: site.job(job)["state"] == "cancelled", "it has ended")
+    ran = notes(site, job)
+    assert len(set(ran)) == len(ran)
+    assert len(ran) - counts(site, job)["succeeded"] in range(5)
+
+
+def test_long_task_holds_up_no_other(site):
+    wait = "until [ $(wc -l < /srv/$GO_JOB_ID) = 149 ]; do sleep 0.1; done"
+    job = submit(
+        site, f"[ $GO_TASK_ID != 70 ] || {wait}; {NOTE}; echo $GO_TASK_ID", "--array", "1-150"
+    )
+    lines = site.goctl("alice", "logs", "-f", f"{job}_*").splitlines()
+    assert [int(line) for line in lines] == list(range(1, 151))
+    site.goctl("alice", "wait", job)
+    for index in range(60, 120):
+        assert site.job(f"{job}_{index}")["attempt"] == f"{job}_{index}#1"
+
+
+def test_silent_task_has_its_files_once_they_are_asked_for(site):
+    text = '[ "$(ls -A)" = cmd.sh ] && { [ $GO_TASK_ID != 9 ] || touch result; }'
+    job = submit(site, text, "--array", "1-80")
+    site.goctl("alice", "wait", job)
+    restart(site, site.worker)
+    site.goctl("alice", "wait", submit(site, "true"))
+    attempts = site.root / site.worker / "attempts"
+    assert site.goctl("alice", "logs", f"{job}_*") == ""
+    assert site.goctl("alice", "logs", "-f", f"{job}_*") == ""
+    site.goctl("alice", "files", "get", f"{job}_*", "work/result", code=3)
+    assert [path.parent.name for path in attempts.glob(f"{job}-*/work")] == [f"{job}-9-1"]
+
+    summary = json.loads(site.goctl("alice", "files", "get", f"{job}_50", "summary.json", "-"))
+    assert (summary["attempt"], summary["exit_code"]) == (f"{job}_50#1", 0)
+    assert summary["cpu_micros"] > 0
+    modified = (attempts / f"{job}-50-1/stdout.log").stat().st_mtime_ns
+    assert modified == summary["finished_ms"] * 10**6
+    assert site.goctl("alice", "files", "get", f"{job}_51", "work/cmd.sh", "-") == text
+
+    def tree(index):
+        root = attempts / f"{job}-{index}-1"
+        files = {path: os.lstat(path) for path in [root, *root.rglob("*")] if path.name != "result"}
+        return {
+            path.relative_to(root): (s.st_mode, s.st_uid, s.st_gid) for path, s in files.items()
+        }
+
+    assert tree(50) == tree(9)
