@@ -76,7 +76,9 @@ pub(crate) fn measure(report: &mut Report) -> anyhow::Result<()> {
             Ok(cost)
         };
         let node = cluster.node("worker-1")?.data_dir.display();
-        let find = median(&format!("find '{node}' -name stdout.log -exec cat {{}} +"))?;
+        let find = median(&format!(
+            "find '{node}/attempts' -name stdout.log -exec cat {{}} +"
+        ))?;
         let head = cluster
             .node("head-1")?
             .api
