@@ -11,7 +11,7 @@ mod tests;
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Component, Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
@@ -27,7 +27,7 @@ use runtime::script::SCRIPT;
 
 use self::records::{ArrayDir, Template, offset};
 use super::summary::{Summary, write_file};
-use super::{create_job_dir, create_work_dir, log_options, set_mode};
+use super::{WORK_MODE, create_job_dir, create_work_dir, log_options, set_mode};
 
 /// The directory of the arrays, in that of the attempts.
 pub(super) const DIRECTORY: &str = "arrays";
@@ -295,6 +295,8 @@ impl ArrayFiles {
             && attempt_dir.stderr().metadata()?.len() == 0
             && has(&attempt_dir.work(), script.iter().len())?
             && has(&attempt_dir.dir, ENTRIES)?
+            && has_mode(&attempt_dir.work(), WORK_MODE)?
+            && (script.is_none() || has_mode(&attempt_dir.work().join(SCRIPT), SCRIPT_MODE)?)
             && script.map_or(Ok(true), |text| {
                 has_content(&attempt_dir.work().join(SCRIPT), text)
             })?)
@@ -324,6 +326,10 @@ pub(crate) fn is_written_by_job(path: &Path) -> bool {
         .ok()
         .and_then(|rest| rest.components().next());
     matches!(first, Some(Component::Normal(name)) if name != SCRIPT)
+}
+
+fn has_mode(path: &Path, mode: u32) -> io::Result<bool> {
+    Ok(path.symlink_metadata()?.mode() & 0o7777 == mode)
 }
 
 fn has_content(path: &Path, text: &str) -> io::Result<bool> {

@@ -91,10 +91,7 @@ pub(super) async fn mount_secrets(
     if assignment.spec.secrets.is_empty() {
         return Ok(assignment);
     }
-    let attempt_ref = AttemptRef {
-        attempt: assignment.attempt,
-        fencing_token: assignment.fencing_token,
-    };
+    let attempt_ref = assignment.attempt_ref();
     let files = shared.options.secrets.files(attempt_ref).await?;
     let owner = match assignment.spec.run_as_root {
         true => (0, 0),

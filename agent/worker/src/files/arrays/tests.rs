@@ -67,6 +67,7 @@ fn run(storage: &AttemptDirs, index: u32) -> Task {
     ] {
         fs::write(path, text).unwrap();
     }
+    set_mode(&dir.work().join(SCRIPT), SCRIPT_MODE).unwrap();
     let mut report =
         ExitReport::without_start(Timestamp(1_700_000_000_000), Outcome::Succeeded, "");
     (report.status.code, report.usage.cpu_micros) = (Some(0), index.into());
@@ -102,6 +103,11 @@ fn directory_stays_if_it_was_written_to_or_asked_for() {
             !task.is_replaced() && task.dir.dir.join(file).exists(),
             "{file}"
         );
+    }
+    for (index, file) in (10..).zip(["work", "work/cmd.sh"]) {
+        let task = run(&storage, index);
+        set_mode(&task.dir.dir.join(file), 0o700).unwrap();
+        assert!(!task.is_replaced(), "{file}");
     }
     let task = run(&storage, 0);
     storage.arrays.keep(task.dir.attempt);
