@@ -94,7 +94,7 @@ pub struct RuntimeConfig {
     /// Mebibytes of memory offered to jobs; 0: 90 % of the machine.
     pub memory_mib: u64,
     /// GPUs offered to jobs: `auto` (those that `nvidia-smi` lists), `none`, or indices or UUIDs
-    /// with their models, as in `0:a100,1:a100`.
+    /// with their models and optionally their memory, as in `0:a100,1:a100:80G`.
     pub gpus: String,
     /// User id of jobs whose owner has none.
     pub default_uid: u32,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use agent_core::runtime_error::first_line;
+use model::Bytes;
 use model::limits::GPUS_MAX;
 use model::nodes::NodeInfo;
 use model::nodes::gpu::{self, Gpu};
@@ -54,7 +55,43 @@ pub(crate) async fn wait_for_driver(setting: &str, offered_now: &NodeInfo) {
 
 async fn discover() -> Result<Vec<Gpu>, String> {
     let text = runtime::usage::gpus::query("uuid,name").await?;
-    parse_list(text.lines(), ',').ok_or_else(|| format!("invalid output: {}", text.trim()))
+    let mut gpus =
+        parse_list(text.lines(), ',').ok_or_else(|| format!("invalid output: {}", text.trim()))?;
+    for (id, mib) in property("memory.total").await {
+        if let Some((gpu, mib)) = gpus
+            .iter_mut()
+            .find(|gpu| gpu.id == id)
+            .zip(mib.parse::<u32>().ok())
+        {
+            // Cards report a little less than the size by which users know them.
+            gpu.memory = Bytes(u64::from(mib.div_ceil(1 << 10)) << 30);
+        }
+    }
+    Ok(gpus)
+}
+
+/// A field of `nvidia-smi` for the index and for the UUID of each GPU. Empty if that fails.
+pub(crate) async fn property(field: &str) -> Vec<(String, String)> {
+    let text = runtime::usage::gpus::query(&format!("index,uuid,{field}")).await;
+    let mut found = Vec::new();
+    for line in text.unwrap_or_default().lines() {
+        if let [index, uuid, value] = Vec::from_iter(line.split(',').map(str::trim))[..] {
+            found.extend([index, uuid].map(|id| (id.into(), value.into())));
+        }
+    }
+    found
+}
+
+/// The memory at the end of `a100:40G`.
+fn configured_memory(model: &str) -> Option<Bytes> {
+    let gib: u32 = model
+        .trim()
+        .rsplit_once(':')?
+        .1
+        .strip_suffix('G')?
+        .parse()
+        .ok()?;
+    Some(Bytes(u64::from(gib) << 30))
 }
 
 /// Parses items that consist of an id, the separator and a model.
@@ -64,6 +101,7 @@ fn parse_list<'a>(items: impl Iterator<Item = &'a str>, separator: char) -> Opti
         Some(Gpu {
             id: id.trim().into(),
             model: gpu::normalize_model(model),
+            memory: configured_memory(model).unwrap_or_default(),
         })
     });
     let gpus: Vec<Gpu> = gpus.collect::<Option<_>>()?;

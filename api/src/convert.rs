@@ -43,6 +43,7 @@ pub(crate) fn amount(resources: &Resources) -> api::Amount {
         cpu: cpu(resources.cpu),
         memory_bytes: resources.memory.0,
         gpus: resources.gpus,
+        scratch_bytes: Some(resources.scratch.0).filter(|bytes| *bytes > 0),
     }
 }
 

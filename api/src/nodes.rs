@@ -262,6 +262,7 @@ fn gpus(state: &State, node: &Node) -> Vec<api::Gpu> {
     let gpus = node.gpus().map(|gpu| api::Gpu {
         id: gpu.id.clone(),
         model: gpu.model.clone(),
+        memory_bytes: Some(gpu.memory.0).filter(|bytes| *bytes > 0),
         allocated: !state.free_gpus(node).any(|free| free.id == gpu.id),
     });
     gpus.collect()

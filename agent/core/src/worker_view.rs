@@ -289,6 +289,7 @@ mod tests {
             cpu: limits::CPU_MIN,
             memory: limits::MEMORY_MIN,
             gpus: 0,
+            ..Default::default()
         };
         spec.volumes = (0..limits::JOB_VOLUMES_MAX).map(volume).collect();
         let value = limits::EXEC_BYTES_MAX / 32 - 2;

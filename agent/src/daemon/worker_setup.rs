@@ -190,6 +190,7 @@ fn capacity(config: &RuntimeConfig, gpus: usize) -> Resources {
         cpu: MilliCpus(cpu),
         memory: Bytes(memory),
         gpus: u32::try_from(gpus).unwrap_or(u32::MAX),
+        ..Resources::default()
     }
 }
 

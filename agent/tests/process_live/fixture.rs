@@ -181,6 +181,7 @@ fn program(job: u64, program: Program) -> Assignment {
         cpu: MilliCpus(1_000),
         memory: Bytes::mebi(128),
         gpus: 0,
+        ..Resources::default()
     };
     Assignment {
         attempt: JobId(job).task().attempt(1),

@@ -30,6 +30,7 @@ use model::jobs::signal::WarningSignal;
 use model::jobs::spec::{ContainerReuse, JobSpec, Program, VolumeMount};
 use model::limits::{self, NAME_BYTES_MAX, SELECTORS_MAX};
 use model::nodes::label::LabelSelector;
+use model::nodes::named::NamedResources;
 use model::notifications::NotifySpec;
 use model::projects::DEFAULT;
 use model::scheduling::placement::PlacementSpec;
@@ -111,6 +112,8 @@ fn checked_spec(mut request: JobRequest) -> Result<JobSpec, Vec<FieldError>> {
             cpu: millicores.unwrap_or(limits::CPU_MIN),
             memory: Bytes(request.memory_bytes.unwrap_or(DEFAULT_MEMORY_BYTES)),
             gpus: request.gpus.unwrap_or_default(),
+            scratch: Bytes(request.scratch_bytes.unwrap_or(0)),
+            ..Resources::default()
         },
         gpu_model: request.gpu_model.unwrap_or_default().to_ascii_lowercase(),
         licenses: request.licenses,
@@ -297,7 +300,6 @@ pub(crate) fn spec_to_api(spec: &JobSpec) -> JobRequest {
     let notify = spec.notify.as_deref();
     let placement = spec.placement();
     let execution = spec.execution().clone();
-    let texts = |selectors: &[LabelSelector]| selectors.iter().map(ToString::to_string).collect();
     let mount = |WorkMount { path, target }| step::WorkMount { path, target };
     let request = JobRequest {
         name: Some(spec.name.clone()),
@@ -315,6 +317,7 @@ pub(crate) fn spec_to_api(spec: &JobSpec) -> JobRequest {
         gpus: Some(spec.resources.gpus).filter(|gpus| *gpus > 0),
         gpu_model: Some(spec.gpu_model.clone()).filter(|model| !model.is_empty()),
         licenses: spec.licenses.clone(),
+        scratch_bytes: Some(spec.resources.scratch.0).filter(|bytes| *bytes > 0),
         time_limit_seconds: spec.time_limit.map(|limit| limit.0.div_ceil(1000)),
         grace_period_seconds: Some(spec.grace_period.0.div_ceil(1000)),
         requeue: Some(spec.requeue),
@@ -364,11 +367,6 @@ pub(crate) fn spec_to_api(spec: &JobSpec) -> JobRequest {
         retry_delay_seconds: retry.map(|retry| retry.delay.0.div_ceil(1000)),
         retry_memory_factor: growth.map(|growth| f64::from(growth.percent) / 100.0),
         retry_memory_max_bytes: growth.and_then(|growth| Some(growth.max?.0)),
-        constraints: texts(&placement.required),
-        preferences: texts(&placement.preferred),
-        exclusive: placement.exclusive,
-        placement: placement.strategy,
-        nodes: placement.nodes,
         workdir: execution.paths.workdir,
         stdin: execution.paths.stdin,
         stdout: execution.paths.stdout,
@@ -379,9 +377,30 @@ pub(crate) fn spec_to_api(spec: &JobSpec) -> JobRequest {
         notify: notify.map(|notify| notify.events.iter().copied().collect()),
         mail_user: notify.and_then(|notify| notify.mail_user.clone()),
         webhook: notify.and_then(|notify| notify.webhook.clone()),
-        ..JobRequest::default()
+        ..placement_to_api(placement)
     };
     attachments::add_to(request, spec)
+}
+
+/// A request with only these placement options.
+fn placement_to_api(placement: &PlacementSpec) -> JobRequest {
+    let texts = |selectors: &[LabelSelector]| selectors.iter().map(ToString::to_string).collect();
+    JobRequest {
+        constraints: texts(&placement.required),
+        preferences: texts(&placement.preferred),
+        exclusive: placement.exclusive,
+        placement: placement.strategy,
+        nodes: placement.nodes,
+        only_nodes: placement.only_nodes.iter().cloned().collect(),
+        excluded_nodes: placement.excluded_nodes.iter().cloned().collect(),
+        resources: placement
+            .resources
+            .iter()
+            .map(|(name, count)| (name.clone(), (*count).into()))
+            .collect(),
+        gpu_memory_bytes: Some(placement.gpu_memory.0).filter(|bytes| *bytes > 0),
+        ..JobRequest::default()
+    }
 }
 
 /// Checks a nice value; the default is 0.
@@ -578,8 +597,21 @@ fn placement_from_api(request: &JobRequest) -> Result<Option<Arc<PlacementSpec>>
         strategy: request.placement,
         // Scripts for Slurm request one node by habit, also for arrays.
         nodes: request.nodes.filter(|nodes| *nodes != 1),
+        only_nodes: request.only_nodes.iter().cloned().collect(),
+        excluded_nodes: request.excluded_nodes.iter().cloned().collect(),
+        resources: named_resources(request)?,
+        gpu_memory: Bytes(request.gpu_memory_bytes.unwrap_or(0)),
     };
     Ok((placement != PlacementSpec::default()).then(|| Arc::new(placement)))
+}
+
+fn named_resources(request: &JobRequest) -> Result<NamedResources, FieldError> {
+    let too_many = |_| field_error("resources", "a count is at most 65535", "request fewer");
+    request
+        .resources
+        .iter()
+        .map(|(name, count)| Ok((name.clone(), u16::try_from(*count).map_err(too_many)?)))
+        .collect()
 }
 
 fn selectors(field: &str, texts: &[String]) -> Result<Vec<LabelSelector>, FieldError> {

@@ -568,6 +568,8 @@ pub(crate) fn reason_code(state: &State, job: &Job, reason: &PendingReason) -> R
         PendingReason::NodesUnavailable { .. } => ReasonCode::NodesUnavailable,
         PendingReason::WrongRuntime { .. }
         | PendingReason::MissingLabel(_)
+        | PendingReason::NoListedNode
+        | PendingReason::MissingResource(_)
         | PendingReason::MissingGpus { .. }
         | PendingReason::TooFewNodes { .. } => no_node_code(state, job, &job.spec.resources),
         PendingReason::Unsatisfiable { requested, .. } => no_node_code(state, job, requested),

@@ -39,6 +39,7 @@ async fn submit_many(head: &TestHead, count: usize) -> Vec<JobId> {
             cpu: MilliCpus(1000),
             memory: Bytes(1 << 30),
             gpus: 0,
+            ..Resources::default()
         },
         ..JobSpec::default()
     };

@@ -245,6 +245,7 @@ async fn rare_job_is_found_after_empty_pages() {
             cpu: MilliCpus(1000),
             memory: Bytes(1 << 30),
             gpus: 0,
+            ..Resources::default()
         },
         ..JobSpec::default()
     };

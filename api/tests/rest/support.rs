@@ -188,6 +188,7 @@ impl TestHead {
                 cpu: MilliCpus(4000),
                 memory: Bytes(8 << 30),
                 gpus: 0,
+                ..Resources::default()
             }),
             runtime: RuntimeKind::Mock,
             version: "0.1.0".into(),

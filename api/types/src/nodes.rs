@@ -76,6 +76,9 @@ pub struct Gpu {
     pub id: String,
     /// Its model, for example `nvidia-a100-sxm4-40gb`.
     pub model: String,
+    /// Its memory in bytes, if known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
     /// True if an attempt has it.
     pub allocated: bool,
 }
@@ -90,6 +93,9 @@ pub struct Amount {
     /// Number of GPUs.
     #[serde(default)]
     pub gpus: u32,
+    /// Scratch space in bytes. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scratch_bytes: Option<u64>,
 }
 
 /// Response of `GET /nodes`.

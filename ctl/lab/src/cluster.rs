@@ -39,6 +39,7 @@ impl From<Shape> for Cluster {
                 cpu: MilliCpus(shape.millicpus),
                 memory: Bytes(shape.memory_bytes),
                 gpus: 0,
+                ..Resources::default()
             }),
             runtime: RuntimeKind::Mock,
             ..NodeInfo::default()

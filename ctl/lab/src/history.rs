@@ -146,6 +146,7 @@ fn trace_job(job: &Job, request: &JobRequest, tasks: u32) -> TraceJob {
         exclusive: request.exclusive,
         strategy: request.placement,
         nodes: request.nodes,
+        ..PlacementSpec::default()
     }));
     let array = job.array.as_ref().filter(|_| request.nodes.is_none());
     spec.array = array.map(|array| {
@@ -163,6 +164,7 @@ fn resources(cpus: f64, memory_bytes: u64, gpus: u32) -> Resources {
         cpu: MilliCpus(round(cpus * 1000.0)),
         memory: Bytes(memory_bytes),
         gpus,
+        ..Resources::default()
     }
 }
 
@@ -180,6 +182,7 @@ impl Cluster {
             let gpus = node.gpus.iter().map(|gpu| Gpu {
                 id: gpu.id.clone(),
                 model: gpu.model.clone(),
+                memory: Default::default(),
             });
             let info = NodeInfo {
                 capacity: Some(resources(amount.cpu, amount.memory_bytes, amount.gpus)),

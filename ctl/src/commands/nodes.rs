@@ -216,9 +216,22 @@ fn role(node: &Node) -> String {
 fn gpus(node: &Node) -> Option<String> {
     let lines = node.gpus.iter().map(|gpu| {
         let state = if gpu.allocated { "allocated" } else { "free" };
-        format::sanitize(&format!("{} {}, {state}", gpu.id, gpu.model))
+        let memory = format::or_empty(
+            gpu.memory_bytes
+                .map(|bytes| format!(" {}", format::size(bytes))),
+        );
+        format::sanitize(&format!("{} {}{memory}, {state}", gpu.id, gpu.model))
     });
     (!node.gpus.is_empty()).then(|| lines.collect::<Vec<_>>().join("\n"))
+}
+
+fn scratch(node: &Node) -> Option<String> {
+    node.capacity?.scratch_bytes?;
+    Some(
+        used(node, |amount| {
+            format::size(amount.scratch_bytes.unwrap_or(0))
+        }) + " allocated",
+    )
 }
 
 fn page(node: &Node, view: &View) -> String {
@@ -238,7 +251,12 @@ fn page(node: &Node, view: &View) -> String {
         let name = format::sanitize(&node.name);
         let gpus = (offered.gpus > 0).then(|| format!(", {} gpu", offered.gpus));
         let amount = format!("{cpu} cpu, {memory} memory{}", gpus.unwrap_or_default());
-        format!("{amount}; to use all of it, run goctl admin node undrain {name}")
+        let scratch = format::or_empty(
+            offered
+                .scratch_bytes
+                .map(|bytes| format!(", {} scratch", format::size(bytes))),
+        );
+        format!("{amount}{scratch}; to use all of it, run goctl admin node undrain {name}")
     });
     let some = |text: &str| (!text.is_empty()).then(|| format::sanitize(text));
     let status = format!(
@@ -270,6 +288,7 @@ fn page(node: &Node, view: &View) -> String {
         ("role", Some(role(node))),
         ("jobs", capacity.or(Some("runs no jobs".into()))),
         ("gpus", gpus(node)),
+        ("scratch", scratch(node)),
         ("offers", offered),
         ("version", some(&node.version)),
         ("address", some(&node.peer_addr)),

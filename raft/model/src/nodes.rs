@@ -3,6 +3,7 @@
 pub mod allocation;
 pub mod gpu;
 pub mod label;
+pub mod named;
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -103,13 +104,17 @@ pub struct Node {
 /// Why a node cannot run a task even if it is idle, in the order of the checks.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Mismatch<'a> {
+    /// The job lists other nodes, or excludes this one.
+    Name,
     /// See [`Node::supports`].
     Runtime,
     /// It does not match this required selector.
     Label(&'a LabelSelector),
+    /// It has too few of this [`named`] resource.
+    Resource(&'a str),
     /// It has too few GPUs of the model.
     Gpus,
-    /// It has too few CPUs, or too little memory.
+    /// It has too few CPUs, or too little memory or scratch space.
     Size,
 }
 
@@ -206,7 +211,7 @@ impl Node {
 
     /// True if the node has as many GPUs of the right model as the job requests.
     pub fn has_gpus_for(&self, spec: &JobSpec) -> bool {
-        gpu::select(self.gpus(), spec.resources.gpus, &spec.gpu_model).is_some()
+        gpu::select(self.gpus(), spec.resources.gpus, spec.gpu_filter()).is_some()
     }
 
     /// True if a task of the job with these resources could start on the node if it were idle.
@@ -216,11 +221,26 @@ impl Node {
 
     /// The first reason why the node could not run such a task even if it were idle.
     pub fn mismatch<'a>(&self, spec: &'a JobSpec, requested: &Resources) -> Option<Mismatch<'a>> {
+        if !spec.placement().allows_node(&self.name) {
+            return Some(Mismatch::Name);
+        }
+        self.mismatch_of_kind(spec, requested)
+    }
+
+    /// Like [`Node::mismatch`], for all nodes that differ from this one only in their names.
+    pub fn mismatch_of_kind<'a>(
+        &self,
+        spec: &'a JobSpec,
+        requested: &Resources,
+    ) -> Option<Mismatch<'a>> {
         if !self.supports(spec) {
             return Some(Mismatch::Runtime);
         }
         if let Some(selector) = spec.placement().missing_label(&self.labels) {
             return Some(Mismatch::Label(selector));
+        }
+        if let Some(name) = named::missing(&self.labels, &spec.placement().resources, |_| 0) {
+            return Some(Mismatch::Resource(name));
         }
         if spec.resources.gpus > 0 && !self.has_gpus_for(spec) {
             return Some(Mismatch::Gpus);
@@ -234,7 +254,7 @@ impl Node {
         Resources {
             cpu: capacity.cpu.min(limits::CPU_MAX),
             memory: capacity.memory.min(limits::MEMORY_MAX),
-            gpus: requested.gpus,
+            ..*requested
         }
     }
 

@@ -1,11 +1,11 @@
-//! CPU, memory and GPUs, requested by jobs and provided by nodes.
+//! CPU, memory, GPUs and scratch space, requested by jobs and provided by nodes.
 
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::unit::{Bytes, MilliCpus, Millis};
 
-/// An amount of CPU, memory and GPUs.
+/// An amount of the resources of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Resources {
     /// CPU.
@@ -14,9 +14,28 @@ pub struct Resources {
     pub memory: Bytes,
     /// Number of GPUs, of any model.
     pub gpus: u32,
+    /// Scratch space on the node's own disk. Jobs can request it from cluster version 2.
+    #[serde(default, with = "versioned::OptionalSince::<2>")]
+    pub scratch: Bytes,
+    /// Only in the scheduler's view of one node: its [`crate::nodes::named`] resources, in the
+    /// order of their names.
+    #[serde(skip)]
+    pub named: NamedCounts,
 }
 
+/// See [`Resources::named`].
+pub type NamedCounts = [u16; crate::limits::NAMED_RESOURCES_MAX];
+
 impl Resources {
+    /// Nothing.
+    pub const ZERO: Resources = Resources {
+        cpu: MilliCpus(0),
+        memory: Bytes(0),
+        gpus: 0,
+        scratch: Bytes(0),
+        named: [0; _],
+    };
+
     /// Millicpus, bytes of memory, and GPUs.
     pub fn amounts(&self) -> [u64; 3] {
         [self.cpu.0, self.memory.0, self.gpus.into()]
@@ -28,12 +47,20 @@ impl Resources {
             cpu: MilliCpus(self.cpu.0.saturating_mul(count.into())),
             memory: Bytes(self.memory.0.saturating_mul(count.into())),
             gpus: self.gpus.saturating_mul(count),
+            scratch: Bytes(self.scratch.0.saturating_mul(count.into())),
+            named: self
+                .named
+                .map(|each| each.saturating_mul(count.try_into().unwrap_or(u16::MAX))),
         }
     }
 
     /// True if `requested` fits into this amount in all dimensions.
     pub fn fits(&self, requested: &Resources) -> bool {
-        requested.cpu <= self.cpu && requested.memory <= self.memory && requested.gpus <= self.gpus
+        requested.cpu <= self.cpu
+            && requested.memory <= self.memory
+            && requested.gpus <= self.gpus
+            && requested.scratch <= self.scratch
+            && self.combine_named(requested, u16::max) == self.named
     }
 
     /// The minimum of both amounts in each dimension.
@@ -42,6 +69,8 @@ impl Resources {
             cpu: self.cpu.min(other.cpu),
             memory: self.memory.min(other.memory),
             gpus: self.gpus.min(other.gpus),
+            scratch: self.scratch.min(other.scratch),
+            named: self.combine_named(other, u16::min),
         }
     }
 
@@ -51,6 +80,8 @@ impl Resources {
             cpu: self.cpu.max(other.cpu),
             memory: self.memory.max(other.memory),
             gpus: self.gpus.max(other.gpus),
+            scratch: self.scratch.max(other.scratch),
+            named: self.combine_named(other, u16::max),
         }
     }
 
@@ -60,6 +91,8 @@ impl Resources {
             cpu: MilliCpus(self.cpu.0.saturating_add(other.cpu.0)),
             memory: Bytes(self.memory.0.saturating_add(other.memory.0)),
             gpus: self.gpus.saturating_add(other.gpus),
+            scratch: Bytes(self.scratch.0.saturating_add(other.scratch.0)),
+            named: self.combine_named(other, u16::saturating_add),
         }
     }
 
@@ -69,13 +102,25 @@ impl Resources {
             cpu: MilliCpus(self.cpu.0.saturating_sub(other.cpu.0)),
             memory: Bytes(self.memory.0.saturating_sub(other.memory.0)),
             gpus: self.gpus.saturating_sub(other.gpus),
+            scratch: Bytes(self.scratch.0.saturating_sub(other.scratch.0)),
+            named: self.combine_named(other, u16::saturating_sub),
         }
+    }
+
+    fn combine_named(&self, other: &Resources, combine: impl Fn(u16, u16) -> u16) -> NamedCounts {
+        if other.named == [0; _] && self.named == other.named {
+            return self.named;
+        }
+        core::array::from_fn(|index| combine(self.named[index], other.named[index]))
     }
 }
 
 impl fmt::Display for Resources {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} cpu, {}", self.cpu, self.memory)?;
+        if self.scratch.0 > 0 {
+            write!(f, ", {} scratch", self.scratch)?;
+        }
         match self.gpus {
             0 => Ok(()),
             gpus => write!(f, ", {gpus} gpu"),

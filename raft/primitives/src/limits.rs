@@ -395,6 +395,10 @@ pub fn per_user_limit(limit: usize, others: usize) -> usize {
     limit.saturating_sub(others) / 2
 }
 
+/// Named resources of one node, and of one job.
+pub const NAMED_RESOURCES_MAX: usize = 8;
+/// Names in a job's list of nodes, and in its list of excluded nodes.
+pub const LISTED_NODES_MAX: usize = 10_000;
 #[cfg(test)]
 mod tests {
     use super::*;

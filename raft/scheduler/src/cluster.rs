@@ -136,7 +136,7 @@ impl Cluster {
         let (mut matches, mut nodes) = (Vec::new(), 0);
         for (id, group) in &self.groups {
             if let Ok(needed) = group.needed(request, allows) {
-                nodes += group.nodes.len();
+                nodes += group.allowed_nodes(request);
                 matches.push(Match { group: *id, needed });
             }
         }
@@ -187,11 +187,11 @@ impl Cluster {
 
     /// Starts a task in the view.
     pub(crate) fn allocate(&mut self, request: &Request<'_>, slot: &Slot) {
-        let (model, end) = (
-            &request.job.spec.gpu_model,
+        let (gpus, end) = (
+            request.job.spec.gpu_filter(),
             self.expected_end(request, self.now),
         );
-        self.change(slot.node, |node| node.allocate(&slot.resources, model, end));
+        self.change(slot.node, |node| node.allocate(&slot.resources, gpus, end));
     }
 
     /// The end to plan with for a task that starts at `start`.

@@ -4,6 +4,7 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
+use model::Bytes;
 
 use model::jobs::Job;
 use model::jobs::attempt::Outcome;
@@ -63,12 +64,18 @@ pub enum PendingReason {
     },
     /// No schedulable node matches this required selector together with the others.
     MissingLabel(String),
+    /// Its lists of nodes allow no schedulable node.
+    NoListedNode,
+    /// No schedulable node has enough of the named resource.
+    MissingResource(String),
     /// No schedulable node has this many GPUs of the model.
     MissingGpus {
         /// The requested number.
         count: u32,
         /// The requested model; empty: any.
         model: String,
+        /// The requested memory of each.
+        memory: Bytes,
     },
     /// It requests more than any schedulable node has.
     Unsatisfiable {
@@ -252,7 +259,9 @@ pub(crate) fn node_reason(state: &State, request: &Request<'_>, now: Timestamp) 
         return PendingReason::Reservation(reservation.name.clone());
     }
     let has_room = |node: &&Node| {
-        state.available(node).fits(&size(node)) && state.select_gpus(node, &job.spec).is_some()
+        state.available(node).fits(&size(node))
+            && state.select_gpus(node, &job.spec).is_some()
+            && state.busy_resource(node, &job.spec).is_none()
     };
     match nodes.into_iter().filter(has_room).nth(needed - 1) {
         Some(_) => PendingReason::Priority,
@@ -276,6 +285,7 @@ fn mismatch_reason(state: &State, request: &Request<'_>) -> PendingReason {
         closest = closest.max(mismatch);
     }
     largest.gpus = requested.gpus;
+    largest.scratch = largest.scratch.min(requested.scratch);
     match closest {
         None => {
             let nodes = state.nodes().filter(|node| node.info.capacity.is_some());
@@ -287,9 +297,12 @@ fn mismatch_reason(state: &State, request: &Request<'_>) -> PendingReason {
             image: !spec.image.is_empty(),
         },
         Some(Mismatch::Label(selector)) => PendingReason::MissingLabel(selector.to_string()),
+        Some(Mismatch::Name) => PendingReason::NoListedNode,
+        Some(Mismatch::Resource(name)) => PendingReason::MissingResource(name.into()),
         Some(Mismatch::Gpus) => PendingReason::MissingGpus {
             count: requested.gpus,
             model: spec.gpu_model.clone(),
+            memory: spec.placement().gpu_memory,
         },
         Some(Mismatch::Size) => PendingReason::Unsatisfiable { requested, largest },
     }
@@ -329,13 +342,29 @@ impl fmt::Display for PendingReason {
             PendingReason::MissingLabel(selector) => {
                 write!(f, "no ready node matches the constraint {selector}")
             }
-            PendingReason::MissingGpus { count, model } => {
+            PendingReason::NoListedNode => {
+                f.write_str("no ready node is among the nodes of the job")
+            }
+            PendingReason::MissingResource(name) => {
+                write!(f, "no ready node has enough of the resource {name}")
+            }
+            PendingReason::MissingGpus {
+                count,
+                model,
+                memory,
+            } => {
                 let colon = if model.is_empty() { "" } else { ":" };
-                write!(f, "requests {count} gpu{colon}{model}; ")?;
-                f.write_str("no ready node has that")
+                write!(f, "requests {count} gpu{colon}{model}")?;
+                if memory.0 > 0 {
+                    write!(f, " with {memory}")?;
+                }
+                f.write_str("; no ready node has that")
             }
             PendingReason::Unsatisfiable { requested, largest } => {
                 write!(f, "requests {requested}; ")?;
+                if requested.scratch.0 > 0 && largest.scratch.0 == 0 {
+                    return f.write_str("no ready node offers scratch space");
+                }
                 match largest.fits(requested) {
                     true => f.write_str("no ready node has both"),
                     false => write!(f, "ready nodes have at most {largest}"),

@@ -96,6 +96,7 @@ pub(super) fn submit(key: &str, bytes: usize) -> Command {
             cpu: MilliCpus(1_000),
             memory: model::Bytes::mebi(64),
             gpus: 0,
+            ..Resources::default()
         },
         grace_period: Millis::seconds(10),
         ..JobSpec::default()

@@ -32,6 +32,7 @@ fn usage_record(number: u64) -> UsageRecord {
         cpu: MilliCpus(2_000),
         memory: Bytes::mebi(512),
         gpus: 0,
+        ..Resources::default()
     };
     UsageRecord {
         attempt: JobId(number).task().attempt(1),

@@ -31,6 +31,7 @@ pub const FIRST: u8 = 1;
 /// | | instances, clocks and warnings of nodes; recorded promotions; removing the keys of others |
 /// | | uploads, environments and sample sheets; schedules; files of many tasks and of volumes |
 /// | | prefetched tasks; slots of shims; tasks without a directory |
+/// | | scratch space, named resources, lists of nodes, memory of GPUs, alternative labels |
 pub const NEWEST: u8 = 2;
 
 /// A value needs this version, which its reader does not support.

@@ -260,5 +260,6 @@ fn resources(cpus: u64, gib: u64) -> Resources {
         cpu: MilliCpus(cpus * 1000),
         memory: Bytes(gib << 30),
         gpus: 0,
+        ..Resources::default()
     }
 }

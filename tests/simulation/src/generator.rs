@@ -200,6 +200,7 @@ impl CommandGenerator {
                 cpu,
                 memory,
                 gpus: 0,
+                ..Resources::default()
             },
             time_limit: self.rng.choose([None, None, Some(Millis(1_000))]),
             requeue: self.rng.choose([false, true]),

@@ -15,6 +15,7 @@ pub(crate) fn random_gpus(rng: &mut Rng) -> Vec<Gpu> {
     let gpus = (0..rng.below(4)).map(|index| Gpu {
         id: index.to_string(),
         model: rng.choose(["a100", "a10"]).into(),
+        memory: Default::default(),
     });
     gpus.collect()
 }

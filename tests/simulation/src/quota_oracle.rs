@@ -360,7 +360,9 @@ fn sum(state: &State, matches: impl Fn(&Job) -> bool) -> Allocated {
     {
         let spec = &job.spec;
         // `crate::oracle` checks these against the requests and the nodes.
-        let model::Resources { cpu, memory, gpus } = job.resources_of(Some(task));
+        let model::Resources {
+            cpu, memory, gpus, ..
+        } = job.resources_of(Some(task));
         sum.gpus += u64::from(gpus);
         sum.licenses += u64::from(spec.licenses.values().sum::<u32>());
         sum.cpu += cpu.0;

@@ -113,6 +113,7 @@ impl Args {
             cpu,
             memory: size(&self.option_or("mem", memory))?,
             gpus: self.number("gpus")?.unwrap_or(0),
+            ..Resources::default()
         })
     }
 

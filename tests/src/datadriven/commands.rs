@@ -192,7 +192,11 @@ fn account(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>
 pub(super) fn node_info(args: &mut Args) -> Result<NodeInfo> {
     let gpus = args.pairs("devices")?.into_iter();
     let gpus: Vec<_> = gpus
-        .map(|(id, model)| model::nodes::gpu::Gpu { id, model })
+        .map(|(id, model)| model::nodes::gpu::Gpu {
+            id,
+            model,
+            memory: Default::default(),
+        })
         .collect();
     let capacity = if args.flag("no-jobs") {
         None

@@ -214,6 +214,7 @@ pub(crate) fn program(program: Program) -> JobSpec {
             cpu: MilliCpus(1000),
             memory: Bytes::mebi(64),
             gpus: 0,
+            ..Resources::default()
         },
         ..JobSpec::default()
     }

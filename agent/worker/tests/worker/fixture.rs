@@ -22,6 +22,7 @@ pub(crate) fn script_assignment(
             cpu: MilliCpus(1_000),
             memory: Bytes::mebi(64),
             gpus: 0,
+            ..Resources::default()
         },
         ..JobSpec::default()
     };

@@ -189,6 +189,7 @@ fn spec() -> JobSpec {
             cpu: MilliCpus(1_000),
             memory: Bytes::mebi(64),
             gpus: 0,
+            ..Resources::default()
         },
         volumes: vec![VolumeMount {
             name: "data".into(),

@@ -88,6 +88,31 @@ const OPTIONS: &[Declaration] = &[
         .written(write_gpus)
         .field(RESOURCES, 4, "GPUs")
         .hint("For example 1 or 2:a100"),
+    option("gpu-mem", "gpu_memory_bytes", Size)
+        .help("Use only GPUs with at least this much memory, for example 40G")
+        .clearable()
+        .field(NODES, 7, "Memory of each GPU")
+        .hint("At least; for example 40G"),
+    option("scratch", "scratch_bytes", Size)
+        .help("Reserve this much of the node's disk at $TMPDIR, for example 200G")
+        .clearable()
+        .field(FILES, 6, "Scratch space")
+        .hint("At $TMPDIR; for example 200G"),
+    option("resource", "resources", Counts)
+        .help("Take what the site counts on each node, for example fpga or fpga:2. Repeatable")
+        .value_name("NAME[:COUNT]")
+        .repeatable()
+        .clearable()
+        .clap(|arg| arg.value_delimiter(','))
+        .parsed(parse::license)
+        .field(NODES, 8, "Resources of the node")
+        .hint("One per line: fpga or fpga:2"),
+    option("only-nodes", "only_nodes", List)
+        .help("Run only on nodes with these names")
+        .field(NODES, 9, "Only these nodes"),
+    option("exclude-nodes", "excluded_nodes", List)
+        .help("Do not run on nodes with these names")
+        .field(NODES, 10, "Not these nodes"),
     option("license", "licenses", Counts)
         .help(
             "Wait for licenses that the cluster counts, for example matlab or matlab:2. \
@@ -104,8 +129,8 @@ const OPTIONS: &[Declaration] = &[
         .hint("One per line: matlab or matlab:2"),
     option("constraint", "constraints", Name)
         .help(
-            "Run only on nodes with this label: ssd, '!ssd', 'arch=arm64|amd64', 'rack!=r1'. \
-             Repeatable",
+            "Run only on nodes with this label: ssd, '!ssd', 'ssd|nvme', 'arch=arm64|amd64', \
+             'rack!=r1'. Repeatable",
         )
         .short('C')
         .value_name("LABEL")

@@ -88,10 +88,32 @@ pub struct JobRequest {
     /// Model of the GPUs: whole words of its name, such as `a100`. Default: any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gpu_model: Option<String>,
+    /// Least memory of each GPU, in bytes. Default: any.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpu_memory_bytes: Option<u64>,
+    /// Scratch space on the disk of the node, at `$TMPDIR`, in bytes. Default: none.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scratch_bytes: Option<u64>,
+    /// How many of each resource a task takes that its node has as a label `resource.NAME=COUNT`.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub resources: BTreeMap<String, u32>,
+    /// Names of the nodes that the job may use. Default: all.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub only_nodes: Vec<String>,
+    /// Names of nodes that the job must not use.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub excluded_nodes: Vec<String>,
+
     /// Number of licenses of each name that a task uses.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub licenses: BTreeMap<String, u32>,
-    /// Labels that a node must match, all of them: `ssd`, `!ssd`, `arch=arm64|amd64`, `rack!=r1`.
+    /// Labels that a node must match, all of them: `ssd`, `!ssd`, `ssd|nvme`, `arch=arm64|amd64`,
+    /// `rack!=r1`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub constraints: Vec<String>,
     /// Labels in the same form. Of the nodes with room, one that matches the most is used.
@@ -256,17 +278,20 @@ impl JobRequest {
     /// Removes the fields that clients of release 0.1.0 reject in a response. Returns the complete
     /// request if it had any.
     pub fn split_off_additions(&mut self) -> Option<Box<JobRequest>> {
-        let has_additions = !self.uploads.is_empty()
-            || self.environment.is_some()
-            || !self.columns.is_empty()
-            || !self.rows.is_empty()
-            || self.entries_upload.is_some();
-        let complete = has_additions.then(|| Box::new(self.clone()))?;
+        let complete = Box::new(self.clone());
         self.uploads.clear();
         self.environment = None;
         self.columns.clear();
         self.rows.clear();
         self.entries_upload = None;
+        self.gpu_memory_bytes = None;
+        self.scratch_bytes = None;
+        self.resources.clear();
+        self.only_nodes.clear();
+        self.excluded_nodes.clear();
+        if *self == *complete {
+            return None;
+        }
         self.annotations
             .insert(INCOMPLETE.into(), "see `request`".into());
         Some(complete)

@@ -92,6 +92,7 @@ fn job(
         cpu: MilliCpus(round(line.required(5, "cpu")? * 10.0)),
         memory: Bytes(round(line.required(6, "memory")? / 100.0 * node_memory)),
         gpus: 0,
+        ..Resources::default()
     };
     let count = u32::try_from(round(line.required(7, "instances")?)).ok();
     let count = count.filter(|count| *count > 0);

@@ -93,6 +93,8 @@ impl Job {
             && !spec.placement().exclusive
             && spec.resources.gpus == 0
             && spec.licenses.is_empty()
+            && spec.resources.scratch.0 == 0
+            && spec.placement().resources.is_empty()
             && spec.ports.is_empty()
             && spec.staging.is_none()
             && spec.main_step() == 0

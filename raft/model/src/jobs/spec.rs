@@ -23,6 +23,7 @@ use crate::files::staging::Staging;
 use crate::files::upload::Attachments;
 use crate::id::JobId;
 use crate::limits;
+use crate::nodes::gpu::GpuFilter;
 use crate::notifications::NotifySpec;
 use crate::resource::Resources;
 use crate::scheduling::placement::PlacementSpec;
@@ -187,7 +188,12 @@ impl JobSpec {
     /// field here, or different jobs would share a [`crate::scheduling::class::JobClass`]. Numbers
     /// come first: they differ more often than names and are cheaper to compare.
     pub fn scheduling_key(&self) -> impl Ord + '_ {
-        let resources = (self.resources.cpu, self.resources.memory, self.disk_limit);
+        let resources = (
+            self.resources.cpu,
+            self.resources.memory,
+            self.disk_limit,
+            self.resources.scratch,
+        );
         let times = (self.time_limit, self.grace_period, self.max_teardown_time());
         let subjects = (&self.project, &self.queue);
         let images = (&self.image, self.step_images().collect::<Vec<_>>());
@@ -225,6 +231,14 @@ impl JobSpec {
     /// Its placement options.
     pub fn placement(&self) -> &PlacementSpec {
         self.placement.as_deref().unwrap_or(PlacementSpec::DEFAULT)
+    }
+
+    /// Which GPUs it accepts.
+    pub fn gpu_filter(&self) -> GpuFilter<'_> {
+        GpuFilter {
+            model: &self.gpu_model,
+            memory: self.placement().gpu_memory,
+        }
     }
 
     /// How many tasks must start together: those of a gang, otherwise one.

@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
+use crate::Bytes;
 use crate::limits::GPUS_MAX;
 use crate::name::is_valid_name;
 
@@ -14,6 +15,30 @@ pub struct Gpu {
     pub id: String,
     /// Words in lower case, joined by `-`: `nvidia-a100-sxm4-40gb`.
     pub model: String,
+    /// Its memory; 0 if that is not known.
+    #[serde(default, with = "versioned::OptionalSince::<2>")]
+    pub memory: Bytes,
+}
+
+/// Which GPUs a job accepts. The default accepts all.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct GpuFilter<'a> {
+    /// See [`is_model`].
+    pub model: &'a str,
+    /// The least memory.
+    pub memory: Bytes,
+}
+
+impl GpuFilter<'_> {
+    /// True if the job can use this GPU.
+    pub fn accepts(self, gpu: &Gpu) -> bool {
+        gpu.memory >= self.memory && is_model(&gpu.model, self.model)
+    }
+
+    /// True if the job can use any GPU.
+    pub fn accepts_all(self) -> bool {
+        self == GpuFilter::default()
+    }
 }
 
 /// True for an index or a UUID. Words such as `all` have a meaning for the driver.
@@ -48,14 +73,14 @@ pub fn is_model(model: &str, wanted: &str) -> bool {
         })
 }
 
-/// Selects the first `count` GPUs of a model; `None` if there are fewer. The scheduler and `apply`
+/// Selects the first `count` accepted GPUs; `None` if there are fewer. The scheduler and `apply`
 /// both use it, so they agree on which GPUs are left.
 pub fn select<'a>(
     gpus: impl IntoIterator<Item = &'a Gpu>,
     count: u32,
-    model: &str,
+    filter: GpuFilter<'_>,
 ) -> Option<Vec<&'a Gpu>> {
-    let matching = gpus.into_iter().filter(|gpu| is_model(&gpu.model, model));
+    let matching = gpus.into_iter().filter(|gpu| filter.accepts(gpu));
     let selected: Vec<&Gpu> = matching.take(count as usize).collect();
     (selected.len() == count as usize).then_some(selected)
 }

@@ -13,7 +13,7 @@ use crate::name::is_valid_name;
 /// The labels of a node. A value may be empty.
 pub type Labels = BTreeMap<String, String>;
 
-/// A condition on one label, written as `ssd`, `!ssd`, `arch=arm64|amd64` or `rack!=r1`.
+/// A condition on labels, written as `ssd`, `!ssd`, `ssd|nvme`, `arch=arm64|amd64` or `rack!=r1`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct LabelSelector {
     /// The key of the label.
@@ -22,6 +22,9 @@ pub struct LabelSelector {
     pub values: BTreeSet<String>,
     /// Selects the nodes that do not have such a label.
     pub negated: bool,
+    /// Labels that count in place of that with `key`.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub other_keys: BTreeSet<String>,
 }
 
 /// True if a node may have this label.
@@ -33,12 +36,14 @@ impl LabelSelector {
     /// True if a node with these labels is selected.
     pub fn matches(&self, labels: &Labels) -> bool {
         let is_listed = |value| self.values.is_empty() || self.values.contains(value);
-        labels.get(&self.key).is_some_and(is_listed) != self.negated
+        self.keys()
+            .any(|key| labels.get(key).is_some_and(is_listed))
+            != self.negated
     }
 
     /// Returns why the selector is not allowed.
     pub(crate) fn error(&self) -> Option<String> {
-        if self.values.len() > SELECTOR_VALUES_MAX {
+        if self.values.len() + self.other_keys.len() > SELECTOR_VALUES_MAX {
             return Some(format!("at most {SELECTOR_VALUES_MAX} values for a label"));
         }
         let is_valid = self.texts().all(|text| is_valid_name(text));
@@ -51,7 +56,11 @@ impl LabelSelector {
     }
 
     pub(crate) fn texts(&self) -> impl Iterator<Item = &String> {
-        [&self.key].into_iter().chain(&self.values)
+        self.keys().chain(&self.values)
+    }
+
+    fn keys(&self) -> impl Iterator<Item = &String> {
+        [&self.key].into_iter().chain(&self.other_keys)
     }
 }
 
@@ -63,9 +72,16 @@ impl FromStr for LabelSelector {
             Some((key, values)) => (key, Some(values), key.strip_suffix('!')),
             None => (text, None, text.strip_prefix('!')),
         };
+        let key = without_mark.unwrap_or(key);
+        // `a|b=1` and `!a|b` could each be read in two ways, and stay invalid.
+        let has_alternatives = values.is_none() && without_mark.is_none();
+        let mut keys = key
+            .split(|character| character == '|' && has_alternatives)
+            .map(String::from);
         let values = values.into_iter().flat_map(|values| values.split('|'));
         let selector = LabelSelector {
-            key: without_mark.unwrap_or(key).into(),
+            key: keys.next().unwrap_or_default(),
+            other_keys: keys.collect(),
             values: values.map(String::from).collect(),
             negated: without_mark.is_some(),
         };
@@ -78,7 +94,11 @@ impl fmt::Display for LabelSelector {
         let mark = if self.negated { "!" } else { "" };
         let mut values = self.values.iter();
         let Some(first) = values.next() else {
-            return write!(f, "{mark}{}", self.key);
+            write!(f, "{mark}{}", self.key)?;
+            return self
+                .other_keys
+                .iter()
+                .try_for_each(|key| write!(f, "|{key}"));
         };
         write!(f, "{}{mark}={first}", self.key)?;
         values.try_for_each(|value| write!(f, "|{value}"))

@@ -1,11 +1,14 @@
 //! What a job requires and prefers of its nodes, besides resources.
 
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 pub use primitives::Strategy;
 use serde::{Deserialize, Serialize};
 
+use crate::Bytes;
 use crate::nodes::label::{LabelSelector, Labels};
+use crate::nodes::named::NamedResources;
 
 /// See [`crate::jobs::spec::JobSpec::placement`].
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
@@ -22,6 +25,18 @@ pub struct PlacementSpec {
     /// Makes the job a gang: an array with the indices `0..nodes`, whose tasks start together on
     /// different nodes. They are also requeued together, and cancelled when one does not succeed.
     pub nodes: Option<u32>,
+    /// The names of the nodes that it may use; empty: all.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub only_nodes: BTreeSet<String>,
+    /// The names of nodes that it must not use.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub excluded_nodes: BTreeSet<String>,
+    /// What each task takes of the [`crate::nodes::named`] resources of its node.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub resources: NamedResources,
+    /// The least memory of each of its GPUs.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub gpu_memory: Bytes,
 }
 
 impl PlacementSpec {
@@ -32,7 +47,22 @@ impl PlacementSpec {
         exclusive: false,
         strategy: None,
         nodes: None,
+        only_nodes: BTreeSet::new(),
+        excluded_nodes: BTreeSet::new(),
+        resources: NamedResources::new(),
+        gpu_memory: Bytes(0),
     };
+
+    /// True if it tells nodes apart by their names.
+    pub fn names_nodes(&self) -> bool {
+        !self.only_nodes.is_empty() || !self.excluded_nodes.is_empty()
+    }
+
+    /// True if its lists allow the node with this name.
+    pub fn allows_node(&self, name: &str) -> bool {
+        (self.only_nodes.is_empty() || self.only_nodes.contains(name))
+            && !self.excluded_nodes.contains(name)
+    }
 
     /// The first required selector that a node with these labels does not match.
     pub fn missing_label(&self, labels: &Labels) -> Option<&LabelSelector> {
@@ -42,6 +72,10 @@ impl PlacementSpec {
 
     pub(crate) fn texts(&self) -> impl Iterator<Item = &String> {
         let selectors = self.required.iter().chain(&self.preferred);
-        selectors.flat_map(LabelSelector::texts)
+        selectors
+            .flat_map(LabelSelector::texts)
+            .chain(&self.only_nodes)
+            .chain(&self.excluded_nodes)
+            .chain(self.resources.keys())
     }
 }

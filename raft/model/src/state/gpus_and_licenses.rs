@@ -1,4 +1,4 @@
-//! Which GPUs and how many licenses the placed tasks use.
+//! Which GPUs and how many licenses and named resources the placed tasks use.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -11,6 +11,7 @@ use crate::jobs::spec::JobSpec;
 use crate::jobs::task::Task;
 use crate::nodes::Node;
 use crate::nodes::gpu::{self, Gpu};
+use crate::nodes::named;
 use crate::scheduling::blocked::BlockedReason;
 
 impl State {
@@ -26,7 +27,17 @@ impl State {
 
     /// The GPUs that a task of the job would get on a node; `None` if too few are free.
     pub fn select_gpus<'a>(&'a self, node: &'a Node, spec: &JobSpec) -> Option<Vec<&'a Gpu>> {
-        gpu::select(self.free_gpus(node), spec.resources.gpus, &spec.gpu_model)
+        gpu::select(self.free_gpus(node), spec.resources.gpus, spec.gpu_filter())
+    }
+
+    /// The first named resource of which a node has too few free for a task of the job.
+    pub fn busy_resource<'a>(&self, node: &Node, spec: &'a JobSpec) -> Option<&'a str> {
+        named::missing(&node.labels, &spec.placement().resources, |name| {
+            self.allocations_on(node.id)
+                .filter_map(|(_, allocation)| allocation.spec.placement().resources.get(name))
+                .map(|count| u64::from(*count))
+                .sum()
+        })
     }
 
     /// How many licenses of this name the placed tasks use.

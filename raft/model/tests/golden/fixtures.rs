@@ -79,6 +79,7 @@ pub(crate) fn resources() -> Resources {
         cpu: MilliCpus(1_500),
         memory: Bytes::mebi(64),
         gpus: 1,
+        ..Resources::default()
     }
 }
 
@@ -108,6 +109,7 @@ pub(crate) fn node_info() -> NodeInfo {
         gpus: vec![model::nodes::gpu::Gpu {
             id: "GPU-1f".into(),
             model: "a100".into(),
+            memory: Default::default(),
         }],
     }
 }
@@ -188,6 +190,7 @@ fn placement() -> PlacementSpec {
         exclusive: true,
         strategy: Some(Strategy::Spread),
         nodes: Some(2),
+        ..PlacementSpec::default()
     }
 }
 

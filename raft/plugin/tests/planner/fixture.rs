@@ -198,6 +198,7 @@ fn resources(cpus: u64) -> Resources {
         cpu: MilliCpus(cpus * 1000),
         memory: Bytes(cpus << 30),
         gpus: 0,
+        ..Resources::default()
     }
 }
 

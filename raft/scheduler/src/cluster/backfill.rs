@@ -100,6 +100,9 @@ impl Cluster {
         while let Some((bound, id, index)) = nodes.next_before(before) {
             let (group, needed) = &groups[index];
             let node = &group.nodes[&id];
+            if !node.is_allowed_for(request) {
+                continue;
+            }
             // Skips a node that has already come with the bound 0.
             if bound > Timestamp(0) && node.timeline.free().fits(needed) {
                 continue;

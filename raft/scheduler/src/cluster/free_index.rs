@@ -9,7 +9,7 @@ use model::{Bytes, MilliCpus, NodeId, Resources, limits};
 pub(crate) const RESOURCES_MIN: Resources = Resources {
     cpu: limits::CPU_MIN,
     memory: limits::MEMORY_MIN,
-    gpus: 0,
+    ..Resources::ZERO
 };
 
 /// GPUs come first, so that jobs without GPUs leave the nodes with free ones to others.
@@ -49,7 +49,14 @@ impl FreeIndex {
         self.frontier.clear();
         let mut next = self.keys.last().copied();
         while let Some((gpus, cpu, memory, _)) = next {
-            let free = Resources { cpu, memory, gpus };
+            // The index does not know the others, which each node checks for itself.
+            let free = Resources {
+                cpu,
+                memory,
+                gpus,
+                scratch: Bytes(u64::MAX),
+                named: [u16::MAX; _],
+            };
             if !self.may_fit(&free) {
                 self.frontier.push(free);
             }
@@ -91,6 +98,7 @@ mod tests {
             cpu: MilliCpus(1000 * (1 + number % 5)),
             memory: Bytes::mebi(100 * (1 + number / 5 % 5)),
             gpus: (number / 25 % 3) as u32,
+            ..Resources::default()
         }
     }
 

@@ -6,6 +6,8 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
+use model::Bytes;
+use model::nodes::named;
 
 use model::nodes::Node;
 use model::nodes::label::Labels;
@@ -24,7 +26,9 @@ use crate::request::Request;
 pub(super) struct GroupKey<'a> {
     capacity: [u64; 3],
     runtime: u8,
-    gpu_models: Vec<String>,
+    scratch: Bytes,
+    /// With their memory.
+    gpu_models: Vec<(String, Bytes)>,
     labels: Cow<'a, Labels>,
     reservations: Vec<String>,
 }
@@ -74,7 +78,11 @@ impl<'a> GroupKey<'a> {
         GroupKey {
             capacity: node.capacity().amounts(),
             runtime: node.info.runtime as u8,
-            gpu_models: node.gpus().map(|gpu| gpu.model.clone()).collect(),
+            scratch: node.capacity().scratch,
+            gpu_models: node
+                .gpus()
+                .map(|gpu| (gpu.model.clone(), gpu.memory))
+                .collect(),
             labels: Cow::Borrowed(&node.labels),
             reservations: reservations.map(|it| it.name.clone()).collect(),
         }
@@ -84,6 +92,7 @@ impl<'a> GroupKey<'a> {
         GroupKey {
             capacity: self.capacity,
             runtime: self.runtime,
+            scratch: self.scratch,
             gpu_models: self.gpu_models,
             labels: Cow::Owned(self.labels.into_owned()),
             reservations: self.reservations,
@@ -157,6 +166,17 @@ impl NodeGroup {
         self.reclaimable_nodes -= usize::from(entry.is_reclaimable);
     }
 
+    /// How many of the nodes the lists of a job allow.
+    pub(super) fn allowed_nodes(&self, request: &Request<'_>) -> usize {
+        if !request.job.spec.placement().names_nodes() {
+            return self.nodes.len();
+        }
+        self.nodes
+            .values()
+            .filter(|node| node.is_allowed_for(request))
+            .count()
+    }
+
     /// What a task takes of a node here. `allows` is asked whether an exclusive task may have the
     /// whole node.
     pub(super) fn needed<'a>(
@@ -165,13 +185,17 @@ impl NodeGroup {
         allows: &mut dyn FnMut(Resources) -> bool,
     ) -> Result<Resources, Obstacle<'a>> {
         let spec = &request.job.spec;
-        if let Some(mismatch) = self.sample.mismatch(spec, &request.resources) {
+        if let Some(mismatch) = self.sample.mismatch_of_kind(spec, &request.resources) {
             return Err(Obstacle::Mismatch(mismatch));
         }
+        let requested = Resources {
+            named: named::counts(&self.sample.labels, &spec.placement().resources),
+            ..request.resources
+        };
         if !spec.placement().exclusive {
-            return Ok(request.resources);
+            return Ok(requested);
         }
-        let whole = self.sample.whole(&request.resources);
+        let whole = self.sample.whole(&requested);
         allows(whole).then_some(whole).ok_or(Obstacle::TooLarge)
     }
 
@@ -180,7 +204,7 @@ impl NodeGroup {
     pub(super) fn needed_later(&self, request: &Request<'_>, needed: Resources) -> Resources {
         let models = &self.key.gpu_models;
         let is_mixed = || models.iter().any(|model| *model != models[0]);
-        let gpus = match !request.job.spec.gpu_model.is_empty() && is_mixed() {
+        let gpus = match !request.job.spec.gpu_filter().accepts_all() && is_mixed() {
             true => self.sample.capacity().gpus,
             false => needed.gpus,
         };

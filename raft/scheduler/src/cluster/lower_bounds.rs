@@ -36,7 +36,10 @@ impl<'a> NodesByLowerBound<'a> {
             by_bound: BinaryHeap::new(),
         };
         for (index, (group, needed)) in groups.iter().enumerate() {
-            let with_room = group.free.fullest(*needed);
+            let with_room = group
+                .free
+                .fullest(*needed)
+                .filter(|node| group.nodes[node].timeline.free().fits(needed));
             (nodes.by_bound).extend(with_room.map(|node| Reverse((Timestamp(0), node, index))));
             nodes.groups.push((*needed, group.next_changes.iter()));
             nodes.advance(index);

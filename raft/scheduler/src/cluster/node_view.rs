@@ -4,6 +4,8 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
+use model::nodes::gpu::GpuFilter;
+use model::nodes::{Mismatch, named};
 
 use model::nodes::Node;
 use model::nodes::allocation::Allocation;
@@ -21,6 +23,7 @@ const OVERRUN_TIME: Millis = Millis::seconds(60);
 #[derive(Clone)]
 pub(super) struct NodeView {
     pub(super) id: NodeId,
+    name: Arc<str>,
     pub(super) timeline: Timeline,
     pub(super) images: Arc<Vec<String>>,
     /// When the attempts that are being stopped have ended; 0 if there are none.
@@ -59,9 +62,13 @@ impl NodeView {
         let mut unlimited = Vec::new();
         for (task, allocation) in state.allocations_on(node.id) {
             let (spec, end) = (&allocation.spec, expected_end(allocation, assumed, now));
-            ends.push((end, allocation.resources));
+            let resources = Resources {
+                named: named::counts(&node.labels, &spec.placement().resources),
+                ..allocation.resources
+            };
+            ends.push((end, resources));
             if allocation.ends_at.is_none() {
-                unlimited.push((allocation.since, end, allocation.resources));
+                unlimited.push((allocation.since, end, resources));
             }
             if allocation.is_stopping {
                 // No job waits for an attempt that should have stopped long ago.
@@ -81,7 +88,7 @@ impl NodeView {
                         width: spec.width(),
                         since: Reverse(allocation.since),
                     },
-                    resources: allocation.resources,
+                    resources,
                     expected_end: end,
                     teardown_time: spec.max_stop_time(),
                 });
@@ -92,7 +99,14 @@ impl NodeView {
         let free_gpus = has_gpus.then(|| state.free_gpus(node).cloned().collect());
         NodeView {
             id: node.id,
-            timeline: Timeline::new(node.capacity(), ends),
+            name: node.name.as_str().into(),
+            timeline: Timeline::new(
+                Resources {
+                    named: named::capacity(&node.labels),
+                    ..node.capacity()
+                },
+                ends,
+            ),
             images: Arc::clone(&node.images),
             stops_end,
             victims,
@@ -117,6 +131,10 @@ impl NodeView {
         !self.victims.is_empty() || self.stops_end > Timestamp(0)
     }
 
+    pub(super) fn is_allowed_for(&self, request: &Request<'_>) -> bool {
+        request.job.spec.placement().allows_node(&self.name)
+    }
+
     /// Checks that a task can start here now. Returns [`model::command::Placement::deadline`].
     pub(super) fn check(
         &self,
@@ -124,8 +142,11 @@ impl NodeView {
         needed: &Resources,
         now: Timestamp,
     ) -> Result<Option<Timestamp>, Obstacle<'static>> {
-        let (free, model) = (self.timeline.free(), &request.job.spec.gpu_model);
-        if needed.gpus > 0 && gpu::select(&self.free_gpus, needed.gpus, model).is_none() {
+        if !self.is_allowed_for(request) {
+            return Err(Obstacle::Mismatch(Mismatch::Name));
+        }
+        let (free, gpus) = (self.timeline.free(), request.job.spec.gpu_filter());
+        if needed.gpus > 0 && gpu::select(&self.free_gpus, needed.gpus, gpus).is_none() {
             return Err(Obstacle::BusyGpus);
         }
         if !free.fits(needed) {
@@ -133,7 +154,9 @@ impl NodeView {
                 (true, true) => Obstacle::BusyCpuAndMemory,
                 (true, false) => Obstacle::BusyCpu,
                 (false, true) => Obstacle::BusyMemory,
-                (false, false) => Obstacle::BusyGpus,
+                _ if free.gpus < needed.gpus => Obstacle::BusyGpus,
+                _ if free.scratch < needed.scratch => Obstacle::BusyScratch,
+                (false, false) => Obstacle::BusyNamed,
             });
         }
         let end = request.latest_end(now);
@@ -145,11 +168,11 @@ impl NodeView {
     }
 
     /// Adds an attempt for which [`NodeView::check`] has succeeded.
-    pub(super) fn allocate(&mut self, resources: &Resources, gpu_model: &str, end: Timestamp) {
+    pub(super) fn allocate(&mut self, resources: &Resources, gpus: GpuFilter<'_>, end: Timestamp) {
         self.timeline.allocate(resources, (Timestamp(0), end));
         let mut left = resources.gpus;
         self.free_gpus.retain(|gpu| {
-            let is_taken = left > 0 && gpu::is_model(&gpu.model, gpu_model);
+            let is_taken = left > 0 && gpus.accepts(gpu);
             left -= u32::from(is_taken);
             !is_taken
         });

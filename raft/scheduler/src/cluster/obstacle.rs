@@ -19,6 +19,8 @@ pub(crate) enum Obstacle<'a> {
     BusyMemory,
     BusyCpuAndMemory,
     BusyGpus,
+    BusyScratch,
+    BusyNamed,
     /// The task would delay a job whose start backfill has planned.
     Planned,
 }
@@ -30,14 +32,18 @@ impl Obstacle<'_> {
             Obstacle::Unavailable => "unavailable",
             Obstacle::Drained => "drained",
             Obstacle::Mismatch(Mismatch::Runtime) => "runtime",
-            Obstacle::Mismatch(Mismatch::Label(_)) => "label",
-            Obstacle::Mismatch(Mismatch::Gpus | Mismatch::Size) => "too_small",
+            Obstacle::Mismatch(Mismatch::Label(_) | Mismatch::Name) => "label",
+            Obstacle::Mismatch(Mismatch::Gpus | Mismatch::Resource(_) | Mismatch::Size) => {
+                "too_small"
+            }
             Obstacle::TooLarge => "too_large",
             Obstacle::Reserved(_) => "reserved",
             Obstacle::BusyCpu
             | Obstacle::BusyMemory
             | Obstacle::BusyCpuAndMemory
-            | Obstacle::BusyGpus => "busy",
+            | Obstacle::BusyGpus
+            | Obstacle::BusyScratch
+            | Obstacle::BusyNamed => "busy",
             Obstacle::Planned => "planned",
         }
     }
@@ -50,6 +56,10 @@ impl fmt::Display for Obstacle<'_> {
             Obstacle::Unavailable => "not ready",
             Obstacle::Drained => "drained",
             Obstacle::Mismatch(Mismatch::Runtime) => "another runtime",
+            Obstacle::Mismatch(Mismatch::Name) => "not among the nodes of the job",
+            Obstacle::Mismatch(Mismatch::Resource(name)) => {
+                return write!(f, "too few of the resource {name}");
+            }
             Obstacle::Mismatch(Mismatch::Label(selector)) => {
                 return write!(f, "no match for the constraint {selector}");
             }
@@ -63,6 +73,8 @@ impl fmt::Display for Obstacle<'_> {
             Obstacle::BusyMemory => "not enough free memory",
             Obstacle::BusyCpuAndMemory => "not enough free CPUs and memory",
             Obstacle::BusyGpus => "not enough free GPUs",
+            Obstacle::BusyScratch => "not enough free scratch space",
+            Obstacle::BusyNamed => "a requested resource is in use",
             Obstacle::Planned => "free, but the job would delay one with a higher priority",
         })
     }

@@ -49,8 +49,12 @@ impl Cluster {
                 continue;
             }
             let (before, views) = (nodes.len(), group.nodes.values());
-            nodes.extend(views.filter_map(|node| node.candidate(index, &needed, priority, now)));
-            if nodes.len() == before {
+            nodes.extend(
+                views
+                    .filter(|node| node.is_allowed_for(request))
+                    .filter_map(|node| node.candidate(index, &needed, priority, now)),
+            );
+            if nodes.len() == before && !request.job.spec.placement().names_nodes() {
                 group.preemption_misses.record(needed, Reverse(priority));
             }
         }

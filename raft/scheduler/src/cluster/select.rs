@@ -43,7 +43,8 @@ impl Cluster {
                 true => group.sample.whole(requested),
                 false => *requested,
             };
-            group.may_have_room(&needed, end) && group.sample.can_run(job.spec, requested)
+            group.may_have_room(&needed, end)
+                && group.sample.mismatch_of_kind(job.spec, requested).is_none()
         })
     }
 
@@ -132,7 +133,8 @@ impl NodeGroup {
     /// Spares the following tasks a search that cannot succeed.
     fn record_miss(&mut self, request: &Request<'_>, needed: Resources, now: Timestamp) {
         self.free.update_frontier();
-        if request.job.spec.gpu_model.is_empty() {
+        let spec = &request.job.spec;
+        if spec.gpu_filter().accepts_all() && !spec.placement().names_nodes() {
             self.misses.record(needed, request.latest_end(now));
         }
     }

@@ -225,7 +225,12 @@ impl CommandGenerator {
         let mut devices = crate::gpu_and_license_oracle::random_gpus(&mut self.rng);
         devices.retain(|_| runs_jobs);
         let gpus = u32::try_from(devices.len()).unwrap_or_default();
-        let capacity = runs_jobs.then_some(Resources { cpu, memory, gpus });
+        let capacity = runs_jobs.then_some(Resources {
+            cpu,
+            memory,
+            gpus,
+            ..Resources::default()
+        });
         let kinds = [RuntimeKind::Docker, RuntimeKind::Process, RuntimeKind::Mock];
         NodeInfo {
             capacity,

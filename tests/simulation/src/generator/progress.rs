@@ -81,6 +81,7 @@ impl CommandGenerator {
                 cpu: MilliCpus(self.rng.choose([2_000, 4_000])),
                 memory: Bytes::mebi(self.rng.choose([2_048, 8_192])),
                 gpus: u32::try_from(gpus.len()).unwrap_or_default(),
+                ..Resources::default()
             }),
             gpus,
             runtime: RuntimeKind::Docker,

@@ -50,6 +50,7 @@ impl World {
                     cpu: MilliCpus(4_000),
                     memory: Bytes::mebi(4_096),
                     gpus: 0,
+                    ..Resources::default()
                 }),
                 runtime: RuntimeKind::Mock,
                 ..NodeInfo::default()

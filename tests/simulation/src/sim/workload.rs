@@ -153,6 +153,7 @@ impl World {
                 cpu: MilliCpus(self.rng.choose([500, 1_000, 2_000, 4_000])),
                 memory: Bytes::mebi(self.rng.choose([64, 512, 1_024])),
                 gpus: 0,
+                ..Resources::default()
             },
             time_limit: limited.then_some(Millis(2_000)),
             grace_period: Millis(self.rng.choose([0, 300, 1_500])),

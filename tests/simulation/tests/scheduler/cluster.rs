@@ -120,11 +120,13 @@ impl Cluster {
         let gpus = gpus.iter().enumerate().map(|(index, model)| Gpu {
             id: index.to_string(),
             model: (*model).into(),
+            memory: self.since_version_2(Bytes::mebi(1 << index)),
         });
         let gpus: Vec<Gpu> = gpus.collect();
         let info = NodeInfo {
             capacity: Some(Resources {
                 gpus: gpus.len().try_into().unwrap(),
+                scratch: self.since_version_2(Bytes::mebi(100)),
                 ..resources(cpus, gibibytes)
             }),
             gpus,
@@ -150,6 +152,14 @@ impl Cluster {
         };
         self.apply(Command::RegisterNode(RegisterNode { node, info }));
         node
+    }
+
+    fn since_version_2(&self, size: Bytes) -> Bytes {
+        if self.state().meta().version < 2 {
+            Bytes(0)
+        } else {
+            size
+        }
     }
 
     pub(crate) fn label(&mut self, node: NodeId, key: &str, value: Option<&str>) {
@@ -402,6 +412,7 @@ pub(crate) fn resources(cpus: u64, gibibytes: u64) -> Resources {
         cpu: MilliCpus(1_000 * cpus),
         memory: Bytes(gibibytes << 30),
         gpus: 0,
+        ..Resources::default()
     }
 }
 

@@ -60,6 +60,7 @@ fn resources(rng: &mut Rng) -> Resources {
         cpu: MilliCpus(extreme(rng)),
         memory: Bytes(extreme(rng)),
         gpus: extreme(rng).try_into().unwrap_or(u32::MAX),
+        ..Resources::default()
     }
 }
 

@@ -7,6 +7,7 @@ mod backfill;
 mod cluster;
 mod decay;
 mod fair_share;
+mod node_resources;
 mod original;
 mod plans;
 mod preemption;

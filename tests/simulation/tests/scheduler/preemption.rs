@@ -131,8 +131,9 @@ fn fits_beside(
     let capacity = state.node(node).unwrap().capacity();
     let size = |job: &Job| match job.spec.placement().exclusive {
         true => Resources {
-            gpus: job.spec.resources.gpus,
-            ..capacity
+            cpu: capacity.cpu,
+            memory: capacity.memory,
+            ..job.spec.resources
         },
         false => job.spec.resources,
     };

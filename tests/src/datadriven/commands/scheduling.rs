@@ -51,6 +51,7 @@ pub(super) fn placement(args: &mut Args) -> Result<Option<PlacementSpec>> {
         exclusive: args.flag("exclusive"),
         strategy: strategy(args)?,
         nodes: args.number("nodes")?,
+        ..PlacementSpec::default()
     };
     Ok((placement != PlacementSpec::default()).then_some(placement))
 }

@@ -144,6 +144,7 @@ mod tests {
                 cpu: MilliCpus(1_500),
                 memory: Bytes(1 << 29),
                 gpus: 0,
+                ..Resources::default()
             },
             image: "debian:12".into(),
             submitted_at: Timestamp(1_000),

@@ -51,6 +51,7 @@ fn assignment(program: Program) -> Assignment {
         cpu: MilliCpus(1500),
         memory: Bytes::mebi(64),
         gpus: 0,
+        ..Resources::default()
     };
     let env = vec![
         ("GO_JOB_ID".into(), "forged".into()),

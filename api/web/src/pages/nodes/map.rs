@@ -41,6 +41,7 @@ impl ResourceTotals {
             cpu: sum.cpu + it.cpu,
             memory_bytes: sum.memory_bytes.saturating_add(it.memory_bytes),
             gpus: sum.gpus.saturating_add(it.gpus),
+            scratch_bytes: None,
         };
         let allocated = nodes.iter().map(|node| node.allocated);
         let capacity = nodes.iter().filter_map(|node| node.capacity);

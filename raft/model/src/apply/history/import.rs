@@ -156,6 +156,7 @@ mod tests {
             cpu: MilliCpus(1_000),
             memory: Bytes::mebi(64),
             gpus: 0,
+            ..Resources::default()
         };
         ImportedJob {
             source_id,

@@ -113,13 +113,16 @@ impl ApplyContext<'_> {
         let requested = job.resources_of(requeued);
         match node.mismatch(spec, &requested) {
             Some(Mismatch::Runtime) => return Err(PlacementError::WrongRuntime),
-            Some(Mismatch::Label(_)) => return Err(PlacementError::MissingLabel),
-            Some(Mismatch::Gpus | Mismatch::Size) | None => {}
+            Some(Mismatch::Label(_) | Mismatch::Name) => return Err(PlacementError::MissingLabel),
+            Some(Mismatch::Gpus | Mismatch::Resource(_) | Mismatch::Size) | None => {}
         }
         let whole_node = spec.placement().exclusive.then(|| node.whole(&requested));
         let needed = whole_node.map_or(requested, |whole| whole.max(&requested));
         let gpus = self.state.select_gpus(node, spec);
-        let gpus = gpus.filter(|_| self.state.available(node).fits(&needed));
+        let gpus = gpus.filter(|_| {
+            self.state.available(node).fits(&needed)
+                && self.state.busy_resource(node, spec).is_none()
+        });
         let gpus = gpus.ok_or(PlacementError::InsufficientResources)?;
         let period = (self.now(), spec.latest_end(self.now()));
         let mut reservations = self.state.reservations_against(job, node.id, period);

@@ -3,6 +3,7 @@
 
 mod attachments;
 mod execution;
+mod placement;
 mod staging;
 mod version;
 
@@ -42,6 +43,8 @@ impl JobSpec {
         errors.extend(self.gpu_error());
         errors.extend(self.license_error());
         errors.extend(self.selector_error());
+        errors.extend(self.node_list_error());
+        errors.extend(self.node_resource_error());
         errors.extend(self.gang_error());
         errors.extend(self.retry_error());
         self.validate_notify(&mut errors);

@@ -359,6 +359,7 @@ fn excessive_resources() -> NodeInfo {
             cpu: MilliCpus(900_000),
             memory: model::limits::MEMORY_MIN,
             gpus: 0,
+            ..Resources::default()
         }),
         runtime: RuntimeKind::Mock,
         ..NodeInfo::default()

@@ -49,6 +49,7 @@ impl JobSpec {
             staging.inputs.len() > INPUTS_MAX || staging.path_bytes() > STAGING_BYTES_MAX
         });
         let fields = [
+            ("scratch_bytes", self.resources.scratch.0 > 0),
             ("argv", is_long(args)),
             ("env", self.env.len() > WORDS_MAX),
             ("entrypoint", has_new_entrypoint),
