@@ -121,7 +121,7 @@ pub(crate) async fn project_quota(
 ) -> Result<Json<QuotaStatus>, Error> {
     let state = caller.read()?;
     let subject = QuotaSubject::Project(find(&state, &caller, &name)?.name.clone());
-    Ok(Json(quota::quota_status(&state, &subject)))
+    Ok(Json(quota::quota_status(&state, &subject, caller.revision)))
 }
 
 /// Reset the core-hours, GiB-hours and fair share usage of a project. For administrators.
@@ -145,7 +145,9 @@ impl Caller {
         let visible = |project: &&Project| self.can_view_all() || project.can_submit(self.name());
         let projects = state.projects().filter(visible);
         Ok(ProjectList {
-            items: projects.map(project_to_api).collect(),
+            items: projects
+                .map(|project| project_to_api(project, self.revision))
+                .collect(),
         })
     }
 
@@ -153,7 +155,7 @@ impl Caller {
     pub(crate) fn show_project(&self, name: &str) -> Result<api::Project, Error> {
         let state = self.read()?;
         let project = find(&state, self, name)?;
-        Ok(project_to_api(project))
+        Ok(project_to_api(project, self.revision))
     }
 
     /// Creates or updates a project. For administrators.
@@ -170,13 +172,16 @@ impl Caller {
             // meanwhile.
             caller.require_as_in(&state, RecordKey::Project(name.clone()));
         }
-        let project = project_from_api(name.clone(), request, existing)?;
+        let mut project = project_from_api(name.clone(), request, existing)?;
+        if let Some(existing) = existing {
+            self.keep_unknown_limits(&mut project.quota, &existing.quota);
+        }
         let is_new = existing.is_none();
         let state = caller.apply_and_read(Command::PutProject(project)).await?;
         let project = find(&state, self, &name)?;
         Ok(Stored {
             is_new,
-            object: project_to_api(project),
+            object: project_to_api(project, self.revision),
         })
     }
 
@@ -216,7 +221,7 @@ fn find<'a>(state: &'a State, caller: &Caller, name: &str) -> Result<&'a Project
     project.ok_or_else(|| Error::unknown("project", name))
 }
 
-fn project_to_api(project: &Project) -> api::Project {
+fn project_to_api(project: &Project, revision: u32) -> api::Project {
     let names = |users: &std::collections::BTreeSet<UserName>| {
         users.iter().map(|user| user.0.clone()).collect()
     };
@@ -230,7 +235,7 @@ fn project_to_api(project: &Project) -> api::Project {
         closed: project.closed,
         priority: project.priority,
         shares: project.shares,
-        quota: quota_to_api(&project.quota),
+        quota: quota_to_api(&project.quota, revision),
     }
 }
 

@@ -318,7 +318,10 @@ impl Client {
             None if request.is_upgrade => &self.sessions,
             None => &self.http,
         };
-        let mut sent = http.request(request.method.clone(), &url);
+        let mut sent = http.request(request.method.clone(), &url).header(
+            api_types::header::REVISION,
+            api_types::header::NEWEST_REVISION,
+        );
         if let Some(token) = &self.token {
             sent = sent.bearer_auth(token);
         }

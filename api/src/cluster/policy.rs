@@ -60,7 +60,7 @@ impl Caller {
     /// projects.
     pub(crate) fn show_policy(&self) -> Result<api::Policy, Error> {
         let state = self.read()?;
-        let mut response = policy_to_api(state.policy());
+        let mut response = policy_to_api(state.policy(), self.revision);
         (response.announcement).take_if(|_| self.service.announcement(&state).is_none());
         (response.notifications).take_if(|_| !self.has_role(Role::Admin));
         if let Some(job_policy) = response.jobs.as_mut().filter(|_| !self.can_view_all()) {
@@ -110,10 +110,21 @@ impl Caller {
             caller.apply(Command::SetAnnouncement(announcement)).await?;
             caller.precondition = None;
         }
-        if let Some(job_policy) = job_policy {
+        if let Some(mut job_policy) = job_policy {
+            self.keep_unknown_settings(&mut job_policy);
             caller.apply(Command::SetJobPolicy(job_policy)).await?;
         }
-        Ok(policy_to_api(self.service.state().policy()))
+        Ok(policy_to_api(self.service.state().policy(), self.revision))
+    }
+
+    /// Copies the settings that the client cannot see from the current policy.
+    fn keep_unknown_settings(&self, new: &mut JobPolicy) {
+        let state = self.service.state();
+        let current = &state.policy().jobs;
+        self.keep_unknown_limits(&mut new.user_quota, &current.user_quota);
+        if self.revision < 2 && new.slurm_qos.is_empty() {
+            new.slurm_qos.clone_from(&current.slurm_qos);
+        }
     }
 
     async fn set_notification_policy(&self, request: NotificationPolicy) -> Result<(), Error> {
@@ -144,7 +155,7 @@ impl Service {
     }
 }
 
-fn policy_to_api(policy: &Policy) -> api::Policy {
+fn policy_to_api(policy: &Policy, revision: u32) -> api::Policy {
     let timeouts = &policy.timeouts;
     api::Policy {
         timeouts: Some(Timeouts {
@@ -153,7 +164,7 @@ fn policy_to_api(policy: &Policy) -> api::Policy {
             lease_ms: timeouts.lease.0,
             lease_margin_ms: timeouts.lease_margin.0,
         }),
-        jobs: Some(job_policy_to_api(&policy.jobs)),
+        jobs: Some(job_policy_to_api(&policy.jobs, revision)),
         scheduler: Some(scheduling::policy::policy_to_api(&policy.scheduler)),
         notifications: Some(notifications::policy_to_api(&policy.notifications)),
         history: Some(api::Retention {
@@ -201,9 +212,9 @@ fn timeouts_from_api(timeouts: &Timeouts) -> policy::Timeouts {
     }
 }
 
-fn job_policy_to_api(job_policy: &JobPolicy) -> api::JobPolicy {
+fn job_policy_to_api(job_policy: &JobPolicy, revision: u32) -> api::JobPolicy {
     api::JobPolicy {
-        user_quota: quota_to_api(&job_policy.user_quota),
+        user_quota: quota_to_api(&job_policy.user_quota, revision),
         usage_window_days: Some(job_policy.usage_window_days),
         on_quota_exceeded: job_policy.on_quota_exceeded,
         drain_after_failures: Some(job_policy.drain_after_failures),
@@ -233,6 +244,11 @@ fn job_policy_to_api(job_policy: &JobPolicy) -> api::JobPolicy {
         slurm_image: job_policy.slurm_image.clone(),
         slurm_network: job_policy.slurm_network,
         slurm_volumes: job_policy.slurm_volumes.clone(),
+        slurm_qos: if revision >= 2 {
+            job_policy.slurm_qos.clone()
+        } else {
+            Vec::new()
+        },
     }
 }
 
@@ -273,5 +289,6 @@ fn job_policy_from_api(request: api::JobPolicy) -> Result<JobPolicy, Error> {
         slurm_image: request.slurm_image,
         slurm_network: request.slurm_network,
         slurm_volumes: request.slurm_volumes,
+        slurm_qos: request.slurm_qos,
     })
 }

@@ -43,7 +43,11 @@ async fn authenticate(
     next: Next,
 ) -> Result<Response, Error> {
     let info = peer::request_info(request.method(), request.uri(), request.extensions());
-    let caller = service.authenticate(token, info).await?;
+    let mut caller = service.authenticate(token, info).await?;
+    let revision = request.headers().get(api_types::header::REVISION);
+    caller.revision = revision
+        .and_then(|value| value.to_str().ok()?.parse().ok())
+        .unwrap_or(1);
     request.extensions_mut().insert(caller.clone());
     let mut response = next.run(request).await;
     response.extensions_mut().insert(caller);

@@ -243,6 +243,7 @@ pub(crate) fn row(by: UsageBy, key: &str, sum: &UsageTotals) -> UsageRow {
             quota::resource_time(&ResourceTime {
                 cpu: 0,
                 memory: sum.memory_unused,
+                gpus: 0,
             })
             .1
         }),

@@ -83,7 +83,7 @@ impl Caller {
         let user = state.user(name).filter(|_| is_visible);
         let user = user.ok_or_else(|| Error::unknown("user", name))?;
         let subject = QuotaSubject::User(user.name.clone());
-        Ok(quota_status(&state, &subject))
+        Ok(quota_status(&state, &subject, self.revision))
     }
 
     /// Sets the quota of a user, which replaces the cluster default. For administrators.
@@ -92,8 +92,19 @@ impl Caller {
         name: String,
         request: api::Quota,
     ) -> Result<QuotaStatus, Error> {
-        let quota = quota_from_api(&request, "")?;
+        let mut quota = quota_from_api(&request, "")?;
+        self.keep_unknown_limits(
+            &mut quota,
+            &self.service.state().quota_of(&UserName(name.clone())),
+        );
         self.set_quota(name, Some(quota)).await
+    }
+
+    /// Copies the limits that the client cannot see from the current quota.
+    pub(crate) fn keep_unknown_limits(&self, new: &mut Quota, current: &Quota) {
+        if self.revision < 2 {
+            new.gpu_time = new.gpu_time.or(current.gpu_time);
+        }
     }
 
     async fn set_quota(&self, name: String, quota: Option<Quota>) -> Result<QuotaStatus, Error> {
@@ -101,11 +112,11 @@ impl Caller {
         let set = SetQuota { user, quota };
         let state = self.apply_and_read(Command::SetQuota(set)).await?;
         let subject = QuotaSubject::User(UserName(name));
-        Ok(quota_status(&state, &subject))
+        Ok(quota_status(&state, &subject, self.revision))
     }
 }
 
-pub(crate) fn quota_to_api(quota: &Quota) -> api::Quota {
+pub(crate) fn quota_to_api(quota: &Quota, revision: u32) -> api::Quota {
     api::Quota {
         cpu: quota.cpu.map(cpu),
         memory_bytes: quota.memory.map(|bytes| bytes.0),
@@ -114,6 +125,7 @@ pub(crate) fn quota_to_api(quota: &Quota) -> api::Quota {
         running_jobs: quota.running,
         pending_jobs: quota.pending,
         core_hours: quota.cpu_time.map(hours),
+        gpu_hours: quota.gpu_time.map(hours).filter(|_| revision >= 2),
         memory_gib_hours: quota.memory_time.map(|time| hours(time) / GIB),
         disk_bytes: quota.disk.map(|bytes| bytes.0),
     }
@@ -147,6 +159,7 @@ pub(crate) fn quota_from_api(request: &api::Quota, prefix: &str) -> Result<Quota
         pending: request.pending_jobs,
         cpu_time: millis("core_hours", request.core_hours, HOUR)?,
         memory_time: millis("memory_gib_hours", request.memory_gib_hours, HOUR * GIB)?,
+        gpu_time: millis("gpu_hours", request.gpu_hours, HOUR)?,
         disk: request.disk_bytes.map(Bytes),
     })
 }
@@ -179,13 +192,15 @@ fn usage_to_api(current: &QuotaUsage, used: &ResourceTime, disk: Bytes) -> api::
         memory_gib_hours: hours(used.memory) / GIB,
         reserved_core_hours: hours(current.reserved.cpu),
         reserved_memory_gib_hours: hours(current.reserved.memory) / GIB,
+        gpu_hours: hours(used.gpus),
+        reserved_gpu_hours: hours(current.reserved.gpus),
         disk_bytes: disk.0,
         reserved_disk_bytes: current.disk.0,
     }
 }
 
 /// The effective quota and the usage of a user or project.
-pub(crate) fn quota_status(state: &State, subject: &QuotaSubject) -> QuotaStatus {
+pub(crate) fn quota_status(state: &State, subject: &QuotaSubject, revision: u32) -> QuotaStatus {
     let (effective, is_cluster_default, current) = match subject {
         QuotaSubject::User(name) => {
             let own = state.user(&name.0).and_then(|user| user.quota);
@@ -202,7 +217,7 @@ pub(crate) fn quota_status(state: &State, subject: &QuotaSubject) -> QuotaStatus
     };
     QuotaStatus {
         subject: subject.to_string(),
-        quota: quota_to_api(&effective),
+        quota: quota_to_api(&effective, revision),
         is_default: is_cluster_default,
         used: usage_to_api(
             &current,

@@ -35,6 +35,8 @@ pub(crate) struct Caller {
     pub(crate) request: RequestInfo,
     /// The record that a change must find as the client has read it.
     pub(crate) precondition: Option<Precondition>,
+    /// See [`api_types::header::REVISION`].
+    pub(crate) revision: u32,
 }
 
 /// What the audit log records of a request.
@@ -57,6 +59,7 @@ impl Caller {
             expires_at: Timestamp(u64::MAX),
             request,
             precondition: None,
+            revision: 1,
         }
     }
 

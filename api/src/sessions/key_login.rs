@@ -71,6 +71,7 @@ impl Service {
             expires_at: Timestamp(u64::MAX),
             request,
             precondition: None,
+            revision: 1,
         };
         let attempt = caller.check_session(id, None).await;
         let attempt = attempt.inspect_err(|error| caller.record_denied(error.detail.clone()))?;

@@ -63,6 +63,7 @@ impl Service {
             expires_at: token.expires_at,
             request,
             precondition: None,
+            revision: 1,
         })
     }
 

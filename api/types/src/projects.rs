@@ -46,6 +46,12 @@ pub struct Quota {
     /// GiB-hours: requested memory in GiB times hours, over the usage window.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_gib_hours: Option<f64>,
+    /// GPU-hours: requested GPUs times hours, over the usage window.
+    /// Only requests with `GoDocker-Revision: 2` receive it, and remove it by omitting it.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gpu_hours: Option<f64>,
+
     /// Size of all job directories together, in bytes. Running jobs count with their disk limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_bytes: Option<u64>,
@@ -76,6 +82,12 @@ pub struct QuotaUsage {
     pub reserved_core_hours: f64,
     /// GiB-hours that running jobs may still use until their time limits.
     pub reserved_memory_gib_hours: f64,
+    /// GPU-hours used in the usage window.
+    #[serde(default)]
+    pub gpu_hours: f64,
+    /// GPU-hours that running jobs may still use until their time limits.
+    #[serde(default)]
+    pub reserved_gpu_hours: f64,
     /// Size of the directories of finished jobs, in bytes.
     #[serde(default)]
     pub disk_bytes: u64,

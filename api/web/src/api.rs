@@ -94,7 +94,12 @@ impl Api {
             extensions.clone_from(&self.extensions);
         }
         if let Some(token) = &self.token {
-            head = head.header(header::AUTHORIZATION, format!("Bearer {token}"));
+            head = head
+                .header(header::AUTHORIZATION, format!("Bearer {token}"))
+                .header(
+                    api_types::header::REVISION,
+                    api_types::header::NEWEST_REVISION,
+                );
         }
         Call {
             routes: self.routes.clone(),

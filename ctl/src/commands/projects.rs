@@ -207,7 +207,11 @@ fn state(project: &Project) -> &'static str {
 
 fn page(row: &ProjectUsage) -> String {
     let project = &row.project;
-    let hours = project.quota.core_hours.or(project.quota.memory_gib_hours);
+    let hours = project
+        .quota
+        .core_hours
+        .or(project.quota.memory_gib_hours)
+        .or(project.quota.gpu_hours);
     let days = row.usage_window_days.filter(|_| hours.is_some());
     let mut lines = vec![("project", Some(format::sanitize(&project.name)))];
     lines.extend(ProjectTable::lines(&json!(project)));

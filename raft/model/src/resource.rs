@@ -135,6 +135,9 @@ pub struct ResourceTime {
     pub cpu: u64,
     /// MiB-milliseconds.
     pub memory: u64,
+    /// GPU-milliseconds. A usage record has them in a field of its own instead.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub gpus: u64,
 }
 
 impl ResourceTime {
@@ -147,6 +150,7 @@ impl ResourceTime {
         ResourceTime {
             cpu: multiply(resources.cpu.0, 1000),
             memory: multiply(resources.memory.0, 1 << 20),
+            gpus: multiply(resources.gpus.into(), 1),
         }
     }
 
@@ -155,6 +159,7 @@ impl ResourceTime {
         ResourceTime {
             cpu: self.cpu.saturating_add(other.cpu),
             memory: self.memory.saturating_add(other.memory),
+            gpus: self.gpus.saturating_add(other.gpus),
         }
     }
 
@@ -163,6 +168,7 @@ impl ResourceTime {
         ResourceTime {
             cpu: self.cpu.saturating_sub(other.cpu),
             memory: self.memory.saturating_sub(other.memory),
+            gpus: self.gpus.saturating_sub(other.gpus),
         }
     }
 
@@ -171,6 +177,20 @@ impl ResourceTime {
         ResourceTime {
             cpu: self.cpu.min(other.cpu),
             memory: self.memory.min(other.memory),
+            gpus: self.gpus.min(other.gpus),
         }
+    }
+
+    /// For how many seconds this is enough, if one costs `second`.
+    pub(crate) fn seconds_at(&self, second: &ResourceTime) -> u64 {
+        [
+            (self.cpu, second.cpu),
+            (self.memory, second.memory),
+            (self.gpus, second.gpus),
+        ]
+        .into_iter()
+        .filter_map(|(left, cost)| left.checked_div(cost))
+        .min()
+        .unwrap_or(u64::MAX)
     }
 }

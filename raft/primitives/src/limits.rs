@@ -399,6 +399,9 @@ pub fn per_user_limit(limit: usize, others: usize) -> usize {
 pub const NAMED_RESOURCES_MAX: usize = 8;
 /// Names in a job's list of nodes, and in its list of excluded nodes.
 pub const LISTED_NODES_MAX: usize = 10_000;
+
+/// Rules that map `--qos` to a queue.
+pub const QOS_RULES_MAX: usize = 256;
 #[cfg(test)]
 mod tests {
     use super::*;

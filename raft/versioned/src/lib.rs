@@ -32,6 +32,7 @@ pub const FIRST: u8 = 1;
 /// | | uploads, environments and sample sheets; schedules; files of many tasks and of volumes |
 /// | | prefetched tasks; slots of shims; tasks without a directory |
 /// | | scratch space, named resources, lists of nodes, memory of GPUs, alternative labels |
+/// | | quotas of GPU-hours; queues for `--qos` |
 pub const NEWEST: u8 = 2;
 
 /// A value needs this version, which its reader does not support.

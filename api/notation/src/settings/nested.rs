@@ -67,6 +67,13 @@ const LIMITS: &[Declaration] = &[
         .field(QUOTA, 8, "GiB-hours")
         .or("no limit")
         .hint("Within the usage window."),
+    option("gpu-hours", "gpu_hours", Hours)
+        .help("Allocated GPU hours within the same time window")
+        .help_per_user("Allocated GPU hours per user, or none")
+        .limit()
+        .field(QUOTA, 9, "GPU-hours")
+        .or("no limit")
+        .hint("Within the usage window."),
     option("disk", "disk_bytes", Size)
         .help(
             "Total size of job directories, including the disk limits of running jobs; for \
@@ -74,7 +81,7 @@ const LIMITS: &[Declaration] = &[
         )
         .help_per_user("Total size of a user's job directories, for example 500G, or none")
         .limit()
-        .field(QUOTA, 9, "Disk")
+        .field(QUOTA, 10, "Disk")
         .or("no limit")
         .hint("Of all job directories."),
 ];

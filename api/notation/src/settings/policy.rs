@@ -167,6 +167,11 @@ const JOBS: &[Declaration] = &[
         .parsed(|text| Ok(json!(parse::network_or_default(text)?)))
         .field(SLURM, 2, "Network for sbatch")
         .hint("none, bridge or host. Users still need the permission."),
+    option("slurm-qos", "slurm_qos", List)
+        .help("Queues for --qos of sbatch and srun, as in long=week,gpu/long=gpuweek,normal=")
+        .value_name("RULES")
+        .field(SLURM, 4, "Queues for --qos")
+        .hint("Each as [PARTITION/]QOS=[QUEUE]."),
     option("slurm-volumes", "slurm_volumes", List)
         .help("Volumes of jobs from sbatch and srun, for example home,scratch, or none")
         .value_name("NAMES")

@@ -140,6 +140,11 @@ pub struct JobPolicy {
     /// should be the paths at which users see these directories.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slurm_volumes: Vec<String>,
+    /// Queues that `sbatch` and `srun` request for `--qos`, each as `[PARTITION/]QOS=[QUEUE]`.
+    /// Only requests with `GoDocker-Revision: 2` receive it, and remove it by omitting it.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slurm_qos: Vec<String>,
 }
 
 /// A rule that allows or denies container images.

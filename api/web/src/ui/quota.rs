@@ -31,7 +31,7 @@ fn size(bytes: f64) -> String {
     format::size(bytes as u64)
 }
 
-fn lines(QuotaStatus { quota, used, .. }: &QuotaStatus) -> [Line; 9] {
+fn lines(QuotaStatus { quota, used, .. }: &QuotaStatus) -> [Line; 10] {
     let line = |name, used, limit, format: fn(f64) -> String| Line {
         name,
         used,
@@ -56,6 +56,12 @@ fn lines(QuotaStatus { quota, used, .. }: &QuotaStatus) -> [Line; 9] {
         count("Licenses", used.licenses, quota.licenses),
         line("Core-hours", core, quota.core_hours, format::hours),
         line("GiB-hours", gib, quota.memory_gib_hours, format::hours),
+        line(
+            "GPU-hours",
+            used.gpu_hours + used.reserved_gpu_hours,
+            quota.gpu_hours,
+            format::hours,
+        ),
         bytes("Disk", disk, quota.disk_bytes),
     ]
 }
@@ -94,7 +100,10 @@ pub(crate) fn limited_bars(status: &QuotaStatus) -> Markup {
 
 /// Whether a limit needs the [`explanation`].
 pub(crate) fn needs_explanation(QuotaStatus { quota, .. }: &QuotaStatus) -> bool {
-    quota.core_hours.is_some() || quota.memory_gib_hours.is_some() || quota.disk_bytes.is_some()
+    quota.core_hours.is_some()
+        || quota.memory_gib_hours.is_some()
+        || quota.gpu_hours.is_some()
+        || quota.disk_bytes.is_some()
 }
 
 /// Says how hours and disk space are counted.

@@ -231,6 +231,14 @@ fn lines(view: &QuotaStatus) -> Vec<Line> {
             ..line("disk", quota.disk_bytes.map(Amount::Bytes), disk)
         },
     ];
+    if quota.gpu_hours.is_some() {
+        lines.push(hours(
+            "gpu-hours",
+            quota.gpu_hours,
+            used.gpu_hours,
+            used.reserved_gpu_hours,
+        ));
+    }
     // Many clusters have neither.
     for (resource, limit, used) in [
         ("gpus", quota.gpus, used.gpus),
@@ -293,6 +301,11 @@ pub fn format_short(quota: &Quota, used: Option<&QuotaUsage>) -> String {
             quota.memory_gib_hours.map(format::hours),
             used.map(gib),
             "GiB-hours",
+        ),
+        part(
+            quota.gpu_hours.map(format::hours),
+            used.map(|used| format::hours(used.gpu_hours + used.reserved_gpu_hours)),
+            "GPU-hours",
         ),
         part(quota.disk_bytes.map(format::size), used.map(disk), "disk"),
         count(quota.gpus, used.map(|used| used.gpus), "gpu"),

@@ -178,6 +178,9 @@ pub struct JobPolicy {
     pub slurm_network: Option<Network>,
     /// The names of the volumes that Slurm's commands request, if the user may mount them.
     pub slurm_volumes: Vec<String>,
+    /// The queues that `sbatch` and `srun` request for `--qos`: `[PARTITION/]QOS=[QUEUE]`.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub slurm_qos: Vec<String>,
 }
 
 impl Default for JobPolicy {
@@ -205,6 +208,7 @@ impl Default for JobPolicy {
             slurm_image: None,
             slurm_network: None,
             slurm_volumes: Vec::new(),
+            slurm_qos: Vec::new(),
         }
     }
 }

@@ -39,6 +39,9 @@ pub struct Quota {
     pub gpus: Option<u32>,
     /// Number of licenses of placed tasks, of any name.
     pub licenses: Option<u32>,
+    /// GPUs multiplied by time in the window, in GPU-milliseconds.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub gpu_time: Option<u64>,
 }
 
 impl Quota {
@@ -50,10 +53,11 @@ impl Quota {
             || self.disk.is_some()
             || self.gpus.is_some()
             || self.licenses.is_some()
+            || self.gpu_time.is_some()
             || self.limits_usage_over_time()
     }
 
-    /// True if usage over time is limited.
+    /// True if the usage of every job over time is limited.
     pub fn limits_usage_over_time(&self) -> bool {
         self.cpu_time.is_some() || self.memory_time.is_some()
     }

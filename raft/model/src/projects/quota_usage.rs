@@ -36,6 +36,7 @@ impl QuotaUsage {
             reserved: ResourceTime {
                 cpu: times(one.reserved.cpu),
                 memory: times(one.reserved.memory),
+                gpus: times(one.reserved.gpus),
             }
             .plus(&job.control_totals().reserved),
             disk: Bytes(times(one.disk.0)),
@@ -136,6 +137,6 @@ pub(crate) fn charged_time(spec: &JobSpec, attempt: &Attempt, result: &AttemptRe
 pub(crate) fn cost_of(resources: &Resources, ran: Millis, suspended: Millis) -> ResourceTime {
     ResourceTime {
         cpu: ResourceTime::of(resources, ran).cpu,
-        memory: ResourceTime::of(resources, ran.plus(suspended)).memory,
+        ..ResourceTime::of(resources, ran.plus(suspended))
     }
 }

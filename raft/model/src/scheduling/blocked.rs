@@ -29,6 +29,8 @@ pub enum QuotaResource {
     Gpus,
     /// [`Quota::licenses`].
     Licenses,
+    /// [`Quota::gpu_time`].
+    GpuTime,
 }
 
 /// Why a pending job cannot start, regardless of free resources.
@@ -95,7 +97,10 @@ impl BlockedReason {
         let counts_running = match self {
             BlockedReason::Quota { resource, .. } => !matches!(
                 resource,
-                QuotaResource::Disk | QuotaResource::CpuTime | QuotaResource::MemoryTime
+                QuotaResource::Disk
+                    | QuotaResource::CpuTime
+                    | QuotaResource::GpuTime
+                    | QuotaResource::MemoryTime
             ),
             BlockedReason::QueueRunning { limit, .. } => *limit > 0,
             BlockedReason::License { .. } => true,
@@ -109,7 +114,7 @@ impl BlockedReason {
 
 impl QuotaResource {
     /// All resources in the order in which they are checked.
-    pub(crate) const ALL: [QuotaResource; 8] = [
+    pub(crate) const ALL: [QuotaResource; 9] = [
         QuotaResource::Cpu,
         QuotaResource::Memory,
         QuotaResource::Gpus,
@@ -118,6 +123,7 @@ impl QuotaResource {
         QuotaResource::Disk,
         QuotaResource::CpuTime,
         QuotaResource::MemoryTime,
+        QuotaResource::GpuTime,
     ];
 
     /// The limit that a quota sets.
@@ -131,6 +137,7 @@ impl QuotaResource {
             QuotaResource::Disk => quota.disk.map(|max| max.0),
             QuotaResource::CpuTime => quota.cpu_time,
             QuotaResource::MemoryTime => quota.memory_time,
+            QuotaResource::GpuTime => quota.gpu_time,
         }
     }
 
@@ -146,6 +153,8 @@ impl QuotaResource {
             QuotaResource::Disk => Some(spec.disk_limit.map_or(1, |max| max.0)),
             QuotaResource::CpuTime => Some(max_cost(spec, resources)?.cpu),
             QuotaResource::MemoryTime => Some(max_cost(spec, resources)?.memory),
+            QuotaResource::GpuTime if resources.gpus == 0 => Some(0),
+            QuotaResource::GpuTime => Some(max_cost(spec, resources)?.gpus),
         }
     }
 
@@ -158,7 +167,9 @@ impl QuotaResource {
             QuotaResource::Licenses => "licenses",
             QuotaResource::Running => "jobs",
             QuotaResource::Disk => "disk_limit",
-            QuotaResource::CpuTime | QuotaResource::MemoryTime => "time_limit",
+            QuotaResource::CpuTime | QuotaResource::MemoryTime | QuotaResource::GpuTime => {
+                "time_limit"
+            }
         }
     }
 
@@ -173,6 +184,7 @@ impl QuotaResource {
             QuotaResource::Disk => (size(amount), " disk"),
             QuotaResource::CpuTime => (hours(amount), " core-hours"),
             QuotaResource::MemoryTime => (hours(amount / 1024), " GiB-hours"),
+            QuotaResource::GpuTime => (hours(amount), " GPU-hours"),
         }
     }
 }

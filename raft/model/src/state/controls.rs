@@ -130,6 +130,7 @@ impl State {
             ResourceTime {
                 cpu: left(quota.cpu_time, used.cpu),
                 memory: left(quota.memory_time, used.memory),
+                gpus: left(quota.gpu_time, used.gpus),
             }
         };
         let (owner, project) = (&job.owner, &job.spec.project);
@@ -176,6 +177,7 @@ impl State {
                 reserved: ResourceTime {
                     cpu: combine(sums.reserved.cpu, one.reserved.cpu),
                     memory: combine(sums.reserved.memory, one.reserved.memory),
+                    gpus: combine(sums.reserved.gpus, one.reserved.gpus),
                 },
             };
             job.control_totals = (sums != ControlTotals::default()).then(|| Box::new(sums));

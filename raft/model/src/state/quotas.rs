@@ -117,6 +117,7 @@ impl State {
                     .plus(&usage.reserved)
                     .memory
             }
+            QuotaResource::GpuTime => self.usage_history(&subject, now).plus(&usage.reserved).gpus,
         })
     }
 }
@@ -139,7 +140,12 @@ fn exceeded(
             break;
         };
         // A limit that was lowered below the usage must not block jobs that request none.
-        if requested == 0 && matches!(resource, QuotaResource::Gpus | QuotaResource::Licenses) {
+        if requested == 0
+            && matches!(
+                resource,
+                QuotaResource::Gpus | QuotaResource::Licenses | QuotaResource::GpuTime
+            )
+        {
             continue;
         }
         let (requested, used) = (

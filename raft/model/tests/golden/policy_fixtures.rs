@@ -41,6 +41,7 @@ pub(crate) fn quota() -> Quota {
         disk: Some(Bytes(70_009)),
         gpus: Some(302),
         licenses: Some(303),
+        gpu_time: None,
     }
 }
 
@@ -74,6 +75,7 @@ pub(crate) fn job_policy() -> JobPolicy {
         slurm_image: Some("debian:12".into()),
         slurm_network: Some(Network::Host),
         slurm_volumes: vec!["home".into()],
+        slurm_qos: Vec::new(),
     }
 }
 

@@ -89,6 +89,7 @@ pub(crate) fn records(samples: &mut Samples) {
         ..Default::default()
     };
     samples.put("spec.encrypted_env", &encrypted, &form());
+    node_resources(samples);
     let promoted = model::scheduling::association::Association {
         promoted_job: Some(JobId(300)),
         ..crate::scheduling_fixtures::association()
@@ -129,6 +130,7 @@ pub(crate) fn records(samples: &mut Samples) {
         charged: ResourceTime {
             cpu: 70_005,
             memory: 70_006,
+            gpus: 0,
         },
         result: attempt_result(),
     };
@@ -231,6 +233,7 @@ fn usage_history() -> UsageHistory {
         charged: ResourceTime {
             cpu: 70_005,
             memory: 70_006,
+            gpus: 0,
         },
         requested: resources(),
         elapsed: Millis(70_007),
@@ -517,4 +520,38 @@ fn put_prefetches(samples: &mut Samples) {
         ..Default::default()
     };
     samples.put("array_task.chain", &task, &form());
+}
+
+fn node_resources(samples: &mut Samples) {
+    let placement = model::scheduling::placement::PlacementSpec {
+        required: vec!["ssd|nvme".parse().unwrap()],
+        only_nodes: ["a".into()].into(),
+        excluded_nodes: ["b".into()].into(),
+        resources: [("fpga".into(), 2)].into(),
+        gpu_memory: model::Bytes(40 << 30),
+        first_node_only: true,
+        ..Default::default()
+    };
+    samples.put("placement.node_resources", &placement, &form());
+    let mut spec = model::jobs::spec::JobSpec::default();
+    spec.resources.scratch = model::Bytes(200 << 30);
+    let execution = model::jobs::execution::Execution {
+        no_api: true,
+        ..Default::default()
+    };
+    samples.put("execution.no_api", &execution, &form());
+    samples.put("spec.scratch", &spec, &form());
+    let mut info = crate::fixtures::node_info();
+    info.gpus[0].memory = model::Bytes(80 << 30);
+    samples.put("node_info.gpu_memory", &info, &form());
+    let mut policy = crate::policy_fixtures::job_policy();
+    (policy.slurm_qos, policy.deny_job_api) = (vec!["long=week".into()], true);
+    policy.user_quota.gpu_time = Some(3_600_000);
+    samples.put("job_policy.gpu_time", &policy, &form());
+    let used = model::ResourceTime {
+        cpu: 1,
+        memory: 2,
+        gpus: 3,
+    };
+    samples.put("resource_time.gpus", &used, &form());
 }

@@ -141,6 +141,7 @@ impl CommandGenerator {
             disk: self
                 .rng
                 .choose([None, None, Some(Bytes(1 << 30)), Some(Bytes(3 << 30))]),
+            gpu_time: None,
         }
     }
 }

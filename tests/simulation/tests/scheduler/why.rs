@@ -276,6 +276,7 @@ fn raise_limit(cluster: &mut Cluster, reason: &BlockedReason) {
         QuotaResource::Running => quota.running = None,
         QuotaResource::CpuTime => quota.cpu_time = None,
         QuotaResource::MemoryTime => quota.memory_time = None,
+        QuotaResource::GpuTime => quota.gpu_time = None,
         QuotaResource::Disk => quota.disk = None,
         QuotaResource::Gpus => quota.gpus = None,
         QuotaResource::Licenses => quota.licenses = None,

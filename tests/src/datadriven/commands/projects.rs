@@ -171,6 +171,7 @@ fn quota(args: &mut Args) -> Result<Quota> {
         gpus: args.number("max_gpus")?,
         licenses: args.number("max_licenses")?,
         disk: args.size("disk")?,
+        gpu_time: None,
     })
 }
 

@@ -289,6 +289,18 @@ fn check_slurm_defaults(policy: &JobPolicy) -> Result<(), Rejection> {
         let message = format!("at most {max} names of volumes");
         return Err(invalid("jobs.slurm_volumes", message));
     }
+    let is_valid = |rule: &String| {
+        rule.split_once('=').is_some_and(|(qos, queue)| {
+            qos.splitn(2, '/').all(is_valid_name) && (queue.is_empty() || is_valid_name(queue))
+        })
+    };
+    if policy.slurm_qos.len() > limits::QOS_RULES_MAX || !policy.slurm_qos.iter().all(is_valid) {
+        let message = format!(
+            "at most {} rules [PARTITION/]QOS=[QUEUE]",
+            limits::QOS_RULES_MAX
+        );
+        return Err(invalid("jobs.slurm_qos", message));
+    }
     Ok(())
 }
 

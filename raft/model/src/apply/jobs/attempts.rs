@@ -341,8 +341,16 @@ impl ApplyContext<'_> {
             QuotaSubject::Project(record.project.clone()),
         ];
         self.track_disk_usage(record.result.node, &subjects);
+        let gpus = if self.state.meta.version >= 2 {
+            record.gpu_time.0
+        } else {
+            0
+        };
         let usage = DailyUsage {
-            charged: record.charged,
+            charged: ResourceTime {
+                gpus,
+                ..record.charged
+            },
             requested: record.requested,
             elapsed: record.result.elapsed(),
         };
@@ -482,7 +490,10 @@ fn usage_record(
         image: job.spec.image.clone(),
         submitted_at: job.submitted_at,
         eligible_at: attempt.map_or(job.eligible_at, |attempt| attempt.eligible_at),
-        charged: quota_usage::cost_of(&requested, ran, suspended),
+        charged: ResourceTime {
+            gpus: 0,
+            ..quota_usage::cost_of(&requested, ran, suspended)
+        },
         // A suspended attempt keeps its GPUs.
         gpu_time: Millis(ran.plus(suspended).0.saturating_mul(requested.gpus.into())),
         result: AttemptResult {

@@ -223,12 +223,16 @@ impl ApplyContext<'_> {
         Some(wanted.min(of_quotas).min(suspension.max_length?)).filter(|time| *time > length)
     }
 
-    /// For how long the quotas have room for the memory of `count` tasks like this one.
+    /// For how long the quotas have room for the memory and GPUs of `count` tasks like this one.
     fn quota_time(&self, job: &Job, id: TaskId, count: usize) -> Millis {
         let resources = job.resources_of(job.tasks.get(&id.index));
-        let second = ResourceTime::of(&resources, Millis::seconds(1)).memory;
-        let second = second.saturating_mul(count as u64).max(1);
-        Millis::seconds(self.state.unreserved_quota(job).memory / second)
+        let one = ResourceTime::of(&resources, Millis::seconds(1));
+        let second = ResourceTime {
+            cpu: 0,
+            memory: one.memory.saturating_mul(count as u64).max(1),
+            gpus: one.gpus.saturating_mul(count as u64),
+        };
+        Millis::seconds(self.state.unreserved_quota(job).seconds_at(&second))
     }
 
     fn resume(&mut self, selection: &Selection<'_>) -> Result<(), String> {

@@ -2,6 +2,7 @@
 
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use crate::apply::ApplyContext;
 use crate::id::TaskId;
@@ -18,11 +19,35 @@ impl ApplyContext<'_> {
         let Some((job, task)) = self.state.task(id) else {
             return;
         };
-        let Some(attempt) = task.attempt() else {
+        // The ranks that wait for steps must last as long as the program.
+        let tasks = if job.spec.placement().first_node_only {
+            Vec::from_iter(job.tasks.values())
+        } else {
+            Vec::from([task])
+        };
+        let resources = tasks.iter().fold(Resources::default(), |sum, task| {
+            sum.plus(&job.resources_of(Some(task)))
+        });
+        let limits = tasks
+            .iter()
+            .filter_map(|task| task.attempt())
+            .map(|attempt| self.max_extension(job, resources, attempt));
+        let Some(max) = limits.min_by_key(|(max, _)| *max) else {
             return;
         };
-        let (max, reason) = self.max_extension(job, job.resources_of(Some(task)), attempt);
         let time_limit = job.spec.time_limit.unwrap_or_default();
+        for id in Vec::from_iter(tasks.iter().map(|task| task.id)) {
+            self.grant(id, time_limit, requested, max);
+        }
+    }
+
+    fn grant(
+        &mut self,
+        id: TaskId,
+        time_limit: Millis,
+        requested: Millis,
+        (max, reason): (Millis, &str),
+    ) {
         self.update_control(id, |control| {
             control.postpone_if(requested.min(max) > control.extension);
             control.extension = control.extension.max(requested.min(max));
@@ -68,7 +93,7 @@ impl ApplyContext<'_> {
         let of_queue = queue.and_then(|queue| queue.max_time_limit);
         let left = self.state.unreserved_quota(job);
         let second = ResourceTime::of(&resources, Millis::seconds(1));
-        let seconds = (left.cpu / second.cpu.max(1)).min(left.memory / second.memory.max(1));
+        let seconds = left.seconds_at(&second);
         let reserved = attempt.reserved_time_limit(&job.spec).unwrap_or(limit);
         let of_quotas = reserved.plus(Millis::seconds(seconds)).minus(limit);
         let of_policy = self.state.policy.jobs.max_extension;
