@@ -89,8 +89,11 @@ pub struct RuntimeConfig {
     pub image_gc_high_percent: u8,
     /// Disk usage, in percent, at which the image removal stops.
     pub image_gc_low_percent: u8,
-    /// CPUs offered to jobs; 0: all of the machine.
+    /// CPUs offered to jobs; 0: all of the machine, or those in `cpuset`.
     pub cpus: f64,
+    /// The CPUs of which jobs get their own: `auto` (all that goagent may use), a list such as
+    /// `2-63`, or `none` (jobs share all, with a quota). It is `none` if `cpus` is more than these.
+    pub cpuset: String,
     /// Mebibytes of memory offered to jobs; 0: 90 % of the machine.
     pub memory_mib: u64,
     /// GPUs offered to jobs: `auto` (those that `nvidia-smi` lists), `none`, or indices or UUIDs
@@ -203,6 +206,7 @@ impl Default for RuntimeConfig {
             image_gc_high_percent: 85,
             image_gc_low_percent: 80,
             cpus: 0.0,
+            cpuset: "auto".into(),
             memory_mib: 0,
             gpus: "auto".into(),
             default_uid: 65_534,
@@ -337,6 +341,12 @@ impl Config {
             return invalid(
                 "runtime.cpus",
                 "must be a number of CPUs, or 0 for all".into(),
+            );
+        }
+        if !crate::topology::is_valid(&self.runtime.cpuset) {
+            return invalid(
+                "runtime.cpuset",
+                "use `auto`, `none`, or a list such as `0-3,8`".into(),
             );
         }
         if let Err(reason) = crate::gpus::parse(&self.runtime.gpus) {

@@ -172,6 +172,11 @@ impl DataDir {
         self.0.join("shims")
     }
 
+    /// The CPUs of the running attempts.
+    pub fn cores(&self) -> PathBuf {
+        self.0.join("cores")
+    }
+
     /// Bind mounts of the attempts' volumes.
     pub fn mounts(&self) -> PathBuf {
         self.0.join("mounts")

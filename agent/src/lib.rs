@@ -18,5 +18,6 @@ pub mod package;
 pub mod recovery;
 pub mod systemd;
 pub mod telemetry;
+mod topology;
 
 pub use error::AgentError;

@@ -48,6 +48,7 @@ use std::time::Instant;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerStatus, Signal};
+use agent_core::cpu_set::CpuSet;
 use agent_core::runtime_error::RuntimeError;
 use model::JobId;
 use model::jobs::assignment::{Assignment, AttemptRef};
@@ -255,6 +256,23 @@ impl Runtime for DockerRuntime {
         Box::pin(async move {
             let status = self.launched(attempt_dir)?;
             Ok(status.and_then(ShimStatus::missing_output))
+        })
+    }
+
+    fn set_cpus<'a>(
+        &'a self,
+        attempt_dir: &'a AttemptDir,
+        cpus: &'a CpuSet,
+    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        Box::pin(async {
+            match self.warm.sandboxes_with(attempt_dir) {
+                Some(sandboxes) => sandboxes.set_cpus(attempt_dir, cpus).await,
+                None => {
+                    self.engine
+                        .set_cpus(&self.container_name(attempt_dir), cpus)
+                        .await
+                }
+            }
         })
     }
 

@@ -34,6 +34,7 @@ use std::path::PathBuf;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerState, ContainerStatus, Signal};
+use agent_core::cpu_set::CpuSet;
 use agent_core::runtime_error::RuntimeError;
 use model::Bytes;
 use model::jobs::assignment::Assignment;
@@ -136,6 +137,16 @@ pub trait Runtime: Send + Sync {
                 reason,
             })
         }))
+    }
+
+    /// Restricts a created or running attempt to these CPUs.
+    fn set_cpus<'a>(
+        &'a self,
+        attempt_dir: &'a AttemptDir,
+        cpus: &'a CpuSet,
+    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        let _ = (attempt_dir, cpus);
+        Box::pin(async { Ok(()) })
     }
 
     /// Waits for the attempt to exit. Cancel safe: may be dropped and called again.

@@ -4,6 +4,7 @@
 //! shim and its usage from its cgroup, so a running attempt needs no plugin. An attempt that was
 //! created but not started exists only in memory, and is then created again.
 
+mod affinity;
 mod container;
 mod create;
 mod lifecycle;
@@ -20,6 +21,7 @@ use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerStatus, Signal};
+use agent_core::cpu_set::CpuSet;
 use agent_core::runtime_error::{RuntimeError, first_line};
 use model::jobs::assignment::{Assignment, AttemptRef};
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
@@ -243,6 +245,24 @@ impl Runtime for PluginRuntime {
             let status = self.shims.shim(attempt_dir).status()?;
             Ok(status.and_then(ShimStatus::missing_output))
         })
+    }
+
+    fn set_cpus<'a>(
+        &'a self,
+        attempt_dir: &'a AttemptDir,
+        cpus: &'a CpuSet,
+    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        if let Some(created) = self.local_state().created.get(&attempt_dir.attempt_ref()) {
+            created.cpus.send_replace(cpus.clone());
+        }
+        let (cgroup, cpus) = (self.cgroup(attempt_dir), cpus.clone());
+        Box::pin(crate::blocking("update", move || {
+            cgroup
+                .iter()
+                .flat_map(CgroupPaths::pids)
+                .for_each(|pid| affinity::set(pid, &cpus));
+            Ok(())
+        }))
     }
 
     fn signal<'a>(

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerStatus, Signal};
+use agent_core::cpu_set::CpuSet;
 use agent_core::runtime_error::RuntimeError;
 use model::jobs::assignment::Assignment;
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
@@ -144,6 +145,14 @@ impl Runtime for ProcessRuntime {
         attempt_dir: &'a AttemptDir,
     ) -> BoxFuture<'a, Result<Option<String>, RuntimeError>> {
         Box::pin(async { self.sandboxes.missing_output(attempt_dir) })
+    }
+
+    fn set_cpus<'a>(
+        &'a self,
+        attempt_dir: &'a AttemptDir,
+        cpus: &'a CpuSet,
+    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        Box::pin(self.sandboxes.set_cpus(attempt_dir, cpus))
     }
 
     fn signal<'a>(

@@ -9,6 +9,7 @@ pub(crate) mod cgroup;
 mod fork_server;
 mod slot;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::fd::OwnedFd;
@@ -19,6 +20,7 @@ use std::time::Duration;
 
 use agent_core::attempt_dir::AttemptDir;
 use agent_core::container::{ContainerState, ContainerStatus, Signal};
+use agent_core::cpu_set::CpuSet;
 use agent_core::runtime_error::RuntimeError;
 use model::jobs::assignment::AttemptRef;
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
@@ -56,6 +58,8 @@ struct Created {
     slot: Slot,
     /// Its status, once that cannot change.
     exited: OnceLock<ShimStatus>,
+    /// The CPUs to start it on; empty: all.
+    cpus: tokio::sync::watch::Sender<CpuSet>,
     /// The connection to the shim of its slot, and whether that was seen to be idle.
     shim: Mutex<Option<(Connection, bool)>>,
 }
@@ -179,6 +183,7 @@ impl Sandboxes {
                 spec,
                 slot,
                 exited: OnceLock::new(),
+                cpus: Default::default(),
                 shim: Mutex::default(),
             }),
         );
@@ -214,23 +219,45 @@ impl Sandboxes {
             .map(OwnedFd::try_clone)
             .transpose();
         let container = container.map_err(|error| unavailable("start", &error))?;
+        let launch = created.launch_spec();
         let shared = created.clone();
-        let prepare =
-            move || Slots::create(&shared.slot, idle).map_err(|error| unavailable("start", &error));
+        let prepare = move || {
+            shared
+                .prepare(idle)
+                .map_err(|error| unavailable("start", &error))
+        };
         let (status, is_idle) = shim
-            .launch_after(
-                prepare,
-                &mut connection,
-                &created.spec.launch,
-                attempt_dir,
-                container,
-            )
+            .launch_after(prepare, &mut connection, &launch, attempt_dir, container)
             .await?;
         created.remember(&status);
         if created.slot.sandbox.is_some() {
             *created.shim() = Some((connection, is_idle));
         }
         Ok(status)
+    }
+
+    /// See [`crate::Runtime::set_cpus`].
+    pub(crate) async fn set_cpus(
+        &self,
+        attempt_dir: &AttemptDir,
+        cpus: &CpuSet,
+    ) -> Result<(), RuntimeError> {
+        if let Some(created) = self.find(attempt_dir)
+            && self
+                .status(attempt_dir)?
+                .is_none_or(|status| !status.is_launched())
+        {
+            created.cpus.send_replace(cpus.clone());
+            return Ok(());
+        }
+        let cgroup = self.info(attempt_dir).ok_or(RuntimeError::NotFound)?.cgroup;
+        let cpus = cpus.clone();
+        blocking("update", move || {
+            cgroup
+                .set_cpus(&cpus)
+                .map_err(|error| unavailable("update", &error))
+        })
+        .await
     }
 
     /// Waits for the attempt to exit. Cancel safe.
@@ -338,6 +365,11 @@ impl Sandboxes {
         }
         let info = self.info(attempt_dir);
         blocking("remove", move || {
+            if let Some(info) = &info {
+                info.cgroup
+                    .delete_cpuset()
+                    .map_err(|error| unavailable("remove", &error))?;
+            }
             if reusable.is_some_and(|created| slots.release(&created.slot, idle_shim)) {
                 return shim.remove();
             }
@@ -435,6 +467,28 @@ impl Sandboxes {
 }
 
 impl Created {
+    fn launch_spec(&self) -> Cow<'_, LaunchSpec> {
+        let mut spec = Cow::Borrowed(&self.spec.launch);
+        if !self.cpus.borrow().is_empty()
+            && let Some(dir) = self.slot.cgroup.separate_cpuset()
+            && let Some(sandbox) = &mut spec.to_mut().launch.sandbox
+        {
+            sandbox.cgroup_files.push(dir.join("tasks"));
+        }
+        spec
+    }
+
+    /// Creates its slot. Blocking.
+    fn prepare(&self, idle: Option<slot::Idle>) -> std::io::Result<()> {
+        Slots::create(&self.slot, idle)?;
+        let cpus = self.cpus.borrow().clone();
+        if cpus.is_empty() {
+            Ok(())
+        } else {
+            self.slot.cgroup.set_cpus(&cpus)
+        }
+    }
+
     fn shim(&self) -> MutexGuard<'_, Option<(Connection, bool)>> {
         self.shim.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -61,7 +61,13 @@ pub(super) async fn start(
         true => storage,
         false => storage.with_shared(None).with_min_free(0),
     };
-    let options = options(config, dir, storage, secrets_client.clone(), blobs)?;
+    let mut options = options(config, dir, storage, secrets_client.clone(), blobs)?;
+    if runtime.shims().is_some()
+        && let Some(topology) = crate::topology::read(&config.runtime.cpuset, &info).await
+    {
+        let cores = worker::Cores::open(topology, dir.cores());
+        options.cores = Some(cores.map_err(AgentError::io("create the directory of cores"))?);
+    }
     let is_launched = |attempt| {
         runtime
             .shims()
@@ -153,6 +159,7 @@ fn options(
         usage_interval: Duration::from_millis(config.runtime.usage_interval_ms.max(50)),
         secrets,
         volumes,
+        cores: None,
     })
 }
 
@@ -171,6 +178,7 @@ fn persist_head_addrs(file: NodeRecord, dir: DataDir) -> PersistHeads {
 /// Resources that the node offers to jobs: as configured, else those of the machine.
 fn capacity(config: &RuntimeConfig, gpus: usize) -> Resources {
     let cpus = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
+    let cpus = agent_core::cpu_set::parse(&config.cpuset).map_or(cpus, |set| set.len() as u64);
     #[allow(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,

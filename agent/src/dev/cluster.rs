@@ -317,6 +317,10 @@ fn configure(node: &mut Node, args: &DevArgs) {
     config.runtime.docker_socket = args.docker_socket.clone();
     config.runtime.mock_trace = args.mock_trace.clone();
     config.runtime.cpus = args.cpus;
+    if args.workers > 1 || args.workers == 0 && args.heads > 1 {
+        // Each node would select the same CPUs first.
+        config.runtime.cpuset = "none".into();
+    }
     config.runtime.memory_mib = args.memory_mib;
     if args.memory_mib == 0 {
         let nodes = if args.workers == 0 {

@@ -95,6 +95,11 @@ impl Runner {
             failed,
         });
         shared.extend_shim_lease(lease.until());
+        if let Some(cores) = &shared.options.cores {
+            handles
+                .iter()
+                .for_each(|handle| cores.restore(&handle.assignment));
+        }
         for handle in handles {
             shared.clone().run(handle, None);
         }

@@ -10,11 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
+use agent_core::cpu_set::{self, CpuSet};
 use agent_core::error_chain::error_chain;
 use agent_core::runtime_error::{RuntimeError, first_line};
 use bollard::Docker;
 use bollard::auth::DockerCredentials;
 use bollard::errors::Error;
+use bollard::models::ContainerUpdateBody;
 use bollard::models::{
     ContainerCreateBody, ContainerInspectResponse, ImageSummary, NetworkCreateRequest,
 };
@@ -362,6 +364,18 @@ impl Engine {
             Err(ApiError::Status { status: 404, .. }) => Ok(None),
             Err(error) => Err(error.into_runtime_error("inspect network")),
         }
+    }
+
+    /// Changes the cpuset of a created or running container.
+    pub(super) async fn set_cpus(&self, name: &str, cpus: &CpuSet) -> Result<(), RuntimeError> {
+        let body = ContainerUpdateBody {
+            cpuset_cpus: Some(cpu_set::format(cpus)),
+            ..ContainerUpdateBody::default()
+        };
+        let request = Box::pin(self.docker.update_container(name, body));
+        with_timeout("update", self.timeouts.call, request)
+            .await
+            .map_err(|error| error.into_runtime_error("update"))
     }
 
     pub(super) async fn create_network(&self, request: NetworkCreateRequest) -> ApiResult<()> {

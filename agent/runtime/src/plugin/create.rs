@@ -31,6 +31,7 @@ pub(super) struct CreatedAttempt {
     /// Without the time and the container.
     pub(super) start_info: StartInfo,
     pub(super) spec: LaunchSpec,
+    pub(super) cpus: tokio::sync::watch::Sender<agent_core::cpu_set::CpuSet>,
 }
 
 impl PluginRuntime {
@@ -64,6 +65,7 @@ impl PluginRuntime {
                 ..StartInfo::default()
             },
             spec,
+            cpus: Default::default(),
         });
         let mut local_state = self.local_state();
         local_state

@@ -49,6 +49,7 @@ impl PluginRuntime {
     ) -> Result<StartInfo, RuntimeError> {
         let running = self.run_container(name, created.container.clone(), attempt_dir);
         let running = running.await?;
+        super::affinity::set(running.pid, &created.cpus.borrow());
         let cgroup = || CgroupPaths::of_pid(running.pid).ok();
         self.stats.watch_oom(attempt_dir.attempt, cgroup);
         let info = ContainerInfo {

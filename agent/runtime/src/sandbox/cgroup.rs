@@ -3,6 +3,8 @@
 //!
 //! cgroups-rs finds the hierarchies and sets the limits; ADR 43 says what it does not do.
 
+mod cpuset;
+
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt;
@@ -79,7 +81,7 @@ impl Cgroup {
             }
         }
         if is_unified() {
-            self.enable_controllers();
+            self.enable_controllers(&CONTROLLERS_V2);
         }
         // This also gives back what an earlier task has used of the current period.
         let quota = signed(limits.cpu.0.saturating_mul(PERIOD_MICROS / 1_000));
@@ -210,7 +212,7 @@ impl Cgroup {
     }
 
     /// Enables missing controllers of v2 in all parents. Writing a limit shows whether that worked.
-    fn enable_controllers(&self) {
+    fn enable_controllers(&self, names: &[&str]) {
         let Some(dir) = self.dirs().next() else {
             return;
         };
@@ -218,7 +220,7 @@ impl Cgroup {
         let is_missing = |name: &&str| !enabled.split_whitespace().any(|it| it == *name);
         let depth = Path::new(&self.0).components().count();
         let parents: Vec<&Path> = dir.ancestors().skip(1).take(depth).collect();
-        for controller in CONTROLLERS_V2.into_iter().filter(is_missing) {
+        for controller in names.iter().copied().filter(is_missing) {
             for parent in parents.iter().rev() {
                 let _ = fs::write(
                     parent.join("cgroup.subtree_control"),

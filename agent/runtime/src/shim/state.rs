@@ -151,7 +151,7 @@ impl ShimStatus {
         status
     }
 
-    pub(super) fn is_launched(&self) -> bool {
+    pub(crate) fn is_launched(&self) -> bool {
         !matches!(self.state, ShimState::NotStarted(_))
     }
 

@@ -4,6 +4,7 @@
 //! attempt that has never started is given up, after a limited number of tries.
 
 mod control;
+mod cpus;
 mod deadlines;
 mod end;
 mod extend;
@@ -22,6 +23,7 @@ use agent_core::attempt_table::{AttemptHandle, any_remaining};
 use agent_core::backoff::Backoff;
 use agent_core::clock;
 use agent_core::container::ContainerState;
+use agent_core::cpu_set::CpuSet;
 use agent_core::next_action::{
     Action, StartRetries, fail_if_container_missing, fail_if_retries_exhausted, next_action,
     wait_if_previous_remain,
@@ -89,6 +91,8 @@ pub(super) struct AttemptRunner {
     stopping_since: Option<Instant>,
     /// When the shim would stop the attempt; `None` if that is not known.
     stop_time: Option<StopTime>,
+    /// The CPUs that it was started with, until it is watched.
+    first_cpus: CpuSet,
     control: control::ControlState,
 }
 
@@ -140,6 +144,7 @@ impl AttemptRunner {
             disk_excess: DiskLimitExcess::default(),
             stopping_since: None,
             stop_time: None,
+            first_cpus: CpuSet::new(),
         }
     }
 
@@ -292,6 +297,7 @@ impl AttemptRunner {
         if let Err(error) = self.mount_all().await {
             return self.handle_start_error("mount volumes", Err(error)).await;
         }
+        self.set_first_cpus().await;
         let first_request = (!self.start_requested).then(Instant::now);
         let result = {
             let mut started = self.shared.runtime.start(&self.attempt_dir);

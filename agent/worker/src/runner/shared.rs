@@ -52,6 +52,8 @@ pub struct RunnerOptions {
     pub volumes: Volumes,
     /// Fetches uploads and environments. Without it, jobs that have any fail.
     pub uploads: Option<Arc<crate::uploads::UploadCache>>,
+    /// `None` if all attempts share all CPUs.
+    pub cores: Option<Arc<crate::cores::Cores>>,
 }
 
 impl Shared {

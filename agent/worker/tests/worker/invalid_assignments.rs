@@ -242,6 +242,7 @@ fn start(dir: &Path) -> Runner {
         usage_interval: Duration::from_secs(60),
         volumes: worker::Volumes::none(),
         secrets: worker::SecretsClient::new(),
+        cores: None,
     };
     let (failed, _) = mpsc::channel(1);
     Runner::start(Arc::new(runtime), state_db, options, recovered, failed)

@@ -135,6 +135,7 @@ fn node(dir: &Path, identity: &Identity, head: String) -> (Arc<Runner>, Arc<Head
         usage_interval: Duration::from_secs(60),
         secrets: secrets_client.clone(),
         volumes: worker::Volumes::none(),
+        cores: None,
     };
     let (failed, _) = mpsc::channel(1);
     let (term, lease) = (recovered.term, recovered.lease);

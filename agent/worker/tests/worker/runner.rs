@@ -154,6 +154,7 @@ fn start_with(dir: &Path, db_path: &Path, hangs: bool) -> (Runner, Arc<FaultyRun
         usage_interval: Duration::from_secs(60),
         secrets: worker::SecretsClient::new(),
         volumes: worker::Volumes::none(),
+        cores: None,
     };
     let (failed, _) = mpsc::channel(1);
     let runner = Runner::start(

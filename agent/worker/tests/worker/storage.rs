@@ -142,6 +142,7 @@ impl Fixture {
             usage_interval: Duration::from_secs(60),
             secrets: worker::SecretsClient::new(),
             volumes: worker::Volumes::none(),
+            cores: None,
         };
         let (failed, _) = mpsc::channel(1);
         let runtime = Arc::new(MockWithDirectory(inner));

@@ -90,6 +90,7 @@ impl AttemptRunner {
 
     /// Persists and reports the exit. The next task of its chain need not wait for that.
     pub(super) async fn report_exit(&mut self, report: ExitReport) -> Result<(), StateDbError> {
+        self.release_cpus();
         // One that has not started would do so after a crash.
         if report.start_info.is_some() {
             self.shared.table().end_turn(self.attempt_ref.attempt);

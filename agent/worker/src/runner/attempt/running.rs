@@ -38,6 +38,7 @@ impl AttemptRunner {
         let mut exit = std::pin::pin!(self.wait_exit());
         let mut kill = std::pin::pin!(self.kill_loop());
         let mut extension = std::pin::pin!(self.serve_extension());
+        let mut cpus = std::pin::pin!(self.follow_cpus());
         let mut stops = self.stops.clone();
         loop {
             let ports_reported = self.ports_reported;
@@ -64,6 +65,7 @@ impl AttemptRunner {
                 }
                 ports = &mut ports, if !ports_reported => self.report_ports(ports),
                 () = &mut usage => {}
+                () = &mut cpus => {}
                 () = &mut extension => {}
             }
         }
