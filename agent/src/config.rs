@@ -122,6 +122,10 @@ pub struct StorageConfig {
     pub min_free_mib: u64,
     /// Hours for which the directory of a finished attempt is kept even then.
     pub retention_min_hours: u64,
+    /// Mebibytes of scratch space offered to jobs; 0: none. The disk needs 5 % more than that.
+    pub scratch_mib: u64,
+    /// Directory on a local disk for the scratch space; empty: the data directory.
+    pub scratch_dir: PathBuf,
 }
 
 impl Default for StorageConfig {
@@ -131,6 +135,8 @@ impl Default for StorageConfig {
             retention_days: 30,
             min_free_mib: 1_024,
             retention_min_hours: 24,
+            scratch_mib: 0,
+            scratch_dir: PathBuf::new(),
         }
     }
 }

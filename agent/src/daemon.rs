@@ -16,7 +16,7 @@ mod supervision;
 mod worker_setup;
 mod worker_task;
 
-pub(crate) use worker_setup::machine_memory;
+pub(crate) use worker_setup::{machine_memory, scratch};
 
 use std::future::Future;
 use std::pin::pin;

@@ -14,8 +14,7 @@ use model::row;
 use crate::gang;
 
 /// The engine's `PATH` for images without one.
-pub(crate) const DEFAULT_PATH: &str =
-    "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Mount path of the volume with the user's home directory.
 const HOME_MOUNT: &str = "/mnt/home";
 /// Variables with the path of a file in the job directory.
@@ -73,6 +72,10 @@ pub(crate) fn variables(
     }
     for (name, value) in &assignment.spec.env {
         set(name, value);
+    }
+    if resources.scratch.0 > 0 {
+        set("TMPDIR", crate::SCRATCH_DIR);
+        set("SLURM_TMPDIR", crate::SCRATCH_DIR);
     }
     let attachments = assignment.spec.attachments();
     let entry = assignment

@@ -48,10 +48,14 @@ use usage::CgroupPaths;
 pub use atomic_file::write_atomically;
 pub use blocking::blocking;
 pub use credentials::CredentialProvider;
+pub use environment::DEFAULT_PATH;
 pub use image_source::{ImageContent, ImageSource};
 
 /// Path of the secrets in the container.
 pub const SECRETS_DIR: &str = "/run/secrets";
+
+/// Path of the scratch space in the container.
+pub const SCRATCH_DIR: &str = "/run/scratch";
 
 /// The file in the job directory with which a job requests more time: `$GO_EXTEND`.
 pub const EXTEND_FILE: &str = ".go-extend";

@@ -128,7 +128,10 @@ async fn node_info(
     }
     let gpus = gpus.unwrap_or_default();
     let info = NodeInfo {
-        capacity: runtime.map(|_| capacity(&config.runtime, gpus.len())),
+        capacity: runtime.map(|_| Resources {
+            scratch: Bytes(config.storage.scratch_mib.saturating_mul(1 << 20)),
+            ..capacity(&config.runtime, gpus.len())
+        }),
         gpus,
         runtime: runtime.unwrap_or_default(),
         ..bootstrap::node_info(config, role)
@@ -160,7 +163,21 @@ fn options(
         secrets,
         volumes,
         cores: None,
+        scratch: scratch(config, dir),
     })
+}
+
+pub(crate) fn scratch(config: &Config, dir: &DataDir) -> worker::Scratch {
+    // An absolute path replaces the data directory. Nodes of one host differ in their names.
+    let images = dir
+        .0
+        .join(&config.storage.scratch_dir)
+        .join(format!("godocker-scratch-{}", config.node.name).trim_end_matches('-'));
+    worker::Scratch {
+        images,
+        mounts: dir.0.join("scratch"),
+        reserved_bytes: super::reserved_bytes(config),
+    }
 }
 
 /// Persists the heads' addresses in `node.json`.

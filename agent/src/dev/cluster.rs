@@ -332,6 +332,7 @@ fn configure(node: &mut Node, args: &DevArgs) {
         config.runtime.memory_mib = share >> 20;
     }
     config.runtime.usage_interval_ms = 250;
+    config.storage.scratch_mib = 4 << 10;
     if runs_jobs {
         config.runtime.kind = args.runtime.clone();
     }

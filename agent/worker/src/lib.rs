@@ -10,6 +10,7 @@ mod health;
 mod images;
 mod lease;
 mod runner;
+mod scratch;
 mod secrets;
 mod staging;
 mod state_db;
@@ -25,6 +26,7 @@ pub use head_client::{HeadClient, HeadClientConfig, PersistHeads, ReadDiagnostic
 pub use images::ImageClient;
 pub use lease::Lease;
 pub use runner::{Runner, RunnerOptions};
+pub use scratch::Scratch;
 pub use secrets::SecretsClient;
 pub use state_db::{RestoredState, StateDb, StateDbError};
 pub use uploads::UploadCache;

@@ -74,6 +74,7 @@ impl Runner {
         };
         let attempt_dirs: Vec<AttemptDir> = table.attempts().into_iter().map(to_dir).collect();
         options.volumes.remove_stale(&attempt_dirs);
+        options.scratch.remove_stale(&attempt_dirs);
         let health = Health::new();
         if options.storage.is_shared() {
             // Probed before a job needs it, so that an unavailable storage is reported at once.

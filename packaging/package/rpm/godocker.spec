@@ -22,7 +22,7 @@ Group:          System Environment/Daemons
 Requires:       dbus
 Requires(post): systemd
 Requires(preun): systemd
-Recommends:     godocker-client, tzdata
+Recommends:     godocker-client, e2fsprogs, tzdata
 
 %description agent
 GO-Docker runs the batch jobs of many users in containers on a cluster.

@@ -462,6 +462,7 @@ fn needs_own_container(assignment: &Assignment) -> Option<&'static str> {
         (spec.run_as_root, "the job runs as root"),
         (!assignment.gpus.is_empty(), "the job has GPUs"),
         (!spec.ports.is_empty(), "the job publishes ports"),
+        (spec.resources.scratch.0 > 0, "the job has scratch space"),
         (spec.main_step() > 0, "the job has init steps"),
         (!spec.execution().mounts.is_empty(), "the job has mounts"),
         (!assignment.hosts().is_empty(), "the job has several nodes"),

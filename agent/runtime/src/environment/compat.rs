@@ -58,11 +58,15 @@ fn slurm(assignment: &Assignment) -> Vec<(&'static str, String)> {
         ("SLURM_JOB_CPUS_PER_NODE", cpus),
         ("SLURM_MEM_PER_NODE", memory_mib.to_string()),
     ];
+    if spec.resources.scratch.0 == 0 {
+        vars.push(("SLURM_TMPDIR", "/tmp".into()));
+    }
     if let restarts @ 1.. = assignment.attempt.number.saturating_sub(1) {
         vars.push(("SLURM_RESTART_COUNT", restarts.to_string()));
     }
     if let gpus @ 1.. = assignment.gpus.len() {
         vars.push(("SLURM_GPUS_ON_NODE", gpus.to_string()));
+        vars.push(("SLURM_JOB_GPUS", assignment.gpus.join(",")));
     }
     if let Some(array) = assignment.array.as_ref().filter(|it| it.hosts.is_empty()) {
         vars.extend([

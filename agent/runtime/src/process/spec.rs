@@ -52,7 +52,7 @@ pub(super) fn check(assignment: &Assignment) -> Result<(), RuntimeError> {
     {
         return invalid_request("the job has no command, and no image that has one".into());
     }
-    for dir in [SECRETS_DIR, ENVIRONMENT_PATH] {
+    for dir in [SECRETS_DIR, ENVIRONMENT_PATH, crate::SCRATCH_DIR] {
         if assignment
             .mounts
             .iter()

@@ -62,6 +62,7 @@ fn unlinked(pids: &BTreeSet<u32>, mount_points: &[PathBuf], max: usize) -> Measu
         if let Ok(metadata) = fs::metadata(path)
             && is_unlinked(&metadata)
             && !is_in_memory(path)
+            && !is_in_scratch(path, &metadata)
         {
             let bytes = metadata.blocks().saturating_mul(BLOCK_BYTES);
             files.insert((metadata.dev(), metadata.ino()), bytes);
@@ -100,6 +101,14 @@ fn written_bytes(proc_dir: &Path) -> u64 {
 
 fn is_unlinked(metadata: &Metadata) -> bool {
     metadata.is_file() && metadata.nlink() == 0
+}
+
+/// Scratch space has a limit of its own. The path alone is no proof, because an image may have it.
+fn is_in_scratch(descriptor: &Path, metadata: &Metadata) -> bool {
+    /// The major number of loop devices.
+    const LOOP: u64 = 7;
+    nix::sys::stat::major(metadata.dev()) == LOOP
+        && fs::read_link(descriptor).is_ok_and(|path| path.starts_with(runtime::SCRATCH_DIR))
 }
 
 fn is_in_memory(path: &Path) -> bool {

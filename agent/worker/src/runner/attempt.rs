@@ -10,6 +10,7 @@ mod end;
 mod extend;
 mod limits;
 mod running;
+mod scratch;
 mod staging;
 mod steps;
 mod turn;
@@ -262,6 +263,9 @@ impl AttemptRunner {
     }
 
     async fn create(&mut self) -> Result<(), StateDbError> {
+        if let Err(error) = self.create_scratch().await {
+            return self.handle_start_error("create", Err(error)).await;
+        }
         let shared = self.shared.clone();
         let (attempt_dir, assignment) = (self.attempt_dir.clone(), self.step_assignment());
         let interruption = self.wait_interruption();

@@ -63,8 +63,11 @@ pub(super) async fn mount_volumes(
         .uploads
         .as_ref()
         .and_then(|uploads| uploads.environment_mount(&assignment));
+    let scratch = (assignment.spec.resources.scratch.0 > 0)
+        .then(|| shared.options.scratch.mount(assignment.attempt));
     if assignment.mounts.is_empty()
         && environment.is_none()
+        && scratch.is_none()
         && assignment.spec.execution().mounts.is_empty()
     {
         return Ok(Assignment::clone(&assignment));
@@ -76,6 +79,7 @@ pub(super) async fn mount_volumes(
         let parts = &assignment.spec.execution().mounts;
         (mounted.mounts).extend(volumes.mount_work(&attempt_dir, parts, &ids)?);
         mounted.mounts.extend(environment);
+        mounted.mounts.extend(scratch);
         Ok(mounted)
     })
     .await

@@ -50,6 +50,8 @@ pub struct RunnerOptions {
     pub secrets: Arc<SecretsClient>,
     /// Volumes of jobs.
     pub volumes: Volumes,
+    /// Scratch space of jobs.
+    pub scratch: crate::scratch::Scratch,
     /// Fetches uploads and environments. Without it, jobs that have any fail.
     pub uploads: Option<Arc<crate::uploads::UploadCache>>,
     /// `None` if all attempts share all CPUs.

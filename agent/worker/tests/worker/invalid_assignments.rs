@@ -243,6 +243,7 @@ fn start(dir: &Path) -> Runner {
         volumes: worker::Volumes::none(),
         secrets: worker::SecretsClient::new(),
         cores: None,
+        scratch: Default::default(),
     };
     let (failed, _) = mpsc::channel(1);
     Runner::start(Arc::new(runtime), state_db, options, recovered, failed)

@@ -136,6 +136,7 @@ fn node(dir: &Path, identity: &Identity, head: String) -> (Arc<Runner>, Arc<Head
         secrets: secrets_client.clone(),
         volumes: worker::Volumes::none(),
         cores: None,
+        scratch: Default::default(),
     };
     let (failed, _) = mpsc::channel(1);
     let (term, lease) = (recovered.term, recovered.lease);

@@ -155,6 +155,7 @@ fn start_with(dir: &Path, db_path: &Path, hangs: bool) -> (Runner, Arc<FaultyRun
         secrets: worker::SecretsClient::new(),
         volumes: worker::Volumes::none(),
         cores: None,
+        scratch: Default::default(),
     };
     let (failed, _) = mpsc::channel(1);
     let runner = Runner::start(

@@ -143,6 +143,7 @@ impl Fixture {
             secrets: worker::SecretsClient::new(),
             volumes: worker::Volumes::none(),
             cores: None,
+            scratch: Default::default(),
         };
         let (failed, _) = mpsc::channel(1);
         let runtime = Arc::new(MockWithDirectory(inner));

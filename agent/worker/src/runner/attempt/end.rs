@@ -34,6 +34,7 @@ impl AttemptRunner {
         let mut at = result.exited_at.unwrap_or_else(clock::now);
         let steps = Box::pin(self.step_results(&mut result)).await;
         self.include_earlier_steps(&mut result);
+        self.remove_scratch(&mut result).await;
         if let Some(started) = &result.started {
             self.sample_final_usage(started).await;
             if let Some(report) = self.end_silently(&result, at).await {
