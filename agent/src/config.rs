@@ -99,6 +99,12 @@ pub struct RuntimeConfig {
     /// GPUs offered to jobs: `auto` (those that `nvidia-smi` lists), `none`, or indices or UUIDs
     /// with their models and optionally their memory, as in `0:a100,1:a100:80G`.
     pub gpus: String,
+    /// The kind of CDI devices by which Docker knows the GPUs, such as `amd.com/gpu`. Empty: the
+    /// kind that the engine lists them under, or else its `nvidia` driver.
+    pub gpu_cdi_kind: String,
+    /// Devices for jobs on the host network, such as `["/dev/infiniband"]`. With any, those jobs
+    /// may also lock all their memory.
+    pub rdma_devices: Vec<String>,
     /// User id of jobs whose owner has none.
     pub default_uid: u32,
     /// Group id of jobs whose owner has none.
@@ -215,6 +221,8 @@ impl Default for RuntimeConfig {
             cpuset: "auto".into(),
             memory_mib: 0,
             gpus: "auto".into(),
+            gpu_cdi_kind: String::new(),
+            rdma_devices: Vec::new(),
             default_uid: 65_534,
             default_gid: 65_534,
             usage_interval_ms: 1_000,
@@ -363,6 +371,14 @@ impl Config {
             let reason =
                 format!("invalid port range `{ports}`: use the form `20000-29999`, or empty");
             return invalid("runtime.docker_port_range", reason);
+        }
+        if !self
+            .runtime
+            .rdma_devices
+            .iter()
+            .all(|path| path.starts_with("/dev/"))
+        {
+            return invalid("runtime.rdma_devices", "must be paths below /dev".into());
         }
         if self.runtime.pull_timeout_minutes == 0 {
             return invalid("runtime.pull_timeout_minutes", "must be at least 1".into());

@@ -11,6 +11,7 @@ mod checked_mount_points;
 mod config;
 mod container;
 mod create;
+mod devices;
 mod engine;
 mod exit_reason;
 pub(crate) mod groups;

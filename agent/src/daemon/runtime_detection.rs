@@ -204,6 +204,8 @@ async fn docker(
     options.network = config.runtime.docker_network.clone();
     options.ports = config.runtime.docker_port_range.clone();
     options.mounts = dir.mounts();
+    options.gpu_cdi_kind = config.runtime.gpu_cdi_kind.clone();
+    options.rdma_devices = config.runtime.rdma_devices.clone();
     options.private_images = dir.private_images();
     options.pulled_images = dir.pulled_images();
     options.timeouts.pull = Duration::from_secs(60) * config.runtime.pull_timeout_minutes;
@@ -232,6 +234,7 @@ fn process(
     let mut options = ProcessConfig::new(&dir.0, owner.cluster, owner.node);
     options.default_ids = (config.runtime.default_uid, config.runtime.default_gid);
     options.shared = config.storage.shared_dir();
+    options.has_rdma = !config.runtime.rdma_devices.is_empty();
     options.host_network = config.runtime.docker_network == "host";
     match ProcessRuntime::new(options) {
         Ok(process) => Ok(Arc::new(process)),

@@ -23,6 +23,10 @@ pub struct DockerConfig {
     pub network: String,
     /// Host port range for published ports, `first-last`. Empty: the engine chooses.
     pub ports: String,
+    /// The kind of CDI devices that GPUs are. Empty: as the engine lists them.
+    pub gpu_cdi_kind: String,
+    /// Devices, or directories of them, for jobs on the host network.
+    pub rdma_devices: Vec<String>,
     /// Directory where the agent mounts volumes. The engine makes only other volumes read-only.
     pub mounts: PathBuf,
     /// File with the repositories that were pulled with credentials.
@@ -87,6 +91,8 @@ impl DockerConfig {
             default_ids: (65534, 65534),
             network: DEFAULT_NETWORK.into(),
             ports: String::new(),
+            gpu_cdi_kind: String::new(),
+            rdma_devices: Vec::new(),
             mounts: PathBuf::from("/var/lib/godocker/mounts"),
             private_images: PathBuf::from("/var/lib/godocker/private-images"),
             pulled_images: PathBuf::from("/var/lib/godocker/pulled-images"),

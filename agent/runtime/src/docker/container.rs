@@ -8,8 +8,8 @@ use std::path::Path;
 
 use agent_core::attempt_dir::{self, AttemptDir};
 use bollard::models::{
-    ContainerCreateBody, DeviceRequest, HealthConfig, HostConfig, HostConfigCgroupnsModeEnum,
-    HostConfigLogConfig, Mount, MountType, RestartPolicy, RestartPolicyNameEnum,
+    ContainerCreateBody, HealthConfig, HostConfig, HostConfigCgroupnsModeEnum, HostConfigLogConfig,
+    Mount, MountType, RestartPolicy, RestartPolicyNameEnum,
 };
 use model::cluster::policy::Network;
 use model::jobs::assignment::Assignment;
@@ -17,6 +17,7 @@ use model::users::UnixIds;
 use model::{AttemptId, ClusterId, FencingToken, MilliCpus};
 
 use super::config::DockerConfig;
+use super::devices;
 use super::ports;
 use super::read_only_mount::ReadOnlyMount;
 use super::responses::Image;
@@ -86,6 +87,8 @@ pub(super) struct HostLimits<'a> {
     pub(super) cgroup_parent: Option<&'a str>,
     /// CPUs of the host. The engine rejects a higher limit.
     pub(super) cpus: MilliCpus,
+    /// See [`super::EngineInfo::cdi_devices`].
+    pub(super) cdi_devices: &'a [String],
 }
 
 /// What the node contributes to a container.
@@ -182,6 +185,7 @@ fn host_config(
     let network = network(config, assignment);
     let groups: Vec<String> = ids.groups.iter().map(u32::to_string).collect();
     let resources = spec.resources;
+    let has_rdma = network == HOST_NETWORK && !config.rdma_devices.is_empty();
     let memory = i64::try_from(resources.memory.0).unwrap_or(i64::MAX);
     let nano_cpus = resources.cpu.min(machine.cpus).0.saturating_mul(1_000_000);
     HostConfig {
@@ -189,7 +193,9 @@ fn host_config(
         // Equal to `memory`, which disables swap.
         memory_swap: Some(memory),
         nano_cpus: Some(i64::try_from(nano_cpus).unwrap_or(i64::MAX)),
-        device_requests: device_requests(&assignment.gpus),
+        device_requests: devices::gpus(&assignment.gpus, &config.gpu_cdi_kind, machine.cdi_devices),
+        devices: has_rdma.then(|| devices::mappings(&config.rdma_devices)),
+        ulimits: has_rdma.then(|| vec![devices::unlimited_memlock()]),
         pids_limit: Some(i64::from(config.pids_max)),
         cgroup_parent: machine.cgroup_parent.map(str::to_owned),
         cgroupns_mode: Some(HostConfigCgroupnsModeEnum::PRIVATE),
@@ -214,17 +220,6 @@ fn host_config(
         auto_remove: Some(false),
         ..HostConfig::default()
     }
-}
-
-/// Requests exactly these GPUs, as `docker run --gpus device=…` does.
-fn device_requests(gpus: &[String]) -> Option<Vec<DeviceRequest>> {
-    let request = DeviceRequest {
-        driver: Some("nvidia".into()),
-        device_ids: Some(gpus.to_vec()),
-        capabilities: Some(vec![vec!["gpu".into()]]),
-        ..DeviceRequest::default()
-    };
-    (!gpus.is_empty()).then(|| vec![request])
 }
 
 /// Docker's network mode without a network.

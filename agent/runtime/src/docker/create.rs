@@ -62,6 +62,7 @@ impl DockerRuntime {
             limits: container::HostLimits {
                 cgroup_parent: parent.as_deref(),
                 cpus: self.info.cpus,
+                cdi_devices: &self.info.cdi_devices,
             },
             image: &image,
             mounts: &mounts,

@@ -132,6 +132,12 @@ impl Engine {
                 .unwrap_or_default(),
             live_restore: info.live_restore_enabled.unwrap_or(false),
             root_dir: info.docker_root_dir.unwrap_or_default(),
+            cdi_devices: info
+                .discovered_devices
+                .into_iter()
+                .flatten()
+                .filter_map(|device| device.id)
+                .collect(),
         })
     }
 

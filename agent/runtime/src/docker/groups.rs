@@ -142,6 +142,7 @@ mod tests {
             cgroup_driver: driver.into(),
             live_restore: true,
             root_dir: "/var/lib/docker".into(),
+            cdi_devices: Vec::new(),
         };
         let attempt = JobId(12).task().attempt(2);
         let groups = Groups::new(&config, &info);

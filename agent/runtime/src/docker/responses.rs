@@ -38,6 +38,8 @@ pub struct EngineInfo {
     pub containerd_dir: Option<PathBuf>,
     /// The engine confines containers with SELinux.
     pub has_selinux: bool,
+    /// The CDI devices that it has found, as `KIND=NAME`. Docker lists them from 28.3.
+    pub cdi_devices: Vec<String>,
 }
 
 /// An image on this node.

@@ -24,6 +24,8 @@ pub struct ProcessConfig {
     pub default_ids: (u32, u32),
     /// Attempts with the network `bridge` share the host's. Otherwise they have only loopback.
     pub host_network: bool,
+    /// Jobs on the host network may lock all their memory.
+    pub has_rdma: bool,
     /// Maximum number of processes and threads of an attempt.
     pub pids_max: u32,
 }
@@ -40,6 +42,7 @@ impl ProcessConfig {
             scopes: systemd::is_booted(),
             default_ids: (65_534, 65_534),
             host_network: false,
+            has_rdma: false,
             pids_max: 4_096,
         }
     }

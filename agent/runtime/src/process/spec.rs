@@ -140,6 +140,13 @@ pub(super) fn sandbox_spec(
         soft: limit,
         hard: limit,
     };
+    let mut rlimits = vec![
+        rlimit(Resource::RLIMIT_CORE, 0),
+        rlimit(Resource::RLIMIT_NOFILE, open_files),
+    ];
+    if config.has_rdma && host_network {
+        rlimits.push(rlimit(Resource::RLIMIT_MEMLOCK, u64::MAX));
+    }
     let argv = argv(&assignment.spec.program, &work);
     let mut launch = LaunchSpec::new(assignment, argv, work.clone());
     launch.launch.env.extend(environment(assignment, &work));
@@ -159,10 +166,7 @@ pub(super) fn sandbox_spec(
         uid,
         gid,
         groups,
-        rlimits: vec![
-            rlimit(Resource::RLIMIT_CORE, 0),
-            rlimit(Resource::RLIMIT_NOFILE, open_files),
-        ],
+        rlimits,
         seccomp_filters: Vec::new(),
         apparmor_profile: None,
         hostname: None,

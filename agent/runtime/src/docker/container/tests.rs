@@ -38,6 +38,7 @@ fn request_json(assignment: &Assignment) -> serde_json::Value {
         limits: HostLimits {
             cgroup_parent: Some("/godocker-abcdef01/12-0-2"),
             cpus: MilliCpus(2_000),
+            cdi_devices: &[],
         },
         image: &image(),
         mounts: &[ReadOnlyMount::of_shim("/var/lib/shim".into())],
