@@ -264,7 +264,8 @@ impl Node<'_> {
             }
             started => Arc::new(started?),
         };
-        tasks.spawn(accept(self.endpoint.clone(), head.clone()));
+        let (calls, jobs) = head::Calls::new(head.raft.clone(), head.sessions.clone());
+        tasks.spawn(accept(self.endpoint.clone(), head.clone(), calls));
         tasks.spawn(head.leader.clone().run());
         tasks.spawn(head.uploads.clone().run());
         tasks.spawn(follow_addresses(head.clone()));
@@ -278,7 +279,7 @@ impl Node<'_> {
         ));
         let (node, https) = (&config.node, certificates.https());
         let backend = head.api_backend(config);
-        tasks.spawn(api_server::serve(node, https, backend, api_stop_rx)?);
+        tasks.spawn(api_server::serve(node, https, backend, jobs, api_stop_rx)?);
         Ok(Some(head))
     }
 }
@@ -404,13 +405,13 @@ async fn reject_connections(endpoint: Arc<Endpoint>, reason: &'static str) {
 }
 
 /// Dispatches authenticated connections by protocol.
-async fn accept(endpoint: Arc<Endpoint>, head: Arc<Head>) {
+async fn accept(endpoint: Arc<Endpoint>, head: Arc<Head>, calls: Arc<head::Calls>) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             connection = endpoint.accept() => match connection {
                 Some(connection) => {
-                    connections.spawn(serve(head.clone(), connection));
+                    connections.spawn(serve(head.clone(), calls.clone(), connection));
                 }
                 None => return,
             },
@@ -419,7 +420,7 @@ async fn accept(endpoint: Arc<Endpoint>, head: Arc<Head>) {
     }
 }
 
-async fn serve(head: Arc<Head>, connection: Connection) {
+async fn serve(head: Arc<Head>, calls: Arc<head::Calls>, connection: Connection) {
     match connection.protocol() {
         Protocol::Raft => head.raft.serve(connection).await,
         Protocol::Worker | Protocol::Data => {
@@ -429,6 +430,7 @@ async fn serve(head: Arc<Head>, connection: Connection) {
                 .await;
         }
         Protocol::Uploads => head.uploads.clone().serve(connection).await,
+        Protocol::Calls => calls.serve(connection).await,
         Protocol::Join => head.joins.serve(connection).await,
         Protocol::Renew => renewals::serve(connection, &head.raft, &head.ca).await,
         Protocol::Images => match head.image_cache.clone() {

@@ -16,6 +16,7 @@ use crate::app::AppState;
 use crate::backend::Backend;
 use crate::denied_requests::log_unauthenticated;
 use crate::error::ServeError;
+use crate::job_server::{self, JobConnection};
 use crate::jobs::schedules;
 use crate::limits::{
     CONNECTION_WINDOW_BYTES, FIRST_REQUEST_TIMEOUT, HANDSHAKE_TIMEOUT, HEADER_BUFFER_BYTES,
@@ -36,6 +37,7 @@ use crate::{router, ssh};
 pub async fn serve(
     listener: TcpListener,
     ssh_listener: Option<TcpListener>,
+    jobs: tokio::sync::mpsc::Receiver<JobConnection>,
     mut tls: rustls::ServerConfig,
     backend: Arc<dyn Backend>,
     wrap: impl FnOnce(Router) -> Router,
@@ -48,7 +50,8 @@ pub async fn serve(
     let gateway = gateway.transpose()?;
     let app = AppState::new(service.clone());
     let admission = &service.admission;
-    let routes = wrap(router::build(&app))
+    let api = router::build(&app);
+    let routes = wrap(api.clone())
         .layer(Extension(admission.pages.clone()))
         .into_make_service_with_connect_info::<SocketAddr>();
     let handle = Handle::new();
@@ -76,6 +79,7 @@ pub async fn serve(
     let mut serving = pin!(server.serve(routes));
     tokio::select! {
         ended = &mut serving => return Ok(ended?),
+        () = job_server::serve(jobs, api) => {}
         () = log_unauthenticated(&app.unauthenticated) => {}
         () = service.flush_audit_periodically() => {}
         () = schedules::runner::run_periodically(&service) => {}

@@ -159,6 +159,14 @@ impl Caller {
             let detail = format!("only {} can open sessions in job {id}", record.owner());
             return Err(Error::forbidden(detail, "read its logs and files instead"));
         }
+        if let model::Credential::Attempt(own) = self.credential
+            && own.attempt.task.job != id.job
+        {
+            return Err(Error::forbidden(
+                "a job cannot enter another job",
+                "run this outside of a job",
+            ));
+        }
         let attempt = record.attempt(number)?;
         let Some(attempt) = attempt.filter(|attempt| attempt.started && !attempt.finished) else {
             return Err(if record.is_finished() {

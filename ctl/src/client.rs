@@ -6,6 +6,7 @@
 
 pub mod events;
 pub mod follow;
+mod in_job;
 mod preconditions;
 pub mod records;
 pub mod request;
@@ -431,7 +432,7 @@ fn without_user_timeout(builder: ClientBuilder) -> ClientBuilder {
 
 fn http_client(
     trust: tls::ServerTrust<'_>,
-    configure: fn(ClientBuilder) -> ClientBuilder,
+    configure: impl FnOnce(ClientBuilder) -> ClientBuilder,
 ) -> Result<reqwest::Client, CliError> {
     let builder = reqwest::Client::builder()
         .tls_backend_preconfigured(tls::config(trust)?)

@@ -193,7 +193,35 @@ impl Session {
         Err(error.field("context").hint(hint))
     }
 
+    /// The socket of the job in which this program runs, unless the user has chosen a login. One in
+    /// the home directory counts only where there is a network to use it.
+    fn job_socket(&self) -> Option<&str> {
+        let socket = self.environment.get("GO_API_SOCKET")?;
+        let is_chosen = self.requested_context.is_some()
+            || ["GOCTL_SERVER", "GOCTL_TOKEN"]
+                .iter()
+                .any(|name| self.environment.get(name).is_some());
+        let has_login = || {
+            self.files()
+                .and_then(|files| files.read_config())
+                .is_ok_and(|config| config.current.is_some())
+        };
+        let has_network = || {
+            std::fs::read_to_string("/proc/net/route").is_ok_and(|table| table.lines().count() > 1)
+        };
+        (!(is_chosen || has_login() && has_network())).then_some(socket)
+    }
+
     fn connect(&self) -> Result<ConnectedCluster, CliError> {
+        if let Some(socket) = self.job_socket() {
+            let client = self
+                .client_for(vec!["http://localhost".into()], ServerTrust::None, None)?
+                .through_socket(socket)?;
+            return Ok(ConnectedCluster {
+                context: None,
+                client,
+            });
+        }
         let files = self.files()?;
         let config = files.read_config()?;
         let name = self.context_name(&config)?;

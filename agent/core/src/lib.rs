@@ -16,6 +16,7 @@ pub mod cpu_set;
 pub mod error_chain;
 pub mod join_token;
 pub mod lease_deadline;
+pub mod limit;
 pub mod next_action;
 pub mod node_lifecycle;
 pub mod outcome;

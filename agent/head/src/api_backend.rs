@@ -8,7 +8,7 @@ mod files;
 mod job_session;
 mod process;
 mod samples;
-mod worker_client;
+pub(crate) mod worker_client;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

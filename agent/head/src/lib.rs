@@ -5,12 +5,14 @@
 
 mod api_backend;
 pub mod backup;
+mod calls;
 mod image_cache;
 mod leader;
 mod sessions;
 mod uploads;
 
 pub use api_backend::ApiBackend;
+pub use calls::Calls;
 pub use image_cache::{ImageCache, ImageCacheConfig};
 pub use leader::influx::config::InfluxConfig;
 pub use leader::{LeaderLoop, head_addresses};

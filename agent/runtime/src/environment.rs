@@ -1,6 +1,7 @@
 //! Environment variables of jobs, the same for every runtime.
 
 mod compat;
+mod launchers;
 
 use std::collections::BTreeMap;
 
@@ -107,22 +108,48 @@ pub(crate) fn variables(
     if let Some(array) = &assignment.array {
         vars.extend(array_variables(task.index, array));
     }
+    add_commands(&mut vars, assignment, image_env);
+    launchers::add_defaults(&mut vars, assignment, work, image_sets);
     if attachments.build.is_some() {
-        activate_environment(&mut vars, image_env);
+        activate_environment(&mut vars);
     }
     vars.extend(gang::variables(assignment, work));
     vars.extend(compat::variables(assignment));
     vars
 }
 
-/// Puts the programs of the job's environment before all others.
-fn activate_environment(vars: &mut BTreeMap<String, String>, image_env: &[String]) {
+/// Names the sockets of the job, and puts their commands after all others. Only jobs that may
+/// expect Slurm's commands get them: some tools submit jobs wherever they find `sbatch`.
+fn add_commands(
+    vars: &mut BTreeMap<String, String>,
+    assignment: &Assignment,
+    image_env: &[String],
+) {
+    let dir = crate::shim::commands::mount_point(&assignment.spec);
     let of_image = image_env.iter().find_map(|line| line.strip_prefix("PATH="));
-    let rest = vars
+    let own = vars
         .get("PATH")
         .map(String::as_str)
         .or(of_image)
         .unwrap_or(DEFAULT_PATH);
+    let mut path = format!("{own}:{dir}/{}", shim::BIN_DIR);
+    if gang::has_steps(assignment) {
+        path = format!("{path}:{dir}");
+        vars.insert(
+            shim::STEPS_VARIABLE.into(),
+            format!("{dir}/{}", shim::STEPS_SOCKET),
+        );
+    }
+    vars.insert("PATH".into(), path);
+    vars.insert(
+        "GO_API_SOCKET".into(),
+        format!("{dir}/{}", shim::API_SOCKET),
+    );
+}
+
+/// Puts the programs of the job's environment before all others.
+fn activate_environment(vars: &mut BTreeMap<String, String>) {
+    let rest = vars.remove("PATH").unwrap_or_default();
     vars.insert("PATH".into(), format!("{ENVIRONMENT_PATH}/bin:{rest}"));
     vars.insert("GO_ENVIRONMENT".into(), ENVIRONMENT_PATH.into());
 }

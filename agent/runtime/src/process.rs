@@ -16,7 +16,6 @@ use agent_core::cpu_set::CpuSet;
 use agent_core::runtime_error::RuntimeError;
 use model::jobs::assignment::Assignment;
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
-use model::jobs::spec::Compat;
 use model::nodes::RuntimeKind;
 use model::store::BoxFuture;
 
@@ -85,12 +84,12 @@ impl ProcessRuntime {
             return Ok(paths);
         }
         let (config, dir) = (self.config.clone(), attempt_dir.clone());
-        let (shims, compat) = (self.sandboxes.shims.clone(), assignment.spec.compat);
+        let (shims, owner) = (self.sandboxes.shims.clone(), assignment.owner.clone());
         let paths = blocking("create", move || {
-            if compat == Some(Compat::Slurm) {
-                shims.create_mount_source(&config.shims.join(mounts::COMMANDS_DIR))?;
-            }
-            HostPaths::resolve(&config, &dir).map_err(|error| io_error(&dir.work(), error))
+            let commands = shims.user_dir(&owner);
+            shims.create_mount_source(&commands, Some(&owner))?;
+            HostPaths::resolve(&config, &dir, commands)
+                .map_err(|error| io_error(&dir.work(), error))
         })
         .await?;
         Ok(last().insert(Arc::new(paths)).clone())

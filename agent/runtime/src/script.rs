@@ -35,6 +35,18 @@ pub(crate) async fn write_files(
     let files = [
         (SCRIPT, script, 0o755, Some(ids)),
         (gang::HOST_FILE, host_file, 0o444, None),
+        (
+            gang::OPEN_MPI_HOSTS,
+            gang::mpi_hosts(assignment, " slots="),
+            0o444,
+            None,
+        ),
+        (
+            gang::MPICH_HOSTS,
+            gang::mpi_hosts(assignment, ":"),
+            0o444,
+            None,
+        ),
     ];
     let is_first_step = assignment.spec.main_step() == 0;
     let attempt_dir = attempt_dir.clone();

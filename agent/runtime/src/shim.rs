@@ -2,6 +2,8 @@
 //!
 //! All runtimes use it. They differ only in how they start a shim and pass it a connection.
 
+mod client;
+pub mod commands;
 mod connection;
 pub(crate) mod container;
 
@@ -63,6 +65,8 @@ struct ShimsDir {
     launched: Mutex<BTreeSet<AttemptRef>>,
     /// Makes new status files durable.
     syncs: crate::group_sync::GroupSync,
+    /// The files of `goctl`, once they are installed.
+    client: Mutex<Option<Vec<PathBuf>>>,
 }
 
 /// The shim of one attempt, which may not exist yet.
@@ -97,6 +101,7 @@ impl Shims {
                 lease,
                 launched: Mutex::default(),
                 syncs: Default::default(),
+                client: Mutex::default(),
             })
         };
         let dir = open().map_err(|error| io_error(path, error))?;

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use rustix::process::{Pid, WaitOptions, WaitStatus, wait};
+use rustix::process::{Pid, WaitOptions, wait};
 use rustix::time::{ClockId, clock_gettime};
 use shim::deadline::{Deadlines, NEVER, read_lease};
 use shim::launch::{Launch, LaunchFiles};
@@ -20,6 +20,7 @@ use shim::status::{self, Exit, Record, StopReason};
 
 use crate::attempt_timer::{Action, AttemptTimer, Limits, Next};
 use crate::output::{self, Output};
+use crate::processes::process_exit;
 use crate::redirect::Redirection;
 use crate::sessions::Sessions;
 use crate::slot::Slot;
@@ -307,16 +308,6 @@ impl Attempt {
             shim_cpu_micros: cpu_micros().saturating_sub(setup_micros),
         };
         (exit, self.sessions)
-    }
-}
-
-pub(crate) fn process_exit(status: WaitStatus) -> ProcessExit {
-    let byte = |number| u8::try_from(number).unwrap_or(u8::MAX);
-    let signal = status.terminating_signal();
-    let code = status.exit_status().or(signal.map(|signal| 128 + signal));
-    ProcessExit {
-        code: code.map_or(FAILED, byte),
-        signal: signal.map(byte),
     }
 }
 

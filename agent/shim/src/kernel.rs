@@ -302,3 +302,27 @@ pub(crate) fn kill_job() {
         kill(-1, libc::SIGKILL);
     }
 }
+
+/// Locks one byte of a file until this process exits. Fails if another process has locked it.
+pub(crate) fn lock_byte(file: &File, offset: u64) -> io::Result<()> {
+    byte_lock(file, libc::F_SETLK, offset).map(drop)
+}
+
+/// The other process that has locked one byte of a file.
+pub(crate) fn byte_owner(file: &File, offset: u64) -> io::Result<Option<i32>> {
+    let lock = byte_lock(file, libc::F_GETLK, offset)?;
+    Ok((i32::from(lock.l_type) != libc::F_UNLCK).then_some(lock.l_pid))
+}
+
+fn byte_lock(file: &File, command: libc::c_int, offset: u64) -> io::Result<libc::flock> {
+    let mut lock = libc::flock {
+        l_type: libc::F_WRLCK.try_into().map_err(io::Error::other)?,
+        l_whence: 0,
+        l_start: offset.cast_signed(),
+        l_len: 1,
+        l_pid: 0,
+    };
+    // SAFETY: both commands take this structure, which outlives the call.
+    check(unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut lock) })?;
+    Ok(lock)
+}

@@ -11,6 +11,7 @@ pub mod message;
 pub mod request;
 pub mod sandbox;
 pub mod status;
+pub mod step;
 
 /// Precedes a [`launch::Launch`] message, and never changes. Running shims outlive an upgrade of
 /// `goagent`, so messages and records grow as [`versioned`] describes.
@@ -19,13 +20,53 @@ pub const VERSION: u32 = 1;
 /// File name of the executable.
 pub const EXECUTABLE: &str = "goshim";
 /// Names of the links to the executable that run the commands of Slurm inside a job.
-pub const SLURM_COMMANDS: [&str; 3] = ["srun", "scontrol", "scancel"];
+pub const SLURM_COMMANDS: [&str; 10] = [
+    "sacct", "sacctmgr", "salloc", "sbatch", "scancel", "scontrol", "sinfo", "squeue", "srun",
+    "sshare",
+];
+/// Name of the link that `mpirun` uses in place of `ssh`.
+pub const REMOTE_SHELL: &str = "gorsh";
+/// The directory beside the executable with the links that every job has on its `PATH`.
+pub const BIN_DIR: &str = "bin";
+/// Name of the link in [`BIN_DIR`] that runs the client, and of that program in [`CLIENT_DIR`].
+pub const CLIENT: &str = "goctl";
+/// The directory beside the executable with the client, its libraries and their [`LOADER`].
+pub const CLIENT_DIR: &str = "lib";
+/// File name of the dynamic loader of the host.
+pub const LOADER: &str = "ld.so";
+/// File name of the socket, beside the executable, that leads to the REST API.
+pub const API_SOCKET: &str = "api.sock";
+/// File name of the socket that leads to the other ranks of a gang: see [`step`].
+pub const STEPS_SOCKET: &str = "steps.sock";
+/// The variable with its path, in jobs that can use it.
+pub const STEPS_VARIABLE: &str = "GO_STEPS_SOCKET";
+/// The variable that is set if the ranks have no network in common.
+pub const NO_NETWORK_VARIABLE: &str = "GO_RANKS_ISOLATED";
 /// File name of the `BASH_ENV` of a Slurm job, beside the [`SLURM_COMMANDS`].
 pub const SLURM_BASH_ENV: &str = "slurm.bash";
 /// Its content. A login shell, as in `#!/bin/bash -l`, reads it after a profile that may have
-/// replaced `PATH`. It ends with the job's own `BASH_ENV`.
+/// replaced `PATH`. It defines `module` and `conda` if they are installed and were not exported,
+/// and ends with the job's own `BASH_ENV`.
 pub const SLURM_BASH_ENV_TEXT: &str = r#"
 [[ :$PATH: == *:"${BASH_SOURCE%/*}":* ]] || PATH=${BASH_SOURCE%/*}:$PATH
+if ! declare -F module >/dev/null; then
+    for _go_file in /etc/profile.d/{lmod,z00_lmod,modules}.sh "${MODULESHOME-}"/init/bash; do
+        [[ ! -r $_go_file ]] || { _go_modules=$_go_file; break; }
+    done
+    unset _go_file
+    [[ -z ${_go_modules-} ]] || module() {
+        unset -f module
+        local options=${-//[^eu]/}
+        set +eu
+        # Lmod's profile does nothing in a job of Slurm.
+        SLURM_NODELIST= . "$_go_modules"
+        [[ -z $options ]] || set "-$options"
+        module "$@"
+    }
+fi
+if [[ -n ${CONDA_EXE-} && -r ${CONDA_EXE%/*/*}/etc/profile.d/conda.sh ]]; then
+    conda() { unset -f conda; . "${CONDA_EXE%/*/*}/etc/profile.d/conda.sh"; conda "$@"; }
+fi
 [[ ! -r ${GO_BASH_ENV-} ]] || . "$GO_BASH_ENV"
 "#;
 /// File name of the socket, beside the executable, from which a shim in a container receives its
@@ -40,3 +81,7 @@ pub const MODE_PAUSE: &str = "pause";
 pub const MODE_SERVER: &str = "server";
 /// Argument of `goshim`: print the seccomp filters of the process whose id follows.
 pub const MODE_SECCOMP: &str = "seccomp";
+/// Argument of `goshim`: connect the standard streams to the part of a step on this node.
+pub const MODE_STEP: &str = "step";
+/// Argument of `goshim`: be the program of a rank that only waits for steps.
+pub const MODE_WAIT: &str = "wait";

@@ -6,6 +6,7 @@
 
 mod attempt;
 mod attempt_timer;
+mod commands;
 mod context;
 mod exec_error;
 mod fork_server;
@@ -14,6 +15,7 @@ mod kernel;
 mod mounts;
 mod network;
 mod output;
+mod processes;
 mod redirect;
 mod seccomp;
 mod sessions;
@@ -21,6 +23,8 @@ mod sftp;
 mod slot;
 mod slurm;
 mod spawn;
+mod steps;
+mod variables;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -39,16 +43,16 @@ const CONNECT_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
-    let called_as = args.first().and_then(|path| Path::new(path).file_name());
-    let is_called = |command: &&str| called_as == Some(command.as_ref());
-    if let Some(command) = shim::SLURM_COMMANDS.into_iter().find(is_called) {
-        return ExitCode::from(slurm::run(command, &args[1..]));
+    if let Some(code) = commands::run(&args) {
+        return ExitCode::from(code);
     }
     let args: Vec<&str> = args.iter().map_while(|arg| arg.to_str()).collect();
     let result = match args[..] {
         // Further arguments only show the job's command in `docker ps`.
         [program, shim::MODE_INIT, ..] => run_in_container(Path::new(program)),
         [_, shim::MODE_PAUSE] => pause(),
+        [_, shim::MODE_STEP] => steps::relay::run(),
+        [_, shim::MODE_WAIT] => steps::wait(),
         [_, shim::MODE_SERVER, state_dir] => fork_server::run(Path::new(state_dir)),
         [_, shim::MODE_SECCOMP, pid] => seccomp::print_filters(pid),
         _ => Err(io::Error::other("this program is started by goagent")),

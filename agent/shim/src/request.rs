@@ -54,6 +54,9 @@ pub enum Program {
     CommandLine(String),
     /// The shim's SFTP server, on standard input and output.
     Sftp,
+    /// The part of a step of `srun` or `mpirun` that runs on this node.
+    #[serde(with = "versioned::UnitVariantSince::<2>")]
+    Step,
 }
 
 /// The size of a terminal, in characters.

@@ -1,18 +1,21 @@
-//! The commands of Slurm that batch scripts call inside their job: `srun`, `scontrol` and
-//! `scancel`. They are links to `goshim`, run as the job's user, and know only this job.
+//! What of Slurm works within one job: its signals, `srun`, and parts of `scontrol` and `scancel`.
 
+mod layout;
 mod options;
-mod srun;
-mod step_cpus;
+mod pattern;
+mod slots;
+pub(crate) mod srun;
+mod step;
 
-use std::ffi::OsString;
-use std::fs;
 use std::io::{self, Write};
 
 use rustix::process::Pid;
 use shim::launch::{Launch, SlurmJob};
 
 use crate::kernel;
+use crate::processes::{is_named, process_ids, processes};
+use crate::steps;
+use crate::variables::variable;
 
 /// The search path if the job has none, as in Docker.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -28,20 +31,6 @@ const SIGNALS: [(&str, i32); 10] = [
     ("TERM", libc::SIGTERM),
     ("CONT", libc::SIGCONT),
 ];
-
-/// Runs one of [`shim::SLURM_COMMANDS`], and returns its exit code.
-pub(crate) fn run(command: &str, args: &[OsString]) -> u8 {
-    let words: Vec<&str> = args.iter().map(|it| it.to_str().unwrap_or("")).collect();
-    let result = match command {
-        "srun" => srun::run(args),
-        "scontrol" => scontrol(&words).map(|()| 0),
-        _ => scancel(&words).map(|()| 0),
-    };
-    result.unwrap_or_else(|error| {
-        let _ = writeln!(io::stderr(), "{command}: error: {error}");
-        1
-    })
-}
 
 /// Puts the commands first on the `PATH` of a Slurm job.
 pub(crate) fn add_commands(launch: &mut Launch) {
@@ -70,6 +59,9 @@ pub(crate) fn signal_job(job: &SlurmJob, script: Pid, signal: i32) {
         for pid in process_ids().filter(|pid| *pid != 1 && !is_running_step(*pid)) {
             kernel::kill(pid, signal);
         }
+        if job.step_signal == Some(signal) {
+            signal_steps(steps::TERMINATE_OTHER_NODES);
+        }
     } else if job.step_signal == Some(signal) {
         signal_steps(signal);
     } else {
@@ -84,51 +76,67 @@ fn signal_steps(signal: i32) {
     }
 }
 
-/// Does not read `stat`, which waits while the process is in `execve`: the shim must not block.
 fn is_running_step(pid: i32) -> bool {
-    let name = fs::read(format!("/proc/{pid}/comm")).unwrap_or_default();
-    name.strip_suffix(b"\n") == Some(srun::NAME_RUNNING.to_bytes())
+    is_named(pid, srun::NAME_RUNNING)
 }
 
-fn scontrol(args: &[&str]) -> io::Result<()> {
+/// Returns `None` if it needs the cluster.
+pub(crate) fn scontrol(args: &[&str]) -> Option<io::Result<()>> {
     let nodes = match args {
-        ["show", "hostname" | "hostnames"] => variable("SLURM_JOB_NODELIST").unwrap_or_default(),
+        ["show", "hostname" | "hostnames"] => variable("SLURM_JOB_NODELIST")?,
         ["show", "hostname" | "hostnames", nodes] if !nodes.contains('[') => (*nodes).into(),
-        _ => return Err(only_in_job("scontrol show hostnames $SLURM_JOB_NODELIST")),
+        _ => return None,
     };
-    writeln!(io::stdout(), "{}", nodes.replace(',', "\n"))
+    Some(writeln!(io::stdout(), "{}", nodes.replace(',', "\n")))
 }
 
-fn scancel(args: &[&str]) -> io::Result<()> {
-    let unsupported = || only_in_job("scancel --signal SIGNAL [--batch|--full] $SLURM_JOB_ID");
-    let (mut name, mut to_steps, mut to_script) = (None, true, false);
+/// Signals this job or one of its steps. Returns `None` for all else, which needs the cluster.
+pub(crate) fn scancel(args: &[&str]) -> Option<io::Result<()>> {
+    let (mut name, mut step) = (None, None);
+    let (mut to_steps, mut to_script) = (true, false);
+    let job = variable("SLURM_JOB_ID")?;
+    // The script and its `srun` run on the first node.
+    if variable(shim::STEPS_VARIABLE).is_some()
+        && variable("GO_RANK")? != "0"
+        && args.iter().any(|arg| arg.split('.').next() == Some(&job))
+    {
+        return None;
+    }
     let mut args = args.iter().copied();
     while let Some(arg) = args.next() {
-        match arg {
-            "-s" | "--signal" => name = args.next(),
-            "-b" | "--batch" => (to_steps, to_script) = (false, true),
-            "-f" | "--full" => to_script = true,
-            _ if variable("SLURM_JOB_ID").as_deref() == Some(arg) => {}
-            _ => name = Some(arg.strip_prefix("--signal=").ok_or_else(unsupported)?),
+        match (arg, arg.split_once('.')) {
+            ("-s" | "--signal", _) => name = args.next(),
+            ("-b" | "--batch", _) => (to_steps, to_script) = (false, true),
+            ("-f" | "--full", _) => to_script = true,
+            (_, Some((id, number))) if id == job && step.is_none() => {
+                step = Some(number.parse().ok()?)
+            }
+            _ if arg == job => {}
+            _ => name = Some(arg.strip_prefix("--signal=")?),
         }
     }
-    let signal = signal_number(name.ok_or_else(unsupported)?)?;
-    if to_steps {
-        signal_steps(signal);
-    }
+    let signal = signal_number(name.or(step.map(|_| "KILL"))?);
+    Some(signal.and_then(|signal| {
+        if let Some(step) = step {
+            kernel::kill(slots::process_of_step(step)?, signal);
+        } else if to_steps {
+            signal_steps(signal);
+        }
+        if let Some(script) = script().filter(|_| to_script) {
+            kernel::kill(script, signal);
+        }
+        Ok(())
+    }))
+}
+
+fn script() -> Option<i32> {
     // The shim starts the batch script before any session, each in a session of its own.
     let started = processes().filter(|it| it.parent == 1 && it.session == it.pid);
     // Before it, the shim may start a copy of itself, which writes the output files.
-    let started = started.filter(|it| !it.name.starts_with(shim::EXECUTABLE));
-    if let Some(script) = started.map(|it| it.pid).min().filter(|_| to_script) {
-        kernel::kill(script, signal);
-    }
-    Ok(())
-}
-
-fn only_in_job(command: &str) -> io::Error {
-    let remedy = "run other commands outside of the job";
-    io::Error::other(format!("only `{command}` works inside a job: {remedy}"))
+    started
+        .filter(|it| !it.name.starts_with(shim::EXECUTABLE))
+        .map(|it| it.pid)
+        .min()
 }
 
 fn signal_number(text: &str) -> io::Result<i32> {
@@ -142,61 +150,9 @@ fn signal_number(text: &str) -> io::Result<i32> {
     })
 }
 
-fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok()
-}
-
-/// A process of the job.
-#[derive(PartialEq, Eq, Debug)]
-struct Process {
-    pid: i32,
-    name: String,
-    parent: i32,
-    session: i32,
-}
-
-/// Lists all before it returns: what a signal handler starts must not get the signal too.
-fn process_ids() -> impl Iterator<Item = i32> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    ids.collect::<Vec<_>>().into_iter()
-}
-
-fn processes() -> impl Iterator<Item = Process> {
-    process_ids().filter_map(|pid| {
-        let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
-        // The kernel cuts a long name, also within a character.
-        parse_stat(&String::from_utf8_lossy(&stat))
-    })
-}
-
-/// Parses `/proc/PID/stat`. The name may contain spaces and parentheses.
-fn parse_stat(stat: &str) -> Option<Process> {
-    let (pid, rest) = stat.split_once(" (")?;
-    let (name, rest) = rest.rsplit_once(") ")?;
-    let field = |index| rest.split(' ').nth(index)?.parse().ok();
-    Some(Process {
-        pid: pid.parse().ok()?,
-        name: name.into(),
-        parent: field(1)?,
-        session: field(3)?,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn name_of_a_process_cannot_change_other_fields() {
-        let expected = Process {
-            pid: 7,
-            name: "a) S 1 1 (b".into(),
-            parent: 5,
-            session: 3,
-        };
-        assert_eq!(parse_stat("7 (a) S 1 1 (b) R 5 4 3 0 -1"), Some(expected));
-    }
 
     #[test]
     fn signals_have_names_and_numbers() {

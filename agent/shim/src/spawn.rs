@@ -74,7 +74,7 @@ impl Spawner {
         // In a sandbox, the shim's own variables are those of `goagent` or systemd.
         let inherited = std::env::vars_os().filter(|_| isolation.is_none());
         Ok(Spawner {
-            env: inherited.chain(added).collect(),
+            env: crate::variables::with_exported(inherited.chain(added)).collect(),
             isolation,
             image,
         })
@@ -255,6 +255,18 @@ impl Spawner {
                 if exec.program == Program::Sftp {
                     return sftp::serve().map(|()| (0, String::new()));
                 }
+                if exec.program == Program::Step {
+                    let socket = self
+                        .env
+                        .get(OsStr::new(shim::STEPS_VARIABLE))
+                        .ok_or(io::ErrorKind::Unsupported)?;
+                    let program = Path::new(socket).with_file_name(shim::EXECUTABLE);
+                    return Err(Command::new(program)
+                        .arg(shim::MODE_STEP)
+                        .env_clear()
+                        .envs(&self.env)
+                        .exec());
+                }
                 let mut env = self.env.clone();
                 let added = exec.env.into_iter();
                 env.extend(added.map(|(name, value)| (name.into(), value.into())));
@@ -312,7 +324,7 @@ fn execute(entrypoint: &[String], program: &Program, env: &Environment) -> (u8, 
     let argv: Option<Vec<OsString>> = match program {
         Program::Argv(argv) => Some(argv.iter().map(OsString::from).collect()),
         Program::CommandLine(line) => shell_with(&["-c", line]),
-        Program::Shell | Program::Sftp => shell_with(&[]),
+        Program::Shell | Program::Sftp | Program::Step => shell_with(&[]),
     };
     let entrypoint = entrypoint.iter().map(OsString::from);
     let environment = env.get(OsStr::new("GO_ENVIRONMENT"));

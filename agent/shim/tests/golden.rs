@@ -16,6 +16,7 @@ use shim::message;
 use shim::request::{Exec, ProcessExit, Program, Request, Response, WindowSize};
 use shim::sandbox::{Mount, MountSource, Namespaces, Rlimit, Sandbox};
 use shim::status::{self, Exit, Record, StopReason};
+use shim::step::{Channel, Frame, Hello, Input, Message, NodeStep, Task};
 
 const EXIT: ProcessExit = ProcessExit {
     code: 137,
@@ -195,4 +196,62 @@ fn launch() -> Launch {
             step_signal: Some(10),
         }),
     }
+}
+
+/// During an upgrade, the nodes of a step can have different releases.
+#[test]
+fn steps_match_the_golden_file() {
+    let mut samples = Samples::default();
+    samples.put(
+        "hello",
+        &Hello {
+            id: 300,
+            is_new: true,
+        },
+        &framed(),
+    );
+    let frames = [
+        Frame::Unavailable("later".into()),
+        Frame::Refused("no".into()),
+        Frame::Ack(3),
+        Frame::Message(4, Message::Done),
+    ];
+    samples.put_all(
+        variants!(Frame: Unavailable, Refused, Ack, Message),
+        &frames,
+        &framed(),
+    );
+    let task = |input| Task {
+        rank: 2,
+        env: vec![("A".into(), "1".into())],
+        input,
+        inherits_output: true,
+        gpus: vec![1],
+    };
+    let step = NodeStep {
+        argv: vec!["true".into()],
+        env: vec![("B".into(), "2".into())],
+        dir: "/data".into(),
+        has_pmi: true,
+        tasks: [Input::Forwarded, Input::Inherited, Input::File("in".into())]
+            .map(task)
+            .into(),
+    };
+    let messages = [
+        Message::Start(step.into()),
+        Message::Signal(15),
+        Message::Input(vec![1]),
+        Message::WantsInput,
+        Message::Data(2, Channel::Stderr, vec![1]),
+        Message::Exited(2, EXIT),
+        Message::Done,
+    ];
+    let names = variants!(Message: Start, Signal, Input, WantsInput, Data, Exited, Done);
+    samples.put_all(names, &messages, &framed());
+    samples.put_all(
+        variants!(Channel: Stdout, Stderr, Pmi),
+        &[Channel::Stdout, Channel::Stderr, Channel::Pmi],
+        &framed(),
+    );
+    check(&samples, "steps");
 }

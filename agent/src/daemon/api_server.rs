@@ -55,6 +55,7 @@ pub(super) fn serve(
     node: &NodeConfig,
     certificate: Arc<HttpsCertificate>,
     backend: ApiBackend,
+    jobs: tokio::sync::mpsc::Receiver<api::JobConnection>,
     mut stop: watch::Receiver<bool>,
 ) -> Result<impl Future<Output = ()> + Send + use<>, AgentError> {
     let listener = listen(node.api_listen, "node.api_listen")?;
@@ -73,7 +74,15 @@ pub(super) fn serve(
     Ok(async move {
         // Dropped when the server has stopped, which the sender's `closed()` waits for.
         let _stopped = stopped;
-        let api = api::serve(listener, ssh, tls, Arc::new(backend), web::router, shutdown);
+        let api = api::serve(
+            listener,
+            ssh,
+            jobs,
+            tls,
+            Arc::new(backend),
+            web::router,
+            shutdown,
+        );
         match runtime.handle.spawn(api).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::error!(%error, "REST API server failed"),

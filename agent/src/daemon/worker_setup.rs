@@ -62,6 +62,10 @@ pub(super) async fn start(
         false => storage.with_shared(None).with_min_free(0),
     };
     let mut options = options(config, dir, storage, secrets_client.clone(), blobs)?;
+    options.calls = Some(worker::CallClient::new(
+        endpoint.clone(),
+        secrets_client.clone(),
+    ));
     if runtime.shims().is_some()
         && let Some(topology) = crate::topology::read(&config.runtime.cpuset, &info).await
     {
@@ -164,6 +168,7 @@ fn options(
         volumes,
         cores: None,
         scratch: scratch(config, dir),
+        calls: None,
     })
 }
 

@@ -7,7 +7,6 @@ mod data_connection;
 mod files;
 mod free_space;
 mod job_session;
-mod limit;
 mod requests;
 mod samples;
 mod session;

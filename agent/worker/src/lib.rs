@@ -3,6 +3,7 @@
 //! [`HeadClient`] keeps a session with every head and passes commands to the [`Runner`], which runs
 //! attempts with a [`runtime::Runtime`] and persists their progress in the [`StateDb`].
 
+mod calls;
 mod cores;
 mod files;
 mod head_client;
@@ -18,6 +19,7 @@ mod uploads;
 mod usage;
 mod volumes;
 
+pub use calls::CallClient;
 pub use cores::Cores;
 pub use files::attempt_dirs::AttemptDirs;
 pub use files::disk_limit::{DiskLimitExcess, wait_disk_limit};

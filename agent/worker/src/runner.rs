@@ -4,6 +4,7 @@
 //! The outbox keeps the latest status update of every attempt until the leader has committed it.
 
 mod attempt;
+mod job_sockets;
 mod prestart;
 mod reconcile;
 mod shared;
@@ -92,6 +93,7 @@ impl Runner {
             usage: UsageTable::new(),
             table: Mutex::new(table),
             shim_lease: Mutex::default(),
+            job_sockets: Mutex::default(),
             outbox: watch::Sender::new(0),
             failed,
         });
@@ -460,6 +462,7 @@ impl Runner {
 impl Shared {
     /// Spawns the task of an attempt. It ends when the attempt is removed.
     fn run(self: Arc<Self>, handle: AttemptHandle, array_files: Option<Arc<ArrayFiles>>) {
+        job_sockets::listen(&self, &handle.assignment.owner);
         // The future has some KiB: boxed, so that it is moved only once.
         tokio::spawn(Box::pin(
             attempt::AttemptRunner::new(self, handle, array_files).run(),

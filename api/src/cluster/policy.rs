@@ -122,6 +122,7 @@ impl Caller {
         let state = self.service.state();
         let current = &state.policy().jobs;
         self.keep_unknown_limits(&mut new.user_quota, &current.user_quota);
+        new.deny_job_api |= self.revision < 2 && current.deny_job_api;
         if self.revision < 2 && new.slurm_qos.is_empty() {
             new.slurm_qos.clone_from(&current.slurm_qos);
         }
@@ -244,6 +245,7 @@ fn job_policy_to_api(job_policy: &JobPolicy, revision: u32) -> api::JobPolicy {
         slurm_image: job_policy.slurm_image.clone(),
         slurm_network: job_policy.slurm_network,
         slurm_volumes: job_policy.slurm_volumes.clone(),
+        deny_job_api: job_policy.deny_job_api && revision >= 2,
         slurm_qos: if revision >= 2 {
             job_policy.slurm_qos.clone()
         } else {
@@ -289,6 +291,7 @@ fn job_policy_from_api(request: api::JobPolicy) -> Result<JobPolicy, Error> {
         slurm_image: request.slurm_image,
         slurm_network: request.slurm_network,
         slurm_volumes: request.slurm_volumes,
+        deny_job_api: request.deny_job_api,
         slurm_qos: request.slurm_qos,
     })
 }

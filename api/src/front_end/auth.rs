@@ -7,6 +7,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine};
 
+use crate::job_server::JobPeer;
 use crate::peer;
 use crate::service::Service;
 use crate::service::caller::Caller;
@@ -19,8 +20,16 @@ pub(crate) async fn bearer(
     request: Request,
     next: Next,
 ) -> Result<Response, Error> {
-    let token = bearer_token(request.headers())?.to_owned();
-    authenticate(&service, &token, request, next).await
+    let info = peer::request_info(request.method(), request.uri(), request.extensions());
+    let caller = match request.extensions().get::<JobPeer>() {
+        Some(job) => service.job_caller(job.attempt, info).await?,
+        None => {
+            service
+                .authenticate(bearer_token(request.headers())?, info)
+                .await?
+        }
+    };
+    Ok(run_as(caller, request, next).await)
 }
 
 /// Like [`bearer`], but the token may also be the password of Basic authentication.
@@ -33,17 +42,11 @@ pub(super) async fn bearer_or_basic(
         Some(password) => password,
         None => bearer_token(request.headers())?.to_owned(),
     };
-    authenticate(&service, &token, request, next).await
+    let info = peer::request_info(request.method(), request.uri(), request.extensions());
+    Ok(run_as(service.authenticate(&token, info).await?, request, next).await)
 }
 
-async fn authenticate(
-    service: &Service,
-    token: &str,
-    mut request: Request,
-    next: Next,
-) -> Result<Response, Error> {
-    let info = peer::request_info(request.method(), request.uri(), request.extensions());
-    let mut caller = service.authenticate(token, info).await?;
+async fn run_as(mut caller: Caller, mut request: Request, next: Next) -> Response {
     let revision = request.headers().get(api_types::header::REVISION);
     caller.revision = revision
         .and_then(|value| value.to_str().ok()?.parse().ok())
@@ -51,14 +54,14 @@ async fn authenticate(
     request.extensions_mut().insert(caller.clone());
     let mut response = next.run(request).await;
     response.extensions_mut().insert(caller);
-    Ok(response)
+    response
 }
 
 impl<S: Sync> FromRequestParts<S> for Caller {
     type Rejection = Error;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Error> {
-        // Set by `authenticate`. Routes without that middleware have no caller.
+        // Set by `run_as`. Routes without that middleware have no caller.
         let caller = parts.extensions.get::<Caller>().cloned();
         caller.ok_or_else(|| Error::unauthenticated("the bearer token is missing"))
     }

@@ -159,7 +159,11 @@ impl Drop for PendingEvent {
 fn event_kind(caller: &Caller, request: String, outcome: Outcome) -> Kind {
     Kind {
         user: caller.name().0.clone(),
-        token: caller.token_id().into(),
+        token: if let model::Credential::Attempt(own) = caller.credential {
+            format!("job {}", own.attempt)
+        } else {
+            caller.token_id().into()
+        },
         source_ip: caller.request.source_ip.to_string(),
         request,
         outcome,

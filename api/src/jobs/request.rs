@@ -372,6 +372,7 @@ pub(crate) fn spec_to_api(spec: &JobSpec) -> JobRequest {
         stdout: execution.paths.stdout,
         stderr: execution.paths.stderr,
         append_output: execution.append_output,
+        no_api: execution.no_api,
         mounts: execution.mounts.into_iter().map(mount).collect(),
         init_steps: execution.init_steps.into_iter().map(step_to_api).collect(),
         notify: notify.map(|notify| notify.events.iter().copied().collect()),
@@ -391,6 +392,7 @@ fn placement_to_api(placement: &PlacementSpec) -> JobRequest {
         exclusive: placement.exclusive,
         placement: placement.strategy,
         nodes: placement.nodes,
+        first_node_only: placement.first_node_only,
         only_nodes: placement.only_nodes.iter().cloned().collect(),
         excluded_nodes: placement.excluded_nodes.iter().cloned().collect(),
         resources: placement
@@ -597,6 +599,7 @@ fn placement_from_api(request: &JobRequest) -> Result<Option<Arc<PlacementSpec>>
         strategy: request.placement,
         // Scripts for Slurm request one node by habit, also for arrays.
         nodes: request.nodes.filter(|nodes| *nodes != 1),
+        first_node_only: request.program_task().is_some(),
         only_nodes: request.only_nodes.iter().cloned().collect(),
         excluded_nodes: request.excluded_nodes.iter().cloned().collect(),
         resources: named_resources(request)?,
@@ -638,6 +641,7 @@ fn take_execution(request: &mut JobRequest) -> Option<Arc<Execution>> {
             stderr: request.stderr.take(),
         },
         append_output: request.append_output,
+        no_api: request.no_api,
         mounts: mounts
             .map(|step::WorkMount { path, target }| WorkMount { path, target })
             .collect(),

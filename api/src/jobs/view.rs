@@ -72,7 +72,14 @@ pub(crate) fn from_active(
         converted.reason = reason.map(|reason| reason.to_string()).or(unknown);
     }
     if let (None, Some(spec), Some(array)) = (index, &job.spec.array, &job.array) {
-        return with_array(converted, spec, array, Some((state, job)), view);
+        return with_array(
+            converted,
+            spec,
+            job.spec.placement().nodes.is_some(),
+            array,
+            Some((state, job)),
+            view,
+        );
     }
     let Some(task) = job.tasks.get(&index.unwrap_or(0)) else {
         return converted;
@@ -119,7 +126,14 @@ pub(crate) fn from_finished(job: &FinishedJob, index: Option<u32>, view: View) -
         ..from_spec(id, &job.owner.0, job.submitted_at, &job.spec, view)
     };
     match (index, &job.spec.array, &job.array) {
-        (None, Some(spec), Some(array)) => with_array(converted, spec, array, None, view),
+        (None, Some(spec), Some(array)) => with_array(
+            converted,
+            spec,
+            job.spec.placement().nodes.is_some(),
+            array,
+            None,
+            view,
+        ),
         _ => with_attempts(converted, &job.spec, job.id.task(), &job.attempts),
     }
 }
@@ -193,6 +207,7 @@ fn with_attempts(
 fn with_array(
     job: api::Job,
     spec: &ArraySpec,
+    is_gang: bool,
     array: &Array,
     active: Option<(&State, &Job)>,
     view: View,
@@ -232,6 +247,7 @@ fn with_array(
                 }
                 View::Minimal | View::Basic => Vec::new(),
             },
+            is_gang,
         }),
         started_at: array.started_at.map(time),
         exit_code,

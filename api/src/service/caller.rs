@@ -67,12 +67,12 @@ impl Caller {
         &self.user.name
     }
 
-    /// Public ID of the token, or fingerprint of the SSH key. Empty for a password.
+    /// Public ID of the token, or fingerprint of the SSH key. Empty for the others.
     pub(crate) fn token_id(&self) -> &str {
         match &self.credential {
             Credential::Token(id) => &id.0,
             Credential::SshKey(fingerprint) => fingerprint,
-            Credential::Password => "",
+            Credential::Password | Credential::Attempt(_) => "",
         }
     }
 
@@ -275,6 +275,7 @@ impl Caller {
             Credential::Token(id) => state.token(id).is_some(),
             Credential::SshKey(fingerprint) => state.ssh_key(self.name(), fingerprint).is_some(),
             Credential::Password => true,
+            Credential::Attempt(attempt) => state.calling_job(*attempt).is_some(),
         };
         let user = state.user(&self.user.name.0);
         has_credential

@@ -46,7 +46,16 @@ impl TestServer {
         let (tls, host) = (server_config(), head.backend.clone());
         let serving = tokio::spawn(async move {
             let shutdown = async { stopped.await.unwrap_or(()) };
-            api::serve(listener, None, tls, host, like_web_ui, shutdown).await
+            api::serve(
+                listener,
+                None,
+                tokio::sync::mpsc::channel(1).1,
+                tls,
+                host,
+                like_web_ui,
+                shutdown,
+            )
+            .await
         });
         TestServer {
             head,

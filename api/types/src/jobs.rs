@@ -219,6 +219,9 @@ pub struct ArrayStatus {
     /// The nodes on which a gang last started, by index of the task. Absent in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<String>,
+    /// True if the tasks are those of a gang, one on each node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_gang: bool,
 }
 
 /// The tasks of an array that are in one state.

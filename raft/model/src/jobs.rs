@@ -133,6 +133,15 @@ impl Job {
         self.spec.placement().nodes.is_some()
     }
 
+    /// How the program of a gang has ended, if only its first task runs it.
+    pub(crate) fn outcome_of_first_task(&self) -> Option<attempt::Outcome> {
+        let has_ended = self.spec.placement().first_node_only && !self.is_unfinished(0);
+        self.array
+            .as_ref()
+            .filter(|_| has_ended)
+            .map(|array| array.outcome_of(0))
+    }
+
     /// True if it is a gang with a finished task, which therefore cannot start again.
     pub fn is_incomplete_gang(&self) -> bool {
         let gang = self.array.as_ref().zip(self.spec.placement().nodes);

@@ -146,6 +146,11 @@ fn assignment(
     placed: AttemptRef,
     chain: Option<AttemptRef>,
 ) -> Assignment {
+    let spec = if spec.only_waits(placed.attempt.task.index) {
+        Arc::new(spec.for_waiting_task())
+    } else {
+        spec
+    };
     let owner = state.user(&job.owner.0);
     let mounts = job.spec.volumes.iter().filter_map(|mount| {
         let volume = state.volume(&mount.name)?;

@@ -18,10 +18,12 @@
 //! | other [`StreamRequest`]s | data | the head that accepted the connection |
 //! | [`ImageRequest`] | images | the node that connected |
 //! | [`UploadRequest`] | uploads | the node that connected |
+//! | [`CallRequest`] | calls | the node that connected |
 //! | Raft messages (crate `raft`) | Raft | a head |
 
 use quinn::Side;
 
+use crate::message::CallRequest;
 use crate::message::{
     ImageRequest, JoinRequest, RenewRequest, StreamRequest, ToHead, ToWorker, UploadRequest,
 };
@@ -47,10 +49,13 @@ impl PeerRole {
             | (Protocol::Worker | Protocol::Data | Protocol::Join, Side::Client) => PeerRole::Head,
             (Protocol::Worker | Protocol::Data, Side::Server) => PeerRole::Worker,
             (Protocol::Join | Protocol::Renew, Side::Server) => PeerRole::Unauthenticated,
-            (Protocol::Images | Protocol::Renew | Protocol::Uploads, Side::Client) => {
-                PeerRole::Head
+            (
+                Protocol::Images | Protocol::Renew | Protocol::Uploads | Protocol::Calls,
+                Side::Client,
+            ) => PeerRole::Head,
+            (Protocol::Images | Protocol::Uploads | Protocol::Calls, Side::Server) => {
+                PeerRole::Worker
             }
-            (Protocol::Images | Protocol::Uploads, Side::Server) => PeerRole::Worker,
         }
     }
 }
@@ -95,6 +100,14 @@ impl Authorize for ImageRequest {
 
 impl Authorize for UploadRequest {
     const PROTOCOL: Protocol = Protocol::Uploads;
+
+    fn sender(&self) -> PeerRole {
+        PeerRole::Worker
+    }
+}
+
+impl Authorize for CallRequest {
+    const PROTOCOL: Protocol = Protocol::Calls;
 
     fn sender(&self) -> PeerRole {
         PeerRole::Worker

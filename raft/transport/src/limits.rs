@@ -98,3 +98,6 @@ pub const CHUNK_BYTES_MAX: usize = 32 << 10;
 pub const DUPLEX_FRAME_MAX: usize = CHUNK_BYTES_MAX + 16;
 /// Concurrent requests of a node about uploads, at one head.
 pub const UPLOAD_STREAMS_MAX: u32 = 6;
+
+/// Concurrent calls of a node at one head. A step has one for each other node of its job.
+pub const CALL_STREAMS_MAX: u32 = 2_048;

@@ -5,6 +5,7 @@
 //! that workers learn the addresses of all heads.
 
 mod bounded;
+mod call;
 mod files;
 mod image;
 mod job_session;
@@ -25,6 +26,7 @@ use model::{AttemptId, ClusterId, NodeId, Timestamp};
 pub use primitives::LogStream;
 use serde::{Deserialize, Serialize};
 
+pub use call::{CallError, CallRequest};
 pub use files::{
     ArchiveKind, ByteRange, FileEntry, FileError, FileKind, FileOperation, FilesRequest,
     FilesResponse, WindowUpdate,

@@ -19,11 +19,13 @@ pub enum Protocol {
     Renew,
     /// Uploads: any node reads their blobs from a head, or sends them to it.
     Uploads,
+    /// Calls: any node asks a head on behalf of its attempts and hooks.
+    Calls,
 }
 
 impl Protocol {
     /// Every protocol.
-    pub const ALL: [Protocol; 7] = [
+    pub const ALL: [Protocol; 8] = [
         Protocol::Raft,
         Protocol::Worker,
         Protocol::Data,
@@ -31,6 +33,7 @@ impl Protocol {
         Protocol::Images,
         Protocol::Renew,
         Protocol::Uploads,
+        Protocol::Calls,
     ];
 
     /// The ALPN names of all versions, newest first: the handshake selects the newest one that
@@ -58,6 +61,7 @@ impl Protocol {
             Protocol::Images => "godocker-images",
             Protocol::Renew => "godocker-renew",
             Protocol::Uploads => "godocker-uploads",
+            Protocol::Calls => "godocker-calls",
         }
     }
 
@@ -67,6 +71,7 @@ impl Protocol {
             Protocol::Worker | Protocol::Data | Protocol::Uploads => limits::FRAME_MAX,
             Protocol::Join | Protocol::Renew => limits::JOIN_FRAME_MAX,
             Protocol::Images => limits::IMAGE_FRAME_MAX,
+            Protocol::Calls => limits::DUPLEX_FRAME_MAX,
         }
     }
 }

@@ -20,7 +20,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 /// Sends a request to a node and waits for the first frame of the response.
-pub(super) async fn call<T: serde::de::DeserializeOwned>(
+pub(crate) async fn call<T: serde::de::DeserializeOwned>(
     sessions: &Sessions,
     node: NodeId,
     request: StreamRequest,

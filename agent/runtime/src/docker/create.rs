@@ -108,8 +108,9 @@ impl DockerRuntime {
             self.shims.clone(),
             container::hosts(&self.config, assignment),
         );
+        let owner = assignment.owner.clone();
         blocking("create", move || {
-            shims.create_mount_source(&dir)?;
+            shims.create_mount_source(&dir, Some(&owner))?;
             let accounts = accounts.map(|files| files.write(&dir)).transpose()?;
             let hosts =
                 hosts.map(|it| ReadOnlyMount::of_text(dir.join("hosts"), "/etc/hosts", &it));

@@ -46,7 +46,7 @@ impl DockerRuntime {
             seconds: limit.as_secs(),
         };
         let mount = ReadOnlyMount::of_shim(self.shims.path().join(MOUNT_SOURCE));
-        self.shims.create_mount_source(&mount.source)?;
+        self.shims.create_mount_source(&mount.source, None)?;
         budget.run("remove", self.remove_container(&name)).await?;
         let known = engine.image(IMAGE);
         if budget.run("inspect image", known).await?.is_none() {

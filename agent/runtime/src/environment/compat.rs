@@ -55,7 +55,19 @@ fn slurm(assignment: &Assignment) -> Vec<(&'static str, String)> {
         ("SLURM_PROCID", rank.to_string()),
         ("SLURM_LOCALID", "0".into()),
         ("SLURM_CPUS_ON_NODE", cpus.clone()),
-        ("SLURM_JOB_CPUS_PER_NODE", cpus),
+        (
+            "SLURM_JOB_CPUS_PER_NODE",
+            if spec.placement().first_node_only {
+                shim::step::compress_counts(
+                    assignment
+                        .hosts()
+                        .iter()
+                        .map(|host| gang::whole_cpus(host.cpu)),
+                )
+            } else {
+                cpus
+            },
+        ),
         ("SLURM_MEM_PER_NODE", memory_mib.to_string()),
     ];
     if spec.resources.scratch.0 == 0 {

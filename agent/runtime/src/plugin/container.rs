@@ -70,13 +70,14 @@ impl PluginRuntime {
         &self,
         name: &str,
         mut container: Container,
+        owner: Option<model::users::UserName>,
         attempt_dir: &AttemptDir,
     ) -> Result<RunningContainer, RuntimeError> {
         let dir = self.containers_dir().join(name);
         let (shims, source) = (self.shims.clone(), dir.clone());
         blocking("run", move || {
             fs::create_dir_all(&source).map_err(|error| io_error(&source, error))?;
-            shims.create_mount_source(&source)
+            shims.create_mount_source(&source, owner.as_ref())
         })
         .await?;
         let listener = LaunchListener::bind(&dir)?;
@@ -170,7 +171,9 @@ impl PluginRuntime {
             ..Container::default()
         };
         let name = &self.new_name(&attempt_dir).name;
-        let running = self.run_container(name, container, &attempt_dir).await;
+        let running = self
+            .run_container(name, container, None, &attempt_dir)
+            .await;
         let removed = self.remove_container(name).await;
         self.stats.remove(&attempt_dir).await;
         running.and(removed)

@@ -31,6 +31,7 @@ pub(super) struct CreatedAttempt {
     /// Without the time and the container.
     pub(super) start_info: StartInfo,
     pub(super) spec: LaunchSpec,
+    pub(super) owner: model::users::UserName,
     pub(super) cpus: tokio::sync::watch::Sender<agent_core::cpu_set::CpuSet>,
 }
 
@@ -66,6 +67,7 @@ impl PluginRuntime {
             },
             spec,
             cpus: Default::default(),
+            owner: assignment.owner.clone(),
         });
         let mut local_state = self.local_state();
         local_state

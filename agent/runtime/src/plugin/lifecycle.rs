@@ -47,7 +47,12 @@ impl PluginRuntime {
         created: &CreatedAttempt,
         attempt_dir: &AttemptDir,
     ) -> Result<StartInfo, RuntimeError> {
-        let running = self.run_container(name, created.container.clone(), attempt_dir);
+        let running = self.run_container(
+            name,
+            created.container.clone(),
+            Some(created.owner.clone()),
+            attempt_dir,
+        );
         let running = running.await?;
         super::affinity::set(running.pid, &created.cpus.borrow());
         let cgroup = || CgroupPaths::of_pid(running.pid).ok();

@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 use agent_core::attempt_dir::AttemptDir;
 use model::JobId;
 use model::jobs::assignment::Assignment;
-use model::jobs::spec::Compat;
 use shim::sandbox::{Mount, NODEV, NOEXEC, NOSUID, READ_ONLY};
 
 use super::config::ProcessConfig;
 use crate::SECRETS_DIR;
+use crate::shim::commands::HOST_MOUNT_POINT;
 
 /// Directories for temporary files.
 const TMP_DIRS: [&str; 2] = ["/tmp", "/var/tmp"];
@@ -22,8 +22,8 @@ const TMP_DIRS: [&str; 2] = ["/tmp", "/var/tmp"];
 const SHARED_MEMORY: &str = "/dev/shm";
 /// Sockets of the users' systemd instances, which could start programs outside the job's cgroup.
 const USER_RUNTIME_DIRS: &str = "/run/user";
-/// The directory with the commands of Slurm jobs, in that of the shims.
-pub(super) const COMMANDS_DIR: &str = "commands";
+/// Where each rank of a gang sees its job directory. `mpirun` expects the same path on all nodes.
+pub(super) const GANG_DIR: &str = "/run/godocker-work";
 /// Options of the tmpfs that masks a directory. Large enough for the parents of the job directory.
 const MASK_OPTIONS: [(&str, &str); 3] = [("size", "256k"), ("nr_inodes", "64"), ("mode", "0711")];
 
@@ -36,6 +36,8 @@ pub(super) struct HostPaths {
     /// The parent of the job directories as it is configured, and without links.
     parent: (PathBuf, PathBuf),
     masked: Vec<PathBuf>,
+    /// See [`crate::shim::commands`].
+    commands: PathBuf,
     tmp_dirs: BTreeSet<PathBuf>,
     shared_memory: Option<PathBuf>,
     user_runtime_dirs: Option<PathBuf>,
@@ -46,10 +48,15 @@ impl HostPaths {
     pub(super) fn resolve(
         config: &ProcessConfig,
         attempt_dir: &AttemptDir,
+        commands: PathBuf,
     ) -> io::Result<HostPaths> {
+        [HOST_MOUNT_POINT, GANG_DIR]
+            .iter()
+            .try_for_each(std::fs::create_dir_all)?;
         let parent = attempt_dir.dir.parent().ok_or(io::ErrorKind::NotFound)?;
         let system_dir = |dir| Path::new(dir).canonicalize().ok();
         Ok(HostPaths {
+            commands,
             job: attempt_dir.attempt.task.job,
             parent: (parent.into(), parent.canonicalize()?),
             masked: masked_dirs(config, &attempt_dir.work().canonicalize()?)?,
@@ -90,28 +97,25 @@ impl HostPaths {
             mounts.push(Mount::new("tmpfs", &options, dir, RESTRICTED));
         }
         mounts.extend(self.user_runtime_dirs.iter().map(mask));
+        mounts.push(Mount::bind(
+            &self.commands,
+            HOST_MOUNT_POINT,
+            RESTRICTED | READ_ONLY,
+        ));
         mounts.push(Mount::new("proc", &[], "/proc", RESTRICTED | NOEXEC));
         mounts
     }
 }
 
 /// The other mounts of an attempt with the job directory `work`, a canonical path.
-pub(super) fn own_mounts(
-    config: &ProcessConfig,
-    assignment: &Assignment,
-    work: &Path,
-) -> io::Result<Vec<Mount>> {
+pub(super) fn own_mounts(assignment: &Assignment, work: &Path) -> Vec<Mount> {
     let mut mounts = Vec::new();
     mounts.push(Mount {
         create_target: true,
         ..Mount::bind(work, work, RESTRICTED)
     });
-    if assignment.spec.compat == Some(Compat::Slurm) {
-        let commands = commands_dir(config)?;
-        mounts.push(Mount {
-            create_target: true,
-            ..Mount::bind(&commands, &commands, RESTRICTED | READ_ONLY)
-        });
+    if !assignment.hosts().is_empty() {
+        mounts.push(Mount::bind(work, GANG_DIR, RESTRICTED));
     }
     for volume in &assignment.mounts {
         let target = Path::new(&volume.mount_path);
@@ -124,12 +128,7 @@ pub(super) fn own_mounts(
         });
     }
 
-    Ok(mounts)
-}
-
-/// The directory with the commands of Slurm jobs. A job sees it at the same path.
-pub(super) fn commands_dir(config: &ProcessConfig) -> io::Result<PathBuf> {
-    config.shims.join(COMMANDS_DIR).canonicalize()
+    mounts
 }
 
 /// The data directory, the shared storage, and the topmost parent of the job directory that other

@@ -14,7 +14,7 @@ use nix::sys::resource::{Resource, getrlimit};
 use shim::sandbox::{Namespaces, Rlimit, Sandbox};
 
 use super::config::ProcessConfig;
-use super::mounts::{HostPaths, commands_dir, own_mounts};
+use super::mounts::{GANG_DIR, HostPaths, own_mounts};
 use crate::nesting::check_nesting;
 use crate::sandbox::cgroup::Cgroup;
 use crate::sandbox::{SandboxInfo, SandboxSpec};
@@ -23,8 +23,6 @@ use crate::{SECRETS_DIR, environment};
 
 /// Maximum number of open files of a job's process.
 const FILES_MAX: u64 = 65_536;
-/// Default `PATH` of jobs.
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Rejects an assignment that this runtime can never run.
 pub(super) fn check(assignment: &Assignment) -> Result<(), RuntimeError> {
@@ -125,7 +123,12 @@ pub(super) fn sandbox_spec(
     tmp: &Path,
     paths: &HostPaths,
 ) -> std::io::Result<SandboxSpec> {
-    let work = paths.work(attempt_dir);
+    let host_work = paths.work(attempt_dir);
+    let work = if assignment.hosts().is_empty() {
+        host_work.clone()
+    } else {
+        GANG_DIR.into()
+    };
     let (host_network, hostname) = match assignment.spec.network.unwrap_or_default() {
         Network::None => (false, attempt_dir.name()),
         Network::Bridge => (config.host_network, attempt_dir.name()),
@@ -150,12 +153,9 @@ pub(super) fn sandbox_spec(
     let argv = argv(&assignment.spec.program, &work);
     let mut launch = LaunchSpec::new(assignment, argv, work.clone());
     launch.launch.env.extend(environment(assignment, &work));
-    if let Some(slurm) = &mut launch.launch.slurm {
-        slurm.commands = commands_dir(config)?;
-    }
     let mut mounts = paths.shared_mounts(assignment, tmp);
     launch.share_mounts(assignment, mounts.len());
-    mounts.extend(own_mounts(config, assignment, &work)?);
+    mounts.extend(own_mounts(assignment, &host_work));
     launch.launch.sandbox = Some(Sandbox {
         namespaces: Namespaces::Host {
             hostname,
@@ -197,11 +197,11 @@ fn argv(program: &Program, work: &Path) -> Vec<String> {
     }
 }
 
-/// The variables of every job, `PATH`, and the GPUs. A container needs no list of them, because it
+/// The variables of every job, and the GPUs. A container needs no list of them, because it
 /// has only its own.
 fn environment(assignment: &Assignment, work: &Path) -> Vec<(String, String)> {
     let mut vars = environment::variables(assignment, &work.to_string_lossy(), &[]);
-    vars.entry("PATH".into()).or_insert_with(|| PATH.into());
+
     vars.insert("CUDA_VISIBLE_DEVICES".into(), assignment.gpus.join(","));
     if !assignment.gpus.is_empty() {
         // Indices are those of nvidia-smi. By default, CUDA numbers the fastest GPU first.

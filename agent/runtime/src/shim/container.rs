@@ -4,8 +4,8 @@
 //! executable and, only during the start, the socket from which the shim receives its launch
 //! message. The steps of a start:
 //!
-//! 1. [`Shims::create_mount_source`] for [`Shim::container_dir`], and create the container with
-//!    [`entrypoint`].
+//! 1. [`super::Shims::create_mount_source`] for [`Shim::container_dir`], and create the container
+//!    with    [`entrypoint`].
 //! 2. [`Shim::listen_for_container`], and start the container unless it is running.
 //! 3. [`LaunchListener::accept`], then [`Shim::launch`] with [`LaunchSpec::in_container`].
 //!
@@ -15,10 +15,8 @@
 //! The image must not have a link at [`MOUNT_POINT`]. With one, it could run a program of its own
 //! in place of the shim, which would receive the shim's files.
 
-use std::fs::{self, File, Permissions};
-use std::io::{self, ErrorKind};
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::fs::{self};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -27,7 +25,8 @@ use model::jobs::assignment::Assignment;
 use tokio::net::UnixListener;
 use tokio::time::timeout;
 
-use super::{Connection, LaunchSpec, MOUNT_POINT, Shim, Shims, ignore_missing, io_error};
+use super::commands::bind_for_all;
+use super::{Connection, LaunchSpec, MOUNT_POINT, Shim, ignore_missing, io_error};
 
 /// Extension of an attempt's directory.
 const DIR: &str = "container";
@@ -70,36 +69,6 @@ impl LaunchSpec {
     }
 }
 
-impl Shims {
-    /// Creates `dir` with a hard link of the executable and the [`shim::SLURM_COMMANDS`], for a
-    /// mount at [`MOUNT_POINT`]. It must be on the file system of [`Shims::path`]. Succeeds if it
-    /// exists. Blocking.
-    pub(crate) fn create_mount_source(&self, dir: &Path) -> Result<(), RuntimeError> {
-        let executable = self.install()?;
-        let create = || {
-            ignore_existing(fs::create_dir(dir))?;
-            // The container's user is not the agent's.
-            fs::set_permissions(dir, Permissions::from_mode(0o755))?;
-            let link = dir.join(shim::EXECUTABLE);
-            let inode = |path| fs::metadata(path).map(|file| file.ino()).ok();
-            if inode(&link).is_some_and(|found| Some(found) != inode(&executable)) {
-                // It is of another release.
-                ignore_missing(fs::remove_file(&link))?;
-            }
-            for command in shim::SLURM_COMMANDS {
-                ignore_existing(symlink(shim::EXECUTABLE, dir.join(command)))?;
-            }
-            let bash_env = dir.join(shim::SLURM_BASH_ENV);
-            if !bash_env.exists() {
-                fs::write(&bash_env, shim::SLURM_BASH_ENV_TEXT)?;
-                fs::set_permissions(&bash_env, Permissions::from_mode(0o644))?;
-            }
-            ignore_existing(fs::hard_link(&executable, &link))
-        };
-        create().map_err(|error| io_error(dir, error))
-    }
-}
-
 impl Shim {
     /// The directory that the attempt's container mounts at [`MOUNT_POINT`].
     pub(crate) fn container_dir(&self) -> PathBuf {
@@ -120,19 +89,11 @@ impl Shim {
 }
 
 impl LaunchListener {
-    /// Creates the launch socket in a directory of [`Shims::create_mount_source`].
+    /// Creates the launch socket in a directory of [`super::Shims::create_mount_source`].
     pub(crate) fn bind(dir: &Path) -> Result<LaunchListener, RuntimeError> {
         let path = dir.join(shim::LAUNCH_SOCKET);
-        let listen = || {
-            ignore_missing(fs::remove_file(&path))?;
-            // The path of a socket may have only 107 bytes.
-            let dir = File::open(dir)?;
-            let short_path = format!("/proc/self/fd/{}/{}", dir.as_raw_fd(), shim::LAUNCH_SOCKET);
-            let listener = UnixListener::bind(short_path)?;
-            fs::set_permissions(&path, Permissions::from_mode(0o666))?;
-            Ok(listener)
-        };
-        let listener = listen().map_err(|error| io_error(&path, error))?;
+        let listener =
+            bind_for_all(dir, shim::LAUNCH_SOCKET).map_err(|error| io_error(&path, error))?;
         Ok(LaunchListener { listener, path })
     }
 
@@ -177,11 +138,4 @@ pub(crate) fn is_shim_covered(pid: u32, dir: &Path) -> bool {
         (Err(_), _) | (_, Err(_)) => false,
     };
     differs("") || differs(shim::EXECUTABLE)
-}
-
-fn ignore_existing(result: io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
-        result => result,
-    }
 }

@@ -26,10 +26,11 @@ use shim::request::WindowSize;
 use shim::status::{self, Record};
 use tokio::time::{sleep, timeout};
 
+use super::commands::mount_point;
 use super::state::BOOT_ID;
 use super::{
-    Connection, MOUNT_POINT, POLL_INTERVAL, STATUS, Shim, ShimState, ShimStatus, StopTime,
-    ignore_missing, io_error,
+    Connection, POLL_INTERVAL, STATUS, Shim, ShimState, ShimStatus, StopTime, ignore_missing,
+    io_error,
 };
 use crate::{blocking, output_bytes};
 
@@ -65,10 +66,20 @@ impl LaunchSpec {
             },
             detach_timeout_ms: Some(terminal.detach_timeout.0),
         });
+        let argv = if spec.only_waits(assignment.attempt.task.index) {
+            vec![
+                format!("{}/{}", mount_point(spec), shim::EXECUTABLE),
+                shim::MODE_WAIT.into(),
+            ]
+        } else if spec.runs_shell() {
+            // The shim finds the shell. A runtime may have filled in the image's command.
+            Vec::new()
+        } else {
+            argv
+        };
         LaunchSpec {
             launch: Launch {
-                // The shim finds the shell. A runtime may have filled in the image's command.
-                argv: if spec.runs_shell() { Vec::new() } else { argv },
+                argv,
                 paths: process_paths(spec, &workdir),
                 workdir,
                 terminal,
@@ -118,7 +129,7 @@ fn process_paths(spec: &JobSpec, job_dir: &Path) -> Option<ProcessPaths> {
 fn slurm_job(spec: &JobSpec) -> Option<SlurmJob> {
     let warning = spec.warning_signal.filter(|it| !it.to_batch_script);
     (spec.compat == Some(Compat::Slurm)).then(|| SlurmJob {
-        commands: MOUNT_POINT.into(),
+        commands: mount_point(spec).into(),
         step_signal: warning.map(|it| it.signal.number().into()),
     })
 }

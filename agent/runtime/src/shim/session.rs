@@ -53,6 +53,7 @@ impl Shim {
                 Program::Shell => request::Program::Shell,
                 Program::CommandLine(line) => request::Program::CommandLine(line),
                 Program::Sftp => request::Program::Sftp,
+                Program::Step => request::Program::Step,
             },
             env,
             terminal: terminal

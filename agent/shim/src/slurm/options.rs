@@ -2,55 +2,85 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::time::Duration;
 
 /// Options with a value: the long name, and the short one or a space.
-const WITH_VALUE: [(&str, char); 31] = [
+const WITH_VALUE: &[(&str, char)] = &[
+    ("accel-bind", ' '),
     ("account", 'A'),
     ("chdir", 'D'),
+    ("comment", ' '),
+    ("constraint", 'C'),
+    ("cores-per-socket", ' '),
     ("cpu-bind", ' '),
+    ("cpu-freq", ' '),
     ("cpu_bind", ' '),
     ("cpus-per-gpu", ' '),
     ("cpus-per-task", 'c'),
     ("distribution", 'm'),
+    ("epilog", ' '),
     ("error", 'e'),
+    ("exclude", 'x'),
     ("export", ' '),
     ("gpu-bind", ' '),
+    ("gpu-freq", ' '),
     ("gpus", 'G'),
     ("gpus-per-node", ' '),
     ("gpus-per-task", ' '),
     ("gres", ' '),
+    ("gres-flags", ' '),
     ("hint", ' '),
     ("input", 'i'),
     ("job-name", 'J'),
+    ("jobid", ' '),
     ("mem", ' '),
     ("mem-bind", ' '),
     ("mem-per-cpu", ' '),
+    ("mem-per-gpu", ' '),
+    ("mincpus", ' '),
     ("mpi", ' '),
+    ("network", ' '),
     ("nodelist", 'w'),
     ("nodes", 'N'),
     ("ntasks", 'n'),
+    ("ntasks-per-core", ' '),
     ("ntasks-per-node", ' '),
+    ("ntasks-per-socket", ' '),
     ("open-mode", ' '),
     ("output", 'o'),
     ("partition", 'p'),
+    ("prolog", ' '),
     ("qos", 'q'),
+    ("relative", 'r'),
+    ("reservation", ' '),
+    ("sockets-per-node", ' '),
     ("threads-per-core", ' '),
+    ("time", 't'),
+    ("tmp", ' '),
     ("wait", 'W'),
 ];
 /// Options without a value, or with one after `=`.
-const FLAGS: [(&str, char); 9] = [
+const FLAGS: &[(&str, char)] = &[
     ("exact", ' '),
     ("exclusive", ' '),
     ("kill-on-bad-exit", 'K'),
     ("label", 'l'),
+    ("no-kill", 'k'),
     ("overcommit", 'O'),
     ("overlap", ' '),
+    ("oversubscribe", 's'),
+    ("preserve-env", 'E'),
+    ("propagate", ' '),
+    ("pty", ' '),
     ("quiet", 'Q'),
     ("unbuffered", 'u'),
     ("verbose", 'v'),
+    ("whole", ' '),
 ];
+/// More nodes than a job can have.
+const NAMES_MAX: usize = 10_000;
 
-/// A parsed command line. Options that select or bind resources have no effect: all steps share
+/// A parsed command line. Options that bind CPUs or limit memory have no effect: all steps share
 /// those of the job.
 #[derive(Debug, Default)]
 pub(super) struct Options {
@@ -66,15 +96,14 @@ impl Options {
         let is_option = |arg: &&OsString| arg.as_encoded_bytes().starts_with(b"-");
         while let Some(arg) = args.next_if(is_option).filter(|arg| *arg != "--") {
             let arg = arg.to_string_lossy();
-            let (name, takes_value, attached) = split(&arg).ok_or_else(|| {
-                io::Error::other(format!("`{arg}` is not supported inside a job: remove it"))
-            })?;
-            let value = match attached {
-                None if takes_value => args.next().map(|it| it.to_string_lossy().into_owned()),
-                attached => Some(attached.unwrap_or_default().into()),
-            };
-            let missing = || io::Error::other(format!("--{name} requires a value"));
-            given.push((name, value.ok_or_else(missing)?));
+            for (name, takes_value, attached) in split(&arg).ok_or_else(|| unsupported(&arg))? {
+                let value = match attached {
+                    None if takes_value => args.next().map(|it| it.to_string_lossy().into_owned()),
+                    attached => Some(attached.unwrap_or_default().into()),
+                };
+                let missing = || io::Error::other(format!("--{name} requires a value"));
+                given.push((name, value.ok_or_else(missing)?));
+            }
         }
         let argv: Vec<OsString> = args.cloned().collect();
         if argv.is_empty() {
@@ -95,32 +124,156 @@ impl Options {
 
     /// The value of an option that is a positive number.
     pub(super) fn count(&self, name: &str) -> io::Result<Option<usize>> {
-        let parse = |text: &str| {
-            let invalid = || io::Error::other(format!("--{name}: `{text}` is not 1 or more"));
-            text.parse().ok().filter(|it| *it > 0).ok_or_else(invalid)
-        };
-        self.get(name).map(parse).transpose()
+        self.parsed(name, "1 or more", |text| {
+            text.parse().ok().filter(|count| *count > 0)
+        })
+    }
+
+    pub(super) fn number(&self, name: &str) -> io::Result<Option<usize>> {
+        self.parsed(name, "a number", |text| text.parse().ok())
+    }
+
+    /// The value of `--nodes`. Of a range, as many as are available.
+    pub(super) fn nodes(&self, available: usize) -> io::Result<Option<usize>> {
+        self.parsed("nodes", "1 or more", |text| {
+            let (min, max) = text.split_once('-').unwrap_or((text, text));
+            Some(
+                available
+                    .min(max.parse().ok()?)
+                    .max(min.parse().ok().filter(|min| *min > 0)?),
+            )
+        })
+    }
+
+    /// The number at the end of `2`, `a100:2` or, in `--gres`, of `gpu:a100:2`.
+    pub(super) fn gpus(&self, name: &str) -> io::Result<Option<usize>> {
+        self.parsed(name, "a number of GPUs", |text| {
+            let item = text
+                .split(',')
+                .find(|item| name != "gres" || item.split([':', '/']).any(|part| part == "gpu"));
+            let count = item.unwrap_or("0").rsplit(':').next()?.parse().ok();
+            count.or((name == "gres").then_some(1))
+        })
+    }
+
+    /// The value of `--time`, which Slurm rounds up to minutes.
+    pub(super) fn time_limit(&self) -> io::Result<Option<Duration>> {
+        let seconds = self.parsed("time", "MINUTES, M:S, H:M:S or D-H:M:S", |text| {
+            if ["infinite", "unlimited"].contains(&&*text.to_ascii_lowercase()) {
+                return Some(0);
+            }
+            let parts = Vec::from_iter(text.split(['-', ':']));
+            let units: &[u64] = match (text.contains('-'), parts.len()) {
+                (true, ..=4) => &[86_400, 3_600, 60, 1],
+                (false, 3) => &[3_600, 60, 1],
+                (false, ..=2) => &[60, 1],
+                _ => return None,
+            };
+            parts
+                .iter()
+                .zip(units)
+                .map(|(part, unit)| Some(u64::from(part.parse::<u32>().ok()?) * unit))
+                .sum()
+        })?;
+        Ok(seconds
+            .filter(|seconds| *seconds > 0)
+            .map(|seconds| Duration::from_secs(seconds.next_multiple_of(60))))
+    }
+
+    /// The names in a list such as `node[01-03,07],gpu1`.
+    pub(super) fn node_names(&self, name: &str) -> io::Result<Vec<String>> {
+        Ok(self
+            .parsed(name, "a list of nodes", expand)?
+            .unwrap_or_default())
+    }
+
+    fn parsed<T>(
+        &self,
+        name: &str,
+        expected: &str,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> io::Result<Option<T>> {
+        self.get(name)
+            .map(|text| {
+                parse(text).ok_or_else(|| {
+                    io::Error::other(format!("--{name}: `{text}` is not {expected}"))
+                })
+            })
+            .transpose()
     }
 }
 
-/// Splits `--name=value` or `-nVALUE`: the long name, whether it needs a value, and the value.
-fn split(arg: &str) -> Option<(&'static str, bool, Option<&str>)> {
-    let with_value = WITH_VALUE.iter().map(|option| (option, true));
-    let mut known = with_value.chain(FLAGS.iter().map(|option| (option, false)));
+fn expand(list: &str) -> Option<Vec<String>> {
+    let mut in_brackets = false;
+    let items = list.split(|next| {
+        in_brackets = (in_brackets || next == '[') && next != ']';
+        next == ',' && !in_brackets
+    });
+    let mut names = Vec::new();
+    for item in items {
+        let Some((prefix, rest)) = item.split_once('[') else {
+            names.push(item.into());
+            continue;
+        };
+        let (ranges, suffix) = rest.split_once(']')?;
+        for range in ranges.split(',') {
+            let (first, last) = range.split_once('-').unwrap_or((range, range));
+            let width = first.len();
+            names.extend(
+                (first.parse::<u32>().ok()?..=last.parse().ok()?)
+                    .take(NAMES_MAX)
+                    .map(|number| format!("{prefix}{number:0width$}{suffix}")),
+            );
+        }
+    }
+    Some(names)
+}
+
+fn unsupported(arg: &str) -> io::Error {
+    let remedy = if arg.starts_with("--container") {
+        "give it to sbatch, because steps run in the container of their job"
+    } else {
+        "remove it"
+    };
+    io::Error::other(format!("`{arg}` is not supported inside a job: {remedy}"))
+}
+
+/// Splits `--name=value` or `-ulnVALUE`: each long name, whether it needs a value, and the value.
+fn split(arg: &str) -> Option<Vec<(&'static str, bool, Option<&str>)>> {
+    let known = || {
+        WITH_VALUE
+            .iter()
+            .map(|option| (*option, true))
+            .chain(FLAGS.iter().map(|option| (*option, false)))
+    };
     if let Some(long) = arg.strip_prefix("--") {
         let (long, value) = long
             .split_once('=')
             .map_or((long, None), |it| (it.0, Some(it.1)));
-        let ((name, _), takes_value) = known.find(|((name, _), _)| *name == long)?;
-        return Some((name, takes_value, value));
+        let long = if long == "tasks-per-node" {
+            "ntasks-per-node"
+        } else {
+            long
+        };
+        let mut longer = known().filter(|((name, _), _)| name.starts_with(long));
+        let abbreviated = longer.next().filter(|_| longer.next().is_none());
+        let ((name, _), takes_value) = known()
+            .find(|((name, _), _)| *name == long)
+            .or(abbreviated)?;
+        return Some(vec![(name, takes_value, value)]);
     }
-    let mut chars = arg.strip_prefix('-')?.chars();
-    let short = chars.next().filter(|short| *short != ' ')?;
-    let ((name, _), takes_value) = known.find(|((_, known), _)| *known == short)?;
-    let value = Some(chars.as_str()).filter(|value| !value.is_empty());
-    // Letters after a flag would be further flags.
-    let is_valid = takes_value || value.is_none_or(|value| value.parse::<u8>().is_ok());
-    is_valid.then_some((name, takes_value, value))
+    let mut letters = arg.strip_prefix('-')?.chars();
+    let mut options = Vec::new();
+    loop {
+        let short = letters.next().filter(|short| *short != ' ')?;
+        let ((name, _), takes_value) = known().find(|((_, known), _)| *known == short)?;
+        let rest = Some(letters.as_str()).filter(|rest| !rest.is_empty());
+        let is_last = takes_value || rest.is_none_or(|rest| rest.parse::<u8>().is_ok());
+        options.push((name, takes_value, rest.filter(|_| is_last)));
+        if is_last {
+            return Some(options);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -143,7 +296,7 @@ mod tests {
 
     #[test]
     fn unknown_and_incomplete_options_are_rejected() {
-        for line in ["--multi-prog a", "-n", "-n 2", "-ul a", "- a"] {
+        for line in ["--multi-prog a", "-n", "-n 2", "-uZ a", "- a"] {
             assert!(parse(line).is_err(), "{line}");
         }
         assert!(parse("-n 0 a").unwrap().count("ntasks").is_err());

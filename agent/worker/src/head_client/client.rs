@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use agent_core::limit::ConcurrencyLimit;
 use agent_core::session_state::{TermOrder, compare_term};
 use model::NodeId;
 use model::nodes::{NodeInfo, RuntimeKind};
@@ -12,7 +13,6 @@ use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use transport::message::{Diagnostics, HeadAddr};
 
 use super::free_space::FreeSpaceCache;
-use super::limit::ConcurrencyLimit;
 use crate::lease::Lease;
 use crate::runner::Runner;
 use crate::secrets::SecretsClient;

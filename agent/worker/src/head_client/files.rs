@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use agent_core::attempt_dir::AttemptDir;
+use agent_core::limit::ConcurrencyLimit;
 use model::FencingToken;
 use model::jobs::assignment::AttemptRef;
 use model::users::FileRoot;
@@ -28,7 +29,6 @@ use transport::message::{
 use transport::{Stream, TransportError};
 
 use super::client::HeadClient;
-use super::limit::ConcurrencyLimit;
 use error::FileErrorResponse;
 use target::{FileTarget, blocking, open, parse_path};
 

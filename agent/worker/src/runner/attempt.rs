@@ -94,6 +94,8 @@ pub(super) struct AttemptRunner {
     stop_time: Option<StopTime>,
     /// The CPUs that it was started with, until it is watched.
     first_cpus: CpuSet,
+    /// The other ranks of its gang may not be ready to start.
+    waits_for_gang: bool,
     control: control::ControlState,
 }
 
@@ -120,6 +122,8 @@ impl AttemptRunner {
             storage.without_directory(attempt_ref.attempt, attempt_ref.fencing_token)
         };
         let ports_reported = assignment.spec.ports.is_empty();
+        let waits_for_gang =
+            !assignment.hosts().is_empty() && persisted.progress == AttemptProgress::Accepted;
         AttemptRunner {
             shared,
             assignment,
@@ -146,6 +150,7 @@ impl AttemptRunner {
             stopping_since: None,
             stop_time: None,
             first_cpus: CpuSet::new(),
+            waits_for_gang,
         }
     }
 
@@ -192,6 +197,7 @@ impl AttemptRunner {
             match next {
                 Action::Create if self.needs_inputs() => Box::pin(self.fetch_inputs()).await?,
                 Action::Create => self.create().await?,
+                Action::Start if self.waits_for_gang => Box::pin(self.wait_for_gang()).await,
                 Action::Start => self.start().await?,
                 Action::WaitForPrevious => self.wait_for_previous().await,
                 Action::RecordStarted(started) => self.record_started(started, None).await?,
@@ -260,6 +266,17 @@ impl AttemptRunner {
             () = removed => self.previous_attempts.clear(),
             _ = self.stops.changed() => {}
         }
+    }
+
+    /// Waits until every rank has its image and its inputs, or for a new stop request.
+    async fn wait_for_gang(&mut self) {
+        if let Some(calls) = &self.shared.options.calls {
+            tokio::select! {
+                () = calls.wait_for_gang(self.attempt_ref) => {}
+                _ = self.stops.changed() => return,
+            }
+        }
+        self.waits_for_gang = false;
     }
 
     async fn create(&mut self) -> Result<(), StateDbError> {

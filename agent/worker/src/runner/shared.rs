@@ -30,6 +30,9 @@ pub(super) struct Shared {
     pub(super) disk_usage: DiskUsageTable,
     pub(super) usage: UsageTable,
     pub(super) table: Mutex<AttemptTable>,
+    /// The tasks that serve the sockets of the jobs of each user.
+    pub(super) job_sockets:
+        Mutex<std::collections::BTreeMap<model::users::UserName, tokio::task::JoinSet<()>>>,
     /// The expiry of the lease that the shims know.
     pub(super) shim_lease: Mutex<Option<Millis>>,
     /// Incremented with each change of the outbox.
@@ -50,6 +53,8 @@ pub struct RunnerOptions {
     pub secrets: Arc<SecretsClient>,
     /// Volumes of jobs.
     pub volumes: Volumes,
+    /// Without it, jobs can call neither the API nor their other ranks.
+    pub calls: Option<Arc<crate::calls::CallClient>>,
     /// Scratch space of jobs.
     pub scratch: crate::scratch::Scratch,
     /// Fetches uploads and environments. Without it, jobs that have any fail.

@@ -244,6 +244,7 @@ fn start(dir: &Path) -> Runner {
         secrets: worker::SecretsClient::new(),
         cores: None,
         scratch: Default::default(),
+        calls: None,
     };
     let (failed, _) = mpsc::channel(1);
     Runner::start(Arc::new(runtime), state_db, options, recovered, failed)

@@ -137,6 +137,7 @@ fn node(dir: &Path, identity: &Identity, head: String) -> (Arc<Runner>, Arc<Head
         volumes: worker::Volumes::none(),
         cores: None,
         scratch: Default::default(),
+        calls: None,
     };
     let (failed, _) = mpsc::channel(1);
     let (term, lease) = (recovered.term, recovered.lease);

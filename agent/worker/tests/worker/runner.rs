@@ -156,6 +156,7 @@ fn start_with(dir: &Path, db_path: &Path, hangs: bool) -> (Runner, Arc<FaultyRun
         volumes: worker::Volumes::none(),
         cores: None,
         scratch: Default::default(),
+        calls: None,
     };
     let (failed, _) = mpsc::channel(1);
     let runner = Runner::start(

@@ -144,6 +144,7 @@ impl Fixture {
             volumes: worker::Volumes::none(),
             cores: None,
             scratch: Default::default(),
+            calls: None,
         };
         let (failed, _) = mpsc::channel(1);
         let runtime = Arc::new(MockWithDirectory(inner));

@@ -170,6 +170,12 @@ const OPTIONS: &[Declaration] = &[
         .clearable()
         .field(NODES, 1, "Number of nodes")
         .or("1"),
+    option("first-node-only", "first_node_only", Flag)
+        .help("With --nodes: run the program once, and let its srun or mpirun use all nodes")
+        .field(NODES, 11, "Run the program only on the first node"),
+    option("no-api", "no_api", Flag)
+        .help("Keep the job from calling the cluster as you, with goctl or sbatch")
+        .field(CONTAINER, 13, "Keep the job from calling the cluster"),
     option("time", "time_limit_seconds", PositiveSeconds)
         .help("Time limit, for example 90s, 2h or 1h30m [default: that of the queue]")
         .limit()

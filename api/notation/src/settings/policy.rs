@@ -167,6 +167,9 @@ const JOBS: &[Declaration] = &[
         .parsed(|text| Ok(json!(parse::network_or_default(text)?)))
         .field(SLURM, 2, "Network for sbatch")
         .hint("none, bridge or host. Users still need the permission."),
+    option("deny-job-api", "deny_job_api", YesNo)
+        .help("Keep jobs from calling the cluster with goctl and sbatch [initially: no]")
+        .field(SLURM, 5, "Keep jobs from calling the cluster"),
     option("slurm-qos", "slurm_qos", List)
         .help("Queues for --qos of sbatch and srun, as in long=week,gpu/long=gpuweek,normal=")
         .value_name("RULES")

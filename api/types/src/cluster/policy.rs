@@ -145,6 +145,11 @@ pub struct JobPolicy {
     #[schema(write_only)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slurm_qos: Vec<String>,
+    /// True if no job may call this API through its node.
+    /// Only requests with `GoDocker-Revision: 2` receive it, and remove it by omitting it.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deny_job_api: bool,
 }
 
 /// A rule that allows or denies container images.

@@ -108,6 +108,15 @@ pub struct JobRequest {
     #[schema(write_only)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub excluded_nodes: Vec<String>,
+    /// With `nodes`: runs the program only on the first, from where `srun` or `mpirun` starts
+    /// processes on all.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub first_node_only: bool,
+    /// Keeps the job from calling this API as its owner.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_api: bool,
 
     /// Number of licenses of each name that a task uses.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -289,6 +298,8 @@ impl JobRequest {
         self.resources.clear();
         self.only_nodes.clear();
         self.excluded_nodes.clear();
+        self.first_node_only = false;
+        self.no_api = false;
         if *self == *complete {
             return None;
         }

@@ -100,7 +100,7 @@ impl ApplyContext<'_> {
     fn caller_token(&self) -> Option<&Token> {
         match &self.caller.as_ref()?.credential {
             Credential::Token(id) => self.state.token(id),
-            Credential::Password | Credential::SshKey(_) => None,
+            Credential::Password | Credential::SshKey(_) | Credential::Attempt(_) => None,
         }
     }
 

@@ -181,6 +181,9 @@ pub struct JobPolicy {
     /// The queues that `sbatch` and `srun` request for `--qos`: `[PARTITION/]QOS=[QUEUE]`.
     #[serde(default, with = "versioned::Since::<2>")]
     pub slurm_qos: Vec<String>,
+    /// No job may call the API through its node.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub deny_job_api: bool,
 }
 
 impl Default for JobPolicy {
@@ -209,6 +212,7 @@ impl Default for JobPolicy {
             slurm_network: None,
             slurm_volumes: Vec::new(),
             slurm_qos: Vec::new(),
+            deny_job_api: false,
         }
     }
 }

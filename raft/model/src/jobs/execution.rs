@@ -45,6 +45,9 @@ pub struct Execution {
     /// error. Set by [`Execution::expand`].
     #[serde(skip)]
     pub shared_streams: [bool; 2],
+    /// The job cannot call the API through its node.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub no_api: bool,
 }
 
 /// The directory and the streams of a program: paths as it sees them, with placeholders.
@@ -114,6 +117,7 @@ impl Execution {
         mounts: Vec::new(),
         init_steps: Vec::new(),
         shared_streams: [false; 2],
+        no_api: false,
     };
 
     /// All texts that the user supplied.

@@ -152,7 +152,8 @@ impl State {
         counts
     }
 
-    pub(crate) fn is_down(&self, node: NodeId) -> bool {
+    /// True if the leader has marked the node as down.
+    pub fn is_down(&self, node: NodeId) -> bool {
         self.node(node)
             .is_some_and(|node| node.status == NodeStatus::Down)
     }

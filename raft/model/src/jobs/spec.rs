@@ -233,6 +233,46 @@ impl JobSpec {
         self.placement.as_deref().unwrap_or(PlacementSpec::DEFAULT)
     }
 
+    /// True if it may call the API as its owner. A build runs code that its owner has not chosen.
+    pub fn may_call_api(&self) -> bool {
+        !self.execution().no_api && !self.attachments().is_build
+    }
+
+    /// True if the task with this index runs no program, and only waits for steps.
+    pub fn only_waits(&self, index: u32) -> bool {
+        index > 0 && self.placement().first_node_only
+    }
+
+    /// The spec of such a task: without what belongs to the program.
+    pub fn for_waiting_task(&self) -> JobSpec {
+        let inputs = self
+            .staging
+            .as_ref()
+            .filter(|staging| !staging.inputs.is_empty());
+        JobSpec {
+            terminal: None,
+            warning_signal: None,
+            program: if self.runs_shell() {
+                Program::Exec(["sh".into()].into())
+            } else {
+                self.program.clone()
+            },
+            staging: inputs.map(|staging| {
+                Arc::new(Staging::new(
+                    staging.inputs.clone(),
+                    Vec::new(),
+                    staging.secrets.clone(),
+                ))
+            }),
+            execution: Some(Arc::new(Execution {
+                paths: Default::default(),
+                init_steps: Vec::new(),
+                ..self.execution().clone()
+            })),
+            ..self.clone()
+        }
+    }
+
     /// Which GPUs it accepts.
     pub fn gpu_filter(&self) -> GpuFilter<'_> {
         GpuFilter {

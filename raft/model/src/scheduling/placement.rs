@@ -37,6 +37,10 @@ pub struct PlacementSpec {
     /// The least memory of each of its GPUs.
     #[serde(default, with = "versioned::Since::<2>")]
     pub gpu_memory: Bytes,
+    /// Only the first task of the gang runs the program, and the others wait for its steps. The job
+    /// ends with that task.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub first_node_only: bool,
 }
 
 impl PlacementSpec {
@@ -51,6 +55,7 @@ impl PlacementSpec {
         excluded_nodes: BTreeSet::new(),
         resources: NamedResources::new(),
         gpu_memory: Bytes(0),
+        first_node_only: false,
     };
 
     /// True if it tells nodes apart by their names.

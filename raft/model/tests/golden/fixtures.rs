@@ -261,6 +261,7 @@ fn execution() -> Execution {
             paths,
             ignore_error: true,
         }],
+        no_api: false,
     }
 }
 

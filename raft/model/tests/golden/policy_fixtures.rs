@@ -76,6 +76,7 @@ pub(crate) fn job_policy() -> JobPolicy {
         slurm_network: Some(Network::Host),
         slurm_volumes: vec!["home".into()],
         slurm_qos: Vec::new(),
+        deny_job_api: false,
     }
 }
 

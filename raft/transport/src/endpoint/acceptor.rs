@@ -191,11 +191,15 @@ impl Acceptor {
                 | Protocol::Images
                 | Protocol::Raft
                 | Protocol::Uploads
+                | Protocol::Calls
                 | Protocol::Worker,
                 None,
             ) => forbidden("a node certificate is required"),
             (Protocol::Raft, Some(NodeRole::Head))
-            | (Protocol::Images | Protocol::Uploads, Some(NodeRole::Head | NodeRole::Worker))
+            | (
+                Protocol::Images | Protocol::Uploads | Protocol::Calls,
+                Some(NodeRole::Head | NodeRole::Worker),
+            )
             | (Protocol::Worker | Protocol::Data, Some(NodeRole::Head | NodeRole::Worker)) => {
                 Ok((protocol, peer))
             }

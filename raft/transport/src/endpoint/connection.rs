@@ -188,6 +188,7 @@ pub(super) fn raise_limits(quic: &quinn::Connection, protocol: Protocol) {
         Protocol::Join | Protocol::Renew => limits::JOIN_STREAMS_MAX,
         Protocol::Images => limits::IMAGE_STREAMS_MAX,
         Protocol::Uploads => limits::UPLOAD_STREAMS_MAX,
+        Protocol::Calls => limits::CALL_STREAMS_MAX,
     };
     quic.set_max_concurrent_bi_streams(streams.into());
     let window = match protocol == Protocol::Images {

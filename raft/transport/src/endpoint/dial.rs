@@ -42,6 +42,7 @@ pub(crate) async fn dial(
         | Protocol::Join
         | Protocol::Images
         | Protocol::Renew
+        | Protocol::Calls
         | Protocol::Uploads => limits::KEEP_ALIVE_INTERVAL,
     };
     let (streams, window) = (limits::STREAMS_MAX, limits::CONNECTION_WINDOW);

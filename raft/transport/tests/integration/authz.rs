@@ -351,7 +351,7 @@ async fn node_accepts_only_messages_head_messages() {
             let (head, addr) = listen(&cluster.head(1));
             let dialer = match protocol {
                 Protocol::Raft => cluster.head(2),
-                Protocol::Images | Protocol::Uploads => cluster.worker(6),
+                Protocol::Images | Protocol::Uploads | Protocol::Calls => cluster.worker(6),
                 Protocol::Worker | Protocol::Data => cluster.worker(5),
                 // Only `transport::join` connects with it, and it receives no requests.
                 Protocol::Join | Protocol::Renew => continue,

@@ -1,5 +1,6 @@
 //! Golden file of every message between workers and heads: see `raft/model/golden/README.md`.
 
+mod calls;
 #[path = "../../../model/tests/golden/fixtures.rs"]
 #[allow(
     dead_code,
@@ -36,6 +37,7 @@ fn message_encoding_matches_the_golden_file() {
     stream_requests(&mut samples);
     secrets(&mut samples);
     uploads::put(&mut samples);
+    calls::put(&mut samples);
     session_messages(&mut samples);
     join_messages(&mut samples);
     files(&mut samples);

@@ -56,7 +56,9 @@ impl AttemptRunner {
         }
         let mut spec = assignment.spec.up_to_step(self.step_index());
         if let Some(execution) = &mut spec.execution {
-            let (task, is_array) = (assignment.attempt.task, assignment.array.is_some());
+            let task = assignment.attempt.task;
+            let is_array =
+                assignment.array.is_some() && !assignment.spec.placement().first_node_only;
             Arc::make_mut(execution).expand(task, is_array, &assignment.node);
         }
         if let Some(running) = self.persisted.progress.running() {

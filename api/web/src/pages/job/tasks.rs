@@ -272,6 +272,7 @@ mod tests {
                 indices,
             }],
             hosts: Vec::new(),
+            is_gang: false,
         };
         let grid = Grid::new(
             &array,

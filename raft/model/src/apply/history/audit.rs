@@ -35,6 +35,7 @@ impl ApplyContext<'_> {
         let token = match caller.credential {
             Credential::Token(id) => id.0,
             Credential::SshKey(fingerprint) => fingerprint,
+            Credential::Attempt(own) => alloc::format!("job {}", own.attempt),
             Credential::Password => String::new(),
         };
         let user = caller.user.0;

@@ -32,6 +32,16 @@ use crate::unit::{Millis, Timestamp};
 use crate::users::Role;
 
 impl State {
+    /// An attempt that is on a node, with its job.
+    pub fn placed_attempt(&self, wanted: crate::id::AttemptRef) -> Option<(&Job, &Attempt)> {
+        let (job, task) = self.task(wanted.attempt.task)?;
+        task.attempt()
+            .filter(|own| {
+                own.number == wanted.attempt.number && own.fencing_token == wanted.fencing_token
+            })
+            .map(|own| (job, own))
+    }
+
     /// Returns the current attempt that a status update is about; `None` if the update is late or
     /// from the wrong node.
     fn attempt_of_update(&self, node: NodeId, update: &StatusUpdate) -> Option<(&Job, &Attempt)> {
@@ -409,12 +419,21 @@ impl ApplyContext<'_> {
     }
 
     /// Fails the attempts of a node that is down if they may be requeued: its agent stopped them
-    /// when the lease expired. The others stay on the node in state `unknown`.
+    /// when the lease expired. A gang with one program ends too, unless it is being restarted: its
+    /// node removes the rest when it returns. The others stay on the node in state `unknown`.
     fn fail_attempts_on(&mut self, node: NodeId, name: &str) {
-        let tasks = self
-            .state
-            .tasks_on(node)
-            .filter(|(job, _)| job.spec.requeue);
+        let cannot_restart = |job: &Job| {
+            job.cancel.is_some()
+                || job.pending_count() == 0
+                    && job
+                        .tasks
+                        .values()
+                        .filter_map(Task::attempt)
+                        .all(|attempt| attempt.stop().is_none())
+        };
+        let tasks = self.state.tasks_on(node).filter(|(job, _)| {
+            job.spec.requeue || job.spec.placement().first_node_only && cannot_restart(job)
+        });
         let ids: Vec<TaskId> = tasks.map(|(_, task)| task.id).collect();
         for id in ids {
             self.fail_lost_attempt(id, &format!("node {name} failed"));

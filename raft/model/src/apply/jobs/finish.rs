@@ -110,8 +110,10 @@ impl ApplyContext<'_> {
         if array.unfinished == 0 {
             return self.finish_job(id, array.outcome(spec), None, array.message.clone());
         }
+        let has_program_ended = job.outcome_of_first_task().is_some();
         let reason = match spec.max_failures {
             _ if job.cancel.is_some() => return,
+            _ if has_program_ended => "the program on the first node has ended".into(),
             Some(max) if array.failures >= max.get() => {
                 format!("reached the limit of failed tasks, {max}")
             }
@@ -129,11 +131,13 @@ impl ApplyContext<'_> {
             by: None,
             at: self.now(),
             reason: reason.clone(),
-            grace: None,
+            grace: has_program_ended.then_some(crate::Millis(0)),
             signal: Default::default(),
         };
         self.update_job(id, |job| job.cancel = Some(Box::new(cancel)));
-        self.update_array(id, |array| array.message = reason);
+        if !has_program_ended {
+            self.update_array(id, |array| array.message = reason);
+        }
         self.finish_pending_tasks(id, None, Outcome::Cancelled, String::new());
     }
 
@@ -151,6 +155,9 @@ impl ApplyContext<'_> {
             .dirty
             .extend(tasks.chain([RecordKey::Job(id), RecordKey::Spec(id)]));
         let started_at = task.as_ref().and_then(|task| task.started_at);
+        // That request only stopped the tasks that waited for steps.
+        let has_ended_by_itself =
+            job.spec.placement().first_node_only && outcome != Outcome::Cancelled;
         let finished = FinishedJob {
             id,
             owner: job.owner.clone(),
@@ -158,7 +165,10 @@ impl ApplyContext<'_> {
             finished_at: self.now(),
             started_at: started_at.or_else(|| job.started_at()),
             spec: job.spec,
-            cancel: job.cancel.map(|cancel| *cancel),
+            cancel: job
+                .cancel
+                .map(|cancel| *cancel)
+                .filter(|cancel| cancel.by.is_some() || !has_ended_by_itself),
             outcome,
             attempts: task.map(|task| task.finished_attempts).unwrap_or_default(),
             message,

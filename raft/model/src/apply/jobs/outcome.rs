@@ -21,6 +21,35 @@ impl State {
         task: &Task,
         report: &mut ExitReport,
     ) {
+        if let Some(first) = job.outcome_of_first_task()
+            && (first == Outcome::Succeeded || report.outcome != Outcome::NodeFailed)
+        {
+            let has_succeeded = first == Outcome::Succeeded;
+            report.outcome = if has_succeeded {
+                first
+            } else {
+                Outcome::Cancelled
+            };
+            report.status = crate::jobs::attempt::ExitStatus {
+                code: has_succeeded.then_some(0),
+                ..Default::default()
+            };
+            report.message.clear();
+            return;
+        }
+        // The first task has the same limit, but may still copy its outputs.
+        if report.outcome == Outcome::TimedOut
+            && job.spec.only_waits(task.id.index)
+            && job.spec.retry.is_none()
+            && job
+                .spec
+                .staging
+                .as_ref()
+                .is_some_and(|it| !it.outputs.is_empty())
+        {
+            (report.outcome, report.status) = (Outcome::Succeeded, Default::default());
+            report.message.clear();
+        }
         let is_cancelled = job.cancel_of(task).is_some();
         let stop = task.attempt().and_then(Attempt::stop);
         let is_stopped = matches!(

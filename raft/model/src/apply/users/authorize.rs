@@ -8,12 +8,20 @@ use alloc::string::String;
 
 use crate::apply::{ApplyContext, forbidden};
 use crate::command::{Command, Precondition, Rejection};
+use crate::id::AttemptRef;
+use crate::jobs::Job;
 use crate::state::State;
 use crate::users::caller::{Caller, Credential};
 use crate::users::permission::Subject;
 use crate::users::{Role, Scope, User};
 
 impl State {
+    /// The job of an attempt that has not finished and may call the API.
+    pub fn calling_job(&self, attempt: AttemptRef) -> Option<&Job> {
+        let (job, _) = self.placed_attempt(attempt)?;
+        (job.spec.may_call_api() && !self.policy.jobs.deny_job_api).then_some(job)
+    }
+
     /// The scopes of a caller's credential; `None` if it is expired, revoked or another user's.
     pub fn scopes_of(&self, caller: &Caller) -> Option<BTreeSet<Scope>> {
         match &caller.credential {
@@ -21,6 +29,12 @@ impl State {
             Credential::SshKey(fingerprint) => {
                 let key = self.ssh_key(&caller.user, fingerprint);
                 key.map(|_| [Scope::Read, Scope::Jobs].into())
+            }
+            Credential::Attempt(attempt) => {
+                let job = self
+                    .calling_job(*attempt)
+                    .filter(|job| job.owner == caller.user);
+                job.map(|_| [Scope::Read, Scope::Jobs].into())
             }
             Credential::Token(id) => {
                 let token = self.token(id)?;

@@ -665,7 +665,8 @@ impl JobSpec {
             let hint = "submit work that runs longer without a client as a batch job";
             return Some(field_error("terminal.detach_timeout", message, hint));
         }
-        (self.array.is_some() || self.placement().nodes.is_some()).then(|| {
+        let has_tasks = self.array.is_some() || self.placement().nodes.is_some();
+        (has_tasks && !self.placement().first_node_only).then(|| {
             let message = "not allowed for an array or a job on several nodes".into();
             let hint = "submit it without a terminal, and enter a task with `goctl exec`";
             field_error("terminal", message, hint)

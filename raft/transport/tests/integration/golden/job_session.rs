@@ -29,8 +29,9 @@ pub(super) fn opening(samples: &mut Samples) {
         Program::Shell,
         Program::CommandLine("ls -l".into()),
         Program::Sftp,
+        Program::Step,
     ];
-    let names = variants!(Program: Argv, Shell, CommandLine, Sftp);
+    let names = variants!(Program: Argv, Shell, CommandLine, Sftp, Step);
     samples.put_all(names, &programs, &framed());
     let kinds = [
         JobSessionKind::Exec {

@@ -1,4 +1,4 @@
-//! Concurrency limits for requests of heads, in total and per user: slow requests or stalled
+//! Concurrency limits for requests between nodes, in total and per user: slow requests or stalled
 //! readers of one user must not block others.
 
 use std::collections::HashMap;
@@ -8,7 +8,7 @@ use model::users::UserName;
 
 /// Concurrency limit with a limit per user. Clones share the count.
 #[derive(Clone, Debug)]
-pub(super) struct ConcurrencyLimit {
+pub struct ConcurrencyLimit {
     /// Name of the limited requests, for error messages.
     what: &'static str,
     max: usize,
@@ -18,14 +18,14 @@ pub(super) struct ConcurrencyLimit {
 
 /// Permit for one request; released when dropped.
 #[derive(Debug)]
-pub(super) struct Permit {
+pub struct Permit {
     limit: ConcurrencyLimit,
     user: UserName,
 }
 
 impl ConcurrencyLimit {
     /// Allows `max` concurrent requests, at most `per_user_max` of them for one user.
-    pub(super) fn new(what: &'static str, max: usize, per_user_max: usize) -> ConcurrencyLimit {
+    pub fn new(what: &'static str, max: usize, per_user_max: usize) -> ConcurrencyLimit {
         ConcurrencyLimit {
             what,
             max,
@@ -34,8 +34,29 @@ impl ConcurrencyLimit {
         }
     }
 
+    /// Like [`Self::acquire`], but a user gets at most half of what the others leave.
+    ///
+    /// # Errors
+    /// If a limit is reached.
+    pub fn acquire_share(&self, user: &UserName) -> Result<Permit, String> {
+        let permit = self.acquire(user)?;
+        let (own, all) = {
+            let users = self.users.lock().unwrap_or_else(PoisonError::into_inner);
+            (
+                users.get(user).copied().unwrap_or(0),
+                users.values().sum::<usize>(),
+            )
+        };
+        (own <= model::limits::per_user_limit(self.max, all - own))
+            .then_some(permit)
+            .ok_or_else(|| format!("{user} has too many {}: try again later", self.what))
+    }
+
     /// Returns a permit for a request of this user, or the reason why there is none.
-    pub(super) fn acquire(&self, user: &UserName) -> Result<Permit, String> {
+    ///
+    /// # Errors
+    /// If a limit is reached.
+    pub fn acquire(&self, user: &UserName) -> Result<Permit, String> {
         let what = self.what;
         let mut users = self.users.lock().unwrap_or_else(PoisonError::into_inner);
         let max = self.max;

@@ -1,0 +1,255 @@
+//! Serves the calls of nodes: the connections of jobs to the API and to their other ranks, the
+//! common start of a gang, and drains after a failed hook (ADR 48).
+
+mod barrier;
+mod relay;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_core::limit::{ConcurrencyLimit, Permit};
+use api::{JobConnection, JobPeer};
+use model::command::DrainNode;
+use model::jobs::Job;
+use model::jobs::assignment::AttemptRef;
+use model::store::ReplicatedStore;
+use model::text::truncated;
+use model::{Command, NodeId, State};
+use tokio::io::DuplexStream;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use transport::limits::{CALL_STREAMS_MAX, CHUNK_BYTES_MAX};
+use transport::message::{
+    CallError, CallRequest, JobSessionKind, JobSessionRequest, JobSessionResponse, Program,
+    StreamRequest,
+};
+use transport::{Connection, Stream};
+
+use self::barrier::Barriers;
+use crate::api_backend::worker_client;
+use crate::sessions::Sessions;
+
+const API_CONNECTIONS_MAX: usize = 1_024;
+const API_CONNECTIONS_PER_USER_MAX: usize = 256;
+const STEPS_MAX: usize = 2_048;
+/// Enough for one step on the largest gang.
+const STEPS_PER_USER_MAX: usize = 1_024;
+/// Timeout for receiving a request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// A connection without calls is closed after this time.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The calls at one head.
+pub struct Calls {
+    raft: raft::RaftNode,
+    sessions: Arc<Sessions>,
+    api: mpsc::Sender<JobConnection>,
+    api_limit: ConcurrencyLimit,
+    step_limit: ConcurrencyLimit,
+    barriers: Barriers,
+    /// One proposal at a time.
+    draining: tokio::sync::Mutex<()>,
+}
+
+/// What the stream of a successful call is connected to.
+enum Target {
+    Nothing,
+    Api(DuplexStream, Permit),
+    Step(Box<Stream>, Permit),
+}
+
+impl Calls {
+    /// Also returns the connections that the API must serve.
+    pub fn new(
+        raft: raft::RaftNode,
+        sessions: Arc<Sessions>,
+    ) -> (Arc<Calls>, mpsc::Receiver<JobConnection>) {
+        let (api, connections) = mpsc::channel(API_CONNECTIONS_MAX);
+        let calls = Calls {
+            raft,
+            sessions,
+            api,
+            api_limit: ConcurrencyLimit::new(
+                "connections of jobs",
+                API_CONNECTIONS_MAX,
+                API_CONNECTIONS_PER_USER_MAX,
+            ),
+            step_limit: ConcurrencyLimit::new("steps", STEPS_MAX, STEPS_PER_USER_MAX),
+            barriers: Barriers::default(),
+            draining: Default::default(),
+        };
+        (Arc::new(calls), connections)
+    }
+
+    /// Serves the connection of one node until it closes.
+    pub async fn serve(self: Arc<Self>, connection: Connection) {
+        let mut calls = JoinSet::new();
+        loop {
+            tokio::select! {
+                stream = connection.accept(), if calls.len() < CALL_STREAMS_MAX as usize => {
+                    let Ok(stream) = stream else { return };
+                    calls.spawn(self.clone().exchange(connection.clone(), stream));
+                }
+                Some(_) = calls.join_next() => {}
+                () = sleep(IDLE_TIMEOUT), if calls.is_empty() => return connection.close("idle"),
+            }
+        }
+    }
+
+    /// Returns `None` if the node has left.
+    async fn exchange(self: Arc<Self>, connection: Connection, mut stream: Stream) -> Option<()> {
+        let node = connection.peer()?.node;
+        let request = timeout(REQUEST_TIMEOUT, stream.receiver.receive_authorized())
+            .await
+            .ok()?
+            .ok()??;
+        let target = match request {
+            CallRequest::Api(attempt) => self.connect_api(
+                node,
+                JobPeer {
+                    attempt,
+                    address: connection.remote_addr(),
+                },
+            ),
+            CallRequest::Step(attempt, rank) => {
+                Box::pin(self.connect_step(node, attempt, rank)).await
+            }
+            CallRequest::Barrier(attempt) => self.wait_for_gang(node, attempt).await,
+            CallRequest::Drain(reason) => self.drain(node, reason).await,
+        };
+        let response = target.as_ref().map(|_| ()).map_err(Clone::clone);
+        stream.sender.send(&response).await.ok()?;
+        match target {
+            Ok(Target::Api(server, _permit)) => relay::to_api(stream, server).await,
+            Ok(Target::Step(rank, _permit)) => relay::to_rank(stream, *rank).await,
+            Ok(Target::Nothing) | Err(_) => stream.sender.finish().ok()?,
+        }
+        Some(())
+    }
+
+    fn connect_api(&self, node: NodeId, peer: JobPeer) -> Result<Target, CallError> {
+        let state = self.raft.read();
+        let job = job_on(&state, node, peer.attempt)?;
+        if state.calling_job(peer.attempt).is_none() {
+            return Err(CallError::Refused(
+                "this job may not call the cluster".into(),
+            ));
+        }
+        if self.raft.leader().is_none() {
+            return Err(CallError::unavailable("the cluster has no leader"));
+        }
+        let permit = self
+            .api_limit
+            .acquire_share(&job.owner)
+            .map_err(CallError::Unavailable)?;
+        let (client, server) = tokio::io::duplex(CHUNK_BYTES_MAX);
+        self.api
+            .try_send((server, peer))
+            .map_err(CallError::unavailable)?;
+        Ok(Target::Api(client, permit))
+    }
+
+    async fn connect_step(
+        &self,
+        node: NodeId,
+        caller: AttemptRef,
+        rank: u32,
+    ) -> Result<Target, CallError> {
+        let (target, request) = step_request(&self.raft.read(), node, caller, rank)?;
+        let permit = self
+            .step_limit
+            .acquire_share(&request.owner)
+            .map_err(CallError::Unavailable)?;
+        match worker_client::call(&self.sessions, target, StreamRequest::JobSession(request)).await
+        {
+            Ok((JobSessionResponse::Opened { .. }, stream)) => {
+                Ok(Target::Step(Box::new(stream), permit))
+            }
+            Ok((JobSessionResponse::Busy(reason) | JobSessionResponse::Failed(reason), _)) => {
+                Err(CallError::Unavailable(truncated(reason)))
+            }
+            Ok((JobSessionResponse::NotRunning, _)) => {
+                Err(CallError::unavailable("the job is not running there"))
+            }
+            Err(error) => Err(CallError::unavailable(error)),
+        }
+    }
+
+    async fn wait_for_gang(&self, node: NodeId, attempt: AttemptRef) -> Result<Target, CallError> {
+        let state = self.raft.read();
+        let arrival = self
+            .barriers
+            .arrive(&state, job_on(&state, node, attempt)?, attempt);
+        drop(state);
+        arrival
+            .await
+            .then_some(Target::Nothing)
+            .ok_or_else(|| CallError::unavailable("other ranks are not ready"))
+    }
+
+    /// Keeps the reason and the deadline of an earlier drain.
+    async fn drain(&self, node: NodeId, reason: String) -> Result<Target, CallError> {
+        let _turn = self.draining.lock().await;
+        if self
+            .raft
+            .read()
+            .node(node)
+            .is_some_and(|node| node.drain_reason.is_none())
+        {
+            let drain = DrainNode {
+                node,
+                reason: Some(truncated(reason)),
+                deadline: None,
+            };
+            self.raft
+                .propose(Command::DrainNode(drain))
+                .await
+                .map_err(CallError::unavailable)?;
+        }
+        Ok(Target::Nothing)
+    }
+}
+
+/// A node can call only for the attempts that are placed on it.
+fn job_on(state: &State, node: NodeId, attempt: AttemptRef) -> Result<&Job, CallError> {
+    let found = state
+        .placed_attempt(attempt)
+        .filter(|(_, placed)| placed.node == node);
+    found
+        .map(|(job, _)| job)
+        .ok_or_else(|| CallError::unavailable("the head does not know the attempt"))
+}
+
+/// The node of another rank of the caller's gang, and the request for it.
+fn step_request(
+    state: &State,
+    node: NodeId,
+    caller: AttemptRef,
+    rank: u32,
+) -> Result<(NodeId, JobSessionRequest), CallError> {
+    let job = job_on(state, node, caller)?;
+    let refused = |reason: &str| CallError::Refused(reason.into());
+    if !job.is_gang() {
+        return Err(refused("the job has only one node"));
+    }
+
+    let target = job.tasks.get(&rank).and_then(|task| task.attempt());
+    if !job.spec.placement().first_node_only && (caller.attempt.task.index != 0 || target.is_none())
+    {
+        return Err(refused(
+            "each node runs the program, and ends with it: submit the job with --first-node-only",
+        ));
+    }
+    let target = target.ok_or_else(|| refused("the job has ended there"))?;
+    let request = JobSessionRequest {
+        owner: job.owner.clone(),
+        attempt: job.id.task_at(rank).attempt(target.number),
+        kind: JobSessionKind::Exec {
+            program: Program::Step,
+            env: Vec::new(),
+            terminal: None,
+        },
+    };
+    Ok((target.node, request))
+}

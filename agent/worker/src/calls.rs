@@ -1,0 +1,135 @@
+//! Client for [`CallRequest`]s. Any connected head may respond.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::select_ok;
+use model::NodeId;
+use model::jobs::assignment::AttemptRef;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+use transport::message::{CallError, CallRequest};
+use transport::{Connection, Endpoint, Protocol, Stream, TransportError};
+
+use crate::secrets::SecretsClient;
+
+/// Timeout for the response of one head, which may wait for another node.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a call is repeated.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay before all heads are asked again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The connections of this node for calls, which are opened when they are needed.
+pub struct CallClient {
+    endpoint: Arc<Endpoint>,
+    /// Knows which heads are connected.
+    sessions: Arc<SecretsClient>,
+    /// The inner lock is held while a connection is opened.
+    connections: Mutex<BTreeMap<NodeId, Arc<Mutex<Option<Connection>>>>>,
+}
+
+impl std::fmt::Debug for CallClient {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("CallClient").finish_non_exhaustive()
+    }
+}
+
+impl CallClient {
+    /// Creates a client for the heads that `sessions` knows.
+    pub fn new(endpoint: Arc<Endpoint>, sessions: Arc<SecretsClient>) -> Arc<CallClient> {
+        Arc::new(CallClient {
+            endpoint,
+            sessions,
+            connections: Mutex::default(),
+        })
+    }
+
+    /// Calls one head after the other. Calls with the same `affinity` begin with the same head, so
+    /// that a job reads what it has written.
+    pub(crate) async fn call(
+        &self,
+        request: &CallRequest,
+        affinity: u64,
+    ) -> Result<Stream, CallError> {
+        let deadline = Instant::now() + CALL_TIMEOUT;
+        let mut result = Err(CallError::unavailable("the node is connected to no head"));
+        while Instant::now() < deadline {
+            if self.sessions.has_head_of_version_1() {
+                return Err(CallError::Refused(
+                    "the upgrade of the heads is not complete".into(),
+                ));
+            }
+            let mut heads = self.sessions.head_addrs();
+            let first = usize::try_from(affinity).unwrap_or(0) % heads.len().max(1);
+            heads.rotate_left(first);
+            for head in heads {
+                result = self.call_head(head, request).await;
+                if !matches!(result, Err(CallError::Unavailable(_))) {
+                    return result;
+                }
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+        result
+    }
+
+    /// Waits until all ranks of the attempt's gang are ready to start.
+    pub(crate) async fn wait_for_gang(&self, attempt: AttemptRef) {
+        let request = CallRequest::Barrier(attempt);
+        while !self.sessions.has_head_of_version_1() {
+            let calls = self
+                .sessions
+                .head_addrs()
+                .into_iter()
+                .map(|head| Box::pin(self.call_head(head, &request)));
+            if calls.len() > 0 && select_ok(calls).await.is_ok() {
+                return;
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    async fn call_head(
+        &self,
+        head: (NodeId, SocketAddr),
+        request: &CallRequest,
+    ) -> Result<Stream, CallError> {
+        let exchange = Box::pin(async {
+            let mut stream = self.connect(head).await?.open().await?;
+            stream.sender.send(request).await?;
+            let response: Option<Result<(), CallError>> = stream.receiver.receive().await?;
+            response
+                .map(|response| response.map(|()| stream))
+                .ok_or(TransportError::Malformed("the head sent no response"))
+        });
+        timeout(RESPONSE_TIMEOUT, exchange)
+            .await
+            .map_err(|_| CallError::unavailable("a head does not respond"))?
+            .map_err(CallError::unavailable)?
+    }
+
+    async fn connect(
+        &self,
+        (head, address): (NodeId, SocketAddr),
+    ) -> Result<Connection, TransportError> {
+        let slot = self
+            .connections
+            .lock()
+            .await
+            .entry(head)
+            .or_default()
+            .clone();
+        let mut slot = slot.lock().await;
+        if let Some(connection) = slot.clone().filter(Connection::is_open) {
+            return Ok(connection);
+        }
+        let connection = self
+            .endpoint
+            .connect(&address.to_string(), Some(head), Protocol::Calls)
+            .await?;
+        Ok(slot.insert(connection).clone())
+    }
+}

@@ -1,0 +1,83 @@
+//! Serves the REST API to jobs, on connections that their nodes have passed on (ADR 48).
+
+use std::net::SocketAddr;
+
+use axum::Router;
+use axum::extract::{ConnectInfo, Request};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use model::Credential;
+use model::id::AttemptRef;
+use model::users::Scope;
+use tokio::io::DuplexStream;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tower::ServiceExt;
+
+use crate::limits::{HEADER_BUFFER_BYTES, REQUEST_HEADER_TIMEOUT};
+use crate::service::Service;
+use crate::service::caller::{Caller, RequestInfo};
+use crate::service::error::Error;
+
+/// A connection of a job. Its sender limits their number.
+pub type JobConnection = (DuplexStream, JobPeer);
+
+/// The client of such a connection. Requests have it as an extension.
+#[derive(Clone, Copy, Debug)]
+pub struct JobPeer {
+    /// The attempt, as its node has identified it.
+    pub attempt: AttemptRef,
+    /// The address of that node.
+    pub address: SocketAddr,
+}
+
+/// Serves until it is dropped. With HTTP/1 only, a connection has one request at a time.
+pub(crate) async fn serve(mut connections: mpsc::Receiver<JobConnection>, routes: Router) {
+    let mut open = JoinSet::new();
+    while let Some((stream, peer)) = connections.recv().await {
+        while open.try_join_next().is_some() {}
+        let routes = routes.clone();
+        let service = service_fn(move |mut request: Request<_>| {
+            request.extensions_mut().insert(ConnectInfo(peer.address));
+            request.extensions_mut().insert(peer);
+            routes.clone().oneshot(request)
+        });
+        open.spawn(
+            http1::Builder::new()
+                .timer(TokioTimer::new())
+                .header_read_timeout(REQUEST_HEADER_TIMEOUT)
+                .max_buf_size(HEADER_BUFFER_BYTES)
+                .serve_connection(TokioIo::new(stream), service)
+                .with_upgrades(),
+        );
+    }
+    std::future::pending().await
+}
+
+impl Service {
+    /// The owner of an attempt, with the scopes of a job.
+    pub(crate) async fn job_caller(
+        &self,
+        attempt: AttemptRef,
+        request: RequestInfo,
+    ) -> Result<Caller, Error> {
+        let state = self.state();
+        let job = state
+            .calling_job(attempt)
+            .ok_or_else(|| Error::unauthenticated("the job may no longer call the cluster"))?;
+        let user = state
+            .user(&job.owner.0)
+            .filter(|user| !user.disabled)
+            .ok_or_else(|| Error::unauthenticated("the account is disabled"))?;
+        Ok(Caller {
+            credential: Credential::Attempt(attempt),
+            scopes: [Scope::Read, Scope::Jobs].into(),
+            ..Caller::with_password(
+                self.clone(),
+                self.sync_user(&state, user.clone()).await?,
+                request,
+            )
+        })
+    }
+}

@@ -1,0 +1,32 @@
+//! The client inside a job, which calls the API through a socket of its node.
+
+use reqwest::ClientBuilder;
+
+use super::tls::ServerTrust;
+use super::{Client, READ_TIMEOUT, http_client};
+use crate::error::CliError;
+
+impl Client {
+    /// Sends all requests to a Unix socket.
+    ///
+    /// # Errors
+    /// If no HTTP client can be created.
+    pub fn through_socket(mut self, path: &str) -> Result<Client, CliError> {
+        self.http = http_client(ServerTrust::None, |builder| {
+            with_socket(builder, path).read_timeout(READ_TIMEOUT)
+        })?;
+        self.uploads = http_client(ServerTrust::None, |builder| with_socket(builder, path))?;
+        self.sessions = self.uploads.clone();
+        Ok(self)
+    }
+}
+
+#[cfg(unix)]
+fn with_socket(builder: ClientBuilder, path: &str) -> ClientBuilder {
+    builder.unix_socket(path)
+}
+
+#[cfg(not(unix))]
+fn with_socket(builder: ClientBuilder, _: &str) -> ClientBuilder {
+    builder
+}

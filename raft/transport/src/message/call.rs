@@ -1,0 +1,36 @@
+//! Calls of a node to a head. The response is a `Result<(), CallError>`.
+//!
+//! After `Ok` for a connection of a job, the stream is a [duplex](crate::duplex) stream on which
+//! the node sends [`super::JobInput`] and receives [`super::JobOutput`].
+
+use model::jobs::assignment::AttemptRef;
+use serde::{Deserialize, Serialize};
+
+/// A call. The attempt must be on the calling node.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum CallRequest {
+    /// Connects the attempt to the REST API, as its owner.
+    Api(AttemptRef),
+    /// Connects the attempt to [`super::Program::Step`] in this rank of its gang.
+    Step(AttemptRef, u32),
+    /// The attempt is ready to start. Succeeds once all of its gang are.
+    Barrier(AttemptRef),
+    /// Drains the calling node, for this reason.
+    Drain(String),
+}
+
+/// Why a call has failed, for people.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum CallError {
+    /// It may succeed later, or at another head.
+    Unavailable(String),
+    /// It will not succeed.
+    Refused(String),
+}
+
+impl CallError {
+    /// [`CallError::Unavailable`].
+    pub fn unavailable(reason: impl std::fmt::Display) -> CallError {
+        CallError::Unavailable(format!("{reason}"))
+    }
+}
