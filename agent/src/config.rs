@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use head::backup::BackupConfig;
 use head::{ImageCacheConfig, InfluxConfig};
 use serde::{Deserialize, Serialize};
+use worker::Hooks;
 
 pub use runtime_choice::RuntimeChoice;
 
@@ -29,6 +30,8 @@ pub struct Config {
     pub runtime: RuntimeConfig,
     /// `[storage]`: job directories.
     pub storage: StorageConfig,
+    /// `[hooks]`: prolog, epilog and health program.
+    pub hooks: Hooks,
     /// `[image_cache]`: pulling images through the heads.
     pub image_cache: ImageCacheConfig,
     /// `[raft]`: elections, snapshots and disk space; heads only.
@@ -405,7 +408,9 @@ impl Config {
             let reason = "must be an IP address and a port, as in `0.0.0.0:2222`, or empty";
             return invalid("node.ssh_listen", reason.into());
         }
-        let others = (self.image_cache.invalid_field()).or(self.backup.invalid_field());
+        let others = (self.image_cache.invalid_field())
+            .or(self.backup.invalid_field())
+            .or(self.hooks.invalid_field());
         if let Some((field, reason)) = self.influxdb.invalid_field().or(others) {
             return invalid(field, reason);
         }

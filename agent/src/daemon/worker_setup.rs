@@ -66,6 +66,7 @@ pub(super) async fn start(
         endpoint.clone(),
         secrets_client.clone(),
     ));
+    options.hooks = runtime.shims().map(|_| config.hooks.clone());
     if runtime.shims().is_some()
         && let Some(topology) = crate::topology::read(&config.runtime.cpuset, &info).await
     {
@@ -169,6 +170,7 @@ fn options(
         cores: None,
         scratch: scratch(config, dir),
         calls: None,
+        hooks: None,
     })
 }
 

@@ -44,6 +44,7 @@ impl Node {
         config.node.data_dir = dir.join(name);
         config.node.advertise = "127.0.0.1".into();
         config.runtime.kind = RuntimeChoice::None;
+        config.hooks.dir = std::path::absolute(dir.join("hooks"))?;
         let mut port_locks = Vec::new();
         if head {
             let (quic, quic_lock) = free_address(|address| UdpSocket::bind(address).map(drop))?;

@@ -280,7 +280,12 @@ impl Runner {
             options,
             ..
         } = &*self.shared;
-        health.run(&**runtime, &options.storage).await;
+        let hook = async {
+            if let Some(hooks) = &options.hooks {
+                hooks.check_health(options.calls.as_deref()).await;
+            }
+        };
+        tokio::join!(health.run(&**runtime, &options.storage), hook);
     }
 
     /// Starts containers that later attempts will need, until dropped.

@@ -8,6 +8,7 @@ mod cpus;
 mod deadlines;
 mod end;
 mod extend;
+mod hooks;
 mod limits;
 mod running;
 mod scratch;
@@ -96,6 +97,7 @@ pub(super) struct AttemptRunner {
     first_cpus: CpuSet,
     /// The other ranks of its gang may not be ready to start.
     waits_for_gang: bool,
+    needs_prolog: bool,
     control: control::ControlState,
 }
 
@@ -122,6 +124,12 @@ impl AttemptRunner {
             storage.without_directory(attempt_ref.attempt, attempt_ref.fencing_token)
         };
         let ports_reported = assignment.spec.ports.is_empty();
+        let needs_prolog = persisted.progress == AttemptProgress::Accepted
+            && shared
+                .options
+                .hooks
+                .as_ref()
+                .is_some_and(|hooks| hooks.has("prolog"));
         let waits_for_gang =
             !assignment.hosts().is_empty() && persisted.progress == AttemptProgress::Accepted;
         AttemptRunner {
@@ -150,6 +158,7 @@ impl AttemptRunner {
             stopping_since: None,
             stop_time: None,
             first_cpus: CpuSet::new(),
+            needs_prolog,
             waits_for_gang,
         }
     }
@@ -195,6 +204,9 @@ impl AttemptRunner {
                 continue;
             }
             match next {
+                Action::Create if self.needs_prolog && !self.is_between_steps() => {
+                    Box::pin(self.run_prolog()).await?
+                }
                 Action::Create if self.needs_inputs() => Box::pin(self.fetch_inputs()).await?,
                 Action::Create => self.create().await?,
                 Action::Start if self.waits_for_gang => Box::pin(self.wait_for_gang()).await,

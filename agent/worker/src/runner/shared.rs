@@ -53,6 +53,8 @@ pub struct RunnerOptions {
     pub secrets: Arc<SecretsClient>,
     /// Volumes of jobs.
     pub volumes: Volumes,
+    /// `None` on a node that starts no processes.
+    pub hooks: Option<crate::hooks::Hooks>,
     /// Without it, jobs can call neither the API nor their other ranks.
     pub calls: Option<Arc<crate::calls::CallClient>>,
     /// Scratch space of jobs.

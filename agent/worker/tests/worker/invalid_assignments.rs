@@ -245,6 +245,7 @@ fn start(dir: &Path) -> Runner {
         cores: None,
         scratch: Default::default(),
         calls: None,
+        hooks: None,
     };
     let (failed, _) = mpsc::channel(1);
     Runner::start(Arc::new(runtime), state_db, options, recovered, failed)

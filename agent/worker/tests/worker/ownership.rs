@@ -138,6 +138,7 @@ fn node(dir: &Path, identity: &Identity, head: String) -> (Arc<Runner>, Arc<Head
         cores: None,
         scratch: Default::default(),
         calls: None,
+        hooks: None,
     };
     let (failed, _) = mpsc::channel(1);
     let (term, lease) = (recovered.term, recovered.lease);

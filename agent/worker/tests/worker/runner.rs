@@ -157,6 +157,7 @@ fn start_with(dir: &Path, db_path: &Path, hangs: bool) -> (Runner, Arc<FaultyRun
         cores: None,
         scratch: Default::default(),
         calls: None,
+        hooks: None,
     };
     let (failed, _) = mpsc::channel(1);
     let runner = Runner::start(

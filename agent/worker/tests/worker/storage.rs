@@ -145,6 +145,7 @@ impl Fixture {
             cores: None,
             scratch: Default::default(),
             calls: None,
+            hooks: None,
         };
         let (failed, _) = mpsc::channel(1);
         let runtime = Arc::new(MockWithDirectory(inner));

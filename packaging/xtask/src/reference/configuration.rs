@@ -11,8 +11,9 @@ use anyhow::Context;
 use super::NOTICE;
 
 /// The files that contain the types.
-const SOURCES: [&str; 4] = [
+const SOURCES: [&str; 5] = [
     "agent/src/config.rs",
+    "agent/worker/src/hooks.rs",
     "agent/head/src/image_cache/config.rs",
     "agent/head/src/backup/schedule.rs",
     "agent/head/src/leader/influx/config.rs",

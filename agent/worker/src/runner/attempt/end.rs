@@ -38,6 +38,7 @@ impl AttemptRunner {
         if let Some(started) = &result.started {
             self.sample_final_usage(started).await;
             if let Some(report) = self.end_silently(&result, at).await {
+                self.run_epilog(&result).await;
                 return self.report_exit(report).await;
             }
             result = self.finalize_output(result).await;
@@ -59,6 +60,7 @@ impl AttemptRunner {
                 None => return Ok(()),
             }
         }
+        self.run_epilog(&result).await;
         let mut report = exit_report(result, &self.persisted.progress, at, self.usage);
         report.results = results;
         if !steps.is_empty() {

@@ -6,6 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::jobs::Job;
+use crate::jobs::assignment::PROLOG_FAILED;
 use crate::jobs::attempt::{AttemptResult, Outcome};
 use crate::jobs::retry::MemoryGrowth;
 use crate::jobs::task::Task;
@@ -31,7 +32,7 @@ impl State {
             return Some(Millis(0));
         }
         if job.is_gang() {
-            return gang_backoff(job, result);
+            return gang_backoff(job, result, self.is_before_barrier(job, result));
         }
         let backoff = job.spec.backoff(&task.finished_attempts, result)?;
         let growth = job.spec.retry.as_ref().and_then(|retry| retry.memory);
@@ -45,6 +46,14 @@ impl State {
             }
         }
         Some(backoff)
+    }
+
+    /// True if a failed prolog has ended the attempt, for which the other ranks still wait.
+    fn is_before_barrier(&self, job: &Job, result: &AttemptResult) -> bool {
+        let mut attempts = job.tasks.values().filter_map(Task::attempt);
+        self.meta().version >= 2
+            && result.message.starts_with(PROLOG_FAILED)
+            && attempts.all(|attempt| !self.is_down(attempt.node))
     }
 
     /// Returns the memory of the next attempt, which never exceeds what the job could be given.
@@ -98,12 +107,12 @@ impl State {
 
 /// The first task that ends decides whether a gang starts again. Each placement of the gang counts
 /// as one attempt, with the result of the task that failed first.
-fn gang_backoff(job: &Job, result: &AttemptResult) -> Option<Millis> {
+fn gang_backoff(job: &Job, result: &AttemptResult, is_before_barrier: bool) -> Option<Millis> {
     if job.pending_count() > 0 {
         return Some(Millis(0));
     }
     // The other tasks may have started.
-    if result.outcome == Outcome::NotStarted && !job.spec.requeue {
+    if result.outcome == Outcome::NotStarted && !job.spec.requeue && !is_before_barrier {
         return None;
     }
     let mut failures = BTreeMap::new();
