@@ -25,8 +25,15 @@ pub fn read_limited(
     hint: &str,
     stdin: &mut dyn Read,
 ) -> Result<String, CliError> {
+    decode(path, read_bytes(path, max, hint, stdin)?, hint)
+}
+
+/// Decodes the content of a text file.
+///
+/// # Errors
+/// Returns a usage error if it is not UTF-8.
+pub fn decode(path: &Path, bytes: Vec<u8>, hint: &str) -> Result<String, CliError> {
     let invalid = |what: String| CliError::usage(format!("{}: {what}", display_name(path)));
-    let bytes = read_bytes(path, max, hint, stdin)?;
     if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
         return Err(invalid("the text is encoded in UTF-16".into()).hint("save it as UTF-8"));
     }

@@ -2,7 +2,7 @@
 # shellcheck disable=SC2154 # bin_dir is set by package.sh
 # Stages the files that all formats share. Sourced by package.sh, in the root of the repository.
 
-SLURM_COMMANDS='sbatch srun squeue scancel sacct sinfo scontrol sacctmgr sshare'
+SLURM_COMMANDS='sbatch srun salloc squeue scancel sacct sinfo scontrol sacctmgr sshare'
 # Installed with the layout of the repository, because the files link to each other. The tests of
 # packaging/xtask check those links.
 DOCS='README.md CHANGELOG.md LICENSE ARCHITECTURE.md CONTRIBUTING.md docs'

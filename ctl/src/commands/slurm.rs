@@ -10,9 +10,13 @@ mod options;
 mod state;
 mod values;
 
+mod constraint;
 mod export;
+mod gres;
 mod job;
 mod job_options;
+mod nodes;
+mod partition;
 mod resources;
 mod site;
 
@@ -21,6 +25,7 @@ mod select;
 
 mod accounts;
 mod sacct;
+mod salloc;
 mod sbatch;
 mod scancel;
 mod scontrol;
@@ -45,6 +50,7 @@ const VERSION: &str = "22.05.8-godocker";
 enum Command {
     Sacct,
     Sacctmgr,
+    Salloc,
     Sbatch,
     Scancel,
     Scontrol,
@@ -54,9 +60,10 @@ enum Command {
     Sshare,
 }
 
-const COMMANDS: [(&str, Command, &Syntax); 9] = [
+const COMMANDS: [(&str, Command, &Syntax); 10] = [
     ("sacct", Command::Sacct, &sacct::SYNTAX),
     ("sacctmgr", Command::Sacctmgr, &accounts::SACCTMGR),
+    ("salloc", Command::Salloc, &job_options::SALLOC),
     ("sbatch", Command::Sbatch, &job_options::SBATCH),
     ("scancel", Command::Scancel, &scancel::SYNTAX),
     ("scontrol", Command::Scontrol, &scontrol::SYNTAX),
@@ -128,6 +135,7 @@ async fn execute(
     let connect = || Context::connect(session);
     match command {
         Command::Sbatch => Box::pin(sbatch::run(session, options)).await,
+        Command::Salloc => Box::pin(salloc::run(session, options)).await,
         Command::Srun => Box::pin(srun::run(session, options)).await,
         Command::Scontrol => Box::pin(scontrol::run(session, &options)).await,
         Command::Sacct => sacct::run(&connect().await?, &options).await,

@@ -324,6 +324,17 @@ impl JobRequest {
             || !self.entries.is_empty()
             || !self.rows.is_empty()
     }
+
+    /// The task that runs the program, if only one of a gang does. `mpirun` implies that.
+    pub fn program_task(&self) -> Option<u32> {
+        let program = self
+            .argv
+            .first()
+            .and_then(|path| path.rsplit('/').next()?.split('.').next());
+        let is_mpi =
+            matches!(program, Some("mpirun" | "mpiexec")) && self.network == Some(Network::Host);
+        ((self.first_node_only || is_mpi) && self.nodes > Some(1)).then_some(0)
+    }
 }
 
 /// Rejects an empty list, which would run one task instead of none.

@@ -197,7 +197,7 @@ fn result_fields(details: &Details<'_>) -> [Field; 5] {
 }
 
 fn job_fields(job: &Job, usage_error: Option<&str>, view: &View) -> Vec<Field> {
-    let spec = job.spec.as_ref();
+    let spec = job.full_request();
     let usage = job
         .usage
         .as_ref()
@@ -551,14 +551,16 @@ async fn read_priority(client: &Client, job: &Job) -> Option<Priority> {
 }
 
 /// The lines about labels, hosts and priority.
-fn scheduling_fields(job: &Job, priority: Option<&Priority>) -> [Field; 5] {
+fn scheduling_fields(job: &Job, priority: Option<&Priority>) -> [Field; 7] {
     let list = |words: &Vec<String>| (!words.is_empty()).then(|| shortened(&words.join(", ")));
-    let spec = job.spec.as_ref();
+    let spec = job.full_request();
     let array = job.array.as_ref();
     let why = format!("goctl why {}", job.reference());
     [
         ("requires", spec.and_then(|spec| list(&spec.constraints))),
         ("prefers", spec.and_then(|spec| list(&spec.preferences))),
+        ("only on", spec.and_then(|spec| list(&spec.only_nodes))),
+        ("not on", spec.and_then(|spec| list(&spec.excluded_nodes))),
         ("hosts", array.and_then(|array| list(&array.hosts))),
         ("priority", priority.map(describe_priority)),
         ("see also", job.reason_code.map(|_| why)),

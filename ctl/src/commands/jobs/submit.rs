@@ -142,10 +142,11 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
     }
     let follow = client.with_timeout(async {
         Box::pin(crate::commands::files::build::follow(session, &request)).await?;
-        if request.is_array() {
+        let task = request.program_task();
+        if request.is_array() && task.is_none() {
             return Box::pin(follow_array(session, id)).await;
         }
-        logs::follow_both(client, id).await?;
+        logs::follow_both(client, JobRef { task, ..id }).await?;
         wait::until_finished(client, id).await
     });
     let finished = tokio::select! {

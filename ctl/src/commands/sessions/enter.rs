@@ -43,7 +43,7 @@ pub(super) async fn wait_running(
 }
 
 /// Waits until a job runs or has finished.
-pub(super) async fn until_started(client: &Client, id: JobRef) -> Result<Job, CliError> {
+pub(crate) async fn until_started(client: &Client, id: JobRef) -> Result<Job, CliError> {
     let started = tokio::time::Instant::now();
     loop {
         let job = wait::poll_job(client, id, 0).await?;

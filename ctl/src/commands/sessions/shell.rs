@@ -30,7 +30,11 @@ pub async fn shell(session: &Session, args: Shell) -> Result<u8, CliError> {
     let submitted = submit::send(session.client()?, &JobArgs::default(), &request, true).await?;
     let (id, signals) = (JobRef::from(submitted.id), Signals::new()?);
     session.output.status(&format!("job {id} submitted"));
-    Box::pin(enter(session, id, args.detach.detach_keys, signals)).await
+    let first = JobRef {
+        task: request.program_task(),
+        ..id
+    };
+    Box::pin(enter(session, first, args.detach.detach_keys, signals)).await
 }
 
 /// Gives a job a terminal like the local one.

@@ -16,9 +16,23 @@ pub(super) struct Context<'a> {
     pub(super) me: WhoAmI,
     /// The start of the command, in the local time zone.
     pub(super) now: ZonedDateTime,
+    /// What `squeue` has read of single jobs for its columns.
+    pub(super) details: std::cell::RefCell<std::collections::BTreeMap<u64, Details>>,
+}
+
+/// What lists do not have of a job.
+#[derive(Clone, Default)]
+pub(super) struct Details {
+    pub(super) expected_start: Option<Timestamp>,
+    pub(super) stdout: Option<String>,
+    pub(super) stderr: Option<String>,
 }
 
 impl Context<'_> {
+    pub(super) fn details_of(&self, job: u64) -> Details {
+        self.details.borrow().get(&job).cloned().unwrap_or_default()
+    }
+
     pub(super) async fn connect(session: &Session) -> Result<Context<'_>, CliError> {
         let client = session.client()?;
         Ok(Context {
@@ -26,6 +40,7 @@ impl Context<'_> {
             client,
             me: client.request_json(&Request::get("/whoami")).await?,
             now: ZonedDateTime::now(),
+            details: Default::default(),
         })
     }
 

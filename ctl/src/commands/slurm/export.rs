@@ -39,6 +39,9 @@ const OMITTED: [&str; 13] = [
 const DIRECTORIES: [&str; 4] = ["HOME", "TEMP", "TMP", "TMPDIR"];
 /// `ALL` omits these if the user has chosen the image, which then has its own software.
 const SEARCH_PATHS: [&str; 4] = ["LD_LIBRARY_PATH", "PATH", "PYTHONHOME", "PYTHONPATH"];
+/// The functions that bash exports, such as `module`. The API does not allow their names, so the
+/// shim takes them out of other variables.
+const FUNCTION_PREFIX: &str = "BASH_FUNC_";
 const VARIABLE_BYTES_MAX: usize = (128 << 10) - "=\0".len();
 
 /// What decides about some variables.
@@ -55,11 +58,23 @@ pub(super) fn variables(
 ) -> Result<BTreeMap<String, String>, CliError> {
     let items = split(export);
     let is_all = items.iter().any(|item| item.eq_ignore_ascii_case("ALL"));
-    let mut variables = own.clone();
+    let mut variables = outside_of_job(own);
     // As in Slurm, a job has the home directory even with `NONE`.
     variables.retain(|name, value| (is_all || name == "HOME") && is_copied(name, value, container));
+    let is_named = |name: &str| items.iter().any(|item| item == name);
+    let functions = own.iter().filter(|(name, value)| {
+        name.starts_with(FUNCTION_PREFIX)
+            && (is_all && !container.has_own_image || is_named(name))
+            && name.len() + value.len() + NAME_BYTES_MAX <= VARIABLE_BYTES_MAX
+    });
+    for (index, (name, value)) in functions.enumerate() {
+        variables.insert(format!("SLURM_EXPORTED_{index}"), format!("{name}={value}"));
+    }
     let is_keyword = |item: &&String| ["ALL", "NONE", "NIL"].contains(&&*item.to_uppercase());
-    for item in items.iter().filter(|item| !is_keyword(item)) {
+    for item in items
+        .iter()
+        .filter(|item| !is_keyword(item) && !item.starts_with(FUNCTION_PREFIX))
+    {
         let (name, value) = match item.split_once('=') {
             Some((name, value)) => (name, Some(value)),
             None => (item.as_str(), own.get(item).map(String::as_str)),
@@ -71,6 +86,35 @@ pub(super) fn variables(
         variables.extend(value.map(|value| (name.into(), value.into())));
     }
     Ok(variables)
+}
+
+/// The variables without what the cluster has set for the job in which this program may run.
+fn outside_of_job(own: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let mut variables = own.clone();
+    let Some(job_dir) = own.get("GO_JOBDIR") else {
+        return variables;
+    };
+    let defaults = own.get("GO_DEFAULTS").map_or("", String::as_str);
+    variables.retain(|name, value| {
+        let is_default = defaults
+            .split(' ')
+            .any(|default| default.split_once('=') == Some((name, value)));
+        let is_temporary = DIRECTORIES.contains(&name.as_str())
+            && (value == job_dir || own.get("SLURM_TMPDIR") == Some(value));
+        !is_default && !is_temporary && !name.starts_with("PMI_")
+    });
+    if let Some(file) = own.get("GO_BASH_ENV") {
+        variables.insert("BASH_ENV".into(), file.clone());
+    }
+    // A job that submits itself again would lengthen it each time.
+    if let Some((dir, _)) = own
+        .get("GO_API_SOCKET")
+        .and_then(|socket| socket.rsplit_once('/'))
+        && let Some(path) = variables.get_mut("PATH")
+    {
+        *path = Vec::from_iter(path.split(':').filter(|entry| !entry.starts_with(dir))).join(":");
+    }
+    variables
 }
 
 fn is_copied(name: &str, value: &str, container: &Container<'_>) -> bool {
@@ -125,7 +169,11 @@ mod tests {
 
     #[test]
     fn all_omits_the_token_and_what_the_job_cannot_use() {
-        assert_eq!(exported("ALL", false).unwrap(), "A=1 HOME=/home/a PATH=/p");
+        let all = exported("ALL", false).unwrap();
+        assert!(
+            all.starts_with("A=1 HOME=/home/a PATH=/p SLURM_EXPORTED_0=BASH_FUNC_"),
+            "{all}"
+        );
         assert_eq!(exported("ALL", true).unwrap(), "A=1 HOME=/home/a");
     }
 

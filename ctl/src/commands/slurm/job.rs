@@ -12,17 +12,19 @@ use reqwest::Method;
 
 use super::context::Context;
 use super::options::{Options, invalid, items, refused};
-use super::resources::Resources;
-use super::row::{COMMENT_TAG, WCKEY_TAG};
+
+use super::row::{COMMENT_TAG, NO_INDEX, QOS_TAG, WCKEY_TAG};
 use super::sinfo::DEFAULT_QUEUE;
 use super::site::{Site, absolute};
-use super::{export, values};
+use super::{constraint, export, nodes, partition, values};
 use crate::client::{Request, new_idempotency_key, percent_encode};
 use crate::commands::scheduling::{pending, why};
 use crate::error::{CliError, ErrorKind};
 
 /// Slurm's default for `--nice` without a value.
 const NICE_DEFAULT: i64 = 100;
+const NO_HOST_NETWORK: &str = "warning: without the network `host`, srun works, but MPI and other \
+    programs cannot connect the nodes: ask your administrators for it";
 /// Slurm's default for `--signal` without `@SECONDS`.
 const SIGNAL_SECONDS_DEFAULT: u64 = 60;
 /// The annotation with the notices about a submission, one on each line.
@@ -40,10 +42,10 @@ pub(super) fn shorten(text: &str) -> &str {
 pub(super) struct Draft<'a> {
     context: &'a Context<'a>,
     options: &'a Options,
-    /// `sbatch` or `srun`.
+    /// `salloc`, `sbatch` or `srun`.
     command: &'static str,
     pub(super) request: JobRequest,
-    pub(super) resources: Resources,
+
     site: Site,
     /// The directory that relative paths begin in.
     dir: PathBuf,
@@ -56,7 +58,7 @@ impl<'a> Draft<'a> {
         options: &'a Options,
         (command, default_name): (&'static str, &str),
     ) -> Result<Draft<'a>, CliError> {
-        let (request, resources) = (scheduling(context, options)?, Resources::new(options)?);
+        let request = scheduling(context, options)?;
         let site = Site::read(context, options).await?;
         let submit_dir = submit_dir(context, &site)?;
         let mut draft = Draft {
@@ -64,7 +66,6 @@ impl<'a> Draft<'a> {
             options,
             command,
             request,
-            resources,
             site,
             dir: absolute(&submit_dir, options.get("chdir").unwrap_or(".")),
         };
@@ -83,15 +84,32 @@ impl<'a> Draft<'a> {
             ("SLURM_SUBMIT_HOST", Some(host.trim())),
             ("SLURM_CLUSTER_NAME", Some(context.me.cluster.as_str())),
             ("SLURM_OPEN_MODE", options.get("open-mode")),
+            ("SLURM_JOB_QOS", options.get("qos")),
+            ("SLURM_GPU_BIND", options.get("gpu-bind")),
+            ("SLURM_JOB_DEPENDENCY", options.get("dependency")),
+            ("SLURM_DISTRIBUTION", options.get("distribution")),
         ];
         for (name, value) in variables {
             (draft.request.env).extend(value.map(|value| (name.into(), value.into())));
         }
-        draft.resources.apply(&mut draft.request);
-        if let [first, _, ..] = items(options.get("partition").unwrap_or_default())[..] {
-            draft.notice(&format!("a job has one partition: using {first}"));
+        if let Some(notice) = nodes::apply(context, options, &mut draft.request).await? {
+            draft.notice(notice);
         }
-        draft.set_signal().await?;
+        let project = draft.request.project.as_deref().unwrap_or("default");
+        if draft.request.nodes.is_some()
+            && !draft.site.connect_nodes(&context.me.user.name, project)
+        {
+            draft.notice(NO_HOST_NETWORK);
+        }
+        if options
+            .get("gpu-bind")
+            .is_some_and(|kind| !kind.ends_with("none"))
+        {
+            draft.notice("ignored, because only --gpus-per-task binds GPUs: --gpu-bind");
+        }
+        if options.has("qos") && draft.site.qos_rules.is_empty() {
+            draft.notice("ignored, because this site maps none to a queue: --qos");
+        }
         Ok(draft)
     }
 
@@ -149,7 +167,7 @@ impl<'a> Draft<'a> {
     }
 
     /// The complete request.
-    pub(super) fn finish(mut self) -> Result<JobRequest, CliError> {
+    pub(super) async fn finish(mut self) -> Result<JobRequest, CliError> {
         let container = export::Container {
             has_own_image: self.options.get("container-image").is_some(),
             can_write: &|path| self.site.can_write(Path::new(path)),
@@ -167,6 +185,9 @@ impl<'a> Draft<'a> {
             }
         }
         self.site.apply(&mut self.request);
+        let queues = partition::candidates(self.options, &self.site.qos_rules)?;
+        self.request.queue = partition::choose(self.context, &queues, &self.request).await?;
+        self.set_signal().await?;
         Ok(self.request)
     }
 }
@@ -189,27 +210,33 @@ fn text_of(path: &Path) -> Result<String, CliError> {
 fn scheduling(context: &Context<'_>, options: &Options) -> Result<JobRequest, CliError> {
     let text = |name| options.get(name).map(String::from);
     let labels = |name| {
-        let labels = options.get(name).unwrap_or_default().split(['&', ',']);
-        Vec::from_iter(labels.filter(|it| !it.is_empty()).map(String::from))
+        options
+            .parsed(name, constraint::labels)
+            .map(Option::unwrap_or_default)
     };
-    let tags = [("comment", COMMENT_TAG), ("wckey", WCKEY_TAG)].into_iter();
+    let tags = [
+        ("comment", COMMENT_TAG),
+        ("wckey", WCKEY_TAG),
+        ("qos", QOS_TAG),
+    ]
+    .into_iter();
     let tags = tags.filter_map(|(name, prefix)| Some(format!("{prefix}{}", options.get(name)?)));
     let tags = tags.map(|tag| shorten(&tag.replace(char::is_control, " ")).to_owned());
     let nice = options.parsed("nice", |it| it.parse().map_err(|_| "a whole number"))?;
-    let partitions = items(options.get("partition").unwrap_or_default());
+
     let requeue = options.last_of(&["requeue", "no-requeue"]);
     let mut request = JobRequest {
         compat: Some(Compat::Slurm),
         tags: tags.collect(),
-        project: text("account"),
-        queue: partitions.first().map(|queue| (*queue).into()),
-        constraints: labels("constraint"),
-        preferences: labels("prefer"),
+        project: text("account").map(|name| name.replace('@', ".")),
+
+        constraints: labels("constraint")?,
+        preferences: labels("prefer")?,
         exclusive: options.has("exclusive"),
         time_limit_seconds: options.parsed("time", values::time_limit)?.flatten(),
         requeue: requeue.map(|(name, _)| name == "requeue"),
         nice: nice.or(options.has("nice").then_some(NICE_DEFAULT)),
-        array: text("array"),
+        array: text("array").map(|list| list.replace(['[', ']'], "")),
         dependency: text("dependency"),
         begin_at: options.parsed("begin", |text| begin(context, text))?,
         hold: options.has("hold"),
@@ -224,7 +251,8 @@ fn scheduling(context: &Context<'_>, options: &Options) -> Result<JobRequest, Cl
     let mut types = options.list("mail-type");
     types.retain(|name| !OTHER_MAIL_TYPES.contains(&name.to_uppercase().as_str()));
     if !types.is_empty() {
-        let events = events(&types.join(",")).map_err(CliError::usage)?;
+        let events = events(&types.join(",").to_uppercase().replace("START", "BEGIN"))
+            .map_err(CliError::usage)?;
         request.mail_user = text("mail-user").filter(|_| !events.is_empty());
         request.notify = Some(events);
     }
@@ -252,8 +280,6 @@ pub(super) fn expand_pattern(
     (name, user): (&str, &str),
     is_array: bool,
 ) -> Result<String, CliError> {
-    /// What Slurm prints for `%a` outside of an array.
-    const NO_INDEX: u32 = u32::MAX - 1;
     /// Slurm pads numbers to at most this width.
     const PADDING_MAX: usize = 10;
     if pattern.contains('\\') {
@@ -287,11 +313,8 @@ pub(super) fn expand_pattern(
 }
 
 /// `--test-only`: prints when the job would start.
-pub(super) async fn check(context: &Context<'_>, mut request: JobRequest) -> Result<u8, CliError> {
-    // Mail does not decide whether a job is submitted.
-    (request.notify, request.mail_user) = (None, None);
-    let check = Request::new(Method::POST, "/jobs:check").body(&request)?;
-    let explanation = context.client.request_json(&check.idempotent()).await?;
+pub(super) async fn check(context: &Context<'_>, request: JobRequest) -> Result<u8, CliError> {
+    let explanation = partition::explain(context, request).await?;
     why::print_check(context.session, &explanation).map(|()| 0)
 }
 
@@ -301,7 +324,15 @@ pub(super) async fn submit(
     context: &Context<'_>,
     mut request: JobRequest,
 ) -> Result<JobRef, CliError> {
-    let id = match post(context, &request).await {
+    let mut result = post(context, &request).await;
+    if !request.excluded_nodes.is_empty() && result.as_ref().is_err_and(needs_upgrade) {
+        let notice = "ignored until the cluster is upgraded: --exclude";
+        request.excluded_nodes.clear();
+        record_notice(&mut request, notice);
+        super::print_notice("warning", notice);
+        result = post(context, &request).await;
+    }
+    let id = match result {
         Err(error) if request.notify.is_some() && is_rejection(&error) => {
             (request.notify, request.mail_user) = (None, None);
             let notice = format!("no mail is sent: {}", error.message);
@@ -324,6 +355,13 @@ pub(super) async fn submit(
 fn record_notice(request: &mut JobRequest, text: &str) {
     let notices = request.annotations.entry(NOTICES_ANNOTATION.into());
     notices.or_default().push_str(&format!("{text}\n"));
+}
+
+/// True if a request was rejected because the cluster still has nodes of an earlier release.
+pub(super) fn needs_upgrade(error: &CliError) -> bool {
+    ["unknown field", "finish the upgrade"]
+        .iter()
+        .any(|text| error.message.contains(text))
 }
 
 fn is_rejection(error: &CliError) -> bool {

@@ -19,9 +19,12 @@ const SHARED: &Table = &[
             "cpus-per-gpu=",
             "c cpus-per-task=",
             "d dependency=",
+            "m distribution=",
             "e error=",
+            "x exclude=",
             "exclusive=?",
             "export=",
+            "gpu-bind=",
             "G gpus=",
             "gpus-per-node=",
             "gpus-per-task=",
@@ -37,6 +40,8 @@ const SHARED: &Table = &[
             "mem-per-gpu=",
             "mincpus=",
             "nice=?",
+            "F nodefile=",
+            "w nodelist=",
             "N nodes=",
             "n ntasks=",
             "ntasks-per-gpu=",
@@ -45,10 +50,12 @@ const SHARED: &Table = &[
             "o output=",
             "p partition=",
             "prefer=",
+            "q qos=",
             "Q quiet",
             "signal=",
             "test-only",
             "t time=",
+            "tmp=",
             "wckey=",
         ],
     ),
@@ -64,10 +71,7 @@ const SHARED: &Table = &[
             "cores-per-socket=",
             "cpu-freq=",
             "delay-boot=",
-            "m distribution=",
-            "x exclude=",
             "B extra-node-info=",
-            "gpu-bind=",
             "gpu-freq=",
             "gres-flags=",
             "hint=",
@@ -86,7 +90,6 @@ const SHARED: &Table = &[
             "priority=",
             "profile=",
             "propagate=?",
-            "q qos=",
             "reboot",
             "reservation=",
             "sockets-per-node=",
@@ -95,13 +98,8 @@ const SHARED: &Table = &[
             "thread-spec=",
             "threads-per-core=",
             "time-min=",
-            "tmp=",
             "use-min-nodes",
         ],
-    ),
-    (
-        Support::Refused("select nodes by their labels with --constraint"),
-        &["F nodefile=", "w nodelist="],
     ),
     (Support::Refused("use --container-image"), &["container="]),
     (Support::Refused("use --time"), &["deadline="]),
@@ -155,9 +153,11 @@ pub(super) const SRUN: Syntax = Syntax {
                 Support::Works,
                 &[
                     "h",
+                    "jobid=",
                     "K kill-on-bad-exit=?",
                     "l label",
                     "mpi=",
+                    "overlap",
                     "pty",
                     "u unbuffered",
                 ],
@@ -168,12 +168,10 @@ pub(super) const SRUN: Syntax = Syntax {
                     "cpu_bind cpu-bind=",
                     "exact",
                     "I immediate=?",
-                    "overlap",
                     "E preserve-env",
                     "W wait=",
                 ],
             ),
-            (Support::Refused("use goctl exec JOB"), &["jobid="]),
             (Support::Refused("use goctl ssh-config"), &["x11=?"]),
             (
                 Support::Refused("run a script that does this"),
@@ -184,8 +182,30 @@ pub(super) const SRUN: Syntax = Syntax {
     runs_program: true,
 };
 
+pub(super) const SALLOC: Syntax = Syntax {
+    usage: "salloc [OPTIONS] [PROGRAM [ARGUMENT…]]",
+    tables: &[
+        SHARED,
+        &[
+            (Support::Works, &["h", "no-shell"]),
+            (
+                Support::Ignored,
+                &[
+                    "bell",
+                    "I immediate=?",
+                    "K kill-command=?",
+                    "no-bell",
+                    "wait-all-nodes=",
+                ],
+            ),
+            (Support::Refused("use goctl ssh-config"), &["x11=?"]),
+        ],
+    ],
+    runs_program: true,
+};
+
 /// Options that a variable sets, by the name after `SBATCH_`. Those without `=` are flags.
-const VARIABLES: [(&str, &str); 27] = [
+const VARIABLES: [(&str, &str); 28] = [
     ("ACCOUNT", "--account="),
     ("ARRAY_INX", "--array="),
     ("CONSTRAINT", "--constraint="),
@@ -208,6 +228,7 @@ const VARIABLES: [(&str, &str); 27] = [
     ("OPEN_MODE", "--open-mode="),
     ("OUTPUT", "--output="),
     ("PARTITION", "--partition="),
+    ("QOS", "--qos="),
     ("REQUEUE", "--requeue"),
     ("SIGNAL", "--signal="),
     ("TIMELIMIT", "--time="),
@@ -278,8 +299,27 @@ fn is_header(line: &str) -> bool {
     matches!(line.trim_start().chars().next(), None | Some('#'))
 }
 
+/// Outside of quotes, `#` begins a comment also within a word. In the name of an image it stays.
+fn without_comment(text: &str) -> &str {
+    let (mut quote, mut is_escaped) = (None, false);
+    for (at, next) in text.char_indices() {
+        match next {
+            _ if is_escaped => is_escaped = false,
+            '\\' => is_escaped = true,
+            '"' | '\'' if quote.is_none() => quote = Some(next),
+            _ if quote == Some(next) => quote = None,
+            '#' if quote.is_none() && !text[..at].contains("--container-image") => {
+                return &text[..at];
+            }
+            _ => {}
+        }
+    }
+    text
+}
+
 fn of_line(text: &str) -> Result<Options, CliError> {
-    let words = shlex::split(text).ok_or_else(|| CliError::usage("a quote is not closed"))?;
+    let words = shlex::split(without_comment(text))
+        .ok_or_else(|| CliError::usage("a quote is not closed"))?;
     let options = SBATCH.parse(&words)?;
     match options.args.first().map(String::as_str) {
         None => Ok(options),

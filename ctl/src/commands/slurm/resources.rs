@@ -2,7 +2,8 @@
 
 use api_types::jobs::request::JobRequest;
 
-use super::options::{Options, items, refused};
+use super::gres::{Gres, gpus};
+use super::options::Options;
 use super::values::{count, size};
 use crate::error::CliError;
 
@@ -17,61 +18,56 @@ pub(super) struct Resources {
     cpus: u32,
     gpus: u32,
     gpu_model: Option<String>,
+    gres: Gres,
     /// Zero for all memory of the node.
     memory_bytes: Option<u64>,
     /// The options that have a variable of their own in the job.
     variables: Vec<(&'static str, String)>,
 }
 
-/// Parses `2` or `a100:2`.
-fn gpus(text: &str) -> Result<(Option<String>, u32), &'static str> {
-    let (model, number) = match text.rsplit_once(':') {
-        Some((model, number)) => (Some(model), number),
-        None if text.starts_with(|c: char| c.is_ascii_alphabetic()) => (Some(text), "1"),
-        None => (None, text),
-    };
-    let number = number.parse().map_err(|_| "COUNT or MODEL:COUNT")?;
-    Ok((model.map(String::from), number))
-}
-
-/// The GPUs in the value of `--gres`.
-fn gres(text: &str) -> Result<(Option<String>, u32), CliError> {
-    let mut found = (None, 0);
-    for item in items(text) {
-        let name = item.trim_start_matches("gres:").trim_start_matches("gres/");
-        found = match name.split_once(':').unwrap_or((name, "1")) {
-            ("none" | "NONE", _) => (None, 0),
-            ("gpu", rest) if found.1 == 0 => {
-                gpus(rest).map_err(|example| super::options::invalid("gres", rest, example))?
-            }
-            _ => {
-                let remedy =
-                    "--gres has only GPUs, of one model; for local scratch space use $TMPDIR";
-                return Err(refused(&format!("--gres={item}"), remedy));
-            }
-        };
-    }
-    Ok(found)
-}
-
 impl Resources {
-    pub(super) fn new(options: &Options) -> Result<Resources, CliError> {
+    /// `default_nodes` applies without `--nodes`, and within a range of it.
+    pub(super) fn new(options: &Options, default_nodes: u32) -> Result<Resources, CliError> {
         let number = |name| options.parsed(name, count);
-        let least = |range: &str| count(range.split('-').next().unwrap_or(range));
-        let (nodes, tasks) = (options.parsed("nodes", least)?, number("ntasks")?);
+        let within = |range: &str| {
+            let (least, most) = range.split_once('-').unwrap_or((range, range));
+            Ok(default_nodes.min(count(most)?).max(count(least)?))
+        };
+        let nodes = options.parsed("nodes", within)?.or(Some(default_nodes));
+        let gpu_count = |name| {
+            Ok::<_, CliError>(
+                options
+                    .parsed(name, gpus)?
+                    .map(|(_, count)| count)
+                    .filter(|count| *count > 0),
+            )
+        };
+        let parts_of_gpus = |name| {
+            Ok::<_, CliError>(
+                gpu_count("gpus")?
+                    .zip(gpu_count(name)?)
+                    .map(|(all, each)| all.div_ceil(each)),
+            )
+        };
+        let tasks = number("ntasks")?.or(parts_of_gpus("gpus-per-task")?);
         let per_node = number("ntasks-per-node")?;
         let needed = tasks.zip(per_node).map(|(all, each)| all.div_ceil(each));
         let nodes = nodes
             .max(needed)
+            .max(parts_of_gpus("gpus-per-node")?)
             .unwrap_or(1)
             .min(tasks.unwrap_or(u32::MAX));
-        let gpu_option = options.last_of(&["gres", "gpus", "gpus-per-node", "gpus-per-task"]);
+        let gres = Gres::new(options)?;
+        let names = ["gres", "gpus", "gpus-per-node", "gpus-per-task"];
+        let gpu_option = options.last_of(&names[usize::from(gres.gpus.is_none())..]);
         let (gpu_model, gpus) = match gpu_option {
-            Some(("gres", text)) => gres(text)?,
+            Some(("gres", _)) => gres.gpus.clone().unwrap_or_default(),
             Some((name, _)) => options.parsed(name, gpus)?.unwrap_or_default(),
             None => (None, 0),
         };
-        let per_gpu = number("ntasks-per-gpu")?.map(|each| each.saturating_mul(gpus.max(1)));
+        let all_gpus = gpu_count("gpus")?.unwrap_or(gpus.max(1).saturating_mul(nodes));
+        let per_gpu = number("ntasks-per-gpu")?.map(|each| each.saturating_mul(all_gpus));
+        let fills_nodes = options.has("exclusive") && tasks.or(per_node).or(per_gpu).is_none();
         let tasks = tasks.or(per_node.map(|each| each.saturating_mul(nodes)));
         let tasks = tasks.or(per_gpu).unwrap_or(nodes);
         let gpus = match gpu_option {
@@ -83,7 +79,8 @@ impl Resources {
         let for_gpus = number("cpus-per-gpu")?.map(|each| each.saturating_mul(gpus));
         let cpus = cpus_per_task.saturating_mul(tasks.div_ceil(nodes));
         let cpus = cpus.max(for_gpus.max(number("mincpus")?).unwrap_or(0));
-        let mut variables = Vec::new();
+        // With it, `mpirun` starts a process for each CPU.
+        let mut variables = Vec::from_iter(fills_nodes.then(|| ("SLURM_FILL_NODES", "1".into())));
         let memory_bytes = match options.last_of(&["mem", "mem-per-cpu", "mem-per-gpu"]) {
             Some((name, _)) => options.parsed(name, size)?.map(|bytes| match name {
                 "mem-per-cpu" => {
@@ -96,6 +93,14 @@ impl Resources {
             None => None,
         };
         variables.extend(per_node.map(|each| ("SLURM_NTASKS_PER_NODE", each.to_string())));
+        match gpu_option {
+            Some(("gpus-per-task", _)) => variables.push((
+                "SLURM_GPUS_PER_TASK",
+                (gpus / tasks.div_ceil(nodes)).to_string(),
+            )),
+            Some(("gpus-per-node", text)) => variables.push(("SLURM_GPUS_PER_NODE", text.into())),
+            Some(_) | None => {}
+        }
         Ok(Resources {
             nodes,
             tasks,
@@ -103,6 +108,7 @@ impl Resources {
             cpus,
             gpus,
             gpu_model,
+            gres,
             memory_bytes,
             variables,
         })
@@ -111,15 +117,30 @@ impl Resources {
     /// Sets the resources of a request, and the variables that describe them.
     pub(super) fn apply(&self, request: &mut JobRequest) {
         request.nodes = Some(self.nodes).filter(|nodes| *nodes > 1);
+        request.first_node_only = self.nodes > 1;
+        request.scratch_bytes = self.gres.scratch_bytes;
+        request.resources.clone_from(&self.gres.named);
+        request.gpu_memory_bytes = self.gres.gpu_memory_bytes.filter(|_| self.gpus > 0);
         request.cpu = Some(self.cpus.into());
         request.gpus = Some(self.gpus).filter(|gpus| *gpus > 0);
         request.gpu_model = self.gpu_model.clone().filter(|_| self.gpus > 0);
-        request.memory_bytes = self.memory_bytes.filter(|bytes| *bytes > 0);
+        request.memory_bytes = self
+            .memory_bytes
+            .filter(|bytes| *bytes > 0)
+            .map(|bytes| bytes.max(api_types::limits::MEMORY_MIN.0));
         request.exclusive |= self.memory_bytes == Some(0);
-        let per_node = match self.nodes {
-            1 => self.tasks.to_string(),
-            nodes => format!("{}(x{nodes})", self.tasks / nodes),
-        };
+        let (each, larger) = (self.tasks / self.nodes, self.tasks % self.nodes);
+        let runs = [
+            (each.saturating_add(1), larger),
+            (each, self.nodes - larger),
+        ]
+        .into_iter()
+        .filter_map(|(tasks, nodes)| match nodes {
+            0 => None,
+            1 => Some(tasks.to_string()),
+            _ => Some(format!("{tasks}(x{nodes})")),
+        });
+        let per_node = Vec::from_iter(runs).join(",");
         let gpus = (request.gpus).map(|each| each.saturating_mul(self.nodes).to_string());
         let variables = [
             ("SLURM_NTASKS", self.tasks.to_string()),
@@ -139,7 +160,7 @@ mod tests {
     use super::*;
 
     fn resources(line: &str) -> Result<Resources, CliError> {
-        Resources::new(&of_script(&format!("#SBATCH {line}"))?)
+        Resources::new(&of_script(&format!("#SBATCH {line}"))?, 1)
     }
 
     #[test]
@@ -150,6 +171,10 @@ mod tests {
             ("-N 2-4 --ntasks-per-node 3", (2, 6, 3, 0, None)),
             ("-n 4 --ntasks-per-node 2", (2, 4, 2, 0, None)),
             ("-N 2 -n 1", (1, 1, 1, 0, None)),
+            ("-N2 --gres gpu:4 --ntasks-per-gpu 1", (2, 8, 4, 4, None)),
+            ("-G 8 --gpus-per-node 4", (2, 2, 1, 4, None)),
+            ("-G 4 --gpus-per-task 1", (1, 4, 4, 4, None)),
+            ("--gres gpu:a100:2,lscratch:10", (1, 1, 1, 2, None)),
             ("--gres gpu --cpus-per-gpu 6", (1, 1, 6, 1, None)),
             ("-G a100:2 --ntasks-per-gpu 2", (1, 4, 4, 2, None)),
             (
@@ -165,12 +190,5 @@ mod tests {
                 "{line}"
             );
         }
-    }
-
-    #[test]
-    fn gres_is_one_model_of_gpus() {
-        assert_eq!(gres("gpu:a100:2").unwrap(), (Some("a100".into()), 2));
-        assert_eq!(gres("gpu:a100").unwrap(), (Some("a100".into()), 1));
-        assert!(gres("tmpspace:10G").is_err() && gres("gpu:a:1,gpu:b:1").is_err());
     }
 }

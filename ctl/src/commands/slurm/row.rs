@@ -13,6 +13,11 @@ use super::state;
 pub(super) const COMMENT_TAG: &str = "comment=";
 /// Prefix of the tag that holds the value of `--wckey`.
 pub(super) const WCKEY_TAG: &str = "wckey=";
+/// Prefix of the tag that holds the value of `--qos`.
+pub(super) const QOS_TAG: &str = "qos=";
+
+/// What Slurm prints for `%a` outside of a task.
+pub(super) const NO_INDEX: u32 = u32::MAX - 1;
 
 /// Which tasks of its job a row is about.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -65,20 +70,55 @@ impl Row {
 
     /// The job, if it describes the run of this row: not that of an array or an earlier attempt.
     pub(super) fn run(&self) -> Option<&Job> {
-        (self.job.array.is_none() && !state::is_pending(self.state)).then_some(&*self.job)
+        let is_one = self.job.array.is_none() || self.gang().is_some();
+        (is_one && !state::is_pending(self.state)).then_some(&*self.job)
     }
 
+    /// A job on several nodes has one row.
+    pub(super) fn gang(&self) -> Option<&api_types::jobs::ArrayStatus> {
+        self.job.array.as_ref().filter(|array| array.is_gang)
+    }
+
+    pub(super) fn node_count(&self) -> u64 {
+        self.gang().map_or(1, |gang| gang.count)
+    }
+
+    pub(super) fn nodes(&self) -> &[String] {
+        match (self.run(), self.gang()) {
+            (None, _) => &[],
+            (Some(_), Some(gang)) => &gang.hosts,
+            (Some(job), None) => job.node.as_slice(),
+        }
+    }
+
+    /// Its nodes as a compressed list.
     pub(super) fn node(&self) -> Option<String> {
-        self.run()?.node.clone()
+        let names = Vec::from_iter(self.nodes().iter().map(String::as_str));
+        (!names.is_empty()).then(|| super::hostlist::compress(&names))
+    }
+
+    /// The file of a stream, if the job has it.
+    pub(super) fn file(&self, pattern: Option<&str>) -> String {
+        let is_one = !matches!(self.tasks, Tasks::Many(_));
+        let index = self
+            .indices()
+            .filter(|_| is_one)
+            .unwrap_or_else(|| NO_INDEX.to_string());
+        pattern
+            .unwrap_or("/dev/null")
+            .replace("{job}", &self.job.id.to_string())
+            .replace("{number}", &self.number().to_string())
+            .replace("{task}", &index)
+            .replace("{node}", self.nodes().first().map_or("%N", String::as_str))
     }
 
     pub(super) fn reason(&self) -> String {
         state::reason(self.state, self.job.reason_code).into()
     }
 
-    /// Requested CPUs, rounded up.
+    /// Requested CPUs on all nodes, rounded up.
     pub(super) fn cpus(&self) -> String {
-        self.job.cpu.ceil().to_string()
+        (self.job.cpu.ceil() * f64::from(u32::try_from(self.node_count()).unwrap_or(1))).to_string()
     }
 
     /// The rest of the tag with this prefix.
@@ -136,9 +176,13 @@ impl Row {
 
     /// The requested resources: `cpu=2,mem=1G,node=1`.
     pub(super) fn resources(&self) -> String {
-        let memory = super::values::format_size(self.job.memory_bytes);
-        let gpus = self.job.gpus.map(|count| format!(",gres/gpu={count}"));
+        let nodes = self.node_count();
+        let memory = super::values::format_size(self.job.memory_bytes.saturating_mul(nodes));
+        let gpus = self
+            .job
+            .gpus
+            .map(|count| format!(",gres/gpu={}", u64::from(count) * nodes));
         let (cpus, gpus) = (self.cpus(), gpus.unwrap_or_default());
-        format!("cpu={cpus},mem={memory},node=1{gpus}")
+        format!("cpu={cpus},mem={memory},node={nodes}{gpus}")
     }
 }

@@ -5,7 +5,7 @@ use api_types::jobs::{JobState, Usage};
 use super::columns::{Field, Layout, sized};
 use super::context::Context;
 use super::options::{Options, Support, Syntax, items};
-use super::row::{COMMENT_TAG, Row, Tasks, WCKEY_TAG};
+use super::row::{COMMENT_TAG, QOS_TAG, Row, Tasks, WCKEY_TAG};
 use super::select::Selection;
 use super::state;
 use super::values::{self, format_size, long_duration};
@@ -65,7 +65,7 @@ const EMPTY: &str = "AdminComment AssocID AveCPU AveCPUFreq AveDiskRead AveDiskW
     AveRSS AveVMSize Constraints ConsumedEnergy Eligible Flags GID Group MaxDiskReadNode \
     MaxDiskReadTask MaxDiskWriteNode MaxDiskWriteTask MaxPages MaxPagesNode MaxPagesTask \
     MaxRSSNode MaxRSSTask MaxVMSize MaxVMSizeNode MaxVMSizeTask MinCPU MinCPUNode MinCPUTask \
-    NTasks Planned Priority QOS QOSRAW ReqCPUFreq Reservation Reserved ResvCPU ResvCPURAW \
+    NTasks Planned Priority QOSRAW ReqCPUFreq Reservation Reserved ResvCPU ResvCPURAW \
     SystemCPU UserCPU";
 
 const FIELDS: &[Field<Row>] = &[
@@ -94,7 +94,12 @@ const FIELDS: &[Field<Row>] = &[
     sized("", "NodeList", 15, |row, _| {
         row.node().unwrap_or_else(|| "None assigned".into())
     }),
-    sized("AllocNodes ReqNodes", "NNodes", 8, |_, _| "1".into()),
+    sized("AllocNodes ReqNodes", "NNodes", 8, |row, _| {
+        row.node_count().to_string()
+    }),
+    sized("", "QOS", 10, |row, _| {
+        of_job(row, &row.tag(QOS_TAG).unwrap_or_default())
+    }),
     sized("", "AllocCPUS", 10, |row, _| row.cpus()),
     sized("", "NCPUS", 10, |row, _| row.cpus()),
     sized("", "ReqCPUS", 8, |row, _| row.cpus()),
@@ -181,7 +186,9 @@ fn whole(number: f64) -> u64 {
 
 /// Allocated CPUs multiplied by the elapsed time.
 fn cpu_seconds(row: &Row, context: &Context<'_>) -> u64 {
-    whole(row.job.cpu).saturating_mul(row.elapsed(context))
+    whole(row.job.cpu)
+        .saturating_mul(row.node_count())
+        .saturating_mul(row.elapsed(context))
 }
 
 fn state_name(row: &Row, context: &Context<'_>) -> String {

@@ -7,7 +7,7 @@ use api_types::jobs::JobState;
 use super::context::Context;
 use super::job::{self, Draft};
 use super::job_options;
-use super::options::{Options, refused};
+use super::options::Options;
 use crate::commands::jobs::{outcome, wait};
 use crate::error::CliError;
 use crate::limits::SCRIPT_BYTES_MAX;
@@ -35,15 +35,16 @@ pub(super) async fn run(session: &Session, command_line: Options) -> Result<u8, 
             break;
         }
     }
-    if draft.resources.nodes > 1 {
-        let remedy = "a batch script runs on one node; to run a program on each of several, \
-            use srun -N outside of a job, or goctl submit -N";
-        return Err(refused("a batch job on several nodes", remedy));
+    if loads_modules(&script) && session.environment.get("MODULEPATH").is_none() {
+        draft.notice(
+            "warning: this shell has no modules; if the job has none either, `module` fails \
+and the script goes on",
+        );
     }
     set_streams(&mut draft, &options, &context.me.user.name)?;
     draft.request.script = Some(script);
     draft.request.args = options.args.iter().skip(1).cloned().collect();
-    let request = draft.finish()?;
+    let request = draft.finish().await?;
     if options.has("test-only") {
         return job::check(context, request).await;
     }
@@ -77,8 +78,36 @@ fn read_script(options: &Options) -> Result<(String, String), CliError> {
         (None, None) => ("-", "sbatch"),
     };
     let (hint, mut stdin) = ("use --wrap to run a program", std::io::stdin().lock());
-    let script = text::read_limited(Path::new(path), SCRIPT_BYTES_MAX, hint, &mut stdin)?;
+    let bytes = text::read_bytes(Path::new(path), SCRIPT_BYTES_MAX, hint, &mut stdin)?;
+    let script = text::decode(Path::new(path), with_valid_comments(&bytes), hint)?;
     Ok((notation::job::unix_lines(script).0, name.into()))
+}
+
+/// Replaces bytes of other encodings in comments. Elsewhere, that could change a result.
+fn with_valid_comments(script: &[u8]) -> Vec<u8> {
+    let mut valid = Vec::new();
+    let mut may_be_data = false;
+    for line in script.split_inclusive(|byte| *byte == b'\n') {
+        let start = line
+            .utf8_chunks()
+            .next()
+            .map_or("", |chunk| chunk.valid())
+            .trim_start();
+        let is_whole_line =
+            start.starts_with('#') && !start.starts_with("#SBATCH") && !start.starts_with("#!");
+        let is_at_end = start
+            .split_once('#')
+            .filter(|_| !start.starts_with('#'))
+            .or_else(|| start.strip_prefix("#SBATCH")?.split_once('#'))
+            .is_some_and(|(code, _)| code.ends_with([' ', '\t']) && shlex::split(code).is_some());
+        if (is_whole_line || is_at_end) && !may_be_data {
+            valid.extend(String::from_utf8_lossy(line).bytes());
+        } else {
+            valid.extend(line);
+        }
+        may_be_data |= !start.starts_with('#') && start.contains("<<");
+    }
+    valid
 }
 
 fn set_streams(draft: &mut Draft<'_>, options: &Options, user: &str) -> Result<(), CliError> {
@@ -101,4 +130,12 @@ fn set_streams(draft: &mut Draft<'_>, options: &Options, user: &str) -> Result<(
     let request = &mut draft.request;
     (request.stdin, request.stdout, request.stderr) = (stdin, stdout, stderr);
     Ok(())
+}
+
+fn loads_modules(script: &str) -> bool {
+    script.lines().any(|line| {
+        ["module load ", "module add ", "ml "]
+            .iter()
+            .any(|command| line.trim_start().starts_with(command))
+    })
 }

@@ -53,7 +53,42 @@ pub(super) const SYNTAX: Syntax = Syntax {
 
 pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, CliError> {
     check_not_empty(options)?;
-    let mut selection = Selection::new(context, options, &options.args)?;
+    let ids = options.args.iter().flat_map(|arg| items(arg));
+    let (steps, jobs): (Vec<&str>, Vec<&str>) = ids.partition(|id| {
+        id.split_once('.')
+            .is_some_and(|(_, step)| step.parse::<u32>().is_ok())
+    });
+    let mut exit_code = 0;
+    for (job, step) in steps.iter().filter_map(|id| id.split_once('.')) {
+        let mut selection = Selection::of_ids(context, options, [job].into_iter())?;
+        selection.states = vec![JobState::Running];
+        let rows = selection
+            .rows(context, selection.jobs(context).await?)
+            .await?;
+        if rows.is_empty() {
+            return Err(CliError::failed(format!("job {job} is not running")));
+        }
+        exit_code |= send_signal(
+            context,
+            options,
+            &rows,
+            options.get("signal").unwrap_or("KILL"),
+            Some(step),
+        )
+        .await?;
+    }
+    if steps.is_empty() || !jobs.is_empty() {
+        exit_code |= run_for_jobs(context, options, jobs).await?;
+    }
+    Ok(exit_code)
+}
+
+async fn run_for_jobs(
+    context: &Context<'_>,
+    options: &Options,
+    ids: Vec<&str>,
+) -> Result<u8, CliError> {
+    let mut selection = Selection::of_ids(context, options, ids.into_iter())?;
     let states = state::selected(options, "state")?;
     let has_filters = selection.has_filters() || states.is_some();
     if selection.targets.is_empty() && !has_filters {
@@ -72,7 +107,7 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
         if rows.is_empty() && !has_filters && !options.has("quiet") {
             return Err(CliError::failed("none of these jobs is running"));
         }
-        return send_signal(context, options, &rows, name).await;
+        return send_signal(context, options, &rows, name, None).await;
     }
     let targets = if !has_filters {
         selection.targets
@@ -113,6 +148,7 @@ async fn send_signal(
     options: &Options,
     rows: &[Row],
     name: &str,
+    step: Option<&str>,
 ) -> Result<u8, CliError> {
     let mut argv = vec!["scancel".into(), format!("--signal={name}")];
     let recipients = options.last_of(&["batch", "full"]);
@@ -121,13 +157,14 @@ async fn send_signal(
     for row in rows {
         let task = match row.tasks {
             Tasks::One(index) => Some(index),
-            Tasks::None | Tasks::Many(_) => None,
+            Tasks::None | Tasks::Many(_) => row.gang().map(|_| 0),
         };
+        let step = step.map(|step| format!("{}.{step}", row.number()));
         let id = JobRef {
             job: row.job.id,
             task,
         };
-        if let Err(error) = execute(context, id, argv.clone()).await {
+        if let Err(error) = execute(context, id, argv.iter().cloned().chain(step).collect()).await {
             print_stderr(&format!("scancel: error: job {id}: {}", error.message));
             exit_code = 1;
         }

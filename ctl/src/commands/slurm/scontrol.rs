@@ -175,25 +175,12 @@ fn job(context: &Context<'_>, row: &Row, spec: Option<&JobRequest>) -> Vec<Strin
 
 /// The standard streams. Placeholders remain if the row has no value for them.
 fn files(row: &Row, spec: &JobRequest) -> impl Iterator<Item = String> {
-    let is_one = !matches!(row.tasks, Tasks::Many(_));
-    let values = [
-        ("{job}", Some(row.job.id.to_string())),
-        ("{number}", is_one.then(|| row.number().to_string())),
-        ("{task}", row.indices().filter(|_| is_one)),
-        ("{node}", row.node()),
-    ];
     let streams = [
         ("StdErr", &spec.stderr),
         ("StdIn", &spec.stdin),
         ("StdOut", &spec.stdout),
     ];
-    let lines = streams.map(|(key, path)| {
-        let mut line = format!("{key}={}", path.as_deref().unwrap_or("/dev/null"));
-        for (placeholder, value) in &values {
-            line = line.replace(placeholder, value.as_deref().unwrap_or(placeholder));
-        }
-        line
-    });
+    let lines = streams.map(|(key, path)| format!("{key}={}", row.file(path.as_deref())));
     lines.into_iter()
 }
 

@@ -249,7 +249,7 @@ impl<'a> Selection<'a> {
         if self.reads_tasks || !self.nodes.is_empty() {
             read_tasks(context, &mut rows).await?;
         }
-        let is_on_node = |row: &Row| row.node().is_some_and(|node| self.nodes.contains(&node));
+        let is_on_node = |row: &Row| row.nodes().iter().any(|node| self.nodes.contains(node));
         rows.retain(|row| self.nodes.is_empty() || is_on_node(row));
         rows.retain(|row| self.states.contains(&row.state));
         Ok(rows)
@@ -262,7 +262,7 @@ impl<'a> Selection<'a> {
             state,
             is_step: false,
         };
-        let Some(array) = &job.array else {
+        let Some(array) = job.array.as_ref().filter(|array| !array.is_gang) else {
             return vec![row(Tasks::None, job.state)];
         };
         let targets = self.targets.iter().filter(|target| target.job == job.id);

@@ -18,6 +18,10 @@ pub(super) struct Site {
     /// The volumes that the user may mount.
     volumes: Vec<Volume>,
     mounts: Vec<VolumeMount>,
+    /// See [`api_types::cluster::policy::JobPolicy::slurm_qos`].
+    pub(super) qos_rules: Vec<String>,
+    /// Who gets the host network for several nodes; nobody if the user has chosen a network.
+    host_network_access: Option<api_types::projects::AccessList>,
 }
 
 impl Site {
@@ -31,6 +35,8 @@ impl Site {
         let network = variable("GOCTL_SLURM_NETWORK").map(network_or_default);
         let invalid = |what| CliError::usage(format!("GOCTL_SLURM_NETWORK: {what}"));
         let mut site = Site {
+            qos_rules: policy.slurm_qos,
+            host_network_access: network.is_none().then_some(policy.host_network_access),
             image: image.or(policy.slurm_image).filter(|image| image != "none"),
             network: network
                 .transpose()
@@ -144,9 +150,22 @@ impl Site {
         }
     }
 
-    pub(super) fn apply(self, request: &mut JobRequest) {
-        (request.image, request.network) = (self.image, self.network);
-        request.volumes = self.mounts;
+    /// Selects the network on which the nodes reach each other. False if the job cannot have it.
+    pub(super) fn connect_nodes(&mut self, user: &str, project: &str) -> bool {
+        if self.host_network_access.as_ref().is_some_and(|access| {
+            access.everyone
+                || access.users.iter().any(|name| name == user)
+                || access.projects.iter().any(|name| name == project)
+        }) {
+            self.network = Some(Network::Host);
+        }
+        self.network == Some(Network::Host)
+    }
+
+    pub(super) fn apply(&self, request: &mut JobRequest) {
+        request.image.clone_from(&self.image);
+        request.network = self.network;
+        request.volumes.clone_from(&self.mounts);
     }
 }
 
@@ -190,6 +209,8 @@ mod tests {
                 volume("home", "/home", true),
                 volume("sw", "/home/sw", false),
             ],
+            host_network_access: Default::default(),
+            qos_rules: Vec::new(),
             mounts: Vec::new(),
         }
     }

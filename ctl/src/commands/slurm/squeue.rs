@@ -1,14 +1,16 @@
 //! `squeue`: active jobs, and those that have just finished.
 
 use super::columns::{Field, Layout, field};
-use super::context::Context;
+use super::context::{Context, Details};
 use super::options::{Options, Support, Syntax};
-use super::row::{COMMENT_TAG, Row, WCKEY_TAG};
+use super::row::{COMMENT_TAG, QOS_TAG, Row, WCKEY_TAG};
 use super::select::{FINISHED_AGE_MAX, Selection, active_states};
 use super::state;
 use super::values::{format_size, short_duration};
 use crate::error::CliError;
 use crate::output::print_stderr;
+use api_types::jobs::Job;
+use api_types::scheduling::why::Explanation;
 
 pub(super) const SYNTAX: Syntax = Syntax {
     usage: "squeue [OPTIONS]",
@@ -31,6 +33,7 @@ pub(super) const SYNTAX: Syntax = Syntax {
                 "h noheader",
                 "only-job-state",
                 "p partition=",
+                "start",
                 "t states=",
                 "u users user=",
             ],
@@ -39,7 +42,6 @@ pub(super) const SYNTAX: Syntax = Syntax {
             Support::Ignored,
             &["federation", "hide", "noconvert", "P priority", "S sort="],
         ),
-        (Support::Refused("use goctl why JOB"), &["start"]),
         (Support::Refused("use goctl watch"), &["i iterate="]),
         (Support::Refused("use goctl ps -o json"), &["json", "yaml"]),
         (
@@ -52,6 +54,9 @@ pub(super) const SYNTAX: Syntax = Syntax {
 
 const DEFAULT_FORMAT: &str = "%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R";
 const LONG_FORMAT: &str = "%.18i %.9P %.8j %.8u %.8T %.10M %.9l %.6D %R";
+const START_FORMAT: &str = "%.18i %.9P %.8j %.8u %.2t %.19S %.6D %20Y %R";
+/// Each estimate is a simulation on a head. Later jobs have none.
+const ESTIMATES_MAX: usize = 20;
 /// Headers of the fields for which the tasks of an array need not be read.
 const OF_ARRAY: &str = "JOBID ARRAY_JOB_ID ARRAY_TASK_ID NAME USER ACCOUNT PARTITION ST STATE";
 
@@ -89,10 +94,14 @@ pub(super) const FIELDS: &[Field<Row>] = &[
         node.unwrap_or_else(|| format!("({reason})"))
     }),
     field("N NodeList", "NODELIST", |row, _| or(row.node(), "")),
-    field("B BatchHost", "EXEC_HOST", |row, _| or(row.node(), "n/a")),
-    field("D NumNodes", "NODES", |_, _| "1".into()),
+    field("B BatchHost", "EXEC_HOST", |row, _| {
+        or(row.nodes().first().cloned(), "n/a")
+    }),
+    field("D NumNodes", "NODES", |row, _| row.node_count().to_string()),
     field("C NumCPUs", "CPUS", |row, _| row.cpus()),
-    field("c MinCPUs", "MIN_CPUS", |row, _| row.cpus()),
+    field("c MinCPUs", "MIN_CPUS", |row, _| {
+        row.job.cpu.ceil().to_string()
+    }),
     field("m MinMemory", "MIN_MEMORY", |row, _| {
         format_size(row.job.memory_bytes)
     }),
@@ -114,7 +123,11 @@ pub(super) const FIELDS: &[Field<Row>] = &[
         context.time(row.submitted(), "N/A")
     }),
     field("S StartTime", "START_TIME", |row, context| {
-        context.time(row.started(), "N/A")
+        context.time(
+            row.started()
+                .or(context.details_of(row.job.id).expected_start),
+            "N/A",
+        )
     }),
     field("e EndTime", "END_TIME", |row, context| {
         context.time(row.expected_end(), "N/A")
@@ -128,7 +141,14 @@ pub(super) const FIELDS: &[Field<Row>] = &[
     field("w WCKey", "WCKEY", |row, _| {
         or(row.tag(WCKEY_TAG), "(null)")
     }),
-    field("q QOS", "QOS", |_, _| "(null)".into()),
+    field("q QOS", "QOS", |row, _| or(row.tag(QOS_TAG), "(null)")),
+    field("Y SchedNodes", "SCHEDNODES", |_, _| "(null)".into()),
+    field("StdOut", "STDOUT", |row, context| {
+        row.file(context.details_of(row.job.id).stdout.as_deref())
+    }),
+    field("StdErr", "STDERR", |row, context| {
+        row.file(context.details_of(row.job.id).stderr.as_deref())
+    }),
     field("v Reservation", "RESERVATION", |_, _| "(null)".into()),
     // The scheduler computes priorities in each pass; `goctl show` has that of one job.
     field("Q PriorityLong", "PRIORITY", |_, _| "N/A".into()),
@@ -137,6 +157,7 @@ pub(super) const FIELDS: &[Field<Row>] = &[
 
 pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, CliError> {
     let default = match options.has("long") {
+        _ if options.has("start") => START_FORMAT,
         true => LONG_FORMAT,
         false => DEFAULT_FORMAT,
     };
@@ -145,6 +166,9 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
     let mut selection = Selection::new(context, options, &options.args)?;
     selection.all_users = true;
     selection.states = state::selected(options, "states")?.unwrap_or_else(active_states);
+    if options.has("start") && !options.has("states") {
+        selection.states.retain(|state| state::is_pending(*state));
+    }
     selection.since = context.now.timestamp().checked_sub(FINISHED_AGE_MAX).ok();
     selection.expands_pending = options.has("array");
     let is_of_array = |header| OF_ARRAY.split(' ').any(|it| it == header);
@@ -153,8 +177,50 @@ pub(super) async fn run(context: &Context<'_>, options: &Options) -> Result<u8, 
     if jobs.is_empty() && selection.targets.len() == 1 && !selection.has_filters() {
         return Ok(invalid_job_id());
     }
+    let needs_files = layout.headers().any(|header| header.starts_with("STD"));
+    read_details(
+        context,
+        &jobs,
+        needs_files,
+        if options.has("start") {
+            ESTIMATES_MAX
+        } else {
+            0
+        },
+    )
+    .await?;
     selection.print(context, jobs, layout, |_| None).await?;
     Ok(0)
+}
+
+async fn read_details(
+    context: &Context<'_>,
+    jobs: &[Job],
+    needs_files: bool,
+    mut estimates: usize,
+) -> Result<(), CliError> {
+    for job in jobs {
+        let mut details = Details::default();
+        if needs_files
+            && let Some(spec) = crate::resolve::job(context.client, job.id.into())
+                .await?
+                .spec
+        {
+            (details.stdout, details.stderr) = (spec.stdout, spec.stderr);
+        }
+        if estimates > 0
+            && job.reason_code.is_some()
+            && job.state != api_types::jobs::JobState::Held
+        {
+            estimates -= 1;
+            let explanation: Explanation = context.get(&format!("/jobs/{}/why", job.id)).await?;
+            details.expected_start = explanation
+                .start
+                .and_then(|start| start.expected.parse().ok());
+        }
+        context.details.borrow_mut().insert(job.id, details);
+    }
+    Ok(())
 }
 
 /// Prints the line by which tools recognize that a job is gone, and returns the exit code.

@@ -1,15 +1,19 @@
 //! `srun` outside of a job: submit a program, print its output, and return its exit code.
 
 use api_types::jobs::JobRef;
+use api_types::jobs::request::JobRequest;
 use futures_util::future::try_join_all;
 
 use super::context::Context;
 use super::job::{self, Draft};
 use super::job_options;
 use super::options::{Options, refused};
+use super::values;
+use crate::args::interactive::Exec;
 use crate::commands::files::logs;
 use crate::commands::jobs::{outcome, submit, wait};
 use crate::commands::scheduling::pending;
+use crate::commands::sessions::exec;
 use crate::commands::sessions::shell;
 use crate::error::CliError;
 use crate::output::print_stderr;
@@ -18,12 +22,47 @@ use crate::terminal::Signals;
 use crate::terminal::detach_keys::DetachKeys;
 
 /// Runs the arguments. Unlike `argv`, a script does not pass through the entry point of the image.
-const SCRIPT: &str = "#!/bin/sh\nexec \"$@\"\n";
+/// It restores the exported functions of bash, which other shells drop.
+pub(super) const SCRIPT: &str = r#"#!/bin/sh
+_count=0
+while eval "_item=\${SLURM_EXPORTED_$_count-}"; [ -n "$_item" ]; do
+    set -- "$_item" "$@"
+    _count=$((_count + 1))
+done
+[ $_count = 0 ] || set -- env "$@"
+exec "$@"
+"#;
 /// Options for the `srun` inside the job, which starts the processes.
 const FILE_OPTIONS: [&str; 3] = ["input", "output", "error"];
-const FLAGS: [&str; 2] = ["label", "kill-on-bad-exit"];
-/// Each node has two streams of output, and a user may have 256 open.
-const NODES_MAX: u32 = 100;
+const FLAGS: [&str; 5] = [
+    "label",
+    "kill-on-bad-exit",
+    "overcommit",
+    "overlap",
+    "unbuffered",
+];
+/// With `--jobid`, these too.
+const STEP_OPTIONS: [&str; 19] = [
+    "chdir",
+    "cpus-per-task",
+    "distribution",
+    "error",
+    "exclude",
+    "export",
+    "gpu-bind",
+    "gpus",
+    "gpus-per-node",
+    "gpus-per-task",
+    "gres",
+    "input",
+    "nodelist",
+    "nodes",
+    "ntasks",
+    "ntasks-per-node",
+    "open-mode",
+    "output",
+    "time",
+];
 
 pub(super) async fn run(session: &Session, command_line: Options) -> Result<u8, CliError> {
     let mut options = job_options::of_srun_variables(&session.environment)?;
@@ -31,8 +70,14 @@ pub(super) async fn run(session: &Session, command_line: Options) -> Result<u8, 
     let Some(program) = options.args.first() else {
         return Err(CliError::usage("no program given").hint("see srun --help"));
     };
-    if options.get("mpi").is_some_and(|mpi| mpi != "none") {
-        return Err(refused("--mpi", "start MPI programs with mpiexec"));
+    if options
+        .get("mpi")
+        .is_some_and(|mpi| !["none", "pmi2"].contains(&mpi))
+    {
+        return Err(refused("--mpi", "start programs of Open MPI with mpirun"));
+    }
+    if let Some(job) = options.parsed("jobid", values::target)? {
+        return Box::pin(run_step(session, &options, job)).await;
     }
     if has_unread_input(&options) && !options.has("quiet") {
         print_stderr("srun: the standard input does not reach the job: use --input=FILE");
@@ -42,22 +87,60 @@ pub(super) async fn run(session: &Session, command_line: Options) -> Result<u8, 
     let mut draft = Draft::new(context, &options, ("srun", name)).await?;
     draft.request.script = Some(SCRIPT.into());
     draft.request.args = [launcher(&mut draft, &options)?, options.args.clone()].concat();
-    let mut request = draft.finish()?;
+    let mut request = draft.finish().await?;
     if options.has("test-only") {
         return job::check(context, request).await;
     }
     if options.has("pty") {
         shell::add_terminal(session, &mut request, None);
     }
-    let (nodes, mut signals) = (request.nodes, Signals::new()?);
-    let id = job::submit(context, request).await?;
-    if options.has("pty") {
-        return Box::pin(shell::enter(session, id, DetachKeys::default(), signals)).await;
+    let fallback = on_each_node(&request, &options);
+    match (
+        Box::pin(run_job(context, request, "srun", |_| {})).await,
+        fallback,
+    ) {
+        (Err(error), Some(request)) if job::needs_upgrade(&error) => {
+            Box::pin(run_job(context, request, "srun", |_| {})).await
+        }
+        (result, _) => result,
     }
-    let client = context.client;
+}
+
+/// The same job for a cluster without steps, if it has one plain task on each of several nodes.
+fn on_each_node(request: &JobRequest, options: &Options) -> Option<JobRequest> {
+    let is_plain = !FILE_OPTIONS
+        .iter()
+        .chain(&["label", "pty"])
+        .any(|name| options.has(name));
+    (is_plain && *request.env.get("SLURM_NTASKS")? == request.nodes?.to_string()).then(|| {
+        JobRequest {
+            first_node_only: false,
+            args: options.args.clone(),
+            ..request.clone()
+        }
+    })
+}
+
+/// Submits a job, connects to its terminal or prints its output, and returns its exit code.
+pub(super) async fn run_job(
+    context: &Context<'_>,
+    request: JobRequest,
+    command: &str,
+    on_submitted: impl FnOnce(JobRef),
+) -> Result<u8, CliError> {
+    let (session, client) = (context.session, context.client);
+    let (task, has_terminal) = (request.program_task(), request.terminal.is_some());
+    let ranks = request.nodes.filter(|_| task.is_none());
+    let mut signals = Signals::new()?;
+    let id = job::submit(context, request).await?;
+    on_submitted(id);
+    let first = JobRef { task, ..id };
+    if has_terminal {
+        return Box::pin(shell::enter(session, first, DetachKeys::default(), signals)).await;
+    }
     let follow = async {
-        let tasks = (0..nodes.unwrap_or(1)).map(|rank| JobRef {
-            task: nodes.map(|_| rank),
+        let tasks = (0..ranks.unwrap_or(1)).map(|rank| JobRef {
+            task: ranks.map(|_| rank).or(task),
             ..id
         });
         try_join_all(tasks.map(|task| logs::follow_both(client, task))).await?;
@@ -72,9 +155,57 @@ pub(super) async fn run(session: &Session, command_line: Options) -> Result<u8, 
     };
     let exit_code = outcome::exit_code(&finished, 1);
     if exit_code != 0 {
-        print_stderr(&format!("srun: error: {}", outcome::describe(&finished)));
+        print_stderr(&format!(
+            "{command}: error: {}",
+            outcome::describe(&finished)
+        ));
     }
     Ok(exit_code)
+}
+
+/// `--jobid`: runs the `srun` of that job.
+async fn run_step(
+    session: &Session,
+    options: &Options,
+    target: values::Target,
+) -> Result<u8, CliError> {
+    if let Some((name, _)) =
+        options.last_of(&["container-image", "container-mounts", "container-workdir"])
+    {
+        return Err(refused(
+            &format!("--{name} with --jobid"),
+            "pass it to salloc or sbatch",
+        ));
+    }
+    let job = crate::resolve::job(session.client()?, target.job.into()).await?;
+    let task = target
+        .tasks
+        .or_else(|| job.array.filter(|array| array.is_gang).map(|_| "0".into()));
+    let id = task.map_or(target.job.to_string(), |task| {
+        format!("{}_{task}", target.job)
+    });
+    let mut argv = vec!["srun".to_owned()];
+    argv.extend(job.workdir.map(|dir| format!("--chdir={dir}")));
+    argv.extend(
+        STEP_OPTIONS
+            .iter()
+            .filter_map(|name| Some(format!("--{name}={}", options.get(name)?))),
+    );
+    argv.extend(options.has("pty").then(|| "--pty".into()));
+    argv.extend(flags(options).chain(options.args.iter().cloned()));
+    let job = notation::parse::selector::parse_single(&id).map_err(CliError::usage)?;
+    exec::exec(
+        session,
+        &Exec {
+            interactive: false,
+            tty: options.has("pty"),
+            no_stdin: false,
+            env: Vec::new(),
+            job,
+            argv,
+        },
+    )
+    .await
 }
 
 fn has_unread_input(options: &Options) -> bool {
@@ -87,23 +218,18 @@ fn has_unread_input(options: &Options) -> bool {
     has_data && !options.has("input") && !options.has("pty")
 }
 
-/// The words before the program. On one node, the `srun` of the job starts its processes.
+/// The words before the program: the `srun` of the job starts its processes.
 fn launcher(draft: &mut Draft<'_>, options: &Options) -> Result<Vec<String>, CliError> {
-    let (nodes, tasks) = (draft.resources.nodes, draft.resources.tasks);
-    if nodes > 1 || options.has("pty") {
-        let is_given = |name: &&&str| options.has(name);
-        let other = FILE_OPTIONS.iter().chain(&["label", "pty"]).find(is_given);
-        return match other {
-            Some(&"pty") if nodes == 1 => Ok(Vec::new()),
-            Some(name) => {
-                let what = format!("--{name} with a terminal or on several nodes");
-                Err(refused(&what, "omit it, and redirect the output of srun"))
-            }
-            None if tasks != nodes || nodes > NODES_MAX => {
-                let what = format!("srun with {tasks} tasks on {nodes} nodes");
-                let remedy = format!("run one task on each of at most {NODES_MAX} nodes");
-                Err(refused(&what, &format!("{remedy}, or use goctl submit -N")))
-            }
+    if options.has("pty") {
+        return match FILE_OPTIONS
+            .iter()
+            .chain(&["label"])
+            .find(|name| options.has(name))
+        {
+            Some(name) => Err(refused(
+                &format!("--{name} with a terminal"),
+                "omit it, and redirect the output of srun",
+            )),
             None => Ok(Vec::new()),
         };
     }
@@ -116,8 +242,17 @@ fn launcher(draft: &mut Draft<'_>, options: &Options) -> Result<Vec<String>, Cli
         };
         words.push(format!("--{option}={path}"));
     }
-    let is_set = |flag: &&str| options.has(flag) && options.get(flag) != Some("0");
-    words.extend(FLAGS.into_iter().filter(is_set).map(|it| format!("--{it}")));
-    words.push("--".into());
+    words.extend(flags(options));
     Ok(words)
+}
+
+/// The last words before the program.
+fn flags(options: &Options) -> impl Iterator<Item = String> {
+    let flags = FLAGS
+        .into_iter()
+        .filter(|flag| options.has(flag) && options.get(flag) != Some("0"));
+    flags
+        .map(|flag| format!("--{flag}"))
+        .chain(options.get("mpi").map(|mpi| format!("--mpi={mpi}")))
+        .chain(["--".into()])
 }
