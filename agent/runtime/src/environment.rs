@@ -180,6 +180,26 @@ fn array_variables(index: u32, array: &ArrayTask) -> Vec<(String, String)> {
     vars
 }
 
+/// The content of `/etc/hosts`. Programs look up their own host name, and scripts for Slurm connect
+/// to the name of their node.
+pub(crate) fn hosts_without_network(assignment: &Assignment) -> String {
+    let (name, node) = (
+        agent_core::attempt_dir::name(assignment.attempt),
+        &assignment.node,
+    );
+    format!("127.0.0.1 localhost\n::1 localhost ip6-localhost\n127.0.0.1 {name} {node}\n")
+}
+
+/// The host name without the host network. Steps tell their nodes apart by it. Otherwise it is
+/// unique, because programs name files by it and by their PID, which is the same in all tasks.
+pub(crate) fn hostname(assignment: &Assignment) -> String {
+    let node = &assignment.node;
+    if assignment.spec.placement().first_node_only && node.len() < 64 {
+        node.clone()
+    } else {
+        agent_core::attempt_dir::name(assignment.attempt)
+    }
+}
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;

@@ -7,7 +7,7 @@ mod config;
 mod mounts;
 mod spec;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use agent_core::attempt_dir::AttemptDir;
@@ -18,6 +18,7 @@ use model::jobs::assignment::Assignment;
 use model::jobs::attempt::{ExitStatus, StartInfo, Usage};
 use model::nodes::RuntimeKind;
 use model::store::BoxFuture;
+use shim::sandbox::{Mount, Namespaces, READ_ONLY};
 
 use self::mounts::HostPaths;
 use crate::sandbox::Sandboxes;
@@ -27,6 +28,8 @@ use crate::usage::CgroupPaths;
 use crate::{Runtime, blocking, script};
 
 pub use config::ProcessConfig;
+
+const HOSTS: &str = "/etc/hosts";
 
 /// Runs attempts as processes of the host.
 pub struct ProcessRuntime {
@@ -65,10 +68,28 @@ impl ProcessRuntime {
         let paths = self.host_paths(assignment, attempt_dir).await?;
         let tmp = self.sandboxes.tmp_dir(attempt_dir);
         let spec = spec::sandbox_spec(&self.config, assignment, attempt_dir, &tmp, &paths);
-        self.sandboxes.create(
-            attempt_dir,
-            spec.map_err(|error| io_error(&attempt_dir.work(), error))?,
-        )
+        let mut spec = spec.map_err(|error| io_error(&attempt_dir.work(), error))?;
+        // Short tasks of other arrays are spared the file.
+        if let Some(sandbox) = &mut spec.launch.launch.sandbox
+            && matches!(
+                sandbox.namespaces,
+                Namespaces::Host {
+                    host_network: false,
+                    ..
+                }
+            )
+            && (assignment.array.is_none() || assignment.spec.compat.is_some())
+            && Path::new(HOSTS).exists()
+        {
+            let hosts = crate::environment::hosts_without_network(assignment);
+            let file = self
+                .sandboxes
+                .shims
+                .shim(attempt_dir)
+                .write_etc_file("hosts", &hosts)?;
+            sandbox.mounts.push(Mount::bind(file, HOSTS, READ_ONLY));
+        }
+        self.sandboxes.create(attempt_dir, spec)
     }
 
     async fn host_paths(

@@ -15,7 +15,7 @@ mod stop_time;
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub(crate) const MOUNT_POINT: &str = "/.godocker";
 const EXECUTABLE: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/goshim"));
 /// Extension of an attempt's status file.
 pub(crate) const STATUS: &str = "status";
-/// Extensions of the files that replace those in `/etc` of a warm container.
+/// Extensions of the files that replace those in `/etc` of a sandbox.
 pub(crate) const ETC_FILES: [&str; 2] = ["hosts", "hostname"];
 /// Extension of an attempt's socket.
 const SOCKET: &str = "sock";
@@ -271,6 +271,15 @@ impl Shim {
         }
         self.shims.launched().remove(&self.attempt);
         Ok(())
+    }
+
+    /// Writes one of [`ETC_FILES`], and returns its path.
+    pub(crate) fn write_etc_file(&self, name: &str, text: &str) -> Result<PathBuf, RuntimeError> {
+        let path = self.path(name);
+        fs::write(&path, text)
+            .and_then(|()| fs::set_permissions(&path, fs::Permissions::from_mode(0o644)))
+            .map_err(|error| io_error(&path, error))?;
+        Ok(path)
     }
 }
 

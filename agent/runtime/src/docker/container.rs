@@ -121,7 +121,7 @@ pub(super) fn create_body(
         // Only for `docker ps`: the shim receives the program in its launch message.
         cmd: Some(command),
         user: Some(format!("{uid}:{gid}")),
-        hostname: (!shares_hostname(&network)).then(|| attempt_dir.name()),
+        hostname: (!shares_hostname(&network)).then(|| environment::hostname(assignment)),
         // Otherwise the engine manages the empty network, which can take half of a start.
         network_disabled: (network == NO_NETWORK).then_some(true),
         working_dir: Some(JOB_DIR.into()),
@@ -237,12 +237,10 @@ pub(super) fn network(config: &DockerConfig, assignment: &Assignment) -> String 
     }
 }
 
-/// The content of `/etc/hosts`; `None` if the engine provides the file. Programs look up the
-/// address of their own host name.
+/// The content of `/etc/hosts`; `None` if the engine provides the file.
 pub(super) fn hosts(config: &DockerConfig, assignment: &Assignment) -> Option<String> {
-    let name = attempt_dir::name(assignment.attempt);
     (network(config, assignment) == NO_NETWORK)
-        .then(|| format!("127.0.0.1 localhost\n::1 localhost ip6-localhost\n127.0.0.1 {name}\n"))
+        .then(|| environment::hosts_without_network(assignment))
 }
 
 /// True if a container with this network mode uses the host name of the host or another container.

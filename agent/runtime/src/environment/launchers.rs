@@ -102,6 +102,8 @@ fn several_nodes(assignment: &Assignment, work: &str) -> Defaults {
     let shell = format!("{}/{}", mount_point(&assignment.spec), shim::REMOTE_SHELL);
     let hosts = format!("{work}/{}", gang::OPEN_MPI_HOSTS);
     vec![
+        // Open MPI warns if neither the account nor this names a shell.
+        ("SHELL", "/bin/sh".into()),
         ("OMPI_MCA_plm_rsh_agent", shell.clone()),
         ("OMPI_MCA_plm_rsh_no_tree_spawn", "1".into()),
         ("OMPI_MCA_orte_leave_session_attached", "1".into()),
@@ -144,7 +146,7 @@ fn network(assignment: &Assignment) -> Defaults {
         .get(assignment.attempt.task.index as usize)
         .and_then(|host| host.address.parse::<IpAddr>().ok());
     let mut defaults = Defaults::new();
-    let mut excluded = Vec::new();
+    let (mut excluded, mut bridges) = (Vec::new(), Vec::new());
     if assignment.spec.network != Some(Network::Host) {
         return vec![(shim::NO_NETWORK_VARIABLE, "1".into())];
     }
@@ -159,6 +161,7 @@ fn network(assignment: &Assignment) -> Defaults {
         if own == Some(address.into()) {
             defaults.extend([("HYDRA_IFACE", name.clone()), ("GLOO_SOCKET_IFNAME", name)]);
         } else if BRIDGES.iter().any(|bridge| name.starts_with(bridge)) {
+            bridges.push(name);
             excluded.push(format!(
                 "{}/{}",
                 address & mask,
@@ -171,14 +174,12 @@ fn network(assignment: &Assignment) -> Defaults {
         && !own.is_some_and(|own| own.is_loopback())
         && !mentions(&assignment.spec, "if_include")
     {
+        // The daemons of Open MPI 5.0 crash on a list of subnets.
+        defaults.push(("PRTE_MCA_prte_if_exclude", bridges.join(",")));
         let list = format!("127.0.0.0/8,{}", excluded.join(","));
         defaults.extend(
-            [
-                "OMPI_MCA_btl_tcp_if_exclude",
-                "OMPI_MCA_oob_tcp_if_exclude",
-                "PRTE_MCA_prte_if_exclude",
-            ]
-            .map(|name| (name, list.clone())),
+            ["OMPI_MCA_btl_tcp_if_exclude", "OMPI_MCA_oob_tcp_if_exclude"]
+                .map(|name| (name, list.clone())),
         );
     }
     defaults

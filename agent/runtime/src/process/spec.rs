@@ -130,8 +130,8 @@ pub(super) fn sandbox_spec(
         GANG_DIR.into()
     };
     let (host_network, hostname) = match assignment.spec.network.unwrap_or_default() {
-        Network::None => (false, attempt_dir.name()),
-        Network::Bridge => (config.host_network, attempt_dir.name()),
+        Network::None => (false, environment::hostname(assignment)),
+        Network::Bridge => (config.host_network, environment::hostname(assignment)),
         // As with Docker. Programs resolve their host name, and send it to their peers.
         Network::Host => (true, nix::unistd::gethostname()?.to_string_lossy().into()),
     };

@@ -1,15 +1,14 @@
 //! The host names of warm tasks. Programs build unique file names from the host name and their
 //! PID, and all tasks have the same PIDs.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use agent_core::runtime_error::RuntimeError;
 use shim::sandbox::{Mount, READ_ONLY, Sandbox};
 
 use super::profile::Unsupported;
-use crate::shim::{ETC_FILES, Shim, io_error};
+use crate::shim::{ETC_FILES, Shim};
 
 /// The host name of a warm container.
 #[derive(Debug)]
@@ -77,10 +76,7 @@ impl Hostname {
             if file == "hostname" && !self.has_file {
                 continue;
             }
-            let path = shim.path(file);
-            fs::write(&path, content)
-                .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o644)))
-                .map_err(|error| io_error(&path, error))?;
+            let path = shim.write_etc_file(file, &content)?;
             let attributes = if file == "hosts" && self.has_own_hosts {
                 READ_ONLY
             } else {
