@@ -8,6 +8,7 @@ mod engine;
 mod gpus;
 mod machine;
 mod network;
+mod offer;
 mod plugin;
 mod ports;
 mod result;
@@ -33,6 +34,8 @@ pub async fn run(config: &Config) -> Vec<CheckResult> {
         RuntimeChoice::Process | RuntimeChoice::Mock | RuntimeChoice::None => Vec::new(),
     });
     results.extend(gpus::run(config).await);
+    results.extend(offer::cpuset(config));
+    results.extend(offer::scratch(config));
     results.extend(machine::units().await);
     results.extend(machine::control_groups());
     results.extend(storage::run(&config.node.data_dir));

@@ -322,17 +322,18 @@ impl Config {
         };
         let mut table: toml::Table = toml::from_str(&text).map_err(|e| malformed(e.to_string()))?;
         // Parsed alone first, so that errors have line numbers.
-        toml::from_str::<Config>(&text).map_err(|e| malformed(e.to_string()))?;
+        let mut config: Config = toml::from_str(&text).map_err(|e| malformed(e.to_string()))?;
         for (name, value) in variables {
             override_key(&mut table, &name, &value)?;
+            config =
+                table
+                    .clone()
+                    .try_into()
+                    .map_err(|e: toml::de::Error| ConfigError::Variable {
+                        name,
+                        reason: e.message().to_string(),
+                    })?;
         }
-        let config: Config =
-            toml::Value::Table(table)
-                .try_into()
-                .map_err(|e: toml::de::Error| ConfigError::Variable {
-                    name: format!("{ENV_PREFIX}…"),
-                    reason: e.message().to_string(),
-                })?;
         config.validate()?;
         Ok(config)
     }
@@ -374,6 +375,15 @@ impl Config {
             let reason =
                 format!("invalid port range `{ports}`: use the form `20000-29999`, or empty");
             return invalid("runtime.docker_port_range", reason);
+        }
+        if !self.runtime.gpu_cdi_kind.is_empty() && !self.runtime.gpu_cdi_kind.contains('/') {
+            return invalid(
+                "runtime.gpu_cdi_kind",
+                "use VENDOR/CLASS, as in amd.com/gpu".into(),
+            );
+        }
+        if self.storage.scratch_dir.is_relative() && self.storage.scratch_dir != PathBuf::new() {
+            return invalid("storage.scratch_dir", "must be an absolute path".into());
         }
         if !self
             .runtime

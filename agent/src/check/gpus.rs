@@ -25,7 +25,7 @@ pub(super) async fn run(config: &Config) -> Option<CheckResult> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let has_hook =
         std::env::split_paths(&path).any(|dir| HOOKS.iter().any(|hook| dir.join(hook).exists()));
-    if uses_docker && !has_hook {
+    if uses_docker && !has_hook && config.runtime.gpu_cdi_kind.is_empty() {
         let detail = format!("{count} found, but Docker cannot give them to containers");
         let hint = "install nvidia-container-toolkit, then systemctl restart docker";
         return Some(CheckResult::warn(NAME, detail, hint));
