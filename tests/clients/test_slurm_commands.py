@@ -135,8 +135,9 @@ def test_aiida(here, cluster):
     job = re.match(r"(.*:\s*)?[Ss]ubmitted batch job\s+(?P<jobid>\d+)", done.stdout)["jobid"]
     assert done.stderr == ""
     spec = cluster.api("GET", f"/jobs/{job}")["spec"]
-    ignored, mail = spec["annotations"]["slurm.notices"].splitlines()
-    assert ignored.endswith(": --get-user-env, --qos") and "no mail server" in mail
+    qos, ignored, mail = spec["annotations"]["slurm.notices"].splitlines()
+    assert qos.endswith(": --qos")
+    assert ignored.endswith(": --get-user-env") and "no mail server" in mail
 
     def fields(job):
         form = "^^^".join(f"%{letter}" for letter in "itrBuDCRPlMSjV")
@@ -251,14 +252,14 @@ def test_environment_is_copied_but_only_its_owner_sees_it(here, cluster):
 
 def test_what_would_change_a_result_is_refused(here, cluster):
     for options, message in [
-        ("-N 2", "goctl submit -N"),
+        ("-N 2 -a 1-2", "--array on several nodes"),
         ("-D /etc", f"{cluster.shared}"),
         ("-o /tmp/out", "/tmp/out is in no volume"),
         ("-a 0-1 -o %3a", "padding"),
-        ("-w worker-1", "--constraint"),
+        ("-N 2 -w worker-1", "only some of the nodes"),
         (f"--container-mounts={cluster.shared}:/work", "at its own path"),
         ("--container-mounts=shared:ro", "read-only volume"),
-        ("--gres=tmp:1", "--gres=tmp:1 is not supported"),
+        ("--gres=fpga:1", "the resource fpga"),
         ("--deadline=noon", "--deadline is not supported"),
         ("-t 1h", "invalid --time"),
         ("-c 999", "can never start"),

@@ -103,7 +103,7 @@ impl Hooks {
         calls: Option<&CallClient>,
     ) -> Option<String> {
         let error = self.execute(name, env).await.err()?;
-        let reason = first_line(&format!("the hook {name} has failed: {error}"));
+        let reason = first_line(&format!("{name} failed: {error}"));
         tracing::error!(reason, "draining this node");
         let request = CallRequest::Drain(reason.clone());
         while let Some(calls) = calls
@@ -118,7 +118,7 @@ impl Hooks {
         let program = trusted(&trusted(&self.dir)?.join(name))?;
         // Not a pipe, which a daemon that the program starts would keep open.
         let output = File::from(memfd_create(c"hook", MFdFlags::MFD_CLOEXEC)?);
-        let mut child = Command::new(program)
+        let mut child = Command::new(&program)
             .env_clear()
             .env("PATH", runtime::DEFAULT_PATH)
             .envs(env)
@@ -127,7 +127,11 @@ impl Hooks {
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
             .stderr(output.try_clone()?)
-            .spawn()?;
+            .spawn()
+            .map_err(|error| {
+                let hint = "it needs chmod +x, and a script needs #!";
+                io::Error::other(format!("{}: {error}; {hint}", program.display()))
+            })?;
         let mut group = Group(child.id().map(|id| Pid::from_raw(id.cast_signed())));
         let seconds = self.timeout_seconds;
         let cause = match timeout(Duration::from_secs(seconds.into()), child.wait()).await {

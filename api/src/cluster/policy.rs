@@ -85,6 +85,9 @@ impl Caller {
     /// Updates the cluster policy. For administrators.
     pub(crate) async fn put_policy(&self, request: api::Policy) -> Result<api::Policy, Error> {
         let job_policy = request.jobs.map(job_policy_from_api).transpose()?;
+        job_policy
+            .iter()
+            .try_for_each(|policy| self.check_qos_rules(policy))?;
         let scheduler = request.scheduler.map(scheduling::policy::policy_from_api);
         let scheduler = scheduler.transpose()?.map(Box::new);
         let mut caller = self.clone();
@@ -115,6 +118,25 @@ impl Caller {
             caller.apply(Command::SetJobPolicy(job_policy)).await?;
         }
         Ok(policy_to_api(self.service.state().policy(), self.revision))
+    }
+
+    /// Checks only new rules, so that a removed queue blocks no other change.
+    fn check_qos_rules(&self, policy: &JobPolicy) -> Result<(), Error> {
+        let state = self.service.state();
+        let new = policy
+            .slurm_qos
+            .iter()
+            .filter(|rule| !state.policy().jobs.slurm_qos.contains(rule));
+        let mut queues = new.filter_map(|rule| Some(rule.split_once('=')?.1));
+        queues
+            .find(|queue| !queue.is_empty() && state.queue(queue).is_none())
+            .map_or(Ok(()), |queue| {
+                Err(Error::invalid(
+                    "jobs.slurm_qos",
+                    format!("there is no queue {queue:.64}"),
+                    "create it first",
+                ))
+            })
     }
 
     /// Copies the settings that the client cannot see from the current policy.

@@ -297,9 +297,10 @@ impl JobRecord<'_> {
             .ok_or_else(|| Error::not_found(format!("attempt {wanted}")).with_field("attempt"))
     }
 
-    /// The task, or an error for a whole array.
+    /// The task, or an error for a whole array. A gang with one program stands for its task.
     fn task_id(&self) -> Result<TaskId, Error> {
         let JobRef { job, task } = self.id;
+        let task = task.or(self.spec().placement().first_node_only.then_some(0));
         let (None, Some(array)) = (task, &self.spec().array) else {
             return Ok(job.task_at(task.unwrap_or(0)));
         };

@@ -426,6 +426,21 @@ fn to_spec(
         }
         request.begin_at = Some(convert::time(now.plus(Millis::seconds(delay))));
     }
+    // A mistyped name would exclude nothing.
+    if !request.excluded_nodes.is_empty() {
+        let known = std::collections::BTreeSet::from_iter(state.nodes().map(|node| &node.name));
+        if let Some(name) = request
+            .excluded_nodes
+            .iter()
+            .find(|name| !known.contains(name))
+        {
+            return Err(vec![FieldError {
+                field: format!("{prefix}excluded_nodes"),
+                message: format!("there is no node {name:.64}"),
+                hint: "`goctl nodes` shows the names".into(),
+            }]);
+        }
+    }
     if request.memory_bytes.is_none() {
         request.memory_bytes = queue.and_then(|queue| default_memory(queue, &request));
     }

@@ -254,6 +254,7 @@ fn page(node: &Node, view: &View) -> String {
         let scratch = format::or_empty(
             offered
                 .scratch_bytes
+                .filter(|bytes| Some(*bytes) > node.capacity.and_then(|it| it.scratch_bytes))
                 .map(|bytes| format!(", {} scratch", format::size(bytes))),
         );
         format!("{amount}{scratch}; to use all of it, run goctl admin node undrain {name}")

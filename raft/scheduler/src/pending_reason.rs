@@ -5,6 +5,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 use model::Bytes;
+use model::nodes::named::NamedResources;
 
 use model::jobs::Job;
 use model::jobs::attempt::Outcome;
@@ -105,10 +106,12 @@ pub enum PendingReason {
 }
 
 /// See [`PendingReason::Resources`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BusyNodes {
     /// The resources on each node; `None`: all of them.
     pub requested: Option<Resources>,
+    /// The named resources on each node.
+    pub named: NamedResources,
     /// Number of nodes that the job needs.
     pub needed: usize,
     /// Number of nodes that are large enough.
@@ -267,6 +270,7 @@ pub(crate) fn node_reason(state: &State, request: &Request<'_>, now: Timestamp) 
         Some(_) => PendingReason::Priority,
         None => PendingReason::Resources(BusyNodes {
             requested: (!is_exclusive).then_some(requested),
+            named: job.spec.placement().resources.clone(),
             needed,
             large_enough,
         }),
@@ -343,7 +347,7 @@ impl fmt::Display for PendingReason {
                 write!(f, "no ready node matches the constraint {selector}")
             }
             PendingReason::NoListedNode => {
-                f.write_str("no ready node is among the nodes of the job")
+                f.write_str("its lists of nodes leave no node that is ready")
             }
             PendingReason::MissingResource(name) => {
                 write!(f, "no ready node has enough of the resource {name}")
@@ -387,7 +391,13 @@ impl fmt::Display for PendingReason {
 impl fmt::Display for BusyNodes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.requested {
-            Some(requested) => write!(f, "waiting for {requested} on ")?,
+            Some(requested) => {
+                write!(f, "waiting for {requested}")?;
+                for (name, count) in &self.named {
+                    write!(f, ", {count} {name}")?;
+                }
+                f.write_str(" on ")?;
+            }
             None => f.write_str("waiting for exclusive use of ")?,
         }
         match (self.needed, self.large_enough) {

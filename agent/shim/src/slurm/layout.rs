@@ -60,8 +60,13 @@ impl Request {
             .min(tasks)
             .max(1);
         if nodes > eligible.len() {
+            let remedy = if eligible.len() < hosts.all.len() {
+                "change --relative or --exclude"
+            } else {
+                "request more with sbatch -N"
+            };
             return Err(io::Error::other(format!(
-                "the step needs {nodes} nodes, and can use {}: request more with sbatch -N",
+                "the step needs {nodes} nodes, and can use {}: {remedy}",
                 eligible.len()
             )));
         }
@@ -100,7 +105,7 @@ impl Request {
             listed,
             nodes,
             per_node_max: per_node.unwrap_or(usize::MAX).min(TASKS_PER_NODE_MAX),
-            overcommits: options.has("overcommit"),
+            overcommits: options.has("overcommit") || variable("SLURM_OVERCOMMIT").is_some(),
             is_cyclic: is_cyclic(options)?,
         })
     }

@@ -31,6 +31,12 @@ pub(crate) fn run(args: &[OsString]) -> io::Result<u8> {
     let hosts = Hosts::of_job()?;
     let request = Request::new(&options, &hosts)?;
     check_supported(&options, &request)?;
+    if hosts.all.len() > 1 && options.has("constraint") {
+        writeln!(
+            io::stderr(),
+            "srun: ignored in a step: --constraint; use --nodelist"
+        )?;
+    }
     let limits = Limits {
         on_failure: options.has("kill-on-bad-exit"),
         time: options.time_limit()?,

@@ -193,6 +193,8 @@ impl Step<'_> {
         env.extend((self.hosts.all.len() > 1).then(|| ("SLURM_NODEID", index.to_string())));
         env.extend(self.has_pmi().then(|| ("PMI_RANK", rank.to_string())));
         env.extend(self.torchrun(index));
+        let has_no_gpus = matches!(self.options.get("gres"), Some("none" | "NONE" | "gpu:0"));
+        env.extend(has_no_gpus.then(|| ("CUDA_VISIBLE_DEVICES", String::new())));
         let exported = self.options.get("export").unwrap_or_default().split(',');
         let given = exported
             .filter_map(|item| item.split_once('='))

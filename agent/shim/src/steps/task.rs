@@ -107,6 +107,7 @@ fn execute(step: &NodeStep, task: &Task, pmi: Option<&UnixStream>) -> io::Result
         command.env("CUDA_VISIBLE_DEVICES", visible_gpus(&task.gpus));
     }
     command.envs(task.env.iter().cloned());
+    command.env("SLURM_TASK_PID", std::process::id().to_string());
     if let Some(socket) = pmi {
         fcntl_setfd(socket, FdFlags::empty())?;
         command.env("PMI_FD", socket.as_raw_fd().to_string());

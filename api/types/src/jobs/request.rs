@@ -97,7 +97,7 @@ pub struct JobRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scratch_bytes: Option<u64>,
     /// How many of each resource a task takes that its node has as a label `resource.NAME=COUNT`.
-    #[schema(write_only)]
+    #[schema(schema_with = resources_schema)]
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub resources: BTreeMap<String, u32>,
     /// Names of the nodes that the job may use. Default: all.
@@ -510,6 +510,16 @@ pub struct CancelledJob {
     pub result: CancelResult,
 }
 
+/// The derived schema would mark the values of the map as write-only, but not the map.
+fn resources_schema() -> utoipa::openapi::Object {
+    utoipa::openapi::ObjectBuilder::new()
+        .description(Some(
+            "How many a task takes of each resource of its node, by name.",
+        ))
+        .additional_properties(Some(<u32 as utoipa::PartialSchema>::schema()))
+        .write_only(true)
+        .build()
+}
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -146,6 +146,19 @@ async fn label(
         .client()?
         .request_json(&request.idempotent())
         .await?;
+    let mut counted = 0;
+    for (key, value) in node
+        .labels
+        .iter()
+        .filter(|(key, _)| key.starts_with("resource."))
+    {
+        if counted < api_types::limits::NAMED_RESOURCES_MAX && value.parse::<u16>().is_ok() {
+            counted += 1;
+        } else {
+            let rule = "a node counts eight resources, each with a number up to 65535";
+            crate::output::print_stderr(&format!("warning: {key} is only a label: {rule}"));
+        }
+    }
     let name = format::sanitize(&node.name);
     session
         .output

@@ -92,8 +92,8 @@ impl<'a> Draft<'a> {
         for (name, value) in variables {
             (draft.request.env).extend(value.map(|value| (name.into(), value.into())));
         }
-        if let Some(notice) = nodes::apply(context, options, &mut draft.request).await? {
-            draft.notice(notice);
+        for notice in nodes::apply(context, options, &mut draft.request).await? {
+            draft.notice(&notice);
         }
         let project = draft.request.project.as_deref().unwrap_or("default");
         if draft.request.nodes.is_some()
@@ -186,7 +186,11 @@ impl<'a> Draft<'a> {
         }
         self.site.apply(&mut self.request);
         let queues = partition::candidates(self.options, &self.site.qos_rules)?;
-        self.request.queue = partition::choose(self.context, &queues, &self.request).await?;
+        let (queue, notices) = partition::choose(self.context, &queues, &self.request).await?;
+        self.request.queue = queue;
+        for notice in notices {
+            self.notice(&notice);
+        }
         self.set_signal().await?;
         Ok(self.request)
     }

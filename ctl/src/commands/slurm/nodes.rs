@@ -1,5 +1,7 @@
 //! The nodes of a job: which, how many, and what they offer.
 
+use std::collections::BTreeSet;
+
 use api_types::jobs::request::JobRequest;
 use api_types::limits::GANG_NODES_MAX;
 use api_types::nodes::{Amount, Node, NodeList};
@@ -10,31 +12,40 @@ use super::options::{Options, refused};
 use super::resources::Resources;
 use crate::error::CliError;
 
-/// Sets the nodes and the resources of a request. Returns a notice for the user, if there is one.
+/// Sets the nodes and the resources of a request. Returns notices for the user.
 pub(super) async fn apply(
     context: &Context<'_>,
     options: &Options,
     request: &mut JobRequest,
-) -> Result<Option<&'static str>, CliError> {
+) -> Result<Vec<String>, CliError> {
     request.only_nodes = names(options, &["nodelist", "nodefile"])?;
     request.excluded_nodes = names(options, &["exclude"])?;
-    // No node has such a name, as that of a variable in a script.
-    request.excluded_nodes.retain(|name| {
-        name.starts_with(char::is_alphanumeric)
-            && name
-                .bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
-    });
     let listed = u32::try_from(request.only_nodes.len()).unwrap_or(u32::MAX);
     let resources = Resources::new(options, listed.max(1))?;
     resources.apply(request);
-    let may_spread = resources.tasks > resources.nodes
-        && listed == 0
-        && request.array.is_none()
-        && options.has("ntasks");
-    let mut notice = None;
-    if may_spread || request.scratch_bytes.is_some() {
+    let has_parts = if options.has("ntasks") {
+        resources.tasks > resources.nodes
+    } else {
+        options.has("gpus")
+    };
+    let may_spread = has_parts && listed == 0 && request.array.is_none();
+    let has_lists = listed > 0 || !request.excluded_nodes.is_empty();
+    let mut notices = Vec::new();
+    if may_spread || has_lists || request.scratch_bytes.is_some() {
         let nodes = context.get::<NodeList>("/nodes").await?.items;
+        let known = BTreeSet::from_iter(nodes.iter().map(|node| &node.name));
+        if let Some(name) = request.only_nodes.iter().find(|name| !known.contains(name)) {
+            return Err(
+                CliError::usage(format!("--nodelist: there is no node {name}"))
+                    .hint("see sinfo -N"),
+            );
+        }
+        let unknown = request
+            .excluded_nodes
+            .iter()
+            .find(|name| !known.contains(name));
+        notices.extend(unknown.map(|name| format!("warning: --exclude: there is no node {name}")));
+        request.excluded_nodes.retain(|name| known.contains(name));
         let sizes = Vec::from_iter(
             nodes
                 .iter()
@@ -50,10 +61,10 @@ pub(super) async fn apply(
             .all(|size| size.scratch_bytes.is_none())
             && request.scratch_bytes.take().is_some()
         {
-            notice = Some("no node offers scratch space, so none is reserved for $TMPDIR");
+            notices.push("no node offers scratch space, so none is reserved for $TMPDIR".into());
         }
     }
-    check(options, request, listed).map(|()| notice)
+    check(options, request, listed).map(|()| notices)
 }
 
 /// Only decides how many nodes are requested. The scheduler selects them.
@@ -107,6 +118,12 @@ fn check(options: &Options, request: &JobRequest, listed: u32) -> Result<(), Cli
             "use block or cyclic",
         ));
     }
+    if request.array.is_some() {
+        return Err(refused(
+            "--array on several nodes",
+            "submit a job for each index",
+        ));
+    }
     if (1..nodes).contains(&listed) {
         return Err(refused(
             "a --nodelist with only some of the nodes",
@@ -137,6 +154,13 @@ fn names(options: &Options, of: &[&str]) -> Result<Vec<String>, CliError> {
     };
     let mut names = hostlist::expand(&list.replace(char::is_whitespace, ","))
         .map_err(|example| super::options::invalid(option, value, example))?;
+    if names.is_empty() && option == "nodefile" {
+        return Err(super::options::invalid(
+            option,
+            value,
+            "a file with names of nodes",
+        ));
+    }
     names.sort();
     names.dedup();
     Ok(names)

@@ -37,13 +37,14 @@ pub(super) fn candidates(options: &Options, rules: &[String]) -> Result<Vec<Stri
     Ok(queues)
 }
 
-/// Of the queues that accept the job, the first in which it is expected to start earliest.
+/// Of the queues that accept the job, the first in which it is expected to start earliest. Also
+/// returns notices about those that do not.
 pub(super) async fn choose(
     context: &Context<'_>,
     queues: &[String],
     request: &JobRequest,
-) -> Result<Option<String>, CliError> {
-    let mut starts = Vec::new();
+) -> Result<(Option<String>, Vec<String>), CliError> {
+    let (mut starts, mut notices) = (Vec::new(), Vec::new());
     for queue in queues.iter().filter(|_| queues.len() > 1) {
         // What does not depend on the queue would hide the estimate.
         let candidate = JobRequest {
@@ -63,6 +64,7 @@ pub(super) async fn choose(
                         | ErrorKind::Conflict
                 ) =>
             {
+                notices.push(format!("not in partition {queue}: {}", error.message));
                 continue;
             }
             Err(error) => return Err(error),
@@ -72,12 +74,12 @@ pub(super) async fn choose(
             break;
         }
     }
-    Ok(starts
+    let best = starts
         .into_iter()
         .min_by_key(|(wait, _)| *wait)
         .map(|(_, queue)| queue)
-        .or(queues.first())
-        .cloned())
+        .or(queues.first());
+    Ok((best.cloned(), notices))
 }
 
 /// Asks when a job would start.

@@ -31,9 +31,11 @@ impl Resources {
         let number = |name| options.parsed(name, count);
         let within = |range: &str| {
             let (least, most) = range.split_once('-').unwrap_or((range, range));
-            Ok(default_nodes.min(count(most)?).max(count(least)?))
+            let (least, most) = (count(least)?, count(most)?);
+            (least <= most).then_some((least, most)).ok_or("MIN-MAX")
         };
-        let nodes = options.parsed("nodes", within)?.or(Some(default_nodes));
+        let (least, most) = options.parsed("nodes", within)?.unwrap_or((1, u32::MAX));
+        let nodes = Some(default_nodes.clamp(least, most));
         let gpu_count = |name| {
             Ok::<_, CliError>(
                 options
@@ -54,9 +56,15 @@ impl Resources {
         let needed = tasks.zip(per_node).map(|(all, each)| all.div_ceil(each));
         let nodes = nodes
             .max(needed)
-            .max(parts_of_gpus("gpus-per-node")?)
+            .max(parts_of_gpus("gpus-per-node")?.map(|nodes| nodes.min(most)))
             .unwrap_or(1)
             .min(tasks.unwrap_or(u32::MAX));
+        if nodes > most {
+            return Err(CliError::usage(format!(
+                "the tasks need {nodes} nodes, but --nodes allows {most}"
+            ))
+            .hint("change --nodes, --ntasks or --ntasks-per-node"));
+        }
         let gres = Gres::new(options)?;
         let names = ["gres", "gpus", "gpus-per-node", "gpus-per-task"];
         let gpu_option = options.last_of(&names[usize::from(gres.gpus.is_none())..]);
@@ -77,7 +85,11 @@ impl Resources {
         };
         let cpus_per_task = number("cpus-per-task")?.unwrap_or(1);
         let for_gpus = number("cpus-per-gpu")?.map(|each| each.saturating_mul(gpus));
-        let cpus = cpus_per_task.saturating_mul(tasks.div_ceil(nodes));
+        let cpus = cpus_per_task.saturating_mul(if options.has("overcommit") {
+            1
+        } else {
+            tasks.div_ceil(nodes)
+        });
         let cpus = cpus.max(for_gpus.max(number("mincpus")?).unwrap_or(0));
         // With it, `mpirun` starts a process for each CPU.
         let mut variables = Vec::from_iter(fills_nodes.then(|| ("SLURM_FILL_NODES", "1".into())));
@@ -92,6 +104,11 @@ impl Resources {
             }),
             None => None,
         };
+        variables.extend(
+            options
+                .has("overcommit")
+                .then(|| ("SLURM_OVERCOMMIT", "1".into())),
+        );
         variables.extend(per_node.map(|each| ("SLURM_NTASKS_PER_NODE", each.to_string())));
         match gpu_option {
             Some(("gpus-per-task", _)) => variables.push((
@@ -120,7 +137,7 @@ impl Resources {
         request.first_node_only = self.nodes > 1;
         request.scratch_bytes = self.gres.scratch_bytes;
         request.resources.clone_from(&self.gres.named);
-        request.gpu_memory_bytes = self.gres.gpu_memory_bytes.filter(|_| self.gpus > 0);
+        request.gpu_memory_bytes = self.gres.gpu_memory_bytes;
         request.cpu = Some(self.cpus.into());
         request.gpus = Some(self.gpus).filter(|gpus| *gpus > 0);
         request.gpu_model = self.gpu_model.clone().filter(|_| self.gpus > 0);

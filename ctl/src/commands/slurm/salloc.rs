@@ -31,7 +31,9 @@ pub(super) async fn run(session: &Session, options: Options) -> Result<u8, CliEr
     )
     .await?;
     let (environment, is_idle) = (&session.environment, options.has("no-shell"));
-    if is_idle {
+    if is_idle && program.is_some() {
+        return Err(CliError::usage("--no-shell runs no program").hint("omit one of the two"));
+    } else if is_idle {
         draft.request.script = Some(IDLE_SCRIPT.into());
     } else if program.is_some() {
         draft.request.script = Some(srun::SCRIPT.into());

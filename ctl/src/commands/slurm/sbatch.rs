@@ -35,7 +35,9 @@ pub(super) async fn run(session: &Session, command_line: Options) -> Result<u8, 
             break;
         }
     }
-    if loads_modules(&script) && session.environment.get("MODULEPATH").is_none() {
+    if loads_modules(&script) && script.starts_with("#!/bin/sh") && !script.contains("/init/") {
+        draft.notice("warning: `module` needs bash; /bin/sh and --wrap may run another shell");
+    } else if loads_modules(&script) && session.environment.get("MODULEPATH").is_none() {
         draft.notice(
             "warning: this shell has no modules; if the job has none either, `module` fails \
 and the script goes on",

@@ -133,7 +133,9 @@ impl<'a> Selection<'a> {
             [] => vec![None],
             _ => list.iter().map(|item| Some((*item).to_owned())).collect(),
         };
-        let sees_all = me.role != Role::User;
+        // A job calls without a token, and without the role of its owner.
+        let is_in_job = context.me.token.is_empty();
+        let sees_all = me.role != Role::User && !is_in_job;
         let users = match &self.users[..] {
             [] if self.all_users && sees_all => vec![None],
             [] => vec![Some(me.name.clone())],
@@ -301,6 +303,10 @@ async fn read_tasks(context: &Context<'_>, rows: &mut [Row]) -> Result<(), CliEr
             job: row.job.id,
             task: Some(index),
         }),
+        Tasks::None if row.gang().is_some() && !is_pending(row.state) => Some(JobRef {
+            job: row.job.id,
+            task: Some(0),
+        }),
         Tasks::None | Tasks::One(_) | Tasks::Many(_) => None,
     };
     let ids: Vec<JobRef> = rows.iter().filter_map(id).collect();
@@ -322,7 +328,16 @@ async fn read_tasks(context: &Context<'_>, rows: &mut [Row]) -> Result<(), CliEr
     read(context, &few).await?.into_iter().try_for_each(add)?;
     for row in rows {
         if let Some(task) = id(row).and_then(|id| tasks.remove(&id)) {
-            (row.state, row.job) = (task.state, task);
+            if row.gang().is_none() {
+                (row.state, row.job) = (task.state, task);
+            } else {
+                // Only the first task knows the restarts, and a signal that has ended the script.
+                let job = Rc::make_mut(&mut row.job);
+                job.attempts.clone_from(&task.attempts);
+                if task.state == row.state {
+                    (job.exit_code, job.signal) = (task.exit_code, task.signal);
+                }
+            }
         }
     }
     Ok(())

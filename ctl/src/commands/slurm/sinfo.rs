@@ -219,6 +219,9 @@ pub(super) const FIELDS: &[Field<Group>] = &[
     field("m Memory", "MEMORY", |group, _| {
         (group.capacity().memory_bytes >> 20).to_string()
     }),
+    field("d Disk", "TMP_DISK", |group, _| {
+        (group.capacity().scratch_bytes.unwrap_or(0) >> 20).to_string()
+    }),
     field("AllocMem", "ALLOCMEM", |group, _| {
         group.each(|node| (node.allocated.memory_bytes >> 20).to_string())
     }),

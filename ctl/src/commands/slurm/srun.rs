@@ -70,11 +70,21 @@ pub(super) async fn run(session: &Session, command_line: Options) -> Result<u8, 
     let Some(program) = options.args.first() else {
         return Err(CliError::usage("no program given").hint("see srun --help"));
     };
-    if options
+    if let Some(mpi) = options
         .get("mpi")
-        .is_some_and(|mpi| !["none", "pmi2"].contains(&mpi))
+        .filter(|mpi| !["none", "pmi2"].contains(mpi))
     {
-        return Err(refused("--mpi", "start programs of Open MPI with mpirun"));
+        return Err(refused(
+            &format!("--mpi={mpi}"),
+            "start programs of Open MPI with mpirun",
+        ));
+    }
+    if options.has("jobid") && options.get("jobid").is_none() {
+        return Err(super::options::invalid(
+            "jobid",
+            "",
+            "the ID of a running job",
+        ));
     }
     if let Some(job) = options.parsed("jobid", values::target)? {
         return Box::pin(run_step(session, &options, job)).await;

@@ -27,7 +27,7 @@ use crate::unit::{Millis, Timestamp};
 use crate::users::{UnixIds, UserName};
 
 /// How the message of an attempt begins that was not started because of the node's prolog.
-pub const PROLOG_FAILED: &str = "the hook prolog has failed";
+pub const PROLOG_FAILED: &str = "prolog failed";
 
 /// The order to run an attempt on a node. Self-contained: the node needs no further requests.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

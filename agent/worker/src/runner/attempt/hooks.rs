@@ -55,7 +55,10 @@ impl AttemptRunner {
             ("GO_QUEUE", assignment.spec.queue.clone()),
             ("GO_GPU_IDS", assignment.gpus.join(",")),
         ];
-        if let Some(result) = result {
+        // A rank that waits for steps is stopped however the job has ended.
+        if let Some(result) = result
+            && !assignment.spec.only_waits(assignment.attempt.task.index)
+        {
             variables.push(("GO_STATE", result.outcome.as_str().into()));
             variables.extend(
                 result

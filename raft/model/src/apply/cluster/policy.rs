@@ -294,11 +294,12 @@ fn check_slurm_defaults(policy: &JobPolicy) -> Result<(), Rejection> {
             qos.splitn(2, '/').all(is_valid_name) && (queue.is_empty() || is_valid_name(queue))
         })
     };
-    if policy.slurm_qos.len() > limits::QOS_RULES_MAX || !policy.slurm_qos.iter().all(is_valid) {
-        let message = format!(
-            "at most {} rules [PARTITION/]QOS=[QUEUE]",
-            limits::QOS_RULES_MAX
-        );
+    if let Some(index) = policy.slurm_qos.iter().position(|rule| !is_valid(rule)) {
+        let message = format!("rule {} is not [PARTITION/]QOS=[QUEUE]", index + 1);
+        return Err(invalid("jobs.slurm_qos", message));
+    }
+    if policy.slurm_qos.len() > limits::QOS_RULES_MAX {
+        let message = format!("at most {} rules", limits::QOS_RULES_MAX);
         return Err(invalid("jobs.slurm_qos", message));
     }
     Ok(())

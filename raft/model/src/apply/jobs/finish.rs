@@ -108,7 +108,15 @@ impl ApplyContext<'_> {
             return;
         };
         if array.unfinished == 0 {
-            return self.finish_job(id, array.outcome(spec), None, array.message.clone());
+            // A script fails when it loses a step, but the cause is on the node of that step.
+            let cause = [Outcome::NodeFailed, Outcome::OutOfMemory]
+                .into_iter()
+                .find(|cause| {
+                    job.outcome_of_first_task() == Some(Outcome::Failed)
+                        && array.unsuccessful.contains_key(cause)
+                });
+            let outcome = cause.unwrap_or_else(|| array.outcome(spec));
+            return self.finish_job(id, outcome, None, array.message.clone());
         }
         let has_program_ended = job.outcome_of_first_task().is_some();
         let reason = match spec.max_failures {

@@ -25,14 +25,18 @@ impl State {
             && (first == Outcome::Succeeded || report.outcome != Outcome::NodeFailed)
         {
             let has_succeeded = first == Outcome::Succeeded;
+            let oom_killed = report.status.oom_killed;
             report.outcome = if has_succeeded {
                 first
+            } else if first == Outcome::Failed && oom_killed {
+                Outcome::OutOfMemory
             } else {
                 Outcome::Cancelled
             };
             report.status = crate::jobs::attempt::ExitStatus {
                 code: has_succeeded.then_some(0),
-                ..Default::default()
+                signal: None,
+                oom_killed,
             };
             report.message.clear();
             return;

@@ -10,6 +10,15 @@ use crate::name::is_valid_name;
 impl JobSpec {
     pub(super) fn node_list_error(&self) -> Option<FieldError> {
         let placement = self.placement.as_ref()?;
+        if !placement.only_nodes.is_empty()
+            && placement.only_nodes.is_subset(&placement.excluded_nodes)
+        {
+            return Some(field_error(
+                "only_nodes",
+                "all of these nodes are also excluded".into(),
+                "change one of the two lists",
+            ));
+        }
         let lists = [
             ("only_nodes", &placement.only_nodes),
             ("excluded_nodes", &placement.excluded_nodes),
@@ -40,7 +49,7 @@ impl JobSpec {
                 .iter()
                 .all(|(name, count)| *count > 0 && is_valid_name(name));
         (!are_valid).then(|| {
-            let message = format!("at most {NAMED_RESOURCES_MAX} names, each with a count from 1");
+            let message = format!("at most {NAMED_RESOURCES_MAX} as NAME:COUNT, each from 1");
             field_error(
                 "resources",
                 message,
