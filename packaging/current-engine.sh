@@ -73,13 +73,14 @@ disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.cri.v1.runtime",
 address = "$dir/containerd.sock"
 TOML
     echo "{\"features\": {\"containerd-snapshotter\": ${CONTAINERD_STORE:-true}}}" >"$dir/daemon.json"
+    mkdir "$dir/cdi"
     containerd --config "$dir/containerd.toml" >>"$dir/log" 2>&1 &
     daemons=("$!")
     wait_until test -S "$dir/containerd.sock"
     dockerd --config-file "$dir/daemon.json" --host "$DOCKER_HOST" --pidfile "$dir/dockerd.pid" \
         --data-root "$dir/data" --exec-root "$dir/run" --containerd "$dir/containerd.sock" \
         --iptables=false --ip6tables=false --ip-masq=false --ip-forward=false --live-restore \
-        >>"$dir/log" 2>&1 &
+        --cdi-spec-dir "$dir/cdi" >>"$dir/log" 2>&1 &
     daemons=("$!" "${daemons[@]}")
     wait_until docker version
 }

@@ -18,7 +18,7 @@ export PATH=$PATH:/usr/sbin:/sbin LC_ALL=C
 LABEL=org.godocker.recipe
 TARS=$GODOCKER_CACHE/images
 ALWAYS_WANTED=godocker/busybox:1
-NAMES='godocker/busybox:1 godocker/debian:12 godocker/bowtie2:1 godocker/python:3'
+NAMES='godocker/busybox:1 godocker/debian:12 godocker/bowtie2:1 godocker/python:3 godocker/hpc:1'
 
 log() { printf 'images: %s\n' "$*"; }
 fail() { printf 'images: %s\n' "$@" >&2; exit 1; }
@@ -64,6 +64,16 @@ recipe_python() {
     trim "$root"
 }
 
+# Has the software that a site's login node has.
+recipe_hpc() {
+    local root=$1
+    tar -xf "$(make_tar godocker/debian:12)" -C "$root"
+    cp -L /etc/resolv.conf "$root/etc/resolv.conf"
+    in_root "$root" apt-get update --quiet
+    in_root "$root" apt-get install --yes --quiet --no-install-recommends python3 openmpi-bin lmod
+    trim "$root"
+}
+
 # --- Helpers of the recipes ---
 
 # Removes what is not needed, and what differs between builds.
@@ -85,7 +95,7 @@ recipe_digest() {
         [ "$1" = godocker/busybox:1 ] || declare -f in_root trim
         echo "$SUITE" "$(uname -m)"
         [ "$1" != godocker/busybox:1 ] || sha256sum <"$(command -v busybox)"
-        case $1 in godocker/bowtie2:1 | godocker/python:3) recipe_digest godocker/debian:12 ;; esac
+        case $1 in */bowtie2:1 | */python:3 | */hpc:1) recipe_digest godocker/debian:12 ;; esac
     } | sha256sum | cut -c1-12
 }
 
@@ -133,10 +143,10 @@ import_image() {
     log "$name: imported"
 }
 
-# Prints the names of the images that tests use.
+# Prints the names of the images that the tests of `make test` use.
 wanted() {
     local name
-    for name in $NAMES; do
+    for name in ${NAMES/godocker\/hpc:1/}; do
         if [ "$name" = "$ALWAYS_WANTED" ] || grep -rqF --include='*.rs' --include='*.txt' \
             --include='*.py' "$name" "$_godocker_here"/../{agent,api,ctl,raft,tests}; then
             echo "$name"

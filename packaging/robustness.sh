@@ -86,6 +86,13 @@ part_long() {
         --profile short --ignore-default-filter -E 'not default()'
 }
 part_site() {
+    local package
+    for package in openmpi mpich pytorch-cpu apptainer conda; do
+        packaging/conda.sh "$package"
+    done
+    packaging/unpack-hpc.sh
+    # Builds it where there is a network.
+    packaging/images.sh tar godocker/hpc:1
     tests/site/run.sh
     CONTAINERD_STORE=false tests/site/run.sh test_registry.py test_jobs.py
 }

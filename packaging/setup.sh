@@ -96,6 +96,8 @@ has_venv                   | python3-venv
 has_command haproxy        | haproxy
 has_command docker-registry | docker-registry
 has_command patchelf       | patchelf
+has_command mpirun.openmpi | openmpi-bin
+test -d /usr/share/lmod    | lmod
 has_command curl           | curl
 has_command jq             | jq
 '

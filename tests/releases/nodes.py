@@ -52,6 +52,8 @@ class Site:
         self.nodes = {}
         self.heads = ["head1"]
         self.ports = dict(PORTS)
+        # For each node, the command that starts its goagent.
+        self.launchers = {}
 
     @classmethod
     @contextlib.contextmanager
@@ -98,7 +100,7 @@ class Site:
         config.write_text(
             CONFIG.format(name=name, root=self.root, port=port, runtime=runtime, docker=docker)
         )
-        argv = [self.programs / "goagent", "--config", config, *args]
+        argv = [*self.launchers.get(name, []), self.programs / "goagent", "--config", config, *args]
         return Process(argv, name=name, stop_signal=signal.SIGTERM, env=self.env | env)
 
     def init(self, **env):
