@@ -1,7 +1,8 @@
-"""GPUs through CDI, their memory and hours, and RDMA devices. Real devices stand in for them."""
+"""GPUs through CDI, their memory and hours, and RDMA devices. Other devices stand in for them."""
 
 import json
 import os
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -46,7 +47,7 @@ def test_a_job_gets_only_a_gpu_with_enough_memory(site):
     cards = ["--", "find", "/dev", "-name", "card*"]
     assert site.run(*cards) == ""
     assert site.run("--gpus", "1", "--gpu-mem", "40G", *cards) == "/dev/card1"
-    assert "can never start" in site.run("--gpus", "2", "--gpu-mem", "40G", *cards, code=1)
+    assert "can never start" in site.run("--gpus", "2", "--gpu-mem", "40G", *cards, code=125)
 
 
 def test_gpu_hours_limit_only_jobs_with_gpus(site):
@@ -63,7 +64,8 @@ def test_gpu_hours_limit_only_jobs_with_gpus(site):
 def test_only_jobs_on_the_host_network_get_rdma(site):
     site.admin("policy", "set", "--host-network-everyone")
     script = ["--", "sh", "-c", "find /dev -name fuse; ulimit -l"]
-    assert site.run("--network", "host", *script) == "/dev/fuse\nunlimited"
+    highest = subprocess.getoutput("ulimit -l unlimited 2>/dev/null; ulimit -Hl")
+    assert site.run("--network", "host", *script) == f"/dev/fuse\n{highest}"
     assert "fuse" not in site.run(*script)
 
 

@@ -19,6 +19,7 @@ pub mod group_sync;
 mod image_config;
 mod image_source;
 pub mod kernel;
+mod memlock;
 #[cfg(any(test, feature = "mock"))]
 pub mod mock;
 mod nesting;

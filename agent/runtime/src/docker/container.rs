@@ -195,7 +195,7 @@ fn host_config(
         nano_cpus: Some(i64::try_from(nano_cpus).unwrap_or(i64::MAX)),
         device_requests: devices::gpus(&assignment.gpus, &config.gpu_cdi_kind, machine.cdi_devices),
         devices: has_rdma.then(|| devices::mappings(&config.rdma_devices)),
-        ulimits: has_rdma.then(|| vec![devices::unlimited_memlock()]),
+        ulimits: has_rdma.then(|| vec![devices::memlock()]),
         pids_limit: Some(i64::from(config.pids_max)),
         cgroup_parent: machine.cgroup_parent.map(str::to_owned),
         cgroupns_mode: Some(HostConfigCgroupnsModeEnum::PRIVATE),

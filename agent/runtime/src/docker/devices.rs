@@ -46,11 +46,11 @@ pub(super) fn mappings(paths: &[String]) -> Vec<DeviceMapping> {
         .collect()
 }
 
-/// RDMA locks its buffers. The memory limit of the job still applies to them.
-pub(super) fn unlimited_memlock() -> ResourcesUlimits {
+/// RDMA locks its buffers. To the engine, -1 is unlimited.
+pub(super) fn memlock() -> ResourcesUlimits {
     ResourcesUlimits {
         name: Some("memlock".into()),
-        soft: Some(-1),
-        hard: Some(-1),
+        soft: Some(crate::memlock::LIMIT.cast_signed()),
+        hard: Some(crate::memlock::LIMIT.cast_signed()),
     }
 }

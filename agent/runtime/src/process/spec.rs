@@ -148,7 +148,7 @@ pub(super) fn sandbox_spec(
         rlimit(Resource::RLIMIT_NOFILE, open_files),
     ];
     if config.has_rdma && host_network {
-        rlimits.push(rlimit(Resource::RLIMIT_MEMLOCK, u64::MAX));
+        rlimits.push(rlimit(Resource::RLIMIT_MEMLOCK, *crate::memlock::LIMIT));
     }
     let argv = argv(&assignment.spec.program, &work);
     let mut launch = LaunchSpec::new(assignment, argv, work.clone());
