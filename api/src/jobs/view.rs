@@ -593,7 +593,7 @@ pub(crate) fn reason_code(state: &State, job: &Job, reason: &PendingReason) -> R
         PendingReason::NodesTooLarge(false) => ReasonCode::Quota,
         PendingReason::Reservation(_) => ReasonCode::Reservation,
         PendingReason::Resources(_) | PendingReason::Preempting(_) => ReasonCode::Resources,
-        PendingReason::Priority => ReasonCode::Priority,
+        PendingReason::Prefetched | PendingReason::Priority => ReasonCode::Priority,
     }
 }
 

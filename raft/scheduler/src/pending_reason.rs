@@ -101,6 +101,8 @@ pub enum PendingReason {
     Resources(BusyNodes),
     /// It starts once attempts have stopped, of which it has yet to preempt this many.
     Preempting(usize),
+    /// Its node has it already.
+    Prefetched,
     /// It fits now, and is placed unless jobs with a higher priority need the resources.
     Priority,
 }
@@ -383,6 +385,7 @@ impl fmt::Display for PendingReason {
             PendingReason::Resources(busy) => busy.fmt(f),
             PendingReason::Preempting(0) => f.write_str("waiting for attempts to stop"),
             PendingReason::Preempting(count) => write!(f, "attempts to preempt first: {count}"),
+            PendingReason::Prefetched => f.write_str("on a node, behind other tasks of its array"),
             PendingReason::Priority => f.write_str("waiting for its turn"),
         }
     }

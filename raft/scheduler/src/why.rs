@@ -61,6 +61,21 @@ pub fn explain(
     let request = Request::new(job, if job.is_gang() { 0 } else { index });
     let mut blockers = pending_reason::own_reasons(state, job, index, now);
     let is_queued = blockers.is_empty();
+    // It competes for nothing, so the queue and the nodes say nothing about it.
+    if is_queued
+        && job
+            .array
+            .as_ref()
+            .is_some_and(|array| array.prefetched.contains(index))
+    {
+        return Some(Explanation {
+            task: job.id.task_at(index),
+            blockers: Vec::from([PendingReason::Prefetched]),
+            nodes: Vec::new(),
+            position: None,
+            suggestion: None,
+        });
+    }
     blockers.extend(pending_reason::quota_reasons(state, &request, now));
 
     let mut scheduler = Scheduler::default();

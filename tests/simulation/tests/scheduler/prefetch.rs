@@ -374,3 +374,13 @@ fn restarted_worker_gives_its_tasks_back() {
     site.report(false);
     assert!(site.prefetched().is_empty());
 }
+
+#[test]
+fn why_says_that_a_task_waits_on_its_node() {
+    let cluster = Site::new(false).cluster;
+    let job = cluster.job(ARRAY);
+    let task = job.array.as_ref().unwrap().prefetched.iter().next();
+    let why = scheduler::why::explain(cluster.state(), job, task, cluster.now()).unwrap();
+    assert!(why.blockers[0].to_string().starts_with("on a node"));
+    assert!(why.position.is_none() && why.suggestion.is_none());
+}
