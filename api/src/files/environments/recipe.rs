@@ -53,9 +53,10 @@ impl FileError {
 
     /// An error whose message begins with a text of the file.
     pub(super) fn of(value: &str, predicate: &str, hint: impl Into<String>) -> FileError {
+        let shown = without_credentials(value);
         FileError {
             value: Some(value.into()),
-            ..FileError::new(format!("`{value:.200}` {predicate}"), hint)
+            ..FileError::new(format!("`{shown:.200}` {predicate}"), hint)
         }
     }
 
@@ -132,4 +133,28 @@ pub(super) fn consists_of(text: &str, others: &str) -> bool {
         && text
             .chars()
             .all(|c| c.is_ascii_alphanumeric() || others.contains(c))
+}
+
+/// Error messages end up in logs.
+fn without_credentials(text: &str) -> String {
+    let hidden = text.split_once("://").and_then(|(scheme, rest)| {
+        let at = rest.split('/').next()?.rfind('@')?;
+        Some(format!("{scheme}://***{}", &rest[at..]))
+    });
+    hidden.unwrap_or_else(|| text.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_hides_the_password_of_a_url() {
+        let message = |url| FileError::of(url, "is refused", "").message;
+        assert_eq!(
+            message("https://ada:p@ss@lab/a"),
+            "`https://***@lab/a` is refused"
+        );
+        assert_eq!(message("https://lab/a@v1"), "`https://lab/a@v1` is refused");
+    }
 }
