@@ -72,3 +72,17 @@ def test_everything_is_as_before():
         site.goctl("admin", "admin", "queue", "set", "wide", "--priority", 60)
         assert "wide" in site.goctl("bob", "queues")
         assert "100M per CPU" in site.goctl("bob", "queue", "show", "wide", programs=PROGRAMS)
+
+
+def test_slurm_commands_work_before_the_nodes_are_upgraded():
+    with Site.create(OLD) as site:
+        site.init()
+        for name in ("process1", "process2"):
+            site.join(name)
+        wait_until(lambda: site.goctl("admin", "nodes").count("READY") == 3, "all are ready")
+        for head in (OLD, PROGRAMS):
+            site.stop("head1")
+            site.programs = head
+            site.start("head1")
+            srun = ["slurm", "srun", "-D/", "-N2", "-xhead1", "printenv", "SLURM_PROCID"]
+            assert sorted(site.goctl("admin", *srun, programs=PROGRAMS).split()) == ["0", "1"]

@@ -6,7 +6,7 @@ import tarfile
 
 import pytest
 
-from hosts import CACHE, RUNTIMES, Cluster, conda_prefix
+from hosts import CACHE, HERE, RUNTIMES, Cluster, conda_prefix
 from lab import layer
 
 long = pytest.mark.long
@@ -127,3 +127,18 @@ def test_the_owner_and_the_site_can_withhold_the_api(site):
 def test_a_job_without_a_network_resolves_its_own_names(site):
     body = "getent hosts $(hostname) $(scontrol show hostnames) | cut -d' ' -f1"
     assert site.output_of("", body).split() == ["127.0.0.1"] * 2
+
+
+@long
+def test_snakemake_is_itself_a_job(site):
+    clients = HERE.with_name("clients")
+    venv = subprocess.check_output(
+        [clients / "support/environments.py", "snakemake"], text=True
+    ).strip()
+    site.admin("volume", "set", "python", "--path", venv, "--mount", venv, "--ro")
+    login = f"""cp {clients}/slurm_tools/Snakefile .; touch gate.py
+        export PATH={venv}/bin:$PATH"""
+    site.admin("policy", "set", "--slurm-volumes", "shared,conda,python")
+    body = "snakemake --executor slurm --jobs 3 --default-resources mem_mb=1000 runtime=20"
+    body += " --slurm-init-seconds-before-status-checks 1 --seconds-between-status-checks 1"
+    assert "result 14" in site.output_of("", body, before=login)
