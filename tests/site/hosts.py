@@ -138,6 +138,14 @@ class Cluster(Lab):
             self.admin("policy", "set", "--slurm-image", IMAGE)
             self.options += f" --image {IMAGE}"
 
+    def add_venv(self, name):
+        """Gives the jobs of sbatch an environment of `tests/clients`."""
+        script = HERE.parent / "clients/support/environments.py"
+        venv = subprocess.check_output([script, name], text=True).strip()
+        self.admin("volume", "set", "python", "--path", venv, "--mount", venv, "--ro")
+        self.admin("policy", "set", "--slurm-volumes", "shared,conda,python")
+        return venv
+
     def new_directory(self):
         """Changes to a new directory of the user, with the files of `programs`."""
         self.cwd = Path(tempfile.mkdtemp(dir=self.shared))

@@ -257,3 +257,9 @@ def test_qos_selects_a_queue_and_squeue_estimates_the_start(site):
     job = site.sbatch("--qos long", "true")
     assert re.fullmatch(r"week 2\S+T\S+", site.shell(f"squeue --start -h -j {job} -o '%P %S'"))
     assert "one of long" in site.sbatch("--qos short", "true", code=1)
+
+
+@long
+def test_submitit_continues_from_its_checkpoint_on_two_nodes(site):
+    python = f"{site.add_venv('slurm-tools')}/bin/python"
+    assert site.shell(f"umask 0; {python} checkpoint.py") == "[(2, 0, 2), (2, 1, 2)]"

@@ -131,14 +131,8 @@ def test_a_job_without_a_network_resolves_its_own_names(site):
 
 @long
 def test_snakemake_is_itself_a_job(site):
-    clients = HERE.with_name("clients")
-    venv = subprocess.check_output(
-        [clients / "support/environments.py", "snakemake"], text=True
-    ).strip()
-    site.admin("volume", "set", "python", "--path", venv, "--mount", venv, "--ro")
-    login = f"""cp {clients}/slurm_tools/Snakefile .; touch gate.py
-        export PATH={venv}/bin:$PATH"""
-    site.admin("policy", "set", "--slurm-volumes", "shared,conda,python")
+    login = f"""cp {HERE.parent}/clients/slurm_tools/Snakefile .; touch gate.py
+        PATH={site.add_venv("snakemake")}/bin:$PATH"""
     body = "snakemake --executor slurm --jobs 3 --default-resources mem_mb=1000 runtime=20"
     body += " --slurm-init-seconds-before-status-checks 1 --seconds-between-status-checks 1"
     assert "result 14" in site.output_of("", body, before=login)
