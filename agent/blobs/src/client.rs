@@ -1,23 +1,18 @@
 //! Sends requests about uploads to heads.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::NodeId;
-use tokio::sync::Mutex;
 use transport::message::{HeadAddr, UploadError, UploadRequest, UploadResponse};
-use transport::{Connection, Endpoint, Protocol, TransportError};
+use transport::{ConnectionPool, Endpoint, Protocol, TransportError};
 
 /// Longest time for a request with one blob.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The connections of one node. A head accepts only one from each, so its parts share the client.
 pub struct Client {
-    endpoint: Arc<Endpoint>,
-    /// The inner lock is held while a connection is opened.
-    connections: Mutex<BTreeMap<NodeId, Arc<Mutex<Option<Connection>>>>>,
+    connections: ConnectionPool,
 }
 
 /// What a head responds.
@@ -50,8 +45,7 @@ impl Client {
     /// Creates a client, which connects when it is first used.
     pub fn new(endpoint: Arc<Endpoint>) -> Arc<Client> {
         Arc::new(Client {
-            endpoint,
-            connections: Mutex::default(),
+            connections: ConnectionPool::new(endpoint, Protocol::Uploads),
         })
     }
 
@@ -66,7 +60,8 @@ impl Client {
         content: &[u8],
     ) -> Result<Response, UploadError> {
         let exchange = Box::pin(async {
-            let mut stream = self.connect(head).await?.open().await?;
+            let connection = self.connections.get(head.node, &head.addr).await?;
+            let mut stream = connection.open().await?;
             stream.sender.send(request).await?;
             stream.sender.send_bytes(content).await?;
             stream.sender.finish()?;
@@ -83,24 +78,5 @@ impl Client {
             message: result?,
             content,
         })
-    }
-
-    async fn connect(&self, head: &HeadAddr) -> Result<Connection, TransportError> {
-        let slot = self
-            .connections
-            .lock()
-            .await
-            .entry(head.node)
-            .or_default()
-            .clone();
-        let mut slot = slot.lock().await;
-        if let Some(connection) = slot.clone().filter(Connection::is_open) {
-            return Ok(connection);
-        }
-        let connection = self
-            .endpoint
-            .connect(&head.addr, Some(head.node), Protocol::Uploads)
-            .await?;
-        Ok(slot.insert(connection).clone())
     }
 }

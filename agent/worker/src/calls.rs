@@ -1,6 +1,5 @@
 //! Client for [`CallRequest`]s. Any connected head may respond.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,10 +7,9 @@ use std::time::Duration;
 use futures_util::future::select_ok;
 use model::NodeId;
 use model::jobs::assignment::AttemptRef;
-use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use transport::message::{CallError, CallRequest};
-use transport::{Connection, Endpoint, Protocol, Stream, TransportError};
+use transport::{ConnectionPool, Endpoint, Protocol, Stream, TransportError};
 
 use crate::secrets::SecretsClient;
 
@@ -24,11 +22,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The connections of this node for calls, which are opened when they are needed.
 pub struct CallClient {
-    endpoint: Arc<Endpoint>,
     /// Knows which heads are connected.
     sessions: Arc<SecretsClient>,
-    /// The inner lock is held while a connection is opened.
-    connections: Mutex<BTreeMap<NodeId, Arc<Mutex<Option<Connection>>>>>,
+    connections: ConnectionPool,
 }
 
 impl std::fmt::Debug for CallClient {
@@ -41,9 +37,8 @@ impl CallClient {
     /// Creates a client for the heads that `sessions` knows.
     pub fn new(endpoint: Arc<Endpoint>, sessions: Arc<SecretsClient>) -> Arc<CallClient> {
         Arc::new(CallClient {
-            endpoint,
             sessions,
-            connections: Mutex::default(),
+            connections: ConnectionPool::new(endpoint, Protocol::Calls),
         })
     }
 
@@ -94,11 +89,12 @@ impl CallClient {
 
     async fn call_head(
         &self,
-        head: (NodeId, SocketAddr),
+        (head, address): (NodeId, SocketAddr),
         request: &CallRequest,
     ) -> Result<Stream, CallError> {
         let exchange = Box::pin(async {
-            let mut stream = self.connect(head).await?.open().await?;
+            let connection = self.connections.get(head, &address.to_string()).await?;
+            let mut stream = connection.open().await?;
             stream.sender.send(request).await?;
             let response: Option<Result<(), CallError>> = stream.receiver.receive().await?;
             response
@@ -109,27 +105,5 @@ impl CallClient {
             .await
             .map_err(|_| CallError::unavailable("a head does not respond"))?
             .map_err(CallError::unavailable)?
-    }
-
-    async fn connect(
-        &self,
-        (head, address): (NodeId, SocketAddr),
-    ) -> Result<Connection, TransportError> {
-        let slot = self
-            .connections
-            .lock()
-            .await
-            .entry(head)
-            .or_default()
-            .clone();
-        let mut slot = slot.lock().await;
-        if let Some(connection) = slot.clone().filter(Connection::is_open) {
-            return Ok(connection);
-        }
-        let connection = self
-            .endpoint
-            .connect(&address.to_string(), Some(head), Protocol::Calls)
-            .await?;
-        Ok(slot.insert(connection).clone())
     }
 }
