@@ -212,7 +212,7 @@ impl DockerRuntime {
             .config()
             .configure(&assignment.spec, &mut launch.launch);
         let has_own_name = !container.hostname.is_shared;
-        let own_name = has_own_name.then(|| environment::hostname(assignment));
+        let own_name = has_own_name.then(|| attempt_dir.name());
         let hostname = own_name.as_ref().unwrap_or(&container.hostname.name);
         // Later entries win, as in the engine.
         let defaults = [("PATH", environment::DEFAULT_PATH), ("HOSTNAME", hostname)];

@@ -89,9 +89,7 @@ impl DockerRuntime {
         };
         fs::create_dir_all(placeholder.work()).map_err(|error| io_error(&dir, error))?;
         let mounts = self.create_mounts(dir.join("shim"), assignment, image);
-        let mut body = self.warm_body(assignment, &placeholder, image, &mounts.await?);
-        // Each task replaces it in `/etc/hosts`, so it must not be the name of the node.
-        body.hostname = body.hostname.map(|_| placeholder.name());
+        let body = self.warm_body(assignment, &placeholder, image, &mounts.await?);
         self.check_mount_points(&body, assignment, image).await?;
         let hostname = match &body.hostname {
             Some(hostname) => hostname.clone(),
