@@ -61,9 +61,10 @@ def test_gpu_hours_limit_only_jobs_with_gpus(site):
     site.admin("quota", "clear", "alice")
 
 
-def test_only_jobs_on_the_host_network_get_rdma(site):
+@pytest.mark.parametrize("options", [[], ["--warm"]])
+def test_only_jobs_on_the_host_network_get_rdma(site, options):
     site.admin("policy", "set", "--host-network-everyone")
-    script = ["--", "sh", "-c", "find /dev -name fuse; ulimit -l"]
+    script = [*options, "--", "sh", "-c", "find /dev -name fuse; ulimit -l"]
     highest = subprocess.getoutput("ulimit -l unlimited 2>/dev/null; ulimit -Hl")
     assert site.run("--network", "host", *script) == f"/dev/fuse\n{highest}"
     assert "fuse" not in site.run(*script)

@@ -51,16 +51,16 @@ fn job(rng: &mut Rng) -> JobSpec {
     } else {
         0
     });
-    let wishes = placement(&mut spec);
-    wishes.gpu_memory = gpu_memory;
-    wishes.resources.extend(
+    let requested = placement(&mut spec);
+    requested.gpu_memory = gpu_memory;
+    requested.resources.extend(
         rng.choose([None, Some(1), Some(2)])
             .map(|count| ("fpga".into(), count)),
     );
-    wishes.nodes = rng.chance(20).then_some(2);
+    requested.nodes = rng.chance(20).then_some(2);
     match rng.below(4) {
-        0 => wishes.only_nodes = ["n1".into(), "n3".into()].into(),
-        1 => wishes.excluded_nodes = ["n1".into()].into(),
+        0 => requested.only_nodes = ["n1".into(), "n3".into()].into(),
+        1 => requested.excluded_nodes = ["n1".into()].into(),
         _ => {}
     }
     spec
@@ -70,17 +70,17 @@ fn check_node(cluster: &Cluster, id: NodeId) {
     let node = cluster.state().node(id).unwrap();
     let (mut scratch, mut fpgas) = (0, 0);
     for (job, task) in cluster.state().tasks_on(id) {
-        let wishes = job.spec.placement();
+        let requested = job.spec.placement();
         scratch += job.spec.resources.scratch.0;
-        fpgas += wishes.resources.values().sum::<u16>();
-        assert!(wishes.only_nodes.is_empty() || wishes.only_nodes.contains(&node.name));
-        assert!(!wishes.excluded_nodes.contains(&node.name));
+        fpgas += requested.resources.values().sum::<u16>();
+        assert!(requested.only_nodes.is_empty() || requested.only_nodes.contains(&node.name));
+        assert!(!requested.excluded_nodes.contains(&node.name));
         let ids = &task.attempt().unwrap().gpus;
         assert!(
             node.info
                 .gpus
                 .iter()
-                .all(|gpu| !ids.contains(&gpu.id) || gpu.memory >= wishes.gpu_memory)
+                .all(|gpu| !ids.contains(&gpu.id) || gpu.memory >= requested.gpu_memory)
         );
     }
     assert!(scratch <= 100 << 20 && fpgas <= 3, "{scratch}, {fpgas}");
