@@ -19,7 +19,7 @@ use std::io::Write;
 use model::ClusterId;
 use model::NodeId;
 
-use crate::config::{Config, RuntimeChoice};
+use crate::config::{CertificateFiles, Config, RuntimeChoice};
 
 pub use result::{CheckResult, CheckStatus};
 
@@ -42,8 +42,16 @@ pub async fn run(config: &Config) -> Vec<CheckResult> {
     results.extend(storage::shared(config).await);
     results.extend(ports::run(&config.node));
     results.extend(network::run(&config.node).await);
+    results.extend(config.node.site_certificates.iter().map(site_certificate));
     results.push(machine::clock());
     results
+}
+
+fn site_certificate(files: &CertificateFiles) -> CheckResult {
+    match files.load() {
+        Ok(certificate) => CheckResult::ok("certificate", certificate.names.join(", ")),
+        Err(reason) => CheckResult::warn("certificate", reason, "correct node.site_certificates"),
+    }
 }
 
 /// Prints the results, with √, ! or × for the status, hints, and a summary.

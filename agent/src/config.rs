@@ -3,6 +3,7 @@
 //! Every key has a default, `GODOCKER_SECTION__KEY` in the environment overrides the file, and an
 //! unknown key is an error. Cluster-wide policies are replicated and not part of this file.
 
+mod certificate_files;
 mod runtime_choice;
 
 use std::net::SocketAddr;
@@ -13,6 +14,7 @@ use head::{ImageCacheConfig, InfluxConfig};
 use serde::{Deserialize, Serialize};
 use worker::Hooks;
 
+pub use certificate_files::CertificateFiles;
 pub use runtime_choice::RuntimeChoice;
 
 /// Default path of the file.
@@ -63,6 +65,9 @@ pub struct NodeConfig {
     pub advertise: String,
     /// Additional host names and addresses in the node's certificate, besides `advertise`.
     pub tls_names: Vec<String>,
+    /// Certificates of the site for HTTPS, each as `{ chain = "FILE", key = "FILE" }` in PEM. They
+    /// are read again when they change. Heads only.
+    pub site_certificates: Vec<CertificateFiles>,
     /// Directory of the programs and PAM services that identity providers may use. They run as root
     /// on heads, so only root may add them, not a cluster administrator.
     pub identity_programs: PathBuf,
@@ -204,6 +209,7 @@ impl Default for NodeConfig {
             ssh_listen: "0.0.0.0:2222".into(),
             advertise: String::new(),
             tls_names: Vec::new(),
+            site_certificates: Vec::new(),
             identity_programs: "/etc/godocker/identity".into(),
             scheduler_programs: "/etc/godocker/scheduler".into(),
         }

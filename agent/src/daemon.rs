@@ -12,6 +12,7 @@ mod join;
 mod renewals;
 mod retention;
 pub(crate) mod runtime_detection;
+mod site_certificates;
 mod supervision;
 mod worker_setup;
 mod worker_task;
@@ -278,7 +279,12 @@ impl Node<'_> {
             head.raft.clone(),
         ));
         let (node, https) = (&config.node, certificates.https());
-        let backend = head.api_backend(config);
+        let site =
+            site_certificates::SiteCertificates::load(&node.site_certificates, https.clone());
+        let backend = head
+            .api_backend(config)
+            .with_certificate_problem(site.problem.subscribe());
+        tasks.spawn(site.watch());
         tasks.spawn(api_server::serve(node, https, backend, jobs, api_stop_rx)?);
         Ok(Some(head))
     }

@@ -303,6 +303,8 @@ pub struct Counters {
     pub clock_offset_millis: i64,
     /// What the daemon uses of its machine.
     pub process: ProcessUsage,
+    /// What is wrong with a certificate of the site on this head.
+    pub certificate_problem: Option<String>,
 }
 
 /// What the daemon of a head uses of its machine. `None`: the kernel does not report it.

@@ -90,10 +90,7 @@ impl Client {
             timeout,
             started: Instant::now(),
             verbose,
-            ca_sha256: match trust {
-                tls::ServerTrust::Ca(pem) => Some(tls::fingerprint(pem)?),
-                tls::ServerTrust::Insecure | tls::ServerTrust::None => None,
-            },
+            ca_sha256: trust.ca().map(tls::fingerprint).transpose()?,
             ca_retired_at: OnceCell::new(),
             has_warned_of_stale: Cell::new(false),
             login_hint: None,
@@ -396,7 +393,9 @@ impl Client {
 
     fn certificate_error(&self, head: &str, reason: &str) -> CliError {
         if self.ca_sha256.is_none() {
-            let message = format!("{head}: cannot verify the server: no CA certificate configured");
+            let message = format!(
+                "{head}: cannot verify the server: no CA certificate configured ({reason})"
+            );
             let hint = format!("run goctl login {head}, or set GOCTL_CA_FILE");
             return CliError::failed(message).hint(hint);
         }
@@ -404,7 +403,7 @@ impl Client {
             "{head}: not a valid certificate of this cluster: {reason}"
         ))
         .hint(format!(
-            "if the cluster was reinstalled or has a new CA: goctl login {head}"
+            "if the cluster was reinstalled or has a new CA or certificate: goctl login {head}"
         ))
     }
 

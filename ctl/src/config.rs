@@ -51,6 +51,9 @@ pub struct Context {
     /// User of the last login.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
+    /// The heads may also have a certificate of the site, which the operating system trusts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub system_roots: bool,
 }
 
 /// Contents of `credentials.toml`: credentials by context name.

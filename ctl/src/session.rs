@@ -215,7 +215,11 @@ impl Session {
     fn connect(&self) -> Result<ConnectedCluster, CliError> {
         if let Some(socket) = self.job_socket() {
             let client = self
-                .client_for(vec!["http://localhost".into()], ServerTrust::None, None)?
+                .client_for(
+                    vec!["http://localhost".into()],
+                    ServerTrust::System(None),
+                    None,
+                )?
                 .through_socket(socket)?;
             return Ok(ConnectedCluster {
                 context: None,
@@ -265,7 +269,11 @@ impl Session {
             heads.rotate_left(at);
         }
         let ca = self.ca_certificate(context)?;
-        let trust = ca.as_deref().map_or(ServerTrust::None, ServerTrust::Ca);
+        // Any server can have a certificate that the system trusts, so that proves only its name.
+        let system_roots = context.is_some_and(|context| context.system_roots)
+            && self.environment.get("GOCTL_CA_FILE").is_none()
+            && heads.iter().all(|head| known.contains(head));
+        let trust = ServerTrust::of(ca.as_deref(), system_roots);
         let token = match (self.environment.get("GOCTL_TOKEN"), name) {
             (Some(token), _) => Some(checked_token(token)?),
             (None, Some(name)) if own_heads => files

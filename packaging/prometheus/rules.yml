@@ -183,6 +183,13 @@ groups:
         annotations:
           summary: "The CA expires within 180 days."
           runbook: /docs/admin/runbook.md#godockercaexpiring
+      - alert: GodockerSiteCertificate
+        expr: max by (job) (godocker_health_check_failing{check="site_certificate"}) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of the site expires soon, or cannot be read."
+          runbook: /docs/admin/runbook.md#godockersitecertificate
       - alert: GodockerSchedulerPlugin
         expr: max by (job) (godocker_health_check_failing{check="scheduler_plugin"}) == 1
         for: 5m

@@ -629,6 +629,32 @@ tests:
       - alertname: GodockerCaExpiring
         eval_time: 61m
         exp_alerts: []
+  - name: GodockerSiteCertificate fires
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="site_certificate"}'
+        values: 1x65
+      - series: 'godocker_health_check_failing{job="godocker",instance="h2",check="site_certificate"}'
+        values: 0x65
+    alert_rule_test:
+      - alertname: GodockerSiteCertificate
+        eval_time: 61m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: godocker}
+            exp_annotations:
+              summary: "A certificate of the site expires soon, or cannot be read."
+              runbook: /docs/admin/runbook.md#godockersitecertificate
+  - name: GodockerSiteCertificate is silent
+    interval: 1m
+    input_series:
+      - series: 'godocker_health_check_failing{job="godocker",instance="h1",check="site_certificate"}'
+        values: 1x30 0x65
+      - series: 'godocker_health_check_failing{job="godocker",instance="h2",check="another"}'
+        values: 1x65
+    alert_rule_test:
+      - alertname: GodockerSiteCertificate
+        eval_time: 61m
+        exp_alerts: []
   - name: GodockerSchedulerPlugin fires
     interval: 1m
     input_series:

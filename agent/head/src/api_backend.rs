@@ -54,6 +54,7 @@ pub struct ApiBackend {
     ssh_host_key: Option<[u8; 32]>,
     cipher: Option<transport::tls::SecretCipher>,
     identity_programs: PathBuf,
+    certificate_problem: Option<watch::Receiver<Option<String>>>,
 }
 
 impl ApiBackend {
@@ -83,7 +84,17 @@ impl ApiBackend {
             ca,
             ssh_host_key: current.ssh_host_key(),
             cipher: current.secret_cipher(),
+            certificate_problem: None,
             identity_programs,
+        }
+    }
+
+    /// Reports what is wrong with the certificates of the site.
+    #[must_use]
+    pub fn with_certificate_problem(self, problem: watch::Receiver<Option<String>>) -> ApiBackend {
+        ApiBackend {
+            certificate_problem: Some(problem),
+            ..self
         }
     }
 
@@ -180,6 +191,10 @@ impl Backend for ApiBackend {
             deliveries: self.delivery_metrics.read(),
             sessions: self.sessions.count(),
             is_inconsistent: log.is_inconsistent,
+            certificate_problem: self
+                .certificate_problem
+                .as_ref()
+                .and_then(|problem| problem.borrow().clone()),
             has_disk_pressure: log.has_disk_pressure,
             clock_offset_millis: log.clock_offset_millis,
             process: process::usage(self.raft.dir()),

@@ -12,10 +12,12 @@ impl Client {
     /// # Errors
     /// If no HTTP client can be created.
     pub fn through_socket(mut self, path: &str) -> Result<Client, CliError> {
-        self.http = http_client(ServerTrust::None, |builder| {
+        self.http = http_client(ServerTrust::System(None), |builder| {
             with_socket(builder, path).read_timeout(READ_TIMEOUT)
         })?;
-        self.uploads = http_client(ServerTrust::None, |builder| with_socket(builder, path))?;
+        self.uploads = http_client(ServerTrust::System(None), |builder| {
+            with_socket(builder, path)
+        })?;
         self.sessions = self.uploads.clone();
         Ok(self)
     }

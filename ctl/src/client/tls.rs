@@ -1,10 +1,11 @@
-//! TLS configuration: only certificates signed by the CA of the cluster are trusted.
+//! TLS configuration: which certificates of heads are trusted.
 //!
 //! No secrets are sent under [`ServerTrust::Insecure`]; `login` uses it once, to read a certificate
 //! and compare its fingerprint.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
@@ -22,8 +23,25 @@ pub enum ServerTrust<'a> {
     Ca(&'a str),
     /// Any certificate; only for reading public data.
     Insecure,
-    /// No certificate; only unencrypted connections to localhost are possible.
-    None,
+    /// Certificates that the operating system trusts, and those signed by this CA, if any.
+    System(Option<&'a str>),
+}
+
+impl<'a> ServerTrust<'a> {
+    /// The trust of a context. Without a CA, only that of the system is left.
+    pub fn of(ca: Option<&'a str>, system_roots: bool) -> Self {
+        ca.filter(|_| !system_roots)
+            .map_or(ServerTrust::System(ca), ServerTrust::Ca)
+    }
+
+    /// The CA of the cluster (PEM), if it is known.
+    pub fn ca(self) -> Option<&'a str> {
+        match self {
+            ServerTrust::Ca(pem) => Some(pem),
+            ServerTrust::System(ca) => ca,
+            ServerTrust::Insecure => None,
+        }
+    }
 }
 
 /// Creates the TLS client configuration.
@@ -36,19 +54,30 @@ pub fn config(trust: ServerTrust<'_>) -> Result<ClientConfig, CliError> {
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(|error| CliError::failed(error.to_string()))?;
-    let mut roots = RootCertStore::empty();
-    let config = match trust {
-        ServerTrust::Ca(pem) => {
-            let tls_error = |error: rustls::Error| CliError::failed(error.to_string());
-            roots.add(certificate(pem)?).map_err(tls_error)?;
-            builder.with_root_certificates(roots)
-        }
-        ServerTrust::None => builder.with_root_certificates(roots),
-        ServerTrust::Insecure => builder
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Unverified(provider))),
+    let cluster = trust
+        .ca()
+        .map(|pem| {
+            let mut roots = RootCertStore::empty();
+            roots
+                .add(certificate(pem)?)
+                .map_err(|error| CliError::failed(error.to_string()))?;
+            WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone())
+                .build()
+                .map_err(|error| CliError::failed(error.to_string()))
+        })
+        .transpose()?;
+    let verifier: Arc<dyn ServerCertVerifier> = match (trust, cluster) {
+        (ServerTrust::Ca(_), Some(cluster)) => cluster,
+        (_, cluster) => Arc::new(Verifier {
+            provider,
+            cluster,
+            accepts_all: matches!(trust, ServerTrust::Insecure),
+        }),
     };
-    Ok(config.with_no_client_auth())
+    Ok(builder
+        .dangerous()
+        .with_custom_certificate_verifier(verifier)
+        .with_no_client_auth())
 }
 
 /// Returns the SHA-256 fingerprint of a certificate (PEM), in hexadecimal.
@@ -71,20 +100,38 @@ fn certificate(pem: &str) -> Result<CertificateDer<'static>, CliError> {
         .map_err(|error| CliError::failed(format!("invalid cluster certificate: {error}")))
 }
 
-/// Accepts any certificate, but verifies that the server owns its private key.
+/// Implements [`ServerTrust::System`] and [`ServerTrust::Insecure`].
 #[derive(Debug)]
-struct Unverified(Arc<CryptoProvider>);
+struct Verifier {
+    provider: Arc<CryptoProvider>,
+    cluster: Option<Arc<WebPkiServerVerifier>>,
+    accepts_all: bool,
+}
 
-impl ServerCertVerifier for Unverified {
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
+        // Reading the certificates of the system takes longer than most commands.
+        static SYSTEM: OnceLock<Option<rustls_platform_verifier::Verifier>> = OnceLock::new();
+        let verify = |verifier: &dyn ServerCertVerifier| {
+            verifier.verify_server_cert(leaf, intermediates, name, ocsp, now)
+        };
+        if self.accepts_all || self.cluster.as_deref().is_some_and(|ca| verify(ca).is_ok()) {
+            return Ok(ServerCertVerified::assertion());
+        }
+        let system = SYSTEM
+            .get_or_init(|| rustls_platform_verifier::Verifier::new(self.provider.clone()).ok());
+        verify(
+            system
+                .as_ref()
+                .ok_or(rustls::CertificateError::UnknownIssuer)?,
+        )
     }
 
     fn verify_tls12_signature(
@@ -93,7 +140,7 @@ impl ServerCertVerifier for Unverified {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
+        let algorithms = &self.provider.signature_verification_algorithms;
         rustls::crypto::verify_tls12_signature(message, cert, signature, algorithms)
     }
 
@@ -103,11 +150,13 @@ impl ServerCertVerifier for Unverified {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
+        let algorithms = &self.provider.signature_verification_algorithms;
         rustls::crypto::verify_tls13_signature(message, cert, signature, algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
+        self.provider
+            .signature_verification_algorithms
+            .supported_schemes()
     }
 }

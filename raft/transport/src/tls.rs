@@ -8,14 +8,15 @@ mod ca;
 mod certificate;
 mod cipher;
 mod config;
+mod https;
 mod passphrase;
 mod verify;
 
 pub use ca::{Ca, NodeKey, request_key_hash};
 pub use certificate::{CLOCK_SKEW, CaCertificate};
 pub use cipher::SecretCipher;
-pub use config::HttpsCertificate;
 pub(crate) use config::{VerifiedClientConfig, client_config, join_config, server_config};
+pub use https::{HttpsCertificate, SiteCertificate};
 pub use passphrase::PassphraseCipher;
 pub(crate) use verify::{ExpectedPeer, peer_from_certificate};
 

@@ -25,7 +25,7 @@ const NAMES_MAX: usize = 3;
 pub(crate) type Check = fn(&Observed) -> Option<Problem>;
 
 /// All checks by name, causes before their effects.
-pub(crate) const CHECKS: [(&str, Check); 20] = [
+pub(crate) const CHECKS: [(&str, Check); 21] = [
     ("no_leader", no_leader),
     ("state_inconsistent", state_inconsistent),
     ("disk_pressure", disk_pressure),
@@ -44,6 +44,7 @@ pub(crate) const CHECKS: [(&str, Check); 20] = [
     (alarm::CERTIFICATE_RENEWAL, certificate_renewal),
     (alarm::SCHEDULER_PLUGIN, scheduler_plugin),
     ("ca_expiring", ca_expiring),
+    ("site_certificate", site_certificate),
     ("history_incomplete", history_incomplete),
     ("upgrade_incomplete", upgrade_incomplete),
 ];
@@ -272,6 +273,15 @@ fn ca_expiring(seen: &Observed) -> Option<Problem> {
     let message = format!("the CA expires at {}", time(seen.ca_expires_at));
     let fails = seen.ca_expires_at.since(seen.now) < CA_LIFETIME_MIN;
     fails.then(|| problem(Warning, message, "run `goctl admin ca rotate`"))
+}
+
+fn site_certificate(seen: &Observed) -> Option<Problem> {
+    let message = format!(
+        "has a problem with {}",
+        seen.counters.certificate_problem.as_ref()?
+    );
+    let remedy = "renew or correct the files of `node.site_certificates`; no restart is needed";
+    Some(seen.local(Warning, &message, remedy))
 }
 
 fn history_incomplete(seen: &Observed) -> Option<Problem> {

@@ -1,7 +1,7 @@
 //! `login` and `logout`.
 //!
-//! The password is sent only after the CA certificate of the cluster has been verified against a
-//! fingerprint from the user, over a connection secured by that certificate.
+//! The password is sent only to a server with a certificate that the system trusts, or with one of
+//! the CA whose fingerprint the user has confirmed.
 
 use std::io::BufRead;
 
@@ -25,8 +25,13 @@ use crate::session::Session;
 /// # Errors
 /// Returns an error if the certificate does not match, or the password is wrong.
 pub async fn login(session: &Session, args: &Login) -> Result<(), CliError> {
-    let ca = verified_ca(session, args).await?;
-    let trust = ca.as_deref().map_or(ServerTrust::None, ServerTrust::Ca);
+    let site_ca = ca_behind_site_certificate(session, args).await?;
+    let system_roots = site_ca.is_some();
+    let ca = match site_ca {
+        Some(ca) => Some(ca),
+        None => verified_ca(session, args).await?,
+    };
+    let trust = ServerTrust::of(ca.as_deref(), system_roots);
     let client = session.client_for(vec![args.url.clone()], trust, None)?;
     let info: ClusterInfo = client.request_json(&Request::get("/cluster")).await?;
     let user = match (&args.user, default_user(session, &args.url)?) {
@@ -51,6 +56,7 @@ pub async fn login(session: &Session, args: &Login) -> Result<(), CliError> {
         ca_sha256: ca.as_deref().map(tls::fingerprint).transpose()?,
         ca,
         ca_file: None,
+        system_roots,
         user: Some(response.user.clone()),
     };
     let count = context.heads.len();
@@ -106,6 +112,39 @@ fn no_user_name() -> CliError {
     CliError::usage("no user name: USER is not set")
         .field("--user")
         .hint("use --user NAME")
+}
+
+/// Returns the CA of the cluster if the URL has a certificate of another CA, which the system
+/// trusts.
+async fn ca_behind_site_certificate(
+    session: &Session,
+    args: &Login,
+) -> Result<Option<String>, CliError> {
+    if args.ca_file.is_some() || args.url.starts_with("http:") {
+        return Ok(None);
+    }
+    let request = Request::get("/cluster");
+    let client = |trust| session.client_for(vec![args.url.clone()], trust, None);
+    let claimed: ClusterInfo = client(ServerTrust::Insecure)?
+        .request_json(&request)
+        .await?;
+    let pinned = client(ServerTrust::Ca(&claimed.ca_pem))?
+        .request_json_at::<ClusterInfo>(&args.url, &request)
+        .await;
+    if !pinned.is_err_and(|error| error.message.contains("UnknownIssuer")) {
+        return Ok(None);
+    }
+    if args.ca_sha256.is_some() {
+        let message = format!("{}: not a valid certificate of this cluster", args.url);
+        return Err(CliError::failed(message)
+            .field("--ca-sha256")
+            .hint("if it has a certificate of your site, omit --ca-sha256; no password was sent"));
+    }
+    let verified = client(ServerTrust::System(None))?
+        .request_json::<ClusterInfo>(&request)
+        .await;
+    let hint = "if your site has a CA of its own, install it, or name it with --ca-file";
+    Ok(Some(verified.map_err(|error| error.hint(hint))?.ca_pem))
 }
 
 /// Returns the CA certificate after verifying its fingerprint; `None` for an unencrypted connection

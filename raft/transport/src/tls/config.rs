@@ -1,16 +1,14 @@
-//! TLS configurations for the QUIC protocols and the REST API.
+//! TLS configurations for the QUIC protocols.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{
-    ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier,
-};
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
-use rustls::version::{TLS12, TLS13};
+use rustls::version::TLS13;
 
 use super::verify::{ExpectedPeer, HeadVerifier, Rejection, TrustAnchor};
 use super::{Identity, cert_error};
@@ -18,7 +16,7 @@ use crate::error::TransportError;
 use crate::protocol::Protocol;
 
 #[expect(deprecated, reason = "ring: see rustls in the root Cargo.toml")]
-fn provider() -> Arc<CryptoProvider> {
+pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
@@ -120,52 +118,7 @@ pub(crate) fn join_config(
     Ok(VerifiedClientConfig { config, rejection })
 }
 
-/// The certificate of the REST API, which can be replaced while the server runs.
-#[derive(Debug)]
-pub struct HttpsCertificate(RwLock<Arc<CertifiedKey>>);
-
-impl HttpsCertificate {
-    /// Uses the certificate of a node.
-    ///
-    /// # Errors
-    /// [`TransportError::Certificate`] if it is malformed, or does not match the node's key.
-    pub fn new(identity: &Identity) -> Result<Arc<HttpsCertificate>, TransportError> {
-        let key = certified_key(identity)?;
-        Ok(Arc::new(HttpsCertificate(RwLock::new(key))))
-    }
-
-    /// Uses another certificate for new connections.
-    ///
-    /// # Errors
-    /// As [`HttpsCertificate::new`].
-    pub fn replace(&self, identity: &Identity) -> Result<(), TransportError> {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = certified_key(identity)?;
-        Ok(())
-    }
-
-    /// Server side of the REST API. Clients have no certificates.
-    ///
-    /// # Errors
-    /// [`TransportError::Certificate`] if the crypto provider lacks TLS 1.3.
-    pub fn server_config(self: Arc<Self>) -> Result<rustls::ServerConfig, TransportError> {
-        let mut config = rustls::ServerConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&TLS13, &TLS12])
-            .map_err(cert_error)?
-            .with_no_client_auth()
-            .with_cert_resolver(self);
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(config)
-    }
-}
-
-impl ResolvesServerCert for HttpsCertificate {
-    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let key = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        Some(key.clone())
-    }
-}
-
-fn certified_key(identity: &Identity) -> Result<Arc<CertifiedKey>, TransportError> {
+pub(super) fn certified_key(identity: &Identity) -> Result<Arc<CertifiedKey>, TransportError> {
     let parsed = parse(identity)?;
     let key = CertifiedKey::from_der(parsed.chain, parsed.key, &provider());
     key.map(Arc::new).map_err(cert_error)

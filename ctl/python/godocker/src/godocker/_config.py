@@ -27,11 +27,13 @@ class Config:
         heads: URLs of the heads, `https://HOST:PORT`
         token: API token
         ca: CA certificate of the cluster (PEM); None: the CAs of the system
+        system_roots: trust the CAs of the system besides `ca`
     """
 
     heads: Sequence[str]
     token: str = field(repr=False)
     ca: str | None = field(default=None, repr=False)
+    system_roots: bool = field(default=False, repr=False)
 
     def __post_init__(self) -> None:
         if not self.heads or isinstance(self.heads, str):
@@ -72,13 +74,16 @@ class Config:
             token = _read_toml(_credentials_path(path)).get(name, {}).get("token")
         if not token:
             raise ConfigError("not logged in: run `goctl login`, or set GOCTL_TOKEN")
-        return cls(heads, token, ca)
+        # Any server can have a certificate that the system trusts, so that proves only its name.
+        system_roots = saved.get("system_roots") is True and not ca_file and {*heads} <= {*known}
+        return cls(heads, token, ca, system_roots)
 
     def ssl_context(self) -> ssl.SSLContext:
         """Returns a context that verifies the heads."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        if self.ca is None:
+        if self.ca is None or self.system_roots:
             context.load_default_certs()
+        if self.ca is None:
             return context
         try:
             context.load_verify_locations(cadata="\n".join(CERTIFICATE.findall(self.ca)))
