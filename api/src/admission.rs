@@ -12,6 +12,7 @@ pub(crate) mod pages;
 pub(crate) mod pool;
 pub(crate) mod rate;
 pub(crate) mod requests;
+pub(crate) mod sign_ons;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,7 +29,10 @@ use self::logins::LoginThrottle;
 use self::pages::PageMemory;
 use self::pool::{Client, Permit, Pool};
 use self::rate::RateLimit;
-use crate::limits::{self, ssh};
+use self::sign_ons::SignOnLimit;
+use crate::limits::{
+    self, APP_REQUESTS_MAX, APP_REQUESTS_PER_USER_MAX, SESSIONS_MAX, SESSIONS_PER_USER_MAX, ssh,
+};
 use crate::service::blocking;
 use crate::service::error::Error;
 
@@ -40,6 +44,8 @@ pub(crate) struct Admission {
     pub(crate) ssh_channels: Pool,
     pub(crate) ssh_queue_bytes: Pool,
     pub(crate) sessions: Pool,
+    pub(crate) app_requests: Pool,
+    pub(crate) sign_ons: SignOnLimit,
     short_reads: Pool,
     short_changes: Pool,
     pub(crate) request_kib: Pool,
@@ -98,11 +104,9 @@ impl Default for Admission {
                 ssh::QUEUES_BYTES_MAX,
                 ssh::QUEUES_BYTES_PER_USER_MAX,
             ),
-            sessions: Pool::new(
-                "sessions",
-                limits::SESSIONS_MAX,
-                limits::SESSIONS_PER_USER_MAX,
-            ),
+            sessions: Pool::new("sessions", SESSIONS_MAX, SESSIONS_PER_USER_MAX),
+            app_requests: Pool::new("app requests", APP_REQUESTS_MAX, APP_REQUESTS_PER_USER_MAX),
+            sign_ons: SignOnLimit::default(),
             short_reads: Pool::new(
                 "read requests in progress",
                 limits::SHORT_REQUESTS_MAX,

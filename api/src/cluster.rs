@@ -7,6 +7,7 @@ pub(crate) mod raft;
 pub(crate) mod snapshots;
 pub(crate) mod software;
 pub(crate) mod upgrade;
+pub(crate) mod web;
 
 use api_types::cluster::{ClusterInfo, Head, ReadyResponse};
 use axum::extract::State;

@@ -24,7 +24,21 @@ pub const TOKEN_PREFIX: &str = "god_";
 
 /// Creates a bearer token: its text for the user, and the record to store, without the secret.
 pub fn new_token(user: UserName, label: &str, expires_at: Timestamp) -> (String, Token) {
-    let id = TokenId(random_hex());
+    new_token_with_id(TokenId(random_hex()), user, label, expires_at)
+}
+
+/// The ID of the token that stands for a secret. A second token for it cannot be created.
+pub(crate) fn token_id_for(secret: &str) -> TokenId {
+    TokenId(hex::encode(&digest(secret)[..8]))
+}
+
+/// Like [`new_token`], with this ID.
+pub(crate) fn new_token_with_id(
+    id: TokenId,
+    user: UserName,
+    label: &str,
+    expires_at: Timestamp,
+) -> (String, Token) {
     let secret = random_secret();
     let text = format!("{TOKEN_PREFIX}{}_{secret}", id.0);
     let token = Token {
@@ -36,6 +50,7 @@ pub fn new_token(user: UserName, label: &str, expires_at: Timestamp) -> (String,
         created_at: Timestamp(0),
         expires_at,
         scopes: Scope::ALL.into(),
+        signed_on_at: None,
     };
     (text, token)
 }

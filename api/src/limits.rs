@@ -309,3 +309,20 @@ pub(crate) const UNAUTHENTICATED_ADDRESSES_MAX: usize = 20;
 pub(crate) const QUEUE_METRICS_MAX: usize = 100;
 /// Maximum number of nodes with their own metrics. All others count only in the totals.
 pub(crate) const NODE_METRICS_MAX: usize = 1_000;
+
+/// Requests to apps whose response has not been sent completely.
+pub const APP_REQUESTS_MAX: usize = 4_096;
+/// [`APP_REQUESTS_MAX`] for one user.
+pub const APP_REQUESTS_PER_USER_MAX: usize = 512;
+/// Steps of single sign-on that wait for a provider.
+pub const SIGN_ONS_MAX: usize = 128;
+/// [`SIGN_ONS_MAX`] for one address.
+pub const SIGN_ONS_PER_CLIENT_MAX: usize = 64;
+/// Steps of single sign-on that one address may take at once.
+pub const SIGN_ONS_BURST: u32 = 500;
+/// After these, the time between two steps.
+pub const SIGN_ON_INTERVAL: Duration = Duration::from_millis(100);
+/// Time that a user has at the pages of an OpenID provider.
+pub const SIGN_ON_SECONDS: u64 = 1_800;
+/// For this long, a single sign-on counts like a password when a token is created.
+pub const RECENT_SIGN_ON_SECONDS: u64 = 600;

@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::pin::pin;
 use std::sync::Arc;
 
+use axum::middleware::from_fn_with_state;
 use axum::{Extension, Router};
 use axum_server::Handle;
 use axum_server::accept::NoDelayAcceptor;
@@ -13,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admission::connections::ConnectionLimit;
 use crate::app::AppState;
+use crate::apps::gateway::{Gateway, dispatch};
 use crate::backend::Backend;
 use crate::denied_requests::log_unauthenticated;
 use crate::error::ServeError;
@@ -51,7 +53,9 @@ pub async fn serve(
     let app = AppState::new(service.clone());
     let admission = &service.admission;
     let api = router::build(&app);
+    let apps = Gateway::new(service.clone());
     let routes = wrap(api.clone())
+        .layer(from_fn_with_state(apps.clone(), dispatch))
         .layer(Extension(admission.pages.clone()))
         .into_make_service_with_connect_info::<SocketAddr>();
     let handle = Handle::new();
@@ -83,6 +87,7 @@ pub async fn serve(
         () = log_unauthenticated(&app.unauthenticated) => {}
         () = service.flush_audit_periodically() => {}
         () = schedules::runner::run_periodically(&service) => {}
+        () = apps.close_idle_connections() => {}
         () = shutdown => {}
     }
     stopping.cancel();

@@ -9,6 +9,7 @@
 pub(crate) mod blocking;
 pub(crate) mod caller;
 pub(crate) mod error;
+mod sealed;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;

@@ -4,6 +4,7 @@
 //! identity, files and secrets. Each has a task that ends it when the caller's credential is no
 //! longer valid, also while its client does not read.
 
+mod byte_stream;
 pub(crate) mod key_login;
 pub(crate) mod websocket;
 

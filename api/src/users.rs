@@ -1,12 +1,14 @@
 //! User accounts and their passwords.
 
 pub(crate) mod auth;
+pub(crate) mod device_login;
 pub(crate) mod identity_clients;
 pub(crate) mod identity_providers;
 pub(crate) mod keys;
 pub(crate) mod login;
 pub(crate) mod login_code;
 pub(crate) mod secrets;
+pub(crate) mod sign_on;
 pub(crate) mod tokens;
 
 use api_types::query::PageQuery;

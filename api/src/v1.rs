@@ -16,7 +16,8 @@ use utoipa_axum::routes;
 use self::openapi::Access;
 use crate::admission::{connections, requests};
 use crate::app::AppState;
-use crate::cluster::{self, ca, health, policy, raft, snapshots, software, upgrade};
+use crate::apps::{access, definitions};
+use crate::cluster::{self, ca, health, policy, raft, snapshots, software, upgrade, web};
 use crate::files::{self, changes, download, logs, results, tasks, uploads, volume_files, volumes};
 use crate::front_end::auth;
 use crate::history::{audit, import, usage};
@@ -27,7 +28,9 @@ use crate::notifications::events;
 use crate::projects::{self, queues, quota};
 use crate::scheduling::{priority, reservations, why};
 use crate::sessions::websocket;
-use crate::users::{self, identity_providers, keys, login, login_code, secrets, tokens};
+use crate::users::{
+    self, device_login, identity_providers, keys, login, login_code, secrets, sign_on, tokens,
+};
 
 /// The OpenAPI 3.1 document of the API.
 pub fn openapi_text() -> String {
@@ -90,6 +93,9 @@ fn login_routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::default()
         .routes(routes!(login::log_in))
         .routes(routes!(login_code::log_in_with_code))
+        .routes(routes!(sign_on::begin_sign_on))
+        .routes(routes!(sign_on::finish_sign_on))
+        .routes(routes!(device_login::log_in_device))
 }
 
 /// Routes that need no token and no concurrency permit.
@@ -97,6 +103,7 @@ fn public_routes() -> OpenApiRouter<AppState> {
     probe_routes()
         .routes(routes!(cluster::show_cluster))
         .routes(routes!(describe_api))
+        .routes(routes!(sign_on::login_methods))
 }
 
 /// Liveness and readiness probes.
@@ -132,6 +139,13 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(priority::job_priority))
         .routes(routes!(priority::fair_share))
         .routes(routes!(schedules::list_schedules))
+        .routes(routes!(definitions::list_apps))
+        .routes(routes!(
+            definitions::show_app,
+            definitions::put_app,
+            definitions::remove_app
+        ))
+        .routes(routes!(access::create_app_ticket))
         .routes(routes!(
             schedules::show_schedule,
             schedules::put_schedule,
@@ -162,6 +176,8 @@ fn account_routes() -> OpenApiRouter<AppState> {
     OpenApiRouter::default()
         .routes(routes!(login::log_out))
         .routes(routes!(login_code::create_login_code))
+        .routes(routes!(device_login::confirm_device))
+        .routes(routes!(sign_on::rebind_user))
         .routes(routes!(login::who_am_i))
         .routes(routes!(users::list_users))
         .routes(routes!(users::show_user, users::put_user))
@@ -244,6 +260,7 @@ fn cluster_routes() -> OpenApiRouter<AppState> {
             software::put_software_policy
         ))
         .routes(routes!(policy::list_licenses))
+        .routes(routes!(web::show_web_policy, web::put_web_policy))
         .routes(routes!(reservations::list_reservations))
         .routes(routes!(
             reservations::show_reservation,
@@ -265,6 +282,7 @@ fn long_running_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(results::job_summary))
         .routes(routes!(logs::job_logs))
         .routes(routes!(websocket::open_session))
+        .routes(routes!(access::app_status))
         .routes(routes!(files::list_files))
         .routes(routes!(
             download::read_file,

@@ -25,7 +25,7 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 28] = [
     (&["quinn", "ring", "x509-parser"], &["transport"]),
     // In `identity` only its tests, which are shared with `tests`.
     (&["rcgen"], &["transport", "identity", "tests"]),
-    (&["libloading"], &["identity"]),
+    (&["libloading", "openidconnect"], &["identity"]),
     (&["tokio-rustls"], &["identity", "tests"]),
     (&["axum", "tower", "tower-http"], &["api", "web"]),
     (
@@ -63,7 +63,10 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 28] = [
     (&["rpassword"], &["ctl"]),
     (&["shlex", "yaml_serde"], &["ctl", "api", "notation", "web"]),
     // In `head` for InfluxDB and webhooks, in `worker` for the inputs of jobs.
-    (&["reqwest"], &["head", "worker", "ctl", "tests"]),
+    (
+        &["reqwest"],
+        &["head", "worker", "identity", "ctl", "tests"],
+    ),
     (&["lettre", "mail-builder"], &["head"]),
     (&["plotters"], &["lab"]),
     (&["rusty-s3", "glob"], &["worker"]),

@@ -17,6 +17,11 @@ const IDLE_WINDOW: Millis = Millis::seconds(60);
 const IDLE_CPU_PERCENT: u64 = 2;
 /// An attempt without GPUs is not idle if it reads, writes, sends and receives this much a second.
 const IDLE_TRANSFER_MAX: Bytes = Bytes(100 << 10);
+/// An app is in use if its owner sends it this much a second. That is about one request a minute,
+/// and more than the pings of its WebSockets.
+const IDLE_INPUT_MAX: Bytes = Bytes(10);
+/// The header with which a browser loads a page.
+const NAVIGATION: &[u8] = b"sec-fetch-mode: navigate";
 /// GPUs are idle below this utilisation.
 const IDLE_GPU_PERCENT: u64 = 1;
 
@@ -40,6 +45,8 @@ pub struct IdleRule {
     pub cpu: MilliCpus,
     /// True if it has GPUs. Then only they count.
     pub has_gpus: bool,
+    /// True if it has a web port. Then the input of its owner counts too.
+    pub is_app: bool,
     /// The policy of the cluster.
     pub policy: IdlePolicy,
     /// The most that one point adds to the idle time: the attempt may have been suspended in a gap.
@@ -60,6 +67,9 @@ pub struct UsageRecorder {
     /// The points that are not yet judged for idleness, and the time that they count for.
     #[serde(skip)]
     window: Option<(UsagePoint, Millis)>,
+    /// What the owner has sent during these points.
+    #[serde(skip)]
+    input_bytes: u64,
 }
 
 impl UsageRecorder {
@@ -72,6 +82,7 @@ impl UsageRecorder {
             totals: Usage::default(),
             traffic: (!shares_network).then(Traffic::default),
             window: None,
+            input_bytes: 0,
         }
     }
 
@@ -123,6 +134,18 @@ impl UsageRecorder {
         Some(point)
     }
 
+    /// Counts data that the owner has sent to the attempt. A forgotten tab goes on polling, so of
+    /// the requests that only read, just those count that load a page.
+    pub fn count_input(&mut self, data: &[u8]) {
+        let loads_page = || {
+            data.windows(NAVIGATION.len())
+                .any(|part| part.eq_ignore_ascii_case(NAVIGATION))
+        };
+        if !data.starts_with(b"GET /") || loads_page() {
+            self.input_bytes = self.input_bytes.saturating_add(data.len() as u64);
+        }
+    }
+
     /// Counts a point in which the attempt was not suspended towards [`UsageRecorder::idle_for`].
     pub fn track_idle(&mut self, point: &UsagePoint, rule: &IdleRule) {
         let counted = point.length.min(rule.point_max);
@@ -140,8 +163,11 @@ impl UsageRecorder {
             self.window = Some((window, time));
             return;
         }
+        let input_bytes = std::mem::take(&mut self.input_bytes);
+        let is_used =
+            rule.is_app && input_bytes > window.length.0.saturating_mul(IDLE_INPUT_MAX.0) / 1000;
         // Every process has used some CPU time: without any, the runtime cannot read the usage.
-        self.idle_for = match self.totals.cpu_micros > 0 && rule.is_idle(&window) {
+        self.idle_for = match self.totals.cpu_micros > 0 && !is_used && rule.is_idle(&window) {
             true => self.idle_for.plus(time),
             false => Millis(0),
         };

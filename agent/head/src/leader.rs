@@ -188,6 +188,10 @@ impl LeaderStatus for LeaderLoop {
         self.raft.read().policy().jobs.idle
     }
 
+    fn app_idle_timeout(&self) -> model::Millis {
+        self.raft.read().policy().web.app_idle_timeout
+    }
+
     fn certificate(&self) -> CertificateProfile {
         self.raft.read().authority().profile()
     }

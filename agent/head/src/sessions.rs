@@ -57,6 +57,8 @@ pub trait LeaderStatus: Send + Sync {
     fn heartbeat(&self) -> Millis;
     /// When workers report idle attempts.
     fn idle_policy(&self) -> model::jobs::idle::IdlePolicy;
+    /// The idle timeout of apps.
+    fn app_idle_timeout(&self) -> model::Millis;
     /// The certificate that nodes should have.
     fn certificate(&self) -> CertificateProfile;
     /// The cluster version; `None` until this head has received the state.
@@ -328,6 +330,7 @@ impl Sessions {
                         heads: self.heads(&*status),
                         time: Some(status.now()),
                         idle: status.idle_policy(),
+                        app_idle_timeout: status.app_idle_timeout(),
                         certificate: status.certificate(),
                         cluster_version: status.cluster_version(),
                     }));

@@ -32,6 +32,10 @@ impl LeaderStatus for FixedLeader {
         Some(LeaderLease { term, lease_ms })
     }
 
+    fn app_idle_timeout(&self) -> model::Millis {
+        model::Millis(0)
+    }
+
     fn idle_policy(&self) -> model::jobs::idle::IdlePolicy {
         Default::default()
     }

@@ -74,6 +74,9 @@ pub(crate) fn variables(
     for (name, value) in &assignment.spec.env {
         set(name, value);
     }
+    if let Some(port) = assignment.spec.execution().web_port {
+        set("GO_WEB_PORT", &port.to_string());
+    }
     if resources.scratch.0 > 0 {
         set("TMPDIR", crate::SCRATCH_DIR);
         set("SLURM_TMPDIR", crate::SCRATCH_DIR);

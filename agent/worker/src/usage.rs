@@ -13,6 +13,7 @@ use agent_core::usage_recorder::{IdleRule, Reading, UsageRecorder};
 use model::jobs::assignment::AttemptRef;
 use model::jobs::attempt::Usage;
 use model::jobs::idle::IdlePolicy;
+use model::jobs::spec::JobSpec;
 use model::jobs::usage_series::UsagePoint;
 use model::{AttemptId, FencingToken, Millis};
 use runtime::usage::gpus::GpuSampler;
@@ -31,8 +32,8 @@ const STORE_INTERVAL_MAX: Millis = Millis::seconds(300);
 pub(crate) struct UsageTable {
     entries: Mutex<HashMap<AttemptId, Entry>>,
     pub(crate) gpus: GpuSampler,
-    /// The policy that the leader has sent last; `None` before that.
-    pub(crate) idle_policy: watch::Sender<Option<IdlePolicy>>,
+    /// The policy and the timeout of apps that the leader has sent last; `None` before that.
+    pub(crate) idle_policy: watch::Sender<Option<(IdlePolicy, Millis)>>,
 }
 
 struct Entry {
@@ -53,6 +54,19 @@ impl UsageTable {
             entries: Mutex::default(),
             gpus: GpuSampler::default(),
             idle_policy: watch::Sender::new(None),
+        }
+    }
+
+    /// What happens to the idle attempts of a job.
+    pub(crate) fn idle_policy_of(&self, spec: &JobSpec) -> Option<IdlePolicy> {
+        let (policy, app_timeout) = (*self.idle_policy.borrow())?;
+        Some(policy.for_job(spec.is_app(), app_timeout))
+    }
+
+    /// Counts bytes that the owner has sent to an attempt in a job session.
+    pub(crate) fn count_input(&self, attempt: AttemptId, data: &[u8]) {
+        if let Some(entry) = self.entries().get_mut(&attempt) {
+            entry.recorder.count_input(data);
         }
     }
 

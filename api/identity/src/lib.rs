@@ -1,4 +1,5 @@
 //! Identity providers: authenticate users and look up their accounts in LDAP, PAM or a program.
+//! [`oidc`] signs them on in a browser.
 //!
 //! This crate stores nothing and knows nothing of jobs or of Raft. Every failure is an error, never
 //! a successful login. [`Account::new`] validates the entries of all providers.
@@ -9,6 +10,7 @@ pub mod error;
 pub mod exec;
 pub mod ldap;
 pub mod limits;
+pub mod oidc;
 pub mod pam;
 pub mod secret;
 pub mod settings;
@@ -58,7 +60,7 @@ pub trait IdentityProvider: Send + Sync {
 /// Creates the identity provider for this configuration. It contacts no server and caches nothing:
 /// see [`Cached`].
 ///
-/// `secret` is the password of `bind_dn`. Only LDAP takes one.
+/// `secret` is the password of `bind_dn`. OpenID Connect has no passwords: see [`oidc::Oidc`].
 ///
 /// # Errors
 /// [`IdentityError::Misconfigured`] with the field and the fix.
@@ -68,10 +70,16 @@ pub fn open(
 ) -> Result<Box<dyn IdentityProvider>, IdentityError> {
     settings.validate()?;
     let unexpected_secret = || {
-        let reason = "a secret is only allowed with kind = \"ldap\": remove it";
+        let reason = "a secret is only allowed with kind = \"ldap\" or \"oidc\": remove it";
         IdentityError::misconfigured("secret", reason)
     };
     Ok(match settings {
+        ProviderConfig::Oidc(_) => {
+            return Err(IdentityError::misconfigured(
+                "kind",
+                "oidc checks no passwords",
+            ));
+        }
         ProviderConfig::Ldap(settings) => {
             Box::new(Validated::new(ldap::Ldap::open(settings, secret)?))
         }

@@ -51,7 +51,9 @@ pub const MESSAGE_BYTES_MAX: usize = 200;
 
 /// Maximum length of a program's `argv`, including the program.
 pub const ARGV_MAX: usize = 64;
-/// Maximum size of a program's response.
+/// Maximum size of a file with CA certificates.
+pub const CA_FILE_BYTES_MAX: u64 = 16 << 20;
+/// Maximum size of the response of a program or an OpenID provider.
 pub const RESPONSE_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of bytes of a program's stderr that are logged.
 pub const STDERR_BYTES_MAX: usize = 4 << 10;

@@ -5,6 +5,7 @@ use serde::Deserialize;
 pub use crate::account::IdRange;
 pub use crate::exec::ExecSettings;
 pub use crate::ldap::{Attributes, GroupSettings, LdapSettings};
+pub use crate::oidc::OidcSettings;
 pub use crate::pam::PamSettings;
 
 use crate::IdentityError;
@@ -20,6 +21,8 @@ pub enum ProviderConfig {
     Pam(PamSettings),
     /// An external program.
     Exec(ExecSettings),
+    /// Single sign-on with OpenID Connect.
+    Oidc(Box<OidcSettings>),
 }
 
 impl ProviderConfig {
@@ -32,6 +35,7 @@ impl ProviderConfig {
             ProviderConfig::Ldap(ldap) => (ldap.timeout_ms, &ldap.ids),
             ProviderConfig::Pam(pam) => (pam.timeout_ms, &pam.ids),
             ProviderConfig::Exec(exec) => (exec.timeout_ms, &exec.ids),
+            ProviderConfig::Oidc(oidc) => (oidc.timeout_ms, &oidc.ids),
         };
         check_timeout("timeout_ms", timeout_ms)?;
         check_cache_ttl(self.cache_ttl_ms())?;
@@ -40,6 +44,7 @@ impl ProviderConfig {
             ProviderConfig::Ldap(ldap) => ldap.validate(),
             ProviderConfig::Pam(pam) => pam.validate(),
             ProviderConfig::Exec(exec) => exec.validate(),
+            ProviderConfig::Oidc(oidc) => oidc.validate(),
         }
     }
 
@@ -49,6 +54,7 @@ impl ProviderConfig {
             ProviderConfig::Ldap(ldap) => ldap.cache_ttl_ms,
             ProviderConfig::Pam(pam) => pam.cache_ttl_ms,
             ProviderConfig::Exec(exec) => exec.cache_ttl_ms,
+            ProviderConfig::Oidc(_) => 0,
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Checks of settings that all providers share.
 
+use std::path::Path;
+
 use crate::IdentityError;
-use crate::limits::{CACHE_TTL_MS_MAX, SETTING_BYTES_MAX, TIMEOUT_MS_MAX};
+use crate::limits::{CA_FILE_BYTES_MAX, CACHE_TTL_MS_MAX, SETTING_BYTES_MAX, TIMEOUT_MS_MAX};
 
 pub(crate) fn check_timeout(field: &'static str, ms: u64) -> Result<(), IdentityError> {
     if (1..=TIMEOUT_MS_MAX).contains(&ms) {
@@ -26,4 +28,21 @@ pub(crate) fn check_text(field: &'static str, text: &str) -> Result<(), Identity
     }
     let reason = format!("must be one line of 1 to {SETTING_BYTES_MAX} bytes");
     Err(IdentityError::misconfigured(field, reason))
+}
+
+/// Reads the file that `ca_file` names. Devices and pipes might never end.
+pub(crate) fn read_ca_file(file: &Path) -> Result<Vec<u8>, IdentityError> {
+    let read = file.metadata().and_then(|metadata| {
+        if metadata.is_file() && metadata.len() <= CA_FILE_BYTES_MAX {
+            std::fs::read(file)
+        } else {
+            Err(std::io::Error::other("not a file of certificates"))
+        }
+    });
+    read.map_err(|error| {
+        IdentityError::misconfigured(
+            "ca_file",
+            format!("cannot read {}: {error}", file.display()),
+        )
+    })
 }

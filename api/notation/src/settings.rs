@@ -9,7 +9,7 @@ pub use self::nested::QuotaTable;
 pub use self::notifications::NotificationTable;
 pub use self::objects::{ProjectTable, QueueTable, UserTable, VolumeTable, queue_request};
 pub use self::policy::{
-    JobPolicyTable, RetentionTable, SchedulerTable, SoftwareTable, TimeoutTable,
+    JobPolicyTable, RetentionTable, SchedulerTable, SoftwareTable, TimeoutTable, WebTable,
 };
 
 #[cfg(test)]

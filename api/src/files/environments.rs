@@ -14,6 +14,7 @@ mod uv_lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::apps::PackageFile;
 use api_types::files::staging::Input;
 use api_types::files::upload::{EnvironmentRequest, Upload};
 use api_types::jobs::request::{JobRequest, Network, VolumeMount};
@@ -27,6 +28,7 @@ use model::{Millis, State};
 use sha2::{Digest as _, Sha256};
 
 use self::recipe::{FileError, Recipe};
+use crate::apps::catalog;
 use crate::front_end::extract::Json;
 use crate::jobs::submit::default_image;
 use crate::service::caller::Caller;
@@ -65,11 +67,16 @@ pub(crate) async fn create_environment(
     let state = caller.service.linearizable_snapshot().await?.data;
     let policy = state.policy().software.clone();
     request.image = request.image.or_else(|| default_image(&state));
+    let app = request
+        .app
+        .as_ref()
+        .map(|name| catalog::find(&state, name))
+        .transpose()?;
     let work = move || {
-        let text = request.content.trim_start_matches('\u{feff}');
-        let text = text.replace("\r\n", "\n").replace('\r', "\n");
-        let recipe = read(&request.name, &text, &policy);
-        let recipe = recipe.map_err(|error| error.in_file(&request.name, &text))?;
+        let mut recipe = read_file(&request.name, &request.content, &policy)?;
+        if let Some(file) = app.and_then(|app| app.packages) {
+            recipe.add_app(read_file(&file.name, &file.content, &policy)?);
+        }
         Ok::<_, Error>((id_of(&request, &recipe, &policy), request, recipe))
     };
     // A turn limits the threads and the time that the files of one user take.
@@ -89,6 +96,26 @@ pub(crate) async fn create_environment(
         .change_upload(id, UploadChange::Build { name, spec })
         .await?;
     Ok(Json(caller.show_upload(&state, &id.hex())?))
+}
+
+/// Checks that the packages of an app can be installed beside those of any user.
+pub(crate) fn check_app_packages(file: &PackageFile, policy: &SoftwarePolicy) -> Result<(), Error> {
+    if read_file(&file.name, &file.content, policy)?.is_list() {
+        return Ok(());
+    }
+    Err(Error::invalid(
+        "packages",
+        "a lock file leaves no room for the packages of users",
+        "use requirements.txt or environment.yml",
+    ))
+}
+
+fn read_file(name: &str, content: &str, policy: &SoftwarePolicy) -> Result<Recipe, Error> {
+    let text = content
+        .trim_start_matches('\u{feff}')
+        .replace("\r\n", "\n")
+        .replace('\r', "\n");
+    read(name, &text, policy).map_err(|error| error.in_file(name, &text))
 }
 
 /// Reads a file of the kind that its name says, or else its content.

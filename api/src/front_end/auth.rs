@@ -38,10 +38,7 @@ pub(super) async fn bearer_or_basic(
     request: Request,
     next: Next,
 ) -> Result<Response, Error> {
-    let token = match basic_password(request.headers()) {
-        Some(password) => password,
-        None => bearer_token(request.headers())?.to_owned(),
-    };
+    let token = token_of(request.headers())?;
     let info = peer::request_info(request.method(), request.uri(), request.extensions());
     Ok(run_as(service.authenticate(&token, info).await?, request, next).await)
 }
@@ -65,6 +62,11 @@ impl<S: Sync> FromRequestParts<S> for Caller {
         let caller = parts.extensions.get::<Caller>().cloned();
         caller.ok_or_else(|| Error::unauthenticated("the bearer token is missing"))
     }
+}
+
+/// The bearer token, or the password of Basic authentication.
+pub(crate) fn token_of(headers: &HeaderMap) -> Result<String, Error> {
+    basic_password(headers).map_or_else(|| bearer_token(headers).map(str::to_owned), Ok)
 }
 
 fn basic_password(headers: &HeaderMap) -> Option<String> {

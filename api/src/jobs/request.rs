@@ -373,6 +373,7 @@ pub(crate) fn spec_to_api(spec: &JobSpec) -> JobRequest {
         stderr: execution.paths.stderr,
         append_output: execution.append_output,
         no_api: execution.no_api,
+        web_port: execution.web_port,
         mounts: execution.mounts.into_iter().map(mount).collect(),
         init_steps: execution.init_steps.into_iter().map(step_to_api).collect(),
         notify: notify.map(|notify| notify.events.iter().copied().collect()),
@@ -642,6 +643,7 @@ fn take_execution(request: &mut JobRequest) -> Option<Arc<Execution>> {
         },
         append_output: request.append_output,
         no_api: request.no_api,
+        web_port: request.web_port,
         mounts: mounts
             .map(|step::WorkMount { path, target }| WorkMount { path, target })
             .collect(),

@@ -14,7 +14,7 @@ use model::users::{Token, UnixIds, User, UserName};
 use model::{Credential, State, Timestamp};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::identity_clients::lookup_error;
+use super::identity_clients::{is_directory, lookup_error};
 use crate::admission::logins::LoginSource;
 use crate::admission::pool::Client;
 use crate::credentials;
@@ -94,14 +94,25 @@ impl Service {
         let state = self.state();
         let account = state.user(name);
         let is_local = account.is_some_and(|user| user.external.is_none());
-        let user = if is_local || state.identity_providers().next().is_none() {
+        let directories = state
+            .identity_providers()
+            .filter(|record| is_directory(record))
+            .count();
+        let user = if state.policy().web.deny_passwords {
+            let admin = account.filter(|user| user.is_local_admin()).cloned();
+            Some(
+                check_local_password(admin, permit, password)
+                    .await?
+                    .ok_or_else(passwords_denied)?,
+            )
+        } else if is_local || directories == 0 {
             check_local_password(account.cloned(), permit, password).await?
         } else {
             drop(permit);
             let result = self.authenticate_external(&state, account, name, password);
             let result = result.await;
             // Of several providers, an earlier one may have rejected the password.
-            let one_provider = account.is_some() || state.identity_providers().count() == 1;
+            let one_provider = account.is_some() || directories == 1;
             if one_provider
                 && result
                     .as_ref()
@@ -150,7 +161,9 @@ impl Service {
     ) -> Result<Option<User>, Error> {
         let source = known.and_then(|user| user.external.as_ref());
         for provider in state.identity_providers() {
-            if source.is_some_and(|source| source.provider != provider.name) {
+            if !is_directory(provider)
+                || source.is_some_and(|source| source.provider != provider.name)
+            {
                 continue;
             }
             let client = self.identity_clients.open(self.backend(), provider)?;
@@ -177,6 +190,9 @@ impl Service {
         let provider = state
             .identity_provider(&source.provider)
             .ok_or_else(not_found)?;
+        if !is_directory(provider) {
+            return Ok(user);
+        }
         let clients = &self.identity_clients;
         let account = clients.lookup(self.backend(), provider, &user.name.0);
         let account = account.await?.ok_or_else(not_found)?;
@@ -196,6 +212,9 @@ impl Service {
         };
         let provider = state.identity_provider(provider);
         let provider = provider.ok_or_else(|| invalid("does not exist"))?;
+        if !is_directory(provider) {
+            return Err(invalid("creates an account only when its user signs on"));
+        }
         let account = self.identity_clients.lookup(self.backend(), provider, name);
         let account = account.await?.filter(|account| account.login == name);
         let account = account.ok_or_else(|| invalid("has no account of this name"))?;
@@ -214,10 +233,10 @@ impl Service {
         };
         let clients = &self.identity_clients;
         let found = clients.lookup(self.backend(), provider, &user.name.0);
-        !matches!(found.await, Ok(None))
+        !is_directory(provider) || !matches!(found.await, Ok(None))
     }
 
-    async fn apply_sync(&self, sync: SyncUser) -> Result<User, Error> {
+    pub(super) async fn apply_sync(&self, sync: SyncUser) -> Result<User, Error> {
         let name = sync.name.clone();
         let committed = self.propose_internal(Command::SyncUser(sync)).await?;
         let state = self.read_applied(committed).await?;
@@ -252,6 +271,12 @@ async fn check_local_password(
     Ok(user.filter(|_| is_correct))
 }
 
+fn passwords_denied() -> Error {
+    let detail = "this cluster accepts only the right password of a local administrator";
+    let hint = "use single sign-on: in the web UI, or with `goctl login URL --browser`";
+    Error::new(Code::BadCredentials, detail, hint)
+}
+
 fn wrong_credentials() -> Error {
     let hint = "check the user name and password; an administrator can reset the password";
     Error::new(Code::BadCredentials, "wrong user name or password", hint)
@@ -269,10 +294,11 @@ async fn hash_on_thread<T: Send + 'static>(
     .await
 }
 
-fn sync_command(provider: &str, account: Account) -> SyncUser {
+pub(super) fn sync_command(provider: &str, account: Account) -> SyncUser {
     SyncUser {
         name: UserName(account.login),
         provider: provider.into(),
+        subject: None,
         ids: UnixIds {
             uid: account.uid,
             gid: account.gid,

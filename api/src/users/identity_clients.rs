@@ -5,10 +5,12 @@ use std::path::{Component, Path};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use identity::oidc::{Oidc, OidcSettings};
 use identity::{Account, Cached, IdentityError, IdentityProvider, ProviderConfig, Secret};
-use model::{Millis, users};
+use model::{Millis, State, users};
 
 use crate::backend::Backend;
+use crate::service::blocking;
 use crate::service::error::Error;
 
 /// Seconds after which clients retry if a provider does not respond.
@@ -54,6 +56,35 @@ impl IdentityClients {
     }
 }
 
+/// The settings of a provider for single sign-on; `None` for one that checks passwords.
+pub(crate) fn oidc_settings(record: &users::IdentityProvider) -> Option<OidcSettings> {
+    match serde_json::from_str(&record.settings).ok()? {
+        ProviderConfig::Oidc(settings) => Some(*settings),
+        ProviderConfig::Ldap(_) | ProviderConfig::Pam(_) | ProviderConfig::Exec(_) => None,
+    }
+}
+
+/// True for providers that check passwords and look up accounts.
+pub(crate) fn is_directory(record: &users::IdentityProvider) -> bool {
+    // This runs for every request, so most settings are not parsed.
+    !record.settings.contains("oidc") || oidc_settings(record).is_none()
+}
+
+/// Creates the client of a provider for single sign-on.
+pub(crate) async fn open_oidc(
+    backend: &dyn Backend,
+    state: &State,
+    name: &str,
+) -> Result<Oidc, Error> {
+    let unknown = || Error::unknown("provider for single sign-on named", name);
+    let record = state.identity_provider(name).ok_or_else(unknown)?;
+    let settings = oidc_settings(record).ok_or_else(unknown)?;
+    let secret = decrypt_secret(backend, &record.ciphertext)?;
+    blocking::run_if(true, || Oidc::open(settings, secret))
+        .await?
+        .map_err(|error| config_error(name, &error.to_string()))
+}
+
 /// Parses the configuration of a provider and decrypts its secret.
 fn load_config(
     backend: &dyn Backend,
@@ -73,7 +104,7 @@ pub(crate) fn parse(text: &str, programs: &Path) -> Result<ProviderConfig, Strin
     let (field, path) = match &config {
         ProviderConfig::Exec(exec) => ("command", exec.command.first().map(Path::new)),
         ProviderConfig::Pam(pam) => ("pam_dir", pam.pam_dir.as_deref()),
-        ProviderConfig::Ldap(_) => return Ok(config),
+        ProviderConfig::Ldap(_) | ProviderConfig::Oidc(_) => return Ok(config),
     };
     let inside = |path: &Path| {
         let has_parent_dir = path.components().any(|part| part == Component::ParentDir);

@@ -5,12 +5,13 @@ use api_types::users::identity_provider::{
     IdentityProviderTestResponse,
 };
 use axum::http::StatusCode;
-use identity::IdentityError;
-use model::RecordKey;
+use identity::oidc::{Oidc, OidcSettings};
+use identity::{IdentityError, ProviderConfig};
 use model::command::Command;
 use model::users::{self, Role, Scope};
+use model::{RecordKey, State};
 
-use super::identity_clients;
+use super::{identity_clients, sign_on};
 use crate::front_end::extract::{Json, PathName};
 use crate::service::Stored;
 use crate::service::caller::Caller;
@@ -73,7 +74,14 @@ pub(crate) async fn put_identity_provider(
     };
     let secret = (!ciphertext.is_empty()).then(|| identity::Secret::new("for the check only"));
     // Reports an inconsistent configuration now, not at the next login.
-    if let Err(error @ IdentityError::Misconfigured { .. }) = identity::open(settings, secret) {
+    let opened = match settings {
+        ProviderConfig::Oidc(settings) => {
+            check_sign_on(&state, &name, &settings)?;
+            Oidc::open(*settings, secret).map(drop)
+        }
+        settings => identity::open(settings, secret).map(drop),
+    };
+    if let Err(error @ IdentityError::Misconfigured { .. }) = opened {
         return Err(invalid_settings(error.to_string()));
     }
     let provider = users::IdentityProvider {
@@ -126,8 +134,27 @@ pub(crate) async fn test_identity_provider(
     let provider = state
         .identity_provider(&name)
         .ok_or_else(|| Error::unknown("identity provider", &name))?;
-    let account =
-        identity_clients::lookup_now(caller.service.backend(), provider, &request.login).await?;
+    let backend = caller.service.backend();
+    let mut directory = Some(provider);
+    let mut redirect_url = None;
+    if !identity_clients::is_directory(provider) {
+        let oidc = identity_clients::open_oidc(backend, &state, &name).await?;
+        let url = redirect_url.insert(sign_on::redirect_url(&state, &name)?);
+        oidc.begin(url.clone()).await.map_err(|error| {
+            Error::conflict(
+                error.to_string(),
+                "check `issuer`, `ca_file` and the network of this head",
+            )
+        })?;
+        directory = oidc
+            .settings
+            .directory
+            .and_then(|name| state.identity_provider(&name));
+    }
+    let account = match directory {
+        Some(directory) => identity_clients::lookup_now(backend, directory, &request.login).await?,
+        None => None,
+    };
     let found = account.map(|account| IdentityProviderTestResponse {
         found: true,
         uid: Some(account.uid),
@@ -135,8 +162,31 @@ pub(crate) async fn test_identity_provider(
         groups: account.groups,
         home: account.home,
         mail: account.mail,
+        redirect_url: None,
     });
-    Ok(Json(found.unwrap_or_default()))
+    Ok(Json(IdentityProviderTestResponse {
+        redirect_url,
+        ..found.unwrap_or_default()
+    }))
+}
+
+/// Checks what a provider for single sign-on needs of the cluster.
+fn check_sign_on(state: &State, name: &str, settings: &OidcSettings) -> Result<(), Error> {
+    sign_on::redirect_url(state, name)?;
+    let is_usable = |directory: &String| {
+        directory != name
+            && state
+                .identity_provider(directory)
+                .is_some_and(identity_clients::is_directory)
+    };
+    if settings.directory.as_ref().is_none_or(is_usable) {
+        return Ok(());
+    }
+    Err(Error::invalid(
+        "settings",
+        "directory: must name a provider of the kind ldap, pam or exec",
+        "add that provider first",
+    ))
 }
 
 fn provider_to_api(provider: &users::IdentityProvider) -> IdentityProvider {

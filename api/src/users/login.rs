@@ -56,13 +56,9 @@ pub(crate) async fn log_in(
     check_password_change(&caller, &request).await?;
     let expiry = service.now().plus(Millis::seconds(LOGIN_TOKEN_SECONDS));
     let (text, token) = credentials::new_token(caller.name().clone(), LABEL, expiry);
-    caller.store_login_token(token).await?;
-    let user = caller.user.name.0;
     Ok(Json(LoginResponse {
-        device: service.new_device_proof(&user),
-        token: text,
-        user,
-        expires_at: convert::time(expiry),
+        device: service.new_device_proof(&caller.name().0),
+        ..caller.complete_login(text, token).await?
     }))
 }
 
@@ -92,6 +88,30 @@ pub(crate) async fn who_am_i(caller: Caller) -> Result<Json<WhoAmI>, Error> {
 }
 
 impl Caller {
+    /// Stores the token of a login, and describes it. Only a password adds the proof of a device.
+    pub(super) async fn complete_login(
+        &self,
+        text: String,
+        token: Token,
+    ) -> Result<LoginResponse, Error> {
+        let expires_at = convert::time(token.expires_at);
+        self.store_login_token(token).await?;
+        Ok(LoginResponse {
+            token: text,
+            user: self.name().0.clone(),
+            expires_at,
+            device: String::new(),
+        })
+    }
+
+    /// When the caller signed on at an OpenID provider to get their token.
+    pub(super) fn signed_on_at(&self) -> Option<model::Timestamp> {
+        self.service
+            .state()
+            .token(&TokenId(self.token_id().into()))?
+            .signed_on_at
+    }
+
     /// Stores the token of a login. If the user has reached the token limit, revokes the oldest
     /// login.
     pub(crate) async fn store_login_token(&self, token: Token) -> Result<(), Error> {

@@ -1,4 +1,4 @@
-//! One-time codes, with which `goctl open` passes its login to a browser.
+//! One-time codes, with which `goctl open` passes its login to a browser, and the web UI to an app.
 //!
 //! A code is the encrypted IDs of two tokens: that of the caller, and a short-lived *marker* whose
 //! secret is discarded. Using the code revokes the marker, which succeeds once in the cluster.
@@ -7,13 +7,12 @@ use api_types::problem::{MEDIA_TYPE, Problem};
 use api_types::users::login::{LoginCode, LoginResponse};
 use axum::extract::State;
 use axum::http::StatusCode;
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use model::Millis;
 use model::users::{Scope, Token, TokenId};
 
 use super::login;
 use crate::admission::pool::Client;
+use crate::credentials;
 use crate::front_end::extract::Json;
 use crate::limits::{
     BARRIER_TIMEOUT, LOGIN_CODE_SECONDS, LOGIN_TOKEN_SECONDS, PASSWORD_REQUEST_BYTES_MAX,
@@ -21,9 +20,8 @@ use crate::limits::{
 use crate::service::Service;
 use crate::service::caller::{Caller, RequestInfo};
 use crate::service::error::{Code, Error};
-use crate::{convert, credentials};
 
-/// Label of markers, and associated data with which codes are encrypted.
+/// The purpose of the codes of `goctl open`.
 const LABEL: &str = "login code";
 
 /// Create a one-time code that logs the caller in elsewhere, such as in a browser.
@@ -33,14 +31,9 @@ const LABEL: &str = "login code";
 pub(crate) async fn create_login_code(
     caller: Caller,
 ) -> Result<(StatusCode, Json<LoginCode>), Error> {
-    let (_, marker) = derive_token(&caller, LABEL, LOGIN_CODE_SECONDS);
-    let ids = format!("{} {}", caller.token_id(), marker.id.0);
-    let ciphertext = caller.service.backend().encrypt_for(LABEL, ids.as_bytes());
-    let ciphertext = ciphertext.ok_or_else(|| Error::internal("cannot encrypt the code"))?;
-    let scopes = [Scope::Account].into();
-    caller.store_login_token(Token { scopes, ..marker }).await?;
-    let code = URL_SAFE_NO_PAD.encode(ciphertext);
-    let code = LoginCode { code };
+    let code = LoginCode {
+        code: caller.create_code(LABEL).await?,
+    };
     Ok((StatusCode::CREATED, Json(code)))
 }
 
@@ -60,50 +53,97 @@ pub(crate) async fn log_in_with_code(
     info: RequestInfo,
     Json(request): Json<LoginCode, PASSWORD_REQUEST_BYTES_MAX>,
 ) -> Result<Json<LoginResponse>, Error> {
-    let (creator, marker) = service.decrypt_code(&request.code).ok_or_else(invalid)?;
-    // The code may be newer than the state that this head has applied.
-    let permit = service
-        .admission
-        .token_lookup(&Client::at(info.source_ip))?;
-    service.barrier(BARRIER_TIMEOUT).await?;
-    drop(permit);
-    let state = service.state();
-    let is_unused = (state.token(&marker)).is_some_and(|token| token.expires_at > service.now());
-    let creator = state.token(&creator).filter(|_| is_unused);
-    let creator = creator.ok_or_else(invalid)?;
-    let caller = service.token_caller(&state, creator, info).await?;
-    match caller.revoke_token(marker.0).await {
-        Err(error) if error.code == Code::NotFound => return Err(invalid()),
-        revoked => revoked?,
-    }
-    let (text, token) = derive_token(&caller, login::LABEL, LOGIN_TOKEN_SECONDS);
-    let expires_at = convert::time(token.expires_at);
-    caller.store_login_token(token).await?;
-    Ok(Json(LoginResponse {
-        token: text,
-        user: caller.user.name.0,
-        expires_at,
-        // Only the password proves a device.
-        device: String::new(),
-    }))
+    let caller = service
+        .redeem_code(LABEL, &request.code, info)
+        .await?
+        .ok_or_else(invalid)?;
+    Ok(Json(caller.derive_login().await?))
 }
 
 impl Service {
-    fn decrypt_code(&self, code: &str) -> Option<(TokenId, TokenId)> {
-        let ciphertext = URL_SAFE_NO_PAD.decode(code).ok()?;
-        let ids = self.backend().decrypt_for(LABEL, &ciphertext)?;
-        let (creator, marker) = std::str::from_utf8(&ids).ok()?.split_once(' ')?;
-        Some((TokenId(creator.into()), TokenId(marker.into())))
+    /// Uses up a code, and returns its creator. `None` if it is invalid, has expired or was used.
+    pub(crate) async fn redeem_code(
+        &self,
+        purpose: &str,
+        code: &str,
+        info: RequestInfo,
+    ) -> Result<Option<Caller>, Error> {
+        let ids = self.unseal(purpose, code).unwrap_or_default();
+        let Some((creator, marker)) = ids.split_once(' ') else {
+            return Ok(None);
+        };
+        self.redeem_marker(&TokenId(creator.into()), TokenId(marker.into()), info)
+            .await
+    }
+
+    /// Revokes a marker, and returns the holder of the token that has created it.
+    pub(super) async fn redeem_marker(
+        &self,
+        creator: &TokenId,
+        marker: TokenId,
+        info: RequestInfo,
+    ) -> Result<Option<Caller>, Error> {
+        // The marker may be newer than the state that this head has applied.
+        let permit = self.admission.token_lookup(&Client::at(info.source_ip))?;
+        self.barrier(BARRIER_TIMEOUT).await?;
+        drop(permit);
+        let state = self.state();
+        let is_unused = state
+            .token(&marker)
+            .is_some_and(|token| token.expires_at > self.now());
+        let Some(creator) = state.token(creator).filter(|_| is_unused) else {
+            return Ok(None);
+        };
+        let caller = self.token_caller(&state, creator, info).await?;
+        match caller.revoke_token(marker.0).await {
+            Err(error) if error.code == Code::NotFound => Ok(None),
+            revoked => revoked.map(|()| Some(caller)),
+        }
     }
 }
 
-/// A token with the scopes of the caller that expires after `seconds`, or with the caller's.
-fn derive_token(caller: &Caller, label: &str, seconds: u64) -> (String, Token) {
-    let expiry = caller.service.now().plus(Millis::seconds(seconds));
-    let expiry = expiry.min(caller.expires_at);
-    let (text, token) = credentials::new_token(caller.name().clone(), label, expiry);
-    let scopes = caller.scopes.clone();
-    (text, Token { scopes, ..token })
+impl Caller {
+    /// Creates a code that is valid only for this purpose, which is also the label of its marker.
+    pub(crate) async fn create_code(&self, purpose: &str) -> Result<String, Error> {
+        let marker = self.new_marker(purpose);
+        let code = self
+            .service
+            .seal(purpose, &format!("{} {}", self.token_id(), marker.id.0))?;
+        self.store_login_token(marker).await?;
+        Ok(code)
+    }
+
+    pub(super) fn new_marker(&self, label: &str) -> Token {
+        let (_, marker) = self.derive_token(label, LOGIN_CODE_SECONDS);
+        Token {
+            scopes: [Scope::Account].into(),
+            ..marker
+        }
+    }
+
+    /// Logs the caller in elsewhere.
+    pub(super) async fn derive_login(&self) -> Result<LoginResponse, Error> {
+        let (text, token) = self.derive_token(login::LABEL, LOGIN_TOKEN_SECONDS);
+        self.complete_login(text, token).await
+    }
+
+    /// A token with the scopes of the caller that expires after `seconds`, or with the caller's.
+    fn derive_token(&self, label: &str, seconds: u64) -> (String, Token) {
+        let expiry = self
+            .service
+            .now()
+            .plus(Millis::seconds(seconds))
+            .min(self.expires_at);
+        let (text, token) = credentials::new_token(self.name().clone(), label, expiry);
+        (
+            text,
+            Token {
+                scopes: self.scopes.clone(),
+                signed_on_at: self.signed_on_at(),
+                ..token
+            },
+        )
+    }
 }
 
 fn invalid() -> Error {

@@ -14,7 +14,9 @@ use crate::admission::logins::LoginSource;
 use crate::convert;
 use crate::credentials;
 use crate::front_end::extract::{Json, OptionalJson, PathName};
-use crate::limits::{TOKEN_SECONDS_DEFAULT, TOKEN_SECONDS_MAX, TOKEN_SECONDS_MIN};
+use crate::limits::{
+    RECENT_SIGN_ON_SECONDS, TOKEN_SECONDS_DEFAULT, TOKEN_SECONDS_MAX, TOKEN_SECONDS_MIN,
+};
 use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 
@@ -64,7 +66,8 @@ pub(crate) async fn revoke_user_tokens(
 
 /// Create a token for the caller.
 ///
-/// Without the password, the new token cannot outlive the token of this request.
+/// Without the password or a single sign-on in the last ten minutes, the new token cannot outlive
+/// the token of this request.
 #[utoipa::path(
     post, path = "/tokens", tag = "tokens", request_body = TokenRequest,
     responses((status = 201, body = TokenResponse)),
@@ -81,7 +84,7 @@ pub(crate) async fn create_token(
         .service
         .now()
         .plus(Millis::seconds(TOKEN_SECONDS_DEFAULT));
-    let with_password = request.password.is_some();
+    let with_password = request.password.is_some() || has_just_signed_on(&caller);
     let expiry = token_expiry(&caller, request.ttl_seconds, default_expiry, with_password)?;
     let scopes = scopes(&caller, request.scopes)?;
     let (text, token) = credentials::new_token(caller.name().clone(), &request.label, expiry);
@@ -122,7 +125,7 @@ pub(crate) async fn rotate_token(
         return Err(Error::forbidden(detail, hint));
     }
     let default_expiry = old_token.expires_at;
-    let with_password = request.password.is_some();
+    let with_password = request.password.is_some() || has_just_signed_on(&caller);
     let expiry = token_expiry(&caller, request.ttl_seconds, default_expiry, with_password)?;
     let (text, token) = credentials::new_token(caller.name().clone(), &old_token.label, expiry);
     let rotate = RotateToken {
@@ -190,6 +193,13 @@ fn token_expiry(
         return Err(Error::invalid("ttl_seconds", message, hint));
     }
     let expiry = caller.service.now().plus(Millis::seconds(seconds));
+    if expiry > own_expiry && !with_password && caller.signed_on_at().is_some() {
+        let detail = "a token that outlives your login requires a recent sign-on";
+        return Err(Error::forbidden(
+            detail,
+            "log in again, and repeat this within ten minutes",
+        ));
+    }
     if expiry > own_expiry && !with_password {
         let detail = format!(
             "the token of this request expires at {}; a later expiry requires your password",
@@ -210,6 +220,14 @@ async fn store_token(
     command: Command,
 ) -> Result<(), Error> {
     let Some(password) = password else {
+        if has_just_signed_on(caller) {
+            let confirmed = Caller::with_password(
+                caller.service.clone(),
+                caller.user.clone(),
+                caller.request.clone(),
+            );
+            return confirmed.apply(command).await;
+        }
         return caller.apply(command).await;
     };
     let user = caller
@@ -223,6 +241,13 @@ async fn store_token(
     }
     let caller = Caller::with_password(caller.service.clone(), user, caller.request.clone());
     caller.apply(command).await
+}
+
+fn has_just_signed_on(caller: &Caller) -> bool {
+    let recent = Millis::seconds(RECENT_SIGN_ON_SECONDS);
+    caller
+        .signed_on_at()
+        .is_some_and(|at| caller.service.now().since(at) < recent)
 }
 
 fn list(state: &State, caller: &Caller, user: &UserName) -> TokenList {

@@ -44,6 +44,26 @@ const ROWS: &[Row] = &[
     ),
     ("POST", "/login-codes", "/login-codes", "", Users),
     ("GET", "/whoami", "/whoami", "", Users),
+    ("GET", "/login-methods", "/login-methods", "", Public),
+    (
+        "POST",
+        "/login:device",
+        "/login:device",
+        r#"{"secret":"0123456789abcdef0123456789abcdef"}"#,
+        Public,
+    ),
+    ("GET", "/policy/web", "/policy/web", "", Users),
+    ("PUT", "/policy/web", "/policy/web", "{}", Admins),
+    ("GET", "/apps", "/apps", "", Users),
+    ("GET", "/apps/{name}", "/apps/jupyter", "", Users),
+    (
+        "PUT",
+        "/apps/{name}",
+        "/apps/viewer",
+        r#"{"title":"Viewer","request":{"argv":["serve"],"web_port":8000}}"#,
+        Admins,
+    ),
+    ("DELETE", "/apps/{name}", "/apps/viewer", "", Admins),
     ("GET", "/jobs", "/jobs?include_finished=true", "", Users),
     ("GET", "/jobs", "/jobs?user=bob", "", Operators),
     ("GET", "/jobs", "/jobs?all_users=true", "", Operators),
@@ -464,7 +484,13 @@ const TIMEOUTS: &str = concat!(
 );
 
 /// Operations that succeed only once or need other setup. They are tested elsewhere.
-const ONCE: [(&str, &str); 16] = [
+const ONCE: [(&str, &str); 22] = [
+    ("POST", "/login:begin"),
+    ("POST", "/login:finish"),
+    ("POST", "/login-codes:confirm"),
+    ("POST", "/users/{name}/rebind"),
+    ("GET", "/jobs/{id}/app"),
+    ("POST", "/jobs/{id}/app/tickets"),
     ("GET", "/uploads/{id}"),
     ("DELETE", "/uploads/{id}"),
     ("PUT", "/upload-parts/{digest}"),

@@ -9,11 +9,15 @@ use crate::support::{TestHead, request};
 
 const REGENERATE: &str = "make reference";
 /// Paths that need no token. All others must reject requests without one.
-const PUBLIC: [&str; 6] = [
+const PUBLIC: [&str; 10] = [
     "/cluster",
     "/livez",
     "/login",
+    "/login-methods",
+    "/login:begin",
     "/login:code",
+    "/login:device",
+    "/login:finish",
     "/openapi.json",
     "/readyz",
 ];

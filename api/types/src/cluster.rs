@@ -6,6 +6,7 @@ pub mod policy;
 pub mod raft;
 pub mod snapshot;
 pub mod upgrade;
+pub mod web;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

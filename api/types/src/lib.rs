@@ -4,6 +4,7 @@
 //! Requests with unknown fields are rejected; later versions may add fields to responses. Times are
 //! RFC 3339 in UTC. Names of durations and sizes end in their unit.
 
+pub mod apps;
 pub mod files;
 pub mod header;
 pub mod history;

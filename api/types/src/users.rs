@@ -4,6 +4,7 @@ pub mod identity_provider;
 pub mod key;
 pub mod login;
 pub mod secret;
+pub mod sign_on;
 pub mod token;
 
 pub use primitives::Role;

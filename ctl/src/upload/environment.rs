@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use api_types::apps::PackageFile;
 use api_types::files::upload::{DIGEST_PREFIX, EnvironmentRequest, Upload};
 use api_types::jobs::request::JobRequest;
 use api_types::problem::code;
@@ -25,26 +26,47 @@ const INCLUDE_DEPTH_MAX: usize = 16;
 /// # Errors
 /// Returns an error if the file cannot be read, or the cluster refuses it.
 pub async fn attach(session: &Session, request: &mut JobRequest) -> Result<(), CliError> {
+    let Some(file) = package_file(request)? else {
+        return Ok(());
+    };
+    create(
+        session,
+        request.environment_from(file.name, file.content),
+        request,
+    )
+    .await
+}
+
+/// Reads the file that a request names as its environment.
+///
+/// # Errors
+/// Returns an error if it or an included file cannot be read.
+pub fn package_file(request: &JobRequest) -> Result<Option<PackageFile>, CliError> {
     let Some(path) = request
         .environment
         .as_deref()
         .filter(|path| super::is_local(path))
+        .map(Path::new)
     else {
-        return Ok(());
+        return Ok(None);
     };
-    let path = Path::new(path);
     let mut content = String::new();
     append(path, "", 0, &mut content).map_err(|error| error.field(OPTION))?;
-    let body = EnvironmentRequest {
+    Ok(Some(PackageFile {
         name: file_name(path),
         content,
-        image: request.image.clone(),
-        project: request.project.clone(),
-        queue: request.queue.clone(),
-        constraints: request.constraints.clone(),
-        memory_bytes: request.memory_bytes,
-        gpus: request.gpus.is_some_and(|count| count > 0),
-    };
+    }))
+}
+
+/// Gives a request this environment. The cluster builds it if necessary.
+///
+/// # Errors
+/// Returns an error if the cluster refuses it.
+pub async fn create(
+    session: &Session,
+    body: EnvironmentRequest,
+    request: &mut JobRequest,
+) -> Result<(), CliError> {
     let create = Request::new(Method::POST, "/environments")
         .body(&body)?
         .idempotent()
@@ -73,12 +95,7 @@ pub async fn attach(session: &Session, request: &mut JobRequest) -> Result<(), C
 /// # Errors
 /// Returns an error if it or an included file cannot be read.
 pub fn check(session: &Session, request: &JobRequest) -> Result<(), CliError> {
-    if let Some(path) = request
-        .environment
-        .as_deref()
-        .filter(|path| super::is_local(path))
-    {
-        append(Path::new(path), "", 0, &mut String::new()).map_err(|error| error.field(OPTION))?;
+    if package_file(request)?.is_some() {
         session
             .output
             .status("the packages of the environment are checked only by a submission");

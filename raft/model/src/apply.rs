@@ -154,6 +154,9 @@ impl ApplyContext<'_> {
             Command::Recover(recover) => self.recover(*recover),
             Command::ChangeUpload(change) => self.change_upload(*change),
             Command::SetSoftwarePolicy(policy) => self.set_software_policy(*policy),
+            Command::SetWebPolicy(policy) => self.set_web_policy(*policy),
+            Command::SetApp(app) => self.set_app(app),
+            Command::RebindUser(rebind) => self.rebind_user(rebind),
             Command::ImportJobs(import) => self.import_jobs(import),
         }
     }

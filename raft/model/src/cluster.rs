@@ -4,3 +4,4 @@ pub mod alarm;
 pub mod certificate;
 pub mod policy;
 pub mod recovery;
+pub mod web;

@@ -28,6 +28,7 @@ pub use upload::{ChangeUpload, UploadChange};
 use crate::cluster::certificate::{CaChange, ReportCertificate};
 use crate::cluster::policy::{Announcement, JobPolicy, PreviousLeases, Timeouts, Volume};
 use crate::cluster::recovery::Recover;
+use crate::cluster::web::WebPolicy;
 use crate::files::disk_usage::DiskUsage;
 use crate::files::upload::SoftwarePolicy;
 use crate::format::encode_for;
@@ -42,6 +43,7 @@ use crate::projects::{Project, Queue};
 use crate::scheduling::policy::SchedulerPolicy;
 use crate::scheduling::reservation::Reservation;
 use crate::unit::Timestamp;
+use crate::users::SignOnSubject;
 use crate::users::secret::Secret;
 use crate::users::{IdentityProvider, Role, SshKey, Token, TokenId, UnixIds, User, UserName};
 
@@ -187,6 +189,12 @@ pub enum Command {
     ChangeSchedule(#[serde(with = "versioned::VariantSince::<2>")] Box<ChangeSchedule>),
     /// Submits the job of a schedule and sets its next run, in one entry.
     AdvanceSchedule(#[serde(with = "versioned::VariantSince::<2>")] Box<AdvanceSchedule>),
+    /// Sets the policy for browsers.
+    SetWebPolicy(#[serde(with = "versioned::VariantSince::<2>")] Box<WebPolicy>),
+    /// Creates, replaces or removes an app of the site.
+    SetApp(#[serde(with = "versioned::VariantSince::<2>")] SetApp),
+    /// Gives an account to an identity provider, and removes its password and its subject.
+    RebindUser(#[serde(with = "versioned::VariantSince::<2>")] RebindUser),
 }
 
 impl Command {
@@ -360,6 +368,9 @@ pub struct SyncUser {
     pub home: String,
     /// The e-mail address; may be empty.
     pub mail: String,
+    /// Who has signed on. The account is bound to the first, and rejects all others.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub subject: Option<SignOnSubject>,
 }
 
 impl SyncUser {
@@ -499,4 +510,22 @@ pub fn encode_command(cluster: u8, command: &Command) -> Result<Vec<u8>, Rejecti
              the upgrade of all nodes"
         ),
     })
+}
+
+/// See [`Command::SetApp`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SetApp {
+    /// The name of the app.
+    pub name: String,
+    /// The app of the REST API in JSON; `None` removes it.
+    pub definition: Option<String>,
+}
+
+/// See [`Command::RebindUser`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RebindUser {
+    /// The user name.
+    pub name: UserName,
+    /// The identity provider.
+    pub provider: String,
 }

@@ -48,3 +48,10 @@ pub fn is_valid_name(text: &str) -> bool {
         .all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
     first && rest && text.len() <= limits::NAME_BYTES_MAX
 }
+
+/// True for a host name or domain in ASCII.
+pub(crate) fn is_domain(text: &str) -> bool {
+    let is_valid_byte = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+    let is_label = |label: &str| !label.is_empty() && label.bytes().all(is_valid_byte);
+    text.len() <= crate::limits::MAIL_ADDRESS_BYTES_MAX && text.split('.').all(is_label)
+}

@@ -64,6 +64,33 @@ pub struct ExternalIdentity {
     pub provider: String,
     /// When the account was last confirmed by a login or updated by the provider.
     pub synced_at: Timestamp,
+    /// Who may sign on to the account; `None` before the first time.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub subject: Option<SignOnSubject>,
+}
+
+/// A person at an OpenID provider. Unlike a name, it is never given to another.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SignOnSubject {
+    /// The claim `iss`.
+    pub issuer: String,
+    /// The claim `sub`.
+    pub subject: String,
+}
+
+impl User {
+    /// Who may sign on to the account.
+    pub fn subject(&self) -> Option<&SignOnSubject> {
+        self.external.as_ref()?.subject.as_ref()
+    }
+
+    /// True for an administrator who can log in without any identity provider.
+    pub fn is_local_admin(&self) -> bool {
+        self.role == Role::Admin
+            && self.external.is_none()
+            && !self.disabled
+            && !self.password.is_empty()
+    }
 }
 
 /// An identity provider such as LDAP or PAM. Only the heads interpret its settings.
@@ -115,6 +142,9 @@ pub struct Token {
     pub expires_at: Timestamp,
     /// The scopes that it grants.
     pub scopes: BTreeSet<Scope>,
+    /// When the user signed on at an OpenID provider to get it.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub signed_on_at: Option<Timestamp>,
 }
 
 /// In which role a user changes a job. Nobody can undo the change of a higher role.

@@ -184,6 +184,9 @@ pub struct HeartbeatAck {
     /// The time of the head.
     #[serde(default, with = "versioned::OptionalSince::<2>")]
     pub time: Option<Timestamp>,
+    /// The idle timeout of apps. Only that of the leader counts.
+    #[serde(default, with = "versioned::OptionalSince::<2>")]
+    pub app_idle_timeout: model::Millis,
 }
 
 /// Leader lease granted to a worker.

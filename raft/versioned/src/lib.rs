@@ -34,6 +34,7 @@ pub const FIRST: u8 = 1;
 /// | | scratch space, named resources, lists of nodes, memory of GPUs, alternative labels |
 /// | | quotas of GPU-hours; queues for `--qos` |
 /// | | calls of jobs to the API; gangs with one program, and their steps |
+/// | | apps; single sign-on |
 pub const NEWEST: u8 = 2;
 
 /// A value needs this version, which its reader does not support.

@@ -149,6 +149,7 @@ fn account(world: &World, name: &str, args: &mut Args) -> Result<Option<Command>
             replaces: args.option("replaces"),
         }),
         "token" => Command::CreateToken(Token {
+            signed_on_at: None,
             id: TokenId(expand(&args.next("token id")?)),
             hash: digest("secret"),
             user: user(args, "user", "ada"),

@@ -11,6 +11,7 @@ struct Fixture(UsageRecorder, Reading, IdleRule);
 impl Fixture {
     fn new() -> Fixture {
         let rule = IdleRule {
+            is_app: false,
             cpu: MilliCpus(4_000),
             has_gpus: false,
             policy: IdlePolicy::default(),

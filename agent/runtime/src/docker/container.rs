@@ -232,6 +232,10 @@ const HOST_NETWORK: &str = "host";
 pub(super) fn network(config: &DockerConfig, assignment: &Assignment) -> String {
     match assignment.spec.network.unwrap_or_default() {
         Network::None => NO_NETWORK.into(),
+        // On the network of the host, every user could enter an app.
+        Network::Bridge if config.network == HOST_NETWORK && assignment.spec.is_app() => {
+            NO_NETWORK.into()
+        }
         Network::Bridge => config.network.clone(),
         Network::Host => HOST_NETWORK.into(),
     }

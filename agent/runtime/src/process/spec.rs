@@ -131,7 +131,11 @@ pub(super) fn sandbox_spec(
     };
     let (host_network, hostname) = match assignment.spec.network.unwrap_or_default() {
         Network::None => (false, environment::hostname(assignment)),
-        Network::Bridge => (config.host_network, environment::hostname(assignment)),
+        // On the network of the host, every user could enter an app.
+        Network::Bridge => (
+            config.host_network && !assignment.spec.is_app(),
+            environment::hostname(assignment),
+        ),
         // As with Docker. Programs resolve their host name, and send it to their peers.
         Network::Host => (true, nix::unistd::gethostname()?.to_string_lossy().into()),
     };

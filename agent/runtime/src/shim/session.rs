@@ -157,12 +157,17 @@ impl Session {
         }
     }
 
-    /// Copies input and output until the head closes the stream.
-    pub async fn run(self, mut input: duplex::Receiver<JobInput>, output: mpsc::Sender<JobOutput>) {
+    /// Copies input and output until the head closes the stream. `count` sees the input.
+    pub async fn run(
+        self,
+        mut input: duplex::Receiver<JobInput>,
+        output: mpsc::Sender<JobOutput>,
+        count: impl Fn(&[u8]),
+    ) {
         let input_closed = Notify::new();
         let end = tokio::select! {
             end = self.source.copy(self.connection, &output, &input_closed) => end,
-            () = self.input.copy(&mut input, &input_closed) => return,
+            () = self.input.copy(&mut input, &input_closed, count) => return,
             () = output.closed() => return,
         };
         // The head closes the stream when it has consumed the end. Until then, input is discarded.

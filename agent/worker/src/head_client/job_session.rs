@@ -13,6 +13,7 @@ pub(super) async fn serve(
     request: JobSessionRequest,
     mut stream: Stream,
 ) -> Result<(), TransportError> {
+    let attempt = request.attempt;
     let opened = match client.job_sessions.acquire(&request.owner) {
         Ok(permit) => open(client, request).await.map(|it| (it, permit)),
         Err(reason) => Err(JobSessionResponse::Busy(reason)),
@@ -21,7 +22,8 @@ pub(super) async fn serve(
         Ok((session, _permit)) => {
             stream.sender.send(&session.response()).await?;
             let (output, input) = duplex::split(stream);
-            session.run(input, output).await;
+            let count = |data: &[u8]| client.runner.samples().count_input(attempt, data);
+            session.run(input, output, count).await;
             Ok(())
         }
         Err(response) => {

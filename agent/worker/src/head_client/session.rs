@@ -244,7 +244,8 @@ impl Session<'_> {
             .storage
             .arrays
             .set_cluster_version(ack.cluster_version.unwrap_or(versioned::FIRST));
-        (self.client.runner.samples().idle_policy).send_replace(Some(ack.idle));
+        (self.client.runner.samples().idle_policy)
+            .send_replace(Some((ack.idle, ack.app_idle_timeout)));
         let own = self.client.endpoint.certificate().borrow().profile;
         if ack.certificate.supersedes(&own) {
             self.client.endpoint.request_renewal();

@@ -1,7 +1,6 @@
 //! TLS client configuration: TLS 1.2 or 1.3, and a certificate for the server's name that is signed
 //! by a CA of the settings. The system's CAs are not trusted.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
@@ -12,12 +11,13 @@ use tokio_rustls::TlsConnector;
 
 use super::settings::LdapSettings;
 use crate::IdentityError;
+use crate::validate::read_ca_file;
 
 /// Creates the TLS connector with the CA certificates of the settings.
 #[expect(deprecated, reason = "ring: see rustls in the root Cargo.toml")]
 pub(crate) fn connector(settings: &LdapSettings) -> Result<TlsConnector, IdentityError> {
     let roots = match (&settings.ca_file, &settings.ca_pem) {
-        (Some(file), _) => roots("ca_file", &read(file)?)?,
+        (Some(file), _) => roots("ca_file", &read_ca_file(file)?)?,
         (None, Some(pem)) => roots("ca_pem", pem.as_bytes())?,
         (None, None) => {
             let reason = "no CA certificates: set `ca_file`";
@@ -32,13 +32,6 @@ pub(crate) fn connector(settings: &LdapSettings) -> Result<TlsConnector, Identit
         .with_root_certificates(roots)
         .with_no_client_auth();
     Ok(TlsConnector::from(Arc::new(config)))
-}
-
-fn read(file: &Path) -> Result<Vec<u8>, IdentityError> {
-    std::fs::read(file).map_err(|error| {
-        let reason = format!("cannot read {}: {error}", file.display());
-        IdentityError::misconfigured("ca_file", reason)
-    })
 }
 
 fn roots(field: &'static str, pem: &[u8]) -> Result<RootCertStore, IdentityError> {

@@ -361,6 +361,13 @@ const OPTIONS: &[Declaration] = &[
         .parsed(|text| Ok(json!(port(text)?)))
         .field(CONTAINER, 11, "Published ports")
         .hint("One TCP port per line"),
+    option("web-port", "web_port", Count)
+        .help("Port on which the job serves HTTP, for goctl app and the web UI to open")
+        .value_name("PORT")
+        .clearable()
+        .parsed(|text| Ok(json!(port(text)?)))
+        .field(CONTAINER, 14, "Web port")
+        .hint("Only you can open it"),
     option("disk-limit", "disk_limit_bytes", Size)
         .help("Stop the job when its directory exceeds this size, for example 10G")
         .clearable()

@@ -1,6 +1,7 @@
 //! The settings of the cluster policy: jobs, timeouts, retention and the scheduler.
 
 use api_types::cluster::policy::{JobPolicy, Retention, Timeouts};
+use api_types::cluster::web::WebPolicy;
 use api_types::files::upload::SoftwarePolicy;
 use api_types::scheduling::policy::SchedulerPolicy;
 use serde_json::{Value, json};
@@ -17,6 +18,7 @@ use crate::{format, parse};
 
 table!(JobPolicyTable, JobPolicy, JOBS);
 table!(SoftwareTable, SoftwarePolicy, SOFTWARE);
+table!(WebTable, WebPolicy, WEB);
 table!(TimeoutTable, Timeouts, TIMEOUTS);
 table!(RetentionTable, Retention, RETENTION);
 table!(SchedulerTable, SchedulerPolicy, SCHEDULER);
@@ -180,6 +182,38 @@ const JOBS: &[Declaration] = &[
         .value_name("NAMES")
         .field(SLURM, 3, "Volumes for sbatch")
         .hint("Those mounted at the paths that users know, for example home, scratch."),
+];
+
+const LOGIN: Section = section(1, "Address and login");
+const APPS: Section = section(2, "Apps");
+
+const WEB: &[Declaration] = &[
+    option("url", "url", Name)
+        .heading("Browsers")
+        .help("Where browsers reach the heads, for example https://hpc.example.org, or none")
+        .value_name("URL")
+        .clearable()
+        .field(LOGIN, 1, "URL of the cluster")
+        .hint("Needed for apps and single sign-on, for example https://hpc.example.org."),
+    option("deny-passwords", "deny_passwords", YesNo)
+        .help("Allow passwords only for administrators with a local account [initially: no]")
+        .field(LOGIN, 2, "Allow passwords only for local administrators"),
+    option("app-domain", "app_domain", Name)
+        .help("Domain whose subdomains lead to the heads, such as apps.example.org, or none")
+        .value_name("DOMAIN")
+        .clearable()
+        .field(APPS, 1, "Domain of apps")
+        .hint("It needs a wildcard in DNS and in a certificate of the site."),
+    option("app-idle-timeout", "app_idle_timeout_seconds", Seconds)
+        .help("Time after which an idle app is cancelled; 0: like other jobs [initially: 0]")
+        .shown(|time| {
+            time.as_u64()
+                .filter(|seconds| *seconds > 0)
+                .map(format::duration)
+        })
+        .field(APPS, 2, "Cancel idle apps after")
+        .or("0")
+        .hint("Their owners are warned after half of it. 0: like other jobs."),
 ];
 
 const UPLOADS: Section = section(1, "Uploads");

@@ -71,6 +71,7 @@ fn declared_paths_are_the_fields_of_the_api() {
     );
     check::<JobPolicyTable>("");
     check::<SoftwareTable>("");
+    check::<WebTable>("");
     check::<TimeoutTable>("");
     check::<RetentionTable>("");
     check::<SchedulerTable>("");

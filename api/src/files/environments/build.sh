@@ -8,6 +8,7 @@
 #   pixi/MACHINE/      locked.txt, and the URLs of conda packages in conda.txt
 #   pyproject.toml     the versions of Python that may be used
 #   python.yml         what to install if the image has none of them
+#   app-conda.yml, app-requirements.txt   what an app needs in addition
 #   note.txt           a message for the user
 set -eu
 prefix=/mnt/environment
@@ -58,12 +59,12 @@ install_conda() {
     micromamba=$(find_tool micromamba)
     # `create` would remove the directory, which is a mount point.
     mkdir -p "$prefix/conda-meta"
-    : >"$prefix/conda-meta/history"
+    : >>"$prefix/conda-meta/history"
     download "$micromamba" install --no-rc --yes --always-copy --channel-priority flexible \
         --root-prefix "$cache/conda" --prefix "$prefix" --file "$1"
     for record in "$prefix"/conda-meta/*.json; do
         echo "${record##*/}"
-    done | sed 's/-\([^-]*\)-\([^-]*\)\.json$/=\1=\2/' >>packages.txt
+    done | sed 's/-\([^-]*\)-\([^-]*\)\.json$/=\1=\2/' >packages.txt
     write_activation
 }
 
@@ -141,5 +142,7 @@ if [ -d pixi ]; then
     install_conda conda.txt
 fi
 [ ! -e conda.yml ] || install_conda conda.yml
+[ ! -e app-conda.yml ] || install_conda app-conda.yml
 [ ! -e requirements.txt ] || install_pip --requirement requirements.txt
 [ ! -e locked.txt ] || install_pip --no-deps --requirement locked.txt
+[ ! -e app-requirements.txt ] || install_pip --requirement app-requirements.txt

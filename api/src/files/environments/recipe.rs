@@ -7,6 +7,9 @@ use crate::service::error::Error;
 /// `#line 7 base.txt` names the origin of the next line. `goctl` writes it around included files.
 const LINE_DIRECTIVE: &str = "#line ";
 
+/// The inputs that list packages for a solver.
+const LISTS: [&str; 2] = ["conda.yml", "requirements.txt"];
+
 /// The inputs of a build job, by the names that `build.sh` describes.
 #[derive(Default)]
 pub(super) struct Recipe {
@@ -25,6 +28,21 @@ pub(super) struct FileError {
 impl Recipe {
     pub(super) fn add(&mut self, name: impl Into<String>, content: impl Into<String>) {
         self.files.insert(name.into(), content.into());
+    }
+
+    /// False for a lock file.
+    pub(super) fn is_list(&self) -> bool {
+        LISTS.iter().any(|name| self.files.contains_key(*name))
+    }
+
+    /// Adds the packages of an app. They are installed last, so they adapt to those of the user.
+    pub(super) fn add_app(&mut self, app: Recipe) {
+        for (name, content) in app.files {
+            let prefix = if LISTS.contains(&&*name) { "app-" } else { "" };
+            self.files
+                .entry(format!("{prefix}{name}"))
+                .or_insert(content);
+        }
     }
 
     /// Adds a list for the solver of micromamba. JSON is also YAML.

@@ -1,9 +1,8 @@
 //! Uploads: files, long lists of entries and environments that the heads store for jobs.
 
+use primitives::Network;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-use crate::jobs::request::Network;
 
 /// Begins the ID of an upload, and the digest of a part.
 pub const DIGEST_PREFIX: &str = "sha256:";
@@ -129,6 +128,9 @@ pub struct EnvironmentRequest {
     /// The memory of those jobs. The build job requests as much, between 4 and 32 GiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
+    /// An app whose packages are installed too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app: Option<String>,
 }
 
 /// The policy for what users bring: uploads, environments and images. Absent fields are reset to

@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 
 use super::step::{INIT_STEPS_MAX, Step, WorkMount};
 use crate::files::staging::{Input, Output};
+use crate::files::upload::EnvironmentRequest;
 use crate::notifications::NotifyEvent;
 use crate::sessions::terminal::JobTerminal;
 
@@ -117,6 +118,10 @@ pub struct JobRequest {
     #[schema(write_only)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_api: bool,
+    /// Port on which the job serves HTTP, at `127.0.0.1`. Its owner can open it in a browser.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub web_port: Option<u16>,
 
     /// Number of licenses of each name that a task uses.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -300,6 +305,7 @@ impl JobRequest {
         self.excluded_nodes.clear();
         self.first_node_only = false;
         self.no_api = false;
+        self.web_port = None;
         if *self == *complete {
             return None;
         }
@@ -314,6 +320,21 @@ impl JobRequest {
             .iter()
             .chain(&self.entries_upload)
             .chain(&self.environment)
+    }
+
+    /// The request for its environment, from a file with this name and text.
+    pub fn environment_from(&self, name: String, content: String) -> EnvironmentRequest {
+        EnvironmentRequest {
+            name,
+            content,
+            image: self.image.clone(),
+            project: self.project.clone(),
+            queue: self.queue.clone(),
+            constraints: self.constraints.clone(),
+            memory_bytes: self.memory_bytes,
+            gpus: self.gpus.is_some_and(|count| count > 0),
+            app: None,
+        }
     }
 
     /// True if it asks for an array or a gang.

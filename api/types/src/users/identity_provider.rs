@@ -65,4 +65,7 @@ pub struct IdentityProviderTestResponse {
     /// Email address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mail: Option<String>,
+    /// For single sign-on: the provider has responded, and must allow this redirect URL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect_url: Option<String>,
 }

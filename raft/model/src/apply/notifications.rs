@@ -133,7 +133,8 @@ impl ApplyContext<'_> {
 
     /// Warns of an idle attempt. A job that requests `fail` is warned if it would be cancelled.
     pub(super) fn notify_of_idle(&mut self, id: TaskId, node: NodeId, description: &str) {
-        let timeout = self.state.policy.jobs.idle.timeout;
+        let is_app = self.state.job(id.job).is_some_and(|job| job.spec.is_app());
+        let timeout = self.state.policy.idle(is_app).timeout;
         let job = self.state.job(id.job).filter(|job| {
             let is_at_risk = timeout.0 > 0 && requests(&job.spec, NotifyEvent::Fail);
             !job.idle_notified && (is_at_risk || requests(&job.spec, NotifyEvent::Idle))

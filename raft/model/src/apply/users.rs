@@ -12,7 +12,8 @@ use rpds::RedBlackTreeSetSync as Set;
 use super::cluster::policy::check_unix_account;
 use super::{ApplyContext, check_name, forbidden, invalid, limit_exceeded, not_found};
 use crate::command::{
-    ObjectKind, PutUser, Rejection, RemoveSshKey, Reply, RevokeToken, RotateToken, SetPassword,
+    ObjectKind, PutUser, RebindUser, Rejection, RemoveSshKey, Reply, RevokeToken, RotateToken,
+    SetPassword,
 };
 use crate::limits;
 use crate::nodes::JoinToken;
@@ -20,7 +21,9 @@ use crate::table::RecordKey;
 use crate::text::truncated;
 use crate::unit::Timestamp;
 use crate::users::caller::Credential;
-use crate::users::{Role, Scope, SshKey, Token, TokenId, UnixIds, User, UserName};
+use crate::users::{
+    ExternalIdentity, Role, Scope, SshKey, Token, TokenId, UnixIds, User, UserName,
+};
 
 impl ApplyContext<'_> {
     pub(super) fn put_user(&mut self, put: PutUser) -> Result<Reply, Rejection> {
@@ -56,6 +59,35 @@ impl ApplyContext<'_> {
         }
         self.state.users.insert_mut(put.name.clone(), user);
         self.mark_dirty(RecordKey::User(put.name));
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn rebind_user(&mut self, rebind: RebindUser) -> Result<Reply, Rejection> {
+        let RebindUser { name, provider } = rebind;
+        let mut user = self.user(&name)?.clone();
+        if !self.state.identity_providers.contains_key(&provider) {
+            return Err(not_found(ObjectKind::IdentityProvider, &provider));
+        }
+        if user.is_local_admin()
+            && self
+                .state
+                .users()
+                .filter(|user| user.is_local_admin())
+                .count()
+                == 1
+        {
+            let what = format!("{name} is the last administrator with a local password");
+            return Err(Rejection::Conflict { what });
+        }
+        user.password.clear();
+        user.must_change_password = false;
+        user.external = Some(ExternalIdentity {
+            provider,
+            synced_at: self.now(),
+            subject: None,
+        });
+        self.state.users.insert_mut(name.clone(), user);
+        self.mark_dirty(RecordKey::User(name));
         Ok(Reply::Done)
     }
 

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 pub use primitives::{Network, QuotaExceededAction, RootVolumes};
 use serde::{Deserialize, Serialize};
 
+use super::web::WebPolicy;
 use crate::files::upload::SoftwarePolicy;
 use crate::history::Retention;
 use crate::jobs::idle::IdlePolicy;
@@ -247,6 +248,9 @@ pub struct Policy {
     /// The policy for uploads, environments and the default image.
     #[serde(default, with = "versioned::Since::<2>")]
     pub software: SoftwarePolicy,
+    /// The policy for browsers.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub web: WebPolicy,
 }
 
 /// A message from the administrators to all users.
@@ -271,6 +275,11 @@ pub struct PreviousLeases {
 }
 
 impl Policy {
+    /// What happens to the idle attempts of a job.
+    pub fn idle(&self, is_app: bool) -> IdlePolicy {
+        self.jobs.idle.for_job(is_app, self.web.app_idle_timeout)
+    }
+
     /// Returns the policy with new timeouts.
     pub(crate) fn with(&self, new: Timeouts, now: Timestamp) -> Policy {
         let previous = self

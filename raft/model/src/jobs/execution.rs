@@ -48,6 +48,9 @@ pub struct Execution {
     /// The job cannot call the API through its node.
     #[serde(default, with = "versioned::Since::<2>")]
     pub no_api: bool,
+    /// The port on which the job serves HTTP to its owner.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub web_port: Option<u16>,
 }
 
 /// The directory and the streams of a program: paths as it sees them, with placeholders.
@@ -118,6 +121,7 @@ impl Execution {
         init_steps: Vec::new(),
         shared_streams: [false; 2],
         no_api: false,
+        web_port: None,
     };
 
     /// All texts that the user supplied.

@@ -53,6 +53,18 @@ impl Default for IdlePolicy {
 }
 
 impl IdlePolicy {
+    /// The policy for one job. If apps have a timeout, they are warned after half of it.
+    #[must_use]
+    pub fn for_job(self, is_app: bool, app_timeout: Millis) -> IdlePolicy {
+        if !is_app || app_timeout.0 == 0 {
+            return self;
+        }
+        IdlePolicy {
+            warning: Millis(app_timeout.0 / 2),
+            timeout: app_timeout,
+        }
+    }
+
     /// The level of an attempt that has been idle for this long, and the time at which it begins.
     pub fn level(&self, idle_for: Millis) -> (IdleLevel, Millis) {
         let levels = [
@@ -78,9 +90,10 @@ impl IdlePolicy {
 }
 
 /// Describes an idle attempt: `its GPUs were idle for 90 min`.
-pub(crate) fn describe(has_gpus: bool, time: Millis) -> String {
+pub(crate) fn describe(is_app: bool, has_gpus: bool, time: Millis) -> String {
     let resource = if has_gpus { "GPUs" } else { "CPUs" };
-    format!("its {resource} were idle for {}", time_text(time))
+    let app = if is_app { "app and its " } else { "" };
+    format!("its {app}{resource} were idle for {}", time_text(time))
 }
 
 /// Formats a time of the policy in the largest unit that divides it.

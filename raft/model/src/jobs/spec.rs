@@ -238,6 +238,11 @@ impl JobSpec {
         !self.execution().no_api && !self.attachments().is_build
     }
 
+    /// True if it has a web port.
+    pub fn is_app(&self) -> bool {
+        self.execution().web_port.is_some()
+    }
+
     /// True if the task with this index runs no program, and only waits for steps.
     pub fn only_waits(&self, index: u32) -> bool {
         index > 0 && self.placement().first_node_only

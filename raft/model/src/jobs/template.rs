@@ -8,6 +8,9 @@ use crate::files::upload::Digest;
 use crate::unit::Timestamp;
 use crate::users::UserName;
 
+/// The owner of the templates that describe the apps of the site. No account has this name.
+pub const SITE: UserName = UserName(String::new());
+
 /// A saved job description. It may be incomplete, and is validated only when it is submitted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Template {

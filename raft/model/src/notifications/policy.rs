@@ -12,6 +12,7 @@ use crate::limits::{
     CA_BYTES_MAX, MAIL_ADDRESS_BYTES_MAX, MAIL_INTERVAL_MAX, MAIL_INTERVAL_MIN, NAME_BYTES_MAX,
     NOTIFICATION_LIST_MAX, WEBHOOK_URL_BYTES_MAX,
 };
+use crate::name::is_domain;
 use crate::name::is_printable_name;
 use crate::projects::AccessList;
 use crate::unit::Millis;
@@ -191,10 +192,4 @@ pub(crate) fn mail_domain(address: &str) -> Option<&str> {
     let is_atom = |atom: &str| !atom.is_empty() && atom.bytes().all(is_valid_byte);
     let is_valid = address.len() <= MAIL_ADDRESS_BYTES_MAX && local.split('.').all(is_atom);
     (is_valid && is_domain(domain)).then_some(domain)
-}
-
-fn is_domain(text: &str) -> bool {
-    let is_valid_byte = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-    let is_label = |label: &str| !label.is_empty() && label.bytes().all(is_valid_byte);
-    text.len() <= MAIL_ADDRESS_BYTES_MAX && text.split('.').all(is_label)
 }

@@ -44,7 +44,7 @@ pub(crate) fn commands(samples: &mut Samples) {
         PutTemplate, RemoveTemplate,
         ChangeCa, ReportCertificate,
         AuthorizeBackup, RecordBackup, Recover, ImportJobs, ChangeUpload, SetSoftwarePolicy,
-        ChangeSchedule, AdvanceSchedule);
+        ChangeSchedule, AdvanceSchedule, SetWebPolicy, SetApp, RebindUser);
     samples.put_all(all, &values(), &form());
 }
 
@@ -55,6 +55,7 @@ pub(crate) fn values() -> Vec<Command> {
         nodes(),
         crate::upload_fixtures::commands(),
         crate::schedule_fixtures::commands(),
+        crate::web_fixtures::commands(),
         accounts(),
         projects_and_identities(),
         requests(),
@@ -120,6 +121,7 @@ fn projects_and_identities() -> Vec<Command> {
         Command::SetAnnouncement(None),
         Command::PurgeHistory(purge_point()),
         Command::SyncUser(SyncUser {
+            subject: None,
             name: alice(),
             provider: "ldap".into(),
             ids: ids(),

@@ -246,6 +246,7 @@ fn execution() -> Execution {
         stderr: Some("err".into()),
     };
     Execution {
+        web_port: None,
         shared_streams: [false; 2],
         paths: paths.clone(),
         append_output: true,

@@ -13,6 +13,7 @@ mod records;
 mod schedule_fixtures;
 mod scheduling_fixtures;
 mod upload_fixtures;
+mod web_fixtures;
 
 use std::path::PathBuf;
 

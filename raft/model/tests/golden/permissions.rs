@@ -61,6 +61,9 @@ const TABLE: &str = "
     ChangeCa admin admin
     ImportJobs admin admin
     SetSoftwarePolicy admin admin
+    SetWebPolicy admin admin
+    SetApp admin admin
+    RebindUser admin admin
     ReportCertificate - -
     InitCluster - -
     CommitPlan - -

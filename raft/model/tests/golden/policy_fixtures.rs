@@ -12,6 +12,7 @@ use model::users::{IdentityProvider, Scope, SshKey, Token, TokenId};
 
 pub(crate) fn token() -> Token {
     Token {
+        signed_on_at: None,
         id: TokenId("tk".into()),
         hash: [6; 32],
         user: "alice".into(),

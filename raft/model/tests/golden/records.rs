@@ -245,6 +245,7 @@ fn usage_history() -> UsageHistory {
 
 fn policy(samples: &mut Samples, name: &str) {
     let policy = Policy {
+        web: Default::default(),
         software: Default::default(),
         timeouts: timeouts(),
         previous_leases: Some(PreviousLeases {
@@ -275,6 +276,7 @@ fn user(samples: &mut Samples, name: &str) {
         home: "/home/alice".into(),
         mail: "alice@lab".into(),
         external: Some(ExternalIdentity {
+            subject: None,
             provider: "ldap".into(),
             synced_at: Timestamp(1_700_000_000_500),
         }),
@@ -554,4 +556,28 @@ fn node_resources(samples: &mut Samples) {
         gpus: 3,
     };
     samples.put("resource_time.gpus", &used, &form());
+    let app = model::jobs::execution::Execution {
+        web_port: Some(8888),
+        ..Default::default()
+    };
+    samples.put("execution.web_port", &app, &form());
+    let subject = Some(crate::web_fixtures::subject());
+    let sync = model::command::SyncUser {
+        subject: subject.clone(),
+        ..Default::default()
+    };
+    samples.put("sync_user.subject", &sync, &form());
+    samples.put(
+        "external_identity.subject",
+        &ExternalIdentity {
+            subject,
+            ..Default::default()
+        },
+        &form(),
+    );
+    let token = model::users::Token {
+        signed_on_at: Some(Timestamp(1_700_000_000_000)),
+        ..Default::default()
+    };
+    samples.put("token.signed_on_at", &token, &form());
 }

@@ -118,6 +118,7 @@ impl Message {
 
     fn session_messages() -> Vec<Message> {
         let ack = HeartbeatAck {
+            app_idle_timeout: Default::default(),
             time: None,
             number: 1,
             leader: None,

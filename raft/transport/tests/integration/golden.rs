@@ -357,6 +357,7 @@ fn session_messages(samples: &mut Samples) {
     let all = variants!(WorkerCommand: Assign, Stop, AckRunning, AckExited, Control, Recall);
     samples.put_all(all, &commands, &framed());
     let ack = HeartbeatAck {
+        app_idle_timeout: Default::default(),
         time: None,
         number: 300,
         leader: Some(LeaderLease {
@@ -374,6 +375,14 @@ fn session_messages(samples: &mut Samples) {
         "HeartbeatAck.time",
         &HeartbeatAck {
             time,
+            ..ack.clone()
+        },
+        &framed(),
+    );
+    samples.put(
+        "HeartbeatAck.app_idle_timeout",
+        &HeartbeatAck {
+            app_idle_timeout: model::Millis(7_200_000),
             ..ack.clone()
         },
         &framed(),

@@ -149,6 +149,7 @@ impl World {
             lease_ms: timeouts.lease.0,
         });
         let ack = HeartbeatAck {
+            app_idle_timeout: Default::default(),
             time: None,
             number,
             leader,

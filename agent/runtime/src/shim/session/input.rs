@@ -29,8 +29,16 @@ impl Input {
 
     /// Copies input until the head closes the stream. Notifies `closed` when data is no longer
     /// accepted. Errors are not reported, because the output shows how the session ends.
-    pub(super) async fn copy(mut self, input: &mut duplex::Receiver<JobInput>, closed: &Notify) {
+    pub(super) async fn copy(
+        mut self,
+        input: &mut duplex::Receiver<JobInput>,
+        closed: &Notify,
+        count: impl Fn(&[u8]),
+    ) {
         while let Some(message) = input.receive().await {
+            if let JobInput::Data(data) = &message {
+                count(&data.0);
+            }
             if !self.handle(message).await {
                 self.target = None;
                 closed.notify_one();

@@ -84,7 +84,7 @@ impl AttemptRunner {
             let step = reconciler.next_step(running, &spec, is_stopping, now);
             let event = reconciler.event(running, *extension.borrow_and_update());
             let idle = (*idle_for.borrow_and_update()).filter(|_| !is_stopping);
-            let policy = || *self.shared.usage.idle_policy.borrow();
+            let policy = || self.shared.usage.idle_policy_of(&spec);
             let event = event.or_else(|| running.idle_event(idle?, &policy()?));
             let progress = running.control;
             if progress != self.control.saved {

@@ -138,8 +138,9 @@ impl Sampler {
         let is_thawed = self.suspended.try_lock().is_ok_and(|frozen| !*frozen);
         let rule = is_thawed.then(|| IdleRule {
             cpu: assignment.spec.resources.cpu,
+            is_app: assignment.spec.is_app(),
             has_gpus: !assignment.gpus.is_empty(),
-            policy: table.idle_policy.borrow().unwrap_or_default(),
+            policy: table.idle_policy_of(&assignment.spec).unwrap_or_default(),
             point_max: Millis::seconds(interval.as_secs().saturating_mul(2)),
         });
         if let Some(idle_for) = table.add(&self.attempt_dir, &reading, rule) {

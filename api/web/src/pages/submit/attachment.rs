@@ -113,17 +113,21 @@ pub(super) async fn create_environment(
     (name, content): (&str, &str),
     job: &mut JobRequest,
 ) -> Result<()> {
-    let request = EnvironmentRequest {
-        name: name.into(),
-        content: content.into(),
-        image: job.image.clone(),
-        project: job.project.clone(),
-        queue: job.queue.clone(),
-        constraints: job.constraints.clone(),
-        memory_bytes: job.memory_bytes,
-        gpus: job.gpus.is_some_and(|count| count > 0),
-    };
-    let call = session.api.post(&["environments"]).body(&request);
+    attach_environment(
+        session,
+        &job.environment_from(name.into(), content.into()),
+        job,
+    )
+    .await
+}
+
+/// Like [`create_environment`], for any request.
+pub(in crate::pages) async fn attach_environment(
+    session: &Session,
+    request: &EnvironmentRequest,
+    job: &mut JobRequest,
+) -> Result<()> {
+    let call = session.api.post(&["environments"]).body(request);
     let upload: Upload = call.json().await?;
     job.environment = Some(upload.id);
     job.image = job.image.take().or(upload.image);

@@ -6,6 +6,7 @@ use alloc::sync::Arc;
 
 use crate::apply::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
 use crate::cluster::policy::{Announcement, JobPolicy, Network, Policy, Volume};
+use crate::cluster::web::WebPolicy;
 use crate::command::{ObjectKind, Rejection, Reply, SyncUser};
 use crate::files::mount;
 use crate::ip_network::IpNetwork;
@@ -100,6 +101,18 @@ impl ApplyContext<'_> {
         Ok(Reply::Done)
     }
 
+    pub(in crate::apply) fn set_web_policy(
+        &mut self,
+        policy: WebPolicy,
+    ) -> Result<Reply, Rejection> {
+        if let Some((field, message)) = policy.error() {
+            return Err(invalid(field, message));
+        }
+        Arc::make_mut(&mut self.state.policy).web = policy;
+        self.mark_dirty(RecordKey::Policy);
+        Ok(Reply::Done)
+    }
+
     /// Does not take over local accounts or those of another identity provider.
     pub(in crate::apply) fn sync_user(&mut self, sync: SyncUser) -> Result<Reply, Rejection> {
         if !self.state.identity_providers.contains_key(&sync.provider) {
@@ -128,6 +141,17 @@ impl ApplyContext<'_> {
                 }
             },
         };
+        if let Some(subject) = &sync.subject
+            && previous.subject() != Some(subject)
+            && (previous.subject().is_some()
+                || self
+                    .state
+                    .users()
+                    .any(|user| user.subject() == Some(subject)))
+        {
+            let what = format!("account {} is bound to another identity", sync.name);
+            return Err(Rejection::Conflict { what });
+        }
         let user = User {
             ids: Some(sync.ids),
             home: sync.home,
@@ -135,6 +159,7 @@ impl ApplyContext<'_> {
             external: Some(ExternalIdentity {
                 provider: sync.provider,
                 synced_at: now,
+                subject: sync.subject.or_else(|| previous.subject().cloned()),
             }),
             ..previous
         };

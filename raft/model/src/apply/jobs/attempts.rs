@@ -68,7 +68,7 @@ impl State {
             }
             AttemptEvent::Exited(_) => true,
             AttemptEvent::Control(event) => {
-                attempt.is_new_event(event, &job.spec, &self.policy.jobs.idle)
+                attempt.is_new_event(event, &job.spec, &self.policy.idle(job.spec.is_app()))
             }
         }
     }

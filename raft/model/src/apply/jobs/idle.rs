@@ -20,9 +20,9 @@ impl ApplyContext<'_> {
         let Some(attempt) = task.attempt() else {
             return;
         };
-        let (level, time) = self.state.policy.jobs.idle.level(idle_for);
+        let (level, time) = self.state.policy.idle(job.spec.is_app()).level(idle_for);
         let (previous, node) = (attempt.idle(), attempt.node);
-        let description = idle::describe(!attempt.gpus.is_empty(), time);
+        let description = idle::describe(job.spec.is_app(), !attempt.gpus.is_empty(), time);
         let since = Timestamp(self.now().0.saturating_sub(time.0));
         let since = (level != IdleLevel::Active).then(|| previous.since.unwrap_or(since));
         if previous.level == IdleLevel::Active {
@@ -65,7 +65,7 @@ impl ApplyContext<'_> {
         let job = self.state.job(id);
         let job = job.filter(|job| job.cancel.is_none() && has_timed_out(job));
         if let Some(job) = job.cloned() {
-            let time = idle::time_text(self.state.policy.jobs.idle.timeout);
+            let time = idle::time_text(self.state.policy.idle(job.spec.is_app()).timeout);
             let cancel = self.idle_cancel(&format!("its remaining tasks were idle for {time}"));
             self.cancel_job(&job, &cancel);
         }

@@ -1,20 +1,39 @@
-//! Creates, updates and removes templates.
+//! Creates, updates and removes templates, and the apps of the site.
 
 use alloc::format;
+use alloc::vec::Vec;
 
 use crate::apply::{ApplyContext, check_name, invalid, limit_exceeded, not_found};
-use crate::command::{ObjectKind, Rejection, RemoveTemplate, Reply};
-use crate::jobs::template::Template;
+use crate::command::{ObjectKind, Rejection, RemoveTemplate, Reply, SetApp};
+use crate::jobs::template::{SITE, Template};
 use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATES_MAX, TEMPLATES_PER_USER_MAX};
 use crate::table::RecordKey;
 
 impl ApplyContext<'_> {
+    pub(in crate::apply) fn set_app(&mut self, app: SetApp) -> Result<Reply, Rejection> {
+        let SetApp { name, definition } = app;
+        let Some(request) = definition else {
+            return self.remove_template(RemoveTemplate { user: SITE, name });
+        };
+        self.store_template(Template {
+            user: SITE,
+            name,
+            request,
+            changed_at: self.now(),
+            uploads: Vec::new(),
+        })
+    }
+
     pub(in crate::apply) fn put_template(
         &mut self,
-        mut template: Template,
+        template: Template,
     ) -> Result<Reply, Rejection> {
+        self.user(&template.user)?;
+        self.store_template(template)
+    }
+
+    fn store_template(&mut self, mut template: Template) -> Result<Reply, Rejection> {
         let (user, name) = (template.user.clone(), template.name.clone());
-        self.user(&user)?;
         check_name(&name)?;
         if template.request.len() > TEMPLATE_BYTES_MAX {
             let message = format!("at most {TEMPLATE_BYTES_MAX} bytes");
@@ -22,7 +41,11 @@ impl ApplyContext<'_> {
         }
         if self.state.template(&user, &name).is_none() {
             if self.state.templates_of(&user).count() >= TEMPLATES_PER_USER_MAX {
-                let name = format!("templates of {user}");
+                let name = if user == SITE {
+                    "apps".into()
+                } else {
+                    format!("templates of {user}")
+                };
                 return Err(limit_exceeded(&name, TEMPLATES_PER_USER_MAX));
             }
             if self.state.templates.size() >= TEMPLATES_MAX {

@@ -241,6 +241,33 @@ impl JobSpec {
             let hint = "leave it out: the job listens on the ports of the node";
             errors.push(field_error("ports", message, hint));
         }
+        if self.execution().web_port == Some(0) {
+            errors.push(field_error(
+                "web_port",
+                "must be 1 to 65535".into(),
+                "name the port on which the job listens",
+            ));
+        }
+        if self.is_app() && self.network == Some(Network::Host) {
+            let message = "`host` would let every user of the node into the app".into();
+            errors.push(field_error(
+                "network",
+                message,
+                "use the network `none` or `bridge`",
+            ));
+        }
+        if self
+            .execution()
+            .web_port
+            .is_some_and(|port| self.ports.contains(&port))
+        {
+            let message = "publishing the web port would let everybody into the app".into();
+            errors.push(field_error(
+                "ports",
+                message,
+                "leave it out: the heads connect you",
+            ));
+        }
         // Services trust user id 0 on abstract sockets, and NFS servers trust ports below 1024.
         if self.run_as_root && self.network == Some(Network::Host) {
             let message = String::from("`host` is not allowed for jobs that run as root");

@@ -1,0 +1,6 @@
+//! Apps: jobs that serve HTTP to the browser of their owner (ADR 50).
+
+pub(crate) mod access;
+pub(crate) mod catalog;
+pub(crate) mod definitions;
+pub(crate) mod gateway;

@@ -1,0 +1,22 @@
+//! The policy for browsers.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The policy for browsers: the address of the cluster, apps, and the ways to log in.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct WebPolicy {
+    /// Where browsers reach the heads: `https://HOST[:PORT]`. Needed for apps and single sign-on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// Domain whose subdomains all lead to the heads. Each app gets one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app_domain: Option<String>,
+    /// Seconds after which an idle app is cancelled. 0: apps are treated like other jobs.
+    #[serde(default)]
+    pub app_idle_timeout_seconds: u64,
+    /// True if only administrators with a local account may use a password.
+    #[serde(default)]
+    pub deny_passwords: bool,
+}
