@@ -104,6 +104,14 @@ impl Redirect {
         }
     }
 
+    /// Redirects to another origin. The URL must come from the API, never from the request.
+    pub(crate) fn external(location: String) -> Redirect {
+        Redirect {
+            location,
+            notice: None,
+        }
+    }
+
     pub(crate) fn notice(self, text: impl Into<String>) -> Redirect {
         let notice = Some(text.into());
         Redirect { notice, ..self }

@@ -2,6 +2,7 @@
 
 mod account;
 mod announcement;
+mod apps;
 mod audit;
 mod download;
 mod fair_share;
@@ -20,6 +21,7 @@ mod projects;
 mod queues;
 mod schedules;
 mod secrets;
+mod sign_on;
 mod submit;
 mod tokens;
 mod usage;
@@ -34,6 +36,8 @@ pub(crate) fn private_routes() -> Router {
         .merge(job::routes())
         .merge(submit::routes())
         .merge(schedules::routes())
+        .merge(apps::routes())
+        .merge(sign_on::private_routes())
         .merge(nodes::routes())
         .merge(queues::routes())
         .merge(projects::routes())
@@ -56,6 +60,7 @@ pub(crate) fn private_routes() -> Router {
 /// Routes that need no session.
 pub(crate) fn public_routes() -> Router {
     login::routes()
+        .merge(sign_on::public_routes())
         .merge(handbook::routes())
         .merge(download::public_routes())
 }

@@ -48,6 +48,12 @@ pub(crate) async fn protect(request: Request, next: Next) -> Response {
     response
 }
 
+/// False if a page of another origin has embedded or fetched the address.
+pub(crate) fn is_visit(headers: &HeaderMap) -> bool {
+    text(headers, "sec-fetch-site").is_none_or(|site| site == "same-origin")
+        || text(headers, "sec-fetch-dest") == Some("document")
+}
+
 /// Another port of the same host is another origin: a job may listen there.
 fn is_same_origin(request: &Request) -> bool {
     let headers = request.headers();

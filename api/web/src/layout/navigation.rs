@@ -18,6 +18,7 @@ const GROUPS: [(&str, &[Link]); 5] = [
             ("Overview", "/", Some(User)),
             ("Jobs", "/jobs", Some(User)),
             ("Submit", "/submit", Some(User)),
+            ("Apps", "/apps", Some(User)),
             ("Schedules", "/schedules", Some(User)),
         ],
     ),

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use api_types::cluster::ClusterInfo;
+use api_types::users::sign_on::LoginMethods;
 use axum::body::Body;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::IntoResponse;
@@ -40,13 +41,15 @@ fn goctl_path() -> Option<PathBuf> {
 
 async fn show(Extension(api): Extension<Api>, session: Option<Extension<Session>>) -> Result<Page> {
     let cluster: ClusterInfo = api.get(&["cluster"]).json().await?;
+    let methods: LoginMethods = api.get(&["login-methods"]).json().await?;
     let head = cluster.heads.first().map_or("URL", |head| &head.url);
-    let mut login = vec!["login", head, "--ca-sha256", &cluster.ca_sha256];
-    login.extend(
-        session
-            .iter()
-            .flat_map(|session| ["--user", session.name()]),
-    );
+    let mut login = match &methods.url {
+        Some(url) => vec!["login", url],
+        None => vec!["login", head, "--ca-sha256", &cluster.ca_sha256],
+    };
+    if let Some(session) = session.as_ref().filter(|_| methods.providers.is_empty()) {
+        login.extend(["--user", session.name()]);
+    }
     let goctl = html! {
         @if goctl_path().is_some() {
             p { a .button.primary href="/download/goctl" {

@@ -1,6 +1,7 @@
 //! The page of a job or task. Its tabs are submodules, which put their content into [`frame`].
 
 mod actions;
+pub(super) mod app;
 mod attempt_choice;
 mod buttons;
 mod changes;
@@ -48,6 +49,7 @@ pub(super) fn routes() -> Router {
         .route("/jobs/{id}/spec", get(spec::show))
         .route("/jobs/{id}/spec.yaml", get(spec::download))
         .merge(actions::routes())
+        .merge(app::routes())
         .merge(log::routes())
         .merge(files::routes())
         .merge(terminal::routes())

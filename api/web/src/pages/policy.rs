@@ -10,7 +10,7 @@ use notation::declaration::json::set;
 use notation::declaration::{Declaration, Table};
 use notation::settings::{
     JobPolicyTable, NotificationTable, RetentionTable, SchedulerTable, SoftwareTable, TimeoutTable,
-    VolumeTable,
+    VolumeTable, WebTable,
 };
 use serde_json::{Value, json};
 
@@ -23,8 +23,8 @@ use crate::settings::{self, Fields};
 use crate::ui::pager::{PageNumber, paginate};
 use crate::ui::{self, resources};
 
-/// The part of the policy that has a route of its own.
-const SOFTWARE: &str = "software";
+/// The parts of the policy that have routes of their own.
+const SEPARATE_PARTS: [&str; 2] = ["software", "web"];
 
 /// A tab of the page, with one form.
 struct Tab {
@@ -48,16 +48,16 @@ const fn tab<T: Table>(name: &'static str, part: &'static str) -> Tab {
 impl Tab {
     /// Reads its part of the policy, and the field with the version.
     async fn load(&self, session: &Session) -> Result<(Value, Markup)> {
-        if self.part == SOFTWARE {
-            return settings::load(session, &["policy", SOFTWARE]).await;
+        if SEPARATE_PARTS.contains(&self.part) {
+            return settings::load(session, &["policy", self.part]).await;
         }
         let (policy, version) = settings::load::<Value>(session, &["policy"]).await?;
         Ok((policy[self.part].clone(), version))
     }
 
     async fn save(&self, session: &Session, fields: &Fields, part: &Value) -> Result<()> {
-        if self.part == SOFTWARE {
-            return settings::save(session, &["policy", SOFTWARE], fields, part).await;
+        if SEPARATE_PARTS.contains(&self.part) {
+            return settings::save(session, &["policy", self.part], fields, part).await;
         }
         settings::save(session, &["policy"], fields, &json!({ self.part: part })).await
     }
@@ -69,7 +69,7 @@ impl Tab {
     }
 }
 
-static TABS: [Tab; 9] = [
+static TABS: [Tab; 10] = [
     tab::<JobPolicyTable>("Quotas", "jobs"),
     tab::<JobPolicyTable>("Jobs", "jobs"),
     tab::<JobPolicyTable>("Permissions", "jobs"),
@@ -77,7 +77,8 @@ static TABS: [Tab; 9] = [
         command: &["admin", "policy", "images"],
         ..tab::<JobPolicyTable>("Images", "jobs")
     },
-    tab::<SoftwareTable>("Software", SOFTWARE),
+    tab::<SoftwareTable>("Software", "software"),
+    tab::<WebTable>("Web", "web"),
     tab::<SchedulerTable>("Scheduler", "scheduler"),
     Tab {
         command: &["admin", "notifications", "show"],

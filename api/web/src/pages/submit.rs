@@ -1,6 +1,6 @@
 //! Submits a job: from a form, a script, a job file, a template or an earlier job.
 
-mod attachment;
+pub(super) mod attachment;
 mod choices;
 mod draft;
 mod editor;
@@ -321,7 +321,7 @@ fn fallback_notice(draft: &Draft, wanted: Mode) -> Markup {
     }
 }
 
-fn new_key() -> Result<String> {
+pub(super) fn new_key() -> Result<String> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(Error::internal)?;
     Ok(format!("web-{:032x}", u128::from_le_bytes(bytes)))

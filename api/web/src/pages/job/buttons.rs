@@ -20,8 +20,13 @@ pub(super) async fn buttons(session: &Session, job: &Job) -> Markup {
     let is_suspended = has(JobState::Suspended)
         || job.state == JobState::Suspended
         || (is_whole && !is_held && job.reason_code == Some(ReasonCode::Held));
+    let has_app = job.owner == session.name()
+        && job.full_request().is_some_and(|spec| {
+            spec.web_port.is_some() && (job.array.is_none() || spec.program_task().is_some())
+        });
     html! {
         @if can_change {
+            @if has_app { a #open-app .button.primary href=(address(job, "app")) { "Open" } }
             @if is_whole && is_held { (button(job, "release", "Release")) }
             @else if is_whole && has(JobState::Pending) { (button(job, "hold", "Hold")) }
             @if is_suspended { (button(job, "resume", "Resume")) }

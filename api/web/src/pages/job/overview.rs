@@ -1,7 +1,7 @@
 //! The tab *Overview*: where a job is, what it has requested and used, and what it has produced.
 
 mod attachments;
-mod explanation;
+pub(super) mod explanation;
 mod output;
 
 use api_types::cluster::ClusterInfo;

@@ -110,7 +110,7 @@ fn is_waiting(job: &Job) -> bool {
 }
 
 /// Why the job waits, and when it is expected to start.
-pub(super) async fn why(session: &Session, job: &Job) -> Markup {
+pub(in crate::pages::job) async fn why(session: &Session, job: &Job) -> Markup {
     if !is_waiting(job) {
         return html! {};
     }
