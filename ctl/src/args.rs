@@ -4,6 +4,7 @@
 
 pub mod account;
 pub mod admin;
+pub mod app;
 pub mod files;
 pub mod interactive;
 pub mod job;
@@ -43,7 +44,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ),
     (
         "Inside a job",
-        &["shell", "exec", "attach", "port-forward", "cp"],
+        &["app", "shell", "exec", "attach", "port-forward", "cp"],
     ),
     (
         "Projects and limits",
@@ -254,6 +255,8 @@ pub enum Command {
     Exec(interactive::Exec),
     /// Connect to the terminal or the output of a running job
     Attach(interactive::Attach),
+    /// Start JupyterLab or another app, and open it in your browser
+    App(app::App),
     /// Forward local TCP ports to a running job
     PortForward(interactive::PortForward),
     /// Copy files and directories to or from a running job or a volume
@@ -403,7 +406,8 @@ pub fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     })
     | Command::Template(job::Template {
         action: Some(job::TemplateAction::Set { job, .. }),
-    }) = &mut cli.command
+    })
+    | Command::Admin(admin::Admin::App(app::AppAdmin::Set { job, .. })) = &mut cli.command
     {
         job.set_raw_flags(args);
     }

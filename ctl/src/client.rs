@@ -477,3 +477,13 @@ pub fn new_idempotency_key() -> Result<String, CliError> {
     getrandom::fill(&mut bytes).map_err(|error| CliError::failed(error.to_string()))?;
     Ok(hex::encode(bytes))
 }
+
+/// Returns 256 random bits as hexadecimal digits.
+///
+/// # Errors
+/// Returns an error if the system has no random numbers.
+pub fn new_secret() -> Result<String, CliError> {
+    let mut bytes = [0; 32];
+    getrandom::fill(&mut bytes).map_err(std::io::Error::from)?;
+    Ok(hex::encode(bytes))
+}

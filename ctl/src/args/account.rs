@@ -35,6 +35,10 @@ pub struct Login {
     /// Name of the context [default: name of the cluster]
     #[arg(long, value_name = "NAME")]
     pub context_name: Option<String>,
+    /// Confirm a code in a browser on any computer [default with single sign-on, unless --user or
+    /// --password-stdin is given]
+    #[arg(long, conflicts_with_all = ["user", "password_stdin"])]
+    pub browser: bool,
 }
 
 /// `goctl passwd`.

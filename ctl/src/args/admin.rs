@@ -8,7 +8,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use notation::declaration::Changes;
 use notation::settings::{
     JobPolicyTable, NotificationTable, ProjectTable, QueueTable, QuotaTable, RetentionTable,
-    SchedulerTable, SoftwareTable, TimeoutTable, UserTable, VolumeTable,
+    SchedulerTable, SoftwareTable, TimeoutTable, UserTable, VolumeTable, WebTable,
 };
 
 use crate::parse;
@@ -73,6 +73,9 @@ pub enum Admin {
     /// Manage the policy for notifications: mail server, allowed addresses, webhooks
     #[command(subcommand)]
     Notifications(Notifications),
+    /// Manage the apps that users can start
+    #[command(subcommand)]
+    App(super::app::AppAdmin),
     /// Show a message to all users, in the web UI and in `goctl whoami`
     Announce(Announce),
     /// Print the audit log, newest first
@@ -269,6 +272,13 @@ pub enum User {
     Tokens {
         /// User name
         name: String,
+    },
+    /// Give an account to an identity provider, for the next person who signs on with its name
+    Rebind {
+        /// User name
+        name: String,
+        /// Name of the identity provider
+        provider: String,
     },
     /// Revoke all tokens of a user
     Logout {
@@ -484,6 +494,9 @@ pub struct PolicySet {
     /// The policy for uploads, environments and the default image.
     #[command(flatten)]
     pub software: Changes<SoftwareTable>,
+    /// The policy for browsers.
+    #[command(flatten)]
+    pub web: Changes<WebTable>,
 }
 
 /// `goctl admin audit`.

@@ -34,6 +34,7 @@ pub async fn run(session: &Session, args: Admin) -> Result<u8, CliError> {
         Admin::Quota(args) => super::projects::quota_admin::run(session, args).await,
         Admin::Policy(args) => super::cluster::policy::run(session, args.action).await,
         Admin::Notifications(args) => super::notifications::run(session, args).await,
+        Admin::App(args) => Box::pin(super::apps::admin::run(session, args)).await,
         Admin::Announce(args) => super::cluster::announce::announce(session, args).await,
         Admin::Audit(args) => super::history::audit::audit(session, args).await,
         Admin::IdentityProvider(args) => super::users::identity_provider::run(session, args).await,

@@ -69,6 +69,7 @@ env-retention      180d
 build-network      none
 package-indexes    https://pypi.org/simple
 conda-channels     conda-forge, bioconda
+deny-passwords     no
 ";
     assert_eq!(cluster.ok("admin policy show"), expected);
     assert_eq!(cluster.ok("admin policy"), expected);

@@ -5,7 +5,7 @@ use std::path::Path;
 use api_types::cluster::policy::{JobPolicy, Policy};
 use notation::declaration::{Changes, Table};
 use notation::settings::{
-    JobPolicyTable, RetentionTable, SchedulerTable, SoftwareTable, TimeoutTable,
+    JobPolicyTable, RetentionTable, SchedulerTable, SoftwareTable, TimeoutTable, WebTable,
 };
 use reqwest::Method;
 use serde::Serialize;
@@ -22,6 +22,7 @@ use crate::session::Session;
 use crate::text;
 
 const SOFTWARE: &str = "/policy/software";
+const WEB: &str = "/policy/web";
 
 /// `goctl admin policy …`.
 ///
@@ -60,12 +61,14 @@ async fn set(session: &Session, args: &PolicySet) -> Result<(), CliError> {
         history,
         scheduler,
         software,
+        web,
     } = args;
     if jobs.is_empty()
         && timeouts.is_empty()
         && history.is_empty()
         && scheduler.is_empty()
         && software.is_empty()
+        && web.is_empty()
     {
         return Err(CliError::usage("no option given")
             .field("--user-cpu")
@@ -87,13 +90,8 @@ async fn set(session: &Session, args: &PolicySet) -> Result<(), CliError> {
         ..Policy::default()
     };
     let policy = put(client, &changes).await?;
-    if !software.is_empty() {
-        let current = client.request_json(&Request::get(SOFTWARE)).await?;
-        let changed = software.applied(current, &session.environment)?;
-        client
-            .execute(&Request::new(Method::PUT, SOFTWARE).body(&changed)?)
-            .await?;
-    }
+    set_part(session, SOFTWARE, software).await?;
+    set_part(session, WEB, web).await?;
     print(session, &policy).await?;
     if kind.is_some_and(|kind| kind.starts_with("exec:")) {
         session
@@ -101,6 +99,23 @@ async fn set(session: &Session, args: &PolicySet) -> Result<(), CliError> {
             .status("the leader starts the program now; goctl nodes shows an alarm if that fails");
     }
     Ok(())
+}
+
+/// Changes a part of the policy that has a route of its own.
+async fn set_part<T: Table<Object: Serialize>>(
+    session: &Session,
+    path: &str,
+    changes: &Changes<T>,
+) -> Result<(), CliError> {
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let client = session.client()?;
+    let current = client.request_json(&Request::get(path)).await?;
+    let changed = changes.applied(current, &session.environment)?;
+    client
+        .execute(&Request::new(Method::PUT, path).body(&changed)?)
+        .await
 }
 
 async fn get(client: &Client) -> Result<Policy, CliError> {
@@ -179,14 +194,15 @@ fn print_images(session: &Session, jobs: &JobPolicy) -> Result<(), CliError> {
 
 async fn print(session: &Session, policy: &Policy) -> Result<(), CliError> {
     // A document must remain a valid body of `PUT /policy`. Older heads lack the route.
-    let mut software = None;
-    if !session.output.is_document() {
-        software = session
-            .client()?
-            .request_json::<Value>(&Request::get(SOFTWARE))
-            .await
-            .ok();
-    }
+    let read = async |path| -> Option<Value> {
+        let client = session
+            .client()
+            .ok()
+            .filter(|_| !session.output.is_document())?;
+        client.request_json(&Request::get(path)).await.ok()
+    };
+    let software = read(SOFTWARE).await;
+    let web = read(WEB).await;
     session.output.print_one(policy, |_| {
         let mut lines = Vec::new();
         if let Some(jobs) = &policy.jobs {
@@ -202,6 +218,7 @@ async fn print(session: &Session, policy: &Policy) -> Result<(), CliError> {
         }
         lines.extend(SchedulerTable::lines(&json!(policy.scheduler)));
         lines.extend(software.iter().flat_map(SoftwareTable::lines));
+        lines.extend(web.iter().flat_map(WebTable::lines));
         fields::format_fields(&lines)
     })
 }

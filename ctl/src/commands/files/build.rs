@@ -46,7 +46,7 @@ pub async fn follow(session: &Session, request: &JobRequest) -> Result<(), CliEr
 }
 
 /// `None` if the job has not started, or its node is unreachable.
-async fn error_output(client: &Client, job: JobRef) -> Option<String> {
+pub(crate) async fn error_output(client: &Client, job: JobRef) -> Option<String> {
     let query = LogQuery {
         stream: Some("stderr".into()),
         offset: Some(-MESSAGE_BYTES_MAX),

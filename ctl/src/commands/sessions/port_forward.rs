@@ -82,7 +82,7 @@ async fn listen(addresses: &[IpAddr], ports: Ports) -> Result<Vec<TcpListener>, 
     Ok(listeners)
 }
 
-async fn accept(listener: &TcpListener) -> TcpStream {
+pub(crate) async fn accept(listener: &TcpListener) -> TcpStream {
     loop {
         match listener.accept().await {
             Ok((connection, _)) => return connection,

@@ -2,6 +2,7 @@
 
 use api_types::query::PageQuery;
 use api_types::users::key::SshKeyList;
+use api_types::users::sign_on::ProviderChoice;
 use api_types::users::token::TokenList;
 use api_types::users::{PasswordRequest, User as Account, UserList, UserRequest};
 use notation::declaration::Table;
@@ -54,6 +55,15 @@ pub async fn run(session: &Session, args: User) -> Result<(), CliError> {
         }
         User::Keys { name } => list_keys(session, &name).await,
         User::Revoke { name } => revoke(session, &name).await,
+        User::Rebind { name, provider } => {
+            let path = format!("/users/{}/rebind", percent_encode(&name));
+            let message = format::sanitize(&format!("{name} now logs in through {provider}"));
+            client
+                .execute(&Request::new(Method::POST, path).body(&ProviderChoice { provider })?)
+                .await?;
+            session.output.status(&message);
+            Ok(())
+        }
         User::Logout { name } => {
             let path = format!("/users/{}/tokens", percent_encode(&name));
             client.execute(&Request::new(Method::DELETE, path)).await?;

@@ -98,11 +98,19 @@ fn secret(path: &Path) -> Result<String, CliError> {
 }
 
 fn page(response: &IdentityProviderTestResponse) -> String {
-    if !response.found {
+    if !response.found && response.redirect_url.is_none() {
         return "user not found\n".into();
     }
     let groups: Vec<String> = response.groups.iter().map(u32::to_string).collect();
     fields::format_fields(&[
+        (
+            "provider",
+            response.redirect_url.as_ref().map(|_| "responds".into()),
+        ),
+        (
+            "redirect URL",
+            response.redirect_url.as_deref().map(format::sanitize),
+        ),
         ("uid", response.uid.map(|uid| uid.to_string())),
         ("gid", response.gid.map(|gid| gid.to_string())),
         ("groups", (!groups.is_empty()).then(|| groups.join(","))),

@@ -3,6 +3,8 @@
 //! The password is sent only to a server with a certificate that the system trusts, or with one of
 //! the CA whose fingerprint the user has confirmed.
 
+mod browser;
+
 use std::io::BufRead;
 
 use api_types::cluster::ClusterInfo;
@@ -34,23 +36,31 @@ pub async fn login(session: &Session, args: &Login) -> Result<(), CliError> {
     let trust = ServerTrust::of(ca.as_deref(), system_roots);
     let client = session.client_for(vec![args.url.clone()], trust, None)?;
     let info: ClusterInfo = client.request_json(&Request::get("/cluster")).await?;
-    let user = match (&args.user, default_user(session, &args.url)?) {
-        (Some(user), _) => user.clone(),
-        (None, Some(user)) if args.password_stdin => user,
-        (None, None) if args.password_stdin => return Err(no_user_name()),
-        (None, default) => prompt_user(session, default)?,
-    };
     let name = args
         .context_name
         .clone()
         .unwrap_or_else(|| info.name.clone());
     let saved = session.files()?.read_credentials()?.remove(&name);
-    let login_request = LoginRequest {
-        user,
-        device: saved.and_then(|saved| saved.device),
-        ..LoginRequest::default()
+    let device = saved.and_then(|saved| saved.device);
+    let response = if let Some(url) = browser::page(&client, args).await? {
+        LoginResponse {
+            device: device.unwrap_or_default(),
+            ..browser::log_in(session, &client, &url).await?
+        }
+    } else {
+        let user = match (&args.user, default_user(session, &args.url)?) {
+            (Some(user), _) => user.clone(),
+            (None, Some(user)) if args.password_stdin => user,
+            (None, None) if args.password_stdin => return Err(no_user_name()),
+            (None, default) => prompt_user(session, default)?,
+        };
+        let request = LoginRequest {
+            user,
+            device,
+            ..LoginRequest::default()
+        };
+        exchange(session, &client, request, args.password_stdin).await?
     };
-    let response = exchange(session, &client, login_request, args.password_stdin).await?;
     let context = Context {
         heads: heads(&args.url, &info),
         ca_sha256: ca.as_deref().map(tls::fingerprint).transpose()?,

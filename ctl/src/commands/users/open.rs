@@ -29,11 +29,15 @@ pub async fn open(session: &Session, args: &Open) -> Result<(), CliError> {
         url.push_str(&format!("&next=/jobs/{job}"));
     }
     session.output.stdout(&format!("{url}\n"))?;
-    let browser = browser(&session.environment).filter(|_| !args.no_browser);
-    if browser.is_none_or(|browser| launch(session, browser, &url).is_err()) {
+    if args.no_browser || !open_in_browser(session, &url) {
         (session.output).status("open this link in a browser; it works once, within two minutes");
     }
     Ok(())
+}
+
+/// Opens a page. Returns false if there is no browser.
+pub(crate) fn open_in_browser(session: &Session, url: &str) -> bool {
+    browser(&session.environment).is_some_and(|browser| launch(session, browser, url).is_ok())
 }
 
 /// The program that opens a page; `None` without a display, as in an SSH session.
@@ -50,7 +54,7 @@ fn browser(environment: &Environment) -> Option<&str> {
 /// Other users can read the arguments of a process, so the link is passed in a private file.
 fn launch(session: &Session, browser: &str, url: &str) -> Result<(), CliError> {
     let path = session.files()?.config.with_file_name("open.html");
-    let url = url.replace('&', "&amp;");
+    let url = url.replace('&', "&amp;").replace('"', "&quot;");
     let page = format!("<meta http-equiv=\"refresh\" content=\"0; url={url}\">\n");
     config::write_text(&path, &page)?;
     let mut command = Command::new(browser);
