@@ -3,6 +3,7 @@
 use identity::ProviderConfig;
 
 const PAGE: &str = include_str!("../../../../docs/src/admin/identity-providers.md");
+const SIGN_ON: &str = include_str!("../../../../docs/src/admin/sign-on.md");
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -12,7 +13,9 @@ struct File {
 
 #[test]
 fn toml_examples_are_valid() {
-    let blocks = PAGE.split("```toml\n").skip(1);
+    let blocks = [PAGE, SIGN_ON]
+        .into_iter()
+        .flat_map(|page| page.split("```toml\n").skip(1));
     let blocks: Vec<&str> = blocks
         .map(|rest| rest.split("```").next().unwrap())
         .collect();
