@@ -91,6 +91,7 @@ part_site() {
         packaging/conda.sh "$package"
     done
     packaging/unpack-hpc.sh
+    packaging/setup.sh acme
     # Builds it where there is a network.
     packaging/images.sh tar godocker/hpc:1
     tests/site/run.sh

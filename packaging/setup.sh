@@ -11,6 +11,7 @@
 #   packaging/setup.sh package    all dependencies of `make package`
 #   packaging/setup.sh bench      all dependencies of `make bench`
 #   packaging/setup.sh fuzz       build dependencies and those of `make fuzz-api`
+#   packaging/setup.sh acme       build dependencies, certbot and the servers that it is tested with
 #   packaging/setup.sh vm         build dependencies and those of `make test-vm`
 set -euo pipefail
 shopt -s inherit_errexit
@@ -36,6 +37,7 @@ has_static_busybox() { has_command busybox && ! ldd "$(command -v busybox)" >/de
 has_keyring() { [ -e /usr/share/keyrings/debian-archive-keyring.gpg ]; }
 has_venv() { /usr/bin/python3 -c 'import ensurepip, venv' 2>/dev/null; }
 has_aiosmtpd() { /usr/bin/python3 -c 'import aiosmtpd' 2>/dev/null; }
+has_certbot_rfc2136() { /usr/bin/python3 -c 'import certbot_dns_rfc2136' 2>/dev/null; }
 # If AppArmor is enabled in the kernel, Docker loads a profile before it starts a container.
 has_apparmor() {
     [ "$(cat /sys/module/apparmor/parameters/enabled 2>/dev/null)" != Y ] ||
@@ -95,11 +97,19 @@ has_aiosmtpd               | python3-aiosmtpd
 has_venv                   | python3-venv
 has_command haproxy        | haproxy
 has_command docker-registry | docker-registry
+has_command openssl        | openssl
 has_command patchelf       | patchelf
 has_command mpirun.openmpi | openmpi-bin
 test -d /usr/share/lmod    | lmod
 has_command curl           | curl
 has_command jq             | jq
+'
+
+ACME='
+has_command pebble         | pebble
+has_command knotd          | knot
+has_command certbot        | certbot
+has_certbot_rfc2136        | python3-certbot-dns-rfc2136
 '
 
 LINT='
@@ -200,7 +210,7 @@ apt_install() {
 disable_servers() {
     local package
     for package in "${@%-server}"; do
-        if [[ $package =~ ^(etcd|haproxy|nginx|slapd|docker-registry)$ ]] &&
+        if [[ $package =~ ^(etcd|haproxy|nginx|knot|slapd|docker-registry)$ ]] &&
             has_command systemctl; then
             as_root systemctl --quiet disable "$package" || log "cannot disable $package.service"
         fi
@@ -277,7 +287,7 @@ install_promtool() {
     rm -rf "$dir"
 }
 
-# Installs Playwright, axe-core and ESLint in the clone, unless they are there for this lock file.
+# Installs the npm packages of the tests in the clone, unless they are there for this lock file.
 install_browser_tests() {
     [ ! tests/web/node_modules/.package-lock.json -nt tests/web/package-lock.json ] || return 0
     log "installing the packages of the browser tests"
@@ -302,8 +312,9 @@ main() {
         package) install_missing "$BUILD$PACKAGE" ;;
         bench) install_missing "$BUILD$ENGINE$BENCH" ;;
         fuzz) install_missing "$BUILD$FUZZ" ;;
+        acme) install_missing "$BUILD$ACME" ;;
         vm) install_missing "$BUILD$VM" ;;
-        *) fail "usage: packaging/setup.sh [demo|build|lint|package|bench|fuzz|vm]" ;;
+        *) fail "usage: packaging/setup.sh [demo|build|lint|package|bench|fuzz|acme|vm]" ;;
     esac
     check_rust
     if [[ ${1:-all} == all || $1 == lint ]]; then

@@ -54,6 +54,7 @@ class Site:
         self.ports = dict(PORTS)
         # For each node, the command that starts its goagent.
         self.launchers = {}
+        self.more_config = ""
 
     @classmethod
     @contextlib.contextmanager
@@ -99,6 +100,7 @@ class Site:
         port = self.ports.get(name, 8400)
         config.write_text(
             CONFIG.format(name=name, root=self.root, port=port, runtime=runtime, docker=docker)
+            + self.more_config
         )
         argv = [*self.launchers.get(name, []), self.programs / "goagent", "--config", config, *args]
         return Process(argv, name=name, stop_signal=signal.SIGTERM, env=self.env | env)

@@ -1,21 +1,8 @@
 // A page whose head is killed.
 
-import { once } from "node:events";
-import { connect, createServer } from "node:net";
+import { balance } from "./support/balancer.js";
 import { Cluster } from "./support/cluster.js";
 import { checkPage, expect, logIn, test } from "./support/test.js";
-
-/** A TCP load balancer that uses the first of `heads` until it is removed from the list. */
-async function balance(heads) {
-  const server = createServer((client) => {
-    const head = connect(new URL(heads[0].api).port, "127.0.0.1");
-    for (const [from, to] of [[client, head], [head, client]]) {
-      from.on("error", () => {}).on("close", () => to.destroy()).pipe(to);
-    }
-  });
-  await once(server.listen(0, "127.0.0.1").unref(), "listening");
-  return `https://127.0.0.1:${server.address().port}`;
-}
 
 test("behind one name a page goes on; otherwise it offers the other heads", async ({
   page, context, expectedErrors,

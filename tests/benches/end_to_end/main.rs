@@ -15,6 +15,7 @@
 //!
 //! The results are printed. A full run also writes them to `target/bench/report.json`.
 
+mod apps;
 mod array_reads;
 mod arrays;
 mod command;
@@ -41,7 +42,7 @@ use tests::cluster::{Cluster, Layout};
 use tokio::runtime::Runtime;
 
 /// The benchmarks, in order.
-const PARTS: [&str; 16] = [
+const PARTS: [&str; 17] = [
     "plan",
     "start",
     "throughput",
@@ -54,6 +55,7 @@ const PARTS: [&str; 16] = [
     "engine",
     "tasks",
     "scale",
+    "apps",
     "transfers",
     "reads",
     "workers",
@@ -113,6 +115,9 @@ fn main() -> anyhow::Result<()> {
     // Only on request, because it takes as long as all others together.
     if selected.contains(&"scale") {
         short_tasks::measure_scale(&mut bench)?;
+    }
+    if is_selected("apps") {
+        apps::measure(&mut bench)?;
     }
     if is_selected("transfers") {
         transfers::measure(&mut bench.report)?;

@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 
 export const IMAGE = "godocker/busybox:1";
 
-function program(name) {
+export function program(name) {
   if (!process.env.GODOCKER_BIN_DIR) throw new Error("GODOCKER_BIN_DIR is not set: use make test");
   return `${process.env.GODOCKER_BIN_DIR}/${name}`;
 }
