@@ -22,7 +22,7 @@ const CAPACITY: Resources = Resources {
     cpu: MilliCpus(64_000),
     memory: Bytes(256 << 30),
     gpus: 0,
-    ..Resources::default()
+    ..Resources::ZERO
 };
 
 pub(super) struct Worker {
