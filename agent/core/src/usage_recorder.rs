@@ -3,6 +3,8 @@
 //! No I/O and no clock. The counters are totals since the start, so a gap in the readings, such as
 //! a restart of `goagent`, loses detail but no usage.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
 use model::jobs::attempt::Usage;
 use model::jobs::idle::IdlePolicy;
 use model::jobs::usage_series::{GpuUsage, Traffic, UsagePoint, UsageSeries};
@@ -17,9 +19,11 @@ const IDLE_WINDOW: Millis = Millis::seconds(60);
 const IDLE_CPU_PERCENT: u64 = 2;
 /// An attempt without GPUs is not idle if it reads, writes, sends and receives this much a second.
 const IDLE_TRANSFER_MAX: Bytes = Bytes(100 << 10);
-/// An app is in use if its owner sends it this much a second. That is about one request a minute,
-/// and more than the pings of its WebSockets.
-const IDLE_INPUT_MAX: Bytes = Bytes(10);
+/// An app is in use if its owner sends it this much a second. That is about one keystroke, and
+/// more than the pings of its WebSockets.
+const IDLE_INPUT_MAX: Bytes = Bytes(20);
+/// Input that equals one of this many earlier ones does not count.
+const RECENT_INPUTS_MAX: usize = 16;
 /// The header with which a browser loads a page.
 const NAVIGATION: &[u8] = b"sec-fetch-mode: navigate";
 /// GPUs are idle below this utilisation.
@@ -70,6 +74,9 @@ pub struct UsageRecorder {
     /// What the owner has sent during these points.
     #[serde(skip)]
     input_bytes: u64,
+    /// The hashes of the last inputs, newest first.
+    #[serde(skip)]
+    recent_inputs: Vec<u64>,
 }
 
 impl UsageRecorder {
@@ -83,6 +90,7 @@ impl UsageRecorder {
             traffic: (!shares_network).then(Traffic::default),
             window: None,
             input_bytes: 0,
+            recent_inputs: Vec::new(),
         }
     }
 
@@ -134,16 +142,32 @@ impl UsageRecorder {
         Some(point)
     }
 
-    /// Counts data that the owner has sent to the attempt. A forgotten tab goes on polling, so of
-    /// the requests that only read, just those count that load a page.
+    /// Counts data that the owner has sent to the attempt. A forgotten tab goes on polling, and
+    /// saving the same layout. So headers count only if they load a page, and repetitions never.
     pub fn count_input(&mut self, data: &[u8]) {
         let loads_page = || {
             data.windows(NAVIGATION.len())
                 .any(|part| part.eq_ignore_ascii_case(NAVIGATION))
         };
-        if !data.starts_with(b"GET /") || loads_page() {
-            self.input_bytes = self.input_bytes.saturating_add(data.len() as u64);
+        let is_request = ["GET /", "POST /", "PUT /"]
+            .iter()
+            .any(|start| data.starts_with(start.as_bytes()));
+        let content = if is_request {
+            data.windows(4)
+                .position(|part| part == b"\r\n\r\n")
+                .map_or(&[][..], |end| &data[end + 4..])
+        } else {
+            data
+        };
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(content);
+        if is_request && loads_page() {
+            self.input_bytes = u64::MAX;
+        } else if !self.recent_inputs.contains(&hash) {
+            self.input_bytes = self.input_bytes.saturating_add(content.len() as u64);
         }
+        self.recent_inputs.retain(|earlier| *earlier != hash);
+        self.recent_inputs.insert(0, hash);
+        self.recent_inputs.truncate(RECENT_INPUTS_MAX);
     }
 
     /// Counts a point in which the attempt was not suspended towards [`UsageRecorder::idle_for`].

@@ -127,7 +127,7 @@ fn check_job(job: &JobRequest) -> Result<(), Error> {
     } else if job.upload_ids().next().is_some() {
         Err(Error::invalid(
             "uploads",
-            "belong to one user",
+            "not possible, because uploads belong to one user",
             "put the files into a volume or the image",
         ))
     } else if job.is_array() && job.program_task().is_none() {

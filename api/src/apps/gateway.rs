@@ -229,7 +229,7 @@ impl Gateway {
                     proxy::Error::App(error) => error.to_string(),
                 };
                 let text = format!(
-                    "error: the app does not respond: {cause}\n  hint: see `goctl logs {id}`"
+                    "error: the app does not respond: {cause}\n  hint: see `goctl show {id}`"
                 );
                 Ok(proxy::message(StatusCode::BAD_GATEWAY, &text))
             })

@@ -216,7 +216,8 @@ fn check_site(state: &State, caller: &Caller, project: &str) -> Result<(), Error
         return Err(Error::invalid(
             "environment",
             "jobs that build environments have no network on this cluster",
-            "ask an administrator for `goctl admin policy set --build-network bridge`",
+            "ask an administrator for `goctl admin policy set --build-network bridge`, or `host` \
+             with the process runtime; see admin/software.md in the manual",
         ));
     }
     if let Some(name) = &policy.build_volume

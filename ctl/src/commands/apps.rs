@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use api_types::apps::{App, AppList, AppStatus, Ticket};
 use api_types::jobs::request::JobRequest;
-use api_types::jobs::{Job, JobRef};
+use api_types::jobs::{Job, JobRef, JobState};
 use notation::job::{Program, build_request};
 use notation::parse::selector::parse_reference;
 use reqwest::Method;
@@ -149,6 +149,10 @@ async fn until_ready(
         let job = wait::poll_job(client, id, 0).await?;
         if job.state.is_finished() {
             return Err(ended(client, &job).await);
+        }
+        if job.state == JobState::Suspended {
+            return Err(CliError::failed(format!("job {id} is suspended"))
+                .hint(format!("goctl resume {id}")));
         }
         let status = status?;
         let Some(reason) = &status.reason else {

@@ -105,6 +105,12 @@ fn form(app: &App, volumes: &VolumeList, key: &str) -> Markup {
     let is_mounted = |name: &str| job.volumes.iter().any(|mount| mount.name == name);
     let fields = html! {
         (field::hidden("key", key))
+        @if job.workdir.is_none() {
+            p .muted {
+                "It starts in a new directory, which is deleted after some weeks. "
+                "To keep your work, choose a volume under Options."
+            }
+        }
         details {
             summary { "Options" }
             div .form {

@@ -9,6 +9,7 @@ use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use maud::{Markup, html};
+use notation::format;
 
 use super::overview::explanation;
 use super::{Tab, frame, load};
@@ -18,6 +19,9 @@ use crate::form::{Query, Redirect};
 use crate::page::Fragment;
 use crate::session::Session;
 use crate::{security, ui};
+
+/// After this time, the user is told why the app does not respond.
+const SLOW_START_SECONDS: u64 = 20;
 
 pub(super) fn routes() -> Router {
     Router::new()
@@ -52,6 +56,12 @@ async fn show(
         } @else {
             div .alert.active role="status" {
                 p { strong { "The app opens here as soon as it responds." } }
+                @if let Some(build) = job.environment_build.filter(|_| job.attempts.is_empty()) {
+                    p {
+                        "Before the first start, "
+                        a href={ "/jobs/" (build) } { "job " (build) } " installs it."
+                    }
+                }
                 (poller(&job, &query, ""))
             }
         }
@@ -100,7 +110,12 @@ async fn enter(
     }
     let status: AppStatus = session.api.get(&["jobs", &id, "app"]).json().await?;
     if !status.ready || status.url.is_none() {
-        return Ok(Err(status.reason.unwrap_or_default()));
+        let is_young = job
+            .started_at
+            .as_deref()
+            .and_then(|at| format::seconds_between(at, None, jiff::Timestamp::now()))
+            .is_none_or(|age| age < SLOW_START_SECONDS);
+        return Ok(Err(status.reason.filter(|_| !is_young).unwrap_or_default()));
     }
     let ticket: Ticket = session
         .api
