@@ -137,6 +137,7 @@ test("goctl logs in by a code, and passwords can be off @short", async ({ page, 
   await expect(logIn(user)).rejects.toThrow("use single sign-on");
   await expect(logIn({ ...admin, password: "wrong" })).rejects.toThrow("use single sign-on");
   await logIn(admin);
+  await expect(site.admin("idp", "remove", "campus", "--yes")).rejects.toThrow("passwords are off");
 
   const env = { HOME: site.dir };
   const login = site.goctl(env, "login", cluster.url, "--ca-file", cluster.info.ca);
@@ -162,6 +163,8 @@ test("a broken provider lets nobody in, and ends no job or login", async ({ page
   await expectUser(page, "fay");
   const user = await site.userOf(page);
   const job = await user.submit("sleep 600");
+  await site.configureSignOn({ client_id: "other" });
+  await expect(site.admin("idp", "test", "campus", "fay")).rejects.toThrow("invalid_client");
   await site.configureSignOn({ timeout_ms: 2000 });
   for (const path of ["/.well-known/openid-configuration", "/jwks", "/token", "/me"]) {
     for (const fault of [

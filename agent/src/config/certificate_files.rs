@@ -21,8 +21,13 @@ pub struct CertificateFiles {
 impl CertificateFiles {
     /// Reads both files. The error names the file.
     pub(crate) fn load(&self) -> Result<SiteCertificate, String> {
-        SiteCertificate::parse(&read(&self.chain)?, &read(&self.key)?)
-            .map_err(|reason| format!("{}: {reason}", self.chain.display()))
+        SiteCertificate::parse(&read(&self.chain)?, &read(&self.key)?).map_err(|reason| {
+            format!(
+                "{} with the key {}: {reason}",
+                self.chain.display(),
+                self.key.display()
+            )
+        })
     }
 }
 

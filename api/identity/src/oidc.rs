@@ -129,6 +129,19 @@ impl Oidc {
         ))
     }
 
+    /// Sends an invented code. Providers check the secret of the client before they reject it.
+    ///
+    /// # Errors
+    /// [`IdentityError::Unavailable`] for any other failure.
+    pub async fn test(&self, redirect: String) -> Result<(), IdentityError> {
+        let (_, flow) = self.begin(redirect).await?;
+        let code = flow.state.clone();
+        match self.finish(flow, code).await {
+            Ok(_) | Err(IdentityError::InvalidCredentials) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Exchanges the code with which the browser has returned. The caller has compared the state.
     ///
     /// # Errors

@@ -34,7 +34,7 @@ pub(crate) fn check_text(field: &'static str, text: &str) -> Result<(), Identity
 pub(crate) fn read_ca_file(file: &Path) -> Result<Vec<u8>, IdentityError> {
     let read = file.metadata().and_then(|metadata| {
         if metadata.is_file() && metadata.len() <= CA_FILE_BYTES_MAX {
-            std::fs::read(file)
+            std::fs::read(file).map(|pem| primitives::pem::normalize(&pem))
         } else {
             Err(std::io::Error::other("not a file of certificates"))
         }

@@ -89,6 +89,12 @@ pub(crate) async fn confirm_device(
                 "enter all 16 characters that `goctl login` shows",
             )
         })?;
+    if caller.service.state().token(&token_id_for(&code)).is_some() {
+        return Err(Error::conflict(
+            "this code has been confirmed already",
+            "for a new one, run `goctl login` again",
+        ));
+    }
     let marker = Token {
         id: token_id_for(&code),
         // A code is too short to pass as the secret of a bearer token.

@@ -100,7 +100,10 @@ fn load_config(
 /// `programs`, where only root can install them. Otherwise a stolen administrator token would give
 /// root access.
 pub(crate) fn parse(text: &str, programs: &Path) -> Result<ProviderConfig, String> {
-    let config = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    // In two steps, so that errors have no position: it would not be that in the user's file.
+    let config = serde_json::from_str(text)
+        .and_then(serde_json::from_value)
+        .map_err(|error| error.to_string())?;
     let (field, path) = match &config {
         ProviderConfig::Exec(exec) => ("command", exec.command.first().map(Path::new)),
         ProviderConfig::Pam(pam) => ("pam_dir", pam.pam_dir.as_deref()),

@@ -79,7 +79,10 @@ pub(crate) async fn put_identity_provider(
             check_sign_on(&state, &name, &settings)?;
             Oidc::open(*settings, secret).map(drop)
         }
-        settings => identity::open(settings, secret).map(drop),
+        settings => {
+            check_other_sign_on(&state, &name)?;
+            identity::open(settings, secret).map(drop)
+        }
     };
     if let Err(error @ IdentityError::Misconfigured { .. }) = opened {
         return Err(invalid_settings(error.to_string()));
@@ -113,6 +116,9 @@ pub(crate) async fn remove_identity_provider(
     caller: Caller,
     PathName(name): PathName,
 ) -> Result<StatusCode, Error> {
+    if caller.has_role(Role::Admin) {
+        check_other_sign_on(&caller.service.state(), &name)?;
+    }
     caller.apply(Command::RemoveIdentityProvider(name)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -140,10 +146,10 @@ pub(crate) async fn test_identity_provider(
     if !identity_clients::is_directory(provider) {
         let oidc = identity_clients::open_oidc(backend, &state, &name).await?;
         let url = redirect_url.insert(sign_on::redirect_url(&state, &name)?);
-        oidc.begin(url.clone()).await.map_err(|error| {
+        oidc.test(url.clone()).await.map_err(|error| {
             Error::conflict(
                 error.to_string(),
-                "check `issuer`, `ca_file` and the network of this head",
+                "check `issuer`, `client_id`, the secret, `ca_file` and the network of this head",
             )
         })?;
         directory = oidc
@@ -187,6 +193,20 @@ fn check_sign_on(state: &State, name: &str, settings: &OidcSettings) -> Result<(
         "directory: must name a provider of the kind ldap, pam or exec",
         "add that provider first",
     ))
+}
+
+/// Fails if passwords are off, and no provider but this one offers single sign-on.
+fn check_other_sign_on(state: &State, name: &str) -> Result<(), Error> {
+    let is_last = state
+        .identity_providers()
+        .all(|provider| provider.name == name || identity_clients::is_directory(provider));
+    if is_last && state.policy().web.deny_passwords {
+        return Err(Error::conflict(
+            "passwords are off, so users could no longer log in",
+            "first run `goctl admin policy set --deny-passwords no`",
+        ));
+    }
+    Ok(())
 }
 
 fn provider_to_api(provider: &users::IdentityProvider) -> IdentityProvider {

@@ -37,6 +37,7 @@ pub use command::{Command, Rejection, Reply};
 pub use id::{
     AttemptId, ClusterId, EntryMeta, FencingToken, JobId, JobRef, LogIndex, NodeId, TaskId,
 };
+pub use primitives::pem;
 pub use primitives::{limits, row, unit};
 pub use resource::{ResourceTime, Resources};
 pub use state::State;

@@ -57,7 +57,7 @@ impl WebPolicy {
         Some(if origin == Some(None) {
             (
                 "url",
-                "must be https://HOST or https://HOST:PORT, without a path",
+                "must be https://HOST or https://HOST:PORT, without a path or an IPv6 address",
             )
         } else if self
             .app_domain
@@ -71,7 +71,7 @@ impl WebPolicy {
         } else if self.app_domain.is_some() && origin.is_none() {
             (
                 "app_domain",
-                "requires the URL of the cluster: set --url too",
+                "requires the URL of the cluster: set --url too, or --app-domain none",
             )
         } else if origin
             .flatten()

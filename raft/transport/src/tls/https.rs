@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use model::Timestamp;
+use model::{Timestamp, pem};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -72,7 +72,7 @@ impl HttpsCertificate {
             .map_err(cert_error)?
             .with_no_client_auth()
             .with_cert_resolver(self);
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
         Ok(config)
     }
 }
@@ -101,13 +101,13 @@ impl SiteCertificate {
     /// # Errors
     /// The reason why they cannot be served.
     pub fn parse(chain: &[u8], key: &[u8]) -> Result<SiteCertificate, String> {
-        let chain = CertificateDer::pem_slice_iter(without_bom(chain))
+        let chain = CertificateDer::pem_slice_iter(&pem::normalize(chain))
             .collect::<Result<Vec<_>, _>>()
             .unwrap_or_default();
         if chain.is_empty() {
             return Err("the chain is not a list of certificates in PEM".into());
         }
-        let key = PrivateKeyDer::from_pem_slice(without_bom(key))
+        let key = PrivateKeyDer::from_pem_slice(&pem::normalize(key))
             .map_err(|_| "the key is not a private key in PEM without a passphrase")?;
         let key = CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => {
@@ -146,9 +146,4 @@ impl SiteCertificate {
             expires_at,
         })
     }
-}
-
-/// The parser would skip the first item of a file that an editor of Windows has saved.
-fn without_bom(pem: &[u8]) -> &[u8] {
-    pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(pem)
 }

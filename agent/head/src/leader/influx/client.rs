@@ -52,8 +52,8 @@ impl Client {
             .user_agent(agent_core::USER_AGENT);
         if !config.ca_file.as_os_str().is_empty() {
             let pem = read("influxdb.ca_file", &config.ca_file)?;
-            let ca =
-                Certificate::from_pem_bundle(pem.as_bytes()).map_err(|error| retryable(&error))?;
+            let ca = Certificate::from_pem_bundle(&model::pem::normalize(pem.as_bytes()))
+                .map_err(|error| retryable(&error))?;
             http = http.tls_certs_only(ca);
         }
         let base = config.url.trim_end_matches('/');

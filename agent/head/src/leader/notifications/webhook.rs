@@ -46,7 +46,8 @@ struct InternalAddress;
 impl WebhookClient {
     /// Creates a client. Blocks while it reads the system's CA certificates.
     pub(super) fn new(policy: Arc<NotificationPolicy>) -> Result<WebhookClient, DeliveryError> {
-        let ca = Certificate::from_pem_bundle(policy.ca_pem.as_bytes()).map_err(request_error)?;
+        let ca = Certificate::from_pem_bundle(&model::pem::normalize(policy.ca_pem.as_bytes()))
+            .map_err(request_error)?;
         let http = reqwest::Client::builder()
             .timeout(WEBHOOK_TIMEOUT)
             .redirect(Policy::none())
