@@ -187,9 +187,9 @@ test("an idle app is warned and ended, unlike one in use and other jobs", async 
   const job = (id) => site.cluster.admin.api("GET", `/jobs/${id}`);
   await site.admin("policy", "set", "--app-idle-timeout", "12s");
   const poll = expect.poll(async () => {
-    const body = crypto.randomUUID().repeat(4);
+    const body = crypto.randomUUID().repeat(200);
     await site.fetch(used.origin, { headers: used.headers, method: "POST", body });
-    await site.fetch(idle.origin, { headers: idle.headers, method: "POST", body: "x".repeat(999) });
+    await site.fetch(idle.origin, { headers: idle.headers, method: "POST", body: "x".repeat(7e3) });
     await site.fetch(idle.origin, { headers: idle.headers });
     return job(idle.job);
   }, { intervals: [500], timeout: 60_000 });

@@ -86,8 +86,8 @@ test("a notebook keeps its variables when its head is killed", async ({ page, si
   // JupyterLab has opened the uploaded file in front of the notebook.
   await page.locator(".jp-DirListing-item", { hasText: ".ipynb" }).dblclick({ timeout: 120_000 });
   await run("answer + 1", "43");
-  await page.keyboard.press("Control+Shift+L");
-  await page.getByTitle("Start a new terminal session").last().click();
+  await page.getByRole("button", { name: "New Launcher" }).first().click();
+  await page.locator(".jp-LauncherCard", { hasText: "Terminal" }).last().click();
   await page.locator(".xterm-screen").click();
   await expect(async () => {
     await page.keyboard.type("command -v python >/data/python\n");

@@ -19,9 +19,12 @@ const IDLE_WINDOW: Millis = Millis::seconds(60);
 const IDLE_CPU_PERCENT: u64 = 2;
 /// An attempt without GPUs is not idle if it reads, writes, sends and receives this much a second.
 const IDLE_TRANSFER_MAX: Bytes = Bytes(100 << 10);
-/// An app is in use if its owner sends it this much a second. That is about one keystroke, and
-/// more than the pings of its WebSockets.
-const IDLE_INPUT_MAX: Bytes = Bytes(20);
+/// [`IDLE_CPU_PERCENT`] for apps, whose editors watch files and answer polls.
+const APP_IDLE_CPU_PERCENT: u64 = 5;
+/// An app is in use if its owner sends it more than this in a second.
+const STEADY_INPUT_MAX: Bytes = Bytes(2 << 10);
+/// So it is if that rate rises by half and by this much. The timers of a tab send at a steady rate.
+const INPUT_RISE_MIN: Bytes = Bytes(10);
 /// Input that equals one of this many earlier ones does not count.
 const RECENT_INPUTS_MAX: usize = 16;
 /// The header with which a browser loads a page.
@@ -77,6 +80,9 @@ pub struct UsageRecorder {
     /// The hashes of the last inputs, newest first.
     #[serde(skip)]
     recent_inputs: Vec<u64>,
+    /// The bytes of input per second in the last window.
+    #[serde(skip)]
+    input_rate: u64,
 }
 
 impl UsageRecorder {
@@ -90,6 +96,7 @@ impl UsageRecorder {
             traffic: (!shares_network).then(Traffic::default),
             window: None,
             input_bytes: 0,
+            input_rate: 0,
             recent_inputs: Vec::new(),
         }
     }
@@ -188,8 +195,13 @@ impl UsageRecorder {
             return;
         }
         let input_bytes = std::mem::take(&mut self.input_bytes);
-        let is_used =
-            rule.is_app && input_bytes > window.length.0.saturating_mul(IDLE_INPUT_MAX.0) / 1000;
+        let rate = input_bytes.saturating_mul(1000) / window.length.0.max(1);
+        let previous = std::mem::replace(&mut self.input_rate, rate.min(STEADY_INPUT_MAX.0));
+        let is_used = rule.is_app
+            && rate
+                > STEADY_INPUT_MAX
+                    .0
+                    .min(previous + previous / 2 + INPUT_RISE_MIN.0);
         // Every process has used some CPU time: without any, the runtime cannot read the usage.
         self.idle_for = match self.totals.cpu_micros > 0 && !is_used && rule.is_idle(&window) {
             true => self.idle_for.plus(time),
@@ -205,7 +217,12 @@ impl IdleRule {
             let busy_max = millis.saturating_mul(IDLE_GPU_PERCENT) / 100;
             return window.gpu.is_some_and(|gpu| gpu.busy.0 < busy_max);
         }
-        let micros_max = millis.saturating_mul(self.cpu.0.min(1_000) * IDLE_CPU_PERCENT) / 100;
+        let percent = if self.is_app {
+            APP_IDLE_CPU_PERCENT
+        } else {
+            IDLE_CPU_PERCENT
+        };
+        let micros_max = millis.saturating_mul(self.cpu.0.min(1_000) * percent) / 100;
         let Traffic { received, sent } = window.network.unwrap_or_default();
         let transfers = [window.io_read, window.io_written, received, sent];
         let bytes = transfers.map(|it| it.0).into_iter();
