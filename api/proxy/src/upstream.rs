@@ -19,8 +19,8 @@ use crate::{Body, BoxError, boxed, headers, message};
 const REQUESTS_MAX: usize = 16;
 /// They wait no longer than this, because the first may be long polls.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Connections that are kept for later requests.
-const IDLE_MAX: usize = 4;
+/// Connections that are kept for later requests. Each takes one of the job sessions of its node.
+const IDLE_MAX: usize = 2;
 /// A request that cannot be repeated takes only a connection that was used within this time. Apps
 /// close idle ones after two seconds or more, perhaps while the request is on its way.
 const RECENT: Duration = Duration::from_secs(1);
