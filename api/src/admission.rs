@@ -294,7 +294,29 @@ impl Admission {
     }
 }
 
+/// Counts the time until it is dropped.
+pub(crate) struct TurnTimer<'a> {
+    turn: &'a Turn,
+    start: Instant,
+}
+
+impl Drop for TurnTimer<'_> {
+    fn drop(&mut self) {
+        self.turn
+            .admission
+            .count_simulation(self.turn.user.clone(), self.start, Instant::now());
+    }
+}
+
 impl Turn {
+    /// Counts work from now on against the rate limit.
+    pub(crate) fn timer(&self) -> TurnTimer<'_> {
+        TurnTimer {
+            turn: self,
+            start: Instant::now(),
+        }
+    }
+
     /// Runs the simulation on a blocking thread. It counts even if the client disconnects.
     pub(crate) async fn run<T: Send + 'static>(
         self,
@@ -305,11 +327,8 @@ impl Turn {
         blocking::run_if(true, move || {
             let turn = self;
             let _thread = thread;
-            let start = Instant::now();
-            let result = work();
-            turn.admission
-                .count_simulation(turn.user.clone(), start, Instant::now());
-            result
+            let _timer = turn.timer();
+            work()
         })
         .await
     }

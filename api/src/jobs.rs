@@ -2,6 +2,7 @@
 
 pub(crate) mod control;
 pub(crate) mod counts;
+pub(crate) mod diagnosis;
 pub(crate) mod images;
 pub(crate) mod list;
 pub(crate) mod overview;
@@ -9,6 +10,7 @@ pub(crate) mod pagination;
 pub(crate) mod record;
 pub(crate) mod request;
 pub(crate) mod schedules;
+mod sizing;
 pub(crate) mod submit;
 pub(crate) mod tasks;
 pub(crate) mod templates;

@@ -11,7 +11,7 @@ use model::limits::{LABELS_MAX, NAME_BYTES_MAX};
 use model::nodes::label::is_valid_label;
 use model::nodes::{DesiredRaftRole, Node, NodeStatus, RuntimeKind};
 use model::users::{Role, Scope};
-use model::{NodeId, State, Timestamp};
+use model::{NodeId, State};
 
 use crate::convert::{self, amount, time};
 use crate::front_end::extract::{Json, OptionalJson, PathName};
@@ -93,15 +93,7 @@ pub(crate) async fn drain_node(
     PathName(name): PathName,
     OptionalJson(request): OptionalJson<DrainRequest>,
 ) -> Result<Json<api::Node>, Error> {
-    let reason = match request.reason.trim() {
-        "" => format!("drained by {}", caller.name()),
-        reason => convert::checked_reason(reason.into())?,
-    };
-    let deadline = request.deadline.as_deref();
-    let deadline = deadline.map(|text| convert::parse_time("deadline", text));
-    Ok(Json(
-        set_drain(&caller, &name, Some(reason), deadline.transpose()?).await?,
-    ))
+    Ok(Json(set_drain(&caller, &name, Some(request)).await?))
 }
 
 /// Resume a drained node: schedule jobs on it again. For operators.
@@ -114,7 +106,7 @@ pub(crate) async fn resume_node(
     caller: Caller,
     PathName(name): PathName,
 ) -> Result<Json<api::Node>, Error> {
-    Ok(Json(set_drain(&caller, &name, None, None).await?))
+    Ok(Json(set_drain(&caller, &name, None).await?))
 }
 
 /// Remove a node that has no jobs. Its certificate is rejected from then on. For administrators.
@@ -153,20 +145,36 @@ impl Service {
     }
 }
 
+/// The command that drains a node, or without a request ends its drain.
+pub(crate) fn drain_command(
+    caller: &Caller,
+    name: &str,
+    request: Option<DrainRequest>,
+) -> Result<DrainNode, Error> {
+    let reason = match request.as_ref().map(|request| request.reason.trim()) {
+        None => None,
+        Some("") => Some(format!("drained by {}", caller.name())),
+        Some(reason) => Some(convert::checked_reason(reason.into())?),
+    };
+    let deadline = request
+        .and_then(|request| request.deadline)
+        .map(|text| convert::parse_time("deadline", &text))
+        .transpose()?;
+    Ok(DrainNode {
+        node: find_node(&caller.service.state(), name)?.id,
+        reason,
+        deadline,
+    })
+}
+
 async fn set_drain(
     caller: &Caller,
     name: &str,
-    reason: Option<String>,
-    deadline: Option<Timestamp>,
+    request: Option<DrainRequest>,
 ) -> Result<api::Node, Error> {
-    let node = find_node(&caller.service.state(), name)?.id;
-    let state = caller
-        .apply_and_read(Command::DrainNode(DrainNode {
-            node,
-            reason,
-            deadline,
-        }))
-        .await?;
+    let drain = drain_command(caller, name, request)?;
+    let node = drain.node;
+    let state = caller.apply_and_read(Command::DrainNode(drain)).await?;
     caller.service.node(&state, node)
 }
 

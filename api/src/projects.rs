@@ -240,7 +240,7 @@ fn project_to_api(project: &Project, revision: u32) -> api::Project {
 }
 
 /// Converts a project in a request. Members and managers keep their `existing` values if absent.
-fn project_from_api(
+pub(crate) fn project_from_api(
     name: String,
     request: ProjectRequest,
     existing: Option<&Project>,

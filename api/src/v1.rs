@@ -26,7 +26,7 @@ use crate::metrics;
 use crate::nodes::{self, join_tokens};
 use crate::notifications::events;
 use crate::projects::{self, queues, quota};
-use crate::scheduling::{priority, reservations, why};
+use crate::scheduling::{preview, priority, reservations, why};
 use crate::sessions::websocket;
 use crate::users::{
     self, device_login, identity_providers, keys, login, login_code, secrets, sign_on, tokens,
@@ -136,6 +136,7 @@ fn job_routes() -> OpenApiRouter<AppState> {
         .routes(routes!(control::mark_job_lost))
         .routes(routes!(why::explain_job))
         .routes(routes!(why::check_job))
+        .routes(routes!(preview::preview_change))
         .routes(routes!(priority::job_priority))
         .routes(routes!(priority::fair_share))
         .routes(routes!(schedules::list_schedules))
@@ -291,6 +292,7 @@ fn long_running_routes() -> OpenApiRouter<AppState> {
         ))
         .routes(routes!(download::archive_files))
         .routes(routes!(tasks::list_tasks))
+        .routes(routes!(jobs::diagnosis::diagnose_job))
         .routes(routes!(tasks::read_task_files))
         .routes(routes!(volume_files::list_volume_files))
         .routes(routes!(

@@ -89,12 +89,15 @@ def jobs_of(cluster, snakemake):
 def test_example_of_the_handbook(cluster, start):
     [snakefile] = packages.examples("snakemake")
     snakefile = snakefile.replace("python:3.11", cluster.python_image)
-    snakemake, directory = start("handbook", snakefile)
+    auto = ["--godocker-auto-mem", "--godocker-auto-time"]
+    snakemake, directory = start("handbook", snakefile, *auto)
     snakemake.wait()
     assert (directory / "total.txt").read_text() == "30\n"
     count = jobs_of(cluster, snakemake)["count"]
     assert (count["cpu"], count["time_limit_seconds"]) == (2, 600)
-    assert count["memory_bytes"] == pytest.approx(500e6, abs=1 << 20)
+    request = cluster.api("GET", f"/jobs/{count['id']}")["request"]
+    assert request["auto_memory"] and request["auto_time"]
+    assert request["memory_bytes"] == pytest.approx(500e6, abs=1 << 20)
 
 
 def test_failing_rules_and_death_of_the_head(cluster, start):

@@ -109,6 +109,15 @@ def test_cromwell_and_miniwdl(here):
     assert done.returncode == 42 and re.fullmatch(r"\d+\n", done.stdout)
 
 
+def test_memory_and_time_can_be_automatic(here, cluster):
+    here.script("job.sh", ["--mem 9G", "--mem=auto:100", "-t auto:10", "-H"], "true")
+    job = here.out("sbatch --parsable job.sh").strip()
+    request = cluster.api("GET", f"/jobs/{job}")["request"]
+    assert (request["auto_memory"], request["memory_bytes"]) == (True, 100 << 20)
+    assert (request["auto_time"], request["time_limit_seconds"]) == (True, 600)
+    here.out(f"scancel {job}")
+
+
 def test_galaxy_and_funnel(here):
     header = ["-o job.o", "-e job.e", "-J g1_tool", "-t 01:00:00", "-c 1", "-p default"]
     here.script("job.sh", header, f"{UNTIL_CONTINUE}; exit 3")

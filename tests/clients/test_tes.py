@@ -157,6 +157,15 @@ def test_scratch_volume_at_the_path_of_a_real_one_gets_a_warning(cluster, tes):
     assert "use `outputs` to write to the volume shared" in task["logs"][0]["system_logs"][0]
 
 
+def test_memory_of_a_task_can_be_automatic(cluster, tes):
+    resources = {"ram_gb": 1, "backend_parameters": {"auto_memory": "true", "auto_time": "true"}}
+    for sample in ["liver", "lung"]:
+        task = tes.wait(tes.create(TRUE, name=f"SIZED ({sample})", resources=resources))
+    sizing = cluster.api("GET", f"/jobs/{task['id']}")["sizing"]
+    assert sizing["memory_bytes"] < sizing["memory_max_bytes"] == 1 << 30
+    assert sizing["runtime_seconds"] >= 60
+
+
 def test_create_with_backend_parameters(cluster, tes):
     parameters = {"VmSize": "huge", "Time_Limit_Seconds": "600", "queue": None}
     task = tes.wait(tes.create(TRUE, resources={"backend_parameters": parameters}))

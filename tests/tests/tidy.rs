@@ -18,7 +18,7 @@ const LINE_CHARS_MAX: usize = 100;
 const VAGUE_NAMES: [&str; 6] = ["utils", "util", "common", "helpers", "helper", "misc"];
 
 /// External crates, and the packages that may depend on them.
-const RESTRICTED_CRATES: [(&[&str], &[&str]); 28] = [
+const RESTRICTED_CRATES: [(&[&str], &[&str]); 29] = [
     (&["postcard"], &["versioned"]),
     (&["openraft", "rocksdb"], &["raft"]),
     (&["turmoil"], &["raft"]),
@@ -55,7 +55,8 @@ const RESTRICTED_CRATES: [(&[&str], &[&str]); 28] = [
         ],
     ),
     (&["rustix"], &["safepath", "shim", "runtime", "ctl"]),
-    (&["tar", "zip"], &["safepath", "ctl", "notation"]),
+    (&["tar"], &["safepath", "ctl", "api"]),
+    (&["zip"], &["safepath", "ctl", "notation"]),
     // In `web` only its build script.
     (&["flate2"], &["safepath", "web", "ctl"]),
     (&["clap"], &["ctl", "notation", "agent"]),

@@ -187,6 +187,18 @@ test("tasks are a grid, and failed ones run again", async ({ page, user }) => {
   }
 });
 
+test("a failure is compared with the last success", async ({ page, user }) => {
+  const run = (value) => user.submit('[ "$X" = a ]', "-e", `X=${value}`, "--mem", "auto:512M");
+  const success = await run("a");
+  await user.goctl("wait", success);
+  await page.goto(`/jobs/${await run("<i>b")}`);
+  await expect(card(page, "What may explain it")).toContainText('X was "a", is "<i>b"');
+  await expect(card(page, "Details")).toContainText(`similar jobs, last job ${success}`);
+  await checkPage(page);
+  await page.getByRole("link", { name: "Copy to new job" }).click();
+  await expect(page.locator("[name=mem]")).toHaveValue("auto:512M");
+});
+
 test("the first screen of a failure has its cause, also on a phone", async ({ page, user }) => {
   const script = `case $GO_ENTRY in
     l*) seq 5000 >&2; printf '\\033[31m%s\\n' "$X" >&2; exit 3;;

@@ -56,4 +56,6 @@ pub enum ShimStop {
     Detached,
     /// The shim could not supervise the job any more.
     Failed,
+    /// It was kept for debugging after its program had failed.
+    Kept,
 }

@@ -194,6 +194,20 @@ impl Running {
         is_due.then_some(ControlEvent::Idle(time))
     }
 
+    /// The request for this much memory, until it is answered.
+    pub fn memory_event(&self, needed: Option<model::Bytes>) -> Option<ControlEvent> {
+        let growth = self.control.desired.and_then(|desired| desired.growth);
+        needed
+            .filter(|bytes| growth.is_none_or(|growth| *bytes > growth.needed.max(growth.granted)))
+            .map(ControlEvent::MemoryNeeded)
+    }
+
+    /// The report that the attempt is kept after this exit code, until it is committed.
+    pub fn kept_event(&self, code: Option<u8>) -> Option<ControlEvent> {
+        code.filter(|_| self.control.desired.is_none_or(|desired| !desired.is_kept))
+            .map(ControlEvent::Kept)
+    }
+
     /// Records that [`Step::Warn`] was executed.
     pub fn on_warned(&mut self, spec: &JobSpec) {
         self.control.warned_of = self.time_limit(spec);

@@ -145,6 +145,9 @@ pub(crate) fn exited(
     let stopped = |cause| (outcome_of(cause), stop_message(cause));
     let failed = exit.code != Some(0);
     let (outcome, message) = match (stop, shim_stop) {
+        (_, Some(ShimStop::Kept)) if exit.oom_killed => (Outcome::OutOfMemory, ""),
+        (_, Some(ShimStop::Kept)) => (Outcome::Failed, ""),
+
         (Some(cause), _) => stopped(cause),
         (None, Some(ShimStop::Deadline)) => stopped(StopCause::TimeLimit),
         (None, Some(ShimStop::LeaseExpired)) => stopped(StopCause::LeaseExpired),
@@ -218,6 +221,7 @@ fn outcome_of(cause: StopCause) -> Outcome {
         StopCause::TimeLimit => Outcome::TimedOut,
         StopCause::LeaseExpired => Outcome::NodeFailed,
         StopCause::OutputLimit => Outcome::OutputLimitExceeded,
+        StopCause::Memory => Outcome::OutOfMemory,
         StopCause::DiskLimit => Outcome::DiskLimitExceeded,
     }
 }
@@ -230,6 +234,7 @@ fn stop_message(cause: StopCause) -> &'static str {
         StopCause::LeaseExpired => "stopped: the node lost contact with the leader",
         StopCause::Orphaned => "stopped: no longer assigned to this node",
         StopCause::OutputLimit => "stopped: output limit exceeded",
+        StopCause::Memory => "stopped: its node or a quota has no room for more memory",
         StopCause::DiskLimit => "stopped: disk limit exceeded",
     }
 }

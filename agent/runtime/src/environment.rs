@@ -101,7 +101,10 @@ pub(crate) fn variables(
     set("GO_ATTEMPT", &number.to_string());
     set("GO_CPUS", &cpus);
     set("GO_CPU_LIMIT", &resources.cpu.to_string());
-    set("GO_MEMORY", &resources.memory.0.to_string());
+    set(
+        "GO_MEMORY",
+        &assignment.spec.announced_memory().0.to_string(),
+    );
     set("GO_JOBDIR", work);
     for (name, file) in FILE_VARIABLES {
         set(name, &format!("{work}/{file}"));

@@ -65,6 +65,8 @@ struct Attempt {
     /// [`Record::Terminated`] was written.
     is_terminated: bool,
     exit: Option<ProcessExit>,
+    /// The value of `oom_counter` when the program failed, if the job was kept.
+    was_oom_killed: bool,
 }
 
 /// Receives the launch message.
@@ -83,6 +85,7 @@ pub(crate) fn run(
 ) -> io::Result<(u8, Option<UnixStream>)> {
     slurm::add_commands(&mut launch);
     let status = File::from(files.status.try_clone()?);
+    let keep_ms = launch.keep_ms;
     let keeps_connection = launch.shared_mounts.is_some();
     let mut attempt = match Attempt::start(launch, files, slot.as_deref_mut()) {
         Ok(attempt) => attempt,
@@ -99,6 +102,9 @@ pub(crate) fn run(
     let mut agent = keeps_connection.then_some(agent);
     if result.and_then(|()| attempt.supervise()).is_err() {
         attempt.stopped.get_or_insert(StopReason::ShimFailed);
+    } else if let Some(time) = keep_ms {
+        // An error only ends that time early.
+        let _ = attempt.keep_after_failure(time);
     }
     // Closed after the record is written, because `goagent` reads it when its connection ends.
     let (exit, _sessions) = attempt.finish(setup_micros);
@@ -170,6 +176,7 @@ impl Attempt {
             stopped: None,
             is_terminated: false,
             exit: None,
+            was_oom_killed: false,
         })
     }
 
@@ -191,6 +198,29 @@ impl Attempt {
             self.handle_events(timeout)?;
         }
         Ok(())
+    }
+
+    /// Serves sessions for this long if the program has failed by itself.
+    fn keep_after_failure(&mut self, millis: u64) -> io::Result<()> {
+        let code = self.exit.map_or(0, |exit| exit.code);
+        if code == 0 || self.is_stopping()? {
+            return Ok(());
+        }
+        self.was_oom_killed = self.oom_counter.take().is_some_and(has_oom_kills);
+        status::append(&self.status, &Record::Kept(code))?;
+        let until = boot_millis().saturating_add(millis);
+        while boot_millis() < until && !self.is_stopping()? {
+            self.handle_events(Duration::from_millis(RECHECK_INTERVAL_MS))?;
+            self.enforce_limits(boot_millis())?;
+        }
+        self.stopped = Some(StopReason::Kept);
+        Ok(())
+    }
+
+    fn is_stopping(&self) -> io::Result<bool> {
+        let deadlines = Deadlines::read(&self.status)?;
+        let is_in_grace_period = deadlines.terminate_at == NEVER && deadlines.kill_at != NEVER;
+        Ok(self.stopped.is_some() || self.sessions.is_stop_requested || is_in_grace_period)
     }
 
     /// Stops the job if a deadline has passed. Returns the time of the next one.
@@ -218,6 +248,7 @@ impl Attempt {
     /// Passes a signal to the program.
     fn forward(&mut self, signal: kernel::Signal) {
         let is_external_stop = signal.number == libc::SIGTERM && signal.is_external;
+        self.sessions.is_stop_requested |= is_external_stop;
         if is_external_stop && self.exit.is_none() && !self.is_terminated {
             self.is_terminated = true;
             // Without the record, the exit code of the program counts.
@@ -302,7 +333,7 @@ impl Attempt {
         let exit = Exit {
             at,
             program: program.unwrap_or(failed),
-            oom_killed: self.oom_counter.is_some_and(has_oom_kills),
+            oom_killed: self.was_oom_killed || self.oom_counter.is_some_and(has_oom_kills),
             stopped: self.stopped,
             output_lost,
             shim_cpu_micros: cpu_micros().saturating_sub(setup_micros),

@@ -39,6 +39,9 @@ pub struct Launch {
     /// The shim then keeps the connection, and sends a byte when it waits for the next launch.
     #[serde(default, with = "versioned::Since::<2>")]
     pub shared_mounts: Option<usize>,
+    /// If the program fails, sessions stay possible for this many milliseconds.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub keep_ms: Option<u64>,
 }
 
 /// The parts of an image's configuration that apply to a job.

@@ -28,6 +28,8 @@ pub(crate) struct Sessions {
     /// The master of the job's terminal.
     terminal: Option<OwnedFd>,
     slurm: Option<SlurmJob>,
+    /// `goagent` has requested SIGTERM or SIGKILL.
+    pub(crate) is_stop_requested: bool,
 }
 
 struct Connection {
@@ -57,6 +59,7 @@ impl Sessions {
         Sessions {
             listener: listener.into(),
             connections: Vec::new(),
+            is_stop_requested: false,
             spawner,
             program,
             terminal,
@@ -152,7 +155,11 @@ impl Sessions {
                 return Ok(());
             }
             (Request::Signal(_), State::Exited) => return Ok(()),
-            (request, State::Idle) => self.execute(request),
+            (request, State::Idle) => {
+                self.is_stop_requested |=
+                    matches!(request, Request::Kill | Request::Signal(libc::SIGTERM));
+                self.execute(request)
+            }
             (_, State::Running(_) | State::Exited | State::Attached | State::Closed) => {
                 return Err(ErrorKind::InvalidData.into());
             }

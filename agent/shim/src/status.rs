@@ -47,6 +47,8 @@ pub enum Record {
     /// The running program gets a SIGTERM from outside the job, as at a shutdown of the host or of
     /// the engine. Written at most once, and not for the signals that `goagent` requests.
     Terminated,
+    /// The program has failed with this code, and the shim stays for sessions.
+    Kept(#[serde(with = "versioned::VariantSince::<2>")] u8),
 }
 
 impl From<io::Error> for Record {
@@ -86,6 +88,9 @@ pub enum StopReason {
     /// The shim cannot supervise it any more, for example because the job has lowered the shim's
     /// resource limits.
     ShimFailed,
+    /// It was kept after the failure of its program, which is its result whatever has ended it.
+    #[serde(with = "versioned::UnitVariantSince::<2>")]
+    Kept,
 }
 
 /// Writes the beginning of a new status file.

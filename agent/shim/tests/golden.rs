@@ -83,10 +83,11 @@ fn status_files_match_the_golden_file() {
             shim_cpu_micros: 300,
         }),
         Record::Terminated,
+        Record::Kept(3),
     ];
     let mut samples = Samples::default();
     let all = variants!(Record: Created, Starting, SetupFailed, StartFailed, Started, Exited,
-        Terminated);
+        Terminated, Kept);
     samples.put_all(all, &records, &whole_file);
     check(&samples, "status");
 }
@@ -138,6 +139,7 @@ fn messages_match_the_golden_file() {
     samples.put("launch.image", &of_image, &framed());
     let in_slot = Launch {
         shared_mounts: Some(2),
+        keep_ms: Some(600),
         ..launch()
     };
     samples.put("launch.shared_mounts", &in_slot, &framed());
@@ -147,6 +149,7 @@ fn messages_match_the_golden_file() {
 fn launch() -> Launch {
     Launch {
         shared_mounts: None,
+        keep_ms: None,
         argv: vec!["bwa".into()],
         env: vec![("A".into(), "b".into())],
         workdir: "/job/cwd".into(),

@@ -193,8 +193,27 @@ fn suggested(job: &Job, row: &Efficiency) -> Vec<String> {
         suggested.push(format!("--cpu {cpus}"));
     }
     if job.oom_killed {
-        suggested.push(format!("--mem {}", memory(number(job.memory_bytes) * 2.0)));
-    } else if row.memory_peak_ratio < LOW_USAGE && number(job.memory_bytes) > MEMORY_STEP * 2.0 {
+        let max = job
+            .sizing
+            .as_ref()
+            .and_then(|sizing| sizing.memory_max_bytes);
+        // Without a maximum of its own, the job has had all that the cluster allows.
+        if job
+            .full_request()
+            .is_none_or(|request| !request.auto_memory || request.memory_bytes.is_some())
+        {
+            suggested.push(format!(
+                "--mem {}{}",
+                max.map_or("", |_| "auto:"),
+                memory(number(max.unwrap_or(job.memory_bytes)) * 2.0)
+            ));
+        }
+    } else if row.memory_peak_ratio < LOW_USAGE
+        && job
+            .full_request()
+            .is_none_or(|request| !request.auto_memory)
+        && number(job.memory_bytes) > MEMORY_STEP * 2.0
+    {
         let peak = row.memory_peak_ratio * number(job.memory_bytes);
         suggested.push(format!("--mem {}", memory(peak * HEADROOM)));
     }

@@ -13,6 +13,7 @@ pub mod parse;
 pub mod rerun;
 pub mod settings;
 pub mod sheet;
+pub mod sizing;
 pub mod usage;
 pub mod usage_error;
 pub mod why;

@@ -7,7 +7,9 @@ mod policy;
 
 pub use self::nested::QuotaTable;
 pub use self::notifications::NotificationTable;
-pub use self::objects::{ProjectTable, QueueTable, UserTable, VolumeTable, queue_request};
+pub use self::objects::{
+    ProjectTable, QUEUE_ADDITIONS, QueueTable, UserTable, VolumeTable, queue_request,
+};
 pub use self::policy::{
     JobPolicyTable, RetentionTable, SchedulerTable, SoftwareTable, TimeoutTable, WebTable,
 };

@@ -48,3 +48,6 @@ pub fn options(new: &Suggestion) -> String {
     ];
     options.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
+
+/// What a diagnosis without suspects says.
+pub const NO_SUSPECT: &str = "nothing that the cluster knows; it does not see changes in volumes";

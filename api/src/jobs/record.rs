@@ -135,6 +135,20 @@ impl Caller {
     }
 }
 
+impl Service {
+    /// The variables that sbatch has copied.
+    pub(super) fn decrypted_env(
+        &self,
+        owner: &UserName,
+        spec: &JobSpec,
+    ) -> Option<Vec<(String, String)>> {
+        let encoded = self
+            .backend()
+            .decrypt_for(&JobSpec::env_aad(owner), spec.encrypted_env.as_ref()?)?;
+        model::format::decode(&encoded).ok()
+    }
+}
+
 /// The error for a task that its job does not have.
 pub(crate) fn task_not_found(name: impl std::fmt::Display) -> Error {
     Error::not_found(format!("task {name}"))
@@ -196,15 +210,6 @@ impl JobRecord<'_> {
         }
     }
 
-    fn decrypted_env(&self) -> Option<Vec<(String, String)>> {
-        let aad = JobSpec::env_aad(self.owner());
-        let encoded = self
-            .service
-            .backend()
-            .decrypt_for(&aad, self.spec().encrypted_env.as_ref()?)?;
-        model::format::decode(&encoded).ok()
-    }
-
     /// Converts the job or task with all its fields.
     pub(crate) fn to_api(&self, state: &State, now: Timestamp) -> api::Job {
         self.to_api_as(state, now, View::Full)
@@ -223,7 +228,11 @@ impl JobRecord<'_> {
             .filter(|_| self.spec().compat == Some(Compat::Slurm))
         {
             if self.is_own {
-                spec.env.extend(self.decrypted_env().unwrap_or_default());
+                spec.env.extend(
+                    self.service
+                        .decrypted_env(self.owner(), self.spec())
+                        .unwrap_or_default(),
+                );
             } else {
                 spec.env.clear();
             }

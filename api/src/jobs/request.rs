@@ -39,6 +39,7 @@ use model::users::secret::SecretRef;
 use model::{Bytes, Millis, Resources, Timestamp};
 use percent_encoding::percent_decode_str;
 
+use super::sizing;
 use crate::convert::{cpu, milli_cpus, parse_time, time};
 
 /// Maximum nice value of a job.
@@ -94,6 +95,7 @@ fn checked_spec(mut request: JobRequest) -> Result<JobSpec, Vec<FieldError>> {
     let retries_node = retry.is_some_and(|retry| retry.causes.contains(&Cause::Node));
     let spec = JobSpec {
         staging: take_staging(&mut request),
+        sizing: sizing::from_api(&request),
         name,
         tags: request.tags,
         annotations: request.annotations,
@@ -374,6 +376,7 @@ pub(crate) fn spec_to_api(spec: &JobSpec) -> JobRequest {
         append_output: execution.append_output,
         no_api: execution.no_api,
         web_port: execution.web_port,
+        debug: execution.debug,
         mounts: execution.mounts.into_iter().map(mount).collect(),
         init_steps: execution.init_steps.into_iter().map(step_to_api).collect(),
         notify: notify.map(|notify| notify.events.iter().copied().collect()),
@@ -381,7 +384,7 @@ pub(crate) fn spec_to_api(spec: &JobSpec) -> JobRequest {
         webhook: notify.and_then(|notify| notify.webhook.clone()),
         ..placement_to_api(placement)
     };
-    attachments::add_to(request, spec)
+    attachments::add_to(sizing::add_to(request, spec), spec)
 }
 
 /// A request with only these placement options.
@@ -644,6 +647,7 @@ fn take_execution(request: &mut JobRequest) -> Option<Arc<Execution>> {
         append_output: request.append_output,
         no_api: request.no_api,
         web_port: request.web_port,
+        debug: request.debug,
         mounts: mounts
             .map(|step::WorkMount { path, target }| WorkMount { path, target })
             .collect(),

@@ -166,12 +166,14 @@ impl Caller {
         let key = idempotency_key(key, "job", &request)?;
         let spec = self.single_spec(request)?;
         let name = spec.name.clone();
+        let auto_memory = spec.auto_memory().is_some();
         let specs = vec![spec];
         let submission = self.submit_specs(owner, key, specs, no_prefix).await?;
         Ok(SubmitResponse {
             id: submission.first,
             name,
             replayed: submission.replayed,
+            auto_memory,
         })
     }
 
@@ -441,11 +443,16 @@ fn to_spec(
             }]);
         }
     }
+    let omitted = super::sizing::Omitted::by(&request);
     if request.memory_bytes.is_none() {
         request.memory_bytes = queue.and_then(|queue| default_memory(queue, &request));
     }
     request.image = request.image.or_else(|| default_image(state));
-    request::spec_from_api(request, prefix)
+    let mut spec = request::spec_from_api(request, prefix)?;
+    if let Some(queue) = queue {
+        omitted.apply(queue, &mut spec);
+    }
+    Ok(spec)
 }
 
 /// The image of jobs that name none. If a node runs jobs without images, such jobs are for it.

@@ -186,12 +186,25 @@ impl Samples {
         job: &JobRecord<'_>,
         index: u32,
     ) -> Option<String> {
-        let attachments = job.spec().attachments();
-        let sample = |entry: &str| row::sample(&attachments.columns, entry).to_owned();
-        let Some(id) = attachments.entries else {
-            return Some(sample(
-                job.spec().array.as_ref()?.entries.get(index as usize)?,
-            ));
+        let entry = self.entry(caller, job, index).await?;
+        Some(row::sample(&job.spec().attachments().columns, &entry).into())
+    }
+
+    /// Like [`Samples::get`], for the whole row.
+    pub(super) async fn entry(
+        &mut self,
+        caller: &Caller,
+        job: &JobRecord<'_>,
+        index: u32,
+    ) -> Option<String> {
+        let Some(id) = job.spec().attachments().entries else {
+            return job
+                .spec()
+                .array
+                .as_ref()?
+                .entries
+                .get(index as usize)
+                .cloned();
         };
         let (blob, position) = caller
             .service
@@ -207,7 +220,7 @@ impl Samples {
                 .read(job.owner().clone(), blob)
                 .await;
             self.samples = entries_in(&content.unwrap_or_default())
-                .map(sample)
+                .map(String::from)
                 .collect();
         }
         self.samples.get(position).cloned()

@@ -349,6 +349,7 @@ fn from_spec(
             .map(|job| job.0)
             .or(spec.attachments().is_build.then_some(id.job.0)),
         last_line: None,
+        sizing: super::sizing::to_api(spec).filter(|_| view == View::Full),
     }
 }
 
@@ -516,7 +517,18 @@ fn with_control(job: api::Job, spec: &JobSpec, attempt: &Attempt, now: Timestamp
     let reason = match (attempt.stop(), attempt.suspension()) {
         (Some(stop), _) if job.cancel.is_none() => Some(stop.reason.to_string()),
         _ if job.state == JobState::Stopping => None,
-        (_, None) => None,
+        (_, None) => control.kept.map(|(code, at)| {
+            let allowed = attempt
+                .time_limit(spec)
+                .map(|limit| limit.minus(attempt.elapsed(now)));
+            let left = at.plus(model::limits::DEBUG_TIME).since(now);
+            let minutes = allowed.into_iter().fold(left, Ord::min).0.div_ceil(60_000);
+            format!(
+                "failed with exit code {code}, and is kept for {minutes} more min: \
+                 goctl exec {}",
+                job.reference()
+            )
+        }),
         (_, Some(suspension)) if suspension.resuming => Some(format!(
             "resumes when {} cpu are free on its node",
             attempt.whole_node.unwrap_or(spec.resources).cpu

@@ -58,19 +58,12 @@ pub(crate) async fn show_queue(
 pub(crate) async fn put_queue(
     mut caller: Caller,
     PathName(name): PathName,
-    Json(mut request): Json<QueueRequest>,
+    Json(request): Json<QueueRequest>,
 ) -> Result<Stored<api::Queue>, Error> {
     let before = caller.service.linearizable_snapshot().await?.data;
-    let current = before.queue(&name);
-    let is_new = current.is_none();
-    // A client that does not know the setting must not remove it.
-    let kept = current.and_then(default_memory);
-    if request.default_memory.is_none() && kept.is_some() {
-        request.default_memory = kept;
-        caller.require_as_in(&before, RecordKey::Queue(name.clone()));
-    }
-    let queue = queue_from_api(name.clone(), request)?;
-    let state = caller.apply_and_read(Command::PutQueue(queue)).await?;
+    let is_new = before.queue(&name).is_none();
+    let command = caller.queue_command(&before, &name, request)?;
+    let state = caller.apply_and_read(command).await?;
     let queue = state
         .queue(&name)
         .ok_or_else(|| Error::unknown("queue", &name))?;
@@ -92,6 +85,27 @@ pub(crate) async fn remove_queue(
 ) -> Result<StatusCode, Error> {
     caller.apply(Command::RemoveQueue(name)).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+impl Caller {
+    /// The command for a request. A client that does not know a setting must not remove it.
+    pub(crate) fn queue_command(
+        &mut self,
+        state: &State,
+        name: &str,
+        mut request: QueueRequest,
+    ) -> Result<Command, Error> {
+        let sent = request.clone();
+        if let Some(current) = state.queue(name) {
+            request.default_memory = sent.default_memory.or(default_memory(current));
+            request.auto_memory = sent.auto_memory.or(current.auto_memory.then_some(true));
+            request.auto_time = sent.auto_time.or(current.auto_time.then_some(true));
+        }
+        if request != sent {
+            self.require_as_in(state, RecordKey::Queue(name.into()));
+        }
+        queue_from_api(name.into(), request).map(Command::PutQueue)
+    }
 }
 
 /// True if the caller may submit jobs to a queue. Operators see all queues.
@@ -116,10 +130,14 @@ fn queue_to_api(state: &State, queue: &Queue, show_access: bool) -> api::Queue {
             max_cpu: queue.max_cpu.map(cpu),
             max_memory_bytes: queue.max_memory.map(|bytes| bytes.0),
             default_memory: None,
+            auto_memory: None,
+            auto_time: None,
             max_running_per_user: queue.max_running_per_user,
             max_pending_per_user: queue.max_pending_per_user,
         },
         default_memory: default_memory(queue),
+        auto_memory: queue.auto_memory,
+        auto_time: queue.auto_time,
         jobs: u64::try_from(state.jobs_in(&queue.name)).unwrap_or(u64::MAX),
     }
 }
@@ -159,5 +177,7 @@ fn queue_from_api(name: String, request: QueueRequest) -> Result<Queue, Error> {
         default_memory_per_job: default_memory.per_job_bytes.map(Bytes),
         max_running_per_user: request.max_running_per_user,
         max_pending_per_user: request.max_pending_per_user,
+        auto_memory: request.auto_memory.unwrap_or(false),
+        auto_time: request.auto_time.unwrap_or(false),
     })
 }

@@ -68,26 +68,36 @@ pub(crate) async fn put_reservation(
     PathName(name): PathName,
     Json(request): Json<ReservationRequest>,
 ) -> Result<Stored<api::Reservation>, Error> {
+    let is_new = caller.service.state().reservation(&name).is_none();
+    let state = caller
+        .apply_and_read(reservation_command(&caller, name.clone(), request)?)
+        .await?;
+    let object = reservation_details(&caller, &state, &name)?;
+    Ok(Stored { object, is_new })
+}
+
+pub(super) fn reservation_command(
+    caller: &Caller,
+    name: String,
+    request: ReservationRequest,
+) -> Result<Command, Error> {
     if request.access.everyone {
         let message = "would keep no job off the nodes";
         let hint = "list users or projects";
         return Err(Error::invalid("access.everyone", message, hint));
     }
     let state = caller.service.state();
-    let is_new = state.reservation(&name).is_none();
+
     let (starts_at, ends_at) = period(&request, caller.service.now())?;
     let reservation = Reservation {
-        name: name.clone(),
+        name,
         starts_at,
         ends_at,
         nodes: nodes(&state, &request)?,
         description: request.description,
         access: access_list_from_api(request.access),
     };
-    let command = Command::PutReservation(reservation);
-    let state = caller.apply_and_read(command).await?;
-    let object = reservation_details(&caller, &state, &name)?;
-    Ok(Stored { object, is_new })
+    Ok(Command::PutReservation(reservation))
 }
 
 /// Delete a reservation. For operators.

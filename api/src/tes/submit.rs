@@ -19,7 +19,9 @@ use crate::service::caller::Caller;
 use crate::service::error::{Code, Error};
 
 /// The supported keys of `backend_parameters`.
-pub(super) const BACKEND_PARAMETERS: [&str; 10] = [
+pub(super) const BACKEND_PARAMETERS: [&str; 12] = [
+    "auto_memory",
+    "auto_time",
     "gpu_model",
     "gpus",
     "hide_queued",
@@ -94,7 +96,7 @@ fn defaults(caller: &Caller, name: Option<&String>) -> Result<JobRequest, Error>
             return Err(invalid_parameter("template", "the name of your template"));
         }
         Err(error) if error.code == Code::NotFound => JobRequest::default(),
-        found => found?.spec.unwrap_or_default(),
+        found => found?.full_request().cloned().unwrap_or_default(),
     };
     Ok(JobRequest {
         project: template.project,
@@ -102,6 +104,8 @@ fn defaults(caller: &Caller, name: Option<&String>) -> Result<JobRequest, Error>
         tags: template.tags,
         cpu: template.cpu,
         memory_bytes: template.memory_bytes,
+        auto_memory: template.auto_memory,
+        auto_time: template.auto_time,
         gpus: template.gpus,
         gpu_model: template.gpu_model,
         constraints: template.constraints,
@@ -165,8 +169,13 @@ impl Parameters {
         job.gpus = self.parse("gpus", "a whole number")?.or(job.gpus);
         let seconds = self.parse("time_limit_seconds", "a whole number")?;
         job.time_limit_seconds = seconds.or(job.time_limit_seconds);
-        let as_root = self.parse("run_as_root", "`true` or `false`")?;
-        job.run_as_root = as_root.unwrap_or(job.run_as_root);
+        for (key, flag) in [
+            ("run_as_root", &mut job.run_as_root),
+            ("auto_memory", &mut job.auto_memory),
+            ("auto_time", &mut job.auto_time),
+        ] {
+            *flag = self.parse(key, "`true` or `false`")?.unwrap_or(*flag);
+        }
         if let Some(name) = text("network") {
             let invalid = |_| invalid_parameter("network", "`none`, `bridge` or `host`");
             job.network = Some(serde_json::from_value(name.into()).map_err(invalid)?);

@@ -88,6 +88,8 @@ pub const PERMISSIONS: &[Permission] = &[
     row("POST", "/jobs:requeue", Jobs, User, VisibleJobs),
     row("GET", "/jobs/{id}", Read, User, VisibleJobs),
     row("GET", "/jobs/{id}/wait", Read, User, VisibleJobs),
+    row("POST", "/previews", Scope::Admin, Operator, Any),
+    row("GET", "/jobs/{id}/diagnosis", Read, User, VisibleJobs),
     row("GET", "/jobs/{id}/why", Read, User, VisibleJobs),
     row("GET", "/jobs/{id}/priority", Read, User, VisibleJobs),
     row("GET", "/jobs/{id}/logs", Read, User, VisibleJobs),

@@ -91,6 +91,27 @@ const ROWS: &[Row] = &[
     ("GET", "/jobs/{id}", "/jobs/3", "", Operators),
     ("GET", "/jobs/{id}/why", "/jobs/1/why", "", Users),
     ("GET", "/jobs/{id}/why", "/jobs/3/why", "", Operators),
+    (
+        "GET",
+        "/jobs/{id}/diagnosis",
+        "/jobs/1/diagnosis",
+        "",
+        Users,
+    ),
+    (
+        "GET",
+        "/jobs/{id}/diagnosis",
+        "/jobs/3/diagnosis",
+        "",
+        Operators,
+    ),
+    (
+        "POST",
+        "/previews",
+        "/previews",
+        r#"{"kind":"reservation","name":"r","request":{"all_nodes":true,"duration_seconds":60}}"#,
+        Operators,
+    ),
     ("GET", "/jobs/{id}/priority", "/jobs/6/priority", "", Users),
     (
         "POST",

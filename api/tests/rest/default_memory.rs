@@ -1,19 +1,13 @@
 //! Tests of the default memory of queues, which needs cluster version 2.
 
-use model::Command;
 use serde_json::{Value, json};
 
 use crate::multi_tenancy::{put, submit};
 use crate::support::TestHead;
+use crate::workload::upgraded_head;
 
 const MIB: u64 = 1 << 20;
 const QUEUE: &str = "/queues/default";
-
-async fn upgraded_head() -> TestHead {
-    let head = TestHead::new().await;
-    head.apply(Command::SetClusterVersion(2)).await;
-    head
-}
 
 /// The mebibytes that a job gets.
 async fn memory_of(head: &TestHead, job: Value) -> u64 {

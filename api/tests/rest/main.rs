@@ -1,7 +1,11 @@
 //! Tests of the REST API on an in-memory head that runs the real state machine.
 #![allow(clippy::unwrap_used, unreachable_pub, reason = "tests")]
 
+mod diagnosis;
+mod previews;
+mod sizing;
 mod support;
+mod workload;
 
 mod access;
 mod arrays_and_dependencies;

@@ -1,8 +1,10 @@
 //! Jobs, their attempts and their resource usage.
 
+pub mod diagnosis;
 pub mod overview;
 pub mod request;
 pub mod schedule;
+pub mod sizing;
 mod state;
 pub mod step;
 pub mod tasks;
@@ -149,6 +151,9 @@ pub struct Job {
     /// tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_line: Option<String>,
+    /// What the cluster has chosen, for `auto_memory` and `auto_time`. Absent in lists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sizing: Option<Box<sizing::Sizing>>,
 }
 
 /// A task number is the job ID followed by the index in ten digits. Job IDs are smaller.

@@ -203,6 +203,12 @@ pub struct Queue {
     /// Number of active jobs in the queue.
     #[serde(default)]
     pub jobs: u64,
+    /// True if the memory of jobs that request none is automatic.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub auto_memory: bool,
+    /// True if the runtime of jobs that request no time limit is estimated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub auto_time: bool,
 }
 
 /// Memory of the jobs in a queue that request none: the larger of the two values, and at most the
@@ -226,7 +232,7 @@ pub struct QueueList {
 }
 
 /// Request body of `PUT /queues/{name}`. Absent fields are reset to their defaults, except
-/// `default_memory`.
+/// `default_memory`, `auto_memory` and `auto_time`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct QueueRequest {
@@ -271,4 +277,12 @@ pub struct QueueRequest {
     /// Maximum number of pending jobs per user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_pending_per_user: Option<u32>,
+    /// `auto_memory` for jobs that request no memory. Absent or null: unchanged.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_memory: Option<bool>,
+    /// `auto_time` for jobs that request no time limit. Absent or null: unchanged.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_time: Option<bool>,
 }

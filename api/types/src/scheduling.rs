@@ -2,6 +2,7 @@
 
 pub mod license;
 pub mod policy;
+pub mod preview;
 pub mod priority;
 pub mod reservation;
 pub mod why;

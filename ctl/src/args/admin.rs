@@ -188,12 +188,18 @@ pub enum Node {
         /// Preempt the jobs that still run at this time, for example now, 2h or 2027-03-01T08:00
         #[arg(long, value_name = "TIME")]
         deadline: Option<String>,
+        /// Only show which jobs this would affect
+        #[arg(long)]
+        preview: bool,
     },
     /// Schedule jobs on a node again
     #[command(visible_alias = "resume")]
     Undrain {
         /// Name or ID of the node
         node: String,
+        /// Only show which jobs this would affect
+        #[arg(long)]
+        preview: bool,
     },
     /// Remove a node without jobs from the cluster; it is disconnected immediately
     Remove {
@@ -521,6 +527,9 @@ pub enum Project {
     Set {
         /// Name of the project
         name: String,
+        /// Only show which jobs this would affect
+        #[arg(long)]
+        preview: bool,
         /// Properties to set.
         #[command(flatten)]
         changes: Changes<ProjectTable>,
@@ -551,6 +560,9 @@ pub enum Queue {
     Set {
         /// Name of the queue
         name: String,
+        /// Only show which jobs this would affect
+        #[arg(long)]
+        preview: bool,
         /// Properties to set.
         #[command(flatten)]
         changes: Changes<QueueTable>,
@@ -573,6 +585,9 @@ pub enum Quota {
     Set {
         /// User name
         user: String,
+        /// Only show which jobs this would affect
+        #[arg(long)]
+        preview: bool,
         /// Limits to set.
         #[command(flatten)]
         limits: Changes<QuotaTable>,
@@ -589,6 +604,9 @@ pub enum Quota {
     Clear {
         /// User name
         user: String,
+        /// Only show which jobs this would affect
+        #[arg(long)]
+        preview: bool,
     },
 }
 
@@ -603,6 +621,9 @@ pub enum Reservation {
     Create {
         /// Name of the reservation
         name: String,
+        /// Only show which jobs this would affect
+        #[arg(long)]
+        preview: bool,
         /// Its properties.
         #[command(flatten)]
         changes: Box<ReservationSet>,
@@ -611,6 +632,9 @@ pub enum Reservation {
     Set {
         /// Name of the reservation
         name: String,
+        /// Only show which jobs this would affect
+        #[arg(long)]
+        preview: bool,
         /// Properties to set.
         #[command(flatten)]
         changes: Box<ReservationSet>,
@@ -620,6 +644,9 @@ pub enum Reservation {
     Remove {
         /// Name of the reservation
         name: String,
+        /// Only show which jobs this would affect
+        #[arg(long)]
+        preview: bool,
         /// Do not prompt for confirmation
         #[arg(short, long)]
         yes: bool,

@@ -3,6 +3,7 @@
 pub mod fairshare;
 pub mod licenses;
 pub mod pending;
+pub mod preview;
 pub mod reservation_admin;
 pub mod reservations;
 pub mod simulate;

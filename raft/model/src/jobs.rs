@@ -19,6 +19,8 @@ pub mod query;
 pub mod retry;
 pub mod schedule;
 pub mod signal;
+mod similar;
+pub mod sizing;
 pub mod spec;
 pub mod task;
 pub mod template;
@@ -230,7 +232,7 @@ impl Job {
         resources
     }
 
-    /// What the tasks on nodes have beyond the request of the job.
+    /// What the tasks on nodes have beyond [`JobSpec::least_resources`].
     pub fn extra_resources(&self) -> Resources {
         self.extra_resources.as_deref().copied().unwrap_or_default()
     }
@@ -238,7 +240,9 @@ impl Job {
     /// What a task adds to [`Job::extra_resources`].
     pub(crate) fn extra_resources_of(&self, task: &Task) -> Resources {
         let placed = task.attempt().map(|_| self.resources_of(Some(task)));
-        placed.unwrap_or_default().minus(&self.spec.resources)
+        placed
+            .unwrap_or_default()
+            .minus(&self.spec.least_resources())
     }
 
     /// Adds a task to [`Job::extra_resources`], or subtracts it.

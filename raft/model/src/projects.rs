@@ -122,6 +122,12 @@ pub struct Queue {
     /// The memory of a job that requests none.
     #[serde(default, with = "versioned::Since::<2>")]
     pub default_memory_per_job: Option<Bytes>,
+    /// The memory of jobs that request none is automatic.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub auto_memory: bool,
+    /// The runtime of jobs that request no time limit is estimated.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub auto_time: bool,
 }
 
 impl Queue {

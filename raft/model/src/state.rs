@@ -105,6 +105,7 @@ pub struct State {
     pub(crate) alarms: Map<String, Alarm>,
     pub(crate) templates: Map<(UserName, String), Template>,
     pub(crate) schedules: Map<(UserName, String), Schedule>,
+    pub(crate) usage_profiles: Map<(UserName, String), crate::jobs::sizing::UsageProfile>,
     pub(crate) authority: Arc<Authority>,
     pub(crate) uploads: Uploads,
     /// Specs that were loaded before their jobs; empty once loading is complete.
@@ -206,6 +207,8 @@ pub struct UserIndex {
     pub usage: QuotaUsage,
     /// Their usage by queue.
     pub queues: Map<String, QuotaUsage>,
+    /// The jobs with pending tasks and a sizing, by [`JobSpec::profile_key`]. No set is empty.
+    pub resizable: Map<String, JobIdBitmap>,
 }
 
 /// The built-in project and queue.

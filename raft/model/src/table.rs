@@ -141,6 +141,9 @@ tables! {
     /// Schedules by user and name.
     Schedule(#[serde(with = "versioned::VariantSince::<2>")] user: UserName, name: String)
         = b'c', "schedule";
+    /// Usage profiles by user and key.
+    UsageProfile(#[serde(with = "versioned::VariantSince::<2>")] user: UserName, key: String)
+        = b'z', "usage_profile";
 }
 
 fn join(parts: &[&dyn KeyPart]) -> Vec<u8> {

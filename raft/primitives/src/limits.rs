@@ -402,6 +402,12 @@ pub const LISTED_NODES_MAX: usize = 10_000;
 
 /// Rules that map `--qos` to a queue.
 pub const QOS_RULES_MAX: usize = 256;
+
+/// How often a task is run again because it has needed more than its automatic memory.
+pub const MEMORY_RERUNS_MAX: usize = 4;
+/// How long the container of a failed task is kept for `--debug`.
+pub const DEBUG_TIME: Millis = Millis::seconds(600);
+
 #[cfg(test)]
 mod tests {
     use super::*;

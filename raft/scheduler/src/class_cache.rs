@@ -46,8 +46,8 @@ pub struct JobSummary {
     pub width: u32,
     /// See [`model::scheduling::placement::PlacementSpec::exclusive`].
     pub is_exclusive: bool,
-    /// See [`JobSpec::max_runtime`].
-    pub max_runtime: Option<Millis>,
+    /// See [`JobSpec::planned_runtime`].
+    pub planned_runtime: Option<Millis>,
 }
 
 /// The first job of each pending class.
@@ -190,7 +190,7 @@ impl JobSummary {
             resources: job.spec.resources,
             width: job.spec.width(),
             is_exclusive: job.spec.placement().exclusive,
-            max_runtime: job.spec.max_runtime(),
+            planned_runtime: job.spec.planned_runtime(),
         }
     }
 }

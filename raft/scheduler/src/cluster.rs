@@ -196,7 +196,7 @@ impl Cluster {
 
     /// The end to plan with for a task that starts at `start`.
     fn expected_end(&self, request: &Request<'_>, start: Timestamp) -> Timestamp {
-        let runtime = request.job.spec.max_runtime();
+        let runtime = request.job.spec.planned_runtime();
         start.plus(runtime.unwrap_or(self.assumed_time_limit))
     }
 

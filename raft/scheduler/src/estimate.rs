@@ -2,28 +2,24 @@
 //!
 //! Jobs that are submitted later are not foreseen. `goctl simulate --estimates` measures the error.
 
+mod forecast;
+pub mod preview;
 mod runtime;
 
-use alloc::vec::Vec;
-
-use model::nodes::NodeStatus;
 use model::{Millis, State, TaskId, Timestamp};
 
 use crate::class_cache::ClassCache;
 use crate::fair_share::FairShare;
 use crate::pending_queue::Ranking;
 use crate::simulation::Simulation;
-use crate::{Scheduler, policy, position};
+use crate::{policy, position};
+use forecast::Forecast;
 use runtime::{OUTCOMES, Predictor, Scenario};
 
 /// The work of one simulation, in about microseconds. Beyond it, the start is extrapolated.
 const WORK_MAX: usize = 150_000;
 /// The work of all mixed scenarios together. Those that would exceed it are left out.
 const MIXED_WORK_MAX: usize = 3 * WORK_MAX;
-/// The work of starting and ending one attempt.
-const ATTEMPT_WORK: usize = 40;
-/// One in this many attempts may end without a pass in between, which leaves their nodes idle.
-const ENDS_PER_PASS_DIVISOR: usize = 100;
 
 /// When a task is expected to start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -86,51 +82,26 @@ pub fn start(state: &State, task: TaskId, now: Timestamp) -> Option<StartEstimat
 
 impl Estimator<'_> {
     fn simulate(&mut self, scenario: Scenario) -> Option<Timestamp> {
-        let (state, task) = (self.state, self.task);
-        let (mut simulation, mut scheduler) = (self.with_ends(scenario), Scheduler::default());
-        let pass_work = 20 + 2 * state.pending_classes().count() + state.nodes().count() / 8;
-        self.work += simulation.next_ends().len();
-        let work_max = self.work + WORK_MAX;
-        while self.work < work_max {
-            let in_backoff = simulation.in_backoff();
-            let plan = scheduler.plan(simulation.state(), &in_backoff, simulation.now());
-            let (is_final, mut started) = (plan.is_final(), Vec::new());
-            if !plan.is_empty() {
-                let predictor = &self.predictor;
-                started =
-                    simulation.commit(plan, |job, _| predictor.time_left(job, Millis(0), scenario));
-            }
-            self.work += pass_work + ATTEMPT_WORK * started.len();
-            if started.iter().any(|attempt| attempt.task == task) {
-                return Some(simulation.now());
-            }
-            simulation.state().job(task.job)?;
-            if is_final {
-                let batch = simulation.next_ends().len() / ENDS_PER_PASS_DIVISOR;
-                let batch_end = simulation.next_ends().nth(batch).filter(|_| batch > 0);
-                simulation.advance_to(batch_end.or(simulation.next_event())?);
-            }
-        }
-        extrapolate((state, self.now), &simulation, task)
+        let mut forecast = Forecast::new(self.state, self.now, &self.predictor, scenario);
+        let start = self.find_start(&mut forecast);
+        self.work += forecast.work;
+        start
     }
 
-    /// A simulation in which the attempts that are on nodes end as predicted.
-    fn with_ends(&self, scenario: Scenario) -> Simulation {
-        let (state, now) = (self.state, self.now);
-        let mut simulation = Simulation::new(state.clone(), now);
-        for node in state.nodes().filter(|it| it.status != NodeStatus::Down) {
-            for (job, task) in state.tasks_on(node.id) {
-                let Some(attempt) = task.attempt() else {
-                    continue;
-                };
-                let left = match job.is_stopping(task) {
-                    true => job.spec.grace_period,
-                    false => (self.predictor).time_left(job, attempt.elapsed(now), scenario),
-                };
-                simulation.end_at(task.id.attempt(attempt.number), now.plus(left));
+    fn find_start(&self, forecast: &mut Forecast<'_>) -> Option<Timestamp> {
+        let work_max = forecast.work + WORK_MAX;
+        while forecast.work < work_max {
+            if forecast
+                .pass()
+                .iter()
+                .any(|attempt| attempt.task == self.task)
+            {
+                return Some(forecast.simulation.now());
             }
+            forecast.simulation.state().job(self.task.job)?;
+            forecast.advance()?;
         }
-        simulation
+        extrapolate((self.state, self.now), &forecast.simulation, self.task)
     }
 }
 

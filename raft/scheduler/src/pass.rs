@@ -35,6 +35,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) plan: CommitPlan,
     classes: &'a ClassCache,
     planned_starts: u32,
+    /// True once a promoted job has a planned start. Wrong estimates could delay it for ever.
+    distrusts_estimates: bool,
     /// The users who have a planned start.
     planned_users: BTreeSet<&'a UserName>,
     in_backoff: &'a BTreeSet<TaskId>,
@@ -75,6 +77,7 @@ impl<'a> Pass<'a> {
             plan: CommitPlan::default(),
             classes,
             planned_starts: 0,
+            distrusts_estimates: false,
             planned_users: BTreeSet::new(),
             in_backoff,
             blocked: Vec::new(),
@@ -248,7 +251,12 @@ impl<'a> Pass<'a> {
         let strategy = request.job.spec.placement().strategy;
         let strategy = strategy.unwrap_or(self.state.policy().scheduler.strategy);
         let matches = self.matches(request);
-        self.cluster.select(request, &matches, strategy)
+        let request = if self.distrusts_estimates {
+            request.without_estimate()
+        } else {
+            *request
+        };
+        self.cluster.select(&request, &matches, strategy)
     }
 
     /// Adds the tasks of a request to the plan.
@@ -301,6 +309,7 @@ impl<'a> Pass<'a> {
             false => self.cluster.earliest_start(request, &matches),
         };
         let is_planned = start.is_some();
+        self.distrusts_estimates |= is_promoted && is_planned;
         if let Some(start) = start {
             self.cluster.set_aside(request, &start);
         }

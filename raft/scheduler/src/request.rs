@@ -12,6 +12,8 @@ pub(crate) struct Request<'a> {
     /// The resources on each node. An exclusive task needs a node that has at least these.
     pub(crate) resources: Resources,
     requeued: Option<&'a Task>,
+    /// True if backfill relies on the estimate of its runtime.
+    trusts_estimate: bool,
 }
 
 impl<'a> Request<'a> {
@@ -22,6 +24,7 @@ impl<'a> Request<'a> {
             index,
             resources: job.resources_of(requeued),
             requeued,
+            trusts_estimate: true,
         }
     }
 
@@ -41,7 +44,24 @@ impl<'a> Request<'a> {
         self.job.spec.latest_end(start)
     }
 
-    /// True if it requests more than its class, because its memory has grown for a retry.
+    /// When backfill expects it to end if it starts at `start`.
+    pub(crate) fn planned_end(&self, start: Timestamp) -> Timestamp {
+        if self.trusts_estimate {
+            self.job.spec.planned_end(start)
+        } else {
+            self.latest_end(start)
+        }
+    }
+
+    /// The same request, planned with its time limit alone.
+    pub(crate) fn without_estimate(self) -> Request<'a> {
+        Request {
+            trusts_estimate: false,
+            ..self
+        }
+    }
+
+    /// True if it was requeued with other memory than its class has.
     pub(crate) fn has_grown(&self) -> bool {
         self.resources != self.job.spec.resources
     }

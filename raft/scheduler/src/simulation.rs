@@ -4,6 +4,8 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
+use model::Bytes;
+use model::jobs::control::ControlEvent;
 
 use model::command::{CommitPlan, UpdateAttempts};
 use model::jobs::Job;
@@ -23,6 +25,10 @@ pub struct Simulation {
     index: LogIndex,
     /// When attempts end, and how. Entries of attempts that have ended earlier are ignored.
     ends: BTreeMap<(Timestamp, AttemptId), Outcome>,
+    /// See [`Simulation::use_memory`].
+    peaks: BTreeMap<AttemptId, Bytes>,
+    /// When attempts come to need more than their memory.
+    growths: BTreeMap<(Timestamp, AttemptId), Bytes>,
 }
 
 impl Simulation {
@@ -35,6 +41,8 @@ impl Simulation {
             now,
             index,
             ends: BTreeMap::new(),
+            peaks: BTreeMap::new(),
+            growths: BTreeMap::new(),
         }
     }
 
@@ -99,10 +107,29 @@ impl Simulation {
         self.ends.insert((time, attempt), Outcome::Succeeded);
     }
 
-    /// The next time at which an attempt ends or a timer of the state expires.
+    /// Lets an attempt reach this peak of memory at this time. If it cannot get that much, it ends.
+    pub fn use_memory(&mut self, attempt: AttemptId, peak: Bytes, time: Timestamp) {
+        self.peaks.insert(attempt, peak);
+        if self.exceeds_memory(attempt, peak) {
+            self.growths.insert((time, attempt), peak);
+        }
+    }
+
+    fn exceeds_memory(&self, attempt: AttemptId, used: Bytes) -> bool {
+        self.state
+            .task(attempt.task)
+            .is_some_and(|(job, task)| used > job.resources_of(Some(task)).memory)
+    }
+
+    /// The next time at which an attempt grows or ends, or a timer of the state expires.
     pub fn next_event(&self) -> Option<Timestamp> {
         let timer = self.state.next_timer(self.now);
-        self.next_ends().next().into_iter().chain(timer).min()
+        self.next_ends()
+            .next()
+            .into_iter()
+            .chain(timer)
+            .chain(self.growths.keys().next().map(|(time, _)| *time))
+            .min()
     }
 
     /// The ends of the attempts, in order.
@@ -113,6 +140,23 @@ impl Simulation {
     /// Sets the clock forward, ends the attempts that are due, and returns the changes.
     pub fn advance_to(&mut self, time: Timestamp) -> Vec<ChangeSet> {
         self.now = self.now.max(time);
+        while let Some(entry) = self
+            .growths
+            .first_entry()
+            .filter(|next| next.key().0 <= self.now)
+        {
+            let ((at, attempt), used) = entry.remove_entry();
+            self.report(
+                [(
+                    attempt,
+                    AttemptEvent::Control(ControlEvent::MemoryNeeded(used)),
+                )]
+                .into(),
+            );
+            if self.exceeds_memory(attempt, used) {
+                self.ends.insert((at, attempt), Outcome::OutOfMemory);
+            }
+        }
         let mut exits = Vec::new();
         while let Some(entry) = self.ends.first_entry().filter(|it| it.key().0 <= self.now) {
             let ((exited_at, attempt), outcome) = entry.remove_entry();
@@ -121,7 +165,10 @@ impl Simulation {
                 exited_at,
                 outcome,
                 status: ExitStatus::default(),
-                usage: Usage::default(),
+                usage: Usage {
+                    memory_peak: self.peaks.remove(&attempt).unwrap_or_default(),
+                    ..Usage::default()
+                },
                 message: String::new(),
                 results: None,
             };

@@ -35,6 +35,7 @@ pub const FIRST: u8 = 1;
 /// | | quotas of GPU-hours; queues for `--qos` |
 /// | | calls of jobs to the API; gangs with one program, and their steps |
 /// | | apps; single sign-on |
+/// | | automatic memory and time; containers that are kept for debugging |
 pub const NEWEST: u8 = 2;
 
 /// A value needs this version, which its reader does not support.

@@ -405,7 +405,9 @@ fn record(key: &RecordKey) -> String {
         | RecordKey::IdentityProvider(name) => format!("{} {name}", table.name()),
         RecordKey::Secret(owner, name) => format!("{} {owner}/{name}", table.name()),
         RecordKey::Upload(user, id) => format!("upload {user} {id}"),
-        RecordKey::Template(user, name) | RecordKey::Schedule(user, name) => {
+        RecordKey::Template(user, name)
+        | RecordKey::Schedule(user, name)
+        | RecordKey::UsageProfile(user, name) => {
             format!("{} {user}/{name}", table.name())
         }
         RecordKey::UsageHistory(subject) => format!("{} {subject}", table.name()),

@@ -187,6 +187,7 @@ fn commands(world: &World, args: &mut Args) -> Result<String> {
             StopCause::LeaseExpired => "lease lost",
             StopCause::Orphaned => "orphaned",
             StopCause::OutputLimit => "output limit",
+            StopCause::Memory => "memory",
             StopCause::DiskLimit => "disk limit",
             StopCause::Requeue => "requeued",
         };

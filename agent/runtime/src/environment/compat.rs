@@ -38,7 +38,7 @@ fn slurm(assignment: &Assignment) -> Vec<(&'static str, String)> {
         _ => (hosts.collect(), task.index),
     };
     let cpus = gang::whole_cpus(spec.resources.cpu).to_string();
-    let memory_mib = spec.resources.memory.0 >> 20;
+    let memory_mib = spec.announced_memory().0 >> 20;
     let mut vars = vec![
         ("SLURM_JOB_ID", job_number(assignment).to_string()),
         ("SLURM_JOBID", job_number(assignment).to_string()),

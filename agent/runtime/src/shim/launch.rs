@@ -86,6 +86,9 @@ impl LaunchSpec {
                 output_bytes: output_bytes(spec.output_limit),
                 stop_on_lease_expiry: assignment.stop_on_lease_expiry,
                 slurm: slurm_job(spec),
+                keep_ms: (spec.execution().debug
+                    && !spec.only_waits(assignment.attempt.task.index))
+                .then_some(model::limits::DEBUG_TIME.0),
                 ..Launch::default()
             },
             metadata: Vec::new(),

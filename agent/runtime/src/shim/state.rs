@@ -33,6 +33,8 @@ pub struct ShimStatus {
     /// See [`Record::Terminated`]. Only together with a restart of the host or of the engine does
     /// this excuse the job, which can forge it.
     pub was_terminated: bool,
+    /// See [`Record::Kept`].
+    pub kept_with: Option<u8>,
 }
 
 /// The state of a launched attempt.
@@ -119,6 +121,7 @@ impl ShimStatus {
             metadata: Vec::new(),
             is_of_current_boot: false,
             was_terminated: false,
+            kept_with: None,
         };
         for record in records {
             status.state = match record {
@@ -140,6 +143,10 @@ impl ShimStatus {
                 Record::Started { at } => {
                     status.started_at = Some(Timestamp(at));
                     if_locked(ShimState::Running, ShimState::Crashed)
+                }
+                Record::Kept(code) => {
+                    status.kept_with = Some(code);
+                    status.state
                 }
                 Record::Terminated => {
                     status.was_terminated = true;
@@ -228,6 +235,7 @@ fn shim_stop(reason: StopReason) -> Option<ShimStop> {
         StopReason::LeaseExpired => Some(ShimStop::LeaseExpired),
         StopReason::Detached => Some(ShimStop::Detached),
         StopReason::ShimFailed => Some(ShimStop::Failed),
+        StopReason::Kept => Some(ShimStop::Kept),
         StopReason::ContainerExited => None,
     }
 }

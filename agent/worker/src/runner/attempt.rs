@@ -6,10 +6,12 @@
 mod control;
 mod cpus;
 mod deadlines;
+mod debug;
 mod end;
 mod extend;
 mod hooks;
 mod limits;
+mod memory;
 mod running;
 mod scratch;
 mod staging;

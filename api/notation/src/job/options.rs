@@ -17,7 +17,7 @@ use crate::declaration::{
     Changes, Declaration, Merge, Merged, NUMBER, Parsed, Section, Table, option, section, table,
 };
 use crate::usage_error::UsageError;
-use crate::{format, parse};
+use crate::{format, parse, sizing};
 
 /// The job options of a command line or a `#GO` line. The cluster chooses the other values.
 pub type JobOptions = Changes<JobTable>;
@@ -75,11 +75,17 @@ const OPTIONS: &[Declaration] = &[
         .field(RESOURCES, 1, "CPUs")
         .or("1"),
     option("mem", "memory_bytes", Size)
-        .help("Memory limit, for example 512M or 8G [default: the queue's, else 1G]")
+        .help(
+            "Memory limit, for example 512M or 8G. auto, or auto:MAX: as similar tasks needed; a \
+             task may then run twice [default: the queue's, else 1G]",
+        )
         .aliases(&["memory"])
-        .parsed(|text| Ok(json!(parse::memory(text)?)))
+        .parsed(|text| sizing::parse(text, parse::memory))
+        .merged(|merge| sizing::merge(merge, "auto_memory"))
+        .written(|job| sizing::write(Size, job.auto_memory, job.memory_bytes))
         .field(RESOURCES, 2, "Memory")
-        .or("the queue's, or 1G"),
+        .or("the queue's, or 1G")
+        .hint("With auto, a task may run twice"),
     option("gpus", "gpus", Text)
         .help("Number of GPUs, and optionally their model, for example 1 or 2:a100 [default: 0]")
         .value_name("COUNT[:MODEL]")
@@ -177,11 +183,16 @@ const OPTIONS: &[Declaration] = &[
         .help("Keep the job from calling the cluster as you, with goctl or sbatch")
         .field(CONTAINER, 13, "Keep the job from calling the cluster"),
     option("time", "time_limit_seconds", PositiveSeconds)
-        .help("Time limit, for example 90s, 2h or 1h30m [default: that of the queue]")
+        .help(
+            "Time limit, for example 90s, 2h or 1h30m. auto, or auto:LIMIT: also estimate the \
+             runtime, to start sooner [default: that of the queue]",
+        )
+        .parsed(|text| sizing::parse(text, parse::positive_seconds))
+        .written(|job| sizing::write(PositiveSeconds, job.auto_time, job.time_limit_seconds))
         .limit()
         .merged(merge_time)
         .field(RESOURCES, 3, "Time limit")
-        .hint("For example 90m or 2h"),
+        .hint("For example 90m, 2h or auto"),
     option("grace", "grace_period_seconds", Seconds)
         .help(
             "Time between SIGTERM and SIGKILL when the job is stopped, for example 2m [default: \
@@ -206,6 +217,9 @@ const OPTIONS: &[Declaration] = &[
     option("no-requeue", "requeue", Off)
         .help("Never requeue the job; wait for its node to return (default in other queues)")
         .clap(|arg| arg.overrides_with("requeue")),
+    option("debug", "debug", Flag)
+        .help("Keep the container of a failed task for ten minutes, to enter it with goctl exec")
+        .field(FAILURES, 8, "Keep a failed container for ten minutes"),
     option("retry", "retry", Name)
         .help(
             "Retry each task up to COUNT times; 0: never. Causes: node, image, input, oom, \
@@ -605,12 +619,14 @@ fn write_gpus(job: &JobRequest) -> Vec<String> {
 
 /// Warns of a bare number, which means minutes to Slurm.
 fn merge_time(merge: &mut Merge<'_>) -> Merged {
-    if let Ok(number) = merge.typed.to_string_lossy().trim().parse::<u64>() {
+    if let (_, Some(limit)) = sizing::split(&merge.typed.to_string_lossy())
+        && let Ok(number) = limit.trim().parse::<u64>()
+    {
         merge.client.warn(&format!(
             "--time {number} means {number} seconds: write {number}s, or {number}m for minutes"
         ));
     }
-    merge.store()
+    sizing::merge(merge, "auto_time")
 }
 
 /// `0` is the same as `none`. Both also remove the values that require retries.

@@ -157,6 +157,17 @@ const QUEUE: &[Declaration] = &[
         .not_shown()
         .field(MEMORY, 1, "Default per CPU")
         .hint("For example 2G."),
+    option("auto-mem", "auto_memory", YesNo)
+        .help("Give --mem auto to jobs that request no memory, so they may run twice; =no: do not")
+        .clap(yes_if_bare)
+        .shown(|is_set| either(is_set, "for jobs that request none", ""))
+        .field(MEMORY, 3, "Automatic by default")
+        .hint("Jobs that request none may then run twice."),
+    option("auto-time", "auto_time", YesNo)
+        .help("Give --time auto to jobs that request no time limit; =no: do not")
+        .clap(yes_if_bare)
+        .shown(|is_set| either(is_set, "for jobs that request none", ""))
+        .field(JOB_LIMITS, 5, "Estimate runtimes by default"),
     option("max-running-per-user", "max_running_per_user", Count)
         .help("Maximum number of running jobs per user, or none")
         .limit()
@@ -234,14 +245,15 @@ const VOLUME: &[Declaration] = &[
     access("", "access", MOUNTERS),
 ];
 
-/// The request that leaves a queue as it is. A response has `default_memory` beside its `spec`.
+/// The settings that a response has beside its `spec`. A head keeps them if a request omits them.
+pub const QUEUE_ADDITIONS: [&str; 3] = ["default_memory", "auto_memory", "auto_time"];
+
+/// The request that leaves a queue as it is.
 pub fn queue_request(queue: &Value) -> Value {
     let mut request = queue["spec"].clone();
-    set(
-        &mut request,
-        "default_memory",
-        queue["default_memory"].clone(),
-    );
+    for key in QUEUE_ADDITIONS {
+        set(&mut request, key, queue[key].clone());
+    }
     request
 }
 

@@ -63,11 +63,11 @@ fn check<T: Table<Object: ToSchema>>(undeclared: &str) {
 #[test]
 fn declared_paths_are_the_fields_of_the_api() {
     // `--gpus` and `--begin` also set `gpu_model` and `begin_delay_seconds`, and `--each-row`
-    // `columns`. Long lists become `entries_upload`.
+    // `columns`. Long lists become `entries_upload`. `auto` is a value of `--mem` and `--time`.
     check::<JobTable>(
         "gpu_model begin_delay_seconds script args argv only_tasks annotations compat mounts \
          init_steps terminal.rows terminal.columns terminal.detach_timeout_seconds columns \
-         entries_upload",
+         entries_upload auto_memory auto_time",
     );
     check::<JobPolicyTable>("");
     check::<SoftwareTable>("");

@@ -83,6 +83,19 @@ pub struct JobRequest {
     /// Memory in bytes. Default: that of the queue, else 1 GiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
+    /// Choose the memory by what similar tasks have used, up to `memory_bytes` if that is set. A
+    /// task that needs more gets it in place, or else **runs again** with more.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub auto_memory: bool,
+    /// Estimate the runtime by similar tasks, to start sooner. The estimate stops no task.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub auto_time: bool,
+    /// Keep the container of a failed task for ten minutes, for sessions. That time is charged.
+    #[schema(write_only)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub debug: bool,
     /// Number of GPUs. Default: 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gpus: Option<u32>,
@@ -306,6 +319,9 @@ impl JobRequest {
         self.first_node_only = false;
         self.no_api = false;
         self.web_port = None;
+        self.auto_memory = false;
+        self.auto_time = false;
+        self.debug = false;
         if *self == *complete {
             return None;
         }
@@ -463,6 +479,9 @@ pub struct SubmitResponse {
     /// True if the idempotency key was used before. The response then names the job of that
     /// request.
     pub replayed: bool,
+    /// True if its memory is automatic, also by the default of its queue: a task may run twice.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub auto_memory: bool,
 }
 
 /// Response of `POST /jobs:batch`. The jobs have the IDs `first`, `first + 1`, and so on.

@@ -238,6 +238,12 @@ fn job_fields(job: &Job, usage_error: Option<&str>, view: &View) -> Vec<Field> {
         ("command", spec.map(command)),
         ("options", spec.and_then(options)),
         ("resources", Some(resources(job))),
+        (
+            "auto",
+            job.sizing
+                .as_ref()
+                .map(|_| notation::sizing::describe(job).join("\n")),
+        ),
         ("gpus", gpus(job)),
         (
             "licenses",

@@ -79,6 +79,7 @@ pub async fn submit_request(
         false => "to follow the output: goctl logs -f",
     };
     print_submitted(session, &submitted, (!waits).then_some(hint))?;
+    print_notes(session, &request, &submitted);
     let id = JobRef::from(submitted.id);
     if !waits {
         pending::report_submitted(session, client, id).await;
@@ -134,6 +135,7 @@ pub async fn run(session: &Session, args: Run) -> Result<u8, CliError> {
     session
         .output
         .status(&format!("job {id} \"{name}\" submitted"));
+    print_notes(session, &request, &submitted);
     if has_unread_input() {
         let remedy = "use --upload and --stdin, or goctl exec in a running job";
         crate::output::print_stderr(&format!(
@@ -284,6 +286,12 @@ fn warn_of_shared_stream(request: &JobRequest) {
             let remedy = "put {task} into its name, or use --append-output";
             crate::output::warn_once(&format!("each task empties {path}: {remedy}"));
         }
+    }
+}
+
+fn print_notes(session: &Session, request: &JobRequest, submitted: &SubmitResponse) {
+    for note in notation::sizing::notes(request, submitted) {
+        session.output.status(&format!("note: {note}"));
     }
 }
 

@@ -6,12 +6,15 @@ use api_types::nodes::{
     DesiredRaftRole, DrainRequest, LabelRequest, Node, NodeList, NodeRole, NodeStatus,
     RaftMemberRequest,
 };
+use api_types::scheduling::preview::PreviewKind;
 use jiff::Timestamp;
 use reqwest::Method;
+use serde_json::json;
 
 use crate::args::admin::{Head, Node as NodeArgs};
 use crate::client::{Request, percent_encode};
 use crate::commands::nodes;
+use crate::commands::scheduling::preview;
 use crate::error::CliError;
 use crate::output::format;
 use crate::session::Session;
@@ -84,14 +87,30 @@ pub async fn node(session: &Session, args: NodeArgs) -> Result<(), CliError> {
             node,
             reason,
             deadline,
+            preview,
         } => {
             let deadline = drain_deadline(session, deadline.as_deref())?;
+            if preview {
+                return preview::print(
+                    session,
+                    PreviewKind::Drain,
+                    node,
+                    Some(json!(DrainRequest { reason, deadline })),
+                )
+                .await;
+            }
+
             // Repeating the request has no effect.
             let request = Request::new(Method::POST, drain(&node))
                 .body(&DrainRequest { reason, deadline })?;
             (request.idempotent(), "drained")
         }
-        NodeArgs::Undrain { node } => (Request::new(Method::DELETE, drain(&node)), "undrained"),
+        NodeArgs::Undrain { node, preview } => {
+            if preview {
+                return preview::print(session, PreviewKind::Drain, node, None).await;
+            }
+            (Request::new(Method::DELETE, drain(&node)), "undrained")
+        }
         NodeArgs::Remove { node, yes } => {
             let name = format::sanitize(&node);
             session.confirm(&format!("Remove node {name} permanently?"), yes)?;

@@ -1,8 +1,9 @@
 //! `admin project` and `admin queue`: create, change and delete projects and queues.
 
 use api_types::projects::Queue as ApiQueue;
+use api_types::scheduling::preview::PreviewKind;
 use notation::declaration::{Changes, Table};
-use notation::settings::{ProjectTable, QueueTable, queue_request};
+use notation::settings::{ProjectTable, QUEUE_ADDITIONS, QueueTable, queue_request};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -10,6 +11,7 @@ use super::queue;
 use crate::args::admin::{Project, Queue};
 use crate::client::{Request, percent_encode};
 use crate::commands::projects;
+use crate::commands::scheduling::preview;
 use crate::error::{CliError, ErrorKind};
 use crate::output::format;
 use crate::session::Session;
@@ -21,9 +23,13 @@ use crate::session::Session;
 pub async fn run(session: &Session, args: Project) -> Result<(), CliError> {
     let client = session.client()?;
     match args {
-        Project::Set { name, changes } => {
+        Project::Set {
+            name,
+            changes,
+            preview,
+        } => {
             let current = projects::get(client, &name).await;
-            let must_exist = changes.touches("closed");
+            let must_exist = preview || changes.touches("closed");
             let current = if must_exist {
                 Some(current?)
             } else {
@@ -33,6 +39,11 @@ pub async fn run(session: &Session, args: Project) -> Result<(), CliError> {
             // The request omits the members, which leaves them unchanged.
             let body =
                 changes.applied(ProjectTable::request(&json!(current)), &session.environment)?;
+            if preview {
+                return preview::print(session, PreviewKind::Project, name, Some(json!(body)))
+                    .await;
+            }
+
             let path = format!("/projects/{}", percent_encode(&name));
             let request = Request::new(Method::PUT, path).body(&body)?;
             projects::print(session, client.request_json(&request).await?).await
@@ -86,10 +97,14 @@ fn optional<T>(result: Result<T, CliError>) -> Result<Option<T>, CliError> {
 pub async fn run_queue(session: &Session, args: Queue) -> Result<(), CliError> {
     let client = session.client()?;
     match args {
-        Queue::Set { name, changes } => {
+        Queue::Set {
+            name,
+            changes,
+            preview,
+        } => {
             let current = queue::get(client, &name).await;
             // With a mistyped name, the intended queue would keep running.
-            let must_exist = changes.touches("stopped") || changes.touches("closed");
+            let must_exist = preview || changes.touches("stopped") || changes.touches("closed");
             let current = if must_exist {
                 Some(current?)
             } else {
@@ -98,6 +113,10 @@ pub async fn run_queue(session: &Session, args: Queue) -> Result<(), CliError> {
             note_if_new(session, "queue", &name, current.is_none());
             let current = unchanged_queue(&current.unwrap_or_default(), &changes);
             let body = changes.applied(current, &session.environment)?;
+            if preview {
+                return preview::print(session, PreviewKind::Queue, name, Some(json!(body))).await;
+            }
+
             let path = format!("/queues/{}", percent_encode(&name));
             let request = Request::new(Method::PUT, path).body(&body)?;
             let set = client.request_json::<ApiQueue>(&request).await;
@@ -130,9 +149,12 @@ fn unchanged_queue(queue: &ApiQueue, changes: &Changes<QueueTable>) -> Value {
     if queue.spec.access.is_none() {
         request["access"] = json!({"everyone": true});
     }
-    if !changes.touches("default_memory") {
+    for key in QUEUE_ADDITIONS
+        .into_iter()
+        .filter(|key| !changes.touches(key))
+    {
         // The head keeps the defaults if the field is omitted, and older heads reject the field.
-        request["default_memory"] = Value::Null;
+        request[key] = Value::Null;
     }
     request
 }

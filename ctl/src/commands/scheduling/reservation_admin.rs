@@ -1,11 +1,14 @@
 //! `admin reservation`: create, change and delete reservations and maintenance windows.
 
+use api_types::scheduling::preview::PreviewKind;
 use api_types::scheduling::reservation::{Reservation, ReservationRequest};
 use reqwest::Method;
+use serde_json::json;
 
 use super::reservations;
 use crate::args::admin::{Reservation as ReservationArgs, ReservationSet};
 use crate::client::Request;
+use crate::commands::scheduling::preview;
 use crate::error::{CliError, ErrorKind};
 use crate::output::format;
 use crate::session::Session;
@@ -16,8 +19,12 @@ use crate::session::Session;
 /// Returns an error if a time is invalid or the name is taken, or the error of the server.
 pub async fn run(session: &Session, args: ReservationArgs) -> Result<(), CliError> {
     let client = session.client()?;
-    let (name, changes, current) = match args {
-        ReservationArgs::Create { name, changes } => match reservations::get(client, &name).await {
+    let (name, preview, changes, current) = match args {
+        ReservationArgs::Create {
+            name,
+            changes,
+            preview,
+        } => match reservations::get(client, &name).await {
             Ok(_) => {
                 let name = format::sanitize(&name);
                 let message = format!("reservation {name} already exists");
@@ -25,15 +32,23 @@ pub async fn run(session: &Session, args: ReservationArgs) -> Result<(), CliErro
                 return Err(CliError::new(ErrorKind::Conflict, message).hint(hint));
             }
             Err(error) if error.kind == ErrorKind::NotFound => {
-                (name, changes, ReservationRequest::default())
+                (name, preview, changes, ReservationRequest::default())
             }
             Err(error) => return Err(error),
         },
-        ReservationArgs::Set { name, changes } => {
+        ReservationArgs::Set {
+            name,
+            changes,
+            preview,
+        } => {
             let current = reservations::get(client, &name).await?;
-            (name, changes, to_request(current))
+            (name, preview, changes, to_request(current))
         }
-        ReservationArgs::Remove { name, yes } => {
+        ReservationArgs::Remove { name, yes, preview } => {
+            if preview {
+                return preview::print(session, PreviewKind::Reservation, name, None).await;
+            }
+
             let shown = format::sanitize(&name);
             session.confirm(&format!("Delete reservation {shown}?"), yes)?;
             let request = Request::new(Method::DELETE, reservations::path(&name));
@@ -42,6 +57,10 @@ pub async fn run(session: &Session, args: ReservationArgs) -> Result<(), CliErro
         }
     };
     let body = changed(session, *changes, current)?;
+    if preview {
+        return preview::print(session, PreviewKind::Reservation, name, Some(json!(body))).await;
+    }
+
     let request = Request::new(Method::PUT, reservations::path(&name)).body(&body)?;
     reservations::print(session, &client.request_json(&request).await?)
 }

@@ -1,17 +1,27 @@
-//! `why` and `submit --check`: explain why a job is pending, or would be.
+//! `why` and `submit --check`: explain why a job is pending, or would be, or has failed.
 
 use api_types::jobs::JobState;
+use api_types::jobs::diagnosis::Diagnosis;
 use api_types::scheduling::why::{Explanation, StartEstimate};
 use notation::format::span;
-use notation::why::{FALLBACK, advice};
+use notation::why::{FALLBACK, NO_SUSPECT, advice};
+use serde::Serialize;
 
 use crate::args::why::Why;
 use crate::client::Request;
 use crate::commands::jobs::outcome;
-use crate::error::CliError;
+use crate::error::{CliError, ErrorKind};
 use crate::output::{View, fields, format};
 use crate::resolve;
 use crate::session::Session;
+
+#[derive(Serialize)]
+struct Report<'a> {
+    #[serde(flatten)]
+    explanation: &'a Explanation,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    diagnosis: Option<Diagnosis>,
+}
 
 /// `goctl why`.
 ///
@@ -22,20 +32,57 @@ pub async fn why(session: &Session, args: &Why) -> Result<(), CliError> {
     let id = resolve::one(client, &args.job).await?;
     let request = Request::get(format!("/jobs/{id}/why"));
     let explanation: Explanation = client.request_json(&request).await?;
+    let job = resolve::job(client, id).await?;
+    let mut diagnosis = None;
+    if outcome::count_tasks(&job, notation::outcome::has_failed) > 0 {
+        match client
+            .request_json(&Request::get(format!("/jobs/{id}/diagnosis")))
+            .await
+        {
+            // An older head lacks the route.
+            Err(error) if error.kind == ErrorKind::NotFound => {}
+            Err(error) => session.output.status(&format!(
+                "warning: cannot compare the failure: {}",
+                error.message
+            )),
+            Ok(found) => diagnosis = Some(found),
+        }
+    }
+    let failures = diagnosis.as_ref().map(comparison).unwrap_or_default();
+    let report = Report {
+        explanation: &explanation,
+        diagnosis,
+    };
     if !explanation.pending {
-        let job = resolve::job(client, id).await?;
         let reason = job.reason.as_deref().map(format::sanitize);
         let reason = reason.map(|it| format!(": {it}")).unwrap_or_default();
-        let line = format!("{}{reason}\n", outcome::describe(&job));
-        return session.output.print_one(&explanation, |_| line);
+        let line = format!("{}{reason}\n{failures}", outcome::describe(&job));
+        return session.output.print_one(&report, |_| line);
     }
     let title = match explanation.task.filter(|_| id.task.is_none()) {
         Some(index) => format!("job {id} has pending tasks; the next is {id}_{index}"),
         None => format!("job {id} is {}", explanation.state.as_str()),
     };
-    session.output.print_one(&explanation, |view| {
-        format!("{title}\n{}", details(&explanation, Some(id.job), view))
+    session.output.print_one(&report, |view| {
+        format!(
+            "{title}\n{}{failures}",
+            details(&explanation, Some(id.job), view)
+        )
     })
+}
+
+fn comparison(diagnosis: &Diagnosis) -> String {
+    let [suspects, differences] = [&diagnosis.suspects, &diagnosis.differences].map(|clues| {
+        (!clues.is_empty()).then(|| {
+            Vec::from_iter(clues.iter().map(|clue| format::sanitize(&clue.message))).join("\n")
+        })
+    });
+    let success = diagnosis.last_success;
+    fields::format_fields(&[
+        ("last success", success.map(|id| format!("job {id}"))),
+        ("suspects", suspects.or(success.map(|_| NO_SUSPECT.into()))),
+        ("also differs", differences),
+    ])
 }
 
 /// Prints the explanation of a job that was not submitted.

@@ -8,6 +8,7 @@ use api_types::limits::NAME_BYTES_MAX;
 use api_types::projects::Queue;
 use jiff::SignedDuration;
 use notation::parse::events;
+use notation::sizing;
 use reqwest::Method;
 
 use super::context::Context;
@@ -237,7 +238,17 @@ fn scheduling(context: &Context<'_>, options: &Options) -> Result<JobRequest, Cl
         constraints: labels("constraint")?,
         preferences: labels("prefer")?,
         exclusive: options.has("exclusive"),
-        time_limit_seconds: options.parsed("time", values::time_limit)?.flatten(),
+        time_limit_seconds: options
+            .parsed("time", |text| {
+                sizing::split(text).1.map_or(Ok(None), values::time_limit)
+            })?
+            .flatten(),
+        auto_time: options
+            .get("time")
+            .is_some_and(|text| sizing::split(text).0),
+        auto_memory: options
+            .last_of(&["mem", "mem-per-cpu", "mem-per-gpu"])
+            .is_some_and(|(_, text)| sizing::split(text).0),
         requeue: requeue.map(|(name, _)| name == "requeue"),
         nice: nice.or(options.has("nice").then_some(NICE_DEFAULT)),
         array: text("array").map(|list| list.replace(['[', ']'], "")),

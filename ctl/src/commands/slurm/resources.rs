@@ -94,14 +94,19 @@ impl Resources {
         // With it, `mpirun` starts a process for each CPU.
         let mut variables = Vec::from_iter(fills_nodes.then(|| ("SLURM_FILL_NODES", "1".into())));
         let memory_bytes = match options.last_of(&["mem", "mem-per-cpu", "mem-per-gpu"]) {
-            Some((name, _)) => options.parsed(name, size)?.map(|bytes| match name {
-                "mem-per-cpu" => {
-                    variables.push(("SLURM_MEM_PER_CPU", (bytes >> 20).to_string()));
-                    bytes.saturating_mul(cpus.into())
-                }
-                "mem-per-gpu" => bytes.saturating_mul(gpus.max(1).into()),
-                _ => bytes,
-            }),
+            Some((name, _)) => {
+                options
+                    .parsed(name, size_or_auto)?
+                    .flatten()
+                    .map(|bytes| match name {
+                        "mem-per-cpu" => {
+                            variables.push(("SLURM_MEM_PER_CPU", (bytes >> 20).to_string()));
+                            bytes.saturating_mul(cpus.into())
+                        }
+                        "mem-per-gpu" => bytes.saturating_mul(gpus.max(1).into()),
+                        _ => bytes,
+                    })
+            }
             None => None,
         };
         variables.extend(
@@ -169,6 +174,11 @@ impl Resources {
         let variables = variables.chain(gpus.map(|gpus| ("SLURM_GPUS", gpus)));
         (request.env).extend(variables.map(|(name, value)| (name.into(), value)));
     }
+}
+
+/// The size of `8G` or `auto:8G`; `None` for `auto`.
+fn size_or_auto(text: &str) -> Result<Option<u64>, &'static str> {
+    notation::sizing::split(text).1.map(size).transpose()
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ pub(super) mod outcome;
 mod prefetch;
 pub(super) mod retry;
 pub(super) mod schedule;
+mod sizing;
 pub(super) mod submit;
 pub(super) mod template;
 pub(super) mod update;

@@ -65,6 +65,9 @@ pub struct Array {
     /// How many short tasks have ended in a row, up to [`super::prefetch::SHORT_TASKS_MIN`].
     #[serde(default, with = "versioned::Since::<2>")]
     pub short_tasks: u8,
+    /// Set once a task has ended, if the job has a [`super::sizing::Sizing`].
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub usage: Option<alloc::boxed::Box<super::sizing::ArrayUsage>>,
 }
 
 /// What a task knows about its array.

@@ -202,6 +202,9 @@ pub enum StopCause {
     DiskLimit,
     /// The attempt has a [`crate::jobs::control::Stop`].
     Requeue,
+    /// Needs more than its automatic memory, and cannot get it in place.
+    #[serde(with = "versioned::UnitVariantSince::<2>")]
+    Memory,
 }
 
 /// What a node reports about an attempt. Repeated until acknowledged, which happens after commit.

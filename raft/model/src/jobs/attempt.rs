@@ -104,6 +104,11 @@ impl Attempt {
         self.suspension()?.frozen_at
     }
 
+    /// See [`Control::growth`].
+    pub fn growth(&self) -> Option<super::sizing::Growth> {
+        self.control.as_ref()?.growth
+    }
+
     /// See [`Control::idle`].
     pub fn idle(&self) -> IdleStatus {
         self.control.as_ref().map(|it| it.idle).unwrap_or_default()
@@ -141,6 +146,8 @@ impl Attempt {
             extension: control.extension,
             extension_requested: control.extension_requested,
             idle: control.idle,
+            growth: control.growth,
+            is_kept: control.kept.is_some(),
             steps_ended: u8::try_from(control.steps.len()).unwrap_or(u8::MAX),
         })
     }
@@ -159,6 +166,19 @@ impl Attempt {
                 ControlEvent::Frozen(id) => is_current(id) && self.frozen_at().is_none(),
                 ControlEvent::NotFrozen(id, _) => is_current(id),
                 ControlEvent::ExtensionRequested(time) => *time > requested.unwrap_or_default(),
+                ControlEvent::MemoryNeeded(used) => {
+                    spec.auto_memory().is_some()
+                        && self.growth().is_none_or(|growth| {
+                            growth.needed <= growth.granted && *used > growth.granted
+                        })
+                }
+                ControlEvent::Kept(_) => {
+                    spec.execution().debug
+                        && self
+                            .control
+                            .as_ref()
+                            .is_none_or(|control| control.kept.is_none())
+                }
                 ControlEvent::Idle(time) => idle.is_new_report(self.idle(), *time),
                 ControlEvent::StepsEnded(steps) => {
                     (self.steps().len() + 1..=spec.main_step()).contains(&steps.len())

@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 use super::attempt::Outcome;
 use super::execution::StepResult;
 use super::idle::IdleStatus;
+use super::sizing::Growth;
 use super::spec::JobSpec;
 use crate::resource::ResourceTime;
-use crate::unit::{Millis, Timestamp};
+use crate::unit::{Bytes, Millis, Timestamp};
 use crate::users::{JobRole, UserName};
 
 /// What was changed about an attempt since its placement.
@@ -46,6 +47,12 @@ pub struct Control {
     pub steps: Vec<StepResult>,
     /// Why the last suspension failed or the last extension was not granted in full; may be empty.
     pub message: String,
+    /// Set once it has needed more than its automatic memory.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub growth: Option<Growth>,
+    /// The exit code of its program and the time, if its container is kept for debugging.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub kept: Option<(u8, Timestamp)>,
 }
 
 /// See [`Control::stop`].
@@ -135,6 +142,12 @@ pub struct DesiredState {
     pub idle: IdleStatus,
     /// The length of [`Control::steps`].
     pub steps_ended: u8,
+    /// [`Control::growth`].
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub growth: Option<Growth>,
+    /// True if [`Control::kept`] is set.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub is_kept: bool,
 }
 
 /// What a node reports about a running attempt.
@@ -150,6 +163,10 @@ pub enum ControlEvent {
     Idle(Millis),
     /// These init steps have ended, from the first one on.
     StepsEnded(Vec<StepResult>),
+    /// It uses this much, which is more than its automatic memory.
+    MemoryNeeded(#[serde(with = "versioned::VariantSince::<2>")] Bytes),
+    /// Its program has failed with this code, and its container is kept for debugging.
+    Kept(#[serde(with = "versioned::VariantSince::<2>")] u8),
 }
 
 impl StopReason {

@@ -51,6 +51,9 @@ pub struct Execution {
     /// The port on which the job serves HTTP to its owner.
     #[serde(default, with = "versioned::Since::<2>")]
     pub web_port: Option<u16>,
+    /// If the program fails, its container is kept for [`crate::limits::DEBUG_TIME`].
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub debug: bool,
 }
 
 /// The directory and the streams of a program: paths as it sees them, with placeholders.
@@ -122,6 +125,7 @@ impl Execution {
         shared_streams: [false; 2],
         no_api: false,
         web_port: None,
+        debug: false,
     };
 
     /// All texts that the user supplied.

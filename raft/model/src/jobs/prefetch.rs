@@ -96,6 +96,8 @@ impl Job {
             && spec.resources.scratch.0 == 0
             && spec.placement().resources.is_empty()
             && spec.ports.is_empty()
+            && spec.auto_memory().is_none()
+            && !spec.execution().debug
             && spec.staging.is_none()
             && spec.main_step() == 0
     }

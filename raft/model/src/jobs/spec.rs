@@ -18,6 +18,7 @@ use super::execution::{Entrypoint, Execution, IMAGE_PLACEHOLDER, Step, StepResul
 use super::gang::GangNode;
 use super::retry::{self, Retry};
 use super::signal::WarningSignal;
+use super::sizing::{AutoMemory, Sizing};
 use crate::files::mount;
 use crate::files::staging::Staging;
 use crate::files::upload::Attachments;
@@ -31,7 +32,7 @@ use crate::sessions::TerminalSpec;
 use crate::unit::{Bytes, Millis, Timestamp};
 use crate::users::secret::SecretRef;
 
-/// The specification of a job. Only [`crate::Command::UpdateJobs`] changes it.
+/// The specification of a job. Only [`crate::Command::UpdateJobs`] and its [`Sizing`] change it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct JobSpec {
     /// The display name; need not be unique.
@@ -118,6 +119,9 @@ pub struct JobSpec {
     /// Its uploads and the columns of its entries; `None` if it has neither.
     #[serde(default, with = "versioned::Since::<2>")]
     pub attachments: Option<Arc<Attachments>>,
+    /// What the cluster chooses for it; `None`: nothing.
+    #[serde(default, with = "versioned::Since::<2>")]
+    pub sizing: Option<Box<Sizing>>,
 }
 
 /// The program of a job: a script or an argument vector.
@@ -194,7 +198,12 @@ impl JobSpec {
             self.disk_limit,
             self.resources.scratch,
         );
-        let times = (self.time_limit, self.grace_period, self.max_teardown_time());
+        let times = (
+            self.time_limit,
+            self.grace_period,
+            self.max_teardown_time(),
+            self.estimated_runtime(),
+        );
         let subjects = (&self.project, &self.queue);
         let images = (&self.image, self.step_images().collect::<Vec<_>>());
         let permissions = (images, self.network, self.run_as_root, &self.ports);
@@ -294,6 +303,67 @@ impl JobSpec {
     /// How long an attempt can keep its resources; `None` without a time limit.
     pub fn max_runtime(&self) -> Option<Millis> {
         Some(self.time_limit?.plus(self.max_teardown_time()))
+    }
+
+    /// See [`Sizing::runtime`]; `None` also if the time limit is shorter.
+    pub fn estimated_runtime(&self) -> Option<Millis> {
+        self.sizing
+            .as_ref()?
+            .runtime
+            .filter(|time| self.time_limit.is_none_or(|limit| *time < limit))
+    }
+
+    /// The runtime that backfill plans with.
+    pub fn planned_runtime(&self) -> Option<Millis> {
+        self.estimated_runtime().or_else(|| self.max_runtime())
+    }
+
+    /// Like [`JobSpec::latest_end`], for [`JobSpec::planned_runtime`].
+    pub fn planned_end(&self, start: Timestamp) -> Timestamp {
+        self.planned_runtime()
+            .map_or(Timestamp::MAX, |runtime| start.plus(runtime))
+    }
+
+    /// See [`Sizing::memory`].
+    pub fn auto_memory(&self) -> Option<AutoMemory> {
+        self.sizing.as_ref()?.memory
+    }
+
+    /// The memory that its program is told.
+    pub fn announced_memory(&self) -> Bytes {
+        self.auto_memory()
+            .map_or(self.resources.memory, |auto| auto.initial)
+    }
+
+    /// What every task on a node has at least. Automatic memory may have been less at its start.
+    pub fn least_resources(&self) -> Resources {
+        Resources {
+            memory: self
+                .auto_memory()
+                .map_or(self.resources.memory, |_| Bytes(0)),
+            ..self.resources
+        }
+    }
+
+    /// Why its memory cannot be automatic. Completes "not possible for".
+    pub fn needs_fixed_memory(&self) -> Option<&'static str> {
+        let obstacles = [
+            (self.placement().nodes.is_some(), "a job on several nodes"),
+            (self.placement().exclusive, "a job with a whole node"),
+            (
+                self.terminal.is_some() || self.is_app(),
+                "an interactive job",
+            ),
+            (
+                self.retry
+                    .as_ref()
+                    .is_some_and(|retry| retry.memory.is_some()),
+                "a job with --retry-mem",
+            ),
+        ];
+        obstacles
+            .into_iter()
+            .find_map(|(applies, what)| applies.then_some(what))
     }
 
     /// When an attempt that starts at `start` has ended; [`Timestamp::MAX`] without a time limit.
@@ -410,9 +480,12 @@ impl JobSpec {
 
     /// Memory for the failed attempts of requeued tasks.
     fn retry_bytes(&self) -> usize {
-        let Some(retry) = &self.retry else { return 0 };
         let tasks = usize::try_from(self.task_count()).unwrap_or(usize::MAX);
-        let retries = retry.count.min(limits::RETRIES_MAX) as usize;
+        let retries = self
+            .retry
+            .as_ref()
+            .map_or(0, |retry| retry.count.min(limits::RETRIES_MAX) as usize)
+            + self.auto_memory().map_or(0, |_| limits::MEMORY_RERUNS_MAX);
         let attempt = limits::RETRY_BYTES + self.main_step() * size_of::<StepResult>();
         tasks.min(limits::REQUEUED_TASKS_MAX) * retries * attempt
     }
@@ -423,7 +496,18 @@ impl JobSpec {
             let is_requeued = self.requeue && last.number < limits::PREEMPTED_ATTEMPTS_MAX;
             return is_requeued.then_some(Millis(0));
         }
-        retry::backoff(self.requeue, self.retry.as_deref(), earlier, last)
+        if self.auto_memory().is_none() {
+            return retry::backoff(self.requeue, self.retry.as_deref(), earlier, last);
+        }
+        // Running out of automatic memory has a count of its own.
+        let (reruns, others): (Vec<_>, Vec<_>) = earlier
+            .iter()
+            .cloned()
+            .partition(|result| result.outcome == Outcome::OutOfMemory);
+        if last.outcome == Outcome::OutOfMemory {
+            return (reruns.len() < limits::MEMORY_RERUNS_MAX).then_some(Millis(0));
+        }
+        retry::backoff(self.requeue, self.retry.as_deref(), &others, last)
     }
 
     /// Number of tasks.
@@ -507,6 +591,7 @@ impl JobSpec {
         };
         execution.init_steps.truncate(index);
         execution.paths = step.paths;
+        execution.debug &= !step.ignore_error;
         JobSpec {
             image: self.image_of_step(index).into(),
             program: Program::Exec(step.argv),

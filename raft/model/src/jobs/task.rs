@@ -23,7 +23,7 @@ pub struct Task {
     pub finished_attempts: Vec<AttemptResult>,
     /// When its first start was committed. Unlike the times of attempts, no node's clock sets it.
     pub started_at: Option<Timestamp>,
-    /// Replaces the memory of the job once it has grown for a retry.
+    /// Replaces the memory of the job once it has grown for a retry, and if that is automatic.
     pub grown_memory: Option<Bytes>,
     /// The request to cancel this task but not its whole job.
     pub cancel: Option<Box<Cancel>>,

@@ -26,7 +26,7 @@ pub struct QuotaUsage {
 impl QuotaUsage {
     /// The usage of one job.
     pub fn of(job: &Job) -> QuotaUsage {
-        let one = QuotaUsage::started(&job.spec, job.spec.resources);
+        let one = QuotaUsage::started(&job.spec, job.spec.least_resources());
         let count = u64::from(job.placed_count);
         let times = |value: u64| value.saturating_mul(count);
         QuotaUsage {

@@ -205,6 +205,15 @@ impl State {
         let index = entry(&mut self.user_indexes, &class.owner);
         index.usage = update(&index.usage);
         update_in(&mut index.queues, &class.spec.queue, update);
+        let is_pending = after.usage.pending > 0;
+        if class.spec.sizing.is_some() && is_pending != (before.usage.pending > 0) {
+            let key = class.spec.profile_key();
+            if is_pending {
+                entry(&mut index.resizable, &key).insert(id);
+            } else {
+                remove_from(&mut index.resizable, &key, id);
+            }
+        }
         if before.status != after.status {
             let group = |status| JobGroup {
                 status,

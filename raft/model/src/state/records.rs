@@ -55,6 +55,10 @@ impl State {
             RecordKey::UnneededJobs(word) => self.unneeded_jobs.get(word).map(encode),
             RecordKey::Upload(user, id) => self.uploads.get(user, *id).map(encode),
             RecordKey::Schedule(user, name) => self.schedule(user, name).map(encode),
+            RecordKey::UsageProfile(user, key) => self
+                .usage_profiles
+                .get(&(user.clone(), key.clone()))
+                .map(encode),
             RecordKey::Authority => self.stored_authority().map(encode),
         }
     }
@@ -125,6 +129,9 @@ impl State {
             RecordKey::Schedule(user, name) => {
                 self.schedules.insert_mut((user, name), decode(bytes)?)
             }
+            RecordKey::UsageProfile(user, key) => {
+                self.usage_profiles.insert_mut((user, key), decode(bytes)?)
+            }
             RecordKey::Authority => self.authority = Arc::new(decode(bytes)?),
         }
         Ok(())
@@ -189,6 +196,9 @@ impl State {
             })),
             Table::Schedule => keys(&self.schedules, |(user, name)| {
                 RecordKey::Schedule(user, name)
+            }),
+            Table::UsageProfile => keys(&self.usage_profiles, |(user, key)| {
+                RecordKey::UsageProfile(user, key)
             }),
             Table::Authority => {
                 Box::new((self.stored_authority().into_iter()).map(|_| RecordKey::Authority))

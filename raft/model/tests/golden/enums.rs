@@ -91,7 +91,7 @@ fn job_enums(samples: &mut Samples) {
     let fresh = ContainerUse::Fresh("it has GPUs".into());
     samples.put_all(all, &[ContainerUse::Warm, fresh], &form());
     let all = variants!(StopCause: Cancel, TimeLimit, LeaseExpired, Orphaned, OutputLimit,
-        DiskLimit, Requeue);
+        DiskLimit, Requeue, Memory);
     let causes = [
         StopCause::Cancel,
         StopCause::TimeLimit,
@@ -100,6 +100,7 @@ fn job_enums(samples: &mut Samples) {
         StopCause::OutputLimit,
         StopCause::DiskLimit,
         StopCause::Requeue,
+        StopCause::Memory,
     ];
     samples.put_all(all, &causes, &form());
 }
@@ -123,13 +124,16 @@ fn control_enums(samples: &mut Samples) {
         &actions,
         &form(),
     );
-    let all = variants!(ControlEvent: Frozen, NotFrozen, ExtensionRequested, Idle, StepsEnded);
+    let all = variants!(ControlEvent: Frozen, NotFrozen, ExtensionRequested, Idle, StepsEnded,
+        MemoryNeeded, Kept);
     let events = [
         ControlEvent::Frozen(7),
         ControlEvent::NotFrozen(7, "no freezer".into()),
         ControlEvent::ExtensionRequested(model::Millis(2_000)),
         ControlEvent::Idle(model::Millis(3_000)),
         ControlEvent::StepsEnded(vec![crate::fixtures::step_result()]),
+        ControlEvent::MemoryNeeded(model::Bytes(900)),
+        ControlEvent::Kept(3),
     ];
     samples.put_all(all, &events, &form());
     let levels = [IdleLevel::Active, IdleLevel::Warned, IdleLevel::TimedOut];

@@ -47,6 +47,7 @@ fn array_spec() -> ArraySpec {
 
 pub(crate) fn array() -> Array {
     Array {
+        usage: None,
         prefetched: Default::default(),
         short_tasks: 0,
         unfinished: 48,
@@ -116,6 +117,7 @@ pub(crate) fn node_info() -> NodeInfo {
 
 pub(crate) fn spec() -> JobSpec {
     JobSpec {
+        sizing: None,
         name: "align".into(),
         tags: vec!["genome".into(), "2026".into()],
         image: "registry/bwa:1".into(),
@@ -247,6 +249,7 @@ fn execution() -> Execution {
     };
     Execution {
         web_port: None,
+        debug: false,
         shared_streams: [false; 2],
         paths: paths.clone(),
         append_output: true,
@@ -403,6 +406,8 @@ pub(crate) fn desired_state() -> DesiredState {
 
 fn control() -> Control {
     Control {
+        growth: None,
+        kept: None,
         steps: vec![step_result()],
         postponements: 2,
         revision: 9,

@@ -12,6 +12,7 @@ mod policy_fixtures;
 mod records;
 mod schedule_fixtures;
 mod scheduling_fixtures;
+mod sizing_fixtures;
 mod upload_fixtures;
 mod web_fixtures;
 

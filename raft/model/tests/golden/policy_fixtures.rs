@@ -100,6 +100,8 @@ pub(crate) fn project() -> Project {
 pub(crate) fn queue() -> Queue {
     Queue {
         name: "night".into(),
+        auto_memory: false,
+        auto_time: false,
         description: "long jobs".into(),
         access: access_list(),
         enabled: true,

@@ -173,6 +173,7 @@ fn record(samples: &mut Samples, table: Table) {
         Table::SshKey => samples.put(name, &ssh_key(), &form()),
         Table::Secret => samples.put(name, &secret(), &form()),
         Table::Schedule => samples.put(name, &crate::schedule_fixtures::schedule(), &form()),
+        Table::UsageProfile => crate::sizing_fixtures::records(samples, name),
         Table::Upload => crate::upload_fixtures::records(samples, name),
         Table::Task => tasks(samples, name),
         Table::UnsuccessfulJobs | Table::UnneededJobs => samples.put(name, &0x8001_u64, &form()),
@@ -342,7 +343,7 @@ pub(crate) fn keys(samples: &mut Samples) {
     let all = variants!(RecordKey: Meta, Policy, User, Token, JoinToken, Volume, Node, Spec, Job,
         IdempotencyKey, NodeCondition, Project, Queue, UsageHistory, IdentityProvider, SshKey,
         Secret, Task, UnsuccessfulJobs, FinishedParent, DiskUsage, Outbox, Reservation, Association,
-        Alarm, Template, Authority, UnneededJobs, Upload, Schedule);
+        Alarm, Template, Authority, UnneededJobs, Upload, Schedule, UsageProfile);
     let keys = [
         RecordKey::Meta,
         RecordKey::Policy,
@@ -376,6 +377,7 @@ pub(crate) fn keys(samples: &mut Samples) {
         RecordKey::UnneededJobs(4),
         RecordKey::Upload("alice".into(), crate::upload_fixtures::ID),
         RecordKey::Schedule("alice".into(), "nightly".into()),
+        RecordKey::UsageProfile("alice".into(), "bwa align".into()),
     ];
     let form = Codec {
         encode: |key: &RecordKey| [key.table().name().as_bytes(), b"=", &key.bytes()].concat(),

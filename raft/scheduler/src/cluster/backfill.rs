@@ -134,7 +134,7 @@ impl NodeGroup {
         (mut from, before): (Timestamp, Timestamp),
     ) -> Option<Timestamp> {
         loop {
-            let end_of = |start| request.latest_end(start);
+            let end_of = |start| request.planned_end(start);
             let start = timeline.earliest_start(needed, (from, before), end_of)?;
             match self.reservation_against(request, start) {
                 Some(reservation) => from = reservation.ends_at,

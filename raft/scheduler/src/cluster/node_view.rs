@@ -67,7 +67,7 @@ impl NodeView {
                 ..allocation.resources
             };
             ends.push((end, resources));
-            if allocation.ends_at.is_none() {
+            if allocation.ends_at.is_none_or(|latest| end < latest) {
                 unlimited.push((allocation.since, end, resources));
             }
             if allocation.is_stopping {
@@ -159,7 +159,7 @@ impl NodeView {
                 (false, false) => Obstacle::BusyNamed,
             });
         }
-        let end = request.latest_end(now);
+        let end = request.planned_end(now);
         match self.timeline.planned_from(needed) {
             Some(start) if start < end => Err(Obstacle::Planned),
             // Later tasks are planned as if it ends on time, even where it could run on.
@@ -182,10 +182,22 @@ impl NodeView {
 /// The end to plan with, which is after `now`. Each time that an attempt outlasts the expectation,
 /// the next one is twice as far. A blocked job is therefore planned on another node in the end.
 fn expected_end(allocation: &Allocation, assumed: Millis, now: Timestamp) -> Timestamp {
-    let (mut end, mut step) = match allocation.ends_at {
-        Some(end) => (end, OVERRUN_TIME),
-        None => (allocation.since.plus(assumed), assumed),
+    let latest = match allocation.ends_at {
+        Some(end) => first_after(now, end, OVERRUN_TIME),
+        None => first_after(now, allocation.since.plus(assumed), assumed),
     };
+    match allocation
+        .spec
+        .estimated_runtime()
+        .filter(|_| !allocation.is_stopping)
+    {
+        Some(runtime) => first_after(now, allocation.since.plus(runtime), runtime)
+            .min(allocation.ends_at.map_or(Timestamp::MAX, |_| latest)),
+        None => latest,
+    }
+}
+
+fn first_after(now: Timestamp, mut end: Timestamp, mut step: Millis) -> Timestamp {
     while end <= now && end < Timestamp::MAX {
         (end, step) = (end.plus(step), step.plus(step));
     }

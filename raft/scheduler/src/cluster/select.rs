@@ -36,7 +36,7 @@ struct Score {
 impl Cluster {
     /// False if no task of a class can start now. That holds for the rest of the pass.
     pub(crate) fn may_start(&self, job: PendingJob<'_>) -> bool {
-        let (requested, runtime) = (&job.summary.resources, job.summary.max_runtime);
+        let (requested, runtime) = (&job.summary.resources, job.summary.planned_runtime);
         let end = runtime.map_or(Timestamp::MAX, |runtime| self.now.plus(runtime));
         self.groups.values().any(|group| {
             let needed = match job.summary.is_exclusive {
@@ -65,7 +65,7 @@ impl Cluster {
         for Match { group, needed } in matches {
             let group = self.groups.get_mut(group)?;
             let is_reserved = group.reservation_against(request, now).is_some();
-            if is_reserved || !group.may_have_room(needed, request.latest_end(now)) {
+            if is_reserved || !group.may_have_room(needed, request.planned_end(now)) {
                 continue;
             }
             let before = candidates.len();
@@ -135,7 +135,7 @@ impl NodeGroup {
         self.free.update_frontier();
         let spec = &request.job.spec;
         if spec.gpu_filter().accepts_all() && !spec.placement().names_nodes() {
-            self.misses.record(needed, request.latest_end(now));
+            self.misses.record(needed, request.planned_end(now));
         }
     }
 

@@ -26,6 +26,10 @@ pub(super) struct ControlState {
     pub(super) extension: watch::Sender<Millis>,
     /// How long the attempt has been idle; `None` before its first sample.
     pub(super) idle_for: watch::Sender<Option<Millis>>,
+    /// Its use of memory when that last exceeded what it has.
+    pub(super) memory_needed: watch::Sender<Option<model::Bytes>>,
+    /// The exit code of its program, if it is kept for debugging.
+    pub(super) kept_with: watch::Sender<Option<u8>>,
     /// Locked by whoever uses the freezer. True while the processes must stay frozen.
     pub(super) suspended: Arc<Mutex<bool>>,
     /// What the state database contains.
@@ -44,6 +48,8 @@ impl ControlState {
             desired,
             extension: watch::Sender::new(Millis(0)),
             idle_for: watch::Sender::new(None),
+            memory_needed: watch::Sender::new(None),
+            kept_with: watch::Sender::new(None),
             suspended: Arc::new(Mutex::new(saved.suspended_since.is_some())),
             saved,
         }
@@ -75,6 +81,8 @@ impl AttemptRunner {
         let (spec, is_stopping) = (self.assignment.spec.clone(), self.persisted.stop.is_some());
         let mut extension = self.control.extension.subscribe();
         let mut idle_for = self.control.idle_for.subscribe();
+        let mut memory_needed = self.control.memory_needed.subscribe();
+        let mut kept_with = self.control.kept_with.subscribe();
         loop {
             let AttemptProgress::Running(running) = &mut self.persisted.progress else {
                 return std::future::pending().await;
@@ -83,6 +91,9 @@ impl AttemptRunner {
             running.set_desired(*self.control.desired.borrow_and_update(), &spec, now);
             let step = reconciler.next_step(running, &spec, is_stopping, now);
             let event = reconciler.event(running, *extension.borrow_and_update());
+            let event = event
+                .or(running.memory_event(*memory_needed.borrow_and_update()))
+                .or(running.kept_event(*kept_with.borrow_and_update()));
             let idle = (*idle_for.borrow_and_update()).filter(|_| !is_stopping);
             let policy = || self.shared.usage.idle_policy_of(&spec);
             let event = event.or_else(|| running.idle_event(idle?, &policy()?));
@@ -116,6 +127,8 @@ impl AttemptRunner {
                     Ok(()) = self.control.desired.changed() => {}
                     _ = extension.changed() => {}
                     _ = idle_for.changed() => {}
+                    _ = memory_needed.changed() => {}
+                    _ = kept_with.changed() => {}
                 },
                 Step::Freeze | Step::Thaw | Step::Warn(_) => self.execute(step).await,
             }

@@ -66,7 +66,7 @@ impl AttemptRunner {
         }
     }
 
-    fn shim(&self) -> Option<Shim> {
+    pub(super) fn shim(&self) -> Option<Shim> {
         Some(self.shared.runtime.shims()?.shim_of(self.attempt_ref))
     }
 }

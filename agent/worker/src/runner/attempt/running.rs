@@ -39,6 +39,8 @@ impl AttemptRunner {
         let mut kill = std::pin::pin!(self.kill_loop());
         let mut extension = std::pin::pin!(self.serve_extension());
         let mut cpus = std::pin::pin!(self.follow_cpus());
+        let mut memory = std::pin::pin!(self.wait_memory_refusal());
+        let mut kept = std::pin::pin!(self.report_if_kept());
         let mut stops = self.stops.clone();
         loop {
             let ports_reported = self.ports_reported;
@@ -55,6 +57,10 @@ impl AttemptRunner {
                     self.stop_for(StopCause::DiskLimit, Millis(0));
                     return;
                 }
+                () = &mut memory, if !is_killed => {
+                    self.stop_for(StopCause::Memory, Millis(0));
+                    return;
+                }
                 _ = self.follow_desired_state() => {
                     // It may have exited in time while this process was frozen.
                     if self.has_shim_exited() {
@@ -66,6 +72,7 @@ impl AttemptRunner {
                 ports = &mut ports, if !ports_reported => self.report_ports(ports),
                 () = &mut usage => {}
                 () = &mut cpus => {}
+                () = &mut kept => {}
                 () = &mut extension => {}
             }
         }

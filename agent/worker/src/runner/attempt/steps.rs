@@ -48,13 +48,16 @@ impl AttemptRunner {
     }
 
     /// The assignment for the runtime: the current step is its program, with the time that is
-    /// left, and without placeholders.
+    /// left and the most memory that it can get, and without placeholders.
     pub(super) fn step_assignment(&self) -> Arc<Assignment> {
         let assignment = &*self.assignment;
-        if assignment.spec.execution.is_none() {
+        if assignment.spec.execution.is_none() && assignment.spec.auto_memory().is_none() {
             return self.assignment.clone();
         }
         let mut spec = assignment.spec.up_to_step(self.step_index());
+        if let Some(auto) = spec.auto_memory() {
+            spec.resources.memory = auto.max;
+        }
         if let Some(execution) = &mut spec.execution {
             let task = assignment.attempt.task;
             let is_array =

@@ -34,6 +34,7 @@ pub(super) async fn show(session: Session, Path(id): Path<String>) -> Result<Pag
         (explanation::notices(&job))
         (explanation::why(&session, &job).await)
         (Box::pin(output::cards(&session, &job)).await)
+        (Box::pin(explanation::diagnosis(&session, &job)).await)
         @if job.array.is_some() { (ui::card("Tasks", tasks::states(&job))) }
         (result(&job))
         (summary(&session, &job).await)
@@ -123,6 +124,10 @@ fn details(job: &Job) -> Markup {
         (
             "Time limit",
             text(&format::or_empty(job.time_limit_seconds.map(format::span))),
+        ),
+        (
+            "Automatic",
+            html! { @for line in notation::sizing::describe(job) { div { (line) } } },
         ),
         ("Tasks at once", text(&format::or_empty(max_running))),
         ("Nice", text(&format::or_empty(nice))),

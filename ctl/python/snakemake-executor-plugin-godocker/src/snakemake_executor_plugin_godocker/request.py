@@ -27,6 +27,10 @@ def resources(job: Any, settings: ExecutorSettings) -> JobRequest:
         request["memory_bytes"] = mebibytes << 20
     if minutes := _number(job, "runtime"):
         request["time_limit_seconds"] = minutes * 60
+    if settings.auto_mem:
+        request["auto_memory"] = True
+    if settings.auto_time:
+        request["auto_time"] = True
     return request
 
 

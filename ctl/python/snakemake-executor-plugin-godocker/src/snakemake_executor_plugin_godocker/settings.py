@@ -21,3 +21,10 @@ class ExecutorSettings(ExecutorSettingsBase):
         "Volumes to mount, separated by commas, besides those that contain the workflow and "
         "Snakemake itself."
     )
+    auto_mem: bool = field(
+        default=False,
+        metadata={"help": "Choose memory by earlier jobs, up to mem_mb. A job may run twice."},
+    )
+    auto_time: bool = field(
+        default=False, metadata={"help": "Estimate runtimes by earlier jobs, to start sooner."}
+    )

@@ -161,6 +161,13 @@ impl ApplyContext<'_> {
             return;
         };
         let requested = job.resources_of(Some(task));
+        let limits = Resources {
+            memory: job
+                .spec
+                .auto_memory()
+                .map_or(requested.memory, |auto| auto.max),
+            ..requested
+        };
         self.state.correct_outcome(job, task, &mut report);
         let mut task = task.clone();
         if report.start_info.is_some() {
@@ -169,6 +176,13 @@ impl ApplyContext<'_> {
         let Some(attempt) = task.attempt() else {
             return;
         };
+        if let Some(growth) = attempt.growth()
+            && growth.granted > growth.first
+            && report.outcome == Outcome::Succeeded
+            && report.message.is_empty()
+        {
+            report.message = format!("its memory has grown in place from {}", growth.first);
+        }
         // The report of a failed node has none.
         if report.results.is_none() && !attempt.steps().is_empty() {
             report.results.get_or_insert_default().steps = attempt.steps().into();
@@ -203,12 +217,13 @@ impl ApplyContext<'_> {
             exit: report.status,
             cpu_limit: requested.cpu,
             memory_limit: requested.memory,
-            usage: report.usage.clamped(requested, elapsed),
+            usage: report.usage.clamped(limits, elapsed),
             message: report.message,
             results: report.results,
         };
         let previous = attempt.chain.is_some().then(|| attempt.clone());
         self.count_short_task(id.job, &result);
+        self.learn_usage(id.job, &result);
         self.finish_attempt(task, result);
         if let Some(previous) = previous
             && let Some(chain) = &previous.chain

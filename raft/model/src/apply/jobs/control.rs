@@ -343,6 +343,11 @@ impl ApplyContext<'_> {
                 self.end_suspension(id, format!("not suspended: {reason}"));
             }
             ControlEvent::ExtensionRequested(time) => self.extend(id, time),
+            ControlEvent::MemoryNeeded(used) => self.grow_in_place(id, used),
+            ControlEvent::Kept(code) => {
+                let kept = Some((code, self.now()));
+                self.update_control(id, |control| control.kept = kept);
+            }
             ControlEvent::Idle(time) => self.record_idle(id, time),
             ControlEvent::StepsEnded(steps) => self.update_control(id, |it| it.steps = steps),
         }

@@ -83,6 +83,7 @@ impl ApplyContext<'_> {
     fn check_edit(&self, job: &Job, spec: &mut JobSpec) -> Result<(), Rejection> {
         let (owner, old) = (&job.owner, &job.spec);
         if spec.queue != old.queue {
+            self.state.limit_auto_memory(owner, spec);
             self.check_queue(owner, spec)?;
             let name = &spec.queue;
             let pending = self.state.queue_usage(owner, name).pending;
@@ -100,7 +101,7 @@ impl ApplyContext<'_> {
             // Retries may have grown the memory of a task.
             let grown = job.tasks.values().filter_map(|task| task.grown_memory);
             let mut largest = spec.clone();
-            largest.resources.memory = grown.max().unwrap_or(spec.resources.memory);
+            largest.resources.memory = grown.fold(spec.resources.memory, Ord::max);
             check_queue_limits(self.accessible_queue(owner, spec)?, &largest)?;
             self.check_satisfiable(owner, &largest)?;
         }

@@ -8,13 +8,20 @@ use alloc::vec::Vec;
 use crate::jobs::Job;
 use crate::jobs::assignment::PROLOG_FAILED;
 use crate::jobs::attempt::{AttemptResult, Outcome};
-use crate::jobs::retry::MemoryGrowth;
+use crate::jobs::sizing::{AutoMemory, with_room_to_grow};
+use crate::jobs::spec::JobSpec;
+use crate::users::UserName;
+
 use crate::jobs::task::Task;
 use crate::limits;
 use crate::nodes::Node;
 use crate::resource::Resources;
 use crate::state::State;
 use crate::unit::{Bytes, Millis};
+
+const JOB_MAXIMUM: &str = "the maximum of the job";
+/// Multiplies automatic memory that has run out.
+const RERUN_FACTOR: u64 = 3;
 
 impl State {
     /// Returns the backoff of a task that is retried after `result`, and grows its memory if the
@@ -28,6 +35,10 @@ impl State {
         if job.cancel_of(task).is_some() || job.is_incomplete_gang() {
             return None;
         }
+        if job.spec.auto_memory().is_some() && result.outcome != Outcome::OutOfMemory {
+            task.grown_memory
+                .take_if(|memory| *memory <= job.spec.resources.memory);
+        }
         if result.outcome == Outcome::Requeued {
             return Some(Millis(0));
         }
@@ -35,17 +46,120 @@ impl State {
             return gang_backoff(job, result, self.is_before_barrier(job, result));
         }
         let backoff = job.spec.backoff(&task.finished_attempts, result)?;
+        if let Some(auto) = job
+            .spec
+            .auto_memory()
+            .filter(|_| result.outcome == Outcome::OutOfMemory)
+        {
+            self.grow_auto_memory(job, auto, task, result)?;
+        }
         let growth = job.spec.retry.as_ref().and_then(|retry| retry.memory);
         if let Some(growth) = growth.filter(|_| result.outcome == Outcome::OutOfMemory) {
-            match self.grown_memory(job, job.resources_of(Some(task)), growth) {
-                Ok(memory) => task.grown_memory = Some(memory),
-                Err(limit) => {
-                    result.message = format!("not retried: more memory would exceed {limit}");
-                    return None;
-                }
-            }
+            let wanted = growth.multiply(job.resources_of(Some(task)).memory);
+            self.grow_for_retry(job, task, result, wanted, growth.max)?;
         }
         Some(backoff)
+    }
+
+    /// Like [`State::grow_for_retry`]. The last attempt gets the maximum.
+    fn grow_auto_memory(
+        &self,
+        job: &Job,
+        auto: AutoMemory,
+        task: &mut Task,
+        result: &mut AttemptResult,
+    ) -> Option<()> {
+        let reruns = task
+            .finished_attempts
+            .iter()
+            .filter(|earlier| earlier.outcome == Outcome::OutOfMemory)
+            .count();
+        let peak = result.usage.memory_peak;
+        // It may have reached the limit of its cgroup before its node could report that.
+        let has_reached_max = result.exit.oom_killed && peak.0 >= auto.max.0 - auto.max.0 / 16;
+        if has_reached_max || result.memory_limit >= auto.max {
+            let limit = if auto.is_max_given {
+                JOB_MAXIMUM
+            } else {
+                "what queue, quotas and nodes allow"
+            };
+            result.message = format!(
+                "not retried: more memory would exceed {limit}, {}",
+                auto.max
+            );
+            return None;
+        }
+        let wanted = if reruns + 1 < limits::MEMORY_RERUNS_MAX {
+            auto.initial.max(Bytes::mebi(
+                RERUN_FACTOR * result.memory_limit.max(peak).0.div_ceil(1 << 20),
+            ))
+        } else {
+            auto.max
+        };
+        let needed = with_room_to_grow(result.memory_limit.max(peak));
+        let wanted = self.within_reach(&job.owner, &job.spec, needed, wanted);
+        self.grow_for_retry(job, task, result, wanted, Some(auto.max))
+    }
+
+    /// Gives up as much of the margin above `needed` as would keep a task from starting.
+    pub(super) fn within_reach(
+        &self,
+        owner: &UserName,
+        spec: &JobSpec,
+        needed: Bytes,
+        wanted: Bytes,
+    ) -> Bytes {
+        let sizes = || {
+            self.nodes()
+                .filter(|node| node.is_schedulable() && node.can_run(spec, &spec.least_resources()))
+                .map(|node| node.capacity().memory)
+        };
+        let memory = if sizes().any(|size| size >= wanted) {
+            wanted
+        } else {
+            sizes()
+                .max()
+                .filter(|largest| *largest >= needed)
+                .unwrap_or(wanted)
+        };
+        match self.exceeds_alone(
+            owner,
+            spec,
+            Resources {
+                memory,
+                ..spec.resources
+            },
+        ) {
+            Some(_) => memory.min(needed),
+            None => memory,
+        }
+    }
+
+    /// `None` if a limit allows no more memory. `result` then names it.
+    fn grow_for_retry(
+        &self,
+        job: &Job,
+        task: &mut Task,
+        result: &mut AttemptResult,
+        wanted: Bytes,
+        max: Option<Bytes>,
+    ) -> Option<()> {
+        match self.grown_memory(
+            &job.owner,
+            &job.spec,
+            job.resources_of(Some(task)),
+            wanted,
+            max,
+        ) {
+            Ok(memory) => {
+                task.grown_memory = Some(memory);
+                Some(())
+            }
+            Err(limit) => {
+                result.message = format!("not retried: more memory would exceed {limit}");
+                None
+            }
+        }
     }
 
     /// True if a failed prolog has ended the attempt, for which the other ranks still wait.
@@ -56,24 +170,25 @@ impl State {
             && attempts.all(|attempt| !self.is_down(attempt.node))
     }
 
-    /// Returns the memory of the next attempt, which never exceeds what the job could be given.
+    /// Returns as much of `wanted` as a task of the job could ever be given.
     /// The error names the limit that allows no more than `current`.
-    fn grown_memory(
+    pub(super) fn grown_memory(
         &self,
-        job: &Job,
+        owner: &UserName,
+        spec: &JobSpec,
         current: Resources,
-        growth: MemoryGrowth,
+        wanted: Bytes,
+        max: Option<Bytes>,
     ) -> Result<Bytes, String> {
-        let spec = &job.spec;
-        let wanted = growth.multiply(current.memory).min(limits::MEMORY_MAX);
+        let wanted = wanted.min(limits::MEMORY_MAX);
         let queue = self.queue(&spec.queue).and_then(|queue| queue.max_memory);
         let project = self.project(&spec.project).and_then(|p| p.quota.memory);
         let limits = [
-            (growth.max, "the maximum of the job"),
+            (max, JOB_MAXIMUM),
             (queue, "the limit of the queue"),
-            (self.quota_of(&job.owner).memory, "the quota of the user"),
+            (self.quota_of(owner).memory, "the quota of the user"),
             (project, "the quota of the project"),
-            (self.node_limit(job, wanted), "the largest node"),
+            (self.node_limit(spec, wanted), "the largest node"),
             (Some(wanted), "the limit for all jobs"),
         ];
         let limits = limits
@@ -84,7 +199,7 @@ impl State {
             return Err(format!("{name}, {memory}"));
         }
         let grown = Resources { memory, ..current };
-        match self.exceeds_alone(&job.owner, spec, grown) {
+        match self.exceeds_alone(owner, spec, grown) {
             Some((_, reason)) => Err(format!("a quota: {reason}")),
             None => Ok(memory),
         }
@@ -92,9 +207,9 @@ impl State {
 
     /// The most memory of the nodes that can run the job, if that is less than `wanted`. Nodes that
     /// are down or drained count, because they may return.
-    fn node_limit(&self, job: &Job, wanted: Bytes) -> Option<Bytes> {
+    pub(super) fn node_limit(&self, spec: &JobSpec, wanted: Bytes) -> Option<Bytes> {
         let mut largest = Bytes(0);
-        let can_run = |node: &&Node| node.can_run(&job.spec, &job.spec.resources);
+        let can_run = |node: &&Node| node.can_run(spec, &spec.least_resources());
         for node in self.nodes().filter(can_run) {
             largest = largest.max(node.capacity().memory);
             if largest >= wanted {

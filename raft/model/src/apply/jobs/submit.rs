@@ -49,8 +49,10 @@ impl ApplyContext<'_> {
             if let Some(error) = spec.first_error(self.state.meta().version) {
                 return Err(invalid(&error.field, error.message));
             }
+            self.state.limit_auto_memory(&submit.by, spec);
             self.admit(&submit.by, spec)?;
             self.check_satisfiable(&submit.by, spec)?;
+            self.state.size_new_job(&submit.by, spec);
             counts.add(spec);
         }
         self.check_pending_limits(&submit.by, &counts)?;

@@ -127,7 +127,11 @@ impl ApplyContext<'_> {
         let period = (self.now(), spec.latest_end(self.now()));
         let mut reservations = self.state.reservations_against(job, node.id, period);
         // The time limit may have been raised since the plan was made.
-        if reservations.next().is_some() || placement.deadline.is_some_and(|it| it < period.1) {
+        if reservations.next().is_some()
+            || placement
+                .deadline
+                .is_some_and(|it| it < spec.planned_end(self.now()))
+        {
             return Err(PlacementError::Reserved);
         }
         let is_too_large =
@@ -157,7 +161,9 @@ impl ApplyContext<'_> {
                 .map(|task| task.finished_attempts.clone())
                 .unwrap_or_default(),
             started_at: requeued.and_then(|task| task.started_at),
-            grown_memory: requeued.and_then(|task| task.grown_memory),
+            grown_memory: requeued
+                .and_then(|task| task.grown_memory)
+                .or(spec.auto_memory().map(|_| requested.memory)),
             cancel: None,
         })
     }

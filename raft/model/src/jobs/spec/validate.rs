@@ -47,6 +47,20 @@ impl JobSpec {
         errors.extend(self.node_resource_error());
         errors.extend(self.gang_error());
         errors.extend(self.retry_error());
+        if let Some(what) = self.auto_memory().and(self.needs_fixed_memory()) {
+            errors.push(field_error(
+                "resources.memory",
+                format!("auto is not possible for {what}"),
+                "give a size",
+            ));
+        }
+        if self.execution().debug && self.terminal.is_some() {
+            errors.push(field_error(
+                "debug",
+                "not possible for a job with a terminal".into(),
+                "run a shell, and start the program from it",
+            ));
+        }
         self.validate_notify(&mut errors);
         errors.extend(self.staging_error());
         errors.extend(self.array_error());

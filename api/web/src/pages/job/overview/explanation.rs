@@ -1,5 +1,6 @@
 //! Says why a job waits, or how it has ended and what to do about it.
 
+use api_types::jobs::diagnosis::Diagnosis;
 use api_types::jobs::{Job, JobState};
 use api_types::scheduling::why::{Explanation, StartEstimate};
 use maud::{Markup, html};
@@ -103,6 +104,39 @@ fn advice(job: &Job) -> Option<Markup> {
         _ => return None,
     };
     Some(html! { (text) })
+}
+
+/// What distinguishes a failure from successes.
+pub(super) async fn diagnosis(session: &Session, job: &Job) -> Markup {
+    // The page of a running array is rendered again for every change.
+    if !job.state.is_finished() || count_tasks(job, has_failed) == 0 {
+        return html! {};
+    }
+    let id = job.reference().to_string();
+    let found: Diagnosis = session
+        .api
+        .get(&["jobs", &id, "diagnosis"])
+        .json()
+        .await
+        .unwrap_or_default();
+    if found == Diagnosis::default() {
+        return html! {};
+    }
+    let content = html! {
+        @if found.suspects.is_empty() {
+            p .sentence { (why::NO_SUSPECT) }
+        } @else {
+            ol { @for clue in &found.suspects { li { (clue.message) } } }
+        }
+        @if let Some(success) = found.last_success {
+            p {
+                "Compared with " a href={ "/jobs/" (success) } { "job " (success) }
+                ", the last similar one that succeeded."
+            }
+        }
+        @for clue in &found.differences { p .muted { "Also differs: " (clue.message) } }
+    };
+    ui::card("What may explain it", content)
 }
 
 fn is_waiting(job: &Job) -> bool {
